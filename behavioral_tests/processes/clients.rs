@@ -1,6 +1,6 @@
 //! Existing Redis clients against real nodes. The environment variable `RAFT_CLIENTS` names the
-//! folder where they are installed: a Python environment with redis-py in `venv`, and the packages
-//! from npm in `node`.
+//! directory where they are installed: a Python environment with redis-py in `venv`, and the
+//! packages from npm in `node`.
 
 use std::io::{self, BufRead, BufReader, Write};
 use std::net::{Ipv4Addr, TcpListener, TcpStream};

@@ -8,7 +8,7 @@ use std::time::{SystemTime, UNIX_EPOCH};
 use behavioral_tests::chaos::clock::Clock;
 use client::Reply;
 use messages::Level;
-use servers::storage::{FolderDisk, Superblock};
+use servers::storage::{DirectoryDisk, Superblock};
 
 use crate::common::cluster::{Cluster, await_some, bulk, ok};
 
@@ -111,7 +111,7 @@ fn lower_to_level_1(data: &Path) {
     let scratch = tempfile::tempdir().unwrap();
     let (original, copy) = (data.join("superblock"), scratch.path().join("superblock"));
     fs::copy(&original, &copy).unwrap();
-    let mut disk = FolderDisk::open(scratch.path()).unwrap();
+    let mut disk = DirectoryDisk::open(scratch.path()).unwrap();
     let Superblock { identity, began, .. } = Superblock::read(&disk).unwrap();
     fs::remove_file(&copy).unwrap();
     Superblock::create(&mut disk, &identity, Level::FIRST, began).unwrap();

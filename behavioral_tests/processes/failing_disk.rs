@@ -10,7 +10,7 @@ use std::time::{Duration, Instant};
 use client::Reply;
 
 use crate::common::cluster::{Cluster, ask, bulk, ok};
-use crate::common::{PATIENCE, Process, raft};
+use crate::common::{Process, TIMEOUT, raft};
 
 /// Makes a system call fail in all threads of a running node, until the returned process ends.
 fn fail(cluster: &mut Cluster, node: usize, call: &str, error: &str) -> Process {
@@ -144,7 +144,7 @@ fn a_leader_whose_syncs_crawl_lets_another_lead_once() {
     };
     let begin = Instant::now();
     count_until(&|| {
-        assert!(begin.elapsed() < PATIENCE, "it leads on");
+        assert!(begin.elapsed() < TIMEOUT, "it leads on");
         cluster.info(slow).leader() != Some(slow)
     });
     let (next, led) = cluster.leader_after(term);
@@ -170,17 +170,17 @@ fn refusing(command: &Command, injected: &str, paths: &[&Path]) -> Command {
 }
 
 /// Some file systems refuse direct writes although they accepted `O_DIRECT` when the file was
-/// opened, or refuse to sync folders.
+/// opened, or refuse to sync directories.
 #[test]
 #[ignore = "needs strace"]
 fn what_some_file_systems_refuse_is_done_without() {
-    let folder = tempfile::tempdir().expect("a folder");
-    let (cluster, data) = (folder.path().join("cluster"), folder.path().join("cluster/n1"));
-    let folders: [&Path; 2] = [&cluster, &data];
+    let directory = tempfile::tempdir().expect("a folder");
+    let (cluster, data) = (directory.path().join("cluster"), directory.path().join("cluster/n1"));
+    let directories: [&Path; 2] = [&cluster, &data];
     let cases: [(&str, &[&Path]); 3] = [
         ("pwrite64:error=EINVAL:when=1", &[]),
-        ("fsync:error=EINVAL", &folders),
-        ("fsync:error=EBADF", &folders),
+        ("fsync:error=EINVAL", &directories),
+        ("fsync:error=EBADF", &directories),
     ];
     for (refused, paths) in cases {
         let mut init = raft();
@@ -200,7 +200,7 @@ fn what_some_file_systems_refuse_is_done_without() {
 
 #[test]
 #[ignore = "needs strace"]
-fn a_folder_is_read_where_nothing_can_be_locked_and_that_is_said() {
+fn a_directory_is_read_where_nothing_can_be_locked_and_that_is_said() {
     let mut cluster = Cluster::start_new(1, &[]);
     assert_eq!(cluster.ask(1, &["SET", "key", "kept"]), ok());
     cluster.kill_all();

@@ -10,7 +10,7 @@ use std::path::{Path, PathBuf};
 use std::process::Command;
 
 use client::{Client, Reply};
-use servers::storage::{Disk, FolderDisk};
+use servers::storage::{DirectoryDisk, Disk};
 
 use crate::common::cluster::{Cluster, ask, await_some, ok};
 use crate::common::{Process, namespace, raft, raft_at};
@@ -21,7 +21,7 @@ const SIZE: u64 = 64 << 20;
 /// more.
 const LEFT: u64 = 12 << 20;
 const VALUE: usize = 60_000;
-/// Environment variable with the folder where a btrfs is mounted.
+/// Environment variable with the directory where a btrfs is mounted.
 const BTRFS: &str = "TEST_BTRFS";
 
 /// Creates a cluster and moves each node's data to a file system of its own. Logs stay outside: a
@@ -212,7 +212,7 @@ fn a_write_to_a_suddenly_full_disk_erases_only_the_history_that_it_must() {
     let (cluster, bytes) = (found(1, in_memory), vec![1; 1 << 20]);
     let path = |number| cluster.data(1).join(format!("{number:010}-{:016}.log.retained", 0));
     (1..=5).for_each(|number| fs::write(path(number), &bytes).expect("room"));
-    let mut disk = FolderDisk::open(&cluster.data(1)).expect("it is not in use");
+    let mut disk = DirectoryDisk::open(&cluster.data(1)).expect("it is not in use");
     leave(&cluster, 1, 0);
     let oldest = || (1..=5).find(|number| path(*number).exists());
     disk.create("draft", 0).expect("room");
@@ -319,15 +319,15 @@ fn a_leader_whose_disk_is_full_lets_another_lead_and_catches_up() {
     }
 }
 
-/// Returns the folder where a btrfs is mounted for this process. If there is none, runs this test
-/// again with one, checks that it succeeds, and returns `None`. Prints a note if btrfs cannot
+/// Returns the directory where a btrfs is mounted for this process. If there is none, runs this
+/// test again with one, checks that it succeeds, and returns `None`. Prints a note if btrfs cannot
 /// be mounted.
 fn btrfs() -> Option<PathBuf> {
     if let Some(mounted) = std::env::var_os(BTRFS) {
         return Some(mounted.into());
     }
-    let folder = tempfile::tempdir().expect("a folder");
-    let (image, mounted) = (folder.path().join("image"), folder.path().join("mounted"));
+    let directory = tempfile::tempdir().expect("a folder");
+    let (image, mounted) = (directory.path().join("image"), directory.path().join("mounted"));
     File::create(&image).and_then(|file| file.set_len(512 << 20)).expect("room");
     fs::create_dir(&mounted).expect("a folder");
     let within = |then: &[&str]| {
@@ -351,18 +351,18 @@ fn btrfs() -> Option<PathBuf> {
     None
 }
 
-fn sync_file_system(folder: &Path) -> bool {
-    Command::new("sync").arg("--file-system").arg(folder).status().expect("sync runs").success()
+fn sync_file_system(directory: &Path) -> bool {
+    Command::new("sync").arg("--file-system").arg(directory).status().expect("sync runs").success()
 }
 
-/// Fills the file system of a folder completely. Returns the ballast file.
-fn fill_up(folder: &Path) -> PathBuf {
-    let path = folder.join("ballast");
+/// Fills the file system of a directory completely. Returns the ballast file.
+fn fill_up(directory: &Path) -> PathBuf {
+    let path = directory.join("ballast");
     let mut ballast = File::create(&path).expect("a file");
     let mut is_full = false;
     while !is_full {
         // btrfs allocates only now. It may then find more space, and that of removed files.
-        sync_file_system(folder);
+        sync_file_system(directory);
         is_full = true;
         for piece in [1 << 20, 4096] {
             while ballast.write_all(&vec![1; piece]).is_ok() {
@@ -389,11 +389,11 @@ fn put_back(data: &Path) {
 #[ignore = "needs btrfs, root and loop devices"]
 fn on_btrfs_a_full_disk_is_no_failure_either() {
     let Some(btrfs) = btrfs() else { return };
-    let folder = btrfs.join("data");
-    fs::create_dir(&folder).expect("a folder");
+    let directory = btrfs.join("data");
+    fs::create_dir(&directory).expect("a folder");
     let mut cluster = found(1, |data| {
         let mut mount = Command::new("mount");
-        mount.arg("--bind").args([&folder, data]);
+        mount.arg("--bind").args([&directory, data]);
         mount
     });
     let mut numbers = 0..;

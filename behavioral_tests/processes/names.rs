@@ -15,20 +15,20 @@ use client::{Client, Reply};
 use rustix::process::Signal;
 
 use crate::common::cluster::{Cluster, ask, await_some, bulk, ok};
-use crate::common::{PATIENCE, namespace};
+use crate::common::{TIMEOUT, namespace};
 
 const TRANSPORTS: [&str; 2] = ["zeromq", "tcp"];
 
 /// Files that replace the machine's configuration of name lookup.
 struct Names {
-    folder: tempfile::TempDir,
+    directory: tempfile::TempDir,
 }
 
 impl Names {
     fn new(hosts: &str) -> Names {
         let up = Command::new("ip").args(["link", "set", "lo", "up"]).status();
         assert!(up.expect("ip runs").success(), "a loopback device");
-        let names = Names { folder: tempfile::tempdir().expect("a folder") };
+        let names = Names { directory: tempfile::tempdir().expect("a folder") };
         names.tell(hosts);
         fs::write(names.file("nsswitch.conf"), "hosts: files dns\n").expect("written");
         fs::write(names.file("resolv.conf"), "nameserver 127.0.0.1\n").expect("written");
@@ -39,7 +39,7 @@ impl Names {
     }
 
     fn file(&self, name: &str) -> PathBuf {
-        self.folder.path().join(name)
+        self.directory.path().join(name)
     }
 
     /// Replaces the content of the hosts file.
@@ -103,7 +103,7 @@ fn members_are_listened_at_and_reached_at_all_addresses_of_a_name() {
         for node in cluster.all() {
             let address = cluster.address(node);
             for address in [address.replace("127.0.0.1", "[::1]"), address] {
-                let mut client = Client::connect(&address, PATIENCE).expect("it listens there");
+                let mut client = Client::connect(&address, TIMEOUT).expect("it listens there");
                 assert_eq!(ask(&mut client, &["SET", "key", &address]), ok(), "{transport}");
             }
         }
@@ -152,7 +152,7 @@ fn names_that_are_known_only_later_are_waited_for() {
         for node in cluster.all() {
             let is_told = |line: &String| line.contains("WARN") && line.contains("store.test");
             assert!(cluster.log(node).iter().any(is_told), "{transport}");
-            assert!(Client::connect(&cluster.address(node), PATIENCE).is_err(), "not yet");
+            assert!(Client::connect(&cluster.address(node), TIMEOUT).is_err(), "not yet");
         }
         cluster.signal(3, Signal::TERM);
         assert_eq!(cluster.exit_code(3), Some(0), "{transport}: it can be stopped meanwhile");
@@ -160,7 +160,7 @@ fn names_that_are_known_only_later_are_waited_for() {
         names.tell("127.0.0.1 localhost store.test\n");
         for node in cluster.all() {
             await_some("clients are let in", || {
-                Client::connect(&cluster.address(node), PATIENCE).ok().map(|_| ())
+                Client::connect(&cluster.address(node), TIMEOUT).ok().map(|_| ())
             });
         }
         assert_eq!(cluster.ask(1, &["SET", "key", "value"]), ok(), "{transport}");
@@ -214,7 +214,7 @@ fn sentinel_lists_no_name_that_has_gone_with_its_host() {
     let address = format!("127.0.0.1:{}", port(&cluster, 1));
     let await_hosts = |wanted: &[&str]| {
         await_some("the other sentinels", || {
-            let mut client = Client::connect(&address, PATIENCE).ok()?;
+            let mut client = Client::connect(&address, TIMEOUT).ok()?;
             let Reply::Array(all) = ask(&mut client, &["SENTINEL", "SENTINELS", "mymaster"]) else {
                 return None;
             };

@@ -10,11 +10,11 @@ use console::exit;
 use structopt::StructOpt;
 use testbed::Builder;
 
-use crate::folder::Folder;
+use crate::directory::DataDirectory;
 use crate::program;
 
 /// Maximum time that a cluster of living nodes may go without a leader or an answer.
-pub const PATIENCE: Duration = Duration::from_secs(60);
+pub const TIMEOUT: Duration = Duration::from_secs(60);
 
 // Options that choose the program and its data folder.
 #[allow(
@@ -40,18 +40,19 @@ impl ClusterOptions {
         self.raft.clone().map_or_else(program::build, Ok)
     }
 
-    /// Prepares a cluster and its data folder. The name of a temporary folder begins with `prefix`.
+    /// Prepares a cluster and its data directory. The name of a temporary directory begins with
+    /// `prefix`.
     ///
     /// # Errors
     /// If there is no program, or no disk to write to.
-    pub fn cluster(&self, nodes: u16, prefix: &str) -> Result<(Builder, Folder)> {
+    pub fn cluster(&self, nodes: u16, prefix: &str) -> Result<(Builder, DataDirectory)> {
         let program = std::path::absolute(self.program()?)?;
-        let folder = match &self.data {
-            Some(path) => Folder::Given(path.clone()),
-            None => Folder::temporary(prefix)?,
+        let directory = match &self.data {
+            Some(path) => DataDirectory::Given(path.clone()),
+            None => DataDirectory::temporary(prefix)?,
         };
-        let builder = Builder::new(nodes).program(&program).patience(PATIENCE);
-        Ok((builder.folder(&std::path::absolute(folder.path())?), folder))
+        let builder = Builder::new(nodes).program(&program).patience(TIMEOUT);
+        Ok((builder.folder(&std::path::absolute(directory.path())?), directory))
     }
 }
 

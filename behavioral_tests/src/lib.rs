@@ -8,8 +8,8 @@
 //! - [`every_command`], [`same_data`]: load and check for upgrades of a running cluster;
 //! - [`keys`]: the key-value store in the simulator; [`subject`]: that or a machine on disk;
 //! - [`defects`]: known defects, seeded to check that tests find them;
-//! - [`cluster_options`], [`command_line`], [`folder`], [`operator`], [`program`]: what the tools
-//!   have in common.
+//! - [`cluster_options`], [`command_line`], [`directory`], [`operator`], [`program`]: what the
+//!   tools have in common.
 
 #[cfg(feature = "processes")]
 pub mod borders;
@@ -25,9 +25,9 @@ pub mod counts;
 #[cfg(feature = "processes")]
 pub mod defects;
 #[cfg(feature = "processes")]
-pub mod every_command;
+pub mod directory;
 #[cfg(feature = "processes")]
-pub mod folder;
+pub mod every_command;
 pub mod keys;
 #[cfg(feature = "processes")]
 pub mod operator;

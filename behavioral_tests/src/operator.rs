@@ -9,7 +9,7 @@ use std::{env, thread};
 use anyhow::{Context, Result, ensure};
 use console::exit::{FAILED, Failure};
 
-use crate::cluster_options::PATIENCE;
+use crate::cluster_options::TIMEOUT;
 
 const RETRY_INTERVAL: Duration = Duration::from_millis(250);
 
@@ -39,7 +39,7 @@ impl Operator {
     /// Repeats a subcommand until it succeeds, and returns its output.
     ///
     /// # Errors
-    /// If it still fails after [`PATIENCE`].
+    /// If it still fails after [`TIMEOUT`].
     pub fn insist(&self, subcommand: &str) -> Result<String> {
         retry(|| run_to_end(&mut self.raft(subcommand)))
     }
@@ -48,12 +48,12 @@ impl Operator {
 /// Repeats an attempt until it succeeds.
 ///
 /// # Errors
-/// The last one, after [`PATIENCE`].
+/// The last one, after [`TIMEOUT`].
 pub fn retry<T>(mut attempt: impl FnMut() -> Result<T>) -> Result<T> {
     let start = Instant::now();
     loop {
         match attempt() {
-            Err(_) if start.elapsed() < PATIENCE => thread::sleep(RETRY_INTERVAL),
+            Err(_) if start.elapsed() < TIMEOUT => thread::sleep(RETRY_INTERVAL),
             result => return result,
         }
     }

@@ -12,7 +12,7 @@ use anyhow::{Context, Result, bail, ensure};
 use client::{Client, Reply};
 use testbed::view::Info;
 
-use crate::cluster_options::PATIENCE;
+use crate::cluster_options::TIMEOUT;
 
 /// Pause between two attempts: longer than a leader waits before it removes an expired key.
 const PAUSE: Duration = Duration::from_millis(250);
@@ -24,7 +24,7 @@ type Held = BTreeMap<Vec<u8>, (Reply, Reply)>;
 /// number of keys.
 ///
 /// # Errors
-/// If the data differs, or the nodes do not come to rest within [`PATIENCE`].
+/// If the data differs, or the nodes do not come to rest within [`TIMEOUT`].
 pub fn check(addresses: &[String]) -> Result<usize> {
     compare(addresses, || addresses.iter().map(|address| show(address)).collect())
 }
@@ -45,7 +45,7 @@ fn compare(
             };
             ensure!(before.replace(shown.clone()).as_ref() != Some(shown), difference);
         }
-        ensure!(start.elapsed() < PATIENCE, "the nodes do not come to rest: {:?}", shown.err());
+        ensure!(start.elapsed() < TIMEOUT, "the nodes do not come to rest: {:?}", shown.err());
         thread::sleep(PAUSE);
     }
 }
@@ -64,7 +64,7 @@ fn difference(addresses: &[String], shown: &[(u64, Held)]) -> Option<String> {
 /// Reads the data of one node, and the log index that it belongs to. Fails if the node applies
 /// further entries meanwhile.
 fn show(address: &str) -> Result<(u64, Held)> {
-    let mut client = Client::connect(address, PATIENCE)?;
+    let mut client = Client::connect(address, TIMEOUT)?;
     let ask = |client: &mut Client, words: &[&[u8]]| {
         client.call(words).map_err(|error| anyhow::anyhow!("{error}"))
     };

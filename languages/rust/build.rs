@@ -1,5 +1,5 @@
 //! Generates the types and services of `raft.proto`, without `protoc`. That file is linked into this
-//! folder, since a crate has only the files of its own.
+//! directory, since a crate has only the files of its own.
 
 #[cfg(feature = "grpc")]
 fn main() -> Result<(), Box<dyn std::error::Error>> {

@@ -86,7 +86,7 @@ pub struct Origin {
     /// The node whose client sent the batch.
     pub node: NodeId,
     /// The start of that node.
-    pub boot: Boot,
+    pub incarnation: Boot,
     /// The node's number for the batch; unique since that start.
     pub number: u64,
     /// The lowest number of a batch whose client still waited when this copy was made. Nothing

@@ -42,7 +42,7 @@ pub enum Content {
     SnapshotPart(SnapshotPart),
     /// Acknowledges parts of a snapshot.
     SnapshotPartReply(SnapshotPartReply),
-    /// A node tells another one which of its starts its data folder knows. Exists from
+    /// A node tells another one which of its starts its data directory knows. Exists from
     /// [`Level::NINTH`](crate::Level::NINTH) on, like the answer.
     Introduction(Introduction),
     /// Answers an introduction, when the present start of the other node is remembered durably.
@@ -63,7 +63,8 @@ pub enum Content {
     Held(Vec<LogIndex>),
 }
 
-/// The newest starts of a node that its data folder knows, in order; the present one is the last.
+/// The newest starts of a node that its data directory knows, in order; the present one is the
+/// last.
 #[derive(Clone, Debug, PartialEq, Eq, Hash)]
 pub struct Introduction {
     /// The starts.
@@ -78,9 +79,9 @@ pub struct Introduction {
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Hash)]
 pub struct Recognition {
     /// The start that is answered.
-    pub boot: Boot,
-    /// A start that the other node's folder does not know, so it is an older copy; zero if there is
-    /// none.
+    pub incarnation: Boot,
+    /// A start that the other node's directory does not know, so it is an older copy; zero if there
+    /// is none.
     pub missing: Boot,
     /// The other node's log reached at least up to here, and all of that was committed.
     pub kept: LogPosition,
@@ -88,14 +89,14 @@ pub struct Recognition {
     pub generation: LogIndex,
     /// The lowest generation that may continue above `missing`.
     pub fence: LogIndex,
-    /// No start after `boot` is known to have counted, so `missing` only has to be exceeded.
+    /// No start after `incarnation` is known to have counted, so `missing` only has to be exceeded.
     pub is_harmless: bool,
 }
 
 /// One client connection's batch, forwarded to the leader by the node that received it.
 #[derive(Clone, Debug, PartialEq, Eq, Hash)]
 pub struct Forward {
-    /// Number of this copy; rises with each copy that the sender forwards during one boot.
+    /// Number of this copy; rises with each copy that the sender forwards during one incarnation.
     pub number: u64,
     /// The term of the leader that the copy is meant for. It is appended in no other term.
     pub leader_term: Term,

@@ -35,8 +35,8 @@ pub struct Header {
     pub cluster: ClusterId,
     /// The sender.
     pub from: NodeId,
-    /// The sender's boot.
-    pub boot: Boot,
+    /// The sender's incarnation.
+    pub incarnation: Boot,
     /// The receiver.
     pub to: NodeId,
 }
@@ -47,7 +47,7 @@ pub fn encode(header: &Header, envelopes: &[Envelope]) -> Vec<u8> {
     let mut frame = Vec::with_capacity(HEADER + size);
     frame.extend_from_slice(&MAGIC);
     frame.extend_from_slice(&[VERSION, header.lane, 0, 0]);
-    for number in [header.cluster.0, header.from.0, header.boot.0, header.to.0] {
+    for number in [header.cluster.0, header.from.0, header.incarnation.0, header.to.0] {
         frame.extend_from_slice(&number.to_le_bytes());
     }
     frame.resize(HEADER, 0);
@@ -89,7 +89,7 @@ pub fn header(frame: &[u8]) -> Result<Header, DecodeError> {
         lane: frame[5],
         cluster: ClusterId(u64_at(frame, 8)),
         from: NodeId(u64_at(frame, 16)),
-        boot: Boot(u64_at(frame, 24)),
+        incarnation: Boot(u64_at(frame, 24)),
         to: NodeId(u64_at(frame, 32)),
     })
 }

@@ -24,13 +24,13 @@ number! {
     ClusterId
 }
 number! {
-    /// Identifies a node's data folder; created with the folder and never reused. Users know a node
-    /// by its *name*, which configuration maps to an id.
+    /// Identifies a node's data directory; created with the directory and never reused. Users know
+    /// a node by its *name*, which configuration maps to an id.
     NodeId
 }
 number! {
-    /// One run of one data folder: a counter in the high 32 bits (one more at each start, durable
-    /// before the first frame) and a random part in the low 32.
+    /// One run of one data directory: a counter in the high 32 bits (one more at each start,
+    /// durable before the first frame) and a random part in the low 32.
     #[doc(alias = "incarnation")]
     Boot
 }
@@ -68,31 +68,33 @@ number! {
 
 /// In seconds.
 const HOUR: u64 = 3_600;
-/// The latest time that a boot follows, in 2097. An absurd clock must leave room to count on.
+/// The latest time that an incarnation follows, in 2097. An absurd clock must leave room to count
+/// on.
 const LAST_SECOND: u64 = 0xF000_0000;
 
 impl Boot {
-    /// The boot after this one, with a fresh random part.
+    /// The incarnation after this one, with a fresh random part.
     pub fn next(self, random: u32) -> Boot {
         Boot((((self.0 >> 32) + 1) << 32) | u64::from(random))
     }
 
-    /// The boot of a node that starts at this moment, in microseconds since the UNIX epoch: the
-    /// seconds, what is left, and room for twelve random bits.
+    /// The incarnation of a node that starts at this moment, in microseconds since the UNIX epoch:
+    /// the seconds, what is left, and room for twelve random bits.
     pub fn at(now: u64) -> Boot {
         Boot(((now / 1_000_000).min(LAST_SECOND) << 32) | ((now % 1_000_000) << 12))
     }
 
-    /// This boot with a mark, its lowest bit, if the node's folder was found empty within an hour
-    /// before it. Its starts are counted from `began` on; zero if the folder was never found empty.
+    /// This incarnation with a mark, its lowest bit, if the node's directory was found empty within
+    /// an hour before it. Its starts are counted from `began` on; zero if the directory was never
+    /// found empty.
     #[must_use]
     pub fn marked(self, began: Boot) -> Boot {
         let is_fresh = began != Boot(0) && self.seconds_since(began).is_some_and(|ago| ago < HOUR);
         Boot((self.0 & !1) | u64::from(is_fresh))
     }
 
-    /// Returns how many seconds before `now` a node started whose folder was found empty within an
-    /// hour before that, if it was within an hour again.
+    /// Returns how many seconds before `now` a node started whose directory was found empty within
+    /// an hour before that, if it was within an hour again.
     pub fn emptied_before(self, now: Boot) -> Option<u64> {
         // Starts in quick succession count ahead of the clock.
         let is_near = (now.0 >> 32).abs_diff(self.0 >> 32) < HOUR;

@@ -8,11 +8,11 @@ use messages::{
 
 use crate::Fetch;
 
-/// Identifies a request of the server that holds the state. Never reused within a boot.
+/// Identifies a request of the server that holds the state. Never reused within an incarnation.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq, PartialOrd, Ord, Hash)]
 pub struct RequestId(pub u64);
 
-/// Identifies a write to the disk. Rises by one with each write of a boot.
+/// Identifies a write to the disk. Rises by one with each write of an incarnation.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq, PartialOrd, Ord, Hash)]
 pub struct WriteId(pub u64);
 

@@ -1,5 +1,5 @@
-//! A folder with a log and snapshots on a simulated disk. Its files are written by production code
-//! only, unless a test provides the bytes.
+//! A directory with a log and snapshots on a simulated disk. Its files are written by production
+//! code only, unless a test provides the bytes.
 
 use std::collections::VecDeque;
 
@@ -119,36 +119,36 @@ pub fn chunks_of<D: Disk>(wal: &Wal<D>, position: LogPosition) -> Vec<Vec<u8>> {
     std::iter::from_fn(|| reader.next_chunk().expect("as it was written")).collect()
 }
 
-/// A folder whose log is open.
-pub struct Folder {
+/// A directory whose log is open.
+pub struct Directory {
     /// The disk with the files.
     pub disk: SimulatedDisk,
     /// The log.
     pub wal: Wal<SimulatedDisk>,
 }
 
-impl Default for Folder {
-    /// Creates a folder with an empty log.
-    fn default() -> Folder {
+impl Default for Directory {
+    /// Creates a directory with an empty log.
+    fn default() -> Directory {
         let mut disk = SimulatedDisk::new();
         Wal::create(&mut disk, OWNER, &TINY, 1).expect("a healthy disk");
-        Folder::on(disk)
+        Directory::on(disk)
     }
 }
 
-impl Folder {
+impl Directory {
     /// Opens the log on a disk.
-    pub fn on(disk: SimulatedDisk) -> Folder {
+    pub fn on(disk: SimulatedDisk) -> Directory {
         let (wal, _) = open(&disk, 2).expect("a healthy log");
-        Folder { disk, wal }
+        Directory { disk, wal }
     }
 
-    /// Creates a folder with eight entries of term 1 and a snapshot of these chunks up to 3@1.
-    pub fn with_snapshot(chunks: Vec<Vec<u8>>) -> Folder {
-        let mut folder = Folder::default();
-        folder.append(1, 1, 8);
-        folder.keep_snapshot(at(3, 1), chunks);
-        folder
+    /// Creates a directory with eight entries of term 1 and a snapshot of these chunks up to 3@1.
+    pub fn with_snapshot(chunks: Vec<Vec<u8>>) -> Directory {
+        let mut directory = Directory::default();
+        directory.append(1, 1, 8);
+        directory.keep_snapshot(at(3, 1), chunks);
+        directory
     }
 
     /// Appends and syncs this number of entries from `first` on.

@@ -11,7 +11,7 @@ const LONGEST_SOURCE: usize = 500;
 /// hence more.
 const LONGEST_TEST: usize = 700;
 
-/// The top folders with packages, from the bottom of the house to its top.
+/// The top directories with packages, from the bottom of the house to its top.
 const FLOORS: [&str; 11] = [
     "messages",
     "states",
@@ -30,9 +30,9 @@ fn root() -> PathBuf {
     Path::new(env!("CARGO_MANIFEST_DIR")).parent().expect("a workspace").to_owned()
 }
 
-/// All files with this extension in a folder and its subfolders.
-fn files(folder: &Path, extension: &str) -> Vec<PathBuf> {
-    let entries = fs::read_dir(folder).unwrap_or_else(|error| panic!("{folder:?}: {error}"));
+/// All files with this extension in a directory and its subdirectories.
+fn files(directory: &Path, extension: &str) -> Vec<PathBuf> {
+    let entries = fs::read_dir(directory).unwrap_or_else(|error| panic!("{directory:?}: {error}"));
     let mut found = Vec::new();
     for path in entries.map(|entry| entry.expect("a readable folder").path()) {
         if path.is_dir() && !path.is_symlink() && path.file_name() != Some("target".as_ref()) {
@@ -45,8 +45,9 @@ fn files(folder: &Path, extension: &str) -> Vec<PathBuf> {
 }
 
 fn sources() -> Vec<(PathBuf, String)> {
-    let of = |folder: &Path| files(folder, "rs");
-    let sources: Vec<PathBuf> = FLOORS.iter().flat_map(|folder| of(&root().join(folder))).collect();
+    let of = |directory: &Path| files(directory, "rs");
+    let sources: Vec<PathBuf> =
+        FLOORS.iter().flat_map(|directory| of(&root().join(directory))).collect();
     assert!(sources.len() > FLOORS.len(), "the check would see nothing");
     let text = |path: &PathBuf| fs::read_to_string(path).expect("UTF-8");
     sources.into_iter().map(|path| (path.clone(), text(&path))).collect()
@@ -63,8 +64,8 @@ fn every_module_opens_with_its_purpose() {
 fn no_file_is_too_long_to_read() {
     for (path, text) in sources() {
         let path = path.strip_prefix(root()).expect("a file of the workspace");
-        let folders = ["unit_tests", "behavioral_tests", "tools/simulation", "tools/testbed"];
-        let is_test = folders.iter().any(|folder| path.starts_with(folder))
+        let directories = ["unit_tests", "behavioral_tests", "tools/simulation", "tools/testbed"];
+        let is_test = directories.iter().any(|directory| path.starts_with(directory))
             || path
                 .components()
                 .any(|part| ["tests", "tests.rs"].map(Some).contains(&part.as_os_str().to_str()));
@@ -94,18 +95,18 @@ fn manifest(path: &Path) -> toml::Table {
     fs::read_to_string(path).expect("UTF-8").parse().expect("TOML")
 }
 
-/// Returns the number of the top folder that holds a file or folder.
+/// Returns the number of the top directory that holds a file or directory.
 fn floor(path: &Path) -> usize {
     let path = path.canonicalize().expect("a path that exists");
     let root = root().canonicalize().expect("a workspace");
-    let floor = FLOORS.iter().position(|folder| path.starts_with(root.join(folder)));
+    let floor = FLOORS.iter().position(|directory| path.starts_with(root.join(directory)));
     floor.unwrap_or_else(|| panic!("{path:?} lies on no floor"))
 }
 
 #[test]
-fn no_package_depends_on_a_higher_folder() {
+fn no_package_depends_on_a_higher_directory() {
     let mut arrows = 0;
-    let all = FLOORS.iter().flat_map(|folder| files(&root().join(folder), "toml"));
+    let all = FLOORS.iter().flat_map(|directory| files(&root().join(directory), "toml"));
     for path in all.filter(|path| path.ends_with("Cargo.toml")) {
         let package = manifest(&path);
         let is_workspace = |it: &&Path| it.join("Cargo.lock").exists();
@@ -121,8 +122,8 @@ fn no_package_depends_on_a_higher_folder() {
                 Some(_) => (top.to_owned(), &workspace["workspace"]["dependencies"][name]),
                 None => (path.with_file_name(""), needed),
             };
-            if let Some(folder) = needed.get("path").and_then(|folder| folder.as_str()) {
-                assert!(floor(&base.join(folder)) <= floor(&path), "{path:?} depends on {name}");
+            if let Some(directory) = needed.get("path").and_then(|directory| directory.as_str()) {
+                assert!(floor(&base.join(directory)) <= floor(&path), "{path:?} depends on {name}");
                 arrows += 1;
             }
         }
@@ -146,10 +147,10 @@ fn named_in(text: &str) -> Vec<String> {
 /// Returns the modules that each module uses.
 fn check_layers(source: &str, layers: &[&str]) -> BTreeMap<PathBuf, Vec<PathBuf>> {
     let layer = |path: &Path| layers.iter().position(|layer| path.starts_with(layer));
-    let folder = root().join(source);
+    let directory = root().join(source);
     let mut imports = BTreeMap::new();
-    for file in files(&folder, "rs").iter().filter(|file| !file.ends_with("lib.rs")) {
-        let module = file.strip_prefix(&folder).expect("a file of the crate").with_extension("");
+    for file in files(&directory, "rs").iter().filter(|file| !file.ends_with("lib.rs")) {
+        let module = file.strip_prefix(&directory).expect("a file of the crate").with_extension("");
         let own = layer(&module).unwrap_or_else(|| panic!("{module:?} is in no layer"));
         let text = fs::read_to_string(file).expect("UTF-8");
         let code: String = text.lines().filter(|it| !it.trim_start().starts_with("//")).collect();
@@ -159,7 +160,7 @@ fn check_layers(source: &str, layers: &[&str]) -> BTreeMap<PathBuf, Vec<PathBuf>
         let used = named_in(&code).into_iter().map(|path| {
             let is_allowed = layer(Path::new(&path)).is_some_and(|used| used <= own);
             assert!(is_allowed, "{module:?} must not use {path}");
-            let is_file = |module: &&Path| folder.join(module).with_extension("rs").exists();
+            let is_file = |module: &&Path| directory.join(module).with_extension("rs").exists();
             Path::new(&path).ancestors().find(is_file).map(Path::to_owned)
         });
         imports.insert(module.clone(), Vec::from_iter(used.flatten()));
@@ -222,12 +223,13 @@ fn no_test_stands_where_cargo_does_not_look() {
     let is_off = |target: &toml::Value, key| target.get(key) == Some(&false.into());
     let mut looked_at = 0;
     for (path, text) in sources() {
-        let is_package = |folder: &&Path| folder.join("Cargo.toml").exists();
-        let folder = path.ancestors().find(is_package).expect("a package");
-        let Ok(file) = path.strip_prefix(folder.join("src")) else { continue };
-        let package = manifest(&folder.join("Cargo.toml"));
+        let is_package = |directory: &&Path| directory.join("Cargo.toml").exists();
+        let directory = path.ancestors().find(is_package).expect("a package");
+        let Ok(file) = path.strip_prefix(directory.join("src")) else { continue };
+        let package = manifest(&directory.join("Cargo.toml"));
         let target = if file.starts_with("bin") || file == Path::new("main.rs") {
-            let name = if file.starts_with("bin") { file.file_stem() } else { folder.file_name() };
+            let name =
+                if file.starts_with("bin") { file.file_stem() } else { directory.file_name() };
             let mut bins =
                 package.get("bin").and_then(|bins| bins.as_array()).into_iter().flatten();
             bins.find(|bin| bin["name"].as_str() == name.and_then(|name| name.to_str()))

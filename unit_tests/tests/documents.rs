@@ -179,14 +179,14 @@ fn every_exit_code_is_explained() {
 
 /// The project's files whose names have this ending.
 fn files(ending: &str) -> Vec<PathBuf> {
-    let mut folders = vec![root()];
+    let mut directories = vec![root()];
     let mut files = Vec::new();
-    while let Some(folder) = folders.pop() {
-        for entry in fs::read_dir(folder).expect("a folder") {
+    while let Some(directory) = directories.pop() {
+        for entry in fs::read_dir(directory).expect("a folder") {
             let path = entry.expect("an entry").path();
             let name = path.file_name().unwrap_or_default().to_string_lossy().into_owned();
             if path.is_dir() && !name.starts_with('.') && name != "target" && !path.is_symlink() {
-                folders.push(path);
+                directories.push(path);
             } else if name.ends_with(ending) {
                 files.push(path);
             }

@@ -12,7 +12,7 @@ use messages::{
 const ENTRIES: usize = 64;
 
 const HEADER: Header =
-    Header { lane: 1, cluster: ClusterId(1), from: NodeId(1), boot: Boot(1), to: NodeId(2) };
+    Header { lane: 1, cluster: ClusterId(1), from: NodeId(1), incarnation: Boot(1), to: NodeId(2) };
 
 fn main() {
     divan::main();

@@ -2,8 +2,8 @@
 //! thread, frames through memory, callers on one thread more. A write is a command of 64 bytes,
 //! proposed to the leader and applied by a machine that only counts.
 //!
-//! A node's log is a folder. `in_memory` puts it on `/dev/shm`, where a sync costs next to nothing,
-//! `on_disk` below `target`.
+//! A node's log is a directory. `in_memory` puts it on `/dev/shm`, where a sync costs next to
+//! nothing, `on_disk` below `target`.
 
 use std::path::Path;
 use std::sync::Arc;
@@ -60,10 +60,10 @@ impl StateMachine for Counter {
     }
 }
 
-fn propose(bencher: Bencher, folder: &Path, callers: usize) {
+fn propose(bencher: Bencher, directory: &Path, callers: usize) {
     let runtime = runtime::Builder::new_current_thread().build().expect("a runtime");
     let cluster = runtime.block_on(async {
-        let cluster = testing::cluster_below(folder, 3, Counter::default()).await;
+        let cluster = testing::cluster_below(directory, 3, Counter::default()).await;
         let cluster = cluster.expect("a folder and threads");
         cluster.leader().await;
         Arc::new(cluster)

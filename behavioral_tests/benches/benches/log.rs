@@ -1,5 +1,5 @@
 //! The log on a real disk: one batch of entries of one command of 64 bytes each, staged and synced.
-//! The folder is below `target`, on whatever disk that is.
+//! The directory is below `target`, on whatever disk that is.
 
 use std::cell::RefCell;
 use std::path::Path;

@@ -29,7 +29,7 @@ pub struct Servers {
 struct Node {
     server: Server<Store>,
     gate: Gate,
-    boot: messages::Boot,
+    incarnation: messages::Boot,
     disk: GroupCommit<MemoryDisk>,
     events: Vec<Event>,
     /// Batches that were done.
@@ -107,12 +107,12 @@ impl Servers {
     fn post(&mut self, place: usize, parcels: &[Parcel]) {
         for (to, lane, envelopes) in parcels {
             let sender = &self.nodes[place];
-            let frame = sender.gate.seal(sender.boot, *to, *lane, envelopes);
+            let frame = sender.gate.seal(sender.incarnation, *to, *lane, envelopes);
             let is_receiver = |node: &&mut Node| node.server.replica().id == *to;
             let receiver = self.nodes.iter_mut().find(is_receiver).expect("one of the three");
-            let (from, boot, envelopes) =
+            let (from, incarnation, envelopes) =
                 receiver.gate.admit(&frame.into()).expect("a frame of ours");
-            receiver.events.push(Event::Envelopes { from, boot, envelopes });
+            receiver.events.push(Event::Envelopes { from, incarnation, envelopes });
         }
     }
 }
@@ -128,8 +128,8 @@ impl Node {
         let moment = (Time(0), WallTime(0));
         let settings = ServerSettings::default();
         let started = load_server(opened, settings, Config::default(), seed, Store::new(), moment);
-        let LoadedServer { server, gate, boot, wal, .. } = started.expect("an empty folder");
-        Node { server, gate, boot, disk: GroupCommit::new(wal), events: Vec::new(), done: 0 }
+        let LoadedServer { server, gate, incarnation, wal, .. } = started.expect("an empty folder");
+        Node { server, gate, incarnation, disk: GroupCommit::new(wal), events: Vec::new(), done: 0 }
     }
 
     fn has_work(&self) -> bool {

@@ -1,9 +1,9 @@
-//! A log on a real disk. Its folder goes with it.
+//! A log on a real disk. Its directory goes with it.
 
 use std::path::Path;
 
 use messages::{ClusterId, NodeId, Term};
-use servers::storage::{FolderDisk, Options, Owner, Wal};
+use servers::storage::{DirectoryDisk, Options, Owner, Wal};
 use states::{HardState, Write, WriteId};
 use tempfile::TempDir;
 
@@ -13,23 +13,23 @@ const OWNER: Owner = Owner { cluster: ClusterId(1), node: NodeId(1) };
 
 /// Entries of one command of 64 bytes each, one batch after the other.
 pub struct Log {
-    wal: Wal<FolderDisk>,
+    wal: Wal<DirectoryDisk>,
     next: u64,
-    _folder: TempDir,
+    _directory: TempDir,
 }
 
 impl Log {
-    /// An empty one, in a folder of its own within `place`.
+    /// An empty one, in a directory of its own within `place`.
     ///
     /// # Panics
     /// If the disk does not work; likewise below.
     pub fn create(place: &Path) -> Log {
-        let folder = TempDir::new_in(place).expect("a folder");
-        let mut disk = FolderDisk::create(folder.path()).expect("a folder to write in");
+        let directory = TempDir::new_in(place).expect("a folder");
+        let mut disk = DirectoryDisk::create(directory.path()).expect("a folder to write in");
         let options = Options::default();
         Wal::create(&mut disk, OWNER, &options, 1).expect("an empty folder");
         let (wal, _) = Wal::open(disk, OWNER, &options, 2).expect("the log just made");
-        Log { wal, next: 1, _folder: folder }
+        Log { wal, next: 1, _directory: directory }
     }
 
     /// Returns a write of the next `entries` entries.

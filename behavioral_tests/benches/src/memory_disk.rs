@@ -7,7 +7,7 @@ use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
 
 use servers::storage::files::disk::{Blank, Disk};
 
-/// A folder of files that are always durable.
+/// A directory of files that are always durable.
 #[derive(Clone, Debug, Default)]
 pub struct MemoryDisk {
     files: Arc<Mutex<Files>>,

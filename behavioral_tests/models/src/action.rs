@@ -9,12 +9,12 @@ use messages::{Message, NodeId, Term};
 use states::{Micros, Role};
 
 use crate::digest::hasher;
-use crate::node::PATIENCE;
+use crate::node::TIMEOUT;
 use crate::settings::{Operation, PreVotes, Setting};
 use crate::world::World;
 
 /// Time after which a leader gives up a change or a hand-over, in a setting where members change.
-pub(crate) const GIVES_UP: Micros = Micros(2 * PATIENCE.0);
+pub(crate) const GIVES_UP: Micros = Micros(2 * TIMEOUT.0);
 
 /// One message under way.
 #[derive(Clone, Debug, PartialEq, Eq)]

@@ -16,8 +16,8 @@ use crate::settings::Setting;
 /// A message on its way: receiver, sender's term, content.
 pub(crate) type Outgoing = (NodeId, Term, Message);
 
-/// Less than a leader's patience with a change, which is a multiple of it.
-pub(crate) const PATIENCE: Micros = Micros(1);
+/// Less than a leader's timeout for a change, which is a multiple of it.
+pub(crate) const TIMEOUT: Micros = Micros(1);
 
 /// A node of a small world.
 #[derive(Clone, Debug)]
@@ -27,7 +27,7 @@ pub struct Node {
     jobs: VecDeque<Job>,
     clock: Time,
     /// The election timeout of a leader that waits for nobody to stand: see `turn`.
-    patience: Option<Micros>,
+    timeout: Option<Micros>,
     /// A copy of the replica's log, as one slice.
     log: Vec<Entry>,
     /// Number of starts since the disk was lost; 0 if it never was.
@@ -55,17 +55,17 @@ impl Node {
         let founders = (1..=setting.voters).map(NodeId);
         let founders =
             if id.0 <= setting.voters { Membership::of(founders) } else { Membership::default() };
-        let patience = setting.changes.then_some(PATIENCE);
-        Node::boot(id, founders, setting.config(), Arc::default(), Time(0), patience, 0)
+        let timeout = setting.changes.then_some(TIMEOUT);
+        Node::launch(id, founders, setting.config(), Arc::default(), Time(0), timeout, 0)
     }
 
-    fn boot(
+    fn launch(
         id: NodeId,
         founders: Membership,
         config: Config,
         disk: Arc<Disk>,
         clock: Time,
-        patience: Option<Micros>,
+        timeout: Option<Micros>,
         starts: u64,
     ) -> Node {
         let (hard_state, entries) = (disk.hard_state, disk.entries.clone());
@@ -74,7 +74,7 @@ impl Node {
         let mut raft = Raft::new(replica, clock, WallTime(0));
         raft.finish();
         let (jobs, log) = (VecDeque::new(), Vec::new());
-        Node { raft, disk, jobs, clock, patience, log, starts, digest: 0 }.sealed()
+        Node { raft, disk, jobs, clock, timeout, log, starts, digest: 0 }.sealed()
     }
 
     /// Crashes the node and starts it again: what was not durable is lost, and so are the promises
@@ -93,7 +93,7 @@ impl Node {
     fn restart_with(&self, disk: Arc<Disk>, starts: u64) -> Node {
         let Replica { id, config, .. } = self.raft.replica.clone();
         let founders = Membership::clone(self.raft.replica.log().membership_at(LogIndex(0)));
-        Node::boot(id, founders, config, disk, self.clock, self.patience, starts)
+        Node::launch(id, founders, config, disk, self.clock, self.timeout, starts)
     }
 
     /// Gives the node one input, as a turn of its own. What must be durable first waits in the node
@@ -106,8 +106,8 @@ impl Node {
         let (mut raft, mut jobs) = (self.raft.clone(), self.jobs.clone());
         let (disk, clock) = (Arc::clone(&self.disk), self.clock);
         let election = raft.replica.config.election;
-        if let Some(patience) = self.patience.filter(|_| self.leads() && !is_election(&input)) {
-            raft.replica.config.election = patience;
+        if let Some(timeout) = self.timeout.filter(|_| self.leads() && !is_election(&input)) {
+            raft.replica.config.election = timeout;
         }
         raft.begin(clock, WallTime(0));
         raft.step(input);

@@ -16,7 +16,7 @@ use crate::world::World;
 
 /// Maximum number of steps until the nodes agree. A step delivers everything under way, or is one
 /// timeout.
-const PATIENCE: usize = 60;
+const TIMEOUT: usize = 60;
 
 /// Digests of worlds whose nodes recover. Most worlds come to one of them after a few steps.
 #[derive(Default)]
@@ -42,7 +42,7 @@ pub(crate) fn check(
     let unseen = Met::default();
     let mut stage = Stage::new(setting, &unseen, world.clone());
     let mut way = Vec::new();
-    for _ in 0..PATIENCE {
+    for _ in 0..TIMEOUT {
         if recovering.holds(&stage.world) || stage.is_settled(&core) {
             met.add(Mark::Recovered);
             recovering.0.lock().expect("no panic").extend(way);
@@ -53,7 +53,7 @@ pub(crate) fn check(
             stage.pass_time(&core);
         }
     }
-    let what = format!("no leader of {core:?} after {PATIENCE} steps without trouble");
+    let what = format!("no leader of {core:?} after {TIMEOUT} steps without trouble");
     let mut stage = Stage::new(setting, met, world);
     stage.breaks(Rule::Recovery, what);
     world = stage.world;

@@ -18,10 +18,10 @@ const QUICK: [(&str, &str); 2] = [("RAFT_HEARTBEAT", "50ms"), ("RAFT_ELECTION", 
 #[test]
 #[ignore = "slow"]
 fn what_clients_see_while_links_and_processes_fail_is_linearizable() {
-    let folder = tempfile::tempdir().expect("a folder");
+    let directory = tempfile::tempdir().expect("a folder");
     let report = chaos::run(&Plan {
         cluster: builder(3, &QUICK),
-        folder: folder.path().to_owned(),
+        directory: directory.path().to_owned(),
         seed: 1,
         time: Duration::from_secs(10),
         lease: Duration::from_millis(25),

@@ -11,7 +11,7 @@ use client::{Client, Reply};
 use testbed::links::Cut;
 
 use crate::common::cluster::{Cluster, ask, await_some, builder, bulk, ok};
-use crate::common::{PATIENCE, Process, raft};
+use crate::common::{Process, TIMEOUT, raft};
 
 fn below(bound: usize) -> usize {
     RandomState::new().hash_one(0) as usize % bound
@@ -66,7 +66,7 @@ fn write(addresses: &[String], count: &AtomicU64, is_over: &AtomicBool) {
     const SCRIPT: &str =
         "for _, key in ipairs(redis.call('keys', ARGV[1])) do redis.call('del', key) end";
     while !is_over.load(SeqCst) {
-        let Ok(mut client) = Client::connect(&addresses[below(3)], PATIENCE) else { continue };
+        let Ok(mut client) = Client::connect(&addresses[below(3)], TIMEOUT) else { continue };
         while !is_over.load(SeqCst) {
             let [key, other] = [(); 2].map(|()| format!("k{}", below(300)));
             let (number, pattern) = ((1 + below(900)).to_string(), format!("{key}?"));

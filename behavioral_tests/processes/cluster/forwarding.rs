@@ -8,7 +8,7 @@ use std::time::{Duration, Instant};
 
 use client::{Client, Reply};
 
-use crate::common::PATIENCE;
+use crate::common::TIMEOUT;
 use crate::common::cluster::{Cluster, await_some, bulk, is_refused, is_uncertain, ok};
 
 /// Starts a cluster whose timeouts are so long that no reply is uncertain on a slow machine.
@@ -37,7 +37,7 @@ fn what_was_written_through_any_node_is_read_through_every_node() {
 /// Sends all commands in one write, and meanwhile reads `replies` bytes of replies.
 fn pipeline(address: &str, commands: &[u8], replies: usize) -> Vec<u8> {
     let mut stream = TcpStream::connect(address).expect("it listens");
-    stream.set_read_timeout(Some(PATIENCE)).expect("a time-out");
+    stream.set_read_timeout(Some(TIMEOUT)).expect("a time-out");
     let mut got = vec![0; replies];
     thread::scope(|scope| {
         let mut writer = stream.try_clone().expect("a second handle");

@@ -11,7 +11,7 @@ use client::{Client, Reply};
 use crate::common::application::also_embedded;
 use crate::common::cluster::{Cluster, await_some, bulk, ok};
 use crate::common::load::{Load, Size};
-use crate::common::{PATIENCE, raft};
+use crate::common::{TIMEOUT, raft};
 
 const OFTEN: (&str, &str) = ("RAFT_STORAGE_VERIFY", "1s");
 /// It is written in two halves, so that no log entry has it as a whole.
@@ -66,8 +66,8 @@ fn flip_in_memory(cluster: &mut Cluster, node: usize) {
     assert!(flipped > 0, "the value is somewhere");
 }
 
-fn files(folder: &Path, ending: &str) -> Vec<PathBuf> {
-    let all = fs::read_dir(folder).expect("a folder").map(|file| file.expect("a file").path());
+fn files(directory: &Path, ending: &str) -> Vec<PathBuf> {
+    let all = fs::read_dir(directory).expect("a folder").map(|file| file.expect("a file").path());
     all.filter(|path| path.to_string_lossy().ends_with(ending)).collect()
 }
 
@@ -79,7 +79,7 @@ fn flip_on_disk(cluster: &Cluster, node: usize, ending: &str, text: &str) {
 }
 
 fn local_read(cluster: &Cluster, node: usize, key: &str) -> Option<Reply> {
-    let mut client = Client::connect(&cluster.data_address(node), PATIENCE).ok()?;
+    let mut client = Client::connect(&cluster.data_address(node), TIMEOUT).ok()?;
     client.call(&["READONLY"]).and_then(|_| client.call(&["GET", key])).ok()
 }
 

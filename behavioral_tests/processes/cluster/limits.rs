@@ -27,10 +27,10 @@ pub fn await_limit(cluster: &Cluster, node: usize, bytes: u64) {
     await_some("the limit", || (cluster.info(node).number("maxmemory") == bytes).then_some(()));
 }
 
-/// Starts three nodes as after `ulimit -d` of 256 MiB. Their program lies in the folder.
+/// Starts three nodes as after `ulimit -d` of 256 MiB. Their program lies in the directory.
 fn capped() -> (Cluster, tempfile::TempDir) {
-    let folder = tempfile::tempdir().unwrap();
-    let program = folder.path().join("raft");
+    let directory = tempfile::tempdir().unwrap();
+    let program = directory.path().join("raft");
     let script =
         format!("#!/bin/sh\nulimit -d 262144\nexec '{}' \"$@\"\n", env!("CARGO_BIN_EXE_raft"));
     fs::write(&program, script).unwrap();
@@ -39,7 +39,7 @@ fn capped() -> (Cluster, tempfile::TempDir) {
         Cluster::create(&builder(3, &[("RAFT_CLIENT_TIMEOUT", "15s")]).program(&program));
     cluster.start_all();
     await_limit(&cluster, 1, 24 * MIB);
-    (cluster, folder)
+    (cluster, directory)
 }
 
 #[test]
@@ -177,7 +177,7 @@ fn clients_that_leave_their_replies_unread_are_disconnected_when_buffers_are_ful
 #[ignore = "takes half a minute"]
 fn small_nodes_live_through_requests_at_the_borders_and_restarts() {
     let number = |name, usual| env::var(name).map_or(usual, |text| text.parse().unwrap());
-    let (mut cluster, folder) = capped();
+    let (mut cluster, directory) = capped();
     let mut random = StdRng::seed_from_u64(number("TEST_SEED", 1));
     let (end, mut count) = (Instant::now() + Duration::from_secs(number("TEST_SECONDS", 20)), 0);
     while Instant::now() < end {
@@ -202,7 +202,7 @@ fn small_nodes_live_through_requests_at_the_borders_and_restarts() {
     cluster.ask(1, &["config", "set", "maxmemory", "1gb"]);
     let digests = await_some("backups at one position", || {
         let backups = [1, 2, 3].map(|node| {
-            let file = folder.path().join(format!("{node}-{}", random.random::<u64>()));
+            let file = directory.path().join(format!("{node}-{}", random.random::<u64>()));
             let output = raft()
                 .arg("backup")
                 .arg(file)

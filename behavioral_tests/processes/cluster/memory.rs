@@ -9,10 +9,10 @@ use client::{Client, Reply};
 use super::limits::{MIB, await_limit, is_error};
 use super::sentinel::sentinel;
 use crate::common::cluster::{Cluster, ask, await_some, ok};
-use crate::common::{PATIENCE, raft};
+use crate::common::{TIMEOUT, raft};
 
 const SMALL: (&str, &str) = ("RAFT_MEMORY", "256MiB");
-const PATIENT: (&str, &str) = ("RAFT_CLIENT_TIMEOUT", "15s");
+const LONG_TIMEOUTS: (&str, &str) = ("RAFT_CLIENT_TIMEOUT", "15s");
 
 fn resident(cluster: &mut Cluster, node: usize) -> u64 {
     let status = fs::read_to_string(format!("/proc/{}/status", cluster.node(node).pid().unwrap()));
@@ -29,7 +29,8 @@ fn with_names(head: &str, count: usize, name: &str, tail: &str) -> Vec<String> {
 
 /// Fills a cache until its third node, which is too small for `maxmemory`, is under pressure.
 fn under_pressure() -> Cluster {
-    let limit = [("RAFT_MAXMEMORY", "1GiB"), ("RAFT_MAXMEMORY_POLICY", "allkeys-random"), PATIENT];
+    let limit =
+        [("RAFT_MAXMEMORY", "1GiB"), ("RAFT_MAXMEMORY_POLICY", "allkeys-random"), LONG_TIMEOUTS];
     let mut cluster = Cluster::found(3, &limit);
     cluster.set(3, "RAFT_MEMORY", "96MiB");
     cluster.start_all();
@@ -98,7 +99,7 @@ fn a_limit_that_changes_is_followed() {
 #[cfg_attr(not(target_os = "linux"), ignore = "needs /proc")]
 #[cfg_attr(target_os = "linux", ignore = "slow")]
 fn the_holes_between_values_are_given_back_also_after_a_snapshot_was_installed() {
-    let mut cluster = Cluster::start_new(3, &[PATIENT]);
+    let mut cluster = Cluster::start_new(3, &[LONG_TIMEOUTS]);
     let for_each = |cluster: &Cluster, body: &str| {
         let script =
             format!("local v = ('x'):rep(2000) for n = ARGV[1], ARGV[1] + 999 do {body} end");
@@ -149,7 +150,7 @@ fn an_idle_connection_takes_at_most_10_kib() {
 #[test]
 #[ignore = "slow"]
 fn waiters_subscribers_and_trackers_share_the_memory_of_clients() {
-    let cluster = Cluster::start_new(1, &[SMALL, PATIENT]);
+    let cluster = Cluster::start_new(1, &[SMALL, LONG_TIMEOUTS]);
     let is_refused = |words: &[String]| is_error(&cluster.client(1).call(words).unwrap(), "OOM");
     assert!(is_refused(&with_names("blpop", 100_000, "k", "0.01")));
     assert!(is_refused(&with_names("unsubscribe", 100_000, "c", "")));
@@ -196,7 +197,7 @@ fn clients_without_a_login_get_little_memory_on_both_ports() {
     for (address, request) in requests {
         let mut strangers = Vec::from_iter((0..60).map(|_| TcpStream::connect(&address).unwrap()));
         for stream in &mut strangers {
-            stream.set_write_timeout(Some(PATIENCE)).unwrap();
+            stream.set_write_timeout(Some(TIMEOUT)).unwrap();
             drop(stream.write_all(request.as_bytes()));
             stream.set_nonblocking(true).unwrap();
         }

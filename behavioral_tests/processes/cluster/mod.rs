@@ -22,6 +22,6 @@ mod restarts;
 mod sentinel;
 mod snapshots;
 mod tcp;
-mod troubles;
 mod typed_transactions;
+mod warnings;
 mod watching;

@@ -3,7 +3,7 @@
 use std::io::Read;
 use std::net::{TcpListener, TcpStream};
 
-use crate::common::PATIENCE;
+use crate::common::TIMEOUT;
 use crate::common::cluster::{Cluster, await_some};
 use crate::common::http::{exchange, get, metric, monitored};
 
@@ -65,7 +65,7 @@ fn bad_requests_and_idle_connections_keep_no_probe_out() {
     assert_eq!(get(http(1), &"/".repeat(20_000)).0, 431);
     assert_eq!(exchange(http(1), "POST /metrics HTTP/1.1\r\n\r\n").0, 405);
     assert_eq!(exchange(http(1), "*1\r\n$4\r\nPING\r\n").0, 400);
-    idle[99].set_read_timeout(Some(PATIENCE)).expect("a time-out");
+    idle[99].set_read_timeout(Some(TIMEOUT)).expect("a time-out");
     assert_eq!((&idle[99]).read(&mut [0]).ok(), Some(0), "none stays for ever");
 }
 

@@ -123,7 +123,7 @@ fn a_node_drops_its_old_data_before_it_loads_the_leaders() {
 #[cfg_attr(not(target_os = "linux"), ignore = "needs /proc")]
 #[cfg_attr(target_os = "linux", ignore = "slow")]
 fn a_backup_is_made_and_restored_in_less_memory_than_its_data() {
-    let (cluster, folder) = (Cluster::start_new(1, &[]), tempfile::tempdir().unwrap());
+    let (cluster, directory) = (Cluster::start_new(1, &[]), tempfile::tempdir().unwrap());
     fill(&cluster, 1, 128);
     let script = "for db = 0, 2 do redis.call('select', db) for i = 1, 200 do
         redis.call('hset', 'large', i, ('x'):rep(1000)) redis.call('xadd', 'stream', '*', i, ('x'):rep(1000))
@@ -132,7 +132,7 @@ fn a_backup_is_made_and_restored_in_less_memory_than_its_data() {
     // Returns what it says of the keys, and the most memory that it had.
     let run = |line: &str| {
         let mut command = raft();
-        command.args(line.split(' ')).env("RAFT_AT", cluster.address(1)).current_dir(&folder);
+        command.args(line.split(' ')).env("RAFT_AT", cluster.address(1)).current_dir(&directory);
         let (said, most) = measure(&mut command);
         assert!(said.contains(" 4702 keys "), "{line}: {said}");
         (said.split_once("digest ").expect("a digest").1[..16].to_owned(), most)
@@ -143,7 +143,8 @@ fn a_backup_is_made_and_restored_in_less_memory_than_its_data() {
     let (digest, most) = run(&format!("restore file loaded --keys * {members}"));
     assert!(most > 128 * MIB, "this one holds all keys");
     assert!(made.iter().all(|it| it.0 == digest && it.1 < 96 * MIB), "{made:?}, not {digest}");
-    let files = folder.path().join("new/n1").read_dir().unwrap().map(|file| file.unwrap().path());
+    let files =
+        directory.path().join("new/n1").read_dir().unwrap().map(|file| file.unwrap().path());
     let snapshot = files.filter(|file| file.extension() == Some("snap".as_ref()));
     assert!(outcome(raft().arg("inspect").args(snapshot)).1.contains(&digest));
 }
@@ -178,8 +179,8 @@ fn a_log_that_is_larger_than_the_memory_is_replayed_inspected_and_recovered() {
     let counts = Vec::from_iter(listed.lines().filter(|line| line.ends_with("INCR count")));
     assert_eq!(counts.len(), 192);
     let (until, _) = counts[140].split_once(' ').unwrap();
-    let (folder, mut recover) = (tempfile::tempdir().unwrap(), raft());
-    recover.arg("recover").arg(folder.path().join("new")).arg("--from").arg(cluster.data(1));
+    let (directory, mut recover) = (tempfile::tempdir().unwrap(), raft());
+    recover.arg("recover").arg(directory.path().join("new")).arg("--from").arg(cluster.data(1));
     let (said, recovering) =
         measure(recover.args(["--members", &cluster.address(1), "--until", until]));
     assert!(said.contains(&format!(": 2 keys up to {until},")), "{said}");

@@ -4,7 +4,7 @@ use std::io::{ErrorKind, Read, Write};
 use std::net::TcpStream;
 
 use super::limits::is_error;
-use crate::common::PATIENCE;
+use crate::common::TIMEOUT;
 use crate::common::cluster::{Cluster, ask, ok};
 
 struct Listener(TcpStream);
@@ -12,7 +12,7 @@ struct Listener(TcpStream);
 impl Listener {
     fn new(cluster: &Cluster, node: usize, user: &str) -> Listener {
         let mut listener = Listener(TcpStream::connect(cluster.address(node)).unwrap());
-        listener.0.set_read_timeout(Some(PATIENCE)).unwrap();
+        listener.0.set_read_timeout(Some(TIMEOUT)).unwrap();
         listener.send(&format!("hello 3 auth {user} pw"), "modules");
         listener
     }

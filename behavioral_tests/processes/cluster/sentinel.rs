@@ -8,7 +8,7 @@ use std::time::{Duration, Instant};
 use client::{Client, Reply};
 
 use crate::common::cluster::{Cluster, ask, await_some, bulk, ok};
-use crate::common::{PATIENCE, Ports};
+use crate::common::{Ports, TIMEOUT};
 
 /// The address at which a node answers as a sentinel.
 pub fn sentinel(cluster: &Cluster, node: usize) -> String {
@@ -23,7 +23,7 @@ fn host_and_port(address: &str) -> Reply {
 }
 
 fn connect(address: &str) -> Client {
-    Client::connect(address, PATIENCE).expect("it listens")
+    Client::connect(address, TIMEOUT).expect("it listens")
 }
 
 fn text(reply: &Reply) -> String {
@@ -57,7 +57,7 @@ fn described(address: &str, which: &str) -> BTreeMap<String, BTreeMap<String, St
 /// Subscribes to channels, and returns the lines that follow.
 fn subscribe(address: &str, command: &str) -> impl Iterator<Item = String> + use<> {
     let mut stream = TcpStream::connect(address).expect("it listens");
-    stream.set_read_timeout(Some(PATIENCE)).expect("a time-out");
+    stream.set_read_timeout(Some(TIMEOUT)).expect("a time-out");
     stream.write_all(format!("{command}\r\n").as_bytes()).expect("sent");
     let mut lines = BufReader::new(stream).lines().map(|line| line.expect("a line in time"));
     assert_eq!(lines.by_ref().take(6).last().as_deref(), Some(":1"), "subscribed");
@@ -76,7 +76,7 @@ fn every_node_names_the_leader_and_the_others() {
     let cluster = Cluster::start_new(3, &[]);
     let leader = cluster.leader();
     for node in cluster.all() {
-        let mut client = Client::connect(&sentinel(&cluster, node), PATIENCE).expect("it listens");
+        let mut client = Client::connect(&sentinel(&cluster, node), TIMEOUT).expect("it listens");
         let mut says = |words: &[&str]| ask(&mut client, words);
         let named = host_and_port(&cluster.address(leader));
         assert_eq!(says(&["SENTINEL", "get-master-addr-by-name", "mymaster"]), named);
@@ -130,7 +130,7 @@ fn a_new_leader_is_announced() {
 fn a_node_without_a_majority_waits_for_an_election_and_then_names_nobody() {
     let mut cluster = Cluster::start_new(3, &[]);
     let leader = cluster.leader();
-    let mut client = Client::connect(&sentinel(&cluster, leader), PATIENCE).expect("it listens");
+    let mut client = Client::connect(&sentinel(&cluster, leader), TIMEOUT).expect("it listens");
     let question = ["SENTINEL", "get-master-addr-by-name", "mymaster"];
     assert_eq!(ask(&mut client, &question), host_and_port(&cluster.address(leader)));
     leave_alone(&mut cluster, leader);

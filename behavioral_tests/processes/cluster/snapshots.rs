@@ -12,12 +12,12 @@ use rand::rngs::StdRng;
 use rand::{RngExt, SeedableRng};
 use testbed::links::Cut;
 
-use crate::common::PATIENCE;
+use crate::common::TIMEOUT;
 use crate::common::cluster::{Cluster, await_some, builder};
 use crate::common::load::{Load, Size};
 
-/// Interval between two checks of a folder.
-const LOOK: Duration = Duration::from_millis(1);
+/// Interval between two checks of a directory.
+const POLL_INTERVAL: Duration = Duration::from_millis(1);
 /// Minimum time for which connections are interrupted, in milliseconds.
 const BROKEN_MILLIS: u64 = 300;
 
@@ -150,8 +150,8 @@ impl Behind {
         self.load.set_heavy(false);
         await_some("no other snapshot is due soon", || {
             let grown = self.cluster.info(self.leader).number("raft_log_since_snapshot");
-            let folder = fs::read_dir(self.cluster.data(self.leader)).expect("a folder");
-            let names = folder.map(|entry| entry.expect("an entry").file_name());
+            let directory = fs::read_dir(self.cluster.data(self.leader)).expect("a folder");
+            let names = directory.map(|entry| entry.expect("an entry").file_name());
             let taking = names.into_iter().any(|name| name.to_string_lossy().starts_with("taken-"));
             let soon = grown >= THRESHOLD / 4 * 3;
             self.load.set_heavy(soon && !taking); // reach that snapshot fast, and wait for it
@@ -188,8 +188,8 @@ impl Behind {
                 None if whole.is_some() => return None,
                 None => {}
             }
-            assert!(start.elapsed() < PATIENCE, "never {part} of {whole:?}");
-            thread::sleep(LOOK);
+            assert!(start.elapsed() < TIMEOUT, "never {part} of {whole:?}");
+            thread::sleep(POLL_INTERVAL);
         }
     }
 

@@ -4,7 +4,7 @@
 use client::{Client, Reply};
 
 use crate::common::cluster::{Cluster, ask, await_some, bulk, ok};
-use crate::common::{PATIENCE, Ports, Process, raft};
+use crate::common::{Ports, Process, TIMEOUT, raft};
 
 /// Increments a counter through the leader, and checks its new value.
 fn incr(cluster: &Cluster, value: i64) {
@@ -74,18 +74,18 @@ fn a_node_with_another_transport_is_left_out_and_does_no_harm() {
 /// `raft init --transport` writes the transport to the configuration files.
 #[test]
 fn the_transport_is_chosen_at_creation() {
-    let folder = tempfile::tempdir().expect("a folder");
+    let directory = tempfile::tempdir().expect("a folder");
     let ports = Ports::claim(10).expect("free ports");
     let mut init = raft();
-    init.arg("init").arg(folder.path()).args(["--members", &ports.address(0).to_string()]);
+    init.arg("init").arg(directory.path()).args(["--members", &ports.address(0).to_string()]);
     let output = init.args(["--transport", "tcp"]).output().expect("it runs");
     assert!(output.status.success(), "{output:?}");
-    let file = folder.path().join("n1.toml");
+    let file = directory.path().join("n1.toml");
     let text = std::fs::read_to_string(&file).expect("a file");
     assert!(text.contains("\ntransport = \"tcp\"\n"), "{text}");
     let mut node = Process::start(raft().arg("serve").arg("--config").arg(&file));
     node.log_where(|line| line.contains(" ready: "));
-    let mut client = Client::connect(&ports.address(0).to_string(), PATIENCE).expect("it listens");
+    let mut client = Client::connect(&ports.address(0).to_string(), TIMEOUT).expect("it listens");
     assert_eq!(ask(&mut client, &["SET", "key", "1"]), ok());
 }
 

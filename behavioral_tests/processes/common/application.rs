@@ -12,7 +12,7 @@ use std::process::Command;
 
 use config::Address;
 use config::create::SENTINEL_PORT_OFFSET;
-use servers::storage::{FolderDisk, application};
+use servers::storage::{DirectoryDisk, application};
 
 use super::{raft, raft_at};
 
@@ -69,7 +69,8 @@ pub fn serve() -> Command {
 /// Gives the application a directory that `raft init` has just created.
 pub fn adopt_directory(data: &Path) {
     if is_embedded() {
-        application::mark(&mut FolderDisk::open(data).expect("a directory"), NAME).expect("a file");
+        application::mark(&mut DirectoryDisk::open(data).expect("a directory"), NAME)
+            .expect("a file");
     }
 }
 

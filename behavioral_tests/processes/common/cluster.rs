@@ -12,13 +12,13 @@ use client::{Client, Reply};
 use testbed::{Builder, view};
 
 use super::application::{self, data_address, is_embedded};
-use super::{PATIENCE, raft};
+use super::{TIMEOUT, raft};
 
 /// The timing of every cluster that asks for no other: a busy machine causes no election.
 pub const CALM: [(&str, &str); 2] = [("RAFT_HEARTBEAT", "100ms"), ("RAFT_ELECTION", "1s")];
 
 /// Interval between two checks of an awaited condition.
-const LOOK: Duration = Duration::from_millis(10);
+const POLL_INTERVAL: Duration = Duration::from_millis(10);
 
 /// A cluster whose nodes are numbered from 1.
 pub struct Cluster {
@@ -34,11 +34,7 @@ pub struct Info(view::Info);
 /// the settings say otherwise.
 pub fn builder(nodes: usize, settings: &[(&'static str, &'static str)]) -> Builder {
     let program = Path::new(env!("CARGO_BIN_EXE_raft"));
-    Builder::new(nodes as u16)
-        .program(program)
-        .patience(PATIENCE)
-        .settings(&CALM)
-        .settings(settings)
+    Builder::new(nodes as u16).program(program).patience(TIMEOUT).settings(&CALM).settings(settings)
 }
 
 impl Cluster {
@@ -136,7 +132,7 @@ impl Cluster {
 
     /// Waits until a node has ended. Returns its exit code, `None` if a signal ended it.
     pub fn exit_code(&mut self, node: usize) -> Option<i32> {
-        self.node(node).wait(PATIENCE).expect("a child").expect("it ends").code()
+        self.node(node).wait(TIMEOUT).expect("a child").expect("it ends").code()
     }
 
     /// Pauses a node with SIGSTOP.
@@ -167,14 +163,14 @@ impl Cluster {
             }
             assert_eq!(ended, None);
             let log = log.join("\n");
-            assert!(start.elapsed() < PATIENCE, "node {node} never logs the expected line:\n{log}");
-            thread::sleep(LOOK);
+            assert!(start.elapsed() < TIMEOUT, "node {node} never logs the expected line:\n{log}");
+            thread::sleep(POLL_INTERVAL);
         }
     }
 
     /// Opens a client connection to a node.
     pub fn client(&self, node: usize) -> Client {
-        Client::connect(&self.data_address(node), PATIENCE).expect("it listens")
+        Client::connect(&self.data_address(node), TIMEOUT).expect("it listens")
     }
 
     /// Returns a node's `INFO`.
@@ -306,15 +302,15 @@ impl Info {
     }
 }
 
-/// Calls `look` until it returns a value. Panics after [`PATIENCE`], naming `what`.
+/// Calls `look` until it returns a value. Panics after [`TIMEOUT`], naming `what`.
 pub fn await_some<T>(what: &str, mut look: impl FnMut() -> Option<T>) -> T {
     let start = Instant::now();
     loop {
         if let Some(found) = look() {
             return found;
         }
-        assert!(start.elapsed() < PATIENCE, "never: {what}");
-        thread::sleep(LOOK);
+        assert!(start.elapsed() < TIMEOUT, "never: {what}");
+        thread::sleep(POLL_INTERVAL);
     }
 }
 
@@ -326,7 +322,7 @@ pub fn ask(client: &mut Client, words: &[&str]) -> Reply {
         if !is_refused(&reply) {
             return reply;
         }
-        assert!(start.elapsed() < PATIENCE, "refused all the time: {reply:?}");
+        assert!(start.elapsed() < TIMEOUT, "refused all the time: {reply:?}");
     }
 }
 

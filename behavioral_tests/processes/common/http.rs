@@ -4,7 +4,7 @@ use std::io::{Read, Write};
 use std::net::{SocketAddr, TcpStream};
 
 use super::cluster::Cluster;
-use super::{PATIENCE, Ports};
+use super::{Ports, TIMEOUT};
 
 /// Starts a cluster. The function returns a node's `http.listen`.
 pub fn monitored(nodes: usize) -> (Cluster, impl Fn(usize) -> SocketAddr) {
@@ -22,7 +22,7 @@ pub fn monitored(nodes: usize) -> (Cluster, impl Fn(usize) -> SocketAddr) {
 /// Sends a request, and returns the response's status and body.
 pub fn exchange(address: SocketAddr, request: &str) -> (u16, String) {
     let mut stream = TcpStream::connect(address).expect("it listens");
-    stream.set_read_timeout(Some(PATIENCE)).expect("a time-out");
+    stream.set_read_timeout(Some(TIMEOUT)).expect("a time-out");
     stream.write_all(request.as_bytes()).expect("sent");
     let mut response = String::new();
     stream.read_to_string(&mut response).expect("a response");

@@ -8,7 +8,7 @@ use linearizability::kv::Command;
 use testbed::history::{Connection, History, Outcome};
 use testbed::load::{self, Mix, Plan, Report};
 
-use super::PATIENCE;
+use super::TIMEOUT;
 use super::cluster::Cluster;
 
 /// Operations per second: enough to grow the log fast, few enough that the whole history can be
@@ -42,7 +42,7 @@ impl Load {
         let Size { clients, keys, bytes } = size;
         let (history, plan) = (History::new(), Plan::new(Mix::Increments, "load", keys));
         send(&history, &cluster.data_address(nodes[0]), bytes, &plan.keys.fill());
-        let plan = Plan { clients, rate: Some(RATE), padding: bytes, patience: PATIENCE, ..plan };
+        let plan = Plan { clients, rate: Some(RATE), padding: bytes, patience: TIMEOUT, ..plan };
         let addresses = nodes.iter().map(|node| cluster.data_address(*node)).collect();
         Load { load: load::Load::start(&history, addresses, plan), history, bytes }
     }
@@ -76,7 +76,7 @@ impl Load {
 
 /// Sends commands, and repeats each [`AT_ONCE`] of them until all are answered.
 fn send(history: &Arc<History>, address: &str, bytes: usize, commands: &[Command]) {
-    let connection = Connection::open(history, address, PATIENCE).expect("it listens");
+    let connection = Connection::open(history, address, TIMEOUT).expect("it listens");
     let mut connection = connection.padded(bytes);
     for some in commands.chunks(AT_ONCE) {
         super::cluster::await_some("answers", || {

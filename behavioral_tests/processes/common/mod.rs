@@ -23,7 +23,7 @@ use testbed::os::ProcessHandle;
 pub use testbed::ports::Ports;
 
 /// Time limit for any single step, long enough for a machine that is busy with other tests.
-pub const PATIENCE: Duration = Duration::from_secs(30);
+pub const TIMEOUT: Duration = Duration::from_secs(30);
 
 /// The end of the line that `raft --version` prints.
 pub const BUILD: &str = if cfg!(debug_assertions) { " (debug build)" } else { "" };
@@ -55,18 +55,18 @@ pub fn of_a_terminal(command: &Command) -> Command {
     }
     within.arg(command.get_program()).args(command.get_args());
     within.envs(command.get_envs().filter_map(|(name, value)| Some((name, value?))));
-    if let Some(folder) = command.get_current_dir() {
-        within.current_dir(folder);
+    if let Some(directory) = command.get_current_dir() {
+        within.current_dir(directory);
     }
     within.stdin(Stdio::null()).stdout(Stdio::piped()).stderr(Stdio::piped());
     within
 }
 
-/// Creates a cluster in a folder with `raft init`.
-pub fn init(folder: &Path, ports: &Ports, nodes: u16) {
+/// Creates a cluster in a directory with `raft init`.
+pub fn init(directory: &Path, ports: &Ports, nodes: u16) {
     let members: Vec<String> = (0..nodes).map(|number| ports.address(number).to_string()).collect();
     let mut command = raft();
-    command.arg("init").arg(folder).args(["--members", &members.join(",")]);
+    command.arg("init").arg(directory).args(["--members", &members.join(",")]);
     let output = command.output().expect("it runs");
     assert!(output.status.success(), "{output:?}");
 }
@@ -108,7 +108,7 @@ impl Process {
 
     /// Returns the next line of stdout, `None` after the last.
     pub fn line(&mut self) -> Option<String> {
-        self.line_within(PATIENCE)
+        self.line_within(TIMEOUT)
     }
 
     pub fn line_within(&mut self, time: Duration) -> Option<String> {
@@ -129,7 +129,7 @@ impl Process {
             if accepts(&line) {
                 return line;
             }
-            assert!(start.elapsed() < PATIENCE, "not the line\n{}", self.last_words());
+            assert!(start.elapsed() < TIMEOUT, "not the line\n{}", self.last_words());
         }
         panic!("it ended before the line\n{}", self.last_words());
     }
@@ -143,7 +143,7 @@ impl Process {
     pub fn log_where(&mut self, accepts: impl Fn(&str) -> bool) -> String {
         let start = Instant::now();
         loop {
-            match self.errors.recv_timeout(PATIENCE) {
+            match self.errors.recv_timeout(TIMEOUT) {
                 Ok(line) => {
                     self.logged.push(line.clone());
                     if accepts(&line) {
@@ -152,7 +152,7 @@ impl Process {
                 }
                 Err(_) => panic!("not the line\n{}", self.last_words()),
             }
-            assert!(start.elapsed() < PATIENCE, "not the line\n{}", self.last_words());
+            assert!(start.elapsed() < TIMEOUT, "not the line\n{}", self.last_words());
         }
     }
 
@@ -187,7 +187,7 @@ impl Process {
 
     /// Waits until the process has ended. Returns its exit code, `None` if a signal ended it.
     pub fn exit_code(&mut self) -> Option<i32> {
-        assert!(handle(self.pid()).ends_within(PATIENCE), "it never ends\n{}", self.last_words());
+        assert!(handle(self.pid()).ends_within(TIMEOUT), "it never ends\n{}", self.last_words());
         self.child.wait().expect("it is a child").code()
     }
 

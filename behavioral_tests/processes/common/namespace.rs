@@ -22,12 +22,12 @@ pub fn is_inside(kinds: &[&str]) -> bool {
         return true;
     }
     let test = this_test();
-    let folder = tempfile::tempdir().expect("a folder");
+    let directory = tempfile::tempdir().expect("a folder");
     let mut command = Command::new("unshare");
     command.args(["--user", "--map-root-user", "--mount", "--kill-child", "--fork"]).args(kinds);
     command.arg("--").arg(std::env::current_exe().expect("a test"));
     command.args(["--exact", &test, "--include-ignored", "--nocapture"]);
-    command.env(INSIDE, "1").env("TMPDIR", folder.path());
+    command.env(INSIDE, "1").env("TMPDIR", directory.path());
     let status = command.status().expect("unshare runs");
     assert!(status.success(), "{test}: {status}: it fails, or may not make user namespaces");
     false

@@ -11,7 +11,7 @@ use rustix::fs::{Mode, OFlags, open};
 use rustix::process::{Pid, Signal, kill_process};
 use rustix::pty::{grantpt, ptsname, unlockpt};
 
-use super::PATIENCE;
+use super::TIMEOUT;
 
 /// A program on a pseudo-terminal of its own. It is killed when this is dropped.
 pub struct Terminal {
@@ -60,7 +60,7 @@ impl Terminal {
                 self.shown.drain(..at + text.len());
                 return;
             }
-            let left = PATIENCE.saturating_sub(start.elapsed());
+            let left = TIMEOUT.saturating_sub(start.elapsed());
             let more = self.screen.recv_timeout(left);
             let more = more.unwrap_or_else(|_| panic!("no {text:?} in {:?}", self.shown));
             self.shown.push_str(&String::from_utf8_lossy(&more));

@@ -11,7 +11,7 @@ use moving::link::Phase;
 use super::link::{addresses, is_error, link_of};
 use super::redis::Redis;
 use crate::common::cluster::{CALM, Cluster, ask, await_some, bulk, ok};
-use crate::common::{PATIENCE, Ports, Process, raft};
+use crate::common::{Ports, Process, TIMEOUT, raft};
 use crate::program::output::{done, failed};
 
 fn import(cluster: &Cluster, path: impl AsRef<Path>) -> Command {
@@ -35,10 +35,10 @@ fn refused(command: &mut Command, code: i32, parts: &[&str]) {
 
 #[test]
 fn files_come_in_whole_or_not_at_all() {
-    let (cluster, folder) = (Cluster::start_new(3, &[]), tempfile::tempdir().unwrap());
+    let (cluster, directory) = (Cluster::start_new(3, &[]), tempfile::tempdir().unwrap());
     let file = |name: &str, bytes: &[u8]| {
-        fs::write(folder.path().join(name), bytes).unwrap();
-        folder.path().join(name)
+        fs::write(directory.path().join(name), bytes).unwrap();
+        directory.path().join(name)
     };
     let good = commands("SET k 5 PXAT 1; INCR k; PERSIST k; SELECT 2; RPUSH l a b");
     let (cut, good) = (file("cut.aof", &good[..good.len() - 3]), file("good.aof", &good));
@@ -66,7 +66,7 @@ fn files_come_in_whole_or_not_at_all() {
 #[test]
 #[ignore = "slow"]
 fn after_a_killed_import_nothing_is_served_and_the_same_command_goes_on() {
-    let (cluster, folder) = (Cluster::start_new(1, &[]), tempfile::tempdir().unwrap());
+    let (cluster, directory) = (Cluster::start_new(1, &[]), tempfile::tempdir().unwrap());
     let all = commands(&["INCR n"; 60_000].join("; "));
     let start = || {
         let mut process = Process::start(import(&cluster, "-").stdin(Stdio::piped()));
@@ -80,7 +80,7 @@ fn after_a_killed_import_nothing_is_served_and_the_same_command_goes_on() {
     let info = cluster.info(1);
     assert_eq!(info.number("loading"), 1);
     assert!(info.text("raft_trouble0").contains("start it again"));
-    let backup = folder.path().join("backup");
+    let backup = directory.path().join("backup");
     refused(raft().arg("backup").arg(&backup).args(["--at", &cluster.address(1)]), 65, &["half"]);
     assert!(!backup.exists());
 
@@ -92,8 +92,8 @@ fn after_a_killed_import_nothing_is_served_and_the_same_command_goes_on() {
 
 #[test]
 fn a_cluster_that_is_restored_from_one_with_a_link_takes_writes() {
-    let (cluster, folder) = (Cluster::start_new(1, &[]), tempfile::tempdir().unwrap());
-    let (backup, new) = (folder.path().join("backup"), folder.path().join("new"));
+    let (cluster, directory) = (Cluster::start_new(1, &[]), tempfile::tempdir().unwrap());
+    let (backup, new) = (directory.path().join("backup"), directory.path().join("new"));
     link_of(&cluster).fence().unwrap();
     done(&raft().arg("backup").arg(&backup).args(["--at", &cluster.address(1)]).output().unwrap());
     let ports = Ports::claim(1).unwrap();
@@ -109,7 +109,7 @@ fn a_cluster_that_is_restored_from_one_with_a_link_takes_writes() {
     let mut node =
         Process::start(raft().envs(CALM).args(["serve", "--config"]).arg(new.join("n1.toml")));
     node.log_where(|line| line.contains(" ready: "));
-    assert_eq!(ask(&mut Client::connect(&address, PATIENCE).unwrap(), &["set", "a", "1"]), ok());
+    assert_eq!(ask(&mut Client::connect(&address, TIMEOUT).unwrap(), &["set", "a", "1"]), ok());
     assert_eq!(link_of(&cluster).status().unwrap().phase, Phase::Fenced);
 }
 

@@ -55,7 +55,7 @@ fn moves_with_users_and_functions(name: &str, rules: &str, lua: Option<&str>) {
     let late = "acl setuser late on >pw ~* +get +raft.status";
     run(&mut it.cluster.client(1), &["auth s3cret", late, "set new 1"]);
     let mut back = it.command(&["--back", "--yes", LONG, "--users", "--save", "old.rdb"]);
-    back.env("RAFT_PASSWORD", "s3cret").current_dir(it.redis.folder());
+    back.env("RAFT_PASSWORD", "s3cret").current_dir(it.redis.directory());
     ends_with(&mut back, 1, &["set masterauth"]);
     run(&mut it.redis.client(), &["config set masterauth s3cret"]);
     ends_with(&mut back, 0, &["\"+raft.status\"", "Switched"]);
@@ -95,7 +95,7 @@ fn the_way_back_is_checked_before_the_old_server_drops_its_data() {
     let (redis, cluster) = (Redis::start(&["--databases", "2"]), Cluster::start_new(1, &[]));
     run(&mut redis.client(), &["set old 1", "config set maxmemory 4mb"]);
     let mut back = command("switch", &redis.url(), &cluster);
-    back.args(["--back", "--yes", LONG, "--save", "old.rdb"]).current_dir(redis.folder());
+    back.args(["--back", "--yes", LONG, "--save", "old.rdb"]).current_dir(redis.directory());
     let library = load("server.register_function('one', function() end)");
     for (lines, why) in [
         (["select 2", "set a 1"], "keys in database 2"),
@@ -108,14 +108,14 @@ fn the_way_back_is_checked_before_the_old_server_drops_its_data() {
     }
     // As after an attempt at which it could not log in.
     run(&mut cluster.client(1), &["function flush"]);
-    fs::write(redis.folder().join("old.rdb"), "saved").unwrap();
+    fs::write(redis.directory().join("old.rdb"), "saved").unwrap();
     let attach = format!("replicaof {}", cluster.address(1).replace(':', " "));
     run(&mut redis.client(), &["config set masteruser nobody masterauth wrong", &attach]);
     let mut again = Process::start(&mut back);
     again.log_where(|line| line.contains("kept from the last attempt"));
     run(&mut redis.client(), &["config set masteruser default"]);
     assert_eq!(again.exit_code(), Some(0));
-    assert_eq!(fs::read(redis.folder().join("old.rdb")).unwrap(), b"saved");
+    assert_eq!(fs::read(redis.directory().join("old.rdb")).unwrap(), b"saved");
 }
 
 #[test]
@@ -130,7 +130,7 @@ fn what_the_cluster_would_refuse_blocks_the_plan() {
     ends_with(command("follow", &redis.url(), &cluster).arg("--replace"), 65, &[why]);
     assert_eq!(cluster.ask(1, &["GETDEL", "own"]), bulk("1"));
     run(&mut cluster.client(1), &["acl setuser default -@write"]);
-    let spool = format!("--spool={}", redis.folder().join("none").display());
+    let spool = format!("--spool={}", redis.directory().join("none").display());
     let told = [why, "\"wide\" cannot be migrated", "cannot keep the stream", "@admin and @write"];
     plan(&redis.url(), &cluster, &[&spool], 1, &told);
 }

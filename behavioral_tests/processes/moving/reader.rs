@@ -9,7 +9,7 @@ use tempfile::TempDir;
 
 use super::redis::Redis;
 use crate::common::cluster::{CALM, Cluster, ask, await_some, bulk, ok};
-use crate::common::{PATIENCE, Ports, Process, raft};
+use crate::common::{Ports, Process, TIMEOUT, raft};
 use crate::program::output::{done, failed};
 
 /// Each type in its small and its large form, with integers of each width, and texts that are
@@ -59,20 +59,24 @@ struct Restored {
     output: Output,
     nodes: Vec<Process>,
     ports: Ports,
-    folder: TempDir,
+    directory: TempDir,
 }
 
 impl Restored {
     fn of(nodes: u16, path: &Path, change: impl FnOnce(&mut Command) -> &mut Command) -> Restored {
-        let (folder, ports) = (tempfile::tempdir().unwrap(), Ports::claim(nodes).unwrap());
+        let (directory, ports) = (tempfile::tempdir().unwrap(), Ports::claim(nodes).unwrap());
         let members = Vec::from_iter((0..nodes).map(|node| ports.address(node).to_string()));
         let mut command = raft();
-        command.arg("restore").arg(path).arg(folder.path()).args(["--members", &members.join(",")]);
+        command
+            .arg("restore")
+            .arg(path)
+            .arg(directory.path())
+            .args(["--members", &members.join(",")]);
         Restored {
             output: change(&mut command).output().unwrap(),
             nodes: Vec::new(),
             ports,
-            folder,
+            directory,
         }
     }
 
@@ -80,12 +84,12 @@ impl Restored {
     fn start(&mut self, nodes: u16) -> Client {
         done(&self.output);
         self.nodes = Vec::from_iter((1..=nodes).map(|node| {
-            let file = self.folder.path().join(format!("n{node}.toml"));
+            let file = self.directory.path().join(format!("n{node}.toml"));
             Process::start(raft().envs(CALM).args(["serve", "--config"]).arg(file))
         }));
         self.nodes.last_mut().unwrap().log_where(|line| line.contains(" ready: "));
         let address = self.ports.address(nodes - 1).to_string();
-        let mut client = Client::connect(&address, PATIENCE).expect("it listens");
+        let mut client = Client::connect(&address, TIMEOUT).expect("it listens");
         ask(&mut client, &["dbsize"]);
         client
     }
@@ -94,7 +98,7 @@ impl Restored {
     fn is_refused(&self, what: &str) {
         failed(&self.output, 65, what);
         failed(&self.output, 65, "Nothing was changed");
-        assert_eq!(fs::read_dir(self.folder.path()).unwrap().count(), 0);
+        assert_eq!(fs::read_dir(self.directory.path()).unwrap().count(), 0);
     }
 }
 
@@ -124,7 +128,7 @@ fn append_only_files_come_in_equal(name: &str, preamble: &str) {
     });
     redis.ask(&["ping"]); // it has written its file before it reads again
     let path = if name == "redis-6.2" { "appendonly.aof" } else { "appendonlydir" };
-    let mut restored = Restored::of(1, &redis.folder().join(path), |it| it);
+    let mut restored = Restored::of(1, &redis.directory().join(path), |it| it);
     assert_equal(&redis, &mut restored.start(1));
 }
 
@@ -162,16 +166,16 @@ fn the_files_and_keys_of_redis_come_in_equal() {
 #[test]
 #[ignore = "needs redis-server"]
 fn the_users_beside_a_file_come_along() {
-    let folder = tempfile::tempdir().unwrap();
-    let users = folder.path().join("users.acl");
+    let directory = tempfile::tempdir().unwrap();
+    let users = directory.path().join("users.acl");
     fs::write(&users, "").unwrap();
     let redis = Redis::start(&["--aclfile", users.to_str().unwrap()]);
     send(
         &redis,
         "set a:1 1; acl setuser ada on >hers ~a:* +get; acl setuser default >own; acl save; save",
     );
-    let file = folder.path().join("dump.rdb");
-    fs::copy(redis.folder().join("dump.rdb"), &file).unwrap();
+    let file = directory.path().join("dump.rdb");
+    fs::copy(redis.directory().join("dump.rdb"), &file).unwrap();
     let mut restored = Restored::of(1, &file, |it| it);
     assert!(done(&restored.output).contains("1 key\n2 users of "));
     let mut client = restored.start(1);
@@ -185,8 +189,8 @@ fn the_users_beside_a_file_come_along() {
 #[test]
 #[ignore = "needs gzip, zstd, xz, bzip2 and lz4"]
 fn compressed_files_are_read_in_all_their_parts_and_refused_if_they_are_cut() {
-    let folder = tempfile::tempdir().unwrap();
-    let (plain, file) = (folder.path().join("plain"), folder.path().join("file"));
+    let directory = tempfile::tempdir().unwrap();
+    let (plain, file) = (directory.path().join("plain"), directory.path().join("file"));
     for program in ["gzip", "zstd", "pzstd", "xz", "bzip2", "lz4"] {
         let [first, second] = [0..300, 300..500].map(|keys| {
             let set = |key| client::request(&["set", &format!("key{key}"), "value"]);
@@ -213,8 +217,8 @@ fn compressed_files_are_read_in_all_their_parts_and_refused_if_they_are_cut() {
 
 #[test]
 fn nothing_is_written_of_a_bad_file_and_what_is_left_out_is_told() {
-    let folder = tempfile::tempdir().unwrap();
-    let file = folder.path().join("dump.rdb");
+    let directory = tempfile::tempdir().unwrap();
+    let file = directory.path().join("dump.rdb");
     let keys = b"REDIS0004\x00\x01a\x011\x00\x01b\x012\xfd\x01\0\0\0\x00\x01c\x013\xfe\x10\x00\x01d\x014\xff";
     fs::write(&file, keys).unwrap();
     Restored::of(1, &file, |it| it).is_refused("key \"d\" of database 16");

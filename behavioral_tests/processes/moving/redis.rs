@@ -7,18 +7,18 @@ use client::{Client, Reply};
 use tempfile::TempDir;
 
 use crate::common::cluster::{Info, ok};
-use crate::common::{PATIENCE, Ports, Process, raft_at};
+use crate::common::{Ports, Process, TIMEOUT, raft_at};
 
-/// The servers besides Debian's: folders in `$NEWER_SERVERS`.
+/// The servers besides Debian's: directories in `$NEWER_SERVERS`.
 pub const NEWER: [&str; 5] = ["redis-6.2", "redis-7.2", "redis-7.4", "redis", "valkey"];
 
-/// A server on a free port, with a folder of its own. It is killed when this is dropped.
+/// A server on a free port, with a directory of its own. It is killed when this is dropped.
 pub struct Redis {
     process: Process,
     /// The program and its arguments.
     words: Vec<String>,
     ports: Ports,
-    folder: TempDir,
+    directory: TempDir,
 }
 
 impl Redis {
@@ -34,12 +34,12 @@ impl Redis {
 
     /// Like [`named`](Redis::named), with the data of an RDB file.
     pub fn loading(name: &str, rdb: &[u8], arguments: &[&str]) -> Redis {
-        let folder = tempfile::tempdir().expect("a folder");
-        fs::write(folder.path().join("dump.rdb"), rdb).expect("written");
-        Redis::within(folder, name, arguments)
+        let directory = tempfile::tempdir().expect("a folder");
+        fs::write(directory.path().join("dump.rdb"), rdb).expect("written");
+        Redis::within(directory, name, arguments)
     }
 
-    fn within(folder: TempDir, name: &str, arguments: &[&str]) -> Redis {
+    fn within(directory: TempDir, name: &str, arguments: &[&str]) -> Redis {
         let ports = Ports::claim(1).expect("a free port");
         let (program, port) = (program(name), ports.first().to_string());
         let mut words = vec![&*program, "--bind", "127.0.0.1", "--port", &port, "--save", ""];
@@ -48,7 +48,7 @@ impl Redis {
             words.extend(["--enable-debug-command", "yes"]);
         }
         let words = Vec::from_iter(words.iter().chain(arguments).map(ToString::to_string));
-        Redis { process: run(&words, folder.path()), words, ports, folder }
+        Redis { process: run(&words, directory.path()), words, ports, directory }
     }
 
     pub fn port(&self) -> u16 {
@@ -65,13 +65,13 @@ impl Redis {
         format!("redis://{}", self.address())
     }
 
-    pub fn folder(&self) -> &Path {
-        self.folder.path()
+    pub fn directory(&self) -> &Path {
+        self.directory.path()
     }
 
     /// Opens a connection, and does not log in.
     pub fn stranger(&self) -> Client {
-        Client::connect(&self.address(), PATIENCE).expect("it listens")
+        Client::connect(&self.address(), TIMEOUT).expect("it listens")
     }
 
     /// Opens a connection, and logs in if the server was started with `--requirepass`.
@@ -95,17 +95,17 @@ impl Redis {
     /// Lets it write an RDB file, and returns that.
     pub fn save(&self) -> PathBuf {
         assert_eq!(self.ask(&["SAVE"]), ok());
-        self.folder().join("dump.rdb")
+        self.directory().join("dump.rdb")
     }
 
     pub fn kill(&mut self) {
         self.process.kill();
     }
 
-    /// Kills it, and starts it again with the same port and folder.
+    /// Kills it, and starts it again with the same port and directory.
     pub fn restart(&mut self) {
         self.kill();
-        self.process = run(&self.words, self.folder.path());
+        self.process = run(&self.words, self.directory.path());
     }
 }
 
@@ -113,13 +113,13 @@ fn program(name: &str) -> String {
     if name.is_empty() {
         return "redis-server".to_owned();
     }
-    let folder = std::env::var("NEWER_SERVERS").expect("NEWER_SERVERS names a folder");
+    let directory = std::env::var("NEWER_SERVERS").expect("NEWER_SERVERS names a folder");
     let kind = name.split('-').next().unwrap_or(name);
-    format!("{folder}/{name}/bin/{kind}-server")
+    format!("{directory}/{name}/bin/{kind}-server")
 }
 
-fn run(words: &[String], folder: &Path) -> Process {
-    let mut process = Process::start(raft_at(&words[0]).args(&words[1..]).current_dir(folder));
+fn run(words: &[String], directory: &Path) -> Process {
+    let mut process = Process::start(raft_at(&words[0]).args(&words[1..]).current_dir(directory));
     process.line_where(|line| line.contains("Ready to accept connections"));
     process
 }

@@ -14,7 +14,7 @@ use super::compare::run;
 use super::redis::{NEWER, Redis};
 use crate::common::cluster::{Cluster, await_some, bulk, ok};
 use crate::common::terminal::Terminal;
-use crate::common::{PATIENCE, Ports, Process, raft};
+use crate::common::{Ports, Process, TIMEOUT, raft};
 use crate::program::encryption::{self, succeeds};
 
 /// A pause that a debug build on a busy machine keeps.
@@ -59,7 +59,7 @@ impl Move {
             gate(self.redis.address(), b"\r\nmin-replicas-to-write\r\n$4");
         let switch =
             Process::start(command("switch", &url, &self.cluster).arg("--yes").args(flags));
-        reached.recv_timeout(PATIENCE).expect("it fences");
+        reached.recv_timeout(TIMEOUT).expect("it fences");
         (switch, release)
     }
 }
@@ -165,8 +165,8 @@ fn there_and_back(name: &str, nodes: usize) {
     run(&mut it.cluster.client(1), &["set a new", "config set changes-max-bytes 1mb"]);
     it.ends_with(&["--compare"], 1, &["key \"a\" in database 0: its value differs"]);
     it.ends_with(&["--back", "--yes"], 2, &["give --save"]);
-    let folder = tempfile::tempdir().unwrap();
-    let file = folder.path().join("old.rdb");
+    let directory = tempfile::tempdir().unwrap();
+    let file = directory.path().join("old.rdb");
     it.ends_with(&["--back", "--yes", LONG, "--save", file.to_str().unwrap()], 0, &["Switched"]);
     assert_eq!(it.redis.ask(&["GET", "count"]), bulk(&writes.join().unwrap().to_string()));
     assert_eq!(it.redis.ask(&["SET", "a", "newest"]), ok());
@@ -202,7 +202,7 @@ fn both_sides_may_have_tls_and_a_password_of_their_own() {
     let old = format!("rediss://:s3cret@{} --old-ca {ca}", ports.address(0));
     let tool = |line: &str| {
         let mut command = encryption::tool(&cluster, 1, &files[0], &line.replace("OLD", &old));
-        command.env("RAFT_PASSWORD", "ours").current_dir(redis.folder());
+        command.env("RAFT_PASSWORD", "ours").current_dir(redis.directory());
         command
     };
     succeeds(&mut tool("cli dbsize"));
@@ -288,7 +288,7 @@ fn a_difference_stops_it_before_the_fence_unless_its_key_is_left_out() {
 
 #[test]
 #[ignore = "needs redis-server"]
-fn trouble_behind_the_fence_lifts_it_and_opens_nothing() {
+fn a_failure_behind_the_fence_lifts_it_and_opens_nothing() {
     let it = Move::begin(Redis::start(&["--min-replicas-max-lag", "600"]), 1);
     run(&mut it.redis.client(), &["config set min-replicas-to-write 1"]);
     await_some("a replica", || (it.redis.ask(&["SET", "a", "1"]) == ok()).then_some(()));

@@ -50,7 +50,7 @@ fn there_and_back(name: &str) {
     cluster.start_all();
     let tool = |line: &str| {
         let mut command = raft();
-        command.args(line.split(' ')).arg(redis.url()).current_dir(redis.folder());
+        command.args(line.split(' ')).arg(redis.url()).current_dir(redis.directory());
         command.env("RAFT_AT", cluster.address(1));
         command.env("RAFT_PASSWORD", "s3cret").env("REDIS_PASSWORD", "s3cret");
         command

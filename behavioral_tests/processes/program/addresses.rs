@@ -6,7 +6,7 @@ use std::fs;
 use client::{Client, Reply};
 
 use crate::common::cluster::{CALM, Cluster, ask, await_some, bulk, ok};
-use crate::common::{PATIENCE, Ports, Process, raft};
+use crate::common::{Ports, Process, TIMEOUT, raft};
 use crate::program::members::Club;
 use crate::program::output::{done, failed, run};
 
@@ -63,7 +63,7 @@ impl Club {
 }
 
 fn connect(address: &str) -> Client {
-    Client::connect(address, PATIENCE).expect("it listens")
+    Client::connect(address, TIMEOUT).expect("it listens")
 }
 
 fn reads_locally(client: &mut Client) -> Reply {
@@ -90,7 +90,7 @@ fn a_file_may_list_the_present_members_or_the_first_ones() {
     club.serve(2);
     assert_eq!(ask(&mut club.client(2), &["SET", "a", "1"]), ok());
 
-    // With nobody to ask, the folder tells that the members were changed.
+    // With nobody to ask, the directory tells that the members were changed.
     club.nodes.fill_with(|| None);
     club.list(1, &[4, 2, 1]);
     club.list(2, &[1, 2, 3]);
@@ -105,7 +105,7 @@ fn a_file_may_list_the_present_members_or_the_first_ones() {
 
 #[test]
 #[ignore = "slow"]
-fn a_founder_without_its_folder_finds_those_that_joined_it() {
+fn a_founder_without_its_directory_finds_those_that_joined_it() {
     let mut club = Club::of(1);
     for number in [2, 3] {
         club.create(number);
@@ -206,8 +206,8 @@ fn a_removed_node_serves_nothing_even_if_it_was_away() {
         let told = club.member(&["add", &club.address(3)]).stderr;
         String::from_utf8_lossy(&told).contains("a node that was removed").then_some(())
     });
-    let folder = club.file(3).parent().expect("a folder").display().to_string();
-    let join = ["init", &folder, "--join", &club.address(1), "--member", &club.address(4)];
+    let directory = club.file(3).parent().expect("a folder").display().to_string();
+    let join = ["init", &directory, "--join", &club.address(1), "--member", &club.address(4)];
     failed(&run(&join), 73, "if it was removed, delete");
 
     let mut club = Club::start();

@@ -58,11 +58,11 @@ impl Archive {
     }
 
     fn restore(&self, until: Option<&str>) -> Output {
-        let (folder, mut command) = (tempfile::tempdir().unwrap(), raft());
-        command.arg("restore").args([self.0.path(), folder.path()]);
+        let (directory, mut command) = (tempfile::tempdir().unwrap(), raft());
+        command.arg("restore").args([self.0.path(), directory.path()]);
         command.args(until.map(|until| format!("--until={until}")));
         let output = command.args(["--members", "127.0.0.1:7001"]).output().unwrap();
-        assert_eq!(output.status.success(), !within(folder.path()).is_empty(), "{output:?}");
+        assert_eq!(output.status.success(), !within(directory.path()).is_empty(), "{output:?}");
         output
     }
 
@@ -78,8 +78,8 @@ impl Archive {
     }
 }
 
-fn within(folder: &Path) -> Vec<PathBuf> {
-    let mut paths = Vec::from_iter(folder.read_dir().unwrap().map(|file| file.unwrap().path()));
+fn within(directory: &Path) -> Vec<PathBuf> {
+    let mut paths = Vec::from_iter(directory.read_dir().unwrap().map(|file| file.unwrap().path()));
     paths.sort();
     paths
 }

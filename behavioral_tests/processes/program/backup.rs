@@ -20,11 +20,11 @@ use crate::common::application::{self, also_embedded, data_address, is_embedded}
 use crate::common::cluster::{
     CALM, Cluster, Info, ask, await_some, builder, bulk, is_uncertain, ok,
 };
-use crate::common::{PATIENCE, Ports, Process, namespace, raft};
+use crate::common::{Ports, Process, TIMEOUT, namespace, raft};
 use crate::program::output::{done, failed, run};
 
-fn names(folder: &Path) -> Vec<String> {
-    let files = fs::read_dir(folder).expect("a folder").map(|file| file.expect("a file"));
+fn names(directory: &Path) -> Vec<String> {
+    let files = fs::read_dir(directory).expect("a folder").map(|file| file.expect("a file"));
     files.map(|file| file.file_name().to_string_lossy().into_owned()).collect()
 }
 
@@ -32,42 +32,49 @@ fn names(folder: &Path) -> Vec<String> {
 struct Restored {
     nodes: Vec<Process>,
     ports: Ports,
-    _folder: TempDir,
+    _directory: TempDir,
 }
 
 impl Restored {
     fn start(file: &Path, options: &[&str]) -> Restored {
-        let (folder, ports) = (tempfile::tempdir().expect("a folder"), Ports::claim(3));
+        let (directory, ports) = (tempfile::tempdir().expect("a folder"), Ports::claim(3));
         let ports = ports.expect("free ports");
         let members = [0, 1, 2].map(|number| ports.address(number).to_string()).join(",");
         if is_embedded() {
             let start = |name| {
                 let mut serve = application::serve();
-                serve.arg("--restore").arg(file).env("RAFT_DATA", folder.path().join(name));
+                serve.arg("--restore").arg(file).env("RAFT_DATA", directory.path().join(name));
                 let named = members.split(',').zip(1..).map(|(at, name)| format!("{name}={at}"));
                 serve.env("RAFT_CLUSTER_MEMBERS", Vec::from_iter(named).join(","));
                 serve.env("RAFT_NAME", name).env("RAFT_CLUSTER_SECRET", "7c1f09b2e4d6a8350b9d");
                 Process::start(serve.envs(CALM))
             };
-            return Restored { nodes: ["1", "2", "3"].map(start).into(), ports, _folder: folder };
+            return Restored {
+                nodes: ["1", "2", "3"].map(start).into(),
+                ports,
+                _directory: directory,
+            };
         }
         let mut command = raft();
-        command.arg("restore").arg(file).arg(folder.path()).args(["--members", &members]);
+        command.arg("restore").arg(file).arg(directory.path()).args(["--members", &members]);
         let said = done(&command.args(options).output().expect("it runs"));
         assert!(said.starts_with("restored ") && said.contains("\ncreated cluster "), "{said}");
         let start = |number| {
             let mut serve = raft();
-            serve.arg("serve").arg("--config").arg(folder.path().join(format!("n{number}.toml")));
+            serve
+                .arg("serve")
+                .arg("--config")
+                .arg(directory.path().join(format!("n{number}.toml")));
             Process::start(serve.envs(CALM))
         };
-        Restored { nodes: [1, 2, 3].map(start).into(), ports, _folder: folder }
+        Restored { nodes: [1, 2, 3].map(start).into(), ports, _directory: directory }
     }
 
     /// Connects to a node, by its number from 0.
     fn client(&mut self, number: usize) -> Client {
         self.nodes[number].log_where(|line| line.contains(" ready: "));
         let address = data_address(&self.ports.address(number as u16).to_string());
-        Client::connect(&address, PATIENCE).expect("it listens")
+        Client::connect(&address, TIMEOUT).expect("it listens")
     }
 }
 
@@ -113,8 +120,8 @@ fn a_restored_cluster_keeps_the_limit_that_was_set_and_forgets_the_memory_of_the
     let small = |info: Info| info.number("raft_memory_of_smallest_voter") == 128 << 20;
     await_some("its memory", || small(cluster.info(1)).then_some(()));
     assert_eq!(cluster.ask(1, &["config", "set", "maxmemory", "3mb"]), ok());
-    let folder = tempfile::tempdir().expect("a folder");
-    let file = folder.path().join("backup");
+    let directory = tempfile::tempdir().expect("a folder");
+    let file = directory.path().join("backup");
     done(&raft().arg("backup").arg(&file).args(["--at", &cluster.address(1)]).output().unwrap());
     let mut restored = Restored::start(&file, &[]);
     let mut client = restored.client(1);
@@ -128,8 +135,8 @@ fn a_restored_cluster_keeps_the_feed_on_and_refuses_the_cursors_of_the_old_one()
     assert_eq!(cluster.ask(1, &["config", "set", "changes-max-bytes", "1mb"]), ok());
     let Reply::Array(now) = cluster.ask(1, &["raft.changes", "$"]) else { panic!("no array") };
     let Reply::Bulk(cursor) = &now[0] else { panic!("no cursor") };
-    let folder = tempfile::tempdir().expect("a folder");
-    let file = folder.path().join("backup");
+    let directory = tempfile::tempdir().expect("a folder");
+    let file = directory.path().join("backup");
     done(&raft().arg("backup").arg(&file).args(["--at", &cluster.address(1)]).output().unwrap());
     let mut restored = Restored::start(&file, &[]);
     let reply = ask(&mut restored.client(1), &["raft.changes", str::from_utf8(cursor).unwrap()]);
@@ -145,7 +152,7 @@ fn a_backup_under_load_has_all_that_was_answered_as_it_was_at_one_moment() {
         ("RAFT_CLIENT_TIMEOUT", "20s"),
     ];
     let cluster = Cluster::start_new(3, &settings);
-    let folder = tempfile::tempdir().expect("a folder");
+    let directory = tempfile::tempdir().expect("a folder");
     let counts: Vec<Count> = (0..6).map(|_| Count::default()).collect();
     let (over, embedded) = (AtomicBool::new(false), is_embedded());
     let mut backups = Vec::new();
@@ -156,7 +163,7 @@ fn a_backup_under_load_has_all_that_was_answered_as_it_was_at_one_moment() {
         }
         await_some("load", || (counts[0].answered.load(SeqCst) > 100).then_some(()));
         for node in cluster.all() {
-            let file = folder.path().join(node.to_string());
+            let file = directory.path().join(node.to_string());
             let taken = || cluster.info(node).number("raft_snapshot_index");
             let answered: Vec<u64> = counts.iter().map(|one| one.answered.load(SeqCst)).collect();
             let mut command = raft();
@@ -204,19 +211,19 @@ fn a_node_that_is_cut_off_makes_no_backup() {
         cluster.links.cut(other, alone, Cut::Silent);
     }
     assert_eq!(cluster.ask(leader, &["SET", "a", "new"]), ok());
-    let folder = tempfile::tempdir().expect("a folder");
-    let file = folder.path().join("backup");
+    let directory = tempfile::tempdir().expect("a folder");
+    let file = directory.path().join("backup");
     let mut command = raft();
     command.arg("backup").arg(&file).args(["--at", &cluster.address(alone)]);
     failed(&command.output().expect("it runs"), 69, "no leader for ");
-    assert_eq!(names(folder.path()), [""; 0]);
+    assert_eq!(names(directory.path()), [""; 0]);
     cluster.links.heal();
     await_some("a backup", || command.output().expect("it runs").status.success().then_some(()));
     let mut restored = Restored::start(&file, &[]);
     assert_eq!(ask(&mut restored.client(0), &["GET", "a"]), bulk("new"));
 }
 
-/// A cluster of one with some keys, and a backup of it in a folder.
+/// A cluster of one with some keys, and a backup of it in a directory.
 fn small() -> (Cluster, TempDir, PathBuf) {
     let cluster = Cluster::start_new(1, &[]);
     for words in [
@@ -228,13 +235,13 @@ fn small() -> (Cluster, TempDir, PathBuf) {
     ] {
         assert_eq!(cluster.ask(1, words), ok());
     }
-    let folder = tempfile::tempdir().expect("a folder");
-    let file = folder.path().join("backup");
+    let directory = tempfile::tempdir().expect("a folder");
+    let file = directory.path().join("backup");
     let mut command = raft();
     command.arg("backup").arg(&file).args(["--at", &cluster.address(1)]);
     let said = done(&command.output().expect("it runs"));
     assert!(said.contains(&format!(" level {}, digest ", Level::NEWEST)), "{said}");
-    (cluster, folder, file)
+    (cluster, directory, file)
 }
 
 fn check(client: &mut Client) {
@@ -248,9 +255,9 @@ fn check(client: &mut Client) {
 #[test]
 #[ignore = "slow"]
 fn times_to_live_go_on_and_only_the_keys_that_match_are_taken() {
-    let (cluster, folder, file) = small();
+    let (cluster, directory, file) = small();
     check(&mut Restored::start(&file, &[]).client(0));
-    let some = folder.path().join("some");
+    let some = directory.path().join("some");
     let mut command = raft();
     command.arg("backup").arg(&some).args(["--keys", "user:*", "--at", &cluster.address(1)]);
     assert!(done(&command.output().expect("it runs")).contains("some: 2 keys up to "));
@@ -263,8 +270,8 @@ fn times_to_live_go_on_and_only_the_keys_that_match_are_taken() {
 }
 
 /// Writes a backup as Redis commands.
-fn dump(cluster: &Cluster, folder: &Path) -> PathBuf {
-    let file = folder.join("commands");
+fn dump(cluster: &Cluster, directory: &Path) -> PathBuf {
+    let file = directory.join("commands");
     let mut command = raft();
     command.arg("backup").arg(&file).args(["--format", "redis", "--at", &cluster.address(1)]);
     done(&command.output().expect("it runs"));
@@ -283,8 +290,8 @@ fn send(file: &Path, cluster: &Cluster) -> String {
 
 #[test]
 fn a_backup_as_commands_can_be_sent_to_a_cluster() {
-    let ((cluster, folder, _), empty) = (small(), Cluster::start_new(1, &[]));
-    let replies = send(&dump(&cluster, folder.path()), &empty);
+    let ((cluster, directory, _), empty) = (small(), Cluster::start_new(1, &[]));
+    let replies = send(&dump(&cluster, directory.path()), &empty);
     assert!(replies.lines().all(|line| line == "+OK") && replies.lines().count() > 4, "{replies}");
     check(&mut empty.client(1));
 }
@@ -300,10 +307,10 @@ fn the_times_to_live_of_fields_go_on_after_either_kind_of_backup() {
     ] {
         assert_eq!(cluster.ask(1, &Vec::from_iter(line.split(' '))), Reply::Integer(1));
     }
-    let folder = tempfile::tempdir().expect("a folder");
-    let file = folder.path().join("backup");
+    let directory = tempfile::tempdir().expect("a folder");
+    let file = directory.path().join("backup");
     done(&raft().arg("backup").arg(&file).args(["--at", &cluster.address(1)]).output().unwrap());
-    let replies = send(&dump(&cluster, folder.path()), &empty);
+    let replies = send(&dump(&cluster, directory.path()), &empty);
     assert!(!replies.contains('-'), "{replies}");
     let mut restored = Restored::start(&file, &[]);
     for mut client in [restored.client(1), empty.client(1)] {
@@ -320,17 +327,17 @@ fn the_times_to_live_of_fields_go_on_after_either_kind_of_backup() {
 #[test]
 #[ignore = "needs redis-server; .ci/run installs it and runs this"]
 fn redis_cli_sends_a_backup_to_a_cluster_and_to_redis() {
-    let (cluster, folder, _) = small();
+    let (cluster, directory, _) = small();
     let long = "long value ".repeat(50_000);
     for _ in 0..4 {
         cluster.ask(1, &["APPEND", "long", &long]);
     }
-    let commands = dump(&cluster, folder.path());
+    let commands = dump(&cluster, directory.path());
     let ports = Ports::claim(1).expect("a free port");
     let port = ports.port(0).to_string();
     let mut redis = Command::new("setpriv");
     redis.args(["--pdeathsig", "KILL", "--", "redis-server", "--save", "", "--port", &port]);
-    redis.current_dir(folder.path()).stdout(Stdio::piped()).stderr(Stdio::piped());
+    redis.current_dir(directory.path()).stdout(Stdio::piped()).stderr(Stdio::piped());
     let mut redis = Process::start(&mut redis);
     redis.line_where(|line| line.contains("Ready to accept connections"));
     let empty = Cluster::start_new(1, &[]);
@@ -340,7 +347,7 @@ fn redis_cli_sends_a_backup_to_a_cluster_and_to_redis() {
         let output = pipe.stdin(fs::File::open(&commands).expect("a file")).output();
         let said = String::from_utf8(output.expect("it runs").stdout).expect("text");
         assert!(said.contains("errors: 0, replies: "), "{address}: {said}");
-        let mut client = Client::connect(&address, PATIENCE).expect("it listens");
+        let mut client = Client::connect(&address, TIMEOUT).expect("it listens");
         check(&mut client);
         assert_eq!(ask(&mut client, &["GET", "long"]), bulk(&long.repeat(4)));
     }
@@ -349,13 +356,13 @@ fn redis_cli_sends_a_backup_to_a_cluster_and_to_redis() {
 #[test]
 #[ignore = "slow"]
 fn what_is_no_whole_backup_is_refused_before_anything_is_written() {
-    let (cluster, folder, file) = small();
+    let (cluster, directory, file) = small();
     let bytes = fs::read(&file).expect("a backup");
     let mut flipped = bytes.clone();
     flipped[bytes.len() / 2] ^= 1;
     let snapshot = names(&cluster.data(1)).into_iter().find(|name| name.ends_with(".snap"));
     let snapshot = cluster.data(1).join(snapshot.expect("the backup made one"));
-    let (bad, new) = (folder.path().join("bad"), folder.path().join("new"));
+    let (bad, new) = (directory.path().join("bad"), directory.path().join("new"));
     let restore = |file: &Path| {
         let mut command = raft();
         command.arg("restore").arg(file).arg(&new).args(["--members", "a:7001,b:7001"]);
@@ -373,10 +380,10 @@ fn what_is_no_whole_backup_is_refused_before_anything_is_written() {
         fs::write(&bad, bytes).expect("room");
         failed(&restore(&bad), 65, what);
     }
-    failed(&restore(folder.path()), 1, "it is not a regular file");
+    failed(&restore(directory.path()), 1, "it is not a regular file");
     failed(&restore(Path::new("nowhere")), 1, "cannot read nowhere: No such file");
     assert!(!new.exists());
-    done(&restore(&snapshot)); // a snapshot in a node's folder has the same format
+    done(&restore(&snapshot)); // a snapshot in a node's directory has the same format
     failed(&restore(&file), 73, "n1.toml already exists; nothing was changed");
     fs::remove_dir_all(&new).and_then(|()| fs::create_dir(&new)).expect("a folder");
     fs::write(new.join("mine"), "").expect("room");
@@ -388,8 +395,8 @@ fn what_is_no_whole_backup_is_refused_before_anything_is_written() {
 
 #[test]
 fn a_backup_that_fails_leaves_no_file() {
-    let folder = tempfile::tempdir().expect("a folder");
-    let file = folder.path().join("backup").to_string_lossy().into_owned();
+    let directory = tempfile::tempdir().expect("a folder");
+    let file = directory.path().join("backup").to_string_lossy().into_owned();
     let at = |address: &str| run(&["backup", &file, "--at", address]);
     failed(&at("127.0.0.1:1"), 69, "no node answers at 127.0.0.1:1");
     let old = Fake::start(|_| Some("-ERR unknown command 'RAFT.BACKUP'\r\n"));
@@ -409,7 +416,7 @@ fn a_backup_that_fails_leaves_no_file() {
     assert_eq!(lines.matches("was lost; the backup starts over\n").count(), 2, "{lines}");
     assert!(lines.ends_with(" was lost; there is no backup\n"), "{lines}");
     failed(&run(&["backup", &format!("{file}/x")]), 73, "cannot be created: No such file");
-    assert_eq!(names(folder.path()), [""; 0]);
+    assert_eq!(names(directory.path()), [""; 0]);
     failed(&run(&["backup", &format!("{file}/")]), 73, "/' is not a file name");
     fs::write(&file, "mine").expect("room");
     failed(&at("127.0.0.1:1"), 73, "backup already exists; nothing was changed");
@@ -424,16 +431,16 @@ fn a_backup_for_which_there_is_no_room_leaves_no_file() {
     }
     let cluster = Cluster::start_new(1, &[]);
     assert_eq!(cluster.ask(1, &["SET", "large", &"x".repeat(200_000)]), ok());
-    let folder = tempfile::tempdir().expect("a folder");
+    let directory = tempfile::tempdir().expect("a folder");
     let mut mount = Command::new("mount");
-    mount.args(["-t", "tmpfs", "-o", "size=100k", "tmpfs"]).arg(folder.path());
+    mount.args(["-t", "tmpfs", "-o", "size=100k", "tmpfs"]).arg(directory.path());
     assert!(mount.status().expect("mount runs").success(), "mounted");
     for format in ["raft", "redis"] {
         let mut command = raft();
-        command.arg("backup").arg(folder.path().join("b")).args(["--format", format]);
+        command.arg("backup").arg(directory.path().join("b")).args(["--format", format]);
         let output = command.args(["--at", &cluster.address(1)]).output().expect("it runs");
         failed(&output, 74, "No space left on device (os error 28); there is no backup");
-        assert_eq!(names(folder.path()), [""; 0]);
+        assert_eq!(names(directory.path()), [""; 0]);
     }
 }
 
@@ -446,12 +453,12 @@ fn a_backup_can_have_a_temporary_name() {
     }
     let cluster = Cluster::start_new(1, &[]);
     assert_eq!(cluster.ask(1, &["SET", "a", "1"]), ok());
-    let folder = tempfile::tempdir().expect("a folder");
+    let directory = tempfile::tempdir().expect("a folder");
     let backup = |name: &str, options: &[&str]| {
         let mut command = Command::new("unshare");
         let script = r#"mount -t tmpfs none /proc && exec "$0" "$@""#;
         command.args(["--mount", "sh", "-c", script, env!("CARGO_BIN_EXE_raft"), "backup"]);
-        command.arg(folder.path().join(name)).args(options);
+        command.arg(directory.path().join(name)).args(options);
         command.output().expect("it runs")
     };
     let at = cluster.address(1);
@@ -459,7 +466,7 @@ fn a_backup_can_have_a_temporary_name() {
     done(&backup("commands", &["--at", &at, "--format", "redis"]));
     failed(&backup("whole", &["--at", &at]), 73, "already exists");
     failed(&backup("none", &["--at", "127.0.0.1:1"]), 69, "no node answers");
-    let mut names = names(folder.path());
+    let mut names = names(directory.path());
     names.sort();
     assert_eq!(names, ["commands", "whole"]);
 }

@@ -1,5 +1,5 @@
 //! Invalid input gets a clear error and changes nothing: wrong uses of sessions, transactions and
-//! times to live, and damaged or missing snapshots in the folder of a node that starts.
+//! times to live, and damaged or missing snapshots in the directory of a node that starts.
 
 use std::collections::BTreeMap;
 use std::fs;

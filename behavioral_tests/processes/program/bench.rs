@@ -97,8 +97,8 @@ fn number_after(reader: &mut impl BufRead, kind: char) -> Option<usize> {
 #[test]
 #[ignore = "slow"]
 fn a_cluster_of_its_own_is_loaded_and_leaves_nothing_behind() {
-    let folder = tempfile::tempdir().expect("a folder");
-    let made = folder.path().join("made");
+    let directory = tempfile::tempdir().expect("a folder");
+    let made = directory.path().join("made");
     let data = made.to_str().expect("text");
     for operation in ["set", "incr", "get", "do"] {
         let mut arguments = vec!["--cluster", "3", "--data", data, "--op", operation, "-o", "json"];
@@ -116,7 +116,7 @@ fn a_cluster_of_its_own_is_loaded_and_leaves_nothing_behind() {
         assert!(figures[0] > 0.0 && figures.is_sorted(), "{told}");
         assert!(!made.exists(), "{operation} leaves something behind");
     }
-    assert_eq!(std::fs::read_dir(folder.path()).expect("readable").count(), 0);
+    assert_eq!(std::fs::read_dir(directory.path()).expect("readable").count(), 0);
 }
 
 #[test]
@@ -157,8 +157,8 @@ fn a_leader_is_killed_paused_and_stopped_and_no_client_of_the_others_gets_an_err
 #[test]
 #[ignore = "slow"]
 fn cost_is_measured_along_its_causes_and_drawn() {
-    let folder = tempfile::tempdir().expect("a folder");
-    let plots = folder.path().join("made/plots");
+    let directory = tempfile::tempdir().expect("a folder");
+    let plots = directory.path().join("made/plots");
     let shown = plots.to_str().expect("text");
     let quick = ["growth", "--quick", "--only", "restart,where", "--plots", shown];
     let output = run(&[&quick[..], &["-o", "json"]].concat());
@@ -322,7 +322,7 @@ fn wrong_usage_exits_2_and_says_what_was_expected() {
 
 #[test]
 #[cfg_attr(not(target_os = "linux"), ignore = "needs /dev/shm")]
-fn a_folder_in_memory_is_refused() {
+fn a_directory_in_memory_is_refused() {
     for mode in ["--cluster=3", "growth"] {
         let output = run(&[mode, "--data", "/dev/shm"]);
         ended(&output, 2, "/dev/shm is on tmpfs, in memory");
@@ -445,26 +445,26 @@ fn a_server_that_never_answers_is_given_up() {
 
 #[test]
 fn nothing_of_a_killed_bench_is_left() {
-    let folder = tempfile::tempdir().expect("a folder");
-    let data = folder.path().to_str().expect("text");
+    let directory = tempfile::tempdir().expect("a folder");
+    let data = directory.path().to_str().expect("text");
     let mut command = bench(&["--cluster", "3", "--time", "60", "--data", data]);
     let mut process = crate::common::Process::start(&mut command);
-    let nodes = nodes_within(folder.path());
+    let nodes = nodes_within(directory.path());
     process.kill();
     for node in nodes {
-        assert!(node.ends_within(crate::common::PATIENCE), "a node outlives it");
+        assert!(node.ends_within(crate::common::TIMEOUT), "a node outlives it");
     }
     let start = std::time::Instant::now();
-    while std::fs::read_dir(folder.path()).expect("readable").count() > 0 {
-        assert!(start.elapsed() < crate::common::PATIENCE, "the folder is left");
+    while std::fs::read_dir(directory.path()).expect("readable").count() > 0 {
+        assert!(start.elapsed() < crate::common::TIMEOUT, "the folder is left");
         thread::sleep(Duration::from_millis(5));
     }
 }
 
-/// Waits until three nodes run with their data in this folder, and returns their processes.
-fn nodes_within(folder: &Path) -> Vec<testbed::os::ProcessHandle> {
+/// Waits until three nodes run with their data in this directory, and returns their processes.
+fn nodes_within(directory: &Path) -> Vec<testbed::os::ProcessHandle> {
     let start = std::time::Instant::now();
-    let prefix = folder.to_str().expect("text");
+    let prefix = directory.to_str().expect("text");
     loop {
         let mut nodes = testbed::os::ps(None, &["pid", "args"]).expect("ps runs");
         nodes
@@ -475,7 +475,7 @@ fn nodes_within(folder: &Path) -> Vec<testbed::os::ProcessHandle> {
                 .map(|row| crate::common::handle(row[0].parse().unwrap()))
                 .collect();
         }
-        assert!(start.elapsed() < crate::common::PATIENCE, "three nodes never run");
+        assert!(start.elapsed() < crate::common::TIMEOUT, "three nodes never run");
         thread::sleep(Duration::from_millis(5));
     }
 }
@@ -490,9 +490,9 @@ fn a_load_that_is_stopped_at_once_still_measures_a_reply() {
 #[test]
 fn an_error_does_not_end_the_wait_for_a_leader() {
     let always = |reply| server(move |stream| answering(stream, |_| Some(reply)));
-    let acknowledged = |address, patience| {
+    let acknowledged = |address, timeout| {
         let load = Load { addresses: vec![address], clients: 1, ..Load::default() };
-        Generator::new(&load).expect("a connection").through(|| Ok(()), patience).expect("a wait").0
+        Generator::new(&load).expect("a connection").through(|| Ok(()), timeout).expect("a wait").0
     };
     assert_eq!(
         acknowledged(always("-CLUSTERDOWN no leader\r\n"), Duration::from_millis(200)),

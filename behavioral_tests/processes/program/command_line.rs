@@ -161,9 +161,9 @@ fn the_version_is_that_of_the_package() {
 
 #[test]
 fn a_closed_stdout_ends_every_subcommand_quietly() {
-    let folder = tempfile::tempdir().expect("a folder");
-    let file = created(folder.path()).join("n1.toml");
-    let other = folder.path().join("other");
+    let directory = tempfile::tempdir().expect("a folder");
+    let file = created(directory.path()).join("n1.toml");
+    let other = directory.path().join("other");
     let node = Fake::start(|_| Some(b"+PONG\r\n".to_vec()));
     let file = file.to_str().expect("text");
     let cases: [&[&str]; 5] = [
@@ -189,9 +189,9 @@ fn a_full_stdout_is_a_failure() {
     failed(&output, 1, "cannot write to stdout: No space left on device (os error 28)");
 }
 
-/// Creates a cluster of three in the subfolder `c`, and returns its path.
-fn created(folder: &Path) -> PathBuf {
-    let cluster = folder.join("c");
+/// Creates a cluster of three in the subdirectory `c`, and returns its path.
+fn created(directory: &Path) -> PathBuf {
+    let cluster = directory.join("c");
     let output = run(&["init", cluster.to_str().expect("text"), "--members", THREE]);
     assert_eq!((code(&output), stderr(&output)), (0, ""));
     cluster
@@ -199,8 +199,8 @@ fn created(folder: &Path) -> PathBuf {
 
 #[test]
 fn init_writes_files_that_pass_and_prints_how_to_start_them() {
-    let folder = tempfile::tempdir().expect("a folder");
-    let cluster = folder.path().join("c");
+    let directory = tempfile::tempdir().expect("a folder");
+    let cluster = directory.path().join("c");
     let shown = cluster.to_str().expect("text");
     let output = run(&["init", shown, "--members", THREE]);
     assert_eq!((code(&output), stderr(&output)), (0, ""));
@@ -218,8 +218,8 @@ fn init_writes_files_that_pass_and_prints_how_to_start_them() {
 
 #[test]
 fn init_writes_the_same_of_the_cluster_for_each_node() {
-    let folder = tempfile::tempdir().expect("a folder");
-    let cluster = created(folder.path());
+    let directory = tempfile::tempdir().expect("a folder");
+    let cluster = created(directory.path());
     let part = |name: &str| {
         let text = fs::read_to_string(cluster.join(name)).expect("a file");
         let begin = text.find("[cluster]").expect("a cluster");
@@ -241,13 +241,13 @@ fn init_warns_of_ports_that_the_system_gives_away() {
     let range = std::fs::read_to_string("/proc/sys/net/ipv4/ip_local_port_range").expect("Linux");
     let first: u16 =
         range.split_whitespace().next().and_then(|port| port.parse().ok()).expect("two");
-    let folder = tempfile::tempdir().expect("a folder");
+    let directory = tempfile::tempdir().expect("a folder");
     for (name, client, warns) in
         [("low", 7001, false), ("high", first - 10_000, servers::os::is_linux())]
     {
-        let folder = folder.path().join(name);
+        let directory = directory.path().join(name);
         let members = format!("127.0.0.1:{client}");
-        let output = run(&["init", folder.to_str().expect("text"), "--members", &members]);
+        let output = run(&["init", directory.to_str().expect("text"), "--members", &members]);
         assert_eq!(code(&output), 0);
         let reserve = format!("ip_local_reserved_ports={first}\n");
         assert_eq!(stderr(&output).contains(&reserve), warns, "{}", stderr(&output));
@@ -256,8 +256,8 @@ fn init_warns_of_ports_that_the_system_gives_away() {
 
 #[test]
 fn init_writes_over_nothing() {
-    let folder = tempfile::tempdir().expect("a folder");
-    let cluster = created(folder.path());
+    let directory = tempfile::tempdir().expect("a folder");
+    let cluster = created(directory.path());
     let before = tree(&cluster);
     let output = run(&["init", cluster.to_str().expect("text"), "--members", THREE]);
     let there = cluster.join("n1.toml");
@@ -269,7 +269,7 @@ fn init_writes_over_nothing() {
     failed(&output, 73, &line);
     assert_eq!(tree(&cluster), before);
 
-    let other = folder.path().join("other");
+    let other = directory.path().join("other");
     fs::create_dir(&other).expect("a folder");
     fs::write(other.join("n3"), "mine").expect("a file");
     let output = run(&["init", other.to_str().expect("text"), "--members", THREE]);
@@ -280,8 +280,8 @@ fn init_writes_over_nothing() {
 
 #[test]
 fn init_where_nothing_can_be_made_exits_73() {
-    let folder = tempfile::tempdir().expect("a folder");
-    let file = folder.path().join("file");
+    let directory = tempfile::tempdir().expect("a folder");
+    let file = directory.path().join("file");
     fs::write(&file, "").expect("a file");
     let inside = file.join("c");
     let output = run(&["init", inside.to_str().expect("text"), "--members", THREE]);
@@ -292,10 +292,10 @@ fn init_where_nothing_can_be_made_exits_73() {
     failed(&output, 73, &line);
 }
 
-/// Returns all files under a folder with their contents.
-fn tree(folder: &Path) -> BTreeMap<PathBuf, Vec<u8>> {
+/// Returns all files under a directory with their contents.
+fn tree(directory: &Path) -> BTreeMap<PathBuf, Vec<u8>> {
     let mut files = BTreeMap::new();
-    for entry in fs::read_dir(folder).expect("a folder") {
+    for entry in fs::read_dir(directory).expect("a folder") {
         let path = entry.expect("an entry").path();
         if path.is_dir() {
             files.extend(tree(&path));
@@ -308,8 +308,8 @@ fn tree(folder: &Path) -> BTreeMap<PathBuf, Vec<u8>> {
 
 #[test]
 fn a_bad_configuration_exits_64_with_file_line_key_and_what_was_expected() {
-    let folder = tempfile::tempdir().expect("a folder");
-    let file = created(folder.path()).join("n1.toml");
+    let directory = tempfile::tempdir().expect("a folder");
+    let file = created(directory.path()).join("n1.toml");
     let good = fs::read_to_string(&file).expect("the file");
     let shown = file.to_str().expect("text");
     let cases = [
@@ -333,7 +333,7 @@ fn a_bad_configuration_exits_64_with_file_line_key_and_what_was_expected() {
         failed(&run(&["check-config", shown]), 64, &line);
         failed(&run(&["serve", "--config", shown]), 64, &line);
     }
-    let missing = folder.path().join("none.toml");
+    let missing = directory.path().join("none.toml");
     let line =
         format!("{}: cannot be read: No such file or directory (os error 2)", missing.display());
     failed(&run(&["check-config", missing.to_str().expect("text")]), 64, &line);
@@ -341,8 +341,8 @@ fn a_bad_configuration_exits_64_with_file_line_key_and_what_was_expected() {
 
 #[test]
 fn check_config_says_where_each_value_comes_from() {
-    let folder = tempfile::tempdir().expect("a folder");
-    let file = folder.path().join("n1.toml");
+    let directory = tempfile::tempdir().expect("a folder");
+    let file = directory.path().join("n1.toml");
     let text = "[node]\nname = \"1\"\ndata = \"/data\"\n[cluster]\nid = \"00000000000000c1\"\n\
                 [[cluster.members]]\nname = \"1\"\n\
                 client = \"127.0.0.1:11001\"\npeer = \"127.0.0.1:21001\"\n";

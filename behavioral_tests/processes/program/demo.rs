@@ -8,7 +8,7 @@ use std::process::{Command, Stdio};
 use rustix::process::Signal;
 use testbed::os::{ProcessHandle, ps};
 
-use crate::common::{PATIENCE, Process, handle, of_a_terminal, raft};
+use crate::common::{Process, TIMEOUT, handle, of_a_terminal, raft};
 
 /// Result of a demonstration.
 #[derive(Debug)]
@@ -24,7 +24,7 @@ fn play(script: &str, arguments: &[&str]) -> Played {
     process.input().write_all(script.as_bytes()).expect("the demonstration reads");
     process.end_input();
     // The search of `verify` is limited in steps, whose time depends on the machine's load.
-    while process.line_within(10 * PATIENCE).is_some() {}
+    while process.line_within(10 * TIMEOUT).is_some() {}
     let code = process.exit_code();
     Played { code, lines: process.lines_read().to_vec(), errors: process.errors() }
 }
@@ -41,11 +41,11 @@ fn answers(played: &Played) -> Vec<String> {
     played.lines[banner.unwrap_or_else(|| panic!("no banner: {played:?}")) + 1..].to_vec()
 }
 
-/// The processes and the folder that belong to a running demonstration.
+/// The processes and the directory that belong to a running demonstration.
 struct Parts {
     guard: ProcessHandle,
     nodes: Vec<ProcessHandle>,
-    folder: PathBuf,
+    directory: PathBuf,
 }
 
 impl Parts {
@@ -56,17 +56,17 @@ impl Parts {
         assert_eq!(nodes.len(), 3);
         let [guard] = others[..] else { panic!("one guard: {others:?}") };
         let config = config_of(nodes[0]).expect("just seen");
-        let folder = config.parent().expect("a file lies in a folder").to_owned();
-        assert!(folder.exists());
+        let directory = config.parent().expect("a file lies in a folder").to_owned();
+        assert!(directory.exists());
         let nodes = nodes.into_iter().map(handle).collect();
-        Parts { guard: handle(guard), nodes, folder }
+        Parts { guard: handle(guard), nodes, directory }
     }
 
     fn must_go(&self) {
         for process in self.nodes.iter().chain([&self.guard]) {
-            assert!(process.ends_within(PATIENCE), "a process stays");
+            assert!(process.ends_within(TIMEOUT), "a process stays");
         }
-        assert!(!self.folder.exists(), "{} stays", self.folder.display());
+        assert!(!self.directory.exists(), "{} stays", self.directory.display());
     }
 }
 
@@ -169,8 +169,8 @@ fn lines_from_arguments_and_from_a_file() {
     assert_eq!(answers(&played)[0], "(integer) 1");
     assert!(!answers(&played).contains(&"(integer) 2".to_owned()));
 
-    let folder = tempfile::tempdir().expect("a folder");
-    let file = folder.path().join("lines");
+    let directory = tempfile::tempdir().expect("a folder");
+    let file = directory.path().join("lines");
     fs::write(&file, "# a remark\n\nset b 2\nget b").expect("a file");
     let played = play("", &["--nodes", "1", file.to_str().expect("text")]);
     assert_eq!(played.code, Some(0), "{played:?}");
@@ -391,12 +391,12 @@ fn no_node_outlives_the_demonstration_even_if_the_guard_is_gone() {
     let mut process = start_and_wait(&[]);
     let parts = Parts::of(&process);
     parts.guard.signal(Signal::KILL).expect("it runs");
-    assert!(parts.guard.ends_within(PATIENCE));
+    assert!(parts.guard.ends_within(TIMEOUT));
     process.kill();
     for node in &parts.nodes {
-        assert!(node.ends_within(PATIENCE), "a node stays");
+        assert!(node.ends_within(TIMEOUT), "a node stays");
     }
-    fs::remove_dir_all(&parts.folder).expect("nobody else removed it");
+    fs::remove_dir_all(&parts.directory).expect("nobody else removed it");
 }
 
 #[test]
@@ -434,11 +434,11 @@ fn nothing_outlives_a_session_that_is_closed() {
 }
 
 #[test]
-fn a_folder_for_temporary_files_that_takes_none_is_named() {
-    let folder = tempfile::tempdir().expect("a folder");
-    let file = folder.path().join("file");
+fn a_directory_for_temporary_files_that_takes_none_is_named() {
+    let directory = tempfile::tempdir().expect("a folder");
+    let file = directory.path().join("file");
     fs::write(&file, b"").expect("a file");
-    let missing = folder.path().join("missing");
+    let missing = directory.path().join("missing");
     let demo = ["demo", "--nodes", "1", "-e", "quit"];
     let cases = [
         (&demo[..], &missing, "No such file"),
@@ -456,8 +456,8 @@ fn a_folder_for_temporary_files_that_takes_none_is_named() {
 
 #[test]
 fn kept_data_stays() {
-    let folder = tempfile::tempdir().expect("a folder");
-    let kept = folder.path().join("kept");
+    let directory = tempfile::tempdir().expect("a folder");
+    let kept = directory.path().join("kept");
     let arguments = ["--nodes", "1", "--keep", kept.to_str().expect("text"), "-e", "incr hits"];
     let played = play("", &arguments);
     assert_eq!(played.code, Some(0), "{played:?}");

@@ -10,7 +10,7 @@ use tls::testing::Authority;
 
 use crate::common::cluster::{Cluster, await_some};
 use crate::common::http::metric;
-use crate::common::{PATIENCE, Ports, Process, raft};
+use crate::common::{Ports, Process, TIMEOUT, raft};
 
 /// Returns a node's file with its certificate and key.
 fn own(cluster: &Cluster, node: usize) -> PathBuf {
@@ -112,7 +112,7 @@ fn no_client_gets_in_without_a_valid_certificate() {
     cluster.start_all();
     let valid = authority.issue(&["shop"], 4000);
     for address in [cluster.address(1), sentinel] {
-        let reply = Client::connect(&address, PATIENCE).unwrap().call(&["PING"]).unwrap();
+        let reply = Client::connect(&address, TIMEOUT).unwrap().call(&["PING"]).unwrap();
         assert_eq!(reply, Reply::Error("DENIED this node accepts only TLS.".into()));
         let mut ping = tool(&cluster, 1, &authority.file(), "cli ping");
         fails(ping.env("RAFT_AT", &address), "asks for a certificate");
@@ -192,7 +192,7 @@ fn redis_cli_gets_in_with_and_without_tls_where_it_is_allowed() {
 
 #[test]
 #[ignore = "slow"]
-fn the_end_of_an_authority_is_a_trouble_until_it_is_renewed() {
+fn the_end_of_an_authority_is_a_warning_until_it_is_renewed() {
     let (old, new, spare) =
         (Authority::until(2001), Authority::default(), Ports::claim(1).unwrap());
     let mut cluster = found(1, &old);
@@ -231,11 +231,11 @@ fn by_the_recipe(change: (&str, &str)) -> Cluster {
     let recipe = page.split("```").find_map(|block| block.strip_prefix("sh\n")).unwrap();
     assert!(recipe.contains(change.0));
     let mut cluster = Cluster::found(1, &[("RAFT_TLS_CLIENTS", "required")]);
-    let (folder, recipe) = (cluster.folder().to_owned(), recipe.replace(change.0, change.1));
-    succeeds(Command::new("sh").current_dir(&folder).args(["-ec", &recipe]));
-    cluster.set(1, "RAFT_TLS_CERTIFICATE", folder.join("n1.crt"));
-    cluster.set(1, "RAFT_TLS_KEY", folder.join("n1.key"));
-    cluster.set(1, "RAFT_TLS_AUTHORITY", folder.join("ca.crt"));
+    let (directory, recipe) = (cluster.folder().to_owned(), recipe.replace(change.0, change.1));
+    succeeds(Command::new("sh").current_dir(&directory).args(["-ec", &recipe]));
+    cluster.set(1, "RAFT_TLS_CERTIFICATE", directory.join("n1.crt"));
+    cluster.set(1, "RAFT_TLS_KEY", directory.join("n1.key"));
+    cluster.set(1, "RAFT_TLS_AUTHORITY", directory.join("ca.crt"));
     cluster
 }
 

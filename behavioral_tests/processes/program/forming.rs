@@ -1,4 +1,5 @@
-//! Nodes with the same settings and empty folders form one cluster, as `docs/forming.md` promises.
+//! Nodes with the same settings and empty directories form one cluster, as `docs/forming.md`
+//! promises.
 
 mod restoring;
 
@@ -12,15 +13,15 @@ use tls::testing::Authority;
 
 use crate::common::application::{also_embedded, data_address, failure_code, is_embedded, serve};
 use crate::common::cluster::{CALM, await_some};
-use crate::common::{PATIENCE, Ports, Process, raft};
+use crate::common::{Ports, Process, TIMEOUT, raft};
 use crate::program::output::{done, failed};
 
 const NAMES: [&str; 5] = ["a", "b", "c", "d", "e"];
 
-/// Ports and folders for five nodes, of which the first `listed` are in the list of members.
+/// Ports and directories for five nodes, of which the first `listed` are in the list of members.
 struct Site {
     ports: Ports,
-    folder: TempDir,
+    directory: TempDir,
     listed: usize,
     /// With it, all ports require TLS.
     authority: Option<Authority>,
@@ -29,7 +30,12 @@ struct Site {
 impl Site {
     fn new() -> Site {
         let ports = Ports::claim(5).expect("free ports");
-        Site { ports, folder: tempfile::tempdir().expect("a folder"), listed: 3, authority: None }
+        Site {
+            ports,
+            directory: tempfile::tempdir().expect("a folder"),
+            listed: 3,
+            authority: None,
+        }
     }
 
     fn address(&self, node: usize) -> String {
@@ -41,7 +47,7 @@ impl Site {
     }
 
     fn data(&self, node: usize) -> PathBuf {
-        self.folder.path().join(NAMES[node])
+        self.directory.path().join(NAMES[node])
     }
 
     /// Returns a command with the variables of a node, as in its container.
@@ -54,7 +60,7 @@ impl Site {
             command.env("RAFT_AT", data_address(&self.address(node)));
             return command;
         }
-        command.envs(CALM).current_dir(self.folder.path()).envs([
+        command.envs(CALM).current_dir(self.directory.path()).envs([
             ("RAFT_CLUSTER_MEMBERS", &*self.members(self.listed)),
             ("RAFT_CLUSTER_SECRET", "the secret of all five nodes"),
             ("RAFT_NAME", NAMES[node]),
@@ -118,9 +124,9 @@ fn logs(node: &mut Process, words: &str) {
 #[test]
 fn a_majority_waits_for_the_last_member_and_says_so() {
     let site = Site::new();
-    let systemd = site.folder.path().join("notify");
+    let systemd = site.directory.path().join("notify");
     let socket = UnixDatagram::bind(&systemd).expect("a socket");
-    socket.set_read_timeout(Some(PATIENCE)).expect("a socket");
+    socket.set_read_timeout(Some(TIMEOUT)).expect("a socket");
     let mut c = site.start(2, &[("NOTIFY_SOCKET", systemd.to_str().expect("text"))]);
     let _a = site.start(0, &[]);
     logs(
@@ -288,7 +294,7 @@ fn a_restored_node_is_joined_by_the_empty_ones() {
     (0..3).for_each(|node| site.empty(node));
     let _empty = [1, 2].map(|node| site.start(node, &[]));
     done(&site.run(0, &["restore", "monday.raft", "new", "--members", &site.members(1)]));
-    fs::rename(site.folder.path().join("new/a"), site.data(0)).expect("a folder");
+    fs::rename(site.directory.path().join("new/a"), site.data(0)).expect("a folder");
     let _a = site.start(0, &[]);
     site.await_voters(3);
     site.await_key(2);
@@ -305,7 +311,7 @@ fn hosts_that_have_restored_one_backup_do_not_serve_side_by_side() {
         let (new, own) = (format!("new{node}"), format!("{}={}", NAMES[node], site.address(node)));
         site.empty(node);
         done(&site.run(node, &["restore", "monday.raft", &new, "--members", &own]));
-        let directory = site.folder.path().join(new).join(NAMES[node]);
+        let directory = site.directory.path().join(new).join(NAMES[node]);
         fs::rename(directory, site.data(node)).expect("a folder");
         site.start(node, &[])
     });
@@ -364,7 +370,7 @@ fn a_standalone_node_grows_into_a_cluster_and_then_runs_alone_no_more() {
     let port = site.ports.address(0).port().to_string();
     let alone = |port: &str| {
         let mut command = raft();
-        command.current_dir(&site.folder).args(["serve", "--standalone", "--port", port]);
+        command.current_dir(&site.directory).args(["serve", "--standalone", "--port", port]);
         command
     };
     let mut first = Process::start(&mut alone(&site.ports.address(4).port().to_string()));
@@ -422,11 +428,11 @@ fn a_standalone_node_and_its_subcommands_share_an_env_file() {
         site.address(0)
     );
     for (name, text) in [("raft.env", &*settings), ("p", "hush\n")] {
-        fs::write(site.folder.path().join(name), text).expect("a file");
+        fs::write(site.directory.path().join(name), text).expect("a file");
     }
     let command = |line: &str, variable: (&str, &str)| {
         let mut command = raft();
-        command.current_dir(&site.folder).args(line.split(' ')).envs([variable]);
+        command.current_dir(&site.directory).args(line.split(' ')).envs([variable]);
         command
     };
     let run = |line: &str, variable| command(line, variable).output().expect("it runs");

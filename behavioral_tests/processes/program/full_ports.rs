@@ -12,7 +12,7 @@ use tls::testing::Authority;
 
 use super::encryption::{self, succeeds, tool};
 use crate::common::cluster::Cluster;
-use crate::common::{PATIENCE, raft};
+use crate::common::{TIMEOUT, raft};
 
 const MAX_CLIENTS: (&str, &str) = ("RAFT_CLIENT_MAX_CLIENTS", "4");
 const SECRET: (&str, &str) = ("RAFT_CLUSTER_SECRET", "5f1c0e7a9b3d48e2a6c47d10b8f3e95c");
@@ -64,9 +64,9 @@ fn the_reserve_is_bounded_and_serves_no_application() {
         assert!(matches!(client.call(&["RAFT.STATUS"]), Ok(Reply::Bulk(_))));
         client
     });
-    assert_eq!(login::dialer().status(&address, PATIENCE), Err(Unanswered::Busy));
+    assert_eq!(login::dialer().status(&address, TIMEOUT), Err(Unanswered::Busy));
     let member = Connector::default().with_secret(&config::Password::new(SECRET.1).unwrap());
-    let refused = Client::open_with(&address, PATIENCE, |_, socket| member.connect(socket));
+    let refused = Client::open_with(&address, TIMEOUT, |_, socket| member.connect(socket));
     assert_eq!(Unanswered::from(refused.unwrap_err()), Unanswered::Busy);
     for (client, line) in reserved.iter_mut().zip(["SET a 1", "GET a", "PING", "MULTI", "NONE"]) {
         let reply = client.call(&Vec::from_iter(line.split(' '))).unwrap();
@@ -85,7 +85,7 @@ fn only_the_error_code_makes_a_denial() {
     ] {
         let listener = TcpListener::bind("127.0.0.1:0").unwrap();
         let address = listener.local_addr().unwrap().to_string();
-        let asking = thread::spawn(move || login::dialer().status(&address, PATIENCE));
+        let asking = thread::spawn(move || login::dialer().status(&address, TIMEOUT));
         let (mut socket, _) = listener.accept().unwrap();
         socket.peek(&mut [0]).unwrap();
         write!(socket, "-{error}\r\n").unwrap();

@@ -10,11 +10,11 @@ use messages::{
     frame,
 };
 
-use crate::common::PATIENCE;
+use crate::common::TIMEOUT;
 use crate::common::cluster::{Cluster, ask, await_some, ok};
 
 /// Timeouts that are long enough that a busy machine causes no election.
-const PATIENT: [(&str, &str); 1] = [("RAFT_ELECTION", "3s")];
+const LONG_TIMEOUTS: [(&str, &str); 1] = [("RAFT_ELECTION", "3s")];
 const ALONE: [(&str, &str); 2] = [("RAFT_HEARTBEAT", "20ms"), ("RAFT_ELECTION", "100ms")];
 
 /// Limit for the growth of a node's memory during a test, in KiB.
@@ -44,7 +44,7 @@ fn noise(seed: u64, length: usize) -> Vec<u8> {
 
 fn connect(address: &str) -> TcpStream {
     let stream = TcpStream::connect(address).expect("it listens");
-    stream.set_read_timeout(Some(PATIENCE)).expect("a time-out");
+    stream.set_read_timeout(Some(TIMEOUT)).expect("a time-out");
     stream
 }
 
@@ -186,7 +186,7 @@ fn ready(name: &str) -> Vec<u8> {
 #[test]
 #[ignore = "slow"]
 fn noise_on_the_peers_port_stops_nothing() {
-    let mut cluster = Cluster::start_new(3, &PATIENT);
+    let mut cluster = Cluster::start_new(3, &LONG_TIMEOUTS);
     cluster.caught_up();
     let (leader, term) = cluster.leader_after(0);
     let mut client = cluster.client(leader);
@@ -246,7 +246,7 @@ impl Target {
             lane: 0,
             cluster: ClusterId(number(&status["cluster"])),
             from: id(2),
-            boot: Boot(u64::MAX),
+            incarnation: Boot(u64::MAX),
             to: id(1),
         };
         let term = status["term"].as_u64().expect("a term");
@@ -284,7 +284,8 @@ impl Target {
         }
         frames.extend((0..good.len()).map(|length| good[..length].to_vec()));
         // Truncated bodies with a correct length and checksum. They name an unknown sender: the
-        // node takes such a header as valid, and would otherwise note node 2's boot number from it.
+        // node takes such a header as valid, and would otherwise note node 2's incarnation number
+        // from it.
         let whole = self.under(frame::Header { from: NodeId(77), ..header });
         frames.extend((frame::HEADER..whole.len()).map(|length| reseal(&whole[..length])));
         frames.push(reseal(&[&whole[..], b"\xc0"].concat()));
@@ -336,7 +337,7 @@ fn refused_frames(client: &mut Client) -> u64 {
 #[test]
 #[ignore = "slow"]
 fn frames_of_which_anything_is_wrong_are_dropped_and_counted() {
-    let mut cluster = Cluster::start_new(3, &PATIENT);
+    let mut cluster = Cluster::start_new(3, &LONG_TIMEOUTS);
     assert_eq!(cluster.ask(1, &["SET", "key", "0"]), ok());
     cluster.caught_up();
     let target = Target::node_1(&cluster);

@@ -1,12 +1,12 @@
-//! Nodes that lose their data folders, get older ones, or run twice; and clusters that have lost
-//! most nodes. What was answered is there, or the program says what is missing.
+//! Nodes that lose their data directories, get older ones, or run twice; and clusters that have
+//! lost most nodes. What was answered is there, or the program says what is missing.
 
 use std::fs;
 use std::path::{Path, PathBuf};
 use std::process::Command;
 
 use rustix::process::Signal;
-use servers::storage::{FolderDisk, Superblock};
+use servers::storage::{DirectoryDisk, Superblock};
 
 use crate::common::application::{also_embedded, failure_code, is_embedded, serve};
 use crate::common::cluster::{CALM, Cluster, ask, await_some, builder, bulk, ok};
@@ -26,16 +26,16 @@ fn copy(from: &Path, to: &Path) {
     assert!(copied.success());
 }
 
-/// A node's folder, and a copy of it.
-type Folders = (PathBuf, PathBuf);
+/// A node's directory, and a copy of it.
+type Directories = (PathBuf, PathBuf);
 
-fn put_back((data, copied): &Folders) {
+fn put_back((data, copied): &Directories) {
     fs::remove_dir_all(data).expect("a folder");
     copy(copied, data);
 }
 
-/// Stops a node, copies its folder, and starts it again.
-fn copy_folder(cluster: &mut Cluster, node: usize) -> Folders {
+/// Stops a node, copies its directory, and starts it again.
+fn copy_directory(cluster: &mut Cluster, node: usize) -> Directories {
     let (data, copied) = (cluster.data(node), cluster.folder().join("yesterday"));
     cluster.kill(node);
     copy(&data, &copied);
@@ -51,7 +51,7 @@ fn votes_again(cluster: &mut Cluster, node: usize) {
 
 #[test]
 #[ignore = "slow"]
-fn a_node_whose_folder_was_removed_gets_everything_again() {
+fn a_node_whose_directory_was_removed_gets_everything_again() {
     let mut cluster = Cluster::start_new(3, &[]);
     fill(&cluster, 0..200);
     cluster.caught_up();
@@ -84,31 +84,31 @@ fn a_node_whose_folder_was_removed_gets_everything_again() {
 
 #[test]
 #[ignore = "slow"]
-fn a_node_with_an_older_folder_gets_what_it_lacks() {
+fn a_node_with_an_older_directory_gets_what_it_lacks() {
     let (mut cluster, [_, old, _]) = filled();
-    let folders = copy_folder(&mut cluster, old);
+    let directories = copy_directory(&mut cluster, old);
     fill(&cluster, 10..300);
     cluster.caught_up();
     cluster.kill(old);
-    put_back(&folders);
+    put_back(&directories);
     cluster.start(old);
     votes_again(&mut cluster, old);
     assert_eq!(cluster.ask(old, &["GET", "key299"]), bulk("299"));
     assert_eq!(cluster.ask(old, &["SET", "after", "it"]), ok());
 }
 
-/// The leader that knows what the older folder lacks is gone. With the vote of that node, one might
-/// lead that lacks it, too.
+/// The leader that knows what the older directory lacks is gone. With the vote of that node, one
+/// might lead that lacks it, too.
 #[test]
 #[ignore = "slow"]
-fn a_node_with_an_older_folder_elects_nobody() {
+fn a_node_with_an_older_directory_elects_nobody() {
     let (mut cluster, [leader, old, other]) = filled();
-    let folders = copy_folder(&mut cluster, old);
+    let directories = copy_directory(&mut cluster, old);
     fill(&cluster, 10..20);
     remembered(&cluster, other, old);
     cluster.kill(old);
     cluster.kill(leader);
-    put_back(&folders);
+    put_back(&directories);
     cluster.start(old);
     let older = |line: &String| line.contains("is older than what this node had when it last ran");
     assert!(cluster.log(old).iter().any(older));
@@ -128,8 +128,8 @@ fn filled() -> (Cluster, [usize; 3]) {
     (cluster, [leader, leader % 3 + 1, (leader + 1) % 3 + 1])
 }
 
-/// Copies the folder of a node that runs.
-fn copy_running(cluster: &mut Cluster, node: usize) -> Folders {
+/// Copies the directory of a node that runs.
+fn copy_running(cluster: &mut Cluster, node: usize) -> Directories {
     let (data, copied) = (cluster.data(node), cluster.folder().join("yesterday"));
     cluster.pause(node);
     copy(&data, &copied);
@@ -140,27 +140,31 @@ fn copy_running(cluster: &mut Cluster, node: usize) -> Folders {
 /// Waits until the disk of `witness` knows that `node` has all entries so far.
 fn remembered(cluster: &Cluster, witness: usize, node: usize) {
     let last = cluster.caught_up();
-    // The folders themselves are locked.
+    // The directories themselves are locked.
     let beside = tempfile::tempdir().expect("a folder");
     let read = |node| {
         fs::copy(cluster.data(node).join("superblock"), beside.path().join("superblock")).ok()?;
-        Superblock::read(&FolderDisk::open_read_only(beside.path()).ok()?).ok()
+        Superblock::read(&DirectoryDisk::open_read_only(beside.path()).ok()?).ok()
     };
     await_some("a disk that remembers another", || {
         let (own, other) = (read(node)?, read(witness)?);
-        let known = other.lineage.of(own.identity.node);
-        (known.boot == own.boot && known.kept.index.0 >= last).then_some(())
+        let known = other.known_incarnations.of(own.identity.node);
+        (known.incarnation == own.incarnation && known.kept.index.0 >= last).then_some(())
     });
 }
 
 /// Writes without `other`, kills all, and starts `other` beside an older copy of `old`: together
 /// they lack the last writes, and must elect nobody.
-fn is_noticed_after_a_stop(mut cluster: Cluster, [old, other]: [usize; 2], folders: &Folders) {
+fn is_noticed_after_a_stop(
+    mut cluster: Cluster,
+    [old, other]: [usize; 2],
+    directories: &Directories,
+) {
     remembered(&cluster, other, old);
     cluster.kill(other);
     fill(&cluster, 20..30);
     cluster.kill_all();
-    put_back(folders);
+    put_back(directories);
     cluster.start(old);
     cluster.start(other);
     cluster.log_where(old, |line| line.contains("lacks entries that it had acknowledged"));
@@ -173,19 +177,19 @@ fn is_noticed_after_a_stop(mut cluster: Cluster, [old, other]: [usize; 2], folde
 
 #[test]
 #[ignore = "slow"]
-fn an_older_folder_is_noticed_though_all_nodes_had_stopped() {
+fn an_older_directory_is_noticed_though_all_nodes_had_stopped() {
     let (mut cluster, [_, old, other]) = filled();
-    let folders = copy_folder(&mut cluster, old);
-    is_noticed_after_a_stop(cluster, [old, other], &folders);
+    let directories = copy_directory(&mut cluster, old);
+    is_noticed_after_a_stop(cluster, [old, other], &directories);
 }
 
 #[test]
 #[ignore = "slow"]
 fn a_copy_of_a_running_leader_is_noticed_though_all_nodes_had_stopped() {
     let (mut cluster, [old, other, _]) = filled();
-    let folders = copy_running(&mut cluster, old);
+    let directories = copy_running(&mut cluster, old);
     fill(&cluster, 10..20);
-    is_noticed_after_a_stop(cluster, [old, other], &folders);
+    is_noticed_after_a_stop(cluster, [old, other], &directories);
 }
 
 /// Nobody has had the time to remember anything. The node with the last writes is too slow to be
@@ -194,11 +198,11 @@ fn a_copy_of_a_running_leader_is_noticed_though_all_nodes_had_stopped() {
 #[ignore = "slow"]
 fn a_copy_that_nobody_notices_loses_nothing_if_all_nodes_start() {
     let (mut cluster, [old, other, complete]) = filled();
-    let folders = copy_running(&mut cluster, old);
+    let directories = copy_running(&mut cluster, old);
     cluster.kill(other);
     fill(&cluster, 10..12);
     cluster.kill_all();
-    put_back(&folders);
+    put_back(&directories);
     cluster.set(complete, "RAFT_ELECTION", "2s");
     cluster.start(complete);
     cluster.start_all();
@@ -210,12 +214,12 @@ fn a_copy_that_nobody_notices_loses_nothing_if_all_nodes_start() {
 #[ignore = "slow"]
 fn a_node_keeps_answered_writes_from_a_leader_that_a_copy_has_elected() {
     let (mut cluster, [old, other, complete]) = filled();
-    let folders = copy_running(&mut cluster, old);
+    let directories = copy_running(&mut cluster, old);
     cluster.kill(other);
     fill(&cluster, 10..20);
     remembered(&cluster, complete, old);
     cluster.kill_all();
-    put_back(&folders);
+    put_back(&directories);
     cluster.set(old, "RAFT_ELECTION", "2s");
     cluster.start(other);
     cluster.start(old);
@@ -229,7 +233,7 @@ fn a_node_keeps_answered_writes_from_a_leader_that_a_copy_has_elected() {
     assert!(is_embedded() || entries.iter().any(|entry| entry.contains("key19")));
 }
 
-/// A second process for a node, with another folder and other ports.
+/// A second process for a node, with another directory and other ports.
 fn serve_beside(cluster: &Cluster, node: usize, data: &Path, ports: &Ports) -> Command {
     let mut serve = serve();
     serve.arg("--config").arg(cluster.folder().join(format!("n{node}.toml"))).envs(CALM);
@@ -241,7 +245,7 @@ fn serve_beside(cluster: &Cluster, node: usize, data: &Path, ports: &Ports) -> C
 
 #[test]
 #[ignore = "slow"]
-fn an_empty_folder_does_not_take_the_name_of_a_living_voter() {
+fn an_empty_directory_does_not_take_the_name_of_a_living_voter() {
     let (cluster, nodes) = filled();
     let (empty, ports) = (cluster.folder().join("empty"), Ports::claim(2).expect("free ports"));
     for node in nodes {
@@ -288,7 +292,7 @@ fn a_copy_of_a_node_refuses_to_run_beside_it() {
 
 #[test]
 #[ignore = "slow"]
-fn two_emptied_folders_of_three_elect_nobody() {
+fn two_emptied_directories_of_three_elect_nobody() {
     let mut cluster = Cluster::start_new(3, &[]);
     fill(&cluster, 0..20);
     cluster.caught_up();
@@ -329,7 +333,7 @@ fn two_emptied_folders_of_three_elect_nobody() {
     let mut serve = raft();
     let _node = Process::start(serve.arg("serve").arg("--config").arg(new.join("n1.toml")));
     let value = await_some("an answer", || {
-        let mut client = client::Client::connect(&address, crate::common::PATIENCE).ok()?;
+        let mut client = client::Client::connect(&address, crate::common::TIMEOUT).ok()?;
         client.call(&["GET", "key19"]).ok().filter(|reply| !reply.is_unavailable())
     });
     assert_eq!(value, bulk("19"));
@@ -337,7 +341,7 @@ fn two_emptied_folders_of_three_elect_nobody() {
 
 #[test]
 #[ignore = "slow"]
-fn an_emptied_folder_is_refused_if_nobody_is_there_or_it_is_not_wanted() {
+fn an_emptied_directory_is_refused_if_nobody_is_there_or_it_is_not_wanted() {
     let mut cluster = Cluster::create(&builder(3, &[("RAFT_CLUSTER_READMIT", "false")]));
     fs::remove_dir_all(cluster.data(1)).expect("a folder");
     cluster.start_node(1).expect("it starts");
@@ -349,16 +353,16 @@ fn an_emptied_folder_is_refused_if_nobody_is_there_or_it_is_not_wanted() {
 }
 
 also_embedded![
-    a_node_whose_folder_was_removed_gets_everything_again,
-    a_node_with_an_older_folder_gets_what_it_lacks,
-    a_node_with_an_older_folder_elects_nobody,
-    an_older_folder_is_noticed_though_all_nodes_had_stopped,
+    a_node_whose_directory_was_removed_gets_everything_again,
+    a_node_with_an_older_directory_gets_what_it_lacks,
+    a_node_with_an_older_directory_elects_nobody,
+    an_older_directory_is_noticed_though_all_nodes_had_stopped,
     a_copy_of_a_running_leader_is_noticed_though_all_nodes_had_stopped,
     a_copy_that_nobody_notices_loses_nothing_if_all_nodes_start,
     a_node_keeps_answered_writes_from_a_leader_that_a_copy_has_elected,
-    an_empty_folder_does_not_take_the_name_of_a_living_voter,
+    an_empty_directory_does_not_take_the_name_of_a_living_voter,
     late_frames_of_its_last_run_do_not_make_a_node_a_copy,
     a_copy_of_a_node_refuses_to_run_beside_it,
-    two_emptied_folders_of_three_elect_nobody,
-    an_emptied_folder_is_refused_if_nobody_is_there_or_it_is_not_wanted,
+    two_emptied_directories_of_three_elect_nobody,
+    an_emptied_directory_is_refused_if_nobody_is_there_or_it_is_not_wanted,
 ];

@@ -58,13 +58,13 @@ fn every_other_command_works_on_a_new_cluster() {
         if commands.is_empty() {
             continue;
         }
-        let (cluster, folder) =
+        let (cluster, directory) =
             (Cluster::start_new(3, &[]), tempfile::tempdir().expect("a folder"));
-        std::os::unix::fs::symlink(cluster.folder(), folder.path().join("cluster"))
+        std::os::unix::fs::symlink(cluster.folder(), directory.path().join("cluster"))
             .expect("a link");
         let mut shell = Command::new("bash");
         shell.env("PATH", format!("{programs}:{}", env::var("PATH").expect("a path")));
-        shell.env("RAFT_AT", cluster.address(1)).current_dir(folder.path()).stdin(Stdio::null());
+        shell.env("RAFT_AT", cluster.address(1)).current_dir(directory.path()).stdin(Stdio::null());
         let mut script = commands.join("\n").replace("redis-cli ", "redis-cli -e ");
         for node in cluster.all() {
             script = script.replace(&format!("700{node}"), &format!("${{PORT{node}}}"));

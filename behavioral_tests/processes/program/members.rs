@@ -14,14 +14,14 @@ use crate::common::application::{
     adopt_directory, also_embedded, data_address, is_embedded, serve,
 };
 use crate::common::cluster::{CALM, ask, await_some, ok};
-use crate::common::{PATIENCE, Ports, Process, init, raft};
+use crate::common::{Ports, Process, TIMEOUT, init, raft};
 use crate::program::output::{done, failed, run};
 
 /// A cluster, and room for more nodes beside it.
 pub struct Club {
     pub nodes: Vec<Option<Process>>,
     pub ports: Ports,
-    folder: TempDir,
+    directory: TempDir,
 }
 
 impl Club {
@@ -30,10 +30,10 @@ impl Club {
     }
 
     pub fn of(founders: usize) -> Club {
-        let (folder, ports) = (tempfile::tempdir().expect("a folder"), Ports::claim(6));
+        let (directory, ports) = (tempfile::tempdir().expect("a folder"), Ports::claim(6));
         let ports = ports.expect("free ports");
-        init(folder.path(), &ports, founders as u16);
-        let mut club = Club { nodes: (0..6).map(|_| None).collect(), ports, folder };
+        init(directory.path(), &ports, founders as u16);
+        let mut club = Club { nodes: (0..6).map(|_| None).collect(), ports, directory };
         (1..=founders).for_each(|number| club.serve_new(number));
         club.leader();
         club
@@ -54,7 +54,7 @@ impl Club {
     }
 
     pub fn file(&self, number: usize) -> PathBuf {
-        self.folder.path().join(format!("n{number}.toml"))
+        self.directory.path().join(format!("n{number}.toml"))
     }
 
     pub fn address(&self, number: usize) -> String {
@@ -75,8 +75,9 @@ impl Club {
             fs::write(self.file(number), file).expect("a file");
             return self.serve(number);
         }
-        let (folder, address) = (self.folder.path().to_str().expect("text"), self.address(number));
-        let told = done(&run(&["init", folder, "--join", &self.all(), "--member", &address]));
+        let (directory, address) =
+            (self.directory.path().to_str().expect("text"), self.address(number));
+        let told = done(&run(&["init", directory, "--join", &self.all(), "--member", &address]));
         assert!(told.starts_with(&format!("created node {number} of cluster ")), "{told}");
         self.serve_new(number);
     }
@@ -94,7 +95,7 @@ impl Club {
     }
 
     pub fn client(&self, number: usize) -> Client {
-        Client::connect(&data_address(&self.address(number)), PATIENCE).expect("it listens")
+        Client::connect(&data_address(&self.address(number)), TIMEOUT).expect("it listens")
     }
 
     /// The number of the leader.
@@ -210,8 +211,8 @@ fn bad_input_changes_no_member() {
     };
     let before = list(&members());
     let member = |words: &[&str]| run(&[&["member"], words, &["--yes", "--at", &all]].concat());
-    let folder = club.folder.path().join("new");
-    let new = folder.to_str().expect("text");
+    let directory = club.directory.path().join("new");
+    let new = directory.to_str().expect("text");
 
     failed(
         &run(&["init", new, "--join", &club.address(6), "--member", &club.address(4)]),
@@ -221,7 +222,7 @@ fn bad_input_changes_no_member() {
     failed(&run(&["init", new, "--join", &at]), 2, "--member");
     let (code, why) = if is_embedded() { (1, "runs the application") } else { (2, &*at) };
     failed(&run(&["init", new, "--join", &at, "--member", &at]), code, why);
-    assert!(!folder.exists(), "nothing was created");
+    assert!(!directory.exists(), "nothing was created");
     failed(&member(&["add", &club.address(6)]), 69, "no node answers");
     failed(&member(&["add", &club.address(2)]), 1, "is a member already");
     failed(&member(&["remove", "7"]), 1, "no member called 7");
@@ -246,7 +247,7 @@ fn bad_input_changes_no_member() {
         error.contains("most of the new voters").then_some(())
     });
     assert_eq!(list(&members()), before);
-    let joined = fs::read_dir(club.folder.path()).expect("a folder").count();
+    let joined = fs::read_dir(club.directory.path()).expect("a folder").count();
     assert_eq!(joined, 6, "three files and three folders");
 }
 

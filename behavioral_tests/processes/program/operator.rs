@@ -46,8 +46,8 @@ struct Node {
 struct Site {
     counting: Counting,
     nodes: Vec<Node>,
-    /// The folder with the files and the data of the present cluster.
-    folder: PathBuf,
+    /// The directory with the files and the data of the present cluster.
+    directory: PathBuf,
     /// The authority that signs now, and the one before or after it.
     authorities: [Authority; 2],
     random: StdRng,
@@ -88,7 +88,7 @@ impl Site {
         let mut site = Site {
             counting: Counting::new(addresses, settings),
             nodes: Vec::new(),
-            folder: root.path().join("founded"),
+            directory: root.path().join("founded"),
             authorities,
             random: StdRng::seed_from_u64(seed),
             ports,
@@ -96,7 +96,7 @@ impl Site {
         };
         let addresses = site.free_addresses(3);
         let mut init = raft_at(released);
-        succeed(init.arg("init").arg(&site.folder).args(["--members", &addresses.join(",")]));
+        succeed(init.arg("init").arg(&site.directory).args(["--members", &addresses.join(",")]));
         for (address, name) in addresses.into_iter().zip(1..) {
             let node = site.admit(name.to_string(), address);
             site.edit(node, "\npassword = \"\"", &format!("\npassword = {PASSWORD:?}"));
@@ -190,7 +190,7 @@ impl Site {
 
     /// Changes the authority and all certificates, without a restart.
     fn renew(&mut self) {
-        trust(&self.folder.join("authority.pem"), &self.authorities);
+        trust(&self.directory.join("authority.pem"), &self.authorities);
         self.authorities.reverse();
         (0..self.nodes.len()).for_each(|node| self.certify(node));
         for node in &self.nodes {
@@ -200,16 +200,17 @@ impl Site {
                 ping.output().unwrap().status.success().then_some(())
             });
         }
-        trust(&self.folder.join("authority.pem"), &self.authorities[..1]);
+        trust(&self.directory.join("authority.pem"), &self.authorities[..1]);
     }
 
     /// Creates and starts a cluster in place of the stopped one. It must have these counts.
-    fn begin_anew(&mut self, folder: &str, words: &[&str], answered: [i64; KEYS.len()]) {
+    fn begin_anew(&mut self, directory: &str, words: &[&str], answered: [i64; KEYS.len()]) {
         self.counting.stop();
         let addresses = self.free_addresses(3);
-        self.folder = self.root.path().join(folder);
-        let told =
-            succeed(self.tool(words).arg(&self.folder).args(["--members", &addresses.join(",")]));
+        self.directory = self.root.path().join(directory);
+        let told = succeed(
+            self.tool(words).arg(&self.directory).args(["--members", &addresses.join(",")]),
+        );
         assert!(told.to_lowercase().contains("tls"), "it says what it has left out: {told}");
         self.nodes.clear();
         for (address, name) in addresses.into_iter().zip(1..) {
@@ -223,7 +224,7 @@ impl Site {
     /// Creates and starts a node that is to join.
     fn create(&mut self) -> usize {
         let address = self.free_addresses(1).remove(0);
-        let words = ["init", text(&self.folder), "--join", &self.at(), "--member", &address];
+        let words = ["init", text(&self.directory), "--join", &self.at(), "--member", &address];
         let told = succeed(&mut self.tool(&words));
         let name = told.strip_prefix("created node ").and_then(|rest| rest.split(' ').next());
         let node = self.admit(name.expect("a name").to_owned(), address);
@@ -235,7 +236,7 @@ impl Site {
     fn admit(&mut self, name: String, address: String) -> usize {
         let (node, own) = (self.nodes.len(), format!("n{name}.pem"));
         self.nodes.push(Node { name, address, process: None });
-        trust(&self.folder.join("authority.pem"), &self.authorities[..1]);
+        trust(&self.directory.join("authority.pem"), &self.authorities[..1]);
         self.certify(node);
         for port in ["clients", "peers"] {
             self.edit(node, &format!("\n{port} = \"off\""), &format!("\n{port} = \"required\""));
@@ -252,7 +253,7 @@ impl Site {
     }
 
     fn file(&self, node: usize) -> PathBuf {
-        self.folder.join(format!("n{}.toml", self.nodes[node].name))
+        self.directory.join(format!("n{}.toml", self.nodes[node].name))
     }
 
     fn data(&self, node: usize) -> PathBuf {
@@ -323,7 +324,7 @@ impl Site {
         self.insist(&[&["member"], words, &["--yes"]].concat());
     }
 
-    /// Waits until all nodes vote and keep up at their addresses, and none has a trouble.
+    /// Waits until all nodes vote and keep up at their addresses, and none has a warning.
     fn await_health(&self) {
         let mut last = String::new();
         await_some("a healthy cluster", || {
@@ -338,14 +339,14 @@ impl Site {
                         && row["replicates"] == true
                 })
             };
-            let troubles = status["troubles"].as_array().unwrap();
+            let warnings = status["troubles"].as_array().unwrap();
             let kinds =
-                Vec::from_iter(troubles.iter().map(|each| each["kind"].to_string())).join(" ");
+                Vec::from_iter(warnings.iter().map(|each| each["kind"].to_string())).join(" ");
             if std::mem::replace(&mut last, kinds) != last {
                 println!("troubles: {}", status["troubles"]);
             }
             let are_well = members.len() == self.nodes.len() && self.nodes.iter().all(is_well);
-            (are_well && troubles.is_empty()).then_some(())
+            (are_well && warnings.is_empty()).then_some(())
         });
     }
 

@@ -3,7 +3,7 @@
 use std::fs;
 use std::path::{Path, PathBuf};
 
-use servers::storage::{self, FolderDisk, GroupCommit, Job, Opened, Options, Superblock};
+use servers::storage::{self, DirectoryDisk, GroupCommit, Job, Opened, Options, Superblock};
 use testbed::ports::Ports;
 
 use crate::common::cluster::{Cluster, await_some};
@@ -21,7 +21,7 @@ fn killed() -> (Cluster, [PathBuf; 2]) {
     }
     await_some("the last write is recorded as synced", || {
         let copy = copy(&cluster, "running");
-        let recorded = Superblock::read(&FolderDisk::open_read_only(&copy).ok()?).ok()?.synced;
+        let recorded = Superblock::read(&DirectoryDisk::open_read_only(&copy).ok()?).ok()?.synced;
         (recorded > last_value(&copy).2 as u64).then_some(())
     });
     cluster.kill_all();
@@ -52,9 +52,9 @@ fn last_value(data: &Path) -> (PathBuf, Vec<u8>, usize) {
 /// Runs the subcommand, checks its exit code and a part of its output, and returns all output.
 #[track_caller]
 fn recover(from: &[&Path], words: &[&str], code: i32, part: &str) -> String {
-    let (folder, ports) = (tempfile::tempdir().unwrap(), Ports::claim(1).unwrap());
+    let (directory, ports) = (tempfile::tempdir().unwrap(), Ports::claim(1).unwrap());
     let mut command = raft();
-    command.arg("recover").arg(folder.path().join("new")).args(words);
+    command.arg("recover").arg(directory.path().join("new")).args(words);
     command.args(from.iter().flat_map(|data| [Path::new("--from"), data]));
     let output =
         command.arg("--members").arg(format!("127.0.0.1:{}", ports.port(1))).output().unwrap();
@@ -78,16 +78,16 @@ fn a_wrong_directory_is_skipped() {
 #[ignore = "slow"]
 fn a_suspect_directory_is_named_and_is_the_second_choice() {
     let (_cluster, [suspect, other]) = killed();
-    let disk = FolderDisk::open(&suspect).unwrap();
+    let disk = DirectoryDisk::open(&suspect).unwrap();
     let expected = Superblock::read(&disk).unwrap().identity.expected();
-    let Opened { wal, mut lineage, .. } =
+    let Opened { wal, mut known_incarnations, .. } =
         storage::open(disk, &expected, &Options::default(), 1).unwrap();
-    lineage.set_suspect(true);
+    known_incarnations.set_suspect(true);
     let mut writer = GroupCommit::new(wal);
-    writer.stage(Job { lineage: Some(lineage), ..Job::default() }).unwrap();
+    writer.stage(Job { known_incarnations: Some(known_incarnations), ..Job::default() }).unwrap();
     writer.sync().unwrap();
     drop(writer);
-    await_some("no forked child holds the lock", || FolderDisk::open_read_only(&suspect).ok());
+    await_some("no forked child holds the lock", || DirectoryDisk::open_read_only(&suspect).ok());
     assert!(recover(&[&suspect, &other], &[], 0, "other: 3 keys").contains("suspect: "));
     recover(&[&suspect], &[], 0, "one is suspect");
 }

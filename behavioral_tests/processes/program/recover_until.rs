@@ -30,10 +30,10 @@ fn a_cluster_is_made_of_the_log_before_a_flush_that_a_snapshot_covers() {
     let [time, position, _] = Vec::from_iter(lines[flush - 1].split("  "))[..] else {
         panic!("{listed}")
     };
-    let (folder, ports) = (tempfile::tempdir().unwrap(), Ports::claim(1).unwrap());
+    let (directory, ports) = (tempfile::tempdir().unwrap(), Ports::claim(1).unwrap());
     let recover = |until: &str, name: &str| {
         let mut command = raft();
-        command.arg("recover").arg(folder.path().join(name)).arg("--from").arg(cluster.data(1));
+        command.arg("recover").arg(directory.path().join(name)).arg("--from").arg(cluster.data(1));
         command.args(["--members", &format!("127.0.0.1:{}", ports.port(1)), "--until", until]);
         command.output().unwrap()
     };
@@ -57,7 +57,7 @@ fn a_cluster_is_made_of_the_log_before_a_flush_that_a_snapshot_covers() {
         let output = recover(until, "none");
         assert!(text(&output).contains(cause), "{until}: {}", text(&output));
         assert_eq!(output.status.code(), Some(code), "{until}");
-        assert!(!folder.path().join("none").exists());
+        assert!(!directory.path().join("none").exists());
     }
 }
 

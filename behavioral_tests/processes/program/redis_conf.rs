@@ -8,11 +8,11 @@ use crate::common::raft;
 
 /// Checks the first of these files.
 fn check(files: &[(&str, &str)]) -> Output {
-    let folder = tempfile::tempdir().expect("a folder");
+    let directory = tempfile::tempdir().expect("a folder");
     for (name, text) in files {
-        fs::write(folder.path().join(name), text).expect("a file");
+        fs::write(directory.path().join(name), text).expect("a file");
     }
-    raft().current_dir(&folder).args(["check-config", files[0].0]).output().expect("it runs")
+    raft().current_dir(&directory).args(["check-config", files[0].0]).output().expect("it runs")
 }
 
 fn keys(text: &str) -> Vec<String> {

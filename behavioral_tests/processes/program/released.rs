@@ -1,6 +1,6 @@
 //! Opens the data of released versions, which must give the same replies as then, both at its old
-//! level and after `raft upgrade`. `behavioral_tests/released/make.py` creates the folder of a new
-//! version.
+//! level and after `raft upgrade`. `behavioral_tests/released/make.py` creates the directory of a
+//! new version.
 
 use std::fs::{self, File};
 use std::io::{Read, Write};
@@ -12,7 +12,7 @@ use client::{Client, Reply};
 use messages::Level;
 
 use crate::common::cluster::{Info, ask, await_some, bulk};
-use crate::common::{PATIENCE, Ports, Process, raft};
+use crate::common::{Ports, Process, TIMEOUT, raft};
 
 fn versions() -> Vec<PathBuf> {
     let released = Path::new(env!("CARGO_MANIFEST_DIR")).join("../behavioral_tests/released");
@@ -21,20 +21,20 @@ fn versions() -> Vec<PathBuf> {
     paths.into_iter().filter(|path| path.is_dir()).collect()
 }
 
-/// Restores a version's configuration and data in `folder`, with other ports. Returns the
+/// Restores a version's configuration and data in `directory`, with other ports. Returns the
 /// configuration file.
-fn restore(version: &Path, folder: &Path, ports: &Ports) -> PathBuf {
-    fs::create_dir(folder.join("n1")).expect("an empty folder");
+fn restore(version: &Path, directory: &Path, ports: &Ports) -> PathBuf {
+    fs::create_dir(directory.join("n1")).expect("an empty folder");
     for line in fs::read_to_string(version.join("lengths.txt")).expect("lengths").lines() {
         let (name, length) = line.split_once(' ').expect("a name and a length");
-        let path = folder.join("n1").join(name);
+        let path = directory.join("n1").join(name);
         fs::copy(version.join("n1").join(name), &path).expect("a copy");
         let file = File::options().write(true).open(path).expect("just copied");
         file.set_len(length.parse().expect("a number")).expect("room for zeros");
     }
     let text = fs::read_to_string(version.join("n1.toml")).expect("a configuration");
     let [client, peer] = [ports.port(0), ports.port(0) + 10_000].map(|port| port.to_string());
-    let file = folder.join("n1.toml");
+    let file = directory.join("n1.toml");
     fs::write(&file, text.replace("CLIENT", &client).replace("PEER", &peer)).expect("room");
     file
 }
@@ -50,10 +50,10 @@ fn serve(file: &Path, address: SocketAddr) -> Process {
 fn client(address: SocketAddr, node: &mut Process) -> Client {
     let begun = std::time::Instant::now();
     loop {
-        match Client::connect(&address.to_string(), PATIENCE) {
+        match Client::connect(&address.to_string(), TIMEOUT) {
             Ok(client) => return client,
             Err(error) => {
-                assert!(begun.elapsed() < PATIENCE, "{error}: {:?}", node.log_so_far());
+                assert!(begun.elapsed() < TIMEOUT, "{error}: {:?}", node.log_so_far());
                 std::thread::yield_now();
             }
         }
@@ -68,7 +68,7 @@ fn check_answers(version: &Path, address: SocketAddr) {
         let (question, answer) = line.split_once(" -> ").expect("a question and its answer");
         let answer = answer.replace("\\r\\n", "\r\n");
         let mut stream = TcpStream::connect(address).expect("it serves");
-        stream.set_read_timeout(Some(PATIENCE)).expect("a time-out");
+        stream.set_read_timeout(Some(TIMEOUT)).expect("a time-out");
         stream.write_all(format!("{question}\r\n").as_bytes()).expect("it reads");
         let mut given = vec![0; answer.len()];
         stream.read_exact(&mut given).unwrap_or_else(|error| panic!("{question}: {error}"));
@@ -85,7 +85,7 @@ fn said(output: &Output) -> String {
 }
 
 fn info(at: SocketAddr) -> Info {
-    Info::ask(&mut Client::connect(&at.to_string(), PATIENCE).expect("it serves"))
+    Info::ask(&mut Client::connect(&at.to_string(), TIMEOUT).expect("it serves"))
 }
 
 fn level(at: SocketAddr) -> u64 {
@@ -93,18 +93,18 @@ fn level(at: SocketAddr) -> u64 {
 }
 
 fn check_version_of_redis(at: SocketAddr, version: &str) {
-    let mut client = Client::connect(&at.to_string(), PATIENCE).expect("it serves");
+    let mut client = Client::connect(&at.to_string(), TIMEOUT).expect("it serves");
     assert_eq!(Info::ask(&mut client).text("redis_version"), version);
     let Reply::Array(hello) = ask(&mut client, &["HELLO"]) else { panic!("a list") };
     assert_eq!(hello[2..4], ["version", version].map(bulk));
 }
 
 #[test]
-fn folders_of_released_versions_answer_as_they_did() {
+fn directories_of_released_versions_answer_as_they_did() {
     for version in versions() {
-        let (ports, folder) =
+        let (ports, directory) =
             (Ports::claim(10).expect("free ports"), tempfile::tempdir().expect("a folder"));
-        let file = restore(&version, folder.path(), &ports);
+        let file = restore(&version, directory.path(), &ports);
         let address = ports.address(0);
         let mut node = serve(&file, address);
         check_answers(&version, address);
@@ -128,8 +128,8 @@ fn folders_of_released_versions_answer_as_they_did() {
 #[ignore = "slow"]
 fn large_requests_need_the_upgrade_and_a_file_without_the_old_limit() {
     let version = versions().into_iter().find(|it| it.ends_with("a6e9e4e")).expect("0.2.0");
-    let (ports, folder) = (Ports::claim(10).unwrap(), tempfile::tempdir().unwrap());
-    let (file, address) = (restore(&version, folder.path(), &ports), ports.address(0));
+    let (ports, directory) = (Ports::claim(10).unwrap(), tempfile::tempdir().unwrap());
+    let (file, address) = (restore(&version, directory.path(), &ports), ports.address(0));
     let value = "v".repeat(17 << 20);
     let set = |node: &mut Process| {
         format!("{:?}", ask(&mut client(address, node), &["set", "k", &value]))
@@ -144,14 +144,14 @@ fn large_requests_need_the_upgrade_and_a_file_without_the_old_limit() {
 
 #[test]
 fn a_new_cluster_of_raft_run_rises_once_every_member_is_heard() {
-    let (ports, folder) =
+    let (ports, directory) =
         (Ports::claim(10).expect("free ports"), tempfile::tempdir().expect("a folder"));
     let run = |own: u16| -> Command {
         let mut command = raft(); // clusters that `raft run` creates start at level 1
         command.arg("run").arg(ports.port(own).to_string());
         command
             .args((0..3).filter(|other| *other != own).map(|other| ports.port(other).to_string()));
-        command.args(["--every", "0"]).current_dir(folder.path());
+        command.args(["--every", "0"]).current_dir(directory.path());
         command
     };
     let mut nodes: Vec<Process> = (0..2).map(|own| Process::start(&mut run(own))).collect();
@@ -182,9 +182,9 @@ fn a_new_cluster_of_raft_run_rises_once_every_member_is_heard() {
 #[test]
 fn a_password_needs_no_upgrade_and_holds_through_one() {
     for version in versions() {
-        let (folder, ports) =
+        let (directory, ports) =
             (tempfile::tempdir().expect("a folder"), Ports::claim(1).expect("a port"));
-        let file = restore(&version, folder.path(), &ports);
+        let file = restore(&version, directory.path(), &ports);
         let mut node = Process::start(
             raft().env("RAFT_CLIENT_PASSWORD", "pw").args(["serve", "--config"]).arg(file),
         );

@@ -11,7 +11,7 @@ use std::time::{Duration, Instant};
 
 use raft::exit::Failure;
 
-use crate::common::PATIENCE;
+use crate::common::TIMEOUT;
 use crate::common::cluster::Cluster;
 
 /// Imports each tree in a scope of its own, as names repeat.
@@ -223,7 +223,7 @@ fn the_benchmark_measures_a_node() {
     assert_eq!((findings.trouble(), findings.nothing), (None, 0));
     assert!(findings.latencies.count() > 0);
     let probe = Probe::open(&[address], 1).expect("it connects");
-    assert!(probe.first_acknowledged(PATIENCE).expect("it waits").is_some());
+    assert!(probe.first_acknowledged(TIMEOUT).expect("it waits").is_some());
 }
 
 #[test]

@@ -16,10 +16,10 @@ const SECRET: &str = "RAFT_CLUSTER_SECRET";
 const OURS: &str = "5f1c0e7a9b3d48e2a6c47d10b8f3e95c";
 const OTHER: &str = "c93e07b1d5a2f6480e1b7c3a9d52f864";
 
-/// Returns a subcommand that runs in this folder.
-fn within(folder: &Path, line: &str) -> Command {
+/// Returns a subcommand that runs in this directory.
+fn within(directory: &Path, line: &str) -> Command {
     let mut command = raft();
-    command.current_dir(folder).args(line.split(' '));
+    command.current_dir(directory).args(line.split(' '));
     command
 }
 
@@ -30,7 +30,7 @@ fn value(file: &Path, field: &str) -> String {
     line.expect("the key").trim_matches('"').to_owned()
 }
 
-/// Returns whether a file, or one in a folder, holds a text.
+/// Returns whether a file, or one in a directory, holds a text.
 fn holds(path: &Path, text: &str) -> bool {
     match path.read_dir() {
         Ok(mut files) => files.any(|file| holds(&file.unwrap().path(), text)),
@@ -156,41 +156,42 @@ fn with_certificates_a_node_needs_both_and_a_lost_disk_needs_no_password() {
 
 #[test]
 fn one_flag_closes_a_cluster_and_new_files_carry_that_along() {
-    let (folder, ports) = (tempfile::tempdir().unwrap(), Ports::claim(3).unwrap());
-    let (folder, [one, two, three]) = (folder.path(), [0, 1, 2].map(|at| ports.address(at)));
-    let protection = |file: &str| ["secret", "password"].map(|key| value(&folder.join(file), key));
-    let told = succeeds(&mut within(folder, &format!("init c --secure --members {one}")));
+    let (directory, ports) = (tempfile::tempdir().unwrap(), Ports::claim(3).unwrap());
+    let (directory, [one, two, three]) = (directory.path(), [0, 1, 2].map(|at| ports.address(at)));
+    let protection =
+        |file: &str| ["secret", "password"].map(|key| value(&directory.join(file), key));
+    let told = succeeds(&mut within(directory, &format!("init c --secure --members {one}")));
     let drawn @ [secret, password] = &protection("c/n1.toml");
     assert!(secret.len() == 64 && secret != password && !told.contains(secret), "{told}");
     let export = told.lines().find(|line| line.contains("export")).unwrap();
     let mut shell = Command::new("sh");
-    shell.current_dir(folder).arg("-c").arg(format!("{export}; printf %s $RAFT_PASSWORD"));
+    shell.current_dir(directory).arg("-c").arg(format!("{export}; printf %s $RAFT_PASSWORD"));
     let login = succeeds(&mut shell);
     let run = |line: &str| {
-        let mut command = within(folder, line);
+        let mut command = within(directory, line);
         command.env("RAFT_PASSWORD", &login).env("RAFT_AT", one.to_string());
         command
     };
-    let first = Process::start(&mut within(folder, "serve --config c/n1.toml"));
+    let first = Process::start(&mut within(directory, "serve --config c/n1.toml"));
     succeeds(&mut run("cli set a kept"));
     fails(run("cli get a").env_remove("RAFT_PASSWORD"), "NOAUTH");
     fails(run("cli get a").env("RAFT_PASSWORD", secret), "WRONGPASS");
 
-    let join = |folder: &str| format!("init {folder} --join {one} --member {two}");
+    let join = |directory: &str| format!("init {directory} --join {one} --member {two}");
     assert_eq!(fails(&mut run(&join("far")), "needs the secret"), Some(64));
     fails(run(&join("far")).env(SECRET, OTHER), "does not accept this cluster.secret");
-    fs::write(folder.join("secret"), format!("{secret}\n")).unwrap();
-    let told = succeeds(within(folder, &join("far")).env("RAFT_CLUSTER_SECRET_FILE", "secret"));
+    fs::write(directory.join("secret"), format!("{secret}\n")).unwrap();
+    let told = succeeds(within(directory, &join("far")).env("RAFT_CLUSTER_SECRET_FILE", "secret"));
     assert!(told.contains("left out of the new files: client.password;"), "{told}");
-    succeeds(&mut within(folder, &join("like --like c/n1.toml")));
+    succeeds(&mut within(directory, &join("like --like c/n1.toml")));
     assert!(!succeeds(&mut run(&join("c"))).contains("left out"));
     assert_eq!([&protection("like/n2.toml"), &protection("c/n2.toml")], [drawn, drawn]);
 
-    let second = Process::start(&mut within(folder, "serve --config far/n2.toml"));
+    let second = Process::start(&mut within(directory, "serve --config far/n2.toml"));
     let open = "node 2 says: this node does not require client.password, as node 1 does";
     assert!(succeeds(&mut run(&format!("member add {two} --yes"))).contains(open));
     assert!(succeeds(&mut run("status")).contains(open));
-    let without_login = succeeds(&mut within(folder, &format!("status --at {two}")));
+    let without_login = succeeds(&mut within(directory, &format!("status --at {two}")));
     assert!(without_login.contains(open), "{without_login}");
     succeeds(&mut run("cli acl setuser default >another"));
     assert!(!succeeds(&mut run("status")).contains(open));
@@ -198,11 +199,11 @@ fn one_flag_closes_a_cluster_and_new_files_carry_that_along() {
     succeeds(&mut run("backup b.raft"));
     assert!(!succeeds(&mut run("cli raft.status")).contains(secret));
     drop((first, second));
-    for path in ["b.raft", "c/n1", "far/n2"].map(|path| folder.join(path)) {
+    for path in ["b.raft", "c/n1", "far/n2"].map(|path| directory.join(path)) {
         assert!(!holds(&path, secret) && !holds(&path, password));
         assert_private(&path);
     }
-    assert_private(&folder.join("c/n1.toml"));
+    assert_private(&directory.join("c/n1.toml"));
 
     let create = |line: &str| succeeds(&mut run(&format!("{line} --members {three}")));
     assert!(create("restore b.raft open").contains("files: client.password, cluster.secret, TLS;"));
@@ -211,7 +212,7 @@ fn one_flag_closes_a_cluster_and_new_files_carry_that_along() {
     assert!(!create("recover saved --from c/n1").contains("left out"));
     assert_eq!([&protection("same/n1.toml"), &protection("saved/n1.toml")], [drawn, drawn]);
     assert_ne!(protection("anew/n1.toml")[0], *secret);
-    let _saved = Process::start(&mut within(folder, "serve --config saved/n1.toml"));
+    let _saved = Process::start(&mut within(directory, "serve --config saved/n1.toml"));
     assert!(succeeds(run("cli get a").env("RAFT_AT", three.to_string())).contains("kept"));
 }
 

@@ -12,7 +12,7 @@ use client::{Client, Reply};
 use rustix::process::Signal;
 
 use crate::common::cluster::{self, Info, ask, bulk};
-use crate::common::{PATIENCE, Process, of_a_terminal, raft};
+use crate::common::{Process, TIMEOUT, of_a_terminal, raft};
 
 /// A cluster whose nodes the tests start themselves, as processes of their own.
 struct Cluster(cluster::Cluster);
@@ -110,7 +110,7 @@ fn an_idle_node_gives_back_the_memory_of_its_former_log() {
     ask(&mut client, &["RAFT.SNAPSHOT"]);
     let asked = Instant::now();
     while resident() > full - (6 << 20) {
-        assert!(asked.elapsed() < PATIENCE, "{} of {full} bytes stay", resident());
+        assert!(asked.elapsed() < TIMEOUT, "{} of {full} bytes stay", resident());
         std::thread::sleep(Duration::from_millis(50));
     }
 }
@@ -158,16 +158,16 @@ fn log_lines_as_json_are_objects_with_the_same_facts() {
 }
 
 #[test]
-fn a_second_process_on_a_data_folder_exits_73() {
+fn a_second_process_on_a_data_directory_exits_73() {
     let cluster = Cluster::found(1);
     let _node = cluster.start(1);
     let (code, line) = cluster.refused(1, &[]);
-    let folder = cluster.data(1);
+    let directory = cluster.data(1);
     let expected =
-        format!("raft: {} is in use by another process. Stop that one first", folder.display());
+        format!("raft: {} is in use by another process. Stop that one first", directory.display());
     assert_eq!((code, line), (Some(73), expected));
 
-    let output = raft().arg("inspect").arg(&folder).output().expect("it runs");
+    let output = raft().arg("inspect").arg(&directory).output().expect("it runs");
     assert_eq!(output.status.code(), Some(73));
 }
 
@@ -193,7 +193,7 @@ fn a_port_in_use_is_named_and_exits_1() {
 }
 
 #[test]
-fn an_emptied_folder_makes_a_stranger_and_exits_65() {
+fn an_emptied_directory_makes_a_stranger_and_exits_65() {
     let cluster = Cluster::found(1);
     fs::remove_dir_all(cluster.data(1)).expect("a folder");
     fs::create_dir(cluster.data(1)).expect("a folder");
@@ -204,13 +204,13 @@ fn an_emptied_folder_makes_a_stranger_and_exits_65() {
 }
 
 #[test]
-fn a_folder_of_another_node_or_cluster_exits_65() {
+fn a_directory_of_another_node_or_cluster_exits_65() {
     let (cluster, other) = (Cluster::found(3), Cluster::found(3));
     let data = |cluster: &Cluster, node| cluster.data(node).display().to_string();
-    for folder in [data(&cluster, 2), data(&other, 1)] {
-        let (code, line) = cluster.refused(1, &["--data", &folder]);
+    for directory in [data(&cluster, 2), data(&other, 1)] {
+        let (code, line) = cluster.refused(1, &["--data", &directory]);
         assert_eq!(code, Some(65), "{line}");
-        assert!(line.contains(&format!("{folder}/superblock belongs to node ")), "{line}");
+        assert!(line.contains(&format!("{directory}/superblock belongs to node ")), "{line}");
     }
 }
 
@@ -315,7 +315,7 @@ fn any_node_answers_and_status_shows_who_leads_and_what_may_fail() {
         if status["survives"] == 1 && rows.len() == 3 && rows.iter().all(matched) {
             break status;
         }
-        assert!(start.elapsed() < PATIENCE, "never whole: {status}");
+        assert!(start.elapsed() < TIMEOUT, "never whole: {status}");
     };
     let leader = whole["leader"].as_str().expect("a leader");
     let leading: Vec<&str> = whole["members"]
@@ -338,7 +338,7 @@ fn any_node_answers_and_status_shows_who_leads_and_what_may_fail() {
             assert_eq!(row["role"], "silent", "{status}");
             break;
         }
-        assert!(start.elapsed() < PATIENCE, "never noticed: {status}");
+        assert!(start.elapsed() < TIMEOUT, "never noticed: {status}");
     }
     assert_eq!(ask(&mut cluster.client(other), &["INCR", "hits"]), Reply::Integer(4));
 }
@@ -354,7 +354,7 @@ fn a_second_signal_ends_it_at_once_and_an_echo_of_the_first_is_none() {
     }
     let start = Instant::now();
     while Info::ask(&mut cluster.client(1)).number("raft_reply_bytes") == 0 {
-        assert!(start.elapsed() < PATIENCE, "no reply waits");
+        assert!(start.elapsed() < TIMEOUT, "no reply waits");
     }
     node.signal(Signal::TERM);
     node.log_where(|line| line.contains("SIGTERM: stopping"));
@@ -390,7 +390,7 @@ fn a_log_that_nobody_reads_stops_nothing() {
     let (_unread, stderr) = crate::common::full_pipe();
     let mut node = cluster.serve(1).stderr(stderr).spawn().expect("it starts");
     let mut client = crate::common::cluster::await_some("it listens", || {
-        Client::connect(&cluster.address(1), PATIENCE).ok()
+        Client::connect(&cluster.address(1), TIMEOUT).ok()
     });
     assert_eq!(ask(&mut client, &["SET", "a", "1"]), Reply::Status("OK".into()));
     let asked = Instant::now();

@@ -10,7 +10,7 @@ use client::Client;
 use testbed::fake::Fake;
 
 use crate::common::cluster::{CALM, Cluster, ask, await_some, bulk, ok};
-use crate::common::{PATIENCE, Ports, Process, raft};
+use crate::common::{Ports, Process, TIMEOUT, raft};
 use crate::program::output::{done, failed, run};
 
 /// Runs a line of words, with `usual` as the cluster that is meant unless the line names one.
@@ -111,9 +111,9 @@ fn passwords_users_and_databases_come_from_options_and_urls() {
     }
 }
 
-/// Runs the program in a folder, with these bytes in a pipe as its input.
-fn fed(folder: &Path, arguments: &[&str], input: &[u8]) -> Output {
-    let started = raft().args(arguments).current_dir(folder).stdin(Stdio::piped()).spawn();
+/// Runs the program in a directory, with these bytes in a pipe as its input.
+fn fed(directory: &Path, arguments: &[&str], input: &[u8]) -> Output {
+    let started = raft().args(arguments).current_dir(directory).stdin(Stdio::piped()).spawn();
     let mut child = started.expect("it starts");
     child.stdin.take().expect("piped").write_all(input).expect("it reads");
     child.wait_with_output().expect("it ends")
@@ -131,54 +131,55 @@ fn a_backup_goes_through_pipes_onto_a_new_volume() {
     let cluster = Cluster::start_new(1, &[]);
     let (at, value) = (&cluster.address(1), "x".repeat(200_000));
     assert_eq!(cluster.ask(1, &["set", "k", &value]), ok());
-    let (folder, ports) =
+    let (directory, ports) =
         (tempfile::tempdir().expect("a folder"), Ports::claim(1).expect("a port"));
-    let folder = folder.path();
-    let backup = fed(folder, &["backup", "-", "--at", at], b"");
+    let directory = directory.path();
+    let backup = fed(directory, &["backup", "-", "--at", at], b"");
     assert!(backup.status.success() && backup.stderr.starts_with(b"standard output: 1 key "));
-    let commands = fed(folder, &["backup", "/dev/stdout", "--format", "redis", "--at", at], b"");
+    let commands = fed(directory, &["backup", "/dev/stdout", "--format", "redis", "--at", at], b"");
     assert!(commands.status.success() && commands.stdout.starts_with(b"*"));
-    assert_eq!(folder.read_dir().expect("a folder").count(), 0);
+    assert_eq!(directory.read_dir().expect("a folder").count(), 0);
     let (reader, writer) = std::io::pipe().expect("a pipe");
     drop(reader);
     let unread = raft().args(["backup", "-", "--at", at]).stdout(writer).output();
     failed(&unread.expect("it runs"), 74, "there is no backup");
 
     let (whole, cut) = (&backup.stdout[..], &backup.stdout[..100_000]);
-    fs::write(folder.join("stored"), whole).expect("room");
+    fs::write(directory.join("stored"), whole).expect("room");
     for (name, input) in [("stored", &[][..]), ("-", whole), ("/dev/fd/0", whole)] {
-        let said = done(&fed(folder, &["inspect", name], input));
+        let said = done(&fed(directory, &["inspect", name], input));
         assert!(said.contains(" 1 key ") && said.ends_with("nothing is damaged\n"), "{said}");
     }
-    failed(&fed(folder, &["inspect", "-"], cut), 65, "is damaged at byte");
-    failed(&fed(folder, &["inspect", "-"], b"\x1f\x8b\x08"), 65, "it is compressed");
+    failed(&fed(directory, &["inspect", "-"], cut), 65, "is damaged at byte");
+    failed(&fed(directory, &["inspect", "-"], b"\x1f\x8b\x08"), 65, "it is compressed");
 
-    fs::create_dir_all(folder.join("volume/lost+found")).expect("room");
+    fs::create_dir_all(directory.join("volume/lost+found")).expect("room");
     let members = format!("oslo={}", ports.address(0));
-    let restore = |input| fed(folder, &["restore", "-", "volume", "--members", &members], input);
+    let restore = |input| fed(directory, &["restore", "-", "volume", "--members", &members], input);
     failed(&restore(cut), 65, "is damaged at byte");
     failed(&restore(b""), 65, "it is empty");
     done(&restore(whole));
-    let _node = serve(&folder.join("volume/oslo.toml"), &[]);
-    let mut client = Client::connect(&ports.address(0).to_string(), PATIENCE).expect("it listens");
+    let _node = serve(&directory.join("volume/oslo.toml"), &[]);
+    let mut client = Client::connect(&ports.address(0).to_string(), TIMEOUT).expect("it listens");
     assert_eq!(ask(&mut client, &["get", "k"]), bulk(&value));
 }
 
 #[test]
 #[ignore = "slow"]
 fn nodes_have_the_names_that_they_were_given() {
-    let (folder, ports) = (tempfile::tempdir().expect("a folder"), Ports::claim(3).expect("ports"));
-    let path = folder.path().to_str().expect("text");
+    let (directory, ports) =
+        (tempfile::tempdir().expect("a folder"), Ports::claim(3).expect("ports"));
+    let path = directory.path().to_str().expect("text");
     let [one, two, three] = [0, 1, 2].map(|number| ports.address(number).to_string());
     let init = |members: String| run(&["init", path, "--members", &members]);
     failed(&init(format!("a={one},a={two}")), 2, "two members are called");
     failed(&init(format!("../a={one}")), 2, "expected a name of 1 to 32");
     done(&init(format!("berlin={one},{two}")));
-    let _founders = ["berlin.toml", "n2.toml"].map(|file| serve(&folder.path().join(file), &[]));
+    let _founders = ["berlin.toml", "n2.toml"].map(|file| serve(&directory.path().join(file), &[]));
     let join = |member: String| run(&["init", path, "--join", &one, "--member", &member]);
     failed(&join(format!("berlin={three}")), 2, "two members are called");
     done(&join(format!("Paris-1={three}")));
-    let _joined = serve(&folder.path().join("Paris-1.toml"), &["--join", &one]);
+    let _joined = serve(&directory.path().join("Paris-1.toml"), &["--join", &one]);
     let leads = || typed(&one, "transfer Paris-1").status.success().then_some(());
     await_some("the new node as the leader", leads);
     assert!(done(&typed(&two, "member list")).contains("\nberlin "));

@@ -29,10 +29,10 @@ fn told(line: &str) -> Option<Told> {
 /// next.
 const FAST: [&str; 2] = ["--every", "50ms"];
 
-fn run(folder: &Path, port: u16, peers: &[u16], more: &[&str]) -> Command {
+fn run(directory: &Path, port: u16, peers: &[u16], more: &[&str]) -> Command {
     let mut command = raft();
     command.arg("run").arg(port.to_string()).args(peers.iter().map(u16::to_string));
-    command.args(more).current_dir(folder);
+    command.args(more).current_dir(directory);
     command
 }
 
@@ -61,10 +61,10 @@ fn check_sequence(process: &Process) {
 #[test]
 fn a_counter_in_three_terminals() {
     let ports = Ports::claim(10).expect("free ports");
-    let folder = tempfile::tempdir().expect("a folder");
+    let directory = tempfile::tempdir().expect("a folder");
     let all = [ports.port(0), ports.port(1), ports.port(2)];
     let others = |at: usize| [all[(at + 1) % 3], all[(at + 2) % 3]];
-    let start = |at: usize| Process::start(&mut run(folder.path(), all[at], &others(at), &FAST));
+    let start = |at: usize| Process::start(&mut run(directory.path(), all[at], &others(at), &FAST));
     let mut nodes: Vec<Process> = (0..3).map(start).collect();
 
     let first = nodes[0].line().expect("a first line");
@@ -113,9 +113,9 @@ fn a_counter_in_three_terminals() {
 #[ignore = "slow"]
 fn the_first_terminal_says_what_it_waits_for() {
     let ports = Ports::claim(10).expect("free ports");
-    let folder = tempfile::tempdir().expect("a folder");
+    let directory = tempfile::tempdir().expect("a folder");
     let [own, second, third] = [ports.port(0), ports.port(1), ports.port(2)];
-    let mut node = Process::start(&mut run(folder.path(), own, &[second, third], &FAST));
+    let mut node = Process::start(&mut run(directory.path(), own, &[second, third], &FAST));
     node.line_where(|line| line.starts_with("waits for the others"));
     let commands = [node.line(), node.line()].map(|line| line.expect("a command"));
     let expected = [(second, third), (third, second)];
@@ -126,9 +126,9 @@ fn the_first_terminal_says_what_it_waits_for() {
 #[test]
 fn every_value_is_told_when_many_come_at_once() {
     let ports = Ports::claim(10).expect("free ports");
-    let folder = tempfile::tempdir().expect("a folder");
+    let directory = tempfile::tempdir().expect("a folder");
     let (own, never) = (ports.port(0), ["--every", "0"]);
-    let mut node = Process::start(&mut run(folder.path(), own, &[], &never));
+    let mut node = Process::start(&mut run(directory.path(), own, &[], &never));
     assert_eq!(next_told(&mut node).value, 0);
     let mut client = TcpStream::connect((Ipv4Addr::LOCALHOST, own)).expect("it listens");
     client.write_all("INCR counter\r\n".repeat(50).as_bytes()).expect("it reads");
@@ -139,12 +139,12 @@ fn every_value_is_told_when_many_come_at_once() {
 #[test]
 fn a_cluster_of_one_goes_on_where_it_was() {
     let ports = Ports::claim(10).expect("free ports");
-    let folder = tempfile::tempdir().expect("a folder");
-    let mut node = Process::start(&mut run(folder.path(), ports.port(0), &[], &FAST));
+    let directory = tempfile::tempdir().expect("a folder");
+    let mut node = Process::start(&mut run(directory.path(), ports.port(0), &[], &FAST));
     let reached = reach(&mut node, 3).value;
     node.kill();
     let mut node = Process::start(&mut run(
-        folder.path(),
+        directory.path(),
         ports.port(0),
         &[],
         &["--by", "10", "--every", "50ms"],
@@ -155,24 +155,28 @@ fn a_cluster_of_one_goes_on_where_it_was() {
     node.signal(Signal::TERM);
     assert_eq!(node.exit_code(), Some(0));
 
-    let data = folder.path().join("raft-data").join(ports.port(0).to_string());
+    let data = directory.path().join("raft-data").join(ports.port(0).to_string());
     fs::write(data.join("notes"), "not of raft").expect("a file");
-    let mut node =
-        Process::start(&mut run(folder.path(), ports.port(0), &[], &["--fresh", "--every", "0"]));
+    let mut node = Process::start(&mut run(
+        directory.path(),
+        ports.port(0),
+        &[],
+        &["--fresh", "--every", "0"],
+    ));
     node.line_where(|line| line.starts_with("--fresh: discards the old data"));
     assert_eq!(next_told(&mut node).value, 0);
     assert!(data.join("notes").exists(), "it removes nothing but its own");
 }
 
 #[test]
-fn a_folder_of_other_ports_is_refused() {
+fn a_directory_of_other_ports_is_refused() {
     let ports = Ports::claim(10).expect("free ports");
-    let folder = tempfile::tempdir().expect("a folder");
+    let directory = tempfile::tempdir().expect("a folder");
     let (own, peer) = (ports.port(0), ports.port(1));
-    let mut node = Process::start(&mut run(folder.path(), own, &[], &FAST));
+    let mut node = Process::start(&mut run(directory.path(), own, &[], &FAST));
     next_told(&mut node);
     node.kill();
-    let mut refused = Process::start(&mut run(folder.path(), own, &[peer], &FAST));
+    let mut refused = Process::start(&mut run(directory.path(), own, &[peer], &FAST));
     assert_eq!(refused.exit_code(), Some(65));
     let error = refused.errors().join("\n");
     assert_eq!(error.lines().count(), 1, "{error}");
@@ -185,11 +189,11 @@ fn a_folder_of_other_ports_is_refused() {
 #[test]
 fn a_log_whose_identity_is_lost_is_refused_and_kept() {
     let ports = Ports::claim(10).expect("free ports");
-    let folder = tempfile::tempdir().expect("a folder");
-    let mut node = Process::start(&mut run(folder.path(), ports.port(0), &[], &FAST));
+    let directory = tempfile::tempdir().expect("a folder");
+    let mut node = Process::start(&mut run(directory.path(), ports.port(0), &[], &FAST));
     next_told(&mut node);
     node.kill();
-    let data = folder.path().join("raft-data").join(ports.port(0).to_string());
+    let data = directory.path().join("raft-data").join(ports.port(0).to_string());
     fs::remove_file(data.join("superblock")).expect("the node's identity");
     let log = || {
         let entries = fs::read_dir(&data).expect("the folder").map(|entry| entry.expect("a file"));
@@ -199,33 +203,33 @@ fn a_log_whose_identity_is_lost_is_refused_and_kept() {
     };
     let before = log();
     assert!(!before.is_empty());
-    let mut refused = Process::start(&mut run(folder.path(), ports.port(0), &[], &FAST));
+    let mut refused = Process::start(&mut run(directory.path(), ports.port(0), &[], &FAST));
     assert_eq!(refused.exit_code(), Some(73), "{:?}", refused.errors());
     assert!(log() == before, "the log is as it was");
 }
 
 #[test]
-fn a_folder_of_a_service_is_never_emptied() {
+fn a_directory_of_a_service_is_never_emptied() {
     let ports = Ports::claim(10).expect("free ports");
-    let folder = tempfile::tempdir().expect("a folder");
+    let directory = tempfile::tempdir().expect("a folder");
     let members = format!("127.0.0.1:{}", ports.port(0));
     let mut init = raft();
-    init.args(["init", "cluster", "--members", &members]).current_dir(folder.path());
+    init.args(["init", "cluster", "--members", &members]).current_dir(directory.path());
     assert!(init.output().expect("the program starts").status.success());
     let more = ["--fresh", "--data", "cluster/n1"];
-    let mut refused = Process::start(&mut run(folder.path(), ports.port(1), &[], &more));
+    let mut refused = Process::start(&mut run(directory.path(), ports.port(1), &[], &more));
     assert_eq!(refused.exit_code(), Some(65));
     let mut inspect = raft();
-    inspect.args(["inspect", "cluster/n1"]).current_dir(folder.path());
+    inspect.args(["inspect", "cluster/n1"]).current_dir(directory.path());
     assert!(inspect.output().expect("the program starts").status.success());
 }
 
 #[test]
 fn a_terminal_that_is_held_back_holds_nothing_else() {
     let ports = Ports::claim(10).expect("free ports");
-    let folder = tempfile::tempdir().expect("a folder");
+    let directory = tempfile::tempdir().expect("a folder");
     let (_unread, stdout) = crate::common::full_pipe();
-    let mut command = run(folder.path(), ports.port(0), &[], &FAST);
+    let mut command = run(directory.path(), ports.port(0), &[], &FAST);
     let mut node = command.stdout(stdout).spawn().expect("it starts");
     let mut client = crate::common::cluster::await_some("it listens", || {
         TcpStream::connect((Ipv4Addr::LOCALHOST, ports.port(0))).ok()
@@ -241,10 +245,10 @@ fn a_terminal_that_is_held_back_holds_nothing_else() {
 #[ignore = "slow"]
 fn a_closed_terminal_ends_it_unless_it_was_started_to_outlive_that() {
     let ports = Ports::claim(10).expect("free ports");
-    let folder = tempfile::tempdir().expect("a folder");
-    let alone = run(folder.path(), ports.port(0), &[], &FAST);
+    let directory = tempfile::tempdir().expect("a folder");
+    let alone = run(directory.path(), ports.port(0), &[], &FAST);
     let mut nohup = Command::new("nohup");
-    nohup.arg(alone.get_program()).args(alone.get_args()).current_dir(folder.path());
+    nohup.arg(alone.get_program()).args(alone.get_args()).current_dir(directory.path());
     nohup.stdin(Stdio::null()).stdout(Stdio::piped()).stderr(Stdio::piped());
     let mut stays = Process::start(&mut nohup);
     let told = next_told(&mut stays).value;
@@ -253,7 +257,7 @@ fn a_closed_terminal_ends_it_unless_it_was_started_to_outlive_that() {
     stays.signal(Signal::TERM);
     assert_eq!(stays.exit_code(), Some(0));
 
-    let in_terminal = run(folder.path(), ports.port(0), &[], &FAST);
+    let in_terminal = run(directory.path(), ports.port(0), &[], &FAST);
     let mut goes = Process::start(&mut of_a_terminal(&in_terminal));
     next_told(&mut goes);
     goes.signal(Signal::HUP);

@@ -57,15 +57,15 @@ fn writes(text: &str) -> Result<u64, String> {
 
 fn run(options: &Options) -> Result<()> {
     signals::end_at_first().context("cannot wait for signals")?;
-    let (cluster, folder) = options.cluster.cluster(NODES, "changing_members-")?;
+    let (cluster, directory) = options.cluster.cluster(NODES, "changing_members-")?;
     let Options { writes, keys, kills, .. } = *options;
-    println!("data          {}", folder.path().display());
+    println!("data          {}", directory.path().display());
     let plan = Plan { cluster, writes, keys, kills };
     let checked = changes::run(&plan, &mut |step| println!("{step}"))
         .and_then(|report| check(&report, options.longest_pause));
     if checked.is_err() {
-        println!("data is kept  {}", folder.path().display());
-        folder.keep();
+        println!("data is kept  {}", directory.path().display());
+        directory.keep();
     }
     checked
 }

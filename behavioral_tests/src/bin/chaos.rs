@@ -1,9 +1,9 @@
 //! Causes real faults in a real cluster while clients record what they see: nodes are killed,
 //! paused, restarted, cut off and replaced, links are slow, disks fail, fill up or are lost, files
 //! are damaged, and clocks jump. Exits 1 if the history is not linearizable, a node ended without a
-//! reason, too few operations were acknowledged, or the cluster does not recover; the folder is then
-//! kept. `--seed` repeats which faults are drawn, not their effects. Builds `raft` first, or takes
-//! `--raft PATH`.
+//! reason, too few operations were acknowledged, or the cluster does not recover; the directory is
+//! then kept. `--seed` repeats which faults are drawn, not their effects. Builds `raft` first, or
+//! takes `--raft PATH`.
 
 use std::process::ExitCode;
 use std::time::Duration;
@@ -58,16 +58,16 @@ fn nodes(text: &str) -> Result<u16, String> {
 fn run(options: Options) -> Result<()> {
     let (program, seed, without) = options.faults.prepare(&options.cluster)?;
     let given = ClusterOptions { raft: Some(program), data: options.cluster.data.clone() };
-    let (cluster, folder) = given.cluster(options.nodes, "chaos-")?;
+    let (cluster, directory) = given.cluster(options.nodes, "chaos-")?;
     let plan = Plan {
         cluster,
-        folder: std::path::absolute(folder.path())?,
+        directory: std::path::absolute(directory.path())?,
         seed,
         time: Duration::from_secs_f64(options.minutes * 60.0),
         lease: options.lease,
         without,
     };
-    println!("data            {}", plan.folder.display());
+    println!("data            {}", plan.directory.display());
     println!("seed            {}", plan.seed);
     let checked = chaos::run(&plan).and_then(|report| {
         println!("{report}");
@@ -75,8 +75,11 @@ fn run(options: Options) -> Result<()> {
         Ok(())
     });
     if checked.is_err() {
-        folder.keep();
-        println!("kept            {}: faults.txt, history.txt, nN.stderr", plan.folder.display());
+        directory.keep();
+        println!(
+            "kept            {}: faults.txt, history.txt, nN.stderr",
+            plan.directory.display()
+        );
         println!("again           {}", command(&options, plan.seed));
     }
     checked

@@ -7,7 +7,7 @@ use std::process::ExitCode;
 use std::time::{Duration, Instant};
 
 use anyhow::{Context, Result, ensure};
-use behavioral_tests::cluster_options::{ClusterOptions, PATIENCE};
+use behavioral_tests::cluster_options::{ClusterOptions, TIMEOUT};
 use behavioral_tests::command_line;
 use client::{Client, Reply};
 use structopt::StructOpt;
@@ -70,7 +70,7 @@ fn main() -> ExitCode {
 }
 
 fn run(options: &Options) -> Result<()> {
-    let (builder, _folder) = options.cluster.cluster(NODES as u16, "half_networks-")?;
+    let (builder, _directory) = options.cluster.cluster(NODES as u16, "half_networks-")?;
     let mut cluster = builder.links().start()?;
     let shapes = [
         Shape::Bridge,
@@ -152,12 +152,12 @@ fn cut(cluster: &Cluster, leaves: impl Fn(usize, usize) -> bool) {
 }
 
 fn connect(cluster: &mut Cluster, node: usize) -> Result<Client> {
-    Ok(Client::connect(&cluster.node(node).address, PATIENCE)?)
+    Ok(Client::connect(&cluster.node(node).address, TIMEOUT)?)
 }
 
 /// Writes until that is answered without an error.
 fn write(client: &mut Client) -> Result<()> {
-    let end = Instant::now() + PATIENCE;
+    let end = Instant::now() + TIMEOUT;
     loop {
         let reply = client.call(&["INCR", "written"])?;
         if let Reply::Integer(_) = reply {

@@ -17,7 +17,7 @@ use behavioral_tests::defects::{self, Defect, Detector, record, run};
 use structopt::StructOpt;
 use structopt::clap::AppSettings;
 
-/// Root folder of the workspace.
+/// Root directory of the workspace.
 const ROOT: &str = concat!(env!("CARGO_MANIFEST_DIR"), "/..");
 
 /// The value of a single option. The alias is needed, as structopt reads `Vec` as an option that

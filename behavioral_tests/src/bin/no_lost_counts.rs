@@ -44,7 +44,7 @@ fn main() -> ExitCode {
 }
 
 fn run(options: &Options) -> Result<()> {
-    let (cluster, folder) = options.cluster.cluster(3, "no_lost_counts-")?;
+    let (cluster, directory) = options.cluster.cluster(3, "no_lost_counts-")?;
     let plan = Plan {
         cluster,
         counts: options.counts,
@@ -53,11 +53,11 @@ fn run(options: &Options) -> Result<()> {
         leader_kills: 10,
         kills_of_all: 5,
     };
-    println!("data          {}", folder.path().display());
+    println!("data          {}", directory.path().display());
     let checked = counts::run(&plan).and_then(|report| check(&report, &plan));
     if checked.is_err() {
-        println!("data is kept  {}", folder.path().display());
-        folder.keep();
+        println!("data is kept  {}", directory.path().display());
+        directory.keep();
     }
     checked
 }

@@ -9,7 +9,7 @@ use std::process::{Command, ExitCode};
 use std::time::{Duration, Instant};
 
 use anyhow::{Context, Result, ensure};
-use behavioral_tests::cluster_options::{ClusterOptions, PATIENCE};
+use behavioral_tests::cluster_options::{ClusterOptions, TIMEOUT};
 use behavioral_tests::command_line;
 use behavioral_tests::operator::{Operator, run_to_end};
 use behavioral_tests::{every_command, same_data};
@@ -54,14 +54,14 @@ fn run(options: &Options) -> Result<()> {
     let program = options.cluster.program()?;
     let given =
         ClusterOptions { raft: Some(options.from.clone()), data: options.cluster.data.clone() };
-    let (cluster, folder) = given.cluster(3, "rolling_upgrade-")?;
-    println!("data          {}", folder.path().display());
+    let (cluster, directory) = given.cluster(3, "rolling_upgrade-")?;
+    println!("data          {}", directory.path().display());
     let moved = cluster.start().and_then(|cluster| {
         let operator = Operator { program, addresses: cluster.addresses(), password: None };
         Move { operator, cluster, load: 0 }.run()
     });
     if moved.is_err() {
-        folder.keep();
+        directory.keep();
     }
     moved
 }
@@ -125,7 +125,7 @@ impl Move {
             if running.iter().enumerate().all(|(place, version)| shown(place) == version) {
                 return Ok(running);
             }
-            ensure!(start.elapsed() < PATIENCE, "{running:?} run, and the status is {status}");
+            ensure!(start.elapsed() < TIMEOUT, "{running:?} run, and the status is {status}");
         }
     }
 

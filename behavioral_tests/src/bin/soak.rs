@@ -48,7 +48,7 @@ fn run(Options { duration, from, faults, cluster }: Options) -> Result<()> {
     }
     let (cluster, kept) =
         ClusterOptions { raft: Some(first), ..cluster }.cluster(NODES, "soak-")?;
-    let folder = path::absolute(kept.path())?;
+    let directory = path::absolute(kept.path())?;
     kept.keep();
-    soak::run(&Plan { cluster, program, upgrades, folder, duration, seed, without })
+    soak::run(&Plan { cluster, program, upgrades, directory, duration, seed, without })
 }

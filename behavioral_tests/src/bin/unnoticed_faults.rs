@@ -10,7 +10,7 @@ use std::thread;
 use std::time::{Duration, Instant};
 
 use anyhow::{Context, Result, bail, ensure};
-use behavioral_tests::cluster_options::{ClusterOptions, PATIENCE};
+use behavioral_tests::cluster_options::{ClusterOptions, TIMEOUT};
 use behavioral_tests::command_line;
 use client::{Client, Reply};
 use structopt::StructOpt;
@@ -75,7 +75,7 @@ fn main() -> ExitCode {
 }
 
 fn run(options: &Options) -> Result<()> {
-    let (builder, _folder) = options.cluster.cluster(3, "unnoticed_faults-")?;
+    let (builder, _directory) = options.cluster.cluster(3, "unnoticed_faults-")?;
     let mut cluster = builder.links().start()?;
     let mut told = vec![0; options.clients];
     let mut noticed = false;
@@ -150,14 +150,14 @@ fn strike(cluster: &mut Cluster, fault: Fault, leader: usize, others: &[usize]) 
     }
     let since = Instant::now();
     while cluster.wait_for_leader(since)?.0 == leader {
-        ensure!(since.elapsed() < PATIENCE, "no other node leads after {PATIENCE:?}");
+        ensure!(since.elapsed() < TIMEOUT, "no other node leads after {TIMEOUT:?}");
     }
     Ok(())
 }
 
 /// Counts as fast as one client can until `ends`. An error counts, and the client goes on.
 fn counts(key: usize, address: &str, ends: &AtomicBool) -> Result<Counted> {
-    let mut client = Client::connect(address, PATIENCE)?;
+    let mut client = Client::connect(address, TIMEOUT)?;
     let mut counted = Counted::default();
     let key = format!("client{key}");
     while !ends.load(Ordering::Relaxed) {
@@ -171,7 +171,7 @@ fn counts(key: usize, address: &str, ends: &AtomicBool) -> Result<Counted> {
             Ok(other) => bail!("a count was answered by {other:?}"),
             Err(_) => {
                 counted.errors.push("lost".to_owned());
-                client = Client::connect(address, PATIENCE)?;
+                client = Client::connect(address, TIMEOUT)?;
             }
         }
         counted.longest = counted.longest.max(begun.elapsed());
@@ -182,7 +182,7 @@ fn counts(key: usize, address: &str, ends: &AtomicBool) -> Result<Counted> {
 /// Checks that each key has the number of counts that were answered to its client.
 fn check(cluster: &Cluster, told: &[u64]) -> Result<()> {
     let address = cluster.addresses().swap_remove(0);
-    let mut client = Client::connect(&address, PATIENCE)?;
+    let mut client = Client::connect(&address, TIMEOUT)?;
     for (key, told) in told.iter().enumerate() {
         let reply = client.call(&["GET", &format!("client{key}")])?;
         let expected = Reply::Bulk(told.to_string().into_bytes());

@@ -24,7 +24,7 @@ const DOWN: Duration = Duration::from_millis(500);
 /// Time until a refused order is given again.
 const AGAIN: Duration = Duration::from_millis(100);
 /// Time between two looks at a running command.
-const LOOK: Duration = Duration::from_millis(2);
+const POLL_INTERVAL: Duration = Duration::from_millis(2);
 /// No change takes longer, even of a cluster with many keys.
 const LIMIT: Duration = Duration::from_secs(900);
 
@@ -155,7 +155,7 @@ impl Members<'_> {
             }
             self.cluster.check()?;
             ensure!(start.elapsed() < LIMIT, "{} takes longer than {LIMIT:?}", words.join(" "));
-            thread::sleep(LOOK);
+            thread::sleep(POLL_INTERVAL);
         }
     }
 

@@ -18,7 +18,7 @@ use testbed::load::{self, Keys, Load, Mix};
 use testbed::{Builder, Cluster};
 
 use crate::chaos;
-use crate::cluster_options::PATIENCE;
+use crate::cluster_options::TIMEOUT;
 
 use members::Members;
 
@@ -124,7 +124,7 @@ fn fill(cluster: &mut Cluster, keys: u64) -> Result<Step> {
 
 /// Returns the sum of all keys that were counted up, as read through this node.
 fn sum(address: &str) -> Result<i64> {
-    let mut client = Client::connect(address, PATIENCE)?;
+    let mut client = Client::connect(address, TIMEOUT)?;
     let mut ask = |words: &[Vec<u8>]| match client.call(words) {
         Ok(Reply::Array(values)) => Ok(values),
         other => Err(anyhow!("{address}: the final values were answered by {other:?}")),

@@ -15,7 +15,7 @@ use anyhow::{Result, bail, ensure};
 use console::exit::{self, STORAGE};
 use messages::NodeId;
 use rustix::process::Signal;
-use servers::storage::{FolderDisk, Superblock};
+use servers::storage::{DirectoryDisk, Superblock};
 use testbed::faults::Victims;
 use testbed::history::History;
 use testbed::links::Links;
@@ -41,7 +41,7 @@ const DEFIANCE: usize = 5;
 const JUMPS: [f64; 6] = [34_560_000.0, -34_560_000.0, 0.4, -0.4, 3_600.0, 0.0];
 /// Delays of slow syncs, in milliseconds.
 const SLOW: [u64; 3] = [5, 30, 150];
-/// Environment variable that sets the data folder of a node.
+/// Environment variable that sets the data directory of a node.
 const DATA: &str = "RAFT_DATA";
 
 /// The id and the data directory of each node's latest process.
@@ -54,7 +54,7 @@ pub struct FaultyCluster {
     pub spared: Option<usize>,
     pub processes: Processes,
     cluster: Cluster,
-    folder: PathBuf,
+    directory: PathBuf,
     further: Vec<&'static str>,
     conditions: Vec<Condition>,
     ends: Ends,
@@ -88,7 +88,7 @@ pub struct Ends {
 }
 
 impl FaultyCluster {
-    /// Starts a cluster that leaves its logs in `folder`. `further` names the faults that may be
+    /// Starts a cluster that leaves its logs in `directory`. `further` names the faults that may be
     /// drawn besides those of links and processes. Faults end early once `history` is known not to
     /// be linearizable.
     ///
@@ -96,14 +96,14 @@ impl FaultyCluster {
     /// If the cluster cannot be created or started, or elects no leader.
     pub fn start(
         cluster: &Builder,
-        folder: PathBuf,
+        directory: PathBuf,
         further: Vec<&'static str>,
         lease: Duration,
         history: &Arc<History>,
     ) -> Result<FaultyCluster> {
         let mut cluster = cluster.create()?;
         for node in &mut cluster.nodes {
-            node.log = folder.join(format!("n{}.stderr", node.number));
+            node.log = directory.join(format!("n{}.stderr", node.number));
             // A leader writes its own address into the log, where it must not bypass the proxies.
             let mut config =
                 config::read(&node.config, &fs::read_to_string(&node.config)?, |_| None, &[])?
@@ -125,7 +125,7 @@ impl FaultyCluster {
             spared: None,
             processes: Processes::default(),
             cluster,
-            folder,
+            directory,
             further,
             conditions,
             ends,
@@ -195,7 +195,7 @@ impl FaultyCluster {
 
     /// Starts a node for the first time, and returns its id.
     fn start_new(&mut self, node: usize) -> Result<NodeId> {
-        let id = Superblock::read(&FolderDisk::open(&self.cluster.data(node))?)?.identity.node;
+        let id = Superblock::read(&DirectoryDisk::open(&self.cluster.data(node))?)?.identity.node;
         self.links().identify(node, id);
         self.start_node(node).map(|()| id)
     }
@@ -239,7 +239,7 @@ impl FaultyCluster {
 
     fn tamper(&mut self, node: usize, syncs: Syncs) -> Result<()> {
         let Some(pid) = self.cluster.node(node).pid() else { return Ok(()) };
-        let says = self.folder.join(format!("n{node}.strace"));
+        let says = self.directory.join(format!("n{node}.strace"));
         let condition = self.condition(node);
         condition.may_fail |= syncs == Syncs::Fail;
         condition.strace = None; // a process has one tracer at most
@@ -261,9 +261,9 @@ impl FaultyCluster {
 
     fn move_to_small_disk(&mut self, node: usize) -> Result<()> {
         self.stop(node)?;
-        let mount = self.folder.join(format!("n{node}.small"));
+        let mount = self.directory.join(format!("n{node}.small"));
         let disk = SmallDisk::take_in(&self.cluster.data(node), &mount)?;
-        self.cluster.node(node).settings.insert(DATA, disk.folder().into());
+        self.cluster.node(node).settings.insert(DATA, disk.directory().into());
         // These writes only fill the disk, so their outcomes are not checked.
         let filler = Load::start(&History::new(), self.cluster.addresses(), filler());
         self.condition(node).small_disk = Some((disk, filler));
@@ -297,7 +297,7 @@ impl FaultyCluster {
             Some(clock) => clock,
             None => {
                 self.stop(node)?;
-                Clock::new(&self.folder.join(format!("n{node}.clock")))?
+                Clock::new(&self.directory.join(format!("n{node}.clock")))?
             }
         };
         clock.jump(JUMPS[self.drawn % JUMPS.len()])?;
@@ -306,8 +306,8 @@ impl FaultyCluster {
         self.restart(node)
     }
 
-    /// Ends all nodes, and copies data back from small disks, so that a folder that is kept holds
-    /// everything.
+    /// Ends all nodes, and copies data back from small disks, so that a directory that is kept
+    /// holds everything.
     ///
     /// # Errors
     /// If data cannot be copied back, or a node has logged a panic.

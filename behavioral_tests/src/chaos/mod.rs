@@ -48,7 +48,7 @@ const RATE: u64 = 1_500;
 const MOST: usize = 2_000_000;
 /// Maximum time to wait for an answer: longer than any pause of a node, which only answers
 /// afterwards.
-const PATIENCE: Duration = Duration::from_secs(10);
+const TIMEOUT: Duration = Duration::from_secs(10);
 /// Maximum time after the last fault until all nodes serve clients again.
 const RETURN: Duration = Duration::from_secs(20);
 /// How long clients continue once all nodes serve them again.
@@ -61,10 +61,10 @@ const READ_AT_ONCE: usize = 50;
 /// Settings of a run.
 #[derive(Clone, Debug)]
 pub struct Plan {
-    /// The cluster to start. Its data goes to `folder`.
+    /// The cluster to start. Its data goes to `directory`.
     pub cluster: Builder,
-    /// Folder for everything that the run leaves.
-    pub folder: PathBuf,
+    /// Directory for everything that the run leaves.
+    pub directory: PathBuf,
     /// Seed from which faults and commands are drawn.
     pub seed: u64,
     /// How long there are faults.
@@ -76,19 +76,19 @@ pub struct Plan {
 }
 
 /// Runs a cluster as planned and checks what its clients saw. Leaves a list of the faults in the
-/// folder, and the history if anything failed. The nodes never outlive the calling thread, however
-/// it ends.
+/// directory, and the history if anything failed. The nodes never outlive the calling thread,
+/// however it ends.
 ///
 /// # Errors
 /// If the cluster cannot be created or never has a leader, or the history cannot be written. All
 /// other failures are in the report.
 pub fn run(plan: &Plan) -> Result<Report> {
     let further = kinds::FURTHER.into_iter().filter(|kind| !plan.without.contains(kind));
-    let builder = plan.cluster.clone().folder(&plan.folder).links().settings(&SETTINGS);
+    let builder = plan.cluster.clone().folder(&plan.directory).links().settings(&SETTINGS);
     let history = History::new();
-    let folder = plan.folder.clone();
+    let directory = plan.directory.clone();
     let mut cluster =
-        FaultyCluster::start(&builder, folder, further.collect(), plan.lease, &history)?;
+        FaultyCluster::start(&builder, directory, further.collect(), plan.lease, &history)?;
     let addresses = cluster.addresses();
     let load = Load::start(&history, addresses.clone(), load_plan(plan));
     let mut faults = Faults::new(plan.seed, Pace::default()).without(plan.without.clone());
@@ -109,7 +109,7 @@ pub fn run(plan: &Plan) -> Result<Report> {
     let mut report = Report { load, faults, ends, back, findings, failures };
     report.check();
     if !report.failures.is_empty() {
-        record::write_history(&plan.folder.join("history.txt"), &history.events())?;
+        record::write_history(&plan.directory.join("history.txt"), &history.events())?;
     }
     Ok(report)
 }
@@ -122,7 +122,7 @@ fn load_plan(plan: &Plan) -> load::Plan {
         keys,
         rate: Some(RATE),
         most: MOST,
-        patience: PATIENCE,
+        patience: TIMEOUT,
         seed: plan.seed,
         ..load::Plan::new(Mix::Everything, "", 1)
     }
@@ -130,7 +130,7 @@ fn load_plan(plan: &Plan) -> load::Plan {
 
 /// Causes faults until the time is over, and writes each with its time to a file.
 fn harm(plan: &Plan, cluster: &mut FaultyCluster, faults: &mut Faults) -> Result<()> {
-    let path = plan.folder.join("faults.txt");
+    let path = plan.directory.join("faults.txt");
     let mut file = File::create(&path).with_context(|| path.display().to_string())?;
     let mut written = Ok(());
     let harmed = faults.run(cluster, plan.time, &mut |text| {
@@ -166,7 +166,7 @@ pub(crate) fn await_return(
 }
 
 fn takes_write(history: &Arc<History>, address: &str) -> bool {
-    let Ok(mut connection) = Connection::open(history, address, PATIENCE) else { return false };
+    let Ok(mut connection) = Connection::open(history, address, TIMEOUT) else { return false };
     let (outcomes, _) = connection.pipeline(&[Command::Incr(b"returns".to_vec())]);
     outcomes.iter().all(Outcome::is_answer)
 }
@@ -177,7 +177,7 @@ fn takes_write(history: &Arc<History>, address: &str) -> bool {
 /// If a read is not answered.
 pub fn read_everything(address: &str, history: &Arc<History>) -> Result<()> {
     let reads: Vec<Command> = history.keys(b"").into_iter().map(Command::Get).collect();
-    let mut connection = Connection::open(history, address, PATIENCE).context("the last reads")?;
+    let mut connection = Connection::open(history, address, TIMEOUT).context("the last reads")?;
     for some in reads.chunks(READ_AT_ONCE) {
         let (outcomes, result) = connection.pipeline(some);
         result.context("the last reads")?;

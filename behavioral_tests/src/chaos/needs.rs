@@ -52,7 +52,9 @@ pub fn check_programs(kinds: &BTreeSet<&str>) -> Result<()> {
 
 fn exists(program: &str) -> bool {
     let paths = env::var_os("PATH").unwrap_or_default();
-    env::split_paths(&paths).map(|folder| folder.join(program)).any(|path: PathBuf| path.is_file())
+    env::split_paths(&paths)
+        .map(|directory| directory.join(program))
+        .any(|path: PathBuf| path.is_file())
 }
 
 /// Whether these kinds of faults need mounts of their own, and this process has none yet.

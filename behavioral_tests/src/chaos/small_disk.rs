@@ -15,14 +15,14 @@ const PAGE: u64 = 4096;
 /// A small disk that is mounted.
 #[derive(Debug)]
 pub struct SmallDisk {
-    /// The usual data folder of the node.
+    /// The usual data directory of the node.
     home: PathBuf,
     mount: PathBuf,
 }
 
 impl SmallDisk {
-    /// Mounts a small disk at `mount` and copies the data folder `home` to it. The node must not be
-    /// running.
+    /// Mounts a small disk at `mount` and copies the data directory `home` to it. The node must not
+    /// be running.
     ///
     /// # Errors
     /// If there is no right to mount, or the data cannot be copied.
@@ -45,13 +45,13 @@ impl SmallDisk {
         Ok(disk)
     }
 
-    /// Returns the data folder on the small disk.
-    pub fn folder(&self) -> &Path {
+    /// Returns the data directory on the small disk.
+    pub fn directory(&self) -> &Path {
         &self.mount
     }
 
-    /// Copies the data back to the usual folder and unmounts the small disk. The node must not be
-    /// running.
+    /// Copies the data back to the usual directory and unmounts the small disk. The node must not
+    /// be running.
     ///
     /// # Errors
     /// If the data cannot be copied. The disk then stays mounted.

@@ -21,9 +21,9 @@ pub enum Syncs {
 }
 
 /// Maximum time that strace may take to attach or detach.
-const PATIENCE: Duration = Duration::from_secs(10);
+const TIMEOUT: Duration = Duration::from_secs(10);
 /// Interval at which the state of strace is checked.
-const LOOK: Duration = Duration::from_millis(5);
+const POLL_INTERVAL: Duration = Duration::from_millis(5);
 
 /// A running strace that is attached to a node. It detaches when dropped.
 #[derive(Debug)]
@@ -63,7 +63,7 @@ impl Strace {
 
     fn attached(mut self, says: &Path) -> Result<Option<Strace>> {
         let start = Instant::now();
-        while start.elapsed() < PATIENCE {
+        while start.elapsed() < TIMEOUT {
             let said = fs::read_to_string(says).unwrap_or_default();
             if said.contains(" attached") {
                 return Ok(Some(self));
@@ -74,9 +74,9 @@ impl Strace {
                     false => bail!("strace cannot attach: {}", said.trim()),
                 }
             }
-            thread::sleep(LOOK);
+            thread::sleep(POLL_INTERVAL);
         }
-        bail!("strace does not attach within {PATIENCE:?}")
+        bail!("strace does not attach within {TIMEOUT:?}")
     }
 }
 
@@ -84,11 +84,11 @@ impl Drop for Strace {
     fn drop(&mut self) {
         let _ = kill_process(Pid::from_child(&self.process), Signal::TERM);
         let start = Instant::now();
-        while start.elapsed() < PATIENCE {
+        while start.elapsed() < TIMEOUT {
             if !matches!(self.process.try_wait(), Ok(None)) {
                 return;
             }
-            thread::sleep(LOOK);
+            thread::sleep(POLL_INTERVAL);
         }
         // The kernel detaches a tracer that is killed.
         let _ = self.process.kill();

@@ -18,7 +18,7 @@ use testbed::{Builder, Cluster};
 
 pub use checks::{out_of_bounds, violations};
 
-use crate::cluster_options::PATIENCE;
+use crate::cluster_options::TIMEOUT;
 
 /// Permitted outcomes of an increment, and of the messages of a session.
 const USUAL: [&str; 10] = [
@@ -179,10 +179,10 @@ fn kill_all(time: u64, cluster: &mut Cluster) -> Result<()> {
 fn read_everywhere(cluster: &mut Cluster, history: &History) -> Result<Vec<i64>> {
     cluster.wait_until_all_follow()?;
     let key = history.keys(b"").pop_first().context("nothing was counted")?;
-    let read =
-        |address: String| match Client::connect(&address, PATIENCE)?.call(&[b"GET", &key[..]]) {
-            Ok(Reply::Bulk(value)) => Ok(String::from_utf8(value)?.parse()?),
-            other => bail!("{address}: the value was answered by {other:?}"),
-        };
+    let read = |address: String| match Client::connect(&address, TIMEOUT)?.call(&[b"GET", &key[..]])
+    {
+        Ok(Reply::Bulk(value)) => Ok(String::from_utf8(value)?.parse()?),
+        other => bail!("{address}: the value was answered by {other:?}"),
+    };
     cluster.addresses().into_iter().map(read).collect()
 }

@@ -32,9 +32,9 @@ use anyhow::{Context, Result, ensure};
 pub use detector::Detector;
 pub use patch::Defect;
 
-/// Folder of the patches in the workspace.
-pub const FOLDER: &str = "behavioral_tests/defects";
-/// File in [`FOLDER`] that lists the defects that cannot be seeded yet.
+/// Directory of the patches in the workspace.
+pub const DIRECTORY: &str = "behavioral_tests/defects";
+/// File in [`DIRECTORY`] that lists the defects that cannot be seeded yet.
 pub const NOT_YET: &str = "not_yet.toml";
 
 /// Reads all defects of the workspace at `root`, sorted by name.
@@ -42,9 +42,9 @@ pub const NOT_YET: &str = "not_yet.toml";
 /// # Errors
 /// If a patch cannot be read, or its header is not complete.
 pub fn load(root: &Path) -> Result<Vec<Defect>> {
-    let folder = root.join(FOLDER);
+    let directory = root.join(DIRECTORY);
     let mut defects = Vec::new();
-    for file in fs::read_dir(&folder).with_context(|| folder.display().to_string())? {
+    for file in fs::read_dir(&directory).with_context(|| directory.display().to_string())? {
         let path = file?.path();
         if path.extension().is_none_or(|extension| extension != "patch") {
             continue;
@@ -53,7 +53,7 @@ pub fn load(root: &Path) -> Result<Vec<Defect>> {
         let name = path.file_stem().and_then(|stem| stem.to_str()).context("a name in UTF-8")?;
         defects.push(Defect::parse(name, &text).with_context(|| path.display().to_string())?);
     }
-    ensure!(!defects.is_empty(), "{}: no patch", folder.display());
+    ensure!(!defects.is_empty(), "{}: no patch", directory.display());
     defects.sort_by(|a, b| a.name.cmp(&b.name));
     Ok(defects)
 }
@@ -73,7 +73,7 @@ pub fn named<'a>(defects: &'a [Defect], name: &str) -> Result<&'a Defect> {
 /// # Errors
 /// If the list cannot be read.
 pub fn not_yet(root: &Path) -> Result<BTreeMap<String, String>> {
-    let path = root.join(FOLDER).join(NOT_YET);
+    let path = root.join(DIRECTORY).join(NOT_YET);
     let text = fs::read_to_string(&path).with_context(|| path.display().to_string())?;
     parse_not_yet(&text).with_context(|| path.display().to_string())
 }

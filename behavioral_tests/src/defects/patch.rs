@@ -8,7 +8,7 @@ use anyhow::{Context, Result, anyhow, ensure};
 
 use super::Detector;
 
-/// Folders with production sources, the only ones that a defect may change.
+/// Directories with production sources, the only ones that a defect may change.
 const SOURCES: [&str; 6] = ["messages/src/", "states/src/", "servers/", "host/", "kv/", "raft/"];
 
 /// A seeded defect.
@@ -90,7 +90,7 @@ fn split(body: &str) -> Result<BTreeMap<String, String>> {
     for line in body.split_inclusive('\n') {
         if let Some(path) = line.strip_prefix("--- a/") {
             file = path.trim_end().to_owned();
-            let is_source = SOURCES.iter().any(|folder| file.starts_with(folder));
+            let is_source = SOURCES.iter().any(|directory| file.starts_with(directory));
             ensure!(is_source && !file.contains(".."), "{file} is no production source");
             ensure!(!diffs.contains_key(&file), "two diffs of {file}");
         }

@@ -75,7 +75,7 @@ impl Programs {
                 let program = self.tests.get(&test.target);
                 let program = program.with_context(|| format!("{run}: no such test target"))?;
                 let mut command = Command::new(&program.executable);
-                command.current_dir(&program.folder);
+                command.current_dir(&program.directory);
                 command.args([&test.name, "--exact", "--include-ignored"]);
                 return Ok(verdict::of_test(&test.name, &self.end_of(command, name, position)?));
             }

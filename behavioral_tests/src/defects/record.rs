@@ -7,9 +7,9 @@ use std::path::Path;
 
 use anyhow::{Context, Result};
 
-use super::FOLDER;
+use super::DIRECTORY;
 
-/// File in [`FOLDER`] that holds the record.
+/// File in [`DIRECTORY`] that holds the record.
 const FILE: &str = "seeds.toml";
 const HEADER: &str =
     "# The seed that found each defect, which is tried first. Written by `mutations --record`.\n\n";
@@ -22,7 +22,7 @@ pub type Record = BTreeMap<String, u64>;
 /// # Errors
 /// If the file cannot be read, or a value is not a seed.
 pub fn read(root: &Path) -> Result<Record> {
-    let path = root.join(FOLDER).join(FILE);
+    let path = root.join(DIRECTORY).join(FILE);
     let text = fs::read_to_string(&path).with_context(|| path.display().to_string())?;
     toml::from_str(&text).with_context(|| path.display().to_string())
 }
@@ -32,7 +32,7 @@ pub fn read(root: &Path) -> Result<Record> {
 /// # Errors
 /// If the file cannot be written.
 pub fn write(root: &Path, record: &Record) -> Result<()> {
-    let path = root.join(FOLDER).join(FILE);
+    let path = root.join(DIRECTORY).join(FILE);
     let text = format!("{HEADER}{}", toml::to_string(record)?);
     fs::write(&path, text).with_context(|| path.display().to_string())
 }

@@ -27,7 +27,7 @@ pub enum Verdict {
     Broken(String),
 }
 
-/// The folders with the sources of the simulator, its checker and its clients.
+/// The directories with the sources of the simulator, its checker and its clients.
 const SIMULATOR: [&str; 2] = ["tools/", "behavioral_tests/"];
 
 /// The simulated disk, which asserts that the program syncs before it puts a snapshot in place.
@@ -36,7 +36,7 @@ const DISK: &str = "tools/simulation/src/disk.rs";
 /// Whether a seed failed on a panic that is the simulator's own error.
 fn is_simulator_crash(violation: &str) -> bool {
     violation.split_once("panicked at ").is_some_and(|(_, place)| {
-        SIMULATOR.iter().any(|folder| place.starts_with(folder)) && !place.starts_with(DISK)
+        SIMULATOR.iter().any(|directory| place.starts_with(directory)) && !place.starts_with(DISK)
     })
 }
 

@@ -1,4 +1,4 @@
-//! A copy of the workspace's sources with its own target folder, both below `target/mutations`.
+//! A copy of the workspace's sources with its own target directory, both below `target/mutations`.
 //! Must never write to the sources themselves.
 
 use std::collections::{BTreeMap, BTreeSet};
@@ -18,8 +18,8 @@ const PROFILE: &str = "mutations";
 /// The copy of the workspace.
 #[derive(Debug)]
 pub struct Workspace {
-    /// The folder `target/mutations` of the original workspace.
-    folder: PathBuf,
+    /// The directory `target/mutations` of the original workspace.
+    directory: PathBuf,
     /// Keeps other runs from using the copy.
     _lock: File,
 }
@@ -29,8 +29,8 @@ pub struct Workspace {
 pub struct TestProgram {
     /// Path of the program.
     pub executable: PathBuf,
-    /// The folder in which cargo runs the tests of this package.
-    pub folder: PathBuf,
+    /// The directory in which cargo runs the tests of this package.
+    pub directory: PathBuf,
 }
 
 impl Workspace {
@@ -41,10 +41,10 @@ impl Workspace {
     /// # Errors
     /// If git or the file system fails.
     pub fn copy(root: &Path, changed: &BTreeMap<String, String>) -> Result<Workspace> {
-        let folder = root.join("target").join("mutations");
-        let source = folder.join("source");
+        let directory = root.join("target").join("mutations");
+        let source = directory.join("source");
         fs::create_dir_all(&source).with_context(|| source.display().to_string())?;
-        let lock = File::create(folder.join("lock"))?;
+        let lock = File::create(directory.join("lock"))?;
         lock.lock().context("cannot lock target/mutations")?;
         let files = files(root)?;
         for file in &files {
@@ -54,15 +54,15 @@ impl Workspace {
                 .with_context(|| format!("cannot copy {file}"))?;
         }
         remove_others(&source, &source, &files)?;
-        copy_built_dependencies(&root.join("target/debug"), &folder.join("target/debug"))?;
-        Ok(Workspace { folder, _lock: lock })
+        copy_built_dependencies(&root.join("target/debug"), &directory.join("target/debug"))?;
+        Ok(Workspace { directory, _lock: lock })
     }
 
-    /// Returns the path of the file for a detector's output, and creates its folder.
+    /// Returns the path of the file for a detector's output, and creates its directory.
     pub fn output(&self, name: &str) -> Result<PathBuf> {
-        let folder = self.folder.join("output");
-        fs::create_dir_all(&folder)?;
-        Ok(folder.join(format!("{name}.txt")))
+        let directory = self.directory.join("output");
+        fs::create_dir_all(&directory)?;
+        Ok(directory.join(format!("{name}.txt")))
     }
 
     /// Builds the simulator and returns the path of its program.
@@ -74,7 +74,7 @@ impl Workspace {
         cargo.args(["--profile", PROFILE]).args(["-p", "behavioral_tests"]);
         cargo.args(["--no-default-features", "--bin", "simulate"]);
         built(cargo)?;
-        Ok(self.folder.join("target").join(PROFILE).join("simulate"))
+        Ok(self.directory.join("target").join(PROFILE).join("simulate"))
     }
 
     /// Builds these test targets. Returns the program of each by its target.
@@ -92,8 +92,8 @@ impl Workspace {
         Ok(String::from_utf8_lossy(&output.stdout).lines().filter_map(test_program).collect())
     }
 
-    /// Builds a release of `raft` and copies it to a folder with this name. Returns the path of the
-    /// copy.
+    /// Builds a release of `raft` and copies it to a directory with this name. Returns the path of
+    /// the copy.
     ///
     /// # Errors
     /// If `raft` does not compile.
@@ -101,18 +101,18 @@ impl Workspace {
         let mut cargo = self.cargo("build");
         cargo.args(["--release", "-p", "raft", "--bin", "raft"]);
         built(cargo)?;
-        let kept = self.folder.join("built").join(name);
+        let kept = self.directory.join("built").join(name);
         fs::create_dir_all(&kept)?;
         let program = kept.join("raft");
-        fs::copy(self.folder.join("target").join("release").join("raft"), &program)?;
+        fs::copy(self.directory.join("target").join("release").join("raft"), &program)?;
         Ok(program)
     }
 
     fn cargo(&self, command: &str) -> Command {
         let mut cargo = Command::new(std::env::var_os("CARGO").unwrap_or_else(|| "cargo".into()));
-        cargo.current_dir(self.folder.join("source"));
+        cargo.current_dir(self.directory.join("source"));
         cargo.args([command, "--quiet", "--locked", "--target-dir"]);
-        cargo.arg(self.folder.join("target")).stdin(Stdio::null());
+        cargo.arg(self.directory.join("target")).stdin(Stdio::null());
         cargo
     }
 }
@@ -162,7 +162,10 @@ fn test_program(line: &str) -> Option<(Target, TestProgram)> {
     let manifest: toml::Table = fs::read_to_string(path).ok()?.parse().ok()?;
     let package = manifest.get("package")?.get("name")?.as_str()?.to_owned();
     let name = target.get("name")?.as_str()?.to_owned();
-    Some((Target { package, name }, TestProgram { executable, folder: path.parent()?.to_owned() }))
+    Some((
+        Target { package, name },
+        TestProgram { executable, directory: path.parent()?.to_owned() },
+    ))
 }
 
 /// Returns the paths of all files that are tracked by git or new, except ignored ones.
@@ -186,8 +189,8 @@ fn write_if_different(path: &Path, bytes: &[u8]) -> io::Result<()> {
 }
 
 /// Removes the files from the copy that the original does not have.
-fn remove_others(source: &Path, folder: &Path, files: &BTreeSet<String>) -> Result<()> {
-    for file in fs::read_dir(folder)? {
+fn remove_others(source: &Path, directory: &Path, files: &BTreeSet<String>) -> Result<()> {
+    for file in fs::read_dir(directory)? {
         let path = file?.path();
         if path.is_dir() && !path.is_symlink() {
             remove_others(source, &path, files)?;

@@ -23,7 +23,7 @@ use self::promises::{Listening, Promises, Waiting};
 
 const SCOPE: Scope =
     Scope { database: 2, user: UserId::ANONYMOUS, in_session: false, level: Level::TENTH };
-const PATIENCE: Micros = Micros(2_500_000);
+const TIMEOUT: Micros = Micros(2_500_000);
 /// The longest pause of a hub that has something to do.
 const SOON: Micros = Micros(50_000);
 /// Number of waiters, and of subscribers, that a node has at most.
@@ -85,7 +85,7 @@ impl Queues {
             let hub = Hub::new(
                 server.replica().id,
                 server.machine().machine().events(),
-                PATIENCE,
+                TIMEOUT,
                 1 << 20,
                 seed,
             );

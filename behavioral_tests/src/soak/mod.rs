@@ -27,7 +27,7 @@ use testbed::history::History;
 use crate::chaos::kinds::{FURTHER, MEMBERS};
 use crate::chaos::options::Kinds;
 use crate::chaos::{self, FaultyCluster};
-use crate::cluster_options::PATIENCE;
+use crate::cluster_options::TIMEOUT;
 use crate::operator::{Operator, retry, run_to_end};
 use crate::same_data;
 
@@ -73,7 +73,7 @@ pub struct Plan {
     /// Whether the cluster starts on an older program.
     pub upgrades: bool,
     /// Directory for everything that the run leaves.
-    pub folder: PathBuf,
+    pub directory: PathBuf,
     /// Time from the first fault to the final checks.
     pub duration: Duration,
     /// Seed for the choice of faults.
@@ -88,29 +88,29 @@ pub struct Plan {
 /// # Errors
 /// If the cluster cannot be started, or a check fails.
 pub fn run(plan: &Plan) -> Result<()> {
-    let (folder, data) = (plan.folder.display(), plan.folder.join("data"));
-    let is_used = fs::read_dir(&plan.folder).is_ok_and(|mut files| files.next().is_some());
-    ensure!(!is_used, "{folder} is not empty; name another directory");
+    let (directory, data) = (plan.directory.display(), plan.directory.join("data"));
+    let is_used = fs::read_dir(&plan.directory).is_ok_and(|mut files| files.next().is_some());
+    ensure!(!is_used, "{directory} is not empty; name another directory");
     let modules = jobs::install()?;
-    fs::create_dir_all(&data).with_context(|| format!("cannot create {folder}"))?;
+    fs::create_dir_all(&data).with_context(|| format!("cannot create {directory}"))?;
     login::prefer(None, Some(PASSWORD.into()));
     let mut soak = Soak::start(plan, &data)?;
     println!("nodes     {}, password {PASSWORD}", soak.operator.addresses.join(","));
-    println!("seed      {}\nplots     {folder}/{}", plan.seed, timeline::PLOTS);
+    println!("seed      {}\nplots     {directory}/{}", plan.seed, timeline::PLOTS);
     let exercised = soak.exercise(&data, &modules);
     let scanned = soak.scan_logs();
     soak.workloads.cancel();
     let ended = soak.cluster.end();
     let timeline = locked(&soak.timeline);
-    let results = [exercised, scanned, ended, timeline.save(&plan.folder), timeline.judge()];
+    let results = [exercised, scanned, ended, timeline.save(&plan.directory), timeline.judge()];
     let errors = results.into_iter().filter_map(Result::err);
     let mut failures = Vec::from_iter(errors.map(|error| format!("{error:#}")));
     failures.dedup();
     if !failures.is_empty() {
-        println!("FAILED    plots, logs, data directories and backups are in {folder}");
+        println!("FAILED    plots, logs, data directories and backups are in {directory}");
         bail!(failures.join("; "));
     }
-    println!("passed    plots and logs are in {folder}");
+    println!("passed    plots and logs are in {directory}");
     Ok(fs::remove_dir_all(data)?)
 }
 
@@ -129,9 +129,9 @@ struct Soak<'a> {
 impl Soak<'_> {
     fn start<'a>(plan: &'a Plan, data: &Path) -> Result<Soak<'a>> {
         let builder = plan.cluster.clone().folder(data).links().settings(&SETTINGS);
-        let (folder, history) = (plan.folder.clone(), History::new());
+        let (directory, history) = (plan.directory.clone(), History::new());
         let cluster =
-            FaultyCluster::start(&builder, folder, FURTHER.into(), Duration::ZERO, &history)?;
+            FaultyCluster::start(&builder, directory, FURTHER.into(), Duration::ZERO, &history)?;
         let (program, addresses) = (plan.program.clone(), cluster.addresses());
         Ok(Soak {
             plan,
@@ -148,7 +148,7 @@ impl Soak<'_> {
     fn exercise(&mut self, data: &Path, modules: &Path) -> Result<()> {
         self.await_service()?;
         let Soak { workloads, operator, timeline, cluster, plan, .. } = self;
-        timeline::record(workloads, timeline, &cluster.processes, &plan.folder);
+        timeline::record(workloads, timeline, &cluster.processes, &plan.directory);
         counters::start(workloads, &operator.addresses);
         cache::start(workloads, &operator.addresses)?;
         streams::start(workloads, &operator.addresses)?;
@@ -250,7 +250,7 @@ impl Soak<'_> {
         let (addresses, counters) = (&self.operator.addresses, self.workloads.counters());
         // Under LRU, the reads of the comparison would add entries to the log.
         let policy = ["CONFIG", "SET", "maxmemory-policy", "noeviction"];
-        Client::connect(&addresses[0], PATIENCE)?.call(&policy)?;
+        Client::connect(&addresses[0], TIMEOUT)?.call(&policy)?;
         self.say(&format!("all nodes hold the same {} keys", same_data::check(addresses)?));
         let acknowledged = counters.acknowledged();
         counters.check(&addresses[0], acknowledged)?;
@@ -274,7 +274,7 @@ impl Soak<'_> {
     fn wait_for(&mut self, late: impl Fn(&Workloads) -> Option<String>, what: &str) -> Result<()> {
         let start = Instant::now();
         while let Some(name) = late(&self.workloads) {
-            ensure!(start.elapsed() < PATIENCE, "in {PATIENCE:?} without faults, {name} {what}");
+            ensure!(start.elapsed() < TIMEOUT, "in {TIMEOUT:?} without faults, {name} {what}");
             self.pause()?;
         }
         Ok(())
@@ -302,7 +302,7 @@ impl Soak<'_> {
     }
 
     fn open_log(&mut self, name: &str) -> Result<File> {
-        let path = self.logs.push_mut(self.plan.folder.join(name));
+        let path = self.logs.push_mut(self.plan.directory.join(name));
         Ok(File::options().create(true).append(true).open(path)?)
     }
 

@@ -59,9 +59,10 @@ pub fn record(
     workloads: &mut Workloads,
     timeline: &Arc<Mutex<Timeline>>,
     processes: &Processes,
-    folder: &Path,
+    directory: &Path,
 ) {
-    let (timeline, processes, folder) = (timeline.clone(), processes.clone(), folder.to_owned());
+    let (timeline, processes, directory) =
+        (timeline.clone(), processes.clone(), directory.to_owned());
     workloads.spawn("measurements", move |worker| {
         let (mut saved, mut interval) = (Instant::now(), Duration::ZERO);
         while worker.pace(interval) {
@@ -78,7 +79,7 @@ pub fn record(
             timeline.push(Sample { seconds, nodes, latency, faults });
             interval = timeline.interval;
             if saved.elapsed() >= SAVE_INTERVAL {
-                timeline.save(&folder)?;
+                timeline.save(&directory)?;
                 saved = Instant::now();
             }
         }
@@ -176,7 +177,7 @@ impl Timeline {
     }
 
     /// Replaces the plots and the table of samples.
-    pub fn save(&self, folder: &Path) -> Result<()> {
+    pub fn save(&self, directory: &Path) -> Result<()> {
         let mut table = format!("seconds,node,pid,{}\n", RESOURCES.map(|it| it.name).join(","));
         for Sample { seconds, nodes, .. } in &self.samples {
             for (node, (pid, values)) in nodes {
@@ -185,7 +186,7 @@ impl Timeline {
             }
         }
         for (name, text) in [("samples.csv", table), (PLOTS, plot::draw(self)?)] {
-            let (path, unfinished) = (folder.join(name), folder.join("unfinished"));
+            let (path, unfinished) = (directory.join(name), directory.join("unfinished"));
             let written = fs::write(&unfinished, text).and_then(|()| fs::rename(unfinished, &path));
             written.with_context(|| format!("cannot write {}", path.display()))?;
         }

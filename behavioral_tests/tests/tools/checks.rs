@@ -98,11 +98,11 @@ impl StateMachine for Count {
 fn calm_world(adjust: impl FnOnce(&mut Trouble)) -> World<impl Workload> {
     let plan = Plan { nodes: Some(3), ..Plan::new(1, 0) };
     let mut world = World::new(Simulation::of(Count::default), &plan, false);
-    world.trouble = Trouble { election: 300_000, ..world.trouble.calm() };
-    adjust(&mut world.trouble);
+    world.warning = Trouble { election: 300_000, ..world.warning.calm() };
+    adjust(&mut world.warning);
     world.flipping = false;
     for node in &mut world.nodes {
-        *node = Node::found(&world.cluster, &world.trouble, node.id, 0);
+        *node = Node::found(&world.cluster, &world.warning, node.id, 0);
     }
     world
 }

@@ -11,7 +11,7 @@ use behavioral_tests::defects::detector::{Target, Test};
 use behavioral_tests::defects::switches::Switches;
 use behavioral_tests::defects::verdict::{Ended, Verdict, of_simulation, of_test};
 use behavioral_tests::defects::{
-    Defect, Detector, FOLDER, load, named, not_yet, parse_not_yet, record,
+    DIRECTORY, Defect, Detector, load, named, not_yet, parse_not_yet, record,
 };
 use behavioral_tests::subject::Subject;
 
@@ -51,46 +51,46 @@ fn every_patch_applies_to_the_sources_and_can_be_switched() {
 /// A defect would never be found if its test had been renamed.
 #[test]
 fn every_test_that_must_find_a_defect_exists() {
-    let folders = folders_of_targets();
+    let directories = directories_of_targets();
     let mut sources = BTreeMap::new();
     for defect in load(&root()).unwrap() {
         let Detector::Test(Test { target, name }) = &defect.detector else { continue };
-        let folder = folders.get(target);
-        let folder = folder.unwrap_or_else(|| panic!("{}: no {target:?}", defect.name));
+        let directory = directories.get(target);
+        let directory = directory.unwrap_or_else(|| panic!("{}: no {target:?}", defect.name));
         let (modules, short) = name.rsplit_once("::").unwrap_or(("", name));
-        let sources = sources.entry(folder).or_insert_with(|| texts(folder).concat());
+        let sources = sources.entry(directory).or_insert_with(|| texts(directory).concat());
         let is_function = sources.contains(&format!("fn {short}("));
         let scripts = if modules.is_empty() { &target.name } else { modules };
         let script = Path::new("scripts").join(scripts).join(short);
-        let is_script = folder.ancestors().any(|above| above.join(&script).exists());
+        let is_script = directory.ancestors().any(|above| above.join(&script).exists());
         assert!(is_function || is_script, "{}: no test {name} in {target:?}", defect.name);
     }
 }
 
-/// Returns the folder with the sources of each test target of the workspace.
-fn folders_of_targets() -> BTreeMap<Target, PathBuf> {
+/// Returns the directory with the sources of each test target of the workspace.
+fn directories_of_targets() -> BTreeMap<Target, PathBuf> {
     let mut cargo = Command::new(env!("CARGO"));
     cargo.current_dir(root()).args(["metadata", "--no-deps", "--format-version=1"]);
     let metadata: serde_json::Value =
         serde_json::from_slice(&cargo.output().unwrap().stdout).unwrap();
     let text = |value: &serde_json::Value| value.as_str().unwrap().to_owned();
-    let mut folders = BTreeMap::new();
+    let mut directories = BTreeMap::new();
     for package in metadata["packages"].as_array().unwrap() {
         for target in package["targets"].as_array().unwrap() {
             if target["kind"][0] == "test" {
                 let key = Target { package: text(&package["name"]), name: text(&target["name"]) };
                 let main = PathBuf::from(text(&target["src_path"]));
-                folders.insert(key, main.parent().unwrap().to_owned());
+                directories.insert(key, main.parent().unwrap().to_owned());
             }
         }
     }
-    folders
+    directories
 }
 
-/// Returns the Rust sources in a folder and its subfolders.
-fn texts(folder: &Path) -> Vec<String> {
+/// Returns the Rust sources in a directory and its subdirectories.
+fn texts(directory: &Path) -> Vec<String> {
     let mut found = Vec::new();
-    for path in fs::read_dir(folder).unwrap().map(|file| file.unwrap().path()) {
+    for path in fs::read_dir(directory).unwrap().map(|file| file.unwrap().path()) {
         if path.is_dir() {
             found.extend(texts(&path));
         } else if path.extension() == Some("rs".as_ref()) {
@@ -112,7 +112,7 @@ fn every_recorded_seed_belongs_to_a_defect_of_the_simulator() {
 #[test]
 fn the_record_is_read_as_it_was_written() {
     let root = tempfile::tempdir().unwrap();
-    fs::create_dir_all(root.path().join(FOLDER)).unwrap();
+    fs::create_dir_all(root.path().join(DIRECTORY)).unwrap();
     let seeds = record::Record::from([("no-sync".to_owned(), 3), ("storm".to_owned(), 17)]);
     record::write(root.path(), &seeds).unwrap();
     assert_eq!(record::read(root.path()).unwrap(), seeds);
@@ -167,9 +167,9 @@ fn an_incomplete_file_is_refused() {
 
 #[test]
 fn a_patch_applies_where_its_lines_are_and_nowhere_else() {
-    let folder = tempfile::tempdir().unwrap();
-    fs::create_dir_all(folder.path().join("states/src")).unwrap();
-    let file = folder.path().join("states/src/one.rs");
+    let directory = tempfile::tempdir().unwrap();
+    fs::create_dir_all(directory.path().join("states/src")).unwrap();
+    let file = directory.path().join("states/src/one.rs");
     let defect = Defect::parse("term", GOOD).unwrap();
     for (before, after) in [
         ("one\ntwo\nthree\n", Some("one\n2\nthree\n")),
@@ -179,7 +179,7 @@ fn a_patch_applies_where_its_lines_are_and_nowhere_else() {
         ("one\ntwo\nfour\n", None),
     ] {
         fs::write(&file, before).unwrap();
-        match (defect.applied(folder.path()), after) {
+        match (defect.applied(directory.path()), after) {
             (Ok(found), Some(after)) => {
                 assert_eq!(found, [("states/src/one.rs".to_owned(), after.to_owned())].into());
             }

@@ -59,9 +59,9 @@ fn consensus(page: &mut Page, status: &Status, leaders_seen: u64) {
         .is(status.last.index.0.saturating_sub(commit_index.0));
     page.gauge("raft_term", "The term.").is(status.term);
     page.gauge("raft_level", "The level of the log.").is(status.level);
-    let mut troubles = BTreeMap::<_, u64>::new();
-    status.troubles.iter().for_each(|trouble| *troubles.entry(trouble.kind).or_default() += 1);
-    page.gauge("raft_troubles", "Present warnings.").by("kind", troubles);
+    let mut warnings = BTreeMap::<_, u64>::new();
+    status.troubles.iter().for_each(|warning| *warnings.entry(warning.kind).or_default() += 1);
+    page.gauge("raft_troubles", "Present warnings.").by("kind", warnings);
 }
 
 fn members(page: &mut Page, view: &View, listed: usize) {

@@ -116,8 +116,8 @@ impl Admin {
             text,
         });
         let own = [(self.settings.certificates)().warning, warning];
-        for trouble in more.into_iter().chain(own).flatten() {
-            status.troubles = status.troubles.iter().cloned().chain([trouble]).collect();
+        for problem in more.into_iter().chain(own).flatten() {
+            status.troubles = status.troubles.iter().cloned().chain([problem]).collect();
         }
         status
     }

@@ -7,17 +7,17 @@ use std::path::Path;
 use rustix::fs::{AtFlags, CWD, linkat};
 use rustix::io::{Errno, Result};
 
-/// Folder by which a file without a name can be given one.
+/// Directory by which a file without a name can be given one.
 const DESCRIPTORS: &str = "/proc/self/fd";
 
-/// Creates a file without a name in a folder, if the system can [`name`] it later.
+/// Creates a file without a name in a directory, if the system can [`name`] it later.
 #[cfg_attr(not(target_os = "linux"), expect(unused_variables, reason = "only Linux can"))]
-pub fn create_unnamed(folder: &Path) -> Result<OwnedFd> {
+pub fn create_unnamed(directory: &Path) -> Result<OwnedFd> {
     #[cfg(target_os = "linux")]
     if servers::os::is_linux() && Path::new(DESCRIPTORS).exists() {
         use rustix::fs::{Mode, OFlags, open};
         let flags = OFlags::TMPFILE | OFlags::RDWR | OFlags::CLOEXEC;
-        return open(folder, flags, Mode::from_raw_mode(0o600));
+        return open(directory, flags, Mode::from_raw_mode(0o600));
     }
     Err(Errno::OPNOTSUPP)
 }

@@ -139,9 +139,9 @@ impl Sight<'_> {
         let members = named.members.iter().map(|it| {
             json!({ "name": it.name, "address": it.address, "voter": it.voter, "change": it.change })
         });
-        let troubles = named.troubles.iter().map(|trouble| match &*trouble.kind {
+        let warnings = named.troubles.iter().map(|warning| match &*warning.kind {
             "link" => ["link", OF_LINK],
-            kind => [kind, &trouble.text],
+            kind => [kind, &warning.text],
         });
         let limits = named
             .limits
@@ -163,7 +163,7 @@ impl Sight<'_> {
             "full": self.status.space != Space::Enough,
             "version": env!("CARGO_PKG_VERSION"),
             "level": named.level,
-            "troubles": Vec::from_iter(troubles),
+            "troubles": Vec::from_iter(warnings),
             "limits": Vec::from_iter(limits),
             "write": write,
         });

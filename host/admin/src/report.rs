@@ -84,12 +84,12 @@ pub(crate) fn write(
 ) -> String {
     let hex = |number: u64| format!("{number:016x}");
     let in_ms = |(node, ago): (&NodeId, &Micros)| (hex(node.0), ago.0 / 1_000);
-    let in_hex = |(node, boot): (&NodeId, &Boot)| (hex(node.0), hex(boot.0));
+    let in_hex = |(node, incarnation): (&NodeId, &Boot)| (hex(node.0), hex(incarnation.0));
     let lifecycle = Some(Extension {
         integrity: check.integrity,
         recovering: status.forgetful,
         emptied_ago_ms: check.emptied_ago.iter().map(in_ms).collect(),
-        counted_boots: check.counted_boots.iter().map(in_hex).collect(),
+        counted_boots: check.counted_incarnations.iter().map(in_hex).collect(),
         needed_capacity,
     });
     serde_json::to_string(&Reply {
@@ -147,15 +147,15 @@ pub fn read(json: &[u8]) -> Option<Report> {
     })
 }
 
-/// Parses an id or a boot, as a status has it.
+/// Parses an id or an incarnation, as a status has it.
 pub fn id(text: &str) -> Option<u64> {
     u64::from_str_radix(text, 16).ok()
 }
 
 impl Extension {
     fn of_older(status: &ClusterStatus) -> Extension {
-        let mut own = status.troubles.iter().filter(|trouble| trouble.about.is_none());
-        let integrity = own.find_map(|trouble| match trouble.kind.as_str() {
+        let mut own = status.troubles.iter().filter(|warning| warning.about.is_none());
+        let integrity = own.find_map(|warning| match warning.kind.as_str() {
             WRONG_DATA => Some(Integrity::WrongData),
             DAMAGED_LOG => Some(Integrity::DamagedLog),
             _ => None,
@@ -171,8 +171,12 @@ fn contact(node: NodeId, row: &MemberStatus) -> Contact {
 
 fn peer(row: &MemberStatus, extension: &Extension) -> PeerReport {
     PeerReport {
-        counted_boot: extension.counted_boots.get(&row.id).and_then(|boot| id(boot)).map(Boot),
-        boot: row.boot.as_deref().and_then(id).map(Boot),
+        counted_incarnation: extension
+            .counted_boots
+            .get(&row.id)
+            .and_then(|incarnation| id(incarnation))
+            .map(Boot),
+        incarnation: row.boot.as_deref().and_then(id).map(Boot),
         heard_ago: row.lag_ms.map(span),
         frames: row.frames.unwrap_or(0),
     }

@@ -222,21 +222,21 @@ pub fn cluster_status(status: &Status, names: &Names) -> ClusterStatus {
         refused_frames: status.refused_frames,
         members: members.iter().map(|member| row(member, status, names)).collect(),
         limits: Vec::new(),
-        troubles: status.troubles.iter().map(|each| trouble(each, status, names)).collect(),
+        troubles: status.troubles.iter().map(|each| warning(each, status, names)).collect(),
     }
 }
 
-fn trouble(trouble: &Trouble, status: &Status, names: &Names) -> TroubleStatus {
+fn warning(warning: &Trouble, status: &Status, names: &Names) -> TroubleStatus {
     let name = |id: NodeId| match names.find(status, id) {
         Some(member) => member.name,
         None => format!("{:016x}", id.0),
     };
     TroubleStatus {
         node: name(status.id),
-        kind: trouble.kind.to_owned(),
-        about: trouble.about.map(name),
-        lasts_ms: trouble.lasts / 1_000,
-        text: trouble.text.clone(),
+        kind: warning.kind.to_owned(),
+        about: warning.about.map(name),
+        lasts_ms: warning.lasts / 1_000,
+        text: warning.text.clone(),
     }
 }
 
@@ -282,7 +282,7 @@ fn row(member: &Name, status: &Status, names: &Names) -> MemberStatus {
         row.replicates = status.replicates;
     }
     let Some(peer) = status.peers.iter().find(|peer| peer.id == member.id) else { return row };
-    row.boot = peer.boot.map(|boot| format!("{:016x}", boot.0));
+    row.boot = peer.boot.map(|incarnation| format!("{:016x}", incarnation.0));
     if leads {
         row.role = Some(if is_heard(peer.heard_ago, names) { "follower" } else { "silent" }.into());
         row.matched = peer.matched.map(|index| index.0);

@@ -1,4 +1,4 @@
-//! Creates a cluster: a configuration file and a data folder for each node. Never overwrites
+//! Creates a cluster: a configuration file and a data directory for each node. Never overwrites
 //! anything, and writes no configuration that `raft serve` would refuse.
 
 mod protection;
@@ -38,59 +38,59 @@ pub struct CreatedNode {
     pub client: String,
     /// Path of the configuration file.
     pub file: PathBuf,
-    /// Path of the data folder.
+    /// Path of the data directory.
     pub data: PathBuf,
 }
 
-/// Creates a cluster in a folder, with a node for each address for clients. If this fails, it
+/// Creates a cluster in a directory, with a node for each address for clients. If this fails, it
 /// removes what it has created; if it is interrupted, the next call does.
 pub fn create_cluster(
-    folder: &Path,
+    directory: &Path,
     addresses: &[Address],
     transport: Transport,
 ) -> Result<Created, Failure> {
-    create_protected(None, folder, addresses, transport, &Protection::default())
+    create_protected(None, directory, addresses, transport, &Protection::default())
 }
 
-/// Creates a cluster like [`create_cluster`], whose nodes begin with this state. The folder must be
-/// empty or new.
+/// Creates a cluster like [`create_cluster`], whose nodes begin with this state. The directory must
+/// be empty or new.
 pub fn restore_cluster(
     origin: Origin,
-    folder: &Path,
+    directory: &Path,
     addresses: &[Address],
     transport: Transport,
 ) -> Result<Created, Failure> {
-    create_protected(Some(origin), folder, addresses, transport, &Protection::default())
+    create_protected(Some(origin), directory, addresses, transport, &Protection::default())
 }
 
 /// Like [`create_cluster`], or with an origin like [`restore_cluster`], with this protection.
 #[doc(hidden)]
 pub fn create_protected(
     origin: Option<Origin>,
-    folder: &Path,
+    directory: &Path,
     addresses: &[Address],
     transport: Transport,
     protection: &Protection,
 ) -> Result<Created, Failure> {
     let members: Vec<Member> = addresses.iter().zip(1..).map(member).collect();
     let beginning = origin.map_or(Beginning::Nothing, Beginning::State);
-    create(beginning, folder, &members, &members, transport, protection)
+    create(beginning, directory, &members, &members, transport, protection)
 }
 
 /// Creates a node that is to join a cluster, at this address for clients. Unless that comes
 /// with a name, it gets the lowest number that is free.
 pub fn create_joining(
-    folder: &Path,
+    directory: &Path,
     cluster: &Existing,
     address: &Address,
 ) -> Result<Created, Failure> {
-    create_joining_protected(folder, cluster, address, &Protection::default())
+    create_joining_protected(directory, cluster, address, &Protection::default())
 }
 
 /// Like [`create_joining`], with this protection.
 #[doc(hidden)]
 pub fn create_joining_protected(
-    folder: &Path,
+    directory: &Path,
     cluster: &Existing,
     address: &Address,
     protection: &Protection,
@@ -105,7 +105,7 @@ pub fn create_joining_protected(
     members.push(newcomer.clone());
     create(
         Beginning::Cluster(cluster),
-        folder,
+        directory,
         &[newcomer],
         &members,
         cluster.transport,
@@ -134,7 +134,7 @@ enum Beginning<'a> {
 /// Creates a node for each newcomer in a cluster with these members.
 fn create(
     beginning: Beginning,
-    folder: &Path,
+    directory: &Path,
     newcomers: &[Member],
     members: &[Member],
     transport: Transport,
@@ -145,15 +145,15 @@ fn create(
         let text = "the transport libzmq cannot have a secret; zeromq and tcp can";
         return Err(Failure::new(exit::USAGE, text));
     }
-    let nodes: Vec<CreatedNode> = newcomers.iter().map(|member| node(folder, member)).collect();
+    let nodes: Vec<CreatedNode> = newcomers.iter().map(|member| node(directory, member)).collect();
     check(&nodes, newcomers, members, transport)?;
-    let is_new = folder.symlink_metadata().is_err();
-    fs::create_dir_all(folder).map_err(|error| cannot_create(folder, &error))?;
-    let _alone = unfinished::lock(folder)?;
-    unfinished::clear(folder)?;
+    let is_new = directory.symlink_metadata().is_err();
+    fs::create_dir_all(directory).map_err(|error| cannot_create(directory, &error))?;
+    let _alone = unfinished::lock(directory)?;
+    unfinished::clear(directory)?;
     refuse_to_overwrite(&nodes, &beginning)?;
-    if matches!(beginning, Beginning::State(_)) && has_files(folder) {
-        let text = format!("{} is not empty; nothing was changed", folder.display());
+    if matches!(beginning, Beginning::State(_)) && has_files(directory) {
+        let text = format!("{} is not empty; nothing was changed", directory.display());
         return Err(Failure::new(exit::CANNOT_CREATE, text));
     }
     let mut made = Vec::new();
@@ -165,21 +165,21 @@ fn create(
         };
         own.map(configured).collect()
     };
-    match write_all(beginning, folder, &nodes, configure, &mut made) {
+    match write_all(beginning, directory, &nodes, configure, &mut made) {
         Ok(cluster) => Ok(Created { cluster, nodes }),
         Err(failure) => {
             remove(&made);
             if is_new {
-                let _ = fs::remove_dir(folder);
+                let _ = fs::remove_dir(directory);
             }
             Err(failure)
         }
     }
 }
 
-/// Returns whether a folder holds more than a new volume does.
-fn has_files(folder: &Path) -> bool {
-    let mut files = folder.read_dir().into_iter().flatten();
+/// Returns whether a directory holds more than a new volume does.
+fn has_files(directory: &Path) -> bool {
+    let mut files = directory.read_dir().into_iter().flatten();
     files.any(|file| !file.is_ok_and(|file| file.file_name() == "lost+found"))
 }
 
@@ -211,17 +211,17 @@ fn check(
     })
 }
 
-fn node(folder: &Path, member: &Member) -> CreatedNode {
+fn node(directory: &Path, member: &Member) -> CreatedNode {
     let stem = stem(&member.name);
     CreatedNode {
         name: member.name.clone(),
         client: member.client.clone(),
-        file: folder.join(format!("{stem}.toml")),
-        data: folder.join(&stem),
+        file: directory.join(format!("{stem}.toml")),
+        data: directory.join(&stem),
     }
 }
 
-/// Returns the name of a node's data folder, and of its file without the extension.
+/// Returns the name of a node's data directory, and of its file without the extension.
 fn stem(name: &str) -> String {
     let is_word = name.starts_with(|first: char| first.is_ascii_alphabetic());
     if is_word { name.to_owned() } else { format!("n{name}") }
@@ -248,34 +248,38 @@ fn refuse_to_overwrite(nodes: &[CreatedNode], beginning: &Beginning) -> Result<(
 /// Writes all files. `configure` returns the configuration of each node in a cluster with this id.
 fn write_all<'a>(
     beginning: Beginning,
-    folder: &Path,
+    directory: &Path,
     nodes: &'a [CreatedNode],
     configure: impl FnOnce(ClusterId) -> Vec<(&'a CreatedNode, Extended)>,
     made: &mut Vec<PathBuf>,
 ) -> Result<ClusterId, Failure> {
     let paths: Vec<&Path> = nodes.iter().flat_map(|node| [&*node.file, &*node.data]).collect();
-    let note = unfinished::note(folder, &paths, made)?;
+    let note = unfinished::note(directory, &paths, made)?;
     for node in nodes {
-        storage::private_folder(&node.data).map_err(|error| cannot_create(&node.data, &error))?;
+        storage::private_directory(&node.data)
+            .map_err(|error| cannot_create(&node.data, &error))?;
         made.push(node.data.clone());
     }
-    let cluster = initialize_folders(beginning, nodes)?;
+    let cluster = initialize_directories(beginning, nodes)?;
     for (node, config) in configure(cluster) {
         let text = crate::template::with_secrets(&config);
         write_new(&node.file, &text, made).map_err(|error| cannot_create(&node.file, &error))?;
     }
-    storage::sync_folder(folder)
+    storage::sync_directory(directory)
         .and_then(|()| fs::remove_file(note))
-        .and_then(|()| storage::sync_folder(folder))
-        .map_err(|error| cannot_create(folder, &error))?;
+        .and_then(|()| storage::sync_directory(directory))
+        .map_err(|error| cannot_create(directory, &error))?;
     Ok(cluster)
 }
 
-/// Initializes the data folders: each gets the ids of the cluster and its node, and the state with
-/// which the cluster begins.
-fn initialize_folders(beginning: Beginning, nodes: &[CreatedNode]) -> Result<ClusterId, Failure> {
+/// Initializes the data directories: each gets the ids of the cluster and its node, and the state
+/// with which the cluster begins.
+fn initialize_directories(
+    beginning: Beginning,
+    nodes: &[CreatedNode],
+) -> Result<ClusterId, Failure> {
     let founder =
-        |node: &CreatedNode| NewNode { name: node.name.clone(), folder: node.data.clone() };
+        |node: &CreatedNode| NewNode { name: node.name.clone(), directory: node.data.clone() };
     let founders: Vec<NewNode> = nodes.iter().map(founder).collect();
     let options = storage::Options::default();
     let identities = match beginning {

@@ -80,8 +80,8 @@ pub struct Extended {
     pub retention_size: u64,
     /// What the node tells Redis clients that it is.
     pub mode: ClientMode,
-    /// The members were given in one line: the node fills an empty folder by itself, and needs no
-    /// id of its cluster.
+    /// The members were given in one line: the node fills an empty directory by itself, and needs
+    /// no id of its cluster.
     pub forms_itself: bool,
     /// The node is its own list of members.
     pub is_standalone: bool,

@@ -79,13 +79,13 @@ use document::Value;
 pub struct Config {
     /// The name of this node, which is one of the members.
     pub name: String,
-    /// The node's data folder.
+    /// The node's data directory.
     pub data: PathBuf,
     /// The cluster's id.
     pub cluster: ClusterId,
     /// The cluster's initial members, this node included.
     pub members: Vec<Member>,
-    /// Whether the node takes part again if its data folder is empty.
+    /// Whether the node takes part again if its data directory is empty.
     pub readmit: bool,
     /// Address at which the node accepts peers, `HOST:PORT`.
     pub peer_listen: String,
@@ -137,7 +137,7 @@ pub struct Config {
     pub log_format: LogFormat,
 }
 
-/// An initial member of the cluster. Its id is not here but in every data folder, next to this
+/// An initial member of the cluster. Its id is not here but in every data directory, next to this
 /// name. So the part of the file that describes the cluster is the same on all nodes, and can be
 /// copied.
 #[derive(Clone, Debug, PartialEq, Eq)]

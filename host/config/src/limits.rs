@@ -42,13 +42,13 @@ pub struct Files {
 }
 
 impl Files {
-    /// Examines the files of a data folder.
+    /// Examines the files of a data directory.
     ///
     /// # Errors
-    /// If the folder cannot be read.
-    pub fn of(folder: &Path) -> std::io::Result<Files> {
+    /// If the directory cannot be read.
+    pub fn of(directory: &Path) -> std::io::Result<Files> {
         let mut files = Files::default();
-        for file in folder.read_dir()? {
+        for file in directory.read_dir()? {
             let file = file?;
             let name = file.file_name();
             let name = name.to_string_lossy();

@@ -30,7 +30,7 @@ pub(crate) fn sentinel_beside(client_listen: &str) -> String {
 
 /// A configuration that is being read.
 pub(crate) struct Reading {
-    folder: PathBuf,
+    directory: PathBuf,
     file: String,
     pub config: Extended,
     /// An application embeds the node, and has its own rule for when it needs a secret.
@@ -70,12 +70,12 @@ impl Reading {
 
     /// Begins with the defaults.
     pub fn new(file: &Path, document: &Document) -> Reading {
-        let (folder, data) = match document.is_env_file {
+        let (directory, data) = match document.is_env_file {
             true => (None, PACKAGE_DATA),
             false => (file.parent(), ""),
         };
         Reading {
-            folder: folder.unwrap_or(Path::new("")).to_owned(),
+            directory: directory.unwrap_or(Path::new("")).to_owned(),
             file: document.file.clone(),
             config: Config { data: data.into(), ..Config::default() }.into(),
             is_embedded: false,
@@ -152,7 +152,7 @@ impl Reading {
             _ => None,
         };
         if let (Some(path), Origin::File(_)) = (path, origin) {
-            *path = self.folder.join(&*path);
+            *path = self.directory.join(&*path);
         }
         Ok(origin)
     }

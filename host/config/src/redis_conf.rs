@@ -65,7 +65,7 @@ impl Directives {
             let mut words = words.iter().map(|word| String::from_utf8_lossy(word).into_owned());
             let name = words.next().unwrap_or_default().to_lowercase();
             let words = Vec::from_iter(words);
-            // Redis begins at its working folder, which is unknown here.
+            // Redis begins at its working directory, which is unknown here.
             let included = words.first().map(|file| path.with_file_name("").join(file));
             match included.filter(|file| name == "include" && file.is_file()) {
                 Some(file) => self.read(&file)?,

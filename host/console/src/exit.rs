@@ -20,11 +20,11 @@ pub const FAILED: u8 = 1;
 pub const USAGE: u8 = 2;
 /// The configuration is wrong.
 pub const CONFIGURATION: u8 = 64;
-/// A data folder is damaged, or belongs to another cluster or node.
+/// A data directory is damaged, or belongs to another cluster or node.
 pub const DATA: u8 = 65;
 /// There is no leader, no node is reachable, or a required program is missing.
 pub const UNAVAILABLE: u8 = 69;
-/// A data folder is locked, or a file or folder cannot be created.
+/// A data directory is locked, or a file or directory cannot be created.
 pub const CANNOT_CREATE: u8 = 73;
 /// A write or a sync failed.
 pub const STORAGE: u8 = 74;
@@ -63,7 +63,7 @@ impl fmt::Display for Failure {
 
 impl Error for Failure {}
 
-fn code_of_folder(error: &OpenError) -> u8 {
+fn code_of_directory(error: &OpenError) -> u8 {
     match error {
         OpenError::Empty { .. }
         | OpenError::Foreign { .. }
@@ -78,6 +78,6 @@ fn code_of_folder(error: &OpenError) -> u8 {
 
 impl From<OpenError> for Failure {
     fn from(error: OpenError) -> Failure {
-        Failure::new(code_of_folder(&error), error.to_string())
+        Failure::new(code_of_directory(&error), error.to_string())
     }
 }

@@ -48,7 +48,7 @@ pub fn node_settings(config: &Extended, start: &Start, network: Network) -> Node
     };
     let if_limited = |bytes| if config.memory == 0 { u64::MAX } else { bytes };
     NodeSettings {
-        folder: config.data.clone(),
+        directory: config.data.clone(),
         expected: start.identity.expected(),
         is_older: start.is_rolled_back,
         above: start.above,

@@ -18,7 +18,7 @@ use servers::lifecycle::{
 use servers::node::start::Node;
 use servers::os::clock;
 use servers::storage::application::{self, Application};
-use servers::storage::{self, Disk, FolderDisk, OpenError, Options};
+use servers::storage::{self, DirectoryDisk, Disk, OpenError, Options};
 use tokio::sync::{mpsc, watch};
 
 use crate::lobby::{self, Lobby};
@@ -87,7 +87,7 @@ pub struct Driver<S> {
     facts: (mpsc::UnboundedSender<Fact>, mpsc::UnboundedReceiver<Fact>),
     standing: watch::Sender<Standing>,
     /// Keeps the directory locked while no node has it.
-    disk: Option<FolderDisk>,
+    disk: Option<DirectoryDisk>,
     is_intact: bool,
     restore: Option<Restore>,
     lobby: Option<Lobby>,
@@ -237,8 +237,8 @@ impl<S: Service> Driver<S> {
         let data = &self.settings.config.data;
         let disk = match self.settings.config.forms_itself {
             _ if storage::is_half_aside(data) => return Ok(Directory::HalfQuarantined),
-            true => FolderDisk::create(data)?,
-            false if data.exists() => FolderDisk::open(data)?,
+            true => DirectoryDisk::create(data)?,
+            false if data.exists() => DirectoryDisk::open(data)?,
             false => return Ok(Directory::Empty(None)),
         };
         self.refuse_foreign(application::of(&disk)?)?;
@@ -258,11 +258,11 @@ impl<S: Service> Driver<S> {
         }
     }
 
-    fn take_disk(&mut self) -> Result<FolderDisk, OpenError> {
-        self.disk.take().map_or_else(|| FolderDisk::create(&self.settings.config.data), Ok)
+    fn take_disk(&mut self) -> Result<DirectoryDisk, OpenError> {
+        self.disk.take().map_or_else(|| DirectoryDisk::create(&self.settings.config.data), Ok)
     }
 
-    fn mark(&self, disk: &mut FolderDisk) -> Result<(), OpenError> {
+    fn mark(&self, disk: &mut DirectoryDisk) -> Result<(), OpenError> {
         self.settings.application.name().map_or(Ok(()), |name| application::mark(disk, name))
     }
 

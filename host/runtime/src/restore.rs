@@ -14,7 +14,7 @@ use servers::machine::{Chunks, StateMachine};
 use servers::storage::application::{self, Application};
 use servers::storage::backup::{self, LooseFile};
 use servers::storage::format::snapshot::Reader;
-use servers::storage::{self, FolderDisk, Identity, OpenError, Options, Superblock};
+use servers::storage::{self, DirectoryDisk, Identity, OpenError, Options, Superblock};
 
 use crate::{Embedded, Settings};
 
@@ -28,7 +28,7 @@ pub enum Source {
 }
 
 /// Fills the empty directory of a founder with a state that was checked.
-pub type Restore = Box<dyn FnOnce(&mut FolderDisk, &Identity) -> Result<(), OpenError>>;
+pub type Restore = Box<dyn FnOnce(&mut DirectoryDisk, &Identity) -> Result<(), OpenError>>;
 
 impl Source {
     /// Reads the source if the node may bootstrap a cluster, and names it in the node's offer.
@@ -68,7 +68,7 @@ impl Source {
                 )));
             }
             // Its own bootstrap has just created it, and it has never run.
-            Directory::Intact(found) if found.boot == Boot(0) && !found.identity.joined => {}
+            Directory::Intact(found) if found.incarnation == Boot(0) && !found.identity.joined => {}
             _ => log::warn!("{setter} is ignored, since the node in {data} bootstraps no cluster"),
         }
         Ok(None)
@@ -90,7 +90,7 @@ fn of_backup(path: &Path, own: &Application) -> Read {
     reader.verify(|_| {}).map_err(describe)?;
     let (cluster, meta) = (reader.cluster(), reader.meta().clone());
     let offered = meta.clone();
-    let restore = move |disk: &mut FolderDisk, identity: &Identity| {
+    let restore = move |disk: &mut DirectoryDisk, identity: &Identity| {
         let reader = backup::read(&file)?;
         let is_same = reader.cluster() == cluster && *reader.meta() == offered;
         let error = (!is_same).then(|| io::Error::other("it has changed since the node's start"));
@@ -106,7 +106,7 @@ fn of_survivor(
     embedded: &Embedded,
     machine: impl StateMachine + 'static,
 ) -> Read {
-    let (name, disk) = (path.display(), FolderDisk::open_read_only(path).map_err(describe)?);
+    let (name, disk) = (path.display(), DirectoryDisk::open_read_only(path).map_err(describe)?);
     let owner = application::of(&disk).map_err(describe)?;
     if let Some(why) = owner.and_then(|owner| own.refusal(&owner, embedded.is_untyped)) {
         return Err(format!("{name} {why}"));
@@ -115,7 +115,7 @@ fn of_survivor(
     if storage::is_wrong(&disk).map_err(|error| error.to_string())? {
         return Err(format!("{name} holds wrong data. Use another node's directory, or a backup"));
     }
-    if superblock.lineage.is_suspect() {
+    if superblock.known_incarnations.is_suspect() {
         log::warn!("{name} is suspect, so the new cluster may hold wrong data");
     }
     let cluster = superblock.identity.cluster;
@@ -128,7 +128,7 @@ fn of_survivor(
         return Err(format!("{name} holds no entries. Use another node's directory, or a backup"));
     }
     let meta = found.meta.clone();
-    let restore = move |disk: &mut FolderDisk, identity: &Identity| {
+    let restore = move |disk: &mut DirectoryDisk, identity: &Identity| {
         let mut chunks = all_chunks(&mut found.state);
         creation::create_restored(disk, identity, &found.meta, &mut *chunks, &Options::default())
     };

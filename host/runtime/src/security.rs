@@ -54,7 +54,7 @@ impl From<tls::Node> for Security {
             dialer: Dialer::encrypted(move |to, socket| caller.connector().connect_to(to, socket)),
             certificates: Arc::new(move || {
                 let ends = tls.ends();
-                let warning = tls::expiry::trouble(&ends);
+                let warning = tls::expiry::warning(&ends);
                 Certificates { ends: ends.iter().map(|end| (end.key, end.at)).collect(), warning }
             }),
         }

@@ -29,7 +29,7 @@ pub fn check(config: &Extended) -> Result<Option<String>, String> {
         return Ok(None);
     }
     let credentials = Files::read(config)?.credentials(config)?;
-    Ok(expiry::trouble(&credentials.ends).map(|trouble| trouble.text))
+    Ok(expiry::warning(&credentials.ends).map(|warning| warning.text))
 }
 
 /// The content of a node's files.

@@ -12,7 +12,7 @@ use rustls::{CertificateError, Error, RootCertStore};
 use servers::group::api::Trouble;
 
 const DAY: u64 = 24 * 60 * 60;
-/// Time before its end from which a certificate is a trouble, in seconds. Tools for public
+/// Time before its end from which a certificate causes a warning, in seconds. Tools for public
 /// authorities renew 30 days ahead, which must cause none.
 const NOTICE: u64 = 28 * DAY;
 
@@ -39,8 +39,8 @@ pub fn last_second(certificate: &CertificateDer) -> Option<u64> {
     }
 }
 
-/// Returns the trouble of the ends that are near or past, if there are any.
-pub fn trouble(ends: &[End]) -> Option<Trouble> {
+/// Returns the warning about the ends that are near or past, if there are any.
+pub fn warning(ends: &[End]) -> Option<Trouble> {
     let now = UnixTime::now().as_secs();
     let near = || ends.iter().filter(|end| end.at < now + NOTICE);
     let lasts = near().map(|end| (now + NOTICE - end.at) * 1_000_000).max()?;

@@ -121,8 +121,8 @@ async fn renew(config: Extended, used: Option<Files>, renewed: watch::Sender<Opt
             Ok(())
         });
         let goes_on = |why| format!("{why}; TLS keeps using the last valid files");
-        let ending = renewed.borrow().as_ref().and_then(|all| expiry::trouble(&all.ends));
-        let warnings = [checked.err().map(goes_on), ending.map(|trouble| trouble.text)];
+        let ending = renewed.borrow().as_ref().and_then(|all| expiry::warning(&all.ends));
+        let warnings = [checked.err().map(goes_on), ending.map(|problem| problem.text)];
         for warning in warnings.iter().filter(|warning| !told.contains(*warning)).flatten() {
             log::warn!("{warning}");
         }

@@ -69,8 +69,8 @@ impl Port {
         loop {
             let lack = self.lack(outer);
             // Pools open connections long before they use them.
-            let patience = if lack.is_some() { HANDSHAKE_LIMIT } else { Duration::MAX };
-            match (timeout(patience, socket.first_byte()).await??, lack) {
+            let time_limit = if lack.is_some() { HANDSHAKE_LIMIT } else { Duration::MAX };
+            match (timeout(time_limit, socket.first_byte()).await??, lack) {
                 (HANDSHAKE, _) => {}
                 (_, None) => return Ok(socket),
                 (_, Some(lack)) => {

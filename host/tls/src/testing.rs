@@ -11,7 +11,7 @@ use crate::ANY_NODE;
 
 /// An authority. Its files are removed when it is dropped.
 pub struct Authority {
-    folder: TempDir,
+    directory: TempDir,
     issuer: Issuer<'static, KeyPair>,
 }
 
@@ -24,21 +24,21 @@ impl Default for Authority {
 impl Authority {
     /// Creates an authority whose own certificate expires in this year.
     pub fn until(year: i32) -> Authority {
-        let folder = tempfile::tempdir().expect("a folder");
+        let directory = tempfile::tempdir().expect("a folder");
         let mut own = CertificateParams::default();
         own.not_after = rcgen::date_time_ymd(year, 1, 1);
         own.is_ca = IsCa::Ca(BasicConstraints::Unconstrained);
-        own.distinguished_name.push(DnType::CommonName, folder.path().to_string_lossy());
+        own.distinguished_name.push(DnType::CommonName, directory.path().to_string_lossy());
         let key = KeyPair::generate().expect("a key");
         let certificate = own.self_signed(&key).expect("signed");
-        let authority = Authority { folder, issuer: Issuer::new(own, key) };
+        let authority = Authority { directory, issuer: Issuer::new(own, key) };
         fs::write(authority.file(), certificate.pem()).expect("written");
         authority
     }
 
     /// Returns the file with the authority's certificate.
     pub fn file(&self) -> PathBuf {
-        self.folder.path().join("authority.pem")
+        self.directory.path().join("authority.pem")
     }
 
     /// Returns a new file with the certificate and the key of a member.
@@ -53,7 +53,7 @@ impl Authority {
         content.not_after = rcgen::date_time_ymd(year, 1, 1);
         let key = KeyPair::generate().expect("a key");
         let certificate = content.signed_by(&key, &self.issuer).expect("signed");
-        let file = tempfile::NamedTempFile::new_in(&self.folder).expect("a file");
+        let file = tempfile::NamedTempFile::new_in(&self.directory).expect("a file");
         fs::write(&file, certificate.pem() + &key.serialize_pem()).expect("written");
         file.keep().expect("kept").1
     }

@@ -56,7 +56,7 @@ const PAUSE: Micros = Micros(50_000);
 /// The waiters, subscribers, trackers and monitors of one node.
 pub struct Hub {
     events: Events,
-    patience: Micros,
+    timeout: Micros,
     waiters: Waiters,
     subscribers: Subscribers,
     /// The clients that have sent a change of subscriptions, and when it arrived.
@@ -85,16 +85,10 @@ pub struct Hub {
 
 impl Hub {
     /// Creates a hub without clients. Listeners are closed when the node has not followed the log
-    /// for `patience`, or when their messages take more than `most_bytes`. `seed` must differ at
+    /// for `timeout`, or when their messages take more than `most_bytes`. `seed` must differ at
     /// each start.
-    pub fn new(
-        node: NodeId,
-        events: Events,
-        patience: Micros,
-        most_bytes: usize,
-        seed: u64,
-    ) -> Hub {
-        let epoch = Epoch { node, number: seed, patience: patience.0 };
+    pub fn new(node: NodeId, events: Events, timeout: Micros, most_bytes: usize, seed: u64) -> Hub {
+        let epoch = Epoch { node, number: seed, timeout: timeout.0 };
         Hub {
             waiters: Waiters::new(node, events.clone()),
             subscribers: Subscribers::new(epoch, most_bytes),
@@ -106,7 +100,7 @@ impl Hub {
             permits: BTreeMap::new(),
             silent: Silent::default(),
             events,
-            patience,
+            timeout,
             outbox: Outbox::default(),
             is_peeking: false,
             has_peeked: false,
@@ -365,7 +359,7 @@ impl Hub {
     }
 
     fn caches_expire_at(&self) -> Option<Time> {
-        (self.trackers.len() > 0).then(|| self.heard_until + PULSE + self.patience)
+        (self.trackers.len() > 0).then(|| self.heard_until + PULSE + self.timeout)
     }
 
     fn look_at(&self) -> Option<Time> {
@@ -403,7 +397,7 @@ impl Hub {
         if let Some((_, since)) = self.behind {
             self.waiters.doubt_all();
             self.next_look = now + PAUSE;
-            if now - since > self.patience {
+            if now - since > self.timeout {
                 self.subscribers.on_stale(&mut self.outbox);
             }
         }

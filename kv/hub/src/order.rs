@@ -65,7 +65,7 @@ impl Hub {
             arrived,
             ticket: self.subscribers.open_tickets().end - 1,
             look: self.looks + 1 + u64::from(self.is_looking),
-            timeout: Duration::from_micros(self.patience.0 / 2),
+            timeout: Duration::from_micros(self.timeout.0 / 2),
         }
     }
 

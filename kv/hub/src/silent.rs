@@ -1,5 +1,5 @@
 //! Ends the epochs that nobody keeps up: this node's own earlier one, and at the leader those of
-//! nodes that are silent. A node closes its subscribers after its patience, so twice that passes
+//! nodes that are silent. A node closes its subscribers after its timeout, so twice that passes
 //! before they are no longer counted. Locks rest on that.
 
 use messages::Term;
@@ -59,7 +59,7 @@ impl Silent {
         };
         let is_gone = |epoch: &&Epoch| match epoch.node == own.node {
             true => **epoch != own,
-            false => silence(epoch.node) / 2 > epoch.patience,
+            false => silence(epoch.node) / 2 > epoch.timeout,
         };
         let gone = Vec::from_iter(self.epochs.iter().filter(is_gone).copied());
         (self.next, self.under_way) = (now + PULSE, gone.len());

@@ -61,8 +61,8 @@ fn request_dependency_files() {
     unsafe { env::set_var("CFLAGS", flags) };
 }
 
-fn apply(&(file, found, new): &Change, folder: &Path) -> Result<()> {
-    let text = fs::read_to_string(folder.join(file))?;
+fn apply(&(file, found, new): &Change, directory: &Path) -> Result<()> {
+    let text = fs::read_to_string(directory.join(file))?;
     ensure!(text.matches(found).count() == 1, "{file} must have `{found}` exactly once");
-    Ok(fs::write(folder.join(file), text.replace(found, &new.replace('@', found)))?)
+    Ok(fs::write(directory.join(file), text.replace(found, &new.replace('@', found)))?)
 }

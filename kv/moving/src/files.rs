@@ -1,6 +1,6 @@
 //! Reads the files of Redis and Valkey as they come: a snapshot (RDB), an append-only file, or a
-//! folder of these. Must never hold more than one key or one transaction, and never leave out what
-//! no flag allows to.
+//! directory of these. Must never hold more than one key or one transaction, and never leave out
+//! what no flag allows to.
 
 mod commands;
 mod filling;
@@ -66,25 +66,26 @@ pub struct Files {
     /// The files in the order in which they are applied; at least one.
     sources: Vec<Source>,
     is_listed: bool,
-    /// The folders in which a file of users may be.
+    /// The directories in which a file of users may be.
     beside: Vec<PathBuf>,
     gauge: Gauge,
 }
 
 impl Files {
-    /// Opens a file, which may be compressed, a pipe, or a folder of append-only files or its
+    /// Opens a file, which may be compressed, a pipe, or a directory of append-only files or its
     /// manifest.
     ///
     /// # Errors
-    /// If one of them cannot be read, or if the path is only a part of such a folder.
+    /// If one of them cannot be read, or if the path is only a part of such a directory.
     pub fn open(path: &Path) -> Result<Files, Failure> {
         let listed = manifest::files(path)?;
         let mut gauge = Gauge::default();
         let paths = listed.clone().unwrap_or_else(|| vec![path.to_owned()]);
         let sources = paths.iter().map(|path| Source::open(path, &mut gauge));
         let sources: Vec<Source> = sources.collect::<Result<_, _>>()?;
-        let folder = (!is_piped(path)).then(|| paths[0].with_file_name(""));
-        let above = folder.as_ref().filter(|_| listed.is_some()).map(|folder| folder.join(".."));
+        let directory = (!is_piped(path)).then(|| paths[0].with_file_name(""));
+        let above =
+            directory.as_ref().filter(|_| listed.is_some()).map(|directory| directory.join(".."));
         Ok(Files {
             name: if listed.is_some() {
                 path.display().to_string()
@@ -93,7 +94,7 @@ impl Files {
             },
             sources,
             is_listed: listed.is_some(),
-            beside: folder.into_iter().chain(above).collect(),
+            beside: directory.into_iter().chain(above).collect(),
             gauge,
         })
     }
@@ -124,7 +125,7 @@ impl Files {
     /// # Errors
     /// If the file cannot be read, or has a line that is no user.
     pub fn users(&self, named: Option<&Path>, drops: &Drops) -> Result<Option<Users>, Failure> {
-        let mut beside = self.beside.iter().map(|folder| folder.join(users::FILE));
+        let mut beside = self.beside.iter().map(|directory| directory.join(users::FILE));
         let found =
             beside.find(|file| !drops.allow(Loss::Users) && file.symlink_metadata().is_ok());
         let is_of_redis_6 = self.sources[0].head.starts_with(b"REDIS0009");

@@ -39,7 +39,7 @@ use self::admission::Start;
 use self::position::Position;
 use self::receiver::{Copy, Receiver};
 use self::report::Report;
-use self::spool::{Folder, Reach, Spool};
+use self::spool::{Reach, Spool, SpoolDirectory};
 use self::stream::Stream;
 use crate::files::{self, Drops, Put, Summary};
 use crate::link::{self, Feeder, Link, Phase, Status};
@@ -48,9 +48,9 @@ use crate::server::{Info, Server};
 use crate::survey::{EXPOSED, FENCE, Ours};
 
 /// For how long a cluster without a leader is tried at the start. Later it is tried for ever.
-const FIRST_PATIENCE: Duration = Duration::from_secs(10);
+const FIRST_TIMEOUT: Duration = Duration::from_secs(10);
 /// Time between two looks at the link while nothing is fed, which would show that it has ended.
-const LOOK: Duration = Duration::from_millis(500);
+const POLL_INTERVAL: Duration = Duration::from_millis(500);
 /// Time between two empty items, which tell the nodes that an idle master is still followed.
 const HEARTBEAT: Duration = Duration::from_secs(5);
 /// A master's smaller backlog hardly outlasts a restart of this process, in bytes.
@@ -67,7 +67,7 @@ pub struct Order<'a> {
     pub at: Option<&'a str>,
     /// What may be left out.
     pub drops: &'a Drops,
-    /// The folder in which the copy and the stream wait.
+    /// The directory in which the copy and the stream wait.
     pub spool: &'a Path,
     /// Maximum size of the stream there, in bytes.
     pub spool_limit: u64,
@@ -78,8 +78,8 @@ pub struct Order<'a> {
 /// Follows until the link is ended. Leaves threads behind, so the process must end after this.
 pub fn follow(order: Order) -> anyhow::Result<()> {
     let Order { server, at, replace, .. } = order;
-    let folder = Folder::new(order.spool, order.spool_limit)?;
-    let mut link = Link::new(Cluster::new(at)?).with_patience(FIRST_PATIENCE);
+    let directory = SpoolDirectory::new(order.spool, order.spool_limit)?;
+    let mut link = Link::new(Cluster::new(at)?).with_timeout(FIRST_TIMEOUT);
     let status = link.status().map_err(Failure::from)?;
     if admission::is_over(&status, server.address(), replace) {
         return Ok(());
@@ -103,8 +103,8 @@ pub fn follow(order: Order) -> anyhow::Result<()> {
         logging::say(&format!("warning: {EXPOSED}"));
     }
     let level = Level(info(at, "raft")?.and_then(|it| it.number("raft_level")).unwrap_or(0));
-    let (report, link) = (Report::start(server), link.with_patience(Duration::MAX));
-    let mut follower = Follower { order, folder, report, link, level, status, begins: None };
+    let (report, link) = (Report::start(server), link.with_timeout(Duration::MAX));
+    let mut follower = Follower { order, directory, report, link, level, status, begins: None };
     let Err(error) = follower.run(start);
     follower.report.end();
     if is_shut_out_by_switch(&error, server) { Ok(()) } else { explain(error) }
@@ -172,7 +172,7 @@ fn explain(error: anyhow::Error) -> anyhow::Result<()> {
 
 struct Follower<'a> {
     order: Order<'a>,
-    folder: Folder,
+    directory: SpoolDirectory,
     report: Report,
     link: Link,
     /// The level of our cluster at the start.
@@ -195,14 +195,14 @@ impl Follower<'_> {
                 if let Some(position) = Position::read(&self.status.position).filter(|_| is_whole) {
                     let (id, offset) = (position.id.clone(), position.offset);
                     let reach = Reach { id, received: offset, committed: Some(offset) };
-                    resumed = Some((position, Arc::new(Spool::new(&self.folder, reach)?)));
+                    resumed = Some((position, Arc::new(Spool::new(&self.directory, reach)?)));
                 }
             }
         }
         let (sender, copies) = mpsc::sync_channel(1);
         let receiver = Receiver {
             server: self.order.server.clone(),
-            folder: self.folder.clone(),
+            directory: self.directory.clone(),
             report: self.report.clone(),
             spool: resumed.as_ref().map(|(_, spool)| Arc::clone(spool)),
             copies: sender,
@@ -214,7 +214,7 @@ impl Follower<'_> {
             self.feed(feeder, position, &spool)?;
         }
         loop {
-            match copies.recv_timeout(LOOK) {
+            match copies.recv_timeout(POLL_INTERVAL) {
                 Ok(first) => self.take(copies.try_iter().last().unwrap_or(first)?)?,
                 Err(_) => drop(self.check_link()?),
             }
@@ -272,7 +272,7 @@ impl Follower<'_> {
 
     fn read(&self, step: &'static str, mut file: &File, put: Put) -> anyhow::Result<Summary> {
         let size = file.rewind().and_then(|()| file.metadata());
-        let size = size.map_err(|error| self.folder.broken(&error))?.len();
+        let size = size.map_err(|error| self.directory.broken(&error))?.len();
         let work = self.report.begin(step, Some(size));
         let mut input = BufReader::with_capacity(BUFFER, work.counting(file));
         files::rdb(&mut input, &format!("the copy of {}", self.order.server), self.order.drops, put)
@@ -306,11 +306,11 @@ impl Follower<'_> {
                 feeder.mark(position)?;
                 feeder.flush()?;
                 fed = Instant::now();
-            } else if looked.elapsed() >= LOOK {
+            } else if looked.elapsed() >= POLL_INTERVAL {
                 self.check_link()?;
                 looked = Instant::now();
             }
-            if !spool.wait(LOOK) {
+            if !spool.wait(POLL_INTERVAL) {
                 return Ok(());
             }
         }

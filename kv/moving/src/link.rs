@@ -16,7 +16,7 @@ use store::link::MOVED_ON;
 pub use store::link::{Phase, Status};
 
 /// For how long a cluster is tried that has answered before.
-const PATIENCE: Duration = Duration::from_secs(60);
+const CLUSTER_TIMEOUT: Duration = Duration::from_secs(60);
 /// Maximum time to wait for one reply, before another node is tried.
 const TIMEOUT: Duration = Duration::from_secs(15);
 /// Time between two tries.
@@ -67,7 +67,7 @@ impl From<Error> for Failure {
 #[derive(Debug)]
 pub struct Link {
     cluster: Cluster,
-    patience: Duration,
+    timeout: Duration,
     /// Until a node has answered, an address at which nobody listens is taken for a mistake.
     has_answered: bool,
 }
@@ -92,12 +92,16 @@ fn refusal(error: &str) -> Error {
 impl Link {
     /// Does not connect yet.
     pub fn new(cluster: Cluster) -> Link {
-        Link { cluster: cluster.with_timeout(TIMEOUT), patience: PATIENCE, has_answered: false }
+        Link {
+            cluster: cluster.with_timeout(TIMEOUT),
+            timeout: CLUSTER_TIMEOUT,
+            has_answered: false,
+        }
     }
 
     /// Sets for how long the cluster is tried, by this and by its feeders.
-    pub fn with_patience(self, patience: Duration) -> Link {
-        Link { patience, ..self }
+    pub fn with_timeout(self, timeout: Duration) -> Link {
+        Link { timeout, ..self }
     }
 
     /// Sends a request until a node serves it. Also returns whether that took several tries, of
@@ -105,15 +109,15 @@ impl Link {
     fn call(&mut self, words: &[&str]) -> Result<(Reply, bool), Error> {
         let (begin, mut is_repeated) = (Instant::now(), false);
         loop {
-            let trouble = match self.cluster.call(&[&["RAFT.LINK"], words].concat()) {
+            let problem = match self.cluster.call(&[&["RAFT.LINK"], words].concat()) {
                 Ok(reply) => {
                     self.has_answered = true;
                     let (Reply::Error(text), true) = (&reply, is_passing(&reply)) else {
                         return Ok((reply, is_repeated));
                     };
-                    let trouble = format!("{}: {}", self.cluster.address(), login::explained(text));
+                    let problem = format!("{}: {}", self.cluster.address(), login::explained(text));
                     self.cluster.leave_node();
-                    trouble
+                    problem
                 }
                 Err(error) if error.is_denial() => return Err(Error::Refused(error.to_string())),
                 Err(error @ ClusterError::Unreachable(_)) if !self.has_answered => {
@@ -121,8 +125,8 @@ impl Link {
                 }
                 Err(error) => error.to_string(),
             };
-            if begin.elapsed() >= self.patience {
-                return Err(Error::Unavailable(trouble));
+            if begin.elapsed() >= self.timeout {
+                return Err(Error::Unavailable(problem));
             }
             is_repeated = true;
             sleep(PAUSE);
@@ -221,7 +225,7 @@ impl Link {
         }
         let cluster = Cluster::new(Some(&self.cluster.addresses().join(",")));
         let cluster = cluster.map_err(|failure| Error::Refused(failure.to_string()))?;
-        let link = Link { has_answered: true, ..Link::new(cluster).with_patience(self.patience) };
+        let link = Link { has_answered: true, ..Link::new(cluster).with_timeout(self.timeout) };
         Ok(Feeder::new(link, from, max_request.min(store::MAX_UNSTAGED)))
     }
 }

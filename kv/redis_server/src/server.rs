@@ -231,12 +231,12 @@ impl RedisServer {
     }
 
     /// Gives the server the events of its node's store, without which no client can wait or listen.
-    /// `patience` is the time-out of requests.
+    /// `timeout` applies to requests.
     #[doc(hidden)]
     #[must_use]
-    pub fn with_events(mut self, events: Events, patience: Duration) -> RedisServer {
+    pub fn with_events(mut self, events: Events, timeout: Duration) -> RedisServer {
         let (node, most) = (self.settings.node, self.memory.for_clients());
-        let hub = Hub::new(node, events.clone(), Micros::from(patience), most, rand::random());
+        let hub = Hub::new(node, events.clone(), Micros::from(timeout), most, rand::random());
         self.listeners = Some(Listeners::new(hub, events));
         self
     }
@@ -278,10 +278,10 @@ impl RedisServer {
 
     /// Returns the warnings about memory and an open link.
     #[doc(hidden)]
-    pub fn troubles(&self) -> [Option<Trouble>; 4] {
+    pub fn warnings(&self) -> [Option<Trouble>; 4] {
         let (memory, now) = (&self.memory, (self.settings.clock)());
-        let link = self.link.trouble(|| memory.gauge().link, now);
-        [memory.pressure.trouble(now), memory.trouble(now), memory.shortfall_trouble(now), link]
+        let link = self.link.warning(|| memory.gauge().link, now);
+        [memory.pressure.warning(now), memory.warning(now), memory.shortfall_warning(now), link]
     }
 
     /// Returns the limits of the data and of the clients' buffers.

@@ -45,7 +45,7 @@ pub struct Epoch {
     /// Differs from the node's other epochs.
     pub number: u64,
     /// Microseconds without a leader after which the node closes its subscribers.
-    pub patience: u64,
+    pub timeout: u64,
 }
 
 #[derive(Clone, Debug, Default)]
@@ -87,8 +87,8 @@ impl Subscriptions {
     /// Iterates over the last epoch of each node, with whether it is over.
     fn all_epochs(&self) -> impl Iterator<Item = (Epoch, bool)> {
         self.map.behind(&[EPOCHS]).map(|Element { member, value }| {
-            let ([node], [number, patience, is_over]) = (numbers(member), numbers(value));
-            (Epoch { node: NodeId(node), number, patience }, is_over > 0)
+            let ([node], [number, timeout, is_over]) = (numbers(member), numbers(value));
+            (Epoch { node: NodeId(node), number, timeout }, is_over > 0)
         })
     }
 
@@ -120,13 +120,13 @@ impl Subscriptions {
         is_present
     }
 
-    fn restart(&mut self, Epoch { node, number, patience }: Epoch, is_over: bool) {
+    fn restart(&mut self, Epoch { node, number, timeout }: Epoch, is_over: bool) {
         let names = self.map.elements(0..self.map.place(&[EPOCHS]));
         let own = names.filter(|each| counts(each.value).any(|[of, _]| of == node.0));
         for key in Vec::from_iter(own.map(|each| each.member.to_vec())) {
             self.change(&key, node, |_| 0);
         }
-        self.map.put(&key_of(node), &of_numbers(&[number, patience, is_over.into()]));
+        self.map.put(&key_of(node), &of_numbers(&[number, timeout, is_over.into()]));
     }
 
     /// Counts one more subscriber of a node, or one fewer.

@@ -186,11 +186,11 @@ fn start(node: &str, mut process: Option<Box<dyn Process>>) -> anyhow::Result<Ki
     let endpoint = Endpoint::from_shared(format!("http://{node}"))
         .with_context(|| format!("'{node}' is no address"))?;
     let channel = endpoint.connect_timeout(Duration::from_secs(1)).connect_lazy();
-    let patience = if process.is_some() { scenes::START } else { Duration::from_secs(2) };
+    let timeout = if process.is_some() { scenes::START } else { Duration::from_secs(2) };
     if let Some(process) = &mut process {
         process.start().map_err(anyhow::Error::msg)?;
     }
-    let status = runtime.block_on(reach(node, &channel, patience, || process.as_mut()?.ended()))?;
+    let status = runtime.block_on(reach(node, &channel, timeout, || process.as_mut()?.ended()))?;
     let StatusReply { node: name, members, machine, last, .. } = status;
     ensure!(
         machine == MACHINE,
@@ -234,13 +234,13 @@ fn start(node: &str, mut process: Option<Box<dyn Process>>) -> anyhow::Result<Ki
 async fn reach(
     node: &str,
     channel: &Channel,
-    patience: Duration,
+    timeout: Duration,
     mut ended: impl FnMut() -> Option<String>,
 ) -> anyhow::Result<StatusReply> {
     let begin = Instant::now();
     loop {
         let mut client = ClientsClient::new(channel.clone());
-        let call = tokio::time::timeout(patience, client.status(StatusRequest {})).await;
+        let call = tokio::time::timeout(timeout, client.status(StatusRequest {})).await;
         let why = match call {
             Ok(Ok(status)) => return Ok(status.into_inner()),
             Ok(Err(status)) => kit::said(&status),
@@ -249,7 +249,7 @@ async fn reach(
         if let Some(why) = ended() {
             bail!(Unreachable(why));
         }
-        if begin.elapsed() >= patience {
+        if begin.elapsed() >= timeout {
             bail!(Unreachable(format!("cannot reach a node at {node}: {why}")));
         }
         tokio::time::sleep(Duration::from_millis(100)).await;

@@ -81,8 +81,8 @@ pub fn to_proto(term: Term, message: Message) -> PeerMessage {
             Kind::SnapshotReply(proto::SnapshotReply { index: position.index.0 })
         }
         // `TimeoutNow` and `Remind` go only to nodes that report a level, which nobody does here.
-        // The others are of and for nodes whose folder was made anew, which these do not tell, or
-        // for logs of a higher level.
+        // The others are of and for nodes whose directory was made anew, which these do not tell,
+        // or for logs of a higher level.
         Message::TimeoutNow
         | Message::Stamped(_)
         | Message::Forgetful(_)

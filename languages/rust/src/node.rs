@@ -1,4 +1,4 @@
-//! A whole node: folder, streams, and the service for clients, at one address.
+//! A whole node: directory, streams, and the service for clients, at one address.
 
 use std::io::{Error, ErrorKind};
 use std::net::TcpListener;
@@ -43,7 +43,7 @@ pub struct Settings {
     pub own: String,
     /// The addresses of the other members.
     pub peers: Vec<String>,
-    /// The data folder; created if it does not exist.
+    /// The data directory; created if it does not exist.
     pub data: PathBuf,
 }
 
@@ -57,7 +57,7 @@ pub struct Running {
 /// address.
 ///
 /// # Errors
-/// If the folder belongs to another node or cannot be read, or the port is taken.
+/// If the directory belongs to another node or cannot be read, or the port is taken.
 pub fn start(
     settings: &Settings,
     on_leadership: impl Fn(Leadership, Option<&str>) + Send + 'static,

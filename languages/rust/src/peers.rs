@@ -35,7 +35,7 @@ const FRAMES: usize = 4_096;
 /// Time until a peer is called again.
 const AGAIN: Duration = Duration::from_millis(100);
 /// Maximum time to wait for a connection, and for the peer's hello.
-const PATIENCE: Duration = Duration::from_secs(1);
+const TIMEOUT: Duration = Duration::from_secs(1);
 /// Size of the data that may be on its way before the receiver confirms some, in bytes.
 const WINDOW: u32 = 4 << 20;
 
@@ -67,7 +67,7 @@ enum Arrived {
 /// What is known of the stream to a peer.
 #[derive(Default)]
 struct Link {
-    /// Number of streams so far. The node takes a new stream for a new boot of its peer.
+    /// Number of streams so far. The node takes a new stream for a new incarnation of its peer.
     streams: u64,
     sender: Option<mpsc::Sender<Result<PeerMessage, Status>>>,
     outgoing: Outgoing,
@@ -130,7 +130,7 @@ impl Peers {
         let endpoint = Endpoint::from_shared(format!("http://{address}"));
         let endpoint = endpoint.map_err(|error| format!("is no address: {error}"))?;
         let endpoint = endpoint
-            .connect_timeout(PATIENCE)
+            .connect_timeout(TIMEOUT)
             .initial_stream_window_size(WINDOW)
             .initial_connection_window_size(WINDOW);
         let Ok(channel) = endpoint.connect().await else { return Ok(()) }; // it does not run
@@ -145,7 +145,7 @@ impl Peers {
             Ok(response) => response.into_inner(),
             Err(status) => return refusal(&status),
         };
-        let first = tokio::time::timeout(PATIENCE, stream.message()).await;
+        let first = tokio::time::timeout(TIMEOUT, stream.message()).await;
         let Ok(Ok(Some(PeerMessage { kind: Some(Kind::Hello(hello)), .. }))) = first else {
             return Err("does not begin with a hello".to_owned());
         };
@@ -232,9 +232,9 @@ impl Peers {
     /// Passes a message on to this node as if its peer had sent it in a frame.
     fn deliver(&self, from: NodeId, content: Content) {
         let mut state = self.state();
-        let boot = Boot(state.links.entry(from).or_default().streams);
+        let incarnation = Boot(state.links.entry(from).or_default().streams);
         let Identity { cluster, node, .. } = self.0.identity;
-        let header = Header { lane: 0, cluster, from, boot, to: node };
+        let header = Header { lane: 0, cluster, from, incarnation, to: node };
         let frame = frame::encode(&header, &[Envelope { group: GroupId(0), content }]);
         state.arrive(Arrived::Frame(frame.into()));
     }
@@ -420,7 +420,7 @@ impl proto::peer_server::Peer for Peers {
         request: Request<Streaming<PeerMessage>>,
     ) -> Result<Response<Self::ConnectStream>, Status> {
         let mut stream = request.into_inner();
-        let first = tokio::time::timeout(PATIENCE, stream.message()).await;
+        let first = tokio::time::timeout(TIMEOUT, stream.message()).await;
         let Ok(Ok(Some(PeerMessage { kind: Some(Kind::Hello(hello)), .. }))) = first else {
             let why = "a stream begins with a Hello";
             warn!("refuses a caller: {why}");

@@ -50,7 +50,7 @@ impl Drop for Node {
     }
 }
 
-/// A node with an empty folder, and its settings.
+/// A node with an empty directory, and its settings.
 fn node() -> Node {
     let free = || TcpListener::bind("127.0.0.1:0").expect("a free port");
     let ports = [free(), free(), free()];

@@ -35,7 +35,7 @@ kinds! { Item {
     3 [] (OpenSession)
     4 [session, number] (Outcome { session, number })
     5 [session] (CloseSession(session))
-    6 [node, boot, number, floor] (Origin(Origin { node, boot, number, floor }))
+    6 [node, incarnation, number, floor] (Origin(Origin { node, incarnation, number, floor }))
     7 [version] (Version(version))
 } }
 
@@ -63,8 +63,8 @@ kinds! { Content {
         (ForwardReplyPart(ForwardReplyPart { number, size, offset, bytes }))
     7 [number, taken] (ForwardReplyAck(ForwardReplyAck { number, taken }))
     8 [starts, forgotten; generation] (Introduction(Introduction { starts, forgotten, generation }))
-    9 [boot, missing, kept; generation, fence, is_harmless]
-        (Recognition(Recognition { boot, missing, kept, generation, fence, is_harmless }))
+    9 [incarnation, missing, kept; generation, fence, is_harmless]
+        (Recognition(Recognition { incarnation, missing, kept, generation, fence, is_harmless }))
     10 [position] (Kept(position))
     11 [priority] (Offer(priority))
     12 [checks, digests, is_confirmed, condition, wants_check, is_checking, sentinel = String::new(); heard, version]

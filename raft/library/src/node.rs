@@ -37,10 +37,10 @@ pub struct Config {
     /// This node's address for its peers, `host:port`; one of `members`.
     pub listen: String,
     /// The addresses of all nodes of the cluster, in any order, the same on every node. The cluster
-    /// and its nodes are identified by these addresses alone, so a data folder that was emptied is
-    /// taken for that of a new cluster.
+    /// and its nodes are identified by these addresses alone, so a data directory that was emptied
+    /// is taken for that of a new cluster.
     pub members: Vec<String>,
-    /// This node's data folder, created if missing. No other process may use it.
+    /// This node's data directory, created if missing. No other process may use it.
     pub data: PathBuf,
     /// Maximum time until a command or query is answered.
     pub timeout: Duration,
@@ -152,13 +152,13 @@ pub struct Node {
 }
 
 impl Node {
-    /// Starts a node that uses ZeroMQ; initializes the data folder if it is empty. Works on any
+    /// Starts a node that uses ZeroMQ; initializes the data directory if it is empty. Works on any
     /// async runtime, since the node has threads of its own.
     ///
     /// # Errors
-    /// If the data folder is damaged, in use or belongs to another node, or the node cannot listen
-    /// at its address. Also if the machine cannot restore the snapshot, or a setting cannot work;
-    /// settings that are only unwise are logged as warnings.
+    /// If the data directory is damaged, in use or belongs to another node, or the node cannot
+    /// listen at its address. Also if the machine cannot restore the snapshot, or a setting cannot
+    /// work; settings that are only unwise are logged as warnings.
     #[cfg(feature = "zeromq")]
     pub async fn start<M>(config: Config, machine: M) -> Result<Node, StartError>
     where
@@ -174,9 +174,9 @@ impl Node {
     /// `Node::start`.
     ///
     /// # Errors
-    /// If the data folder is damaged, in use or belongs to another node, or the node cannot listen
-    /// at its address. Also if the machine cannot restore the snapshot, or a setting cannot work;
-    /// settings that are only unwise are logged as warnings.
+    /// If the data directory is damaged, in use or belongs to another node, or the node cannot
+    /// listen at its address. Also if the machine cannot restore the snapshot, or a setting cannot
+    /// work; settings that are only unwise are logged as warnings.
     pub async fn start_over_tcp<M>(config: Config, machine: M) -> Result<Node, StartError>
     where
         M: StateMachine + 'static,

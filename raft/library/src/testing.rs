@@ -1,5 +1,5 @@
 //! A whole cluster in one process, for tests of state machines: real nodes, with logs in temporary
-//! folders that are deleted afterwards, and with memory instead of sockets between them.
+//! directories that are deleted afterwards, and with memory instead of sockets between them.
 
 use std::future::{Future as _, poll_fn};
 use std::os::unix::fs::DirBuilderExt;
@@ -17,16 +17,16 @@ use states::Role;
 use crate::node::{Config, Node, aside};
 
 /// Maximum time to wait for new nodes.
-const PATIENCE: Duration = Duration::from_secs(60);
+const TIMEOUT: Duration = Duration::from_secs(60);
 /// Interval between two looks at a new node.
-const LOOK: Duration = Duration::from_millis(5);
+const POLL_INTERVAL: Duration = Duration::from_millis(5);
 
-/// A cluster in this process. Its folders are deleted when it is dropped.
+/// A cluster in this process. Its directories are deleted when it is dropped.
 #[derive(Debug)]
 pub struct Cluster {
     /// The nodes, all running.
     pub nodes: Vec<Node>,
-    /// Declared after the nodes, so that the folders are deleted when the nodes have stopped.
+    /// Declared after the nodes, so that the directories are deleted when the nodes have stopped.
     _data: TempDir,
 }
 
@@ -48,12 +48,12 @@ impl Drop for TempDir {
     }
 }
 
-/// Starts a cluster of `nodes` nodes, each with a copy of `machine`, in the system's folder for
+/// Starts a cluster of `nodes` nodes, each with a copy of `machine`, in the system's directory for
 /// temporary files. Returns when every node counts for the majority and has the newest level, so
 /// that a test may stop any minority at once.
 ///
 /// # Errors
-/// If a folder or a thread cannot be created, or the nodes do not meet within a minute.
+/// If a directory or a thread cannot be created, or the nodes do not meet within a minute.
 pub async fn cluster<M>(nodes: usize, machine: M) -> Result<Cluster, StartError>
 where
     M: StateMachine + Clone + 'static,
@@ -61,19 +61,20 @@ where
     cluster_below(&std::env::temp_dir(), nodes, machine).await
 }
 
-/// Like [`cluster`], with the data in a new temporary folder inside `folder`, which must exist.
+/// Like [`cluster`], with the data in a new temporary directory inside `directory`, which must
+/// exist.
 ///
 /// # Errors
-/// If a folder or a thread cannot be created, or the nodes do not meet within a minute.
+/// If a directory or a thread cannot be created, or the nodes do not meet within a minute.
 pub async fn cluster_below<M>(
-    folder: &Path,
+    directory: &Path,
     nodes: usize,
     machine: M,
 ) -> Result<Cluster, StartError>
 where
     M: StateMachine + Clone + 'static,
 {
-    let data = TempDir::new_in(folder).map_err(StartError::System)?;
+    let data = TempDir::new_in(directory).map_err(StartError::System)?;
     let members: Vec<String> = (1..=nodes).map(|number| format!("n{number}")).collect();
     let hub = Hub::new();
     let mut started = Vec::new();
@@ -86,10 +87,10 @@ where
     Ok(Cluster { nodes: started, _data: data })
 }
 
-/// Waits until all nodes have the newest level and count for the majority. A node with a new folder
-/// does so only once the others know that it has forgotten nothing.
+/// Waits until all nodes have the newest level and count for the majority. A node with a new
+/// directory does so only once the others know that it has forgotten nothing.
 async fn until_trusted(nodes: &[Node]) -> io::Result<()> {
-    let end = Instant::now() + PATIENCE;
+    let end = Instant::now() + TIMEOUT;
     for node in nodes {
         while node.status().forgetful || node.status().level < messages::Level::NEWEST {
             if node.mailbox().is_stopping() {
@@ -99,7 +100,7 @@ async fn until_trusted(nodes: &[Node]) -> io::Result<()> {
                 return Err(io::Error::new(io::ErrorKind::TimedOut, "the nodes do not meet"));
             }
             // The caller's executor need not have a timer.
-            aside(|| thread::sleep(LOOK)).await?;
+            aside(|| thread::sleep(POLL_INTERVAL)).await?;
         }
     }
     Ok(())
@@ -189,11 +190,11 @@ mod tests {
         cluster.shutdown().await;
     }
 
-    /// A write is on the first and the third node. The third loses its folder, and the second,
+    /// A write is on the first and the third node. The third loses its directory, and the second,
     /// which lacks the write, must not be elected with its help.
     #[tokio::test]
     #[ignore = "slow"]
-    async fn an_emptied_folder_costs_no_answered_command() {
+    async fn an_emptied_directory_costs_no_answered_command() {
         let (data, hub) = (tempfile::tempdir().expect("a folder"), Hub::new());
         let members = ["n1", "n2", "n3"].map(str::to_owned);
         let start = async |number: usize| {

@@ -10,7 +10,7 @@ use servers::machine::headroom;
 use crate::os::{ram, resident};
 
 /// Time between two looks at the process, and the number of looks after which the limits are read again.
-const LOOK: Duration = Duration::from_millis(50);
+const POLL_INTERVAL: Duration = Duration::from_millis(50);
 const LOOKS: usize = 20;
 
 /// Keeps telling the server what the process uses, and what it may use.
@@ -32,6 +32,6 @@ pub async fn watch(allowance: Allowance, server: Rc<RedisServer>) {
             }
             redis_server::on_measured(&server, Measured { resident: used, allowed });
         }
-        tokio::time::sleep(LOOK).await;
+        tokio::time::sleep(POLL_INTERVAL).await;
     }
 }

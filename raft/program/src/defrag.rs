@@ -13,7 +13,7 @@ use tokio::time::sleep;
 use crate::os::resident;
 
 /// Time between two looks at the process.
-const LOOK: Duration = Duration::from_millis(250);
+const POLL_INTERVAL: Duration = Duration::from_millis(250);
 /// Time between two surveys of the heap, unless the waste grows or memory is short. Both times
 /// grow with the data.
 const SURVEY: Duration = Duration::from_secs(4);
@@ -33,7 +33,7 @@ pub async fn keep_heap_dense(mailbox: Mailbox, server: Rc<RedisServer>) {
     loop {
         let applied = mailbox.published().status().applied_index;
         let scale = 1 + (server.used_memory() >> 31) as u32; // a survey visits all pages
-        sleep(LOOK * scale).await;
+        sleep(POLL_INTERVAL * scale).await;
         let (used, is_short) = (server.used_memory(), server.is_short_of_memory());
         let (waste, worthwhile) = (resident().saturating_sub(used), WORTHWHILE + used / 16);
         let is_due = surveyed.elapsed() >= SURVEY * scale || waste > last_waste + 2 * worthwhile;

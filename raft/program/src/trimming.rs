@@ -9,7 +9,7 @@ use servers::machine::disposal;
 use servers::node::mailbox::Mailbox;
 
 /// Time between two looks at the log.
-const LOOK: Duration = Duration::from_secs(1);
+const POLL_INTERVAL: Duration = Duration::from_secs(1);
 /// Writes are calm if the log grows by less than this between two looks, in bytes.
 const TRICKLE: u64 = 256 << 10;
 
@@ -19,7 +19,7 @@ pub async fn trim_when_calm(mailbox: Mailbox) {
     disposal::trim_with(|| allocator::collect(true));
     let (mut trimmed, mut base, mut bytes) = (LogPosition::ZERO, LogPosition::ZERO, 0);
     loop {
-        tokio::time::sleep(LOOK).await;
+        tokio::time::sleep(POLL_INTERVAL).await;
         let status = mailbox.published().status();
         let logged = status.usage.since_snapshot.used;
         let is_calm = status.log_base == base && logged.abs_diff(bytes) < TRICKLE;

@@ -87,8 +87,8 @@ pub mod generator {
 
 /// Measures a disk by itself.
 pub mod disk {
-    pub fn sequential(folder: &std::path::Path, time: super::Duration) -> std::io::Result<f64> {
-        benchmark::disk_rate(folder, time)
+    pub fn sequential(directory: &std::path::Path, time: super::Duration) -> std::io::Result<f64> {
+        benchmark::disk_rate(directory, time)
     }
 }
 

@@ -62,7 +62,7 @@ pub mod guard {
         to testbed::guard;
         type Guard;
         fn die_with_parent(parent: u32) -> anyhow::Result<()>;
-        fn ends_within(process: &OwnedFd, patience: Duration) -> bool;
+        fn ends_within(process: &OwnedFd, timeout: Duration) -> bool;
         fn guard(within: Option<PathBuf>) -> anyhow::Result<()>;
     }
 }
@@ -147,9 +147,19 @@ pub mod load {
 
     impl From<Plan> for FullPlan {
         fn from(plan: Plan) -> FullPlan {
-            let Plan { clients, pipeline, mix, keys, rate, most, patience, seed } = plan;
+            let Plan { clients, pipeline, mix, keys, rate, most, patience: timeout, seed } = plan;
             let defaults = FullPlan::new(mix, &keys.prefix, keys.groups);
-            FullPlan { clients, pipeline, mix, keys, rate, most, patience, seed, ..defaults }
+            FullPlan {
+                clients,
+                pipeline,
+                mix,
+                keys,
+                rate,
+                most,
+                patience: timeout,
+                seed,
+                ..defaults
+            }
         }
     }
 }

@@ -38,12 +38,12 @@ pub mod create {
         const PEER_PORT_OFFSET: u16;
         const SENTINEL_PORT_OFFSET: u16;
         fn create_cluster(
-            folder: &Path,
+            directory: &Path,
             addresses: &[Address],
             transport: Transport,
         ) -> Result<Created, Failure>;
         fn create_joining(
-            folder: &Path,
+            directory: &Path,
             cluster: &Existing,
             address: &Address,
         ) -> Result<Created, Failure>;

@@ -10,7 +10,7 @@ use crate::machine::StateMachine;
 use crate::machine::headroom::Ceiling;
 
 /// Time between two looks at the memory.
-const LOOK: Micros = Micros(2_000);
+const POLL_INTERVAL: Micros = Micros(2_000);
 
 #[derive(Default)]
 pub struct Throttle {
@@ -27,7 +27,7 @@ impl Throttle {
         if !thread.holds_copy() {
             (self.ceiling, self.is_braked) = (None, false);
         } else if server.now() >= self.next_look && !self.is_braked {
-            self.next_look = server.now() + LOOK;
+            self.next_look = server.now() + POLL_INTERVAL;
             self.is_braked = self.ceiling.get_or_insert_with(Ceiling::now).is_reached();
             if self.is_braked {
                 info!(

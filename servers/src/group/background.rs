@@ -65,7 +65,7 @@ pub enum BackgroundTask {
     Reread(Option<LogPosition>),
     /// Check that the files are still there. `BackgroundEvent::Probed` follows if they are not.
     Probe,
-    /// Note in the folder that its data is wrong.
+    /// Note in the directory that its data is wrong.
     MarkAsWrong,
 }
 

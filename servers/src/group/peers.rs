@@ -15,38 +15,39 @@ pub struct Peers(BTreeMap<NodeId, Peer>);
 #[derive(Debug)]
 struct Peer {
     heard: Time,
-    boot: Boot,
+    incarnation: Boot,
     /// Number of frames from it.
     frames: u64,
     /// The newest copy of a batch that this node has accepted from it.
     copy: Option<AdmittedCopy>,
-    /// What it has last reported, and in which boot.
+    /// What it has last reported, and in which incarnation.
     report: Option<(Boot, Health)>,
-    /// When an older boot of it may next be told of this one.
+    /// When an older incarnation of it may next be told of this one.
     reminds_at: Time,
 }
 
 #[derive(Debug)]
 struct AdmittedCopy {
-    boot: Boot,
+    incarnation: Boot,
     number: u64,
     takes_parts: bool,
 }
 
 impl Peers {
-    /// Notes a frame of a peer. Returns whether it is the first one of a newer boot.
-    pub fn note(&mut self, peer: NodeId, boot: Boot, now: Time) -> bool {
-        let new = Peer { heard: now, boot, frames: 0, copy: None, report: None, reminds_at: now };
+    /// Notes a frame of a peer. Returns whether it is the first one of a newer incarnation.
+    pub fn note(&mut self, peer: NodeId, incarnation: Boot, now: Time) -> bool {
+        let new =
+            Peer { heard: now, incarnation, frames: 0, copy: None, report: None, reminds_at: now };
         let peer = self.0.entry(peer).or_insert(new);
         peer.heard = now;
         peer.frames += 1;
-        std::mem::replace(&mut peer.boot, boot) < boot
+        std::mem::replace(&mut peer.incarnation, incarnation) < incarnation
     }
 
     /// Remembers what a peer reports of itself.
     pub fn note_report(&mut self, peer: NodeId, report: &Health) {
         if let Some(peer) = self.0.get_mut(&peer) {
-            peer.report = Some((peer.boot, report.clone()));
+            peer.report = Some((peer.incarnation, report.clone()));
         }
     }
 
@@ -59,25 +60,28 @@ impl Peers {
     /// Returns the last report of a peer, unless it has restarted since.
     pub fn present_report(&self, peer: NodeId) -> Option<&Health> {
         let peer = self.0.get(&peer)?;
-        peer.report.as_ref().filter(|(boot, _)| *boot == peer.boot).map(|(_, report)| report)
+        peer.report
+            .as_ref()
+            .filter(|(incarnation, _)| *incarnation == peer.incarnation)
+            .map(|(_, report)| report)
     }
 
-    /// Returns a peer's newest boot, at most once in each interval.
+    /// Returns a peer's newest incarnation, at most once in each interval.
     pub fn remind(&mut self, peer: NodeId, now: Time, interval: Micros) -> Option<Boot> {
         let peer = self.0.get_mut(&peer).filter(|peer| now >= peer.reminds_at)?;
         peer.reminds_at = now + interval;
-        Some(peer.boot)
+        Some(peer.incarnation)
     }
 
-    /// Returns whether a copy of a batch is new, that is, from the newest boot of its sender and
-    /// with a higher number than all before it. Remembers the copy.
-    pub fn admit(&mut self, from: NodeId, boot: Boot, forward: &Forward) -> bool {
+    /// Returns whether a copy of a batch is new, that is, from the newest incarnation of its sender
+    /// and with a higher number than all before it. Remembers the copy.
+    pub fn admit(&mut self, from: NodeId, incarnation: Boot, forward: &Forward) -> bool {
         let Forward { number, takes_parts, .. } = *forward;
         let Some(peer) = self.0.get_mut(&from) else { return false };
-        let is_new = |seen: &AdmittedCopy| (boot, number) > (seen.boot, seen.number);
+        let is_new = |seen: &AdmittedCopy| (incarnation, number) > (seen.incarnation, seen.number);
         let is_admitted = number > 0 && peer.copy.as_ref().is_none_or(is_new);
         if is_admitted {
-            peer.copy = Some(AdmittedCopy { boot, number, takes_parts });
+            peer.copy = Some(AdmittedCopy { incarnation, number, takes_parts });
         }
         is_admitted
     }
@@ -98,8 +102,8 @@ impl Peers {
         self.0.get(&peer).map_or(0, |peer| peer.frames)
     }
 
-    /// Returns the peer's newest known boot.
-    pub fn boot(&self, peer: NodeId) -> Option<Boot> {
-        self.0.get(&peer).map(|peer| peer.boot)
+    /// Returns the peer's newest known incarnation.
+    pub fn incarnation(&self, peer: NodeId) -> Option<Boot> {
+        self.0.get(&peer).map(|peer| peer.incarnation)
     }
 }

@@ -75,7 +75,7 @@ impl<M: StateMachine> Server<M> {
         wall: WallTime,
     ) -> Server<M> {
         let mut applier = Applier::new(replicated, replica.snapshot());
-        applier.set_node(replica.id, settings.boot);
+        applier.set_node(replica.id, settings.incarnation);
         applier.version = settings.version.max(1);
         let is_on_disk = applier.machine.on_disk().is_some();
         let snapshots = SnapshotTables::new(&settings, &replica, snapshot_size, is_on_disk);
@@ -323,9 +323,12 @@ impl<M: StateMachine> Server<M> {
         promises: Vec<(NodeId, Term, Message)>,
     ) {
         let group = self.settings.group;
-        let lineage = self.health.handshake.take_changed(&self.raft.replica);
+        let known_incarnations = self.health.handshake.take_changed(&self.raft.replica);
         let told = self.health.handshake.take_promises();
-        if write.is_some() || lineage.is_some() || !(promises.is_empty() && told.is_empty()) {
+        if write.is_some()
+            || known_incarnations.is_some()
+            || !(promises.is_empty() && told.is_empty())
+        {
             let mut parcels = Parcels::default();
             for (to, content) in told {
                 parcels.add(to, group, content);
@@ -334,7 +337,12 @@ impl<M: StateMachine> Server<M> {
                 trace::sent(&self.raft.replica, to, &message);
                 parcels.add(to, group, Content::Raft { term, message });
             }
-            self.outbox.jobs.push(Job { keep, write, lineage, promises: parcels.take() });
+            self.outbox.jobs.push(Job {
+                keep,
+                write,
+                known_incarnations,
+                promises: parcels.take(),
+            });
         }
     }
 

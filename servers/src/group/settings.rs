@@ -4,17 +4,17 @@ use messages::{Boot, GroupId};
 use states::Micros;
 
 use crate::group::apply::sessions::Limits;
-use crate::storage::Lineage;
+use crate::storage::KnownIncarnations;
 
 /// Configuration of a server.
 #[derive(Clone, Debug)]
 pub struct ServerSettings {
     /// The Raft group that the server belongs to.
     pub group: GroupId,
-    /// This run of the data folder.
-    pub boot: Boot,
-    /// The starts that the data folder knows.
-    pub lineage: Lineage,
+    /// This run of the data directory.
+    pub incarnation: Boot,
+    /// The starts that the data directory knows.
+    pub known_incarnations: KnownIncarnations,
     /// Maximum time from the arrival of a batch to its reply.
     pub client_timeout: Micros,
     /// Maximum time by which that grows while a node is busy.
@@ -44,7 +44,7 @@ pub struct ServerSettings {
     /// Interval at which all data is compared with that of the others, and all files are read
     /// again. With zero, neither happens.
     pub verify_every: Micros,
-    /// The data folder says that a majority holds other data.
+    /// The data directory says that a majority holds other data.
     pub is_wrong: bool,
     /// Limits that decide when sessions end. They must be the same on all nodes, for ever.
     pub sessions: Limits,
@@ -64,8 +64,8 @@ impl Default for ServerSettings {
     fn default() -> ServerSettings {
         ServerSettings {
             group: GroupId(0),
-            boot: Boot(0),
-            lineage: Lineage::default(),
+            incarnation: Boot(0),
+            known_incarnations: KnownIncarnations::default(),
             client_timeout: Micros(2_500_000),
             max_busy: Micros(10_000_000),
             waiting_bytes: 64 << 20,

@@ -134,7 +134,7 @@ pub struct Found {
     /// The level that the cluster has at least.
     pub level: Level,
     /// The last incarnation.
-    pub boot: Boot,
+    pub incarnation: Boot,
     /// The directory has replaced a lost one.
     pub is_replacement: bool,
     /// It disagrees with other nodes, and may have the only right data.

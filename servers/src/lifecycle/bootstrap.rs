@@ -1,14 +1,15 @@
-//! How nodes with empty folders and the same list of members found a cluster. Must never found one
-//! while a listed member has a folder of another, however late an answer comes.
+//! How nodes with empty directories and the same list of members found a cluster. Must never found one
+//! while a listed member has a directory of another, however late an answer comes.
 //!
-//! An empty folder gets a *ticket*, a random number that lasts until the folder is filled, and then
-//! is the node's id. The id of the cluster follows from the tickets of all members. In each round a
-//! node asks all others for their tickets, and for the cluster that they have *seen*: the one that
-//! follows from the answers of their own last round. It founds the cluster that all have seen.
+//! An empty directory gets a *ticket*, a random number that lasts until the directory is filled,
+//! and then is the node's id. The id of the cluster follows from the tickets of all members. In
+//! each round a node asks all others for their tickets, and for the cluster that they have *seen*:
+//! the one that follows from the answers of their own last round. It founds the cluster that all
+//! have seen.
 //!
 //! Each member has then held its ticket after all were drawn, so there was a moment at which all
-//! folders were empty. And no two clusters come of that: a node that has seen the ticket of a replaced
-//! disk never sees the old one again, and one that has founded sees nothing any more.
+//! directories were empty. And no two clusters come of that: a node that has seen the ticket of a
+//! replaced disk never sees the old one again, and one that has founded sees nothing any more.
 //!
 //! A cluster may begin with the state of another. Its id then also follows from that state, so a
 //! node that lacks it is no founder, and gets it from the leader.
@@ -24,7 +25,7 @@ use crate::storage::{self, Disk, Identity, OpenError, WalError};
 /// Beginning of the name of the empty file whose name holds the ticket.
 const TICKET: &str = "ticket-";
 
-/// What a node with an empty folder answers the others.
+/// What a node with an empty directory answers the others.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct Offer {
     /// The node's name.
@@ -33,7 +34,7 @@ pub struct Offer {
     pub members: BTreeSet<String>,
     /// The level at which its program would begin.
     pub level: Level,
-    /// The ticket of its folder.
+    /// The ticket of its directory.
     pub ticket: NodeId,
     /// The cluster that follows from its last round.
     pub seen: Option<ClusterId>,
@@ -46,7 +47,7 @@ pub struct Offer {
 /// What has come of asking a member.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub enum Answer {
-    /// Its folder is empty.
+    /// Its directory is empty.
     Empty(Offer),
     /// It runs as a node of this cluster, and knows these members.
     Member(ClusterId, BTreeMap<NodeId, String>),
@@ -54,10 +55,10 @@ pub enum Answer {
     Silence(String),
 }
 
-/// What a node with an empty folder does after a round.
+/// What a node with an empty directory does after a round.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub enum Step {
-    /// It makes the folder of a founder, which has promised nothing yet.
+    /// It makes the directory of a founder, which has promised nothing yet.
     Found(Identity),
     /// It asks the leader of this cluster to be taken in.
     Join(ClusterId),
@@ -65,7 +66,7 @@ pub enum Step {
     Wait(String),
 }
 
-/// A node whose folder is empty.
+/// A node whose directory is empty.
 #[derive(Debug)]
 pub struct Founder {
     offer: Offer,
@@ -75,7 +76,7 @@ pub struct Founder {
     only_restores: Option<String>,
 }
 
-/// Returns whether a folder holds nothing of a node, or only the beginnings of a founding.
+/// Returns whether a directory holds nothing of a node, or only the beginnings of a founding.
 ///
 /// # Errors
 /// If the disk fails.
@@ -86,7 +87,7 @@ pub fn is_empty(disk: &impl Disk) -> Result<bool, OpenError> {
     Ok(is_begun || !names.iter().any(|name| storage::is_ours(name)))
 }
 
-/// Removes the ticket of a folder that is filled. A node must not start before that: with its
+/// Removes the ticket of a directory that is filled. A node must not start before that: with its
 /// ticket it could begin as a founder again, and break what it has promised meanwhile.
 ///
 /// # Errors
@@ -128,8 +129,8 @@ pub fn began_empty(identity: &Identity) -> bool {
 }
 
 impl Founder {
-    /// Takes the ticket of an [empty](is_empty) folder, or gives it `random` as one. A node with a
-    /// `pinned` id only joins that cluster.
+    /// Takes the ticket of an [empty](is_empty) directory, or gives it `random` as one. A node with
+    /// a `pinned` id only joins that cluster.
     ///
     /// # Errors
     /// If the disk fails.
@@ -174,8 +175,9 @@ impl Founder {
         self.offer.restores = Some(format!("cluster {:016x} up to {position}", cluster.0));
     }
 
-    /// Like [`restore`](Founder::restore), at an operator's command: other files in the folder are no
-    /// objection, and the node joins no other cluster. `state` must differ for different states.
+    /// Like [`restore`](Founder::restore), at an operator's command: other files in the directory
+    /// are no objection, and the node joins no other cluster. `state` must differ for different
+    /// states.
     pub fn restore_only(&mut self, state: String, advice: String) {
         (self.offer.restores, self.offer.objection) = (Some(state), None);
         self.only_restores = Some(advice);

@@ -14,16 +14,17 @@ use crate::os::clock;
 use crate::storage::format::snapshot;
 use crate::storage::identity::by_names;
 use crate::storage::{
-    self, Disk, FolderDisk, Identity, OpenError, Options, Superblock, Wal, WalError, snapshot_files,
+    self, DirectoryDisk, Disk, Identity, OpenError, Options, Superblock, Wal, WalError,
+    snapshot_files,
 };
 
-/// A node whose data folder is to be created.
+/// A node whose data directory is to be created.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct NewNode {
     /// The name that people use for the node.
     pub name: String,
-    /// The node's data folder; created if it does not exist.
-    pub folder: PathBuf,
+    /// The node's data directory; created if it does not exist.
+    pub directory: PathBuf,
 }
 
 /// The state with which all nodes of a new cluster begin, taken from another cluster.
@@ -71,8 +72,8 @@ impl SnapshotMeta {
 /// client under its id.
 const GAP: u64 = 1 << 32;
 
-/// Creates a cluster at the newest level, with random ids and one folder for each node. Returns the
-/// identities in the order of the nodes.
+/// Creates a cluster at the newest level, with random ids and one directory for each node. Returns
+/// the identities in the order of the nodes.
 ///
 /// # Panics
 /// If two nodes have the same name.
@@ -103,7 +104,7 @@ pub fn create_cluster_from(
     for (new, node) in nodes.iter().zip(&ids) {
         let identity = Identity { cluster, node: *node, members: members.clone(), joined: false };
         assert_eq!(identity.member(&new.name), Some(*node), "names differ");
-        let mut disk = FolderDisk::create(&new.folder)?;
+        let mut disk = DirectoryDisk::create(&new.directory)?;
         match origin {
             None => create_at(Level::NEWEST, &mut disk, &identity, options, random.next_u64())?,
             Some(_) => disks.push(disk),
@@ -117,7 +118,7 @@ pub fn create_cluster_from(
     Ok(identities)
 }
 
-/// Makes an empty folder that of a founder whose cluster begins with the state of another. All
+/// Makes an empty directory that of a founder whose cluster begins with the state of another. All
 /// founders arrive at the same position.
 #[doc(hidden)]
 pub fn create_restored(
@@ -134,7 +135,7 @@ pub fn create_restored(
 }
 
 /// Removes the snapshot of an interrupted [`create_restored`], which its position identifies. The
-/// folder must still have its ticket, so that no node has run on it.
+/// directory must still have its ticket, so that no node has run on it.
 pub(super) fn clear_restored(disk: &mut impl Disk) -> Result<(), OpenError> {
     let Some(cluster) = storage::cluster_of(disk) else { return Ok(()) };
     for position in snapshot::all(disk)? {
@@ -163,8 +164,8 @@ fn fill(
     Ok(())
 }
 
-/// Makes a folder for a node that is to join a cluster, under a random id. `members` are those at
-/// present. The node votes only when its log says so.
+/// Makes a directory for a node that is to join a cluster, under a random id. `members` are those
+/// at present. The node votes only when its log says so.
 ///
 /// # Panics
 /// If a member has the same name.
@@ -179,12 +180,12 @@ pub fn create_joining(
     assert!(members.values().all(|name| *name != new.name), "names differ");
     members.insert(node, new.name.clone());
     let identity = Identity { cluster, node, members, joined: true };
-    let mut disk = FolderDisk::create(&new.folder)?;
+    let mut disk = DirectoryDisk::create(&new.directory)?;
     create(&mut disk, &identity, options, random.next_u64())?;
     Ok(identity)
 }
 
-/// Makes an empty folder this node's, at the first level; see [`create_at`].
+/// Makes an empty directory this node's, at the first level; see [`create_at`].
 pub fn create(
     disk: &mut impl Disk,
     identity: &Identity,
@@ -194,8 +195,8 @@ pub fn create(
     create_at(Level::FIRST, disk, identity, options, seed)
 }
 
-/// Makes an empty folder this node's. Writes an empty log first and the superblock last, so that a
-/// folder with an identity always has a log. `seed` must be random.
+/// Makes an empty directory this node's. Writes an empty log first and the superblock last, so that
+/// a directory with an identity always has a log. `seed` must be random.
 pub fn create_at(
     level: Level,
     disk: &mut impl Disk,
@@ -208,13 +209,13 @@ pub fn create_at(
     Superblock::create(disk, identity, level, Boot(0))
 }
 
-/// Returns the boot that stands for the present moment.
+/// Returns the incarnation that stands for the present moment.
 pub fn present() -> Boot {
     Boot::at(clock::wall().0)
 }
 
-/// Removes a node's identity and log from its folder, and no other files. The identity goes first,
-/// so that after an interruption the rest belongs to no node.
+/// Removes a node's identity and log from its directory, and no other files. The identity goes
+/// first, so that after an interruption the rest belongs to no node.
 pub fn clear(disk: &mut impl Disk) -> io::Result<()> {
     let ours = disk.list()?.into_iter().filter(|name| storage::is_ours(name));
     let (identity, log): (Vec<String>, Vec<String>) =
@@ -255,23 +256,23 @@ pub fn demonstration(ports: &[u16], own: u16) -> Identity {
     by_names(&names, &own.to_string())
 }
 
-/// Returns a random seed for creating a folder.
+/// Returns a random seed for creating a directory.
 pub fn seed() -> u64 {
     rand::rng().next_u64()
 }
 
-/// Makes sure that the folder is this node's, and creates its content if there is none, as for a
+/// Makes sure that the directory is this node's, and creates its content if there is none, as for a
 /// node that never was a member. `seed` must be random.
 ///
 /// # Errors
-/// `Foreign` if the folder belongs to another node or cluster.
+/// `Foreign` if the directory belongs to another node or cluster.
 pub fn create_if_new(
-    folder: &Path,
+    directory: &Path,
     identity: &Identity,
     options: &Options,
     seed: u64,
 ) -> Result<(), OpenError> {
-    let mut disk = FolderDisk::create(folder)?;
+    let mut disk = DirectoryDisk::create(directory)?;
     match Superblock::read(&disk) {
         Err(OpenError::Empty { .. }) => create(&mut disk, identity, options, seed),
         Err(other) => Err(other),

@@ -16,7 +16,7 @@ use crate::lifecycle::creation;
 use crate::os::clock;
 use crate::storage::application::{self, Application};
 use crate::storage::{
-    self, Disk, Expected, FolderDisk, Identity, OpenError, Options, Superblock, Wal, WalError,
+    self, DirectoryDisk, Disk, Expected, Identity, OpenError, Options, Superblock, Wal, WalError,
 };
 
 /// Performs [`Action::Inspect`]. An empty directory that may bootstrap gets a ticket from `random`.
@@ -52,9 +52,10 @@ pub fn inspect(
     };
     let cluster = settings.origin.pinned().unwrap_or(superblock.identity.cluster);
     superblock.check(disk, &Expected { cluster, name: settings.name.clone() })?;
-    let Superblock { identity, first_level, boot, began, lineage, .. } = superblock;
-    let level = first_level.max(lineage.level());
-    let is_suspect = lineage.is_suspect() && !storage::is_wrong(disk)?;
+    let Superblock { identity, first_level, incarnation, began, known_incarnations, .. } =
+        superblock;
+    let level = first_level.max(known_incarnations.level());
+    let is_suspect = known_incarnations.is_suspect() && !storage::is_wrong(disk)?;
     let contradicts_list = if settings.is_standalone {
         has_other_voters(disk, &identity)?
     } else {
@@ -67,7 +68,7 @@ pub fn inspect(
     Ok(Directory::Intact(Found {
         identity,
         level,
-        boot,
+        incarnation,
         is_replacement,
         is_suspect,
         contradicts_list,
@@ -150,12 +151,12 @@ pub fn prepare_hashed(
         return Err(WalError::new(path.display().to_string(), "use", why).into());
     }
     // Opening it for writing would remove the unfinished files of its owner.
-    if let Ok(disk) = FolderDisk::open_read_only(path)
+    if let Ok(disk) = DirectoryDisk::open_read_only(path)
         && let Ok(superblock) = Superblock::read(&disk)
     {
         superblock.check(&disk, &identity.expected())?;
     }
-    let mut disk = FolderDisk::create(path)?;
+    let mut disk = DirectoryDisk::create(path)?;
     loop {
         let found = inspect(&mut disk, lifecycle.settings(), creation::seed())?;
         for action in lifecycle.step((clock::now(), clock::wall()), Fact::Directory(found)) {

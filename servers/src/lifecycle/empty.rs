@@ -197,7 +197,7 @@ fn replace(context: &mut Context, round: &Round, leader: &Report, node: NodeId) 
     let known = leader.members.iter().filter(|member| !joined || is_listed(member));
     let members = known.map(|member| (member.node, member.name.clone())).collect();
     let identity = Identity { cluster: leader.cluster, node, members, joined };
-    let newest = round.newest_boot(node);
+    let newest = round.newest_incarnation(node);
     let above = match context.clock_bound(leader.level) {
         Boot(0) => Boot(newest.0.saturating_add(HEAD_START)),
         clock => clock.max(newest),

@@ -73,9 +73,9 @@ impl Intact {
     }
 
     fn start(&self, context: &mut Context, round: &Round) -> Phase {
-        let Found { identity, level, boot, .. } = self.found.clone();
-        let newest = round.newest_boot(identity.node);
-        let is_rolled_back = round.has_counted_after(identity.node, boot);
+        let Found { identity, level, incarnation, .. } = self.found.clone();
+        let newest = round.newest_incarnation(identity.node);
+        let is_rolled_back = round.has_counted_after(identity.node, incarnation);
         if is_rolled_back {
             let text = format!(
                 "{} is older than what this node had when it last ran: it does not vote until it \
@@ -86,10 +86,10 @@ impl Intact {
         }
         let level = round.reports().map(|report| report.level).fold(level, Level::max);
         let is_replaced =
-            level >= Level::ELEVENTH && newest.0.saturating_sub(boot.0) > HEAD_START / 2;
+            level >= Level::ELEVENTH && newest.0.saturating_sub(incarnation.0) > HEAD_START / 2;
         // A replaced host would displace its replacement, and without a leader neither counts again.
         let may_displace = !is_replaced || round.leader().is_some();
-        let above = if may_displace { newest.max(context.clock_bound(level)) } else { boot };
+        let above = if may_displace { newest.max(context.clock_bound(level)) } else { incarnation };
         let members = round.leader().map(|leader| leader.members.clone()).unwrap_or_default();
         let running = Running::new(context, &identity, round);
         context.actions.push(Action::Start(Start { identity, above, is_rolled_back, members }));

@@ -93,14 +93,17 @@ impl Round {
     }
 
     /// Returns whether anybody knows a later incarnation of a node that may have counted.
-    pub fn has_counted_after(&self, node: NodeId, boot: Boot) -> bool {
+    pub fn has_counted_after(&self, node: NodeId, incarnation: Boot) -> bool {
         let mut known = self.reports().filter_map(|report| report.peers.get(&node));
-        known.any(|peer| peer.counted_boot.or(peer.boot) > Some(boot))
+        known.any(|peer| peer.counted_incarnation.or(peer.incarnation) > Some(incarnation))
     }
 
     /// Returns the newest incarnation of a node that anybody knows.
-    pub fn newest_boot(&self, node: NodeId) -> Boot {
-        self.reports().filter_map(|report| report.peers.get(&node)?.boot).max().unwrap_or_default()
+    pub fn newest_incarnation(&self, node: NodeId) -> Boot {
+        self.reports()
+            .filter_map(|report| report.peers.get(&node)?.incarnation)
+            .max()
+            .unwrap_or_default()
     }
 }
 
@@ -184,7 +187,7 @@ impl Context {
 
     /// Returns whether a member has come back with an empty directory too recently to do so again.
     pub(super) fn was_just_replaced(&self, round: &Round, leader: &Report, node: NodeId) -> bool {
-        let by_clock = round.newest_boot(node).emptied_before(Boot::at(self.wall.0));
+        let by_clock = round.newest_incarnation(node).emptied_before(Boot::at(self.wall.0));
         let ago = match leader.level < Level::ELEVENTH {
             true => by_clock.map(|seconds| Micros(seconds * 1_000_000)),
             false => leader.emptied_ago.get(&node).copied(),

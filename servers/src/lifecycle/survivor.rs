@@ -1,6 +1,6 @@
-//! The state of a stopped node, read from its folder as if its log was committed. For what is left
-//! of a cluster whose majority is lost, or that has applied what it should not have. Must never
-//! change the folder.
+//! The state of a stopped node, read from its directory as if its log was committed. For what is
+//! left of a cluster whose majority is lost, or that has applied what it should not have. Must
+//! never change the directory.
 
 use messages::{ClusterId, Entry, LogIndex, SnapshotMeta};
 use states::{Log, Piece};
@@ -22,11 +22,12 @@ pub struct Survivor<M> {
     pub state: Replicated<M>,
 }
 
-/// Reads the folder of a stopped node. `machine` must be new. Entries after `until` are left out;
-/// the folder must reach back to there. A machine on disk works on a temporary copy of its database.
+/// Reads the directory of a stopped node. `machine` must be new. Entries after `until` are left out;
+/// the directory must reach back to there. A machine on disk works on a temporary copy of its
+/// database.
 ///
 /// # Errors
-/// If the folder cannot be read, or its log is damaged and `until` is not given.
+/// If the directory cannot be read, or its log is damaged and `until` is not given.
 pub fn read<M: StateMachine>(
     disk: &impl Disk,
     cluster: ClusterId,

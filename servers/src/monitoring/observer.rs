@@ -21,7 +21,7 @@ pub use self::trail::Trail;
 use crate::group::server::Server;
 use crate::machine::StateMachine;
 use crate::monitoring::warnings::Facts;
-use crate::transport::Trouble;
+use crate::transport::LinkFailure;
 
 /// Maximum number of steps that wait to be taken.
 const MOST_STEPS: usize = 500;
@@ -55,7 +55,7 @@ pub struct Link {
     /// The shortest of these times since this was last taken.
     pub least_round_trip: Option<Micros>,
     /// The reason why the other one is not reached.
-    pub failure: Option<Trouble>,
+    pub failure: Option<LinkFailure>,
     stopwatch: Stopwatch,
 }
 

@@ -42,7 +42,7 @@ use crate::storage::retention::DiskUsage;
 use crate::transport::{self, Transport};
 
 /// Interval at which a node looks for problems.
-const LOOK: Micros = Micros(500_000);
+const POLL_INTERVAL: Micros = Micros(500_000);
 /// Minimum time without a message after which a node counts as silent; longer if the election
 /// timeout is long.
 const SILENCE: Micros = Micros(1_000_000);
@@ -87,7 +87,7 @@ pub struct Facts {
 #[derive(Clone, Debug, Default)]
 pub struct Peer {
     /// Reason why the node cannot be reached, if that is known.
-    pub unreachable: Option<transport::Trouble>,
+    pub unreachable: Option<transport::LinkFailure>,
     /// The node is a follower of this one and waits for a snapshot.
     pub needs_snapshot: bool,
     /// The node is a follower of this one and its disk is full.
@@ -98,7 +98,7 @@ pub struct Peer {
 
 /// The problems at one node.
 #[derive(Debug)]
-pub struct Troubles {
+pub struct Warnings {
     /// The election timeout.
     election: Micros,
     next_look: Time,
@@ -149,7 +149,7 @@ impl Facts {
     ) -> Facts {
         let (replica, state) = (server.replica(), server.state());
         let peer = |id: NodeId| Peer {
-            unreachable: transport.trouble(id),
+            unreachable: transport.link_failure(id),
             needs_snapshot: state.needs_snapshot(id),
             is_full: state.is_full(id),
             round_trips: None,
@@ -168,10 +168,10 @@ impl Facts {
     }
 }
 
-impl Troubles {
+impl Warnings {
     /// Creates the state of a node without known problems. `election` is its election timeout.
-    pub fn new(election: Micros) -> Troubles {
-        Troubles {
+    pub fn new(election: Micros) -> Warnings {
+        Warnings {
             election,
             next_look: Time(0),
             pace: Pace::default(),
@@ -220,7 +220,7 @@ impl Troubles {
         facts: &Facts,
         directory: &Directory,
     ) -> Vec<Notice> {
-        self.next_look = now + LOOK;
+        self.next_look = now + POLL_INTERVAL;
         self.note_unreached(status, facts);
         // A node may send and yet get nothing, which an idle log does not show.
         let is_deaf = |id: &NodeId| {

@@ -58,7 +58,7 @@ impl Claimed {
             return Err(io::ErrorKind::InvalidInput.into());
         }
         let sockets = match names::resolve_within(address, AT_START) {
-            Ok(addresses) => bind_patiently(&addresses, prepare)?,
+            Ok(addresses) => bind_with_retries(&addresses, prepare)?,
             Err(error) => {
                 warn!(
                     "cannot look up {address} to listen there: {error}; retrying until it resolves"
@@ -160,7 +160,10 @@ fn adopt(sockets: Vec<net::TcpListener>) -> io::Result<Vec<TcpListener>> {
     sockets.into_iter().map(TcpListener::from_std).collect()
 }
 
-fn bind_patiently(addresses: &[SocketAddr], prepare: Prepare) -> io::Result<Vec<net::TcpListener>> {
+fn bind_with_retries(
+    addresses: &[SocketAddr],
+    prepare: Prepare,
+) -> io::Result<Vec<net::TcpListener>> {
     for _ in 1..TRIES {
         match bind(addresses, prepare) {
             Err(error) if error.kind() == io::ErrorKind::AddrInUse => std::thread::sleep(PACE),

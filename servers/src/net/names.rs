@@ -26,11 +26,11 @@ pub fn ask(address: &str) -> oneshot::Receiver<Found> {
     answer
 }
 
-/// Looks up the addresses of `host:port`, and blocks for at most `patience`.
-pub fn resolve_within(address: &str, patience: Duration) -> Found {
+/// Looks up the addresses of `host:port`, and blocks for at most `timeout`.
+pub fn resolve_within(address: &str, timeout: Duration) -> Found {
     let (sender, answer) = mpsc::channel();
     look_up(address, move |found| drop(sender.send(found)));
-    answer.recv_timeout(patience).unwrap_or_else(|_| Err(silent()))
+    answer.recv_timeout(timeout).unwrap_or_else(|_| Err(silent()))
 }
 
 /// Returns the error for a name server that does not answer.

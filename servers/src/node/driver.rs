@@ -21,7 +21,7 @@ use crate::machine::StateMachine;
 use crate::machine::disposal::dispose;
 use crate::monitoring::failure_detector::Lookout;
 use crate::monitoring::notices::Notices;
-use crate::monitoring::warnings::Troubles;
+use crate::monitoring::warnings::Warnings;
 use crate::node::admin::OpenAdminRequests;
 use crate::node::alarm::Alarm;
 use crate::node::edges::{RealEdges, Waiting, release, send_all};
@@ -83,7 +83,7 @@ pub struct Driver<M> {
     /// The sign of life that the keep-alive thread has, and the leader at that time.
     sign: (Option<Envelope>, Option<NodeId>),
     notices: Notices,
-    troubles: Troubles,
+    warnings: Warnings,
     polling: Polling,
     lookout: Lookout,
     throttle: Throttle,
@@ -94,7 +94,7 @@ impl<M: StateMachine + 'static> Driver<M> {
     pub fn new(mut parts: Parts<M>) -> Driver<M> {
         parts.mailbox.published().set_machine_directory(parts.server.machine_directory());
         let leadership = parts.server.leadership();
-        let troubles = Troubles::new(parts.server.replica().config.election);
+        let warnings = Warnings::new(parts.server.replica().config.election);
         Driver {
             parts,
             alarm: Alarm::default(),
@@ -106,7 +106,7 @@ impl<M: StateMachine + 'static> Driver<M> {
             members: Arc::default(),
             sign: (None, None),
             notices: Notices::default(),
-            troubles,
+            warnings,
             polling: Polling::default(),
             lookout: Lookout::default(),
             throttle: Throttle::default(),
@@ -128,7 +128,11 @@ impl<M: StateMachine + 'static> Driver<M> {
         if result.is_ok() {
             result = writer.stop().map(|done| {
                 let mut transport = transport.lock();
-                send_all(transport.as_mut(), (&gate, server.boot(), &mailbox), &done.promises);
+                send_all(
+                    transport.as_mut(),
+                    (&gate, server.incarnation(), &mailbox),
+                    &done.promises,
+                );
                 transport.flush();
             });
         }
@@ -164,7 +168,7 @@ impl<M: StateMachine + 'static> Driver<M> {
     /// that the next turn has what they read meanwhile.
     async fn wait(&mut self, stop_at: Option<Time>) {
         let left_over = self.parts.transport.lock().flush();
-        let deadlines = [self.parts.server.deadline(), Some(self.troubles.deadline()), stop_at];
+        let deadlines = [self.parts.server.deadline(), Some(self.warnings.deadline()), stop_at];
         let deadline = deadlines.into_iter().flatten().min();
         let span = deadline.map(|deadline| Duration::from_micros((deadline - now()).0));
         let span =
@@ -241,9 +245,17 @@ impl<M: StateMachine + 'static> Driver<M> {
         }
         *server.changes() = Some(Vec::new());
         let (waiting, lookout) = (&mut self.waiting, &mut self.lookout);
-        let boot = server.boot();
-        let mut edges =
-            RealEdges { transport, gate, boot, writer, mailbox, waiting, lookout, drained: false };
+        let incarnation = server.incarnation();
+        let mut edges = RealEdges {
+            transport,
+            gate,
+            incarnation,
+            writer,
+            mailbox,
+            waiting,
+            lookout,
+            drained: false,
+        };
         turn::take(server, &mut edges, &mut self.events)?;
         server.check_machine()?;
         server.check_replay()?;
@@ -283,7 +295,7 @@ impl<M: StateMachine + 'static> Driver<M> {
             if !server.has_more_to_apply() || server.has_done_enough() {
                 break;
             }
-            let sender = (&*gate, server.boot(), &*mailbox);
+            let sender = (&*gate, server.incarnation(), &*mailbox);
             release(writer, transport.lock().as_mut(), sender, &mut self.events)?;
             server.apply();
         }
@@ -302,8 +314,9 @@ impl<M: StateMachine + 'static> Driver<M> {
         let Parts { server, keep_alive, gate, .. } = &self.parts;
         let sign = (server.sign_of_life(), server.leadership().leader);
         if sign != self.sign {
-            let sealed =
-                |to| Some((to, gate.seal(server.boot(), to, Lane::Control, &[sign.0.clone()?])));
+            let sealed = |to| {
+                Some((to, gate.seal(server.incarnation(), to, Lane::Control, &[sign.0.clone()?])))
+            };
             keep_alive.set_frames(server.watchers().into_iter().filter_map(sealed).collect());
             self.sign = sign;
         }
@@ -341,7 +354,8 @@ impl<M: StateMachine + 'static> Driver<M> {
             worker.submit(task, || server.fresh());
         }
         let sends = server.outbox().sends.take();
-        let stayed = send_all(transport.lock().as_mut(), (gate, server.boot(), mailbox), &sends);
+        let stayed =
+            send_all(transport.lock().as_mut(), (gate, server.incarnation(), mailbox), &sends);
         for (to, _, envelopes) in stayed {
             server.not_sent(*to, envelopes);
         }

@@ -29,7 +29,7 @@ type Sender<'a> = (&'a Gate, Boot, &'a Mailbox);
 pub struct RealEdges<'a> {
     pub transport: &'a SharedTransport,
     pub gate: &'a mut Gate,
-    pub boot: Boot,
+    pub incarnation: Boot,
     pub writer: &'a Writer,
     pub mailbox: &'a Mailbox,
     pub waiting: &'a mut Waiting,
@@ -44,7 +44,12 @@ impl Edges for RealEdges<'_> {
     fn gather(&mut self, events: &mut Vec<Event>) -> Result<(), WalError> {
         let mut transport = self.transport.lock();
         // Promises that the disk has released go first: others wait for them.
-        release(self.writer, transport.as_mut(), (self.gate, self.boot, self.mailbox), events)?;
+        release(
+            self.writer,
+            transport.as_mut(),
+            (self.gate, self.incarnation, self.mailbox),
+            events,
+        )?;
         let letters = self.mailbox.take();
         if !letters.is_empty() {
             let (now, mut observer) = (now(), self.mailbox.published().observer());
@@ -59,9 +64,9 @@ impl Edges for RealEdges<'_> {
                 self.drained = true;
                 break;
             };
-            if let Some((from, boot, envelopes)) = self.gate.admit(&frame) {
+            if let Some((from, incarnation, envelopes)) = self.gate.admit(&frame) {
                 self.mailbox.published().observer().on_frame(false, from, &envelopes);
-                events.push(Event::Envelopes { from, boot, envelopes });
+                events.push(Event::Envelopes { from, incarnation, envelopes });
             }
             events.extend(self.gate.take_outdated());
         }
@@ -69,7 +74,7 @@ impl Edges for RealEdges<'_> {
     }
 
     /// Greets whom it can reach by a frame without messages. So all nodes know each other's newest
-    /// boot, and can tell later if a folder is an older copy.
+    /// incarnation, and can tell later if a directory is an older copy.
     fn change(&mut self) -> Option<Change> {
         let mut transport = self.transport.lock();
         let change = if self.drained { transport.change() } else { None };
@@ -79,7 +84,7 @@ impl Edges for RealEdges<'_> {
         }
         if let Some(Change::Found(peer)) = change {
             self.gate.directory.addresses.note_reached(peer);
-            let frame = self.gate.seal(self.boot, peer, Lane::Control, &[]);
+            let frame = self.gate.seal(self.incarnation, peer, Lane::Control, &[]);
             // Lost if the connection is again.
             let _ = transport.send(peer, Lane::Control, frame);
         }
@@ -127,14 +132,14 @@ fn log_space(space: Space) {
 /// Sends parcels as frames. Returns those that certainly never leave.
 pub fn send_all<'a>(
     transport: &mut dyn Transport,
-    (gate, boot, mailbox): Sender,
+    (gate, incarnation, mailbox): Sender,
     parcels: &'a [Parcel],
 ) -> Vec<&'a Parcel> {
     let mut stayed = Vec::new();
     for parcel in parcels {
         let (to, lane, envelopes) = parcel;
         mailbox.published().observer().on_frame(true, *to, envelopes);
-        let frame = gate.seal(boot, *to, *lane, envelopes);
+        let frame = gate.seal(incarnation, *to, *lane, envelopes);
         if transport.send(*to, *lane, frame) == Sent::Dropped {
             stayed.push(parcel);
         }

@@ -20,8 +20,8 @@ pub struct LoadedServer<M, D: Disk> {
     pub server: Server<M>,
     /// The gate for frames of other nodes.
     pub gate: Gate,
-    /// This run of the data folder.
-    pub boot: Boot,
+    /// This run of the data directory.
+    pub incarnation: Boot,
     /// The log on disk.
     pub wal: Wal<D>,
     /// The node's identity.
@@ -46,11 +46,11 @@ fn load_machine<M: StateMachine, D: Disk>(
     Ok(reader.size())
 }
 
-/// Creates a server from the content of its folder. The boot in `settings` is replaced by that of
-/// the folder. `seed` must be random, and different at each start.
+/// Creates a server from the content of its directory. The incarnation in `settings` is replaced by
+/// that of the directory. `seed` must be random, and different at each start.
 ///
 /// # Errors
-/// If the state machine cannot restore the snapshot in the folder, or its database does not fit.
+/// If the state machine cannot restore the snapshot in the directory, or its database does not fit.
 pub fn load_server<M: StateMachine, D: Disk>(
     opened: Opened<D>,
     settings: ServerSettings,
@@ -62,8 +62,8 @@ pub fn load_server<M: StateMachine, D: Disk>(
     let Opened {
         identity,
         first_level,
-        boot,
-        lineage,
+        incarnation,
+        known_incarnations,
         is_remade,
         is_older,
         is_wrong,
@@ -95,15 +95,15 @@ pub fn load_server<M: StateMachine, D: Disk>(
     if is_older || (is_remade && is_unused) || replica.is_forgetful() {
         replica.begin_forgetful(!is_older && has_hashed_ids(&identity));
     }
-    lineage.committed().for_each(|position| replica.begin_committed(position));
+    known_incarnations.committed().for_each(|position| replica.begin_committed(position));
     if let Some(disk) = OnDisk::of(&mut replicated.0) {
         replica.begin_committed(disk.position());
     }
-    let settings = ServerSettings { boot, lineage, is_wrong, ..settings };
+    let settings = ServerSettings { incarnation, known_incarnations, is_wrong, ..settings };
     let mut server = Server::new(settings, replica, replicated, size, now, wall);
     server.replay_sessions(|piece| fetcher.read(wal.disk(), piece))?;
     server.has_cut_tail = recovered.cut.is_some();
     let mut gate = Gate::new(identity.cluster, identity.node);
     gate.directory = Directory::of(identity.members.clone());
-    Ok(LoadedServer { server, gate, boot, wal, identity })
+    Ok(LoadedServer { server, gate, incarnation, wal, identity })
 }

@@ -1,6 +1,6 @@
-//! Starting a node: opens its folder and transport, and runs its server on a thread of its own,
+//! Starting a node: opens its directory and transport, and runs its server on a thread of its own,
 //! together with the clients' connections that the caller provides. Must never create a data
-//! folder: one that is not this node's is an error.
+//! directory: one that is not this node's is an error.
 
 use std::collections::BTreeMap;
 use std::future::Future;
@@ -28,7 +28,7 @@ use crate::node::mailbox::Mailbox;
 use crate::os::clock::{now, wall};
 use crate::os::panics::{catch, catch_async};
 use crate::peers::addresses::{Addresses, Configured};
-use crate::storage::{self, Expected, FolderDisk, Identity, Opened, WalError, Writer};
+use crate::storage::{self, DirectoryDisk, Expected, Identity, Opened, WalError, Writer};
 use crate::transport::{self, Network};
 
 /// The usual [`ServerSettings::verify_every`].
@@ -39,12 +39,12 @@ const SEGMENT_WITH_DATABASE: u64 = 16 << 20;
 
 /// Settings of a node.
 pub struct NodeSettings {
-    /// The data folder, which must have been created before.
-    pub folder: PathBuf,
-    /// The node that the folder must belong to.
+    /// The data directory, which must have been created before.
+    pub directory: PathBuf,
+    /// The node that the directory must belong to.
     pub expected: Expected,
-    /// The folder is an older copy, as the other members know a later start of the node. Then the
-    /// node votes for nobody until it has everything.
+    /// The directory is an older copy, as the other members know a later start of the node. Then
+    /// the node votes for nobody until it has everything.
     pub is_older: bool,
     /// The node's incarnation must be above this one.
     pub above: Boot,
@@ -52,8 +52,8 @@ pub struct NodeSettings {
     pub log: storage::Options,
     /// The connections to other nodes.
     pub network: Network,
-    /// The members that the configuration lists, by name, if they may be others than the folder was
-    /// created with, or have other addresses than the log states. Otherwise empty.
+    /// The members that the configuration lists, by name, if they may be others than the directory
+    /// was created with, or have other addresses than the log states. Otherwise empty.
     pub configured: BTreeMap<String, Configured>,
     /// Configuration of the rules.
     pub config: Config,
@@ -69,14 +69,14 @@ pub struct NodeSettings {
 pub struct Node {
     mailbox: Mailbox,
     identity: Identity,
-    boot: Boot,
+    incarnation: Boot,
     thread: Option<JoinHandle<()>>,
 }
 
 /// Reason why a node did not start.
 #[derive(Debug)]
 pub enum StartError {
-    /// The data folder cannot be opened.
+    /// The data directory cannot be opened.
     Storage(storage::OpenError),
     /// The transport cannot be opened.
     Transport(transport::OpenError),
@@ -115,13 +115,13 @@ impl From<transport::OpenError> for StartError {
 }
 
 impl Node {
-    /// Opens folder and transport and starts the node. Blocks while the log is read. `serve` is
+    /// Opens directory and transport and starts the node. Blocks while the log is read. `serve` is
     /// called on the node's thread, in a `LocalRuntime`, and serves the clients: the future that it
     /// returns runs there beside the server, and should end soon after [`Mailbox::stopping`]
     /// resolves.
     ///
     /// # Errors
-    /// If the folder, the transport or the thread is not available. Then nothing runs.
+    /// If the directory, the transport or the thread is not available. Then nothing runs.
     pub fn start<M, D, F>(settings: NodeSettings, machine: M, serve: D) -> Result<Node, StartError>
     where
         M: StateMachine + 'static,
@@ -154,8 +154,8 @@ impl Node {
             })
             .map_err(StartError::System)?;
         let lost = || StartError::System(io::Error::other("the node's thread has panicked"));
-        let (mailbox, identity, boot) = start.recv().unwrap_or_else(|_| Err(lost()))?;
-        Ok(Node { mailbox, identity, boot, thread: Some(thread) })
+        let (mailbox, identity, incarnation) = start.recv().unwrap_or_else(|_| Err(lost()))?;
+        Ok(Node { mailbox, identity, incarnation, thread: Some(thread) })
     }
 
     /// Returns the queue for requests.
@@ -168,9 +168,9 @@ impl Node {
         &self.identity
     }
 
-    /// Returns this run of the data folder.
-    pub fn boot(&self) -> Boot {
-        self.boot
+    /// Returns this run of the data directory.
+    pub fn incarnation(&self) -> Boot {
+        self.incarnation
     }
 
     /// Returns the node's status after its last turn.
@@ -213,7 +213,7 @@ impl Drop for Node {
 
 type Started = (Mailbox, Identity, Boot);
 
-/// Runs the node's thread from opening the folder to the end.
+/// Runs the node's thread from opening the directory to the end.
 fn open_and_run<M, D, F>(
     mut settings: NodeSettings,
     mut machine: M,
@@ -241,7 +241,7 @@ where
     }
     settings.log.resident = settings.config.pinned_bytes / 2;
     settings.server.resident_bytes = settings.log.resident;
-    let disk = FolderDisk::open(&settings.folder).map_err(StartError::Storage)?;
+    let disk = DirectoryDisk::open(&settings.directory).map_err(StartError::Storage)?;
     let seed = rand::rng().next_u64();
     let opened = storage::open_at(settings.above, disk, &settings.expected, &settings.log, seed)
         .map_err(StartError::Storage)?;
@@ -253,7 +253,7 @@ where
 fn run_opened<M, D, F>(
     (runtime, pulse): (&LocalRuntime, Pulse),
     settings: NodeSettings,
-    opened: Opened<FolderDisk>,
+    opened: Opened<DirectoryDisk>,
     machine: M,
     serve: D,
     on_started: impl FnOnce(Started),
@@ -277,7 +277,7 @@ where
     let snapshot = opened.recovered.snapshot.clone();
     let max_busy = settings.server.max_busy;
     let loaded = load_server(opened, settings.server, settings.config, seed, machine, moment);
-    let LoadedServer { server, mut gate, boot, wal, identity } =
+    let LoadedServer { server, mut gate, incarnation, wal, identity } =
         loaded.map_err(StartError::Storage)?;
     server.check_machine().map_err(|error| StartError::Storage(error.into()))?;
     gate.directory.addresses = Addresses::of(configured);
@@ -311,7 +311,7 @@ where
         mailbox: mailbox.clone(),
         on_leadership,
     });
-    on_started((mailbox.clone(), identity, boot));
+    on_started((mailbox.clone(), identity, incarnation));
     Ok(runtime.block_on(async move {
         let serving = serve(mailbox.clone());
         let serve = tokio::task::spawn_local(async move {

@@ -110,8 +110,8 @@ pub(crate) fn disable_copy_on_write(file: impl AsFd) {
     {
         const UNCOMPRESSED: IFlags = IFlags::from_bits_retain(0x400); // FS_NOCOMP_FL
         let compression = IFlags::COMPRESSED | UNCOMPRESSED;
-        // Files inherit the flags of their folder, and btrfs cannot change directly from one to the
-        // other.
+        // Files inherit the flags of their directory, and btrfs cannot change directly from one to
+        // the other.
         if flags.intersects(compression) {
             let _ = ioctl_setflags(&file, flags.difference(compression));
         }

@@ -1,6 +1,6 @@
 //! Checks incoming frames: only undamaged ones from this cluster, for this node, and from the
-//! sender's newest boot may pass. Must never check the content of a frame, nor whether its sender
-//! is a member: that is up to the rules.
+//! sender's newest incarnation may pass. Must never check the content of a frame, nor whether its
+//! sender is a member: that is up to the rules.
 
 use std::collections::BTreeSet;
 
@@ -23,7 +23,7 @@ pub struct Gate {
     refused: Refused,
     /// Refusals since they were last taken.
     refusals: BTreeSet<Refusal>,
-    /// The sender and boot of the last frame that was dropped for its boot.
+    /// The sender and incarnation of the last frame that was dropped for its incarnation.
     outdated: Option<(NodeId, Boot)>,
 }
 
@@ -46,8 +46,8 @@ pub enum Refusal {
     },
     /// The frame claims to come from this node.
     FromMyself,
-    /// The frame is from an earlier boot of this sender than one that was seen before.
-    OlderBoot(NodeId),
+    /// The frame is from an earlier incarnation of this sender than one that was seen before.
+    OlderIncarnation(NodeId),
     /// The frame's sender is unknown, and no more senders can be remembered.
     TooManySenders,
     /// The frame is undamaged, but the body cannot be decoded. Names the sender.
@@ -68,8 +68,8 @@ pub struct Refused {
     pub other_receiver: u64,
     /// Frames that claim to come from this node.
     pub from_myself: u64,
-    /// Frames from an earlier boot of their sender than one that was seen before.
-    pub older_boot: u64,
+    /// Frames from an earlier incarnation of their sender than one that was seen before.
+    pub older_incarnation: u64,
     /// Frames of unknown senders when no more can be remembered.
     pub too_many_senders: u64,
     /// Undamaged frames whose body cannot be decoded: their sender is newer than this program, or
@@ -86,7 +86,7 @@ impl Refused {
             other_cluster,
             other_receiver,
             from_myself,
-            older_boot,
+            older_incarnation,
             too_many_senders,
             body,
         } = self;
@@ -95,7 +95,7 @@ impl Refused {
             + other_cluster
             + other_receiver
             + from_myself
-            + older_boot
+            + older_incarnation
             + too_many_senders
             + body
     }
@@ -109,7 +109,7 @@ impl Refusal {
             Refusal::OtherCluster(_) => &mut refused.other_cluster,
             Refusal::OtherReceiver { .. } => &mut refused.other_receiver,
             Refusal::FromMyself => &mut refused.from_myself,
-            Refusal::OlderBoot(_) => &mut refused.older_boot,
+            Refusal::OlderIncarnation(_) => &mut refused.older_incarnation,
             Refusal::TooManySenders => &mut refused.too_many_senders,
             Refusal::Body(_) => &mut refused.body,
         }
@@ -129,8 +129,8 @@ impl Gate {
         }
     }
 
-    /// Checks a frame. Returns its sender, the sender's boot and the messages, or `None` if the
-    /// frame was dropped and counted.
+    /// Checks a frame. Returns its sender, the sender's incarnation and the messages, or `None` if
+    /// the frame was dropped and counted.
     pub fn admit(&mut self, frame: &Bytes) -> Option<(NodeId, Boot, Vec<Envelope>)> {
         match self.check(frame) {
             Ok(admitted) => Some(admitted),
@@ -144,19 +144,26 @@ impl Gate {
         }
     }
 
-    /// Returns the event for the server if a frame was dropped for its boot since the last call.
+    /// Returns the event for the server if a frame was dropped for its incarnation since the last
+    /// call.
     pub fn take_outdated(&mut self) -> Option<Event> {
-        self.outdated.take().map(|(from, boot)| Event::Outdated(from, boot))
+        self.outdated.take().map(|(from, incarnation)| Event::Outdated(from, incarnation))
     }
 
     /// Encodes a frame from this node for the gate of `to`.
-    pub fn seal(&self, boot: Boot, to: NodeId, lane: Lane, envelopes: &[Envelope]) -> Vec<u8> {
+    pub fn seal(
+        &self,
+        incarnation: Boot,
+        to: NodeId,
+        lane: Lane,
+        envelopes: &[Envelope],
+    ) -> Vec<u8> {
         let lane = match lane {
             Lane::Control => 0,
             Lane::Log => 1,
             Lane::Bulk => 2,
         };
-        let header = frame::Header { lane, cluster: self.cluster, from: self.own, boot, to };
+        let header = frame::Header { lane, cluster: self.cluster, from: self.own, incarnation, to };
         frame::encode(&header, envelopes)
     }
 
@@ -181,19 +188,20 @@ impl Gate {
         if from == self.own {
             return Err(Refusal::FromMyself);
         }
-        let (frame::Header { from, boot, .. }, _) = frame::open(frame).map_err(shapeless)?;
-        self.remember(from, boot)?;
+        let (frame::Header { from, incarnation, .. }, _) = frame::open(frame).map_err(shapeless)?;
+        self.remember(from, incarnation)?;
         let envelopes = frame::envelopes(frame).map_err(|_| Refusal::Body(from))?;
-        Ok((from, boot, envelopes))
+        Ok((from, incarnation, envelopes))
     }
 
-    /// Remembers the newest boot of a sender, and refuses older ones. Must only see undamaged
-    /// frames: a flipped bit in a boot would lock its sender out for good.
-    fn remember(&mut self, from: NodeId, boot: Boot) -> Result<(), Refusal> {
-        let newest = self.directory.note_boot(from, boot).ok_or(Refusal::TooManySenders)?;
-        if boot < newest {
-            self.outdated = Some((from, boot));
-            return Err(Refusal::OlderBoot(from));
+    /// Remembers the newest incarnation of a sender, and refuses older ones. Must only see
+    /// undamaged frames: a flipped bit in an incarnation would lock its sender out for good.
+    fn remember(&mut self, from: NodeId, incarnation: Boot) -> Result<(), Refusal> {
+        let newest =
+            self.directory.note_incarnation(from, incarnation).ok_or(Refusal::TooManySenders)?;
+        if incarnation < newest {
+            self.outdated = Some((from, incarnation));
+            return Err(Refusal::OlderIncarnation(from));
         }
         Ok(())
     }

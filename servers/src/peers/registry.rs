@@ -1,6 +1,6 @@
-//! What this process knows of other nodes: name, addresses and newest boot. The gate checks frames
-//! against it, the transport is told its addresses, and log lines take its names. Must never decide
-//! who is a member.
+//! What this process knows of other nodes: name, addresses and newest incarnation. The gate checks
+//! frames against it, the transport is told its addresses, and log lines take its names. Must never
+//! decide who is a member.
 
 use std::collections::BTreeMap;
 
@@ -12,7 +12,7 @@ use crate::peers::addresses::Addresses;
 /// limit prevents invented ones from filling the memory.
 const MAX_NODES: usize = 4096;
 
-/// The nodes that the data folder or the log has named, or that have sent a frame.
+/// The nodes that the data directory or the log has named, or that have sent a frame.
 #[derive(Debug, Default)]
 pub struct Directory {
     nodes: BTreeMap<NodeId, Known>,
@@ -22,7 +22,7 @@ pub struct Directory {
 #[derive(Debug, Default)]
 struct Known {
     name: Option<String>,
-    boot: Boot,
+    incarnation: Boot,
 }
 
 impl Directory {
@@ -38,15 +38,15 @@ impl Directory {
         self.addresses.learn(contact)
     }
 
-    /// Notes a boot of a node, and returns its newest one; `None` if there is no room for another
-    /// node.
-    pub fn note_boot(&mut self, id: NodeId, boot: Boot) -> Option<Boot> {
+    /// Notes an incarnation of a node, and returns its newest one; `None` if there is no room for
+    /// another node.
+    pub fn note_incarnation(&mut self, id: NodeId, incarnation: Boot) -> Option<Boot> {
         if self.nodes.len() >= MAX_NODES && !self.nodes.contains_key(&id) {
             return None;
         }
         let known = self.nodes.entry(id).or_default();
-        known.boot = known.boot.max(boot);
-        Some(known.boot)
+        known.incarnation = known.incarnation.max(incarnation);
+        Some(known.incarnation)
     }
 
     /// Returns what people call a node, such as `node 2`.

@@ -5,7 +5,7 @@ use std::fmt;
 use std::path::Path;
 
 use crate::storage::identity::has_hashed_ids;
-use crate::storage::{Disk, FolderDisk, Identity, OpenError, Superblock, WalError};
+use crate::storage::{DirectoryDisk, Disk, Identity, OpenError, Superblock, WalError};
 
 const PREFIX: &str = "raft-application-";
 
@@ -81,7 +81,7 @@ pub fn of(disk: &impl Disk) -> Result<Option<Application>, OpenError> {
 /// Like [`of`], before a directory is opened for writing, which removes unfinished files. Errors are
 /// left to that step.
 pub fn at(path: &Path) -> Option<Application> {
-    of(&FolderDisk::open_read_only(path).ok()?).ok()?
+    of(&DirectoryDisk::open_read_only(path).ok()?).ok()?
 }
 
 /// Durably names the application of a directory. A new one must be named before it has an identity.

@@ -1,5 +1,5 @@
-//! A snapshot as a file of its own, outside of any data folder: a backup. It has the same bytes as
-//! in a node's folder. Only a new cluster may begin with it.
+//! A snapshot as a file of its own, outside of any data directory: a backup. It has the same bytes
+//! as in a node's directory. Only a new cluster may begin with it.
 //!
 //! The backup of an embedded application has a label before those bytes:
 //!

@@ -1,4 +1,4 @@
-//! The errors of a data folder. Each says what happened, where, and what to do. The program maps
+//! The errors of a data directory. Each says what happened, where, and what to do. The program maps
 //! them to exit codes.
 
 use std::fmt;
@@ -12,20 +12,20 @@ use crate::os::panics::Panic;
 use crate::storage::Identity;
 use crate::storage::files::disk::is_no_space;
 
-/// Reason why a data folder or its log cannot be opened. Nothing was changed.
+/// Reason why a data directory or its log cannot be opened. Nothing was changed.
 #[derive(Clone, Debug)]
 pub enum OpenError {
-    /// The folder or its superblock does not exist. A node without them must not join an existing
-    /// cluster under an old name, since it has forgotten its votes and entries (exit 65).
+    /// The directory or its superblock does not exist. A node without them must not join an
+    /// existing cluster under an old name, since it has forgotten its votes and entries (exit 65).
     Empty {
-        /// The folder, or the missing file.
+        /// The directory, or the missing file.
         file: String,
     },
-    /// The folder belongs to another node or cluster (exit 65).
+    /// The directory belongs to another node or cluster (exit 65).
     Foreign {
         /// The superblock's file.
         file: String,
-        /// The node that the folder belongs to.
+        /// The node that the directory belongs to.
         found: Box<Identity>,
         /// The expected cluster.
         cluster: ClusterId,
@@ -50,14 +50,14 @@ pub enum OpenError {
         /// The log's level.
         level: Level,
     },
-    /// Another process has the folder open (exit 73).
+    /// Another process has the directory open (exit 73).
     Locked {
-        /// The folder.
+        /// The directory.
         folder: String,
     },
-    /// The folder or its lock file cannot be created (exit 73).
+    /// The directory or its lock file cannot be created (exit 73).
     CannotCreate {
-        /// The folder or file.
+        /// The directory or file.
         file: String,
         /// The system's error.
         error: Arc<io::Error>,
@@ -113,7 +113,7 @@ impl From<Panic> for WalError {
 
 impl OpenError {
     /// Returns the description of an error in a received file. It leaves out advice, since the data
-    /// folder itself is intact.
+    /// directory itself is intact.
     pub(crate) fn of_received(&self) -> String {
         match self {
             OpenError::Damaged(damage) => damage.to_string(),
@@ -239,8 +239,8 @@ impl fmt::Display for OpenError {
                  changed. Start a newer version, as the other nodes of the cluster run",
                 Level::NEWEST
             ),
-            OpenError::Locked { folder } => {
-                write!(f, "{folder} is in use by another process. Stop that one first")
+            OpenError::Locked { folder: directory } => {
+                write!(f, "{directory} is in use by another process. Stop that one first")
             }
             OpenError::CannotCreate { file, error } => {
                 let advice = match error.kind() {

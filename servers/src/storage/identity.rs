@@ -1,4 +1,4 @@
-//! The node that a data folder belongs to.
+//! The node that a data directory belongs to.
 
 use std::collections::{BTreeMap, BTreeSet};
 
@@ -20,13 +20,13 @@ pub struct Identity {
     pub cluster: ClusterId,
     /// The node's id; one of the members.
     pub node: NodeId,
-    /// The members with their names, when the folder was created.
+    /// The members with their names, when the directory was created.
     pub members: BTreeMap<NodeId, String>,
     /// The node has joined a cluster that was there before. It votes only when its log says so.
     pub joined: bool,
 }
 
-/// The owner that a configuration expects a folder to have.
+/// The owner that a configuration expects a directory to have.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct Expected {
     /// The cluster.
@@ -36,7 +36,7 @@ pub struct Expected {
 }
 
 /// Returns the identity that follows from the members' names alone. Nodes that are started with the
-/// same names find each other by themselves, but an emptied folder cannot be told from a new
+/// same names find each other by themselves, but an emptied directory cannot be told from a new
 /// one.
 ///
 /// # Panics

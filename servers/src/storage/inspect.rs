@@ -1,4 +1,4 @@
-//! Reads the folder of a stopped node, and changes nothing.
+//! Reads the directory of a stopped node, and changes nothing.
 
 use messages::{ClusterId, Entry, LogPosition, Membership, Payload, SnapshotMeta};
 use states::{HardState, Shelf, WallTime};
@@ -11,10 +11,10 @@ use crate::storage::{
     Cut, Damage, Disk, Fetcher, OpenError, Options, Superblock, WalError, is_wrong,
 };
 
-/// The content of a data folder.
+/// The content of a data directory.
 #[derive(Clone, Debug)]
 pub struct Inspection {
-    /// The folder's owner. The log can be read even if the superblock is damaged.
+    /// The directory's owner. The log can be read even if the superblock is damaged.
     pub superblock: Result<Superblock, OpenError>,
     /// Term and vote; if the log is damaged, as they were before the damage.
     pub hard_state: HardState,
@@ -37,7 +37,7 @@ pub struct Inspection {
 impl Inspection {
     /// Returns whether the node's data differed from that of a majority when last compared.
     pub fn is_suspect(&self) -> bool {
-        self.superblock.as_ref().is_ok_and(|superblock| superblock.lineage.is_suspect())
+        self.superblock.as_ref().is_ok_and(|superblock| superblock.known_incarnations.is_suspect())
     }
 
     /// Drops the entries if the snapshot before them is lost, since they cannot be applied then.
@@ -119,8 +119,8 @@ pub enum Verdict {
     Damaged(Damage),
 }
 
-/// Reads a data folder without changing it. Damage is part of the result; an error only means that
-/// the folder could not be read.
+/// Reads a data directory without changing it. Damage is part of the result; an error only means
+/// that the directory could not be read.
 pub fn inspect(disk: &impl Disk) -> Result<Inspection, OpenError> {
     inspect_from(disk, Reach::Newest)
 }
@@ -196,7 +196,7 @@ pub fn cluster_of(disk: &impl Disk) -> Option<ClusterId> {
     clusters.next().filter(|first| clusters.all(|other| other == *first))
 }
 
-/// Returns a reader for the snapshot up to this position in a node's folder.
+/// Returns a reader for the snapshot up to this position in a node's directory.
 ///
 /// # Errors
 /// If the snapshot does not exist or was changed.

@@ -1,27 +1,27 @@
-//! The starts that a data folder knows: those of its own node, and the newest one of each other
-//! node. By them an older copy of a folder is recognized, even if the whole cluster was stopped
-//! meanwhile. Also whether the cluster was founded to reach the newest level by itself, which
-//! level it has reached, and whether the node's data is suspect.
+//! The incarnations that a data directory knows: those of its own node, and the newest one of each
+//! other node. By them an older copy of a directory is recognized, even if the whole cluster was
+//! stopped meanwhile. Also whether the cluster was founded to reach the newest level by itself,
+//! which level it has reached, and whether the node's data is suspect.
 
 use std::collections::BTreeMap;
 
 use messages::{Boot, Introduction, Level, LogIndex, LogPosition, NodeId, Term};
 
-/// Maximum number of the node's own starts that are kept. Another node that has met none of them
-/// since is out of date itself.
+/// Maximum number of the node's own incarnations that are kept. Another node that has met none of
+/// them since is out of date itself.
 const MAX_OWN: usize = 32;
 /// Maximum number of other nodes that are remembered. Those that have been gone for longest are
 /// forgotten first.
 const MAX_OTHERS: usize = 64;
 
-/// The starts that a data folder knows.
+/// The incarnations that a data directory knows.
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
-pub struct Lineage {
-    /// The node's own starts, in order; the present one is the last.
+pub struct KnownIncarnations {
+    /// The node's own incarnations, in order; the present one is the last.
     own: Vec<Boot>,
-    /// What starts before this one have promised is taken for forgotten.
+    /// What incarnations before this one have promised is taken for forgotten.
     forgotten: Boot,
-    others: BTreeMap<NodeId, LastStart>,
+    others: BTreeMap<NodeId, LastIncarnation>,
     /// The log has recorded that its level is to rise. A snapshot does not say that.
     rises: bool,
     is_suspect: bool,
@@ -31,70 +31,71 @@ pub struct Lineage {
 
 /// What is known of another node.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
-pub struct LastStart {
-    /// Its newest start that may have counted.
-    pub boot: Boot,
-    /// The generation of its directory when it introduced that start.
+pub struct LastIncarnation {
+    /// Its newest incarnation that may have counted.
+    pub incarnation: Boot,
+    /// The generation of its directory when it introduced that incarnation.
     pub generation: LogIndex,
     /// Its log reached at least up to here, and all of that was committed.
     pub kept: LogPosition,
 }
 
-impl LastStart {
+impl LastIncarnation {
     fn recency(&self) -> (LogPosition, Boot) {
-        (self.kept, self.boot)
+        (self.kept, self.incarnation)
     }
 }
 
-impl Lineage {
-    /// Returns what the node tells others of its starts; `None` if it does not know any.
+impl KnownIncarnations {
+    /// Returns what the node tells others of its incarnations; `None` if it does not know any.
     pub fn introduction(&self) -> Option<Introduction> {
         let (starts, forgotten) = (self.own.clone(), self.forgotten);
         (!starts.is_empty()).then_some(Introduction { starts, forgotten, generation: LogIndex(0) })
     }
 
-    /// Returns the present start of the node; zero if none is known.
+    /// Returns the present incarnation of the node; zero if none is known.
     pub(in crate::storage) fn present(&self) -> Boot {
         self.own.last().copied().unwrap_or_default()
     }
 
-    /// Adds the present start of the node.
-    pub fn add(&mut self, boot: Boot) {
-        self.own.push(boot);
+    /// Adds the present incarnation of the node.
+    pub fn add(&mut self, incarnation: Boot) {
+        self.own.push(incarnation);
         if self.own.len() > MAX_OWN {
             self.own.remove(0);
             self.forgotten = self.forgotten.max(self.own[0]);
         }
     }
 
-    /// Takes for forgotten what earlier starts than the present one have promised. Returns whether
-    /// that is news.
+    /// Takes for forgotten what earlier incarnations than the present one have promised. Returns
+    /// whether that is news.
     pub fn forget(&mut self) -> bool {
         let present = self.present();
         std::mem::replace(&mut self.forgotten, present) != present
     }
 
-    /// Returns whether the present start takes for forgotten what earlier ones have promised.
+    /// Returns whether the present incarnation takes for forgotten what earlier ones have promised.
     pub fn is_forgetful(&self) -> bool {
         self.own.last() == Some(&self.forgotten)
     }
 
-    /// Returns a start of another node that the folder of that node has lost; `None` if it has lost
-    /// none, as far as is known here.
+    /// Returns an incarnation of another node that the directory of that node has lost; `None` if
+    /// it has lost none, as far as is known here.
     pub fn missing(&self, node: NodeId, introduction: &Introduction) -> Option<Boot> {
-        let LastStart { boot: newest, generation, .. } = *self.others.get(&node)?;
+        let LastIncarnation { incarnation: newest, generation, .. } = *self.others.get(&node)?;
         let is_known = introduction.starts.contains(&newest)
             || newest < introduction.forgotten
             || generation < introduction.generation;
         (!is_known).then_some(newest)
     }
 
-    /// Returns whether a start of another node may count, and so replaces the one that is known. With
-    /// fences, that of a recovering or replaced directory cannot before it has a new generation.
-    pub fn may_count(&self, node: NodeId, boot: Boot, told: &Introduction) -> bool {
+    /// Returns whether an incarnation of another node may count, and so replaces the one that is
+    /// known. With fences, that of a recovering or replaced directory cannot before it has a new
+    /// generation.
+    pub fn may_count(&self, node: NodeId, incarnation: Boot, told: &Introduction) -> bool {
         self.others.get(&node).filter(|_| self.has_fences()).is_none_or(|last| {
             told.generation > last.generation
-                || (told.generation == last.generation && told.forgotten != boot)
+                || (told.generation == last.generation && told.forgotten != incarnation)
         })
     }
 
@@ -103,15 +104,15 @@ impl Lineage {
     }
 
     /// Returns what is known of another node.
-    pub fn of(&self, node: NodeId) -> LastStart {
+    pub fn of(&self, node: NodeId) -> LastIncarnation {
         self.others.get(&node).copied().unwrap_or_default()
     }
 
-    /// Remembers the present start of another node. Returns whether that is news.
-    pub fn remember(&mut self, node: NodeId, boot: Boot, generation: LogIndex) -> bool {
+    /// Remembers the present incarnation of another node. Returns whether that is news.
+    pub fn remember(&mut self, node: NodeId, incarnation: Boot, generation: LogIndex) -> bool {
         let last = self.others.entry(node).or_default();
-        let is_news = (last.boot, last.generation) != (boot, generation);
-        (last.boot, last.generation) = (boot, generation);
+        let is_news = (last.incarnation, last.generation) != (incarnation, generation);
+        (last.incarnation, last.generation) = (incarnation, generation);
         if self.others.len() > MAX_OTHERS {
             let oldest = self
                 .others
@@ -123,7 +124,7 @@ impl Lineage {
         is_news
     }
 
-    /// Remembers how far the log of another node reaches, if a start of it is known. Returns
+    /// Remembers how far the log of another node reaches, if an incarnation of it is known. Returns
     /// whether that is news.
     pub fn note_kept(&mut self, node: NodeId, kept: LogPosition) -> bool {
         let last = self.others.get_mut(&node).filter(|last| last.kept < kept);
@@ -168,46 +169,48 @@ impl Lineage {
     }
 
     /// Returns whether both agree in all that must survive the loss of a slot.
-    pub(in crate::storage) fn has_promises_of(&self, other: &Lineage) -> bool {
-        let start = |(node, last): (&NodeId, &LastStart)| (*node, last.boot);
+    pub(in crate::storage) fn has_promises_of(&self, other: &KnownIncarnations) -> bool {
+        let start = |(node, last): (&NodeId, &LastIncarnation)| (*node, last.incarnation);
         self.introduction() == other.introduction()
             && self.is_suspect == other.is_suspect
             && self.others.iter().map(start).eq(other.others.iter().map(start))
     }
 
-    /// Encodes as much as fits into `room` numbers: all own starts or nothing, and the newest
-    /// starts of others.
+    /// Encodes as much as fits into `room` numbers: all own incarnations or nothing, and the newest
+    /// incarnations of others.
     pub(in crate::storage) fn encode(&self, room: usize) -> Vec<u64> {
         let Some(room) = room.checked_sub(MAX_OWN + 6) else { return Vec::new() };
         let mut words = vec![self.forgotten.0, self.own.len() as u64];
-        words.extend(self.own.iter().map(|boot| boot.0));
+        words.extend(self.own.iter().map(|incarnation| incarnation.0));
         let mut others: Vec<_> = self.others.iter().collect();
         others.sort_by_key(|(_, last)| std::cmp::Reverse(last.recency()));
         others.truncate(room / 5);
         words.push(others.len() as u64);
-        for (node, LastStart { boot, kept, .. }) in &others {
-            words.extend([node.0, boot.0, kept.term.0, kept.index.0]);
+        for (node, LastIncarnation { incarnation, kept, .. }) in &others {
+            words.extend([node.0, incarnation.0, kept.term.0, kept.index.0]);
         }
         words.extend([self.rises.into(), self.is_suspect.into(), self.level]);
         words.extend(others.iter().map(|(_, last)| last.generation.0));
         words
     }
 
-    /// Decodes what [`Lineage::encode`] has encoded. Folders of older programs have zeros there.
-    pub(in crate::storage) fn decode(mut words: impl Iterator<Item = u64>) -> Lineage {
+    /// Decodes what [`KnownIncarnations::encode`] has encoded. Directories of older programs have
+    /// zeros there.
+    pub(in crate::storage) fn decode(mut words: impl Iterator<Item = u64>) -> KnownIncarnations {
         let mut next = || words.next().unwrap_or(0);
         let forgotten = Boot(next());
         let own = (0..next().min(MAX_OWN as u64)).map(|_| Boot(next())).collect();
         let others = (0..next().min(MAX_OTHERS as u64)).map(|_| {
-            let (node, boot) = (NodeId(next()), Boot(next()));
+            let (node, incarnation) = (NodeId(next()), Boot(next()));
             let kept = LogPosition { term: Term(next()), index: LogIndex(next()) };
-            (node, boot, kept)
+            (node, incarnation, kept)
         });
         let others = Vec::from_iter(others);
         let (rises, is_suspect, level) = (next() == 1, next() == 1, next());
-        let complete =
-            |(node, boot, kept)| (node, LastStart { boot, generation: LogIndex(next()), kept });
+        let complete = |(node, incarnation, kept)| {
+            (node, LastIncarnation { incarnation, generation: LogIndex(next()), kept })
+        };
         let others = others.into_iter().map(complete).collect();
-        Lineage { own, forgotten, others, rises, is_suspect, level }
+        KnownIncarnations { own, forgotten, others, rises, is_suspect, level }
     }
 }

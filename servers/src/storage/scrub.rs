@@ -17,7 +17,7 @@ use crate::storage::{Damage, Disk, OpenError, WalError, superblock};
 /// Longer than any file.
 const WHOLE_FILE: u64 = 1 << 60;
 
-/// The damage that was found in a folder.
+/// The damage that was found in a directory.
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
 pub struct Found {
     /// The snapshots that are damaged or missing.
@@ -26,7 +26,7 @@ pub struct Found {
     pub log: Option<Damage>,
 }
 
-/// A reader of a running node's folder. `P` pauses, and returns whether to go on.
+/// A reader of a running node's directory. `P` pauses, and returns whether to go on.
 pub struct Rereader<D, P> {
     pub(super) disk: D,
     pub(super) cluster: ClusterId,

@@ -91,7 +91,8 @@ impl Taken {
     }
 }
 
-/// The snapshots that are being written in a folder: one that is taken, and one that is received.
+/// The snapshots that are being written in a directory: one that is taken, and one that is
+/// received.
 pub struct SnapshotFiles<D> {
     disk: D,
     cluster: ClusterId,
@@ -159,8 +160,8 @@ impl Draft {
 }
 
 impl<D: Disk> SnapshotFiles<D> {
-    /// Creates the access to the snapshots of an open folder. Unfinished files of earlier runs must
-    /// have been removed.
+    /// Creates the access to the snapshots of an open directory. Unfinished files of earlier runs
+    /// must have been removed.
     pub fn new(disk: D, cluster: ClusterId) -> SnapshotFiles<D> {
         let (held, manifest, fetcher) = Default::default();
         SnapshotFiles {
@@ -181,7 +182,7 @@ impl<D: Disk> SnapshotFiles<D> {
         SnapshotFiles { manifest, retention, ..self }
     }
 
-    /// Returns a reader of the whole folder, for any thread. It calls `pause` between two reads,
+    /// Returns a reader of the whole directory, for any thread. It calls `pause` between two reads,
     /// and gives up if that returns false.
     pub fn rereader<P>(&self, pause: P) -> Rereader<D, P> {
         let (cluster, manifest) = (self.cluster, self.manifest.clone());
@@ -193,7 +194,7 @@ impl<D: Disk> SnapshotFiles<D> {
         self.fetcher.fetch(&self.disk, piece)
     }
 
-    /// Notes in the folder that its data is wrong, unless the disk has no room even for that.
+    /// Notes in the directory that its data is wrong, unless the disk has no room even for that.
     ///
     /// # Errors
     /// If the disk fails.

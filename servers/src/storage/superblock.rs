@@ -1,7 +1,7 @@
-//! The superblock: the folder's owner, the starts that it knows, and how far the log was synced. It
-//! has two slots with checksums and the same starts. They are written one after the other, so that
-//! one of them is always whole, and one may be lost later. Must never be written before the log is
-//! known to belong to this node.
+//! The superblock: the directory's owner, the starts that it knows, and how far the log was synced.
+//! It has two slots with checksums and the same starts. They are written one after the other, so
+//! that one of them is always whole, and one may be lost later. Must never be written before the
+//! log is known to belong to this node.
 
 use std::collections::BTreeMap;
 use std::fmt;
@@ -10,23 +10,26 @@ use crc32c::crc32c;
 use messages::{Boot, ClusterId, Level, Membership, NodeId};
 
 use crate::storage::format::record::{get_u32, get_u64, put_u32};
-use crate::storage::{Damage, Disk, Expected, Identity, Lineage, OpenError, Owner, WalError};
+use crate::storage::{
+    Damage, Disk, Expected, Identity, KnownIncarnations, OpenError, Owner, WalError,
+};
 
 /// The content of a superblock.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct Superblock {
-    /// The folder's owner.
+    /// The directory's owner.
     pub identity: Identity,
     /// The level at which the cluster's first leader begins the log.
     pub first_level: Level,
-    /// The newest boot; `began` before the first.
-    pub boot: Boot,
-    /// The boot from which on the starts are counted. Zero in a folder that was created together
-    /// with the cluster, or in order to join one. Otherwise the folder was empty when the node
-    /// started: the node may have been a member before, under earlier boots, and have forgotten it.
+    /// The newest incarnation; `began` before the first.
+    pub incarnation: Boot,
+    /// The incarnation from which on the starts are counted. Zero in a directory that was created
+    /// together with the cluster, or in order to join one. Otherwise the directory was empty when
+    /// the node started: the node may have been a member before, under earlier incarnations, and
+    /// have forgotten it.
     pub began: Boot,
-    /// The starts that the folder knows. Empty in one that only older programs have used.
-    pub lineage: Lineage,
+    /// The starts that the directory knows. Empty in one that only older programs have used.
+    pub known_incarnations: KnownIncarnations,
     /// Offset in the log up to which a sync has returned; a shorter log is damaged. Unlike an index,
     /// it never falls. Older programs write zero.
     pub synced: u64,
@@ -46,7 +49,7 @@ const VERSION: u32 = 2;
 /// Version for a node that has joined. Older programs would take it for a first member.
 const VERSION_JOINED: u32 = 3;
 /// Size of the fields before the members, in bytes: magic, CRC32C, version, number of members,
-/// generation, cluster, node, boot.
+/// generation, cluster, node, incarnation.
 const FIXED: usize = 48;
 
 impl Identity {
@@ -92,7 +95,7 @@ impl fmt::Display for Identity {
 }
 
 impl Superblock {
-    /// Creates the superblock of a new folder. It is durable when this returns.
+    /// Creates the superblock of a new directory. It is durable when this returns.
     ///
     /// # Panics
     /// If the members' names have thousands of bytes and do not fit, or if the node is no member.
@@ -103,12 +106,19 @@ impl Superblock {
         began: Boot,
     ) -> Result<(), OpenError> {
         assert!(identity.members.contains_key(&identity.node), "a node is among its members");
-        let boot = began;
+        let incarnation = began;
         let mut bytes = Vec::with_capacity(2 * SLOT);
         for generation in 0..2 {
-            let (identity, lineage) = (identity.clone(), Lineage::default());
-            let superblock =
-                Superblock { identity, first_level, boot, began, lineage, synced: 0, generation };
+            let (identity, known_incarnations) = (identity.clone(), KnownIncarnations::default());
+            let superblock = Superblock {
+                identity,
+                first_level,
+                incarnation,
+                began,
+                known_incarnations,
+                synced: 0,
+                generation,
+            };
             bytes.extend_from_slice(&superblock.encode());
         }
         // The file is renamed last, so a superblock that exists is complete.
@@ -120,7 +130,7 @@ impl Superblock {
             .map_err(|error| WalError::new(disk.describe(FILE), "create", error).into())
     }
 
-    /// Reads a folder's superblock.
+    /// Reads a directory's superblock.
     pub fn read(disk: &impl Disk) -> Result<Superblock, OpenError> {
         let file = disk.describe(FILE);
         let names = disk.list().map_err(|error| WalError::new(disk.describe(""), "list", error))?;
@@ -151,7 +161,7 @@ impl Superblock {
         newest.ok_or_else(|| Damage { file, offset: 0, what }.into())
     }
 
-    /// Fails if the folder does not belong to the node that the configuration expects.
+    /// Fails if the directory does not belong to the node that the configuration expects.
     pub fn check(&self, disk: &impl Disk, expected: &Expected) -> Result<(), OpenError> {
         let identity = &self.identity;
         if identity.cluster == expected.cluster && identity.name() == expected.name {
@@ -165,20 +175,22 @@ impl Superblock {
         })
     }
 
-    /// Counts a start. The boot of the result was never used before and is durable in both slots,
-    /// so that it is known even if one of them is lost later. Its counter is above the directory's
-    /// own and above that of `present`: the others refuse boots below the newest they know.
-    pub fn next_boot(
+    /// Counts a start. The incarnation of the result was never used before and is durable in both
+    /// slots, so that it is known even if one of them is lost later. Its counter is above the
+    /// directory's own and above that of `present`: the others refuse incarnations below the newest
+    /// they know.
+    pub fn next_incarnation(
         &self,
         disk: &mut impl Disk,
         present: Boot,
         random: u32,
     ) -> Result<Superblock, OpenError> {
-        let floor = self.boot.max(present);
+        let floor = self.incarnation.max(present);
         // If an absurd clock has exhausted the counter, the lower half rises, above the mark.
-        let boot = floor.next(random).max(Boot(floor.0.saturating_add(2))).marked(self.began);
-        let mut next = Superblock { boot, ..self.clone() };
-        next.lineage.add(boot);
+        let incarnation =
+            floor.next(random).max(Boot(floor.0.saturating_add(2))).marked(self.began);
+        let mut next = Superblock { incarnation, ..self.clone() };
+        next.known_incarnations.add(incarnation);
         self.write_again(disk)?;
         next.write(disk, 2)?;
         // Long names may leave no room for the starts. The others must then hear of none, since the
@@ -186,20 +198,24 @@ impl Superblock {
         Superblock::read(disk)
     }
 
-    /// Durably replaces the lineage and the synced offset. The boot follows if the node has counted
-    /// on while it ran.
+    /// Durably replaces the known incarnations and the synced offset. The incarnation follows if
+    /// the node has counted on while it ran.
     pub(in crate::storage) fn update(
         &mut self,
         disk: &mut impl Disk,
-        lineage: Lineage,
+        known_incarnations: KnownIncarnations,
         synced: u64,
         is_idle: bool,
     ) -> Result<(), WalError> {
         // Nobody was promised that the ends of logs are remembered, so entries wait for one slot
         // only. The next update follows soon.
-        let slots = if lineage.has_promises_of(&self.lineage) && !is_idle { 1 } else { 2 };
-        self.boot = self.boot.max(lineage.present());
-        (self.lineage, self.synced) = (lineage, synced);
+        let slots = if known_incarnations.has_promises_of(&self.known_incarnations) && !is_idle {
+            1
+        } else {
+            2
+        };
+        self.incarnation = self.incarnation.max(known_incarnations.present());
+        (self.known_incarnations, self.synced) = (known_incarnations, synced);
         self.write(disk, slots)
     }
 
@@ -255,7 +271,7 @@ impl Superblock {
         };
         bytes.extend_from_slice(&version.to_le_bytes());
         bytes.extend_from_slice(&(identity.members.len() as u32).to_le_bytes());
-        for number in [self.generation, identity.cluster.0, identity.node.0, self.boot.0] {
+        for number in [self.generation, identity.cluster.0, identity.node.0, self.incarnation.0] {
             bytes.extend_from_slice(&number.to_le_bytes());
         }
         for (id, name) in &identity.members {
@@ -269,7 +285,8 @@ impl Superblock {
         // Older programs do not look at what follows.
         bytes.extend_from_slice(&self.began.0.to_le_bytes());
         assert!(bytes.len() <= SLOT, "the members' names fit into a superblock");
-        let mut words = self.lineage.encode(((SLOT - bytes.len()) / 8).saturating_sub(1));
+        let mut words =
+            self.known_incarnations.encode(((SLOT - bytes.len()) / 8).saturating_sub(1));
         if !words.is_empty() {
             words.push(self.synced);
         }
@@ -298,13 +315,21 @@ impl Superblock {
             _ => Level(rest.next().ok_or(SlotFault::Changed)?),
         };
         let began = Boot(rest.next().unwrap_or(0));
-        let lineage = Lineage::decode(&mut rest);
+        let known_incarnations = KnownIncarnations::decode(&mut rest);
         let synced = rest.next().unwrap_or(0);
         let (cluster, node) = (ClusterId(get_u64(bytes, 24)), NodeId(get_u64(bytes, 32)));
         let joined = version == VERSION_JOINED;
         let identity = Identity { cluster, node, members, joined };
-        let (generation, boot) = (get_u64(bytes, 16), Boot(get_u64(bytes, 40)));
-        Ok(Superblock { identity, first_level, boot, began, lineage, synced, generation })
+        let (generation, incarnation) = (get_u64(bytes, 16), Boot(get_u64(bytes, 40)));
+        Ok(Superblock {
+            identity,
+            first_level,
+            incarnation,
+            began,
+            known_incarnations,
+            synced,
+            generation,
+        })
     }
 }
 

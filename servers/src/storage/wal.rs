@@ -87,8 +87,8 @@ const GROWTH: u64 = 2;
 const STAGED: usize = 4 << 20;
 
 impl<D: Disk> Wal<D> {
-    /// Creates an empty log in a folder without one. It is durable when this returns. `seed` must
-    /// be random, and different at each call.
+    /// Creates an empty log in a directory without one. It is durable when this returns. `seed`
+    /// must be random, and different at each call.
     pub fn create(
         disk: &mut D,
         owner: Owner,
@@ -221,7 +221,7 @@ impl<D: Disk> Wal<D> {
         snapshot::Reader::open(&self.disk, &snapshot::name(position), self.owner.cluster)
     }
 
-    /// Returns a [`SnapshotFiles`] for this folder's snapshots.
+    /// Returns a [`SnapshotFiles`] for this directory's snapshots.
     pub fn snapshot_files(&self) -> SnapshotFiles<D> {
         SnapshotFiles::new(self.disk.another(), self.owner.cluster)
             .beside(self.manifest.clone(), self.options)

@@ -16,7 +16,7 @@ use crate::histogram::Histogram;
 use crate::os::clock::now;
 use crate::os::panics::try_catch;
 use crate::storage::snapshot_files::{InPlace, Whole};
-use crate::storage::{Disk, Lineage, Wal, WalError};
+use crate::storage::{Disk, KnownIncarnations, Wal, WalError};
 use crate::transport::Lane;
 
 /// The work of one turn for the disk.
@@ -26,9 +26,9 @@ pub struct Job {
     pub keep: Option<Whole>,
     /// Data that must become durable.
     pub write: Option<Write>,
-    /// The starts that the folder is to know, once the write and all earlier ones are durable. The
-    /// synced offset of the log is recorded with them.
-    pub lineage: Option<Lineage>,
+    /// The starts that the directory is to know, once the write and all earlier ones are durable.
+    /// The synced offset of the log is recorded with them.
+    pub known_incarnations: Option<KnownIncarnations>,
     /// Messages that may leave when all of this and all earlier jobs are durable.
     pub promises: Vec<(NodeId, Lane, Vec<Envelope>)>,
 }
@@ -68,8 +68,9 @@ pub struct GroupCommit<D: Disk> {
     wal: Wal<D>,
     /// Results that the next sync releases.
     staged: Done,
-    /// The newest staged lineage. Only that is written, or a slow disk would never catch up.
-    lineage: Option<Lineage>,
+    /// The known incarnations that were staged last. Only those are written, or a slow disk would
+    /// never catch up.
+    known_incarnations: Option<KnownIncarnations>,
     /// Disk space that was last reported.
     space: Space,
     /// A job is waiting for disk space. No later job may be tried before it.
@@ -82,7 +83,7 @@ impl<D: Disk> GroupCommit<D> {
         GroupCommit {
             wal,
             staged: Done::default(),
-            lineage: None,
+            known_incarnations: None,
             space: Space::Enough,
             stalled: false,
         }
@@ -103,27 +104,30 @@ impl<D: Disk> GroupCommit<D> {
             staged?;
             self.staged.written = Some(write.id);
         }
-        self.lineage = job.lineage.or(self.lineage.take());
+        self.known_incarnations = job.known_incarnations.or(self.known_incarnations.take());
         self.staged.promises.extend(job.promises);
         Ok(None)
     }
 
     /// Writes everything that was staged.
     pub fn write(&mut self) -> Result<(), WalError> {
-        let Some(lineage) = self.lineage.take() else { return self.wal.write() };
-        self.record(Some(lineage))
+        let Some(known_incarnations) = self.known_incarnations.take() else {
+            return self.wal.write();
+        };
+        self.record(Some(known_incarnations))
     }
 
     /// Syncs the log, and then records its end in the superblock. In the other order, a power cut
     /// would look like damage.
-    fn record(&mut self, lineage: Option<Lineage>) -> Result<(), WalError> {
+    fn record(&mut self, known_incarnations: Option<KnownIncarnations>) -> Result<(), WalError> {
         self.wal.sync()?;
         let Some(mut superblock) = self.wal.manifest.lock().superblock.clone() else {
             return Ok(());
         };
-        let lineage = lineage.unwrap_or_else(|| superblock.lineage.clone());
+        let known_incarnations =
+            known_incarnations.unwrap_or_else(|| superblock.known_incarnations.clone());
         let (synced, is_idle) = (self.wal.synced(), self.wal.is_idle());
-        superblock.update(self.wal.disk(), lineage, synced, is_idle)?;
+        superblock.update(self.wal.disk(), known_incarnations, synced, is_idle)?;
         self.wal.manifest.lock().superblock = Some(superblock);
         Ok(())
     }
@@ -165,7 +169,7 @@ impl<D: Disk> GroupCommit<D> {
 pub const IDLE: Duration = Duration::from_millis(50);
 
 /// Interval at which the writer looks for disk space while it waits for some.
-const LOOK: Duration = Duration::from_millis(200);
+const POLL_INTERVAL: Duration = Duration::from_millis(200);
 
 /// A handle to the writer thread, for the node's thread.
 #[derive(Debug)]
@@ -371,7 +375,8 @@ impl<W: Fn()> Side<W> {
     }
 
     /// Sleeps until there is work, but at most [`IDLE`] if the last batch is not proven, and at
-    /// most [`LOOK`] while the log waits for disk space. Returns whether that time has passed.
+    /// most [`POLL_INTERVAL`] while the log waits for disk space. Returns whether that time has
+    /// passed.
     fn wait<'a>(
         &self,
         queues: MutexGuard<'a, Queues>,
@@ -380,7 +385,7 @@ impl<W: Fn()> Side<W> {
         let work = &self.shared.work;
         let most = match waits {
             Waits { marked: false, .. } => IDLE,
-            Waits { room: true, .. } => LOOK,
+            Waits { room: true, .. } => POLL_INTERVAL,
             Waits { .. } => {
                 let woken = work.wait(queues).unwrap_or_else(PoisonError::into_inner);
                 return (woken, false);

@@ -63,7 +63,7 @@ use self::preamble::Preamble;
 use self::protocol::Protocol;
 use self::security::Security;
 use super::{
-    Change, Counts, Lane, MAX_FRAME, Network, OpenError, Record, Sent, Transport, Trouble,
+    Change, Counts, Lane, LinkFailure, MAX_FRAME, Network, OpenError, Record, Sent, Transport,
 };
 use crate::net::listen::{Claimed, Listeners};
 use crate::net::names;
@@ -273,8 +273,8 @@ impl<P: Protocol> Transport for Lanes<P> {
         self.security.learn_name(peer, name);
     }
 
-    fn trouble(&self, peer: NodeId) -> Option<Trouble> {
-        self.links.get(&(Lane::Control, peer))?.trouble().cloned()
+    fn link_failure(&self, peer: NodeId) -> Option<LinkFailure> {
+        self.links.get(&(Lane::Control, peer))?.failure().cloned()
     }
 
     fn counts(&self) -> Counts {

@@ -10,13 +10,13 @@
 //! - Memory is bounded, whatever a peer does.
 
 mod changes;
+mod failure;
 pub mod lanes;
 #[cfg(feature = "libzmq")]
 pub mod libzmq;
 pub mod memory;
 mod network;
 pub mod tcp;
-mod trouble;
 #[cfg(feature = "zeromq")]
 pub mod zeromq;
 
@@ -31,8 +31,8 @@ use messages::NodeId;
 pub use messages::frame::MAX_FRAME;
 
 use self::changes::Changes;
+pub use self::failure::LinkFailure;
 pub use self::network::Network;
-pub use self::trouble::Trouble;
 use crate::net::ephemeral_ports;
 
 /// The connection to a peer that carries a frame. Separate ones keep heartbeats from waiting behind
@@ -118,7 +118,7 @@ pub trait Transport: Send {
 
     /// Returns the reason why this peer cannot be reached. Returns `None` if it can be, before the
     /// first attempt to reach it has failed, or if the transport does not know.
-    fn trouble(&self, peer: NodeId) -> Option<Trouble> {
+    fn link_failure(&self, peer: NodeId) -> Option<LinkFailure> {
         let _ = peer;
         None
     }

@@ -18,7 +18,7 @@ use super::progress::Progress;
 use crate::{Config, Decision, Micros, Replica, Time, WallTime, quorum};
 
 /// Time after which a round for reads also asks the followers that it left out.
-const PATIENCE: Micros = Micros(2_000);
+const TIMEOUT: Micros = Micros(2_000);
 
 /// The rounds sent, and the newest one that a quorum echoed.
 #[derive(Clone, Debug, PartialEq, Eq, Hash)]
@@ -95,7 +95,7 @@ impl Rounds {
             self.next_heartbeat = now + replica.config.heartbeat;
         }
         if for_reads && !is_due && !widens && make_quorum(replica, &self.fastest) {
-            self.ask_all_at.get_or_insert(now + PATIENCE); // later rounds must not put it off
+            self.ask_all_at.get_or_insert(now + TIMEOUT); // later rounds must not put it off
             return self.fastest.clone();
         }
         if for_reads || is_due || widens {
@@ -131,7 +131,7 @@ impl Rounds {
         while let Some((_, at)) = self.sent.pop_front_if(|(sent, _)| *sent <= round) {
             self.quorum_at = at;
         }
-        let oldest = self.sent.front().map(|(_, sent)| *sent + PATIENCE);
+        let oldest = self.sent.front().map(|(_, sent)| *sent + TIMEOUT);
         self.ask_all_at = self.ask_all_at.zip(oldest).map(|(at, oldest)| at.max(oldest));
     }
 }

@@ -14,7 +14,7 @@ use crate::{Answer, Decision, Micros, Replica, Time, quorum};
 
 /// Number of election timeouts in which both majorities must commit a change. Meanwhile, nothing
 /// else is committed either.
-const PATIENCE: u64 = 2;
+const TIMEOUT: u64 = 2;
 /// Number of election timeouts after a change was taken back before learners are promoted again.
 const REST: u64 = 20;
 /// Number of election timeouts for which a former member gets the log, so that it knows that it is
@@ -96,7 +96,7 @@ impl Leader {
         let answer = self.append_members(replica, members.towards(next_voters));
         if let Answer::Appended(position) = answer {
             replica.decide(Decision::ChangesVoters(position.index));
-            let until = after(replica, PATIENCE);
+            let until = after(replica, TIMEOUT);
             self.changes.open = Some(Box::new(Joint { index: position.index, until, before }));
         }
         answer

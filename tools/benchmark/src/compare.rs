@@ -10,8 +10,8 @@ use console::exit::{self, Failure};
 use console::{print, signals};
 use serde::Serialize;
 
+use crate::directory::Place;
 use crate::fill;
-use crate::folder::Place;
 use crate::growth::{Case, PLAIN, drawn};
 use crate::hosted::{self, Hosted, Server};
 use crate::machine::Processes;
@@ -70,8 +70,8 @@ pub fn compare(options: Compare) -> anyhow::Result<()> {
         options.output.print(|| text(&rows), &rows)?;
     }
     measured?;
-    if let Some(folder) = &options.plots {
-        draw(&options, &place, folder)?;
+    if let Some(directory) = &options.plots {
+        draw(&options, &place, directory)?;
     }
     if rows.iter().filter_map(|row| row.verdict).any(|verdict| verdict.theirs.is_none()) {
         let text = "redis-server is not installed, so there is nothing to compare with; this \
@@ -211,8 +211,9 @@ fn text(rows: &[Row]) -> String {
 
 /// Plots throughput and p99 over the number of clients, and over the number of requests in flight.
 /// Each plot has new servers.
-fn draw(options: &Compare, place: &Place, folder: &Path) -> anyhow::Result<()> {
-    fs::create_dir_all(folder).with_context(|| format!("cannot create {}", folder.display()))?;
+fn draw(options: &Compare, place: &Place, directory: &Path) -> anyhow::Result<()> {
+    fs::create_dir_all(directory)
+        .with_context(|| format!("cannot create {}", directory.display()))?;
     let clients: fn(usize) -> Load = |clients| Load { clients, ..Load::default() };
     let pipeline: fn(usize) -> Load = |pipeline| Load { pipeline, ..Load::default() };
     for (file, cause, most, load) in [
@@ -239,7 +240,7 @@ fn draw(options: &Compare, place: &Place, folder: &Path) -> anyhow::Result<()> {
             drawn("SET, operations a second", &[("rate", "")], 1.0),
             drawn("SET, p99 in ms", &[("p99", "")], 1e-3),
         ];
-        let path = folder.join(file);
+        let path = directory.join(file);
         series.draw(&Case { cause, panels, ..PLAIN }, &path)?;
         let noisy = match series.points.iter().filter(|point| point.is_noisy()).count() {
             0 => String::new(),

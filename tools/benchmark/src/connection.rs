@@ -45,10 +45,10 @@ impl Connection {
         address: SocketAddr,
         pipeline: usize,
         requests: &Requests,
-        patience: Duration,
+        timeout: Duration,
     ) -> io::Result<Connection> {
-        let session = requests.in_sessions.then(|| Session::open(address, patience)).transpose()?;
-        let stream = Client::socket(address, patience)?;
+        let session = requests.in_sessions.then(|| Session::open(address, timeout)).transpose()?;
+        let stream = Client::socket(address, timeout)?;
         stream.socket().set_nonblocking(true)?;
         Ok(Connection {
             stream: mio::net::TcpStream::from_std(stream.socket().try_clone()?),

@@ -11,7 +11,7 @@ use console::signals;
 use rustix::process::Signal;
 use serde_json::json;
 
-use crate::folder::Place;
+use crate::directory::Place;
 use crate::generator::Generator;
 use crate::hosted::{self, Hosted, Server};
 use crate::options::{Failover, Fault, Load};
@@ -19,7 +19,7 @@ use crate::report::{in_micros, took};
 use crate::requests::MOST_KEYS;
 
 /// Time without an acknowledged write after which a cluster counts as dead.
-const PATIENCE: Duration = Duration::from_secs(30);
+const TIMEOUT: Duration = Duration::from_secs(30);
 /// Bounds between the ranges of the histogram, in milliseconds.
 const BOUNDS: [u64; 12] = [5, 10, 20, 30, 50, 100, 200, 300, 500, 1_000, 2_000, 5_000];
 /// Maximum length of a bar in the histogram, in characters.
@@ -129,9 +129,9 @@ fn once(
         Fault::Pause => cluster.node(leader).pause(),
         Fault::Stop => cluster.node(leader).signal(Signal::TERM).map(drop),
     };
-    let (first, findings) = generator.through(strike, PATIENCE)?;
+    let (first, findings) = generator.through(strike, TIMEOUT)?;
     let first = first.ok_or_else(|| {
-        let text = format!("no write was acknowledged within {} s of it", PATIENCE.as_secs());
+        let text = format!("no write was acknowledged within {} s of it", TIMEOUT.as_secs());
         Failure::new(exit::UNAVAILABLE, text)
     })?;
     for (word, count) in findings.errors.into_iter().chain(findings.lost) {

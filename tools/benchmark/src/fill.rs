@@ -13,7 +13,7 @@ use crate::requests::{key, value};
 /// Approximate size of a batch, in bytes, unless a single command is larger.
 const BATCH: usize = 256 << 10;
 /// Time limit for a reply. No disk takes longer to sync a batch.
-const PATIENCE: Duration = Duration::from_secs(30);
+const TIMEOUT: Duration = Duration::from_secs(30);
 
 /// Writes all keys that a `GET` of this load may read.
 pub fn fill(address: SocketAddr, load: &Load) -> Result<(), Failure> {
@@ -33,7 +33,7 @@ pub fn all(
     let failed = |why: String| {
         Failure::new(exit::UNAVAILABLE, format!("{address}: the keys cannot be written: {why}"))
     };
-    let connected = Client::connect(&address.to_string(), PATIENCE);
+    let connected = Client::connect(&address.to_string(), TIMEOUT);
     let mut client = connected.map_err(|error| failed(client::reason(&error)))?;
     let batch = (BATCH / (size + 64)).clamp(1, 1_000);
     loop {

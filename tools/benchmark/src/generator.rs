@@ -30,7 +30,7 @@ const GRACE: Duration = Duration::from_secs(4);
 /// Time that a load runs before something happens to the servers, and after they have recovered.
 const AROUND: Duration = Duration::from_millis(100);
 /// Maximum interval between two checks whether to stop.
-const LOOK: Duration = Duration::from_millis(50);
+const POLL_INTERVAL: Duration = Duration::from_millis(50);
 /// Maximum size of one read, in bytes.
 const BUFFER: usize = 64 << 10;
 /// Token of the timer of an open loop. Connections have the tokens from 0.
@@ -113,18 +113,18 @@ impl Generator {
 
     /// Keeps up the load while `strike` does something to the servers. Returns how long it took
     /// from then until a request succeeded that was due later, or `None` if none does within
-    /// `patience`. The findings also have what became of all others.
+    /// `timeout`. The findings also have what became of all others.
     pub fn through(
         mut self,
         strike: impl FnOnce() -> anyhow::Result<()>,
-        patience: Duration,
+        timeout: Duration,
     ) -> anyhow::Result<(Option<Duration>, Findings)> {
         self.began = Instant::now();
         self.keep_up(nanos(AROUND), |_| false)?;
         let struck = self.now();
         strike()?;
         let begin = self.now();
-        self.findings.window = begin..begin + nanos(patience);
+        self.findings.window = begin..begin + nanos(timeout);
         // A request that was given up has a latency, too.
         let is_over = |findings: &Findings| findings.latencies.len() > findings.unanswered;
         self.keep_up(self.findings.window.end, is_over)?;
@@ -137,10 +137,10 @@ impl Generator {
     }
 
     /// Keeps up the load until a request succeeds. Returns when that was, or `None` if none does
-    /// within `patience`.
-    pub fn first_success(mut self, patience: Duration) -> io::Result<Option<Instant>> {
+    /// within `timeout`.
+    pub fn first_success(mut self, timeout: Duration) -> io::Result<Option<Instant>> {
         self.began = Instant::now();
-        self.findings.window = 0..nanos(patience);
+        self.findings.window = 0..nanos(timeout);
         self.keep_up(self.findings.window.end, |findings| findings.operations > 0)?;
         Ok((self.findings.operations > 0).then(Instant::now))
     }
@@ -155,8 +155,8 @@ impl Generator {
         let begin = self.now();
         self.findings.window = begin..begin + nanos(self.load.time);
         // Short work beside the load can end before the first reply.
-        let patience = self.findings.window.end.min(begin + nanos(GRACE));
-        self.keep_up(patience, |findings| findings.operations > 0)?;
+        let timeout = self.findings.window.end.min(begin + nanos(GRACE));
+        self.keep_up(timeout, |findings| findings.operations > 0)?;
         self.keep_up(self.findings.window.end, is_stopped)?;
         self.findings.window.end = self.now().min(self.findings.window.end);
         let reading_at_end = Reading::take(processes)?;
@@ -180,7 +180,7 @@ impl Generator {
                 return Ok(());
             }
             self.issue(now);
-            self.wait(&mut events, (end - now).min(nanos(LOOK)))?;
+            self.wait(&mut events, (end - now).min(nanos(POLL_INTERVAL)))?;
         }
     }
 

@@ -18,7 +18,7 @@ use console::{print, signals};
 pub use self::cases::{Case, NAMES, PLAIN, drawn};
 
 use self::cases::CASES;
-use crate::folder::Place;
+use crate::directory::Place;
 use crate::hosted::{Hosted, Server};
 use crate::machine;
 use crate::options::{Growth, Load};
@@ -42,9 +42,9 @@ pub struct Bed<'a> {
 /// fare better. Only a failure before the very first point ends the subcommand.
 pub fn growth(options: Growth) -> anyhow::Result<()> {
     signals::end_at_first().context("cannot wait for signals")?;
-    if let Some(folder) = &options.plots {
-        fs::create_dir_all(folder).map_err(|error| {
-            let text = format!("cannot create --plots {}: {error}", folder.display());
+    if let Some(directory) = &options.plots {
+        fs::create_dir_all(directory).map_err(|error| {
+            let text = format!("cannot create --plots {}: {error}", directory.display());
             Failure::new(exit::CANNOT_CREATE, text)
         })?;
     }
@@ -74,8 +74,8 @@ pub fn growth(options: Growth) -> anyhow::Result<()> {
         print::line(serde_json::to_string(&all)?)?;
     }
     for (series, case) in all.iter().filter(|(series, _)| !series.points.is_empty()) {
-        let Some(folder) = &options.plots else { break };
-        let path = folder.join(format!("growth-{}.svg", series.series));
+        let Some(directory) = &options.plots else { break };
+        let path = directory.join(format!("growth-{}.svg", series.series));
         series.draw(case, &path)?;
         if options.output.is_table() {
             print::line(path.display())?;

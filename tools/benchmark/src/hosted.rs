@@ -1,4 +1,4 @@
-//! Servers that are started for a measurement, each in a temporary folder on a real disk. No
+//! Servers that are started for a measurement, each in a temporary directory on a real disk. No
 //! process or file of theirs may remain at the end.
 
 use std::net::SocketAddr;
@@ -13,11 +13,11 @@ use testbed::cluster::Cluster;
 use testbed::node::Node;
 use testbed::view::View;
 
-use crate::folder::Place;
+use crate::directory::Place;
 use crate::machine::Processes;
 
 /// Maximum time to wait for a server.
-pub const PATIENCE: Duration = Duration::from_secs(300);
+pub const TIMEOUT: Duration = Duration::from_secs(300);
 
 /// The variable of `cluster.secret`.
 const SECRET: &str = "RAFT_CLUSTER_SECRET";
@@ -58,7 +58,7 @@ pub fn usual(nodes: u16, transport: Option<Transport>) -> Setup {
 impl Hosted {
     /// Creates and starts a cluster.
     pub fn start(place: &Place, setup: Setup, spread: bool) -> anyhow::Result<Hosted> {
-        let cluster = Cluster::start(setup, Some(&place.folder))?;
+        let cluster = Cluster::start(setup, Some(&place.directory))?;
         let Setup { nodes, transport, .. } = setup;
         let plural = if nodes == 1 { "node" } else { "nodes" };
         let has_secret = setup.settings.iter().any(|(name, _)| *name == SECRET);
@@ -101,7 +101,7 @@ impl Hosted {
 
     /// Waits until `holds` returns true, with a pause between two calls, and returns the time of
     /// that. Fails if a node has ended by itself, or with the message `otherwise` after
-    /// [`PATIENCE`].
+    /// [`TIMEOUT`].
     pub fn wait_until(
         &mut self,
         otherwise: &str,
@@ -110,9 +110,9 @@ impl Hosted {
     ) -> anyhow::Result<Instant> {
         let begin = Instant::now();
         while !holds(&mut self.cluster) {
-            let late = || format!("{otherwise} after {} s", PATIENCE.as_secs());
+            let late = || format!("{otherwise} after {} s", TIMEOUT.as_secs());
             let ended = self.cluster.nodes.iter_mut().find_map(Node::ended);
-            if let Some(why) = ended.or_else(|| (begin.elapsed() > PATIENCE).then(late)) {
+            if let Some(why) = ended.or_else(|| (begin.elapsed() > TIMEOUT).then(late)) {
                 return Err(Failure::new(exit::UNAVAILABLE, why).into());
             }
             thread::sleep(pause);

@@ -8,7 +8,7 @@
 //! - [`fill`]: writes the keys that a load reads; `descriptors`: the limit of open files;
 //! - [`machine`]: use of the processors by servers, generator and others; `samples` and
 //!   [`rounds`]: several servers measured in turn;
-//! - `hosted` and `redis`: servers that are started for a measurement, in a `folder` on a
+//! - `hosted` and `redis`: servers that are started for a measurement, in a `directory` on a
 //!   disk;
 //! - `compare`, `failover`, `growth`: the subcommands; `report`, `series`, `plots`:
 //!   their output.
@@ -16,10 +16,10 @@
 mod compare;
 pub mod connection;
 mod descriptors;
+mod directory;
 mod failover;
 pub mod fill;
 pub mod findings;
-mod folder;
 pub mod generator;
 mod growth;
 mod hosted;
@@ -48,7 +48,7 @@ pub use self::growth::loads::{disk_rate, idle_connections};
 pub use self::options::{Bench, Load};
 pub use self::samples::Sample;
 
-use self::folder::Place;
+use self::directory::Place;
 use self::hosted::{Hosted, Server};
 use self::machine::Processes;
 use self::options::Kind;
@@ -121,7 +121,7 @@ fn measure(options: &Bench, load: Load, cluster: Option<&str>) -> anyhow::Result
     let json = report::json(&load, &findings, cluster);
     options.output.print(|| report::text(&load, &findings, cluster), &json)?;
     match findings.trouble() {
-        Some(trouble) => Err(Failure::new(exit::UNAVAILABLE, trouble).into()),
+        Some(problem) => Err(Failure::new(exit::UNAVAILABLE, problem).into()),
         None => Ok(()),
     }
 }

@@ -229,8 +229,8 @@ impl Process {
         if !is_linux() {
             return Process::listed(None);
         }
-        let folders = fs::read_dir("/proc").into_iter().flatten().flatten();
-        let ids = folders.filter_map(|folder| folder.file_name().to_str()?.parse().ok());
+        let directories = fs::read_dir("/proc").into_iter().flatten().flatten();
+        let ids = directories.filter_map(|directory| directory.file_name().to_str()?.parse().ok());
         ids.filter_map(|id| Some((id, Process::of(id)?))).collect()
     }
 

@@ -102,8 +102,8 @@ mod tests {
 
     #[test]
     fn every_cause_and_every_curve_is_in_the_picture() {
-        let folder = tempfile::tempdir().expect("a folder");
-        let path = folder.path().join("x.svg");
+        let directory = tempfile::tempdir().expect("a folder");
+        let path = directory.path().join("x.svg");
         let mut panels = ["rate", "p99 in ms"].map(|caption| Panel { caption, curves: Vec::new() });
         draw(&path, "clients", &[], &panels).expect("drawn without points");
         let svg = std::fs::read_to_string(&path).expect("written");

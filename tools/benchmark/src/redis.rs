@@ -13,8 +13,8 @@ use client::{Client, Reply};
 use testbed::guard::Guard;
 use testbed::ports::Ports;
 
-use crate::folder::Place;
-use crate::hosted::{PATIENCE, Server};
+use crate::directory::Place;
+use crate::hosted::{Server, TIMEOUT};
 
 /// A running Redis server. It is killed on drop.
 #[derive(Debug)]
@@ -22,7 +22,7 @@ pub struct Redis {
     process: Child,
     pub address: SocketAddr,
     _port: Ports,
-    /// Ends the process if this program cannot, and removes its folder.
+    /// Ends the process if this program cannot, and removes its directory.
     guard: Guard,
 }
 
@@ -31,7 +31,7 @@ impl Redis {
     pub fn start(place: &Place) -> anyhow::Result<Option<Redis>> {
         let port = Ports::claim(1).context("no port is free")?;
         let program = env::current_exe().context("cannot find the running program")?;
-        let mut guard = Guard::start(&program, Some(&place.folder))?;
+        let mut guard = Guard::start(&program, Some(&place.directory))?;
         let process = match spawn(guard.folder(), port.first()) {
             Err(error) if error.kind() == ErrorKind::NotFound => return Ok(None),
             process => process.context("cannot start redis-server")?,
@@ -63,11 +63,11 @@ impl Redis {
 
     fn wait_until_ready(&mut self) -> anyhow::Result<()> {
         let start = Instant::now();
-        while start.elapsed() < PATIENCE {
+        while start.elapsed() < TIMEOUT {
             if let Some(status) = self.process.try_wait()? {
                 bail!("redis-server has ended by itself ({status})");
             }
-            let client = Client::connect(&self.address.to_string(), PATIENCE);
+            let client = Client::connect(&self.address.to_string(), TIMEOUT);
             if let Ok(mut client) = client
                 && client.call(&["PING"]).is_ok_and(|reply| reply == Reply::Status("PONG".into()))
             {
@@ -75,7 +75,7 @@ impl Redis {
             }
             thread::sleep(Duration::from_millis(5));
         }
-        bail!("redis-server does not answer after {} s", PATIENCE.as_secs());
+        bail!("redis-server does not answer after {} s", TIMEOUT.as_secs());
     }
 }
 
@@ -109,12 +109,12 @@ impl Drop for Redis {
 
 /// Starts the process. It never rewrites its log, as a child process would do that, whose work is
 /// not counted.
-fn spawn(folder: &Path, port: u16) -> io::Result<Child> {
+fn spawn(directory: &Path, port: u16) -> io::Result<Child> {
     Command::new("redis-server")
         .args(["--port", &port.to_string(), "--bind", "127.0.0.1"])
         .args(["--appendonly", "yes", "--appendfsync", "always", "--save", ""])
         .args(["--auto-aof-rewrite-percentage", "0", "--daemonize", "no", "--dir"])
-        .arg(folder)
+        .arg(directory)
         .stdin(Stdio::null())
         .stdout(Stdio::null())
         .stderr(Stdio::null())

@@ -139,8 +139,8 @@ pub struct Session {
 
 impl Session {
     /// Opens a session over a connection of its own, which is closed again.
-    pub fn open(address: SocketAddr, patience: Duration) -> io::Result<Session> {
-        let mut client = Client::connect(&address.to_string(), patience)?;
+    pub fn open(address: SocketAddr, timeout: Duration) -> io::Result<Session> {
+        let mut client = Client::connect(&address.to_string(), timeout)?;
         match client.call(&["RAFT.SESSION", "OPEN"]) {
             Ok(Reply::Integer(id)) => Ok(Session { id: id.to_string(), next: 1 }),
             Ok(reply) => {

@@ -99,8 +99,8 @@ pub fn beside<T>(
 
 fn checked(load: &Load, name: &str, findings: &Findings) -> anyhow::Result<Sample> {
     let what = || format!("{name}, {}", load.name());
-    if let Some(trouble) = findings.trouble() {
-        return Err(Failure::new(exit::UNAVAILABLE, format!("{}: {trouble}", what())).into());
+    if let Some(problem) = findings.trouble() {
+        return Err(Failure::new(exit::UNAVAILABLE, format!("{}: {problem}", what())).into());
     }
     Sample::of(findings).with_context(|| format!("{}: nothing was measured", what()))
 }

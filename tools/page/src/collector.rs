@@ -15,7 +15,7 @@ use servers::os::clock;
 const PAUSE: Duration = Duration::from_millis(60);
 const PAUSE_OF_SILENCE: Duration = Duration::from_millis(150);
 /// Maximum time to wait for an answer.
-const PATIENCE: Duration = Duration::from_secs(2);
+const TIMEOUT: Duration = Duration::from_secs(2);
 /// Maximum size of all items, in bytes.
 const MOST_BYTES: usize = 16 << 20;
 /// Size from which a reply gets no further item, in bytes.
@@ -176,7 +176,7 @@ impl Reader {
     fn ask(&mut self, address: &str) -> Result<Value, String> {
         let client = match &mut self.client {
             Some(client) => client,
-            none => none.insert(Client::connect(address, PATIENCE).map_err(|why| reason(&why))?),
+            none => none.insert(Client::connect(address, TIMEOUT).map_err(|why| reason(&why))?),
         };
         let (asked, reply) = (wall(), client.call(&["RAFT.RECORD", &self.next.to_string()]));
         let reply = match reply {

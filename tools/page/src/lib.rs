@@ -4,7 +4,7 @@
 //! - [`Collector`]: gathers the [records](admin::record) of all nodes, in the process that serves
 //!   the page;
 //! - [`serve`]: gives that to browsers that `guard` lets in, and the `document` that draws it, whose
-//!   parts are in the folder `assets`.
+//!   parts are in the directory `assets`.
 
 mod collector;
 mod document;

@@ -11,7 +11,7 @@ use states::random::SplitMix64;
 use crate::chance::Chance;
 use crate::checks::{Checks, Violation};
 use crate::client_sessions::{Known, Numbered, Pending, is_of_session};
-use crate::settings::Trouble;
+use crate::settings::Conditions;
 use crate::witness::{Shown, number_of, numbered, own_part};
 use crate::workload::{Answer, Exchange, Request, Workload};
 
@@ -92,22 +92,22 @@ impl<W: Workload> Clients<W> {
         &mut self,
         client: usize,
         random: &mut SplitMix64,
-        trouble: &Trouble,
+        conditions: &Conditions,
         floor: Floor,
     ) -> (Vec<Operation>, Option<Micros>) {
-        if self.goes_by_session(client, random, trouble) {
+        if self.goes_by_session(client, random, conditions) {
             return (vec![self.ask_in_session(client, random, floor)], None);
         }
-        let stale = random.random_range(0..10_000) < trouble.stale;
+        let stale = random.random_range(0..10_000) < conditions.stale;
         let age = stale.then(|| if random.random_bool(0.5) { AGE } else { ANY_AGE });
         let floor = match age {
             None => floor.all,
             Some(AGE) => floor.node.max(floor.aged),
             Some(_) => floor.node,
         };
-        let count = random.random_range(1..=trouble.batch);
+        let count = random.random_range(1..=conditions.batch);
         self.workload.begin_batch(&mut Chance(random));
-        let reads = stale || trouble.leases && random.random_bool(0.3);
+        let reads = stale || conditions.leases && random.random_bool(0.3);
         let mut operations = Vec::with_capacity(count);
         for _ in 0..count {
             let query = reads || random.random_bool(0.4);
@@ -118,9 +118,14 @@ impl<W: Workload> Clients<W> {
         (operations, age)
     }
 
-    fn goes_by_session(&self, client: usize, random: &mut SplitMix64, trouble: &Trouble) -> bool {
+    fn goes_by_session(
+        &self,
+        client: usize,
+        random: &mut SplitMix64,
+        conditions: &Conditions,
+    ) -> bool {
         let under_way = self.sessions[client].is_under_way();
-        under_way || trouble.sessions > 0 && random.random_range(0..10_000) < trouble.sessions
+        under_way || conditions.sessions > 0 && random.random_range(0..10_000) < conditions.sessions
     }
 
     fn ask_in_session(

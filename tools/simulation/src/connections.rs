@@ -28,7 +28,7 @@ impl<W: Workload> World<W> {
     /// A process has ended. A peer that is linked with it may learn that the connection is closed,
     /// in most cases after the last frame that came over it.
     pub(crate) fn close_connections(&mut self, node: usize) {
-        if self.trouble.scenario.bandwidth.is_some() {
+        if self.conditions.scenario.bandwidth.is_some() {
             // Seconds of data wait in these connections, and end with them.
             self.events.retain(|_, event| !matches!(event, Event::Frame { to, .. } if *to == node));
             self.network.clear_lanes_to(node);
@@ -37,7 +37,7 @@ impl<W: Workload> World<W> {
             if !self.nodes[peer].is_up()
                 || self.route(peer, self.member(node)) != Some(node)
                 || self.network.is_cut((node, peer))
-                || !self.happens(self.trouble.told)
+                || !self.happens(self.conditions.told)
             {
                 continue;
             }
@@ -59,7 +59,7 @@ impl<W: Workload> World<W> {
             }
             let at = self.now + self.random.random_range(1_000..100_000);
             self.tell(at, peer, Change::Found(self.nodes[node].id));
-            if self.trouble.scenario.profile.is_some() && self.nodes[peer].is_up() {
+            if self.conditions.scenario.profile.is_some() && self.nodes[peer].is_up() {
                 self.tell(at, node, Change::Found(self.nodes[peer].id));
             }
         }
@@ -104,7 +104,7 @@ impl<W: Workload> World<W> {
             self.tell(lost, peer, Change::Lost(id));
             self.tell(ends, peer, Change::Found(id));
         }
-        for client in (0..self.trouble.clients).cycle().take(ASKS) {
+        for client in (0..self.conditions.clients).cycle().take(ASKS) {
             let at = self.now + self.operator.random_range(0..LONGEST_LEASE);
             self.schedule(at, Event::Ask { client });
         }
@@ -128,7 +128,7 @@ impl<W: Workload> World<W> {
         }
         self.note(|| format!("n{}: {change:?}", self.nodes[node].id));
         self.wake(node);
-        match (change, self.trouble.scenario.profile) {
+        match (change, self.conditions.scenario.profile) {
             (Change::Found(peer), Some(_)) => self.send(node, (peer, Lane::Control, Vec::new())),
             _ => Ok(()),
         }
@@ -142,7 +142,7 @@ impl<W: Workload> World<W> {
         let mark = if at_many { Mark::FlapAtMany } else { Mark::FlapAtOne };
         // Slow frames and syncs of the time with faults might depose a leader.
         self.happen_until(self.under_way_for(), |_| false)?;
-        self.happen_until(2 * self.trouble.election, |_| false)?;
+        self.happen_until(2 * self.conditions.election, |_| false)?;
         self.await_leader()?;
         if !self.happen_until(5_000_000, |world| world.followed().is_some())? {
             return Err("liveness: five quiet seconds, and some follow nobody".to_string());
@@ -154,10 +154,10 @@ impl<W: Workload> World<W> {
         for _ in 0..times {
             let nodes = if at_many { &others[..] } else { &[one] };
             nodes.iter().for_each(|node| self.flap(*node, leader));
-            let pause = self.random.random_range(1_000..2 * self.trouble.election);
+            let pause = self.random.random_range(1_000..2 * self.conditions.election);
             self.happen_until(pause, |_| false)?;
         }
-        self.happen_until(2 * self.trouble.election, |_| false)?;
+        self.happen_until(2 * self.conditions.election, |_| false)?;
         let most = if at_many { term + MOST_ELECTIONS } else { term };
         let terms = self.nodes.iter().filter_map(Node::replica).map(|replica| replica.term().0);
         let last = terms.max().unwrap_or(term);

@@ -3,7 +3,7 @@
 
 use states::{Decision, Refusal, Role};
 
-use crate::settings::Trouble;
+use crate::settings::Conditions;
 use crate::tally::{Tally, named};
 
 named! {
@@ -189,7 +189,7 @@ named! {
         /// A batch of a session was forwarded again before the outcome of its first copy was known.
         SessionPlacedAgain = "session: batch handed out again",
         // The gate.
-        /// A frame of an earlier boot came, and was dropped.
+        /// A frame of an earlier incarnation came, and was dropped.
         #[doc(alias = "incarnation")]
         OlderBoot = "frame of an earlier boot dropped",
         /// A frame that was changed on its way was dropped.
@@ -237,9 +237,11 @@ pub const BATCH: u64 = 300;
 
 /// Minimum number of committed entries; a seed with fewer has tested nothing. Without faults every
 /// client gets its answers; with them, one client may wait for seconds again and again.
-pub fn least_commits(trouble: &Trouble, steps: u64) -> u64 {
-    let calm = trouble.fault_every == 0 && trouble.loss == 0 && trouble.scenario.profile.is_none();
-    steps / 1_000 * if calm { trouble.clients as u64 } else { 1 }
+pub fn least_commits(conditions: &Conditions, steps: u64) -> u64 {
+    let calm = conditions.fault_every == 0
+        && conditions.loss == 0
+        && conditions.scenario.profile.is_none();
+    steps / 1_000 * if calm { conditions.clients as u64 } else { 1 }
 }
 
 /// How often each situation came up.

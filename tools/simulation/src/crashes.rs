@@ -92,13 +92,13 @@ impl<W: Workload> World<W> {
 
     /// Starts the server of a process.
     pub(crate) fn start(&mut self, node: usize, start: &Start) -> Result<Beginning, Violation> {
-        let dies = self.happens(self.trouble.crash_in_start);
+        let dies = self.happens(self.conditions.crash_in_start);
         if dies {
             self.nodes[node].fail_disk(self.random.random_range(0..12));
         }
         let seed = self.random.random();
         let machine = self.clients.workload.machine();
-        let begun = self.nodes[node].start(start, &self.trouble, machine, seed, self.now)?;
+        let begun = self.nodes[node].start(start, &self.conditions, machine, seed, self.now)?;
         if !self.nodes[node].is_up() {
             self.note_durable(node); // a database is opened after the log
         }
@@ -133,11 +133,11 @@ impl<W: Workload> World<W> {
 
     /// Before a node starts, checks in some cases how it would start on a damaged disk.
     fn try_damage(&mut self, node: usize) -> Result<(), Violation> {
-        if !self.happens(self.trouble.damage) {
+        if !self.happens(self.conditions.damage) {
             return Ok(());
         }
         let random = &mut self.random;
-        let Some(kind) = pick(random, &DAMAGES, &self.trouble.damages) else { return Ok(()) };
+        let Some(kind) = pick(random, &DAMAGES, &self.conditions.damages) else { return Ok(()) };
         if let Some(verdict) = self.nodes[node].try_damage(&self.cluster, kind, random)? {
             self.report.faults.add(kind);
             self.report.damaged.add(verdict);
@@ -151,8 +151,8 @@ impl<W: Workload> World<W> {
     /// Pauses a node for a while, as when its host is suspended. Its clock may stop, too, and what
     /// arrives meanwhile may be lost. With neither, the node is only busy.
     pub(crate) fn pause(&mut self, node: usize) {
-        let ends = self.now + self.random.random_range(10_000..self.trouble.fault_length);
-        let stands = self.random.random_bool(0.5) && !self.trouble.leases;
+        let ends = self.now + self.random.random_range(10_000..self.conditions.fault_length);
+        let stands = self.random.random_bool(0.5) && !self.conditions.leases;
         let deaf = self.random.random_bool(0.5);
         self.nodes[node].pause(self.now, stands, deaf);
         self.note(|| format!("n{} pauses, clock too: {stands}, deaf: {deaf}", self.nodes[node].id));

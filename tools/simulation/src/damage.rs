@@ -37,7 +37,7 @@ pub struct Trial<'a> {
     pub disk: &'a SimulatedDisk,
     /// The batches written to its log.
     pub ledger: &'a Ledger,
-    /// The newest boot that the node ever had.
+    /// The newest incarnation that the node ever had.
     pub newest: Boot,
     /// The cluster and the node that the disk belongs to.
     pub expected: &'a Expected,
@@ -74,11 +74,11 @@ impl Trial<'_> {
             }
             Err(error) => return fail(error.to_string()),
         };
-        if opened.boot <= self.newest {
+        if opened.incarnation <= self.newest {
             if self.rests_on_one_slot(&whole, random) {
                 return Ok(None);
             }
-            return fail(format!("boot {} after {}", opened.boot, self.newest));
+            return fail(format!("boot {} after {}", opened.incarnation, self.newest));
         }
         let found = &opened.recovered;
         let held = match self.ledger.batches_of(found.hard_state, &found.entries) {
@@ -92,19 +92,25 @@ impl Trial<'_> {
         // What this start has found may be promised to others, so a crash must not change it.
         disk.crash(|| Fate::Lost);
         match self.open(&disk, random) {
-            Ok(again) if again.boot > opened.boot && again.recovered.entries == found.entries => {}
+            Ok(again)
+                if again.incarnation > opened.incarnation
+                    && again.recovered.entries == found.entries => {}
             other => {
-                return fail(format!("opened again it is {:?}", other.map(|again| again.boot)));
+                return fail(format!(
+                    "opened again it is {:?}",
+                    other.map(|again| again.incarnation)
+                ));
             }
         }
         let is_cut = held < self.ledger.synced();
         Ok(Some(if is_cut { Verdict::TailCut } else { Verdict::Survived }))
     }
 
-    /// Whether only one slot of the superblock holds the newest boot.
+    /// Whether only one slot of the superblock holds the newest incarnation.
     fn rests_on_one_slot(&self, whole: &SimulatedDisk, random: &mut SplitMix64) -> bool {
-        let mut starts =
-            |disk: SimulatedDisk| self.open(&disk, random).map_or(0, |opened| opened.boot.0 >> 32);
+        let mut starts = |disk: SimulatedDisk| {
+            self.open(&disk, random).map_or(0, |opened| opened.incarnation.0 >> 32)
+        };
         let known = starts(whole.fork());
         [0, 1].into_iter().any(|slot| {
             let disk = whole.fork();

@@ -16,19 +16,19 @@ const LONGEST_CLOG: u64 = 5_000_000;
 
 impl<W: Workload> World<W> {
     pub(crate) fn schedule_fault(&mut self) {
-        if self.trouble.fault_every > 0 {
-            let at = self.now + self.random.random_range(1..2 * self.trouble.fault_every);
+        if self.conditions.fault_every > 0 {
+            let at = self.now + self.random.random_range(1..2 * self.conditions.fault_every);
             self.schedule(at, Event::Fault);
         }
     }
 
     pub(crate) fn on_fault(&mut self) -> Result<(), Violation> {
-        if self.trouble.fault_every == 0 {
+        if self.conditions.fault_every == 0 {
             return Ok(());
         }
         self.schedule_fault();
-        let ends = self.now + self.random.random_range(10_000..self.trouble.fault_length);
-        let Some(kind) = pick(&mut self.random, &FAULTS, &self.trouble.weights) else {
+        let ends = self.now + self.random.random_range(10_000..self.conditions.fault_length);
+        let Some(kind) = pick(&mut self.random, &FAULTS, &self.conditions.weights) else {
             return Ok(());
         };
         self.report.faults.add(kind);
@@ -47,7 +47,7 @@ impl<W: Workload> World<W> {
                 }
             }
             // Half of the disk errors during a snapshot come between its rename and the sync of its
-            // folder.
+            // directory.
             Kind::DiskError
                 if self.nodes[node].keeps_something() && self.random.random_bool(0.5) =>
             {
@@ -74,7 +74,7 @@ impl<W: Workload> World<W> {
     /// Draws the node that a fault hits.
     pub(crate) fn victim(&mut self) -> usize {
         let any = self.random.random_range(0..self.nodes.len());
-        if self.random.random_range(0..10_000) >= self.trouble.at_leader {
+        if self.random.random_range(0..10_000) >= self.conditions.at_leader {
             return any;
         }
         self.nodes.iter().position(Node::leads).unwrap_or(any)

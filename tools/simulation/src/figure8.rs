@@ -15,7 +15,7 @@ use crate::world::World;
 /// fewer bytes than this, so that it sends its old entries before its own first one.
 const PADDING: usize = 6_000;
 /// Maximum number of election timeouts that each act takes.
-const PATIENCE: u64 = 20;
+const TIMEOUT: u64 = 20;
 
 impl<W: Workload> World<W> {
     /// For a cluster of three or four, in which one node that is ahead can keep two others from
@@ -73,9 +73,9 @@ impl<W: Workload> World<W> {
         self.network.cut(links)
     }
 
-    /// Runs until the condition holds. Returns false if it does not within the patience.
+    /// Runs until the condition holds. Returns false if it does not within the timeout.
     fn until(&mut self, so: impl Fn(&mut World<W>) -> bool) -> Result<bool, Violation> {
-        let end = self.now + PATIENCE * self.trouble.election;
+        let end = self.now + TIMEOUT * self.conditions.election;
         while self.now < end {
             if so(self) {
                 return Ok(true);

@@ -19,13 +19,13 @@ const SELDOM: u64 = 1_000_000;
 
 impl<W: Workload> World<W> {
     pub(crate) fn has_flips(&self) -> bool {
-        let checks = self.trouble.scenario.profile.is_some() && self.trouble.verify_every > 0;
-        (self.trouble.flip_every > 0 || checks) && self.nodes.len() >= 3
+        let checks = self.conditions.scenario.profile.is_some() && self.conditions.verify_every > 0;
+        (self.conditions.flip_every > 0 || checks) && self.nodes.len() >= 3
     }
 
     pub(crate) fn schedule_flip(&mut self) {
-        if self.trouble.flip_every > 0 && self.has_flips() {
-            let at = self.now + self.thief.random_range(1..2 * self.trouble.flip_every);
+        if self.conditions.flip_every > 0 && self.has_flips() {
+            let at = self.now + self.thief.random_range(1..2 * self.conditions.flip_every);
             self.schedule(at, Event::Flip);
         }
     }
@@ -59,14 +59,14 @@ impl<W: Workload> World<W> {
     /// if all nodes were right before, they must heal that too.
     #[doc(hidden)]
     pub fn heal_flips(&mut self) -> Result<(), Violation> {
-        let think = std::mem::replace(&mut self.trouble.think, SELDOM);
+        let think = std::mem::replace(&mut self.conditions.think, SELDOM);
         // A node that has healed may show another to be wrong.
         for _ in 0..self.nodes.len() / 2 + 1 {
             self.await_health()?;
-            self.happen_until(self.trouble.verify_every + COMPARED, |_| false)?;
+            self.happen_until(self.conditions.verify_every + COMPARED, |_| false)?;
             self.replace_suspects()?;
-            if self.are_right() && self.trouble.scenario.profile.is_some() {
-                self.trouble.think = think;
+            if self.are_right() && self.conditions.scenario.profile.is_some() {
+                self.conditions.think = think;
                 return Ok(());
             }
         }
@@ -79,7 +79,7 @@ impl<W: Workload> World<W> {
             self.flip();
             self.await_healing(installed)?;
         }
-        self.trouble.think = think;
+        self.conditions.think = think;
         self.await_health()
     }
 
@@ -90,7 +90,7 @@ impl<W: Workload> World<W> {
         if self.entries_behind() >= FAR_BEHIND {
             self.heals(|world| world.entries_behind() == 0)?;
         }
-        self.happen_until(self.trouble.verify_every + COMPARED, |_| false).map(drop)
+        self.happen_until(self.conditions.verify_every + COMPARED, |_| false).map(drop)
     }
 
     /// Checks that one flipped bit heals. A node whose snapshot may be a copy of wrong data cannot
@@ -174,6 +174,6 @@ impl<W: Workload> World<W> {
     }
 
     fn heals(&mut self, done: impl Fn(&World<W>) -> bool) -> Result<bool, Violation> {
-        self.catch_up_until(self.trouble.verify_every + HEALED, done)
+        self.catch_up_until(self.conditions.verify_every + HEALED, done)
     }
 }

@@ -28,7 +28,7 @@ const OPTIONS: Options = Options { first_segment: 16 << 10, segment: 16 << 10, .
 /// What has happened in a run.
 #[derive(Clone, Copy, Debug, Default)]
 pub struct Report {
-    /// Number of clusters that were founded, each when no folder had the one before.
+    /// Number of clusters that were founded, each when no directory had the one before.
     pub clusters: usize,
     /// Number of nodes that a running cluster has taken in.
     pub joined: usize,
@@ -292,7 +292,7 @@ impl World {
         node.process = Process::Down;
     }
 
-    /// Does to the folder of a running node what healing does.
+    /// Does to the directory of a running node what healing does.
     fn set_aside(&mut self, number: usize) {
         let node = &mut self.nodes[number];
         if matches!(node.process, Process::Member(_)) {

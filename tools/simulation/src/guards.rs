@@ -14,12 +14,12 @@ use crate::world::World;
 impl<W: Workload> World<W> {
     /// The members for which something holds, one bit each.
     pub(crate) fn members_that(&self, holds: impl Fn(&Node<W::Machine>) -> bool) -> u32 {
-        let members = (0..self.trouble.nodes).filter(|node| holds(&self.nodes[*node]));
+        let members = (0..self.conditions.nodes).filter(|node| holds(&self.nodes[*node]));
         members.fold(0, |members, node| members | 1 << node)
     }
 
     pub(crate) fn may_inject(&self, fault: Fault, node: usize) -> bool {
-        let scenario = &self.trouble.scenario;
+        let scenario = &self.conditions.scenario;
         let may_lose = || {
             (scenario.is_reckless || self.is_dispensable(node)) && !self.risks_blank_majority(node)
         };
@@ -28,13 +28,13 @@ impl<W: Workload> World<W> {
             Fault::Empty | Fault::Rot if scenario.foreign_hosts > 0 && !scenario.is_pinned => false,
             // Safety: below the tenth level, nodes do not compare their data.
             Fault::Flip if scenario.has_hashed_ids => self.has_fences(),
-            Fault::Flip => self.trouble.first_level >= Level::TENTH,
+            Fault::Flip => self.conditions.first_level >= Level::TENTH,
             Fault::Empty | Fault::Corrupt | Fault::Rot => may_lose(),
             Fault::Replace => self.twins.is_none() && self.has_fences() && may_lose(),
             // With hashed ids, the initial directory is an empty one.
             Fault::Redeploy if scenario.has_hashed_ids => false,
             // Safety: below the ninth level, nodes are no witnesses of each other.
-            Fault::Redeploy => self.trouble.first_level >= Level::NINTH && may_lose(),
+            Fault::Redeploy => self.conditions.first_level >= Level::NINTH && may_lose(),
             Fault::RollBack => may_lose(),
             _ => true,
         }
@@ -49,8 +49,8 @@ impl<W: Workload> World<W> {
     /// Safety: with hashed ids, a majority of empty nodes looks like a new cluster.
     pub(crate) fn risks_blank_majority(&self, node: usize) -> bool {
         let filled = self.members_that(|it| it.is_intact() && !it.promises().is_blank());
-        let blank = self.trouble.nodes - (filled & !(1 << node)).count_ones() as usize;
-        self.trouble.scenario.has_hashed_ids && 2 * blank > self.trouble.nodes
+        let blank = self.conditions.nodes - (filled & !(1 << node)).count_ones() as usize;
+        self.conditions.scenario.has_hashed_ids && 2 * blank > self.conditions.nodes
     }
 
     /// Safety: a copy that meets no witness looks like a late start. So until it is recognized, it
@@ -71,7 +71,7 @@ impl<W: Workload> World<W> {
     /// Liveness: whether a node must be restarted, since a peer drops its frames. Below the ninth
     /// level, no message tells it which incarnation to exceed.
     pub(crate) fn is_rejected(&self, node: usize) -> bool {
-        let first = self.trouble.first_level;
+        let first = self.conditions.first_level;
         let is_mute = |peer: &Node<_>| {
             peer.replica().is_some_and(|its| its.log().level().max(first) < Level::NINTH)
         };

@@ -29,7 +29,7 @@ impl<W: Workload> World<W> {
                     *command = self.clients.numbered(command);
                 }
             }
-            let client = self.trouble.clients + tag as usize;
+            let client = self.conditions.clients + tag as usize;
             let asked = Asked {
                 operations: batch.operations.clone(),
                 stale: batch.stale.is_some(),
@@ -54,6 +54,6 @@ impl<W: Workload> World<W> {
             *replies = replies.iter().filter_map(Shown::decode).map(|shown| shown.own).collect();
         }
         self.own_outcomes += 1;
-        self.clients.workload.on_own_outcome((client - self.trouble.clients) as u64, outcome)
+        self.clients.workload.on_own_outcome((client - self.conditions.clients) as u64, outcome)
     }
 }

@@ -120,8 +120,14 @@ impl Failure {
     /// A failure of which only the violation is known, as after a panic. The trace is what this
     /// thread has recorded.
     pub fn untold<W: Workload>(violation: Violation, workload: W, plan: &Plan) -> Failure {
-        let trouble = format!("{:?}", World::new(workload, plan, false).trouble());
-        Failure { violation, steps: plan.steps, trouble, trace: trace::take(), nodes: Vec::new() }
+        let conditions = format!("{:?}", World::new(workload, plan, false).conditions());
+        Failure {
+            violation,
+            steps: plan.steps,
+            trouble: conditions,
+            trace: trace::take(),
+            nodes: Vec::new(),
+        }
     }
 }
 
@@ -165,7 +171,7 @@ pub fn run_traced<W: Workload>(workload: W, plan: &Plan) -> Result<Report, Box<F
     let mut world = World::new(workload, plan, true);
     world.run(plan.steps).map_err(|violation| {
         let (steps, nodes) = (world.steps(), world.nodes());
-        let trouble = format!("{:?}", world.trouble());
-        Box::new(Failure { violation, steps, trouble, trace: trace::take(), nodes })
+        let conditions = format!("{:?}", world.conditions());
+        Box::new(Failure { violation, steps, trouble: conditions, trace: trace::take(), nodes })
     })
 }

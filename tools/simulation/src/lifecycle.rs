@@ -47,7 +47,7 @@ impl<W: Workload> World<W> {
     pub(crate) fn launch(&mut self, node: usize) -> Result<(), Violation> {
         self.sequence += 1;
         let lifecycle =
-            Lifecycle::new(self.nodes[node].configuration(&self.cluster, &self.trouble));
+            Lifecycle::new(self.nodes[node].configuration(&self.cluster, &self.conditions));
         let process = Process {
             number: self.sequence,
             lifecycle,
@@ -98,7 +98,8 @@ impl<W: Workload> World<W> {
                 }
             }
         }
-        if let Some(due) = process.lifecycle.deadline().filter(|_| self.trouble.scenario.asks_peers)
+        if let Some(due) =
+            process.lifecycle.deadline().filter(|_| self.conditions.scenario.asks_peers)
         {
             let at = self.nodes[node].world_time(due).max(self.now) + 1;
             self.schedule(at, Event::Tick { process: process.number });
@@ -128,14 +129,14 @@ impl<W: Workload> World<W> {
                 if evidence.round.number != round {
                     self.begin_round(node, evidence, round, timeout);
                 }
-                let mut listed = 0..self.trouble.nodes + self.trouble.scenario.foreign_hosts;
+                let mut listed = 0..self.conditions.nodes + self.conditions.scenario.foreign_hosts;
                 let member = listed.find(|host| self.cluster.address(*host) == address);
                 let member = member.ok_or_else(|| format!("lifecycle: {id} asks {address}"))?;
                 self.ask_member(node, Question { process: process.number, round, member });
             }
             Action::Create(creation) => {
                 process.offer = None;
-                if self.trouble.scenario.asks_peers {
+                if self.conditions.scenario.asks_peers {
                     self.identify(node, &creation, evidence)?;
                 }
                 return Ok(self.nodes[node].create(&creation, self.thief.random())?.map(|()| None));
@@ -176,7 +177,7 @@ impl<W: Workload> World<W> {
                 return Err(format!("lifecycle: {id} has been a member, and asks to join"));
             }
             Action::Join => {
-                let at = self.now + self.thief.random_range(0..self.trouble.election);
+                let at = self.now + self.thief.random_range(0..self.conditions.election);
                 self.schedule(at, Event::Join { process: process.number });
             }
         }
@@ -239,9 +240,9 @@ impl<W: Workload> World<W> {
     }
 
     fn ask_member(&mut self, from: usize, question: Question) {
-        let member = question.member % self.trouble.nodes;
+        let member = question.member % self.conditions.nodes;
         // An unanswered question delays the start of a new twin by seconds.
-        let is_direct = self.trouble.scenario.profile == Some(Profile::Fences);
+        let is_direct = self.conditions.scenario.profile == Some(Profile::Fences);
         let Some(node) = self.route(from, member).or(is_direct.then_some(member)) else { return };
         if let Some(at) = self.crossing((from, node)) {
             self.schedule(at, Event::Question { node, question });
@@ -253,7 +254,7 @@ impl<W: Workload> World<W> {
         let Some(at) = asker.and_then(|asker| self.crossing((node, asker))) else { return };
         let own = &self.nodes[node];
         let report = own.report(&self.cluster);
-        let answer = if question.member < self.trouble.nodes {
+        let answer = if question.member < self.conditions.nodes {
             let offer = || own.process.as_ref()?.offer.clone().map(Answer::Empty);
             report.map(Answer::Report).or_else(offer)
         } else {
@@ -281,7 +282,7 @@ impl<W: Workload> World<W> {
         if let Some(Process { evidence, .. }) = &mut self.nodes[node].process
             && evidence.round.number == round
         {
-            if member >= self.trouble.nodes {
+            if member >= self.conditions.nodes {
                 evidence.on_foreign(member, &answer, clock);
             } else if let Answer::Report(report) = &answer {
                 evidence.on_report(id, report, is_sound);
@@ -293,11 +294,11 @@ impl<W: Workload> World<W> {
 
     /// When a question or an answer arrives, unless it is lost.
     fn crossing(&mut self, link: LinkId) -> Option<u64> {
-        let unreliable = self.trouble.scenario.unreliable_answers;
+        let unreliable = self.conditions.scenario.unreliable_answers;
         let mut fails = || self.thief.random_range(0..10_000) < unreliable;
         let (is_lost, is_late) = (fails() || self.network.is_cut(link), fails());
-        let jitter = if is_late { LATEST } else { self.trouble.jitter };
-        (!is_lost).then(|| self.now + self.trouble.delay + self.thief.random_range(0..=jitter))
+        let jitter = if is_late { LATEST } else { self.conditions.jitter };
+        (!is_lost).then(|| self.now + self.conditions.delay + self.thief.random_range(0..=jitter))
     }
 }
 

@@ -15,25 +15,25 @@ const REPAIR_INTERVAL: u64 = 700_000;
 
 impl<W: Workload> World<W> {
     pub(crate) fn schedule_lost_disk(&mut self) {
-        if self.trouble.empty_every > 0 {
-            let at = self.now + self.thief.random_range(1..2 * self.trouble.empty_every);
+        if self.conditions.empty_every > 0 {
+            let at = self.now + self.thief.random_range(1..2 * self.conditions.empty_every);
             self.schedule(at, Event::EmptyDisk);
         }
     }
 
     pub(crate) fn on_lost_disk(&mut self) -> Result<(), Violation> {
         self.schedule_lost_disk();
-        if self.trouble.empty_every == 0 {
+        if self.conditions.empty_every == 0 {
             return Ok(());
         }
-        let ends = self.now + self.thief.random_range(10_000..self.trouble.fault_length);
+        let ends = self.now + self.thief.random_range(10_000..self.conditions.fault_length);
         let has_older = |node: &usize| self.witnesses(*node) != 0 && self.is_dispensable(*node);
         let older = (0..self.nodes.len()).find(has_older);
         if let Some(node) = older {
             return self.put_older_disk_back(node, ends);
         }
         let node = self.thief.random_range(0..self.nodes.len());
-        if self.trouble.older_disks {
+        if self.conditions.older_disks {
             self.nodes.iter_mut().for_each(Node::copy_disk);
         }
         if !self.is_dispensable(node) {
@@ -43,7 +43,7 @@ impl<W: Workload> World<W> {
     }
 
     pub(crate) fn schedule_repair(&mut self) {
-        if self.trouble.scenario.has_hashed_ids && self.has_flips() {
+        if self.conditions.scenario.has_hashed_ids && self.has_flips() {
             self.schedule(self.now + REPAIR_INTERVAL, Event::Repair);
         }
     }
@@ -51,7 +51,7 @@ impl<W: Workload> World<W> {
     /// The library quarantines nothing, so an operator empties the nodes that report damage.
     pub(crate) fn on_repair(&mut self) -> Result<(), Violation> {
         self.schedule_repair();
-        for node in 0..self.trouble.nodes {
+        for node in 0..self.conditions.nodes {
             if self.nodes[node].needs_repair() && !self.risks_blank_majority(node) {
                 self.report.coverage.add_extra(REPAIRED);
                 self.empty_disk(node, self.now)?;

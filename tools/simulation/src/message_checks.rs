@@ -16,8 +16,8 @@ const COPIES: usize = 512;
 #[derive(Debug, Default)]
 pub struct Lines {
     run: u32,
-    /// The newest boots of the other nodes, by their places.
-    boots: BTreeMap<usize, Boot>,
+    /// The newest incarnations of the other nodes, by their places.
+    incarnations: BTreeMap<usize, Boot>,
     office: Option<Office>,
     /// The latest moment of the world's time for which a quorum has confirmed that the node led.
     confirmed: u64,
@@ -199,9 +199,10 @@ impl Lines {
         });
     }
 
-    /// A frame from this boot of a node arrives. A new boot means that its old process is gone.
-    pub fn on_frame(&mut self, place: usize, boot: Boot) {
-        if self.boots.insert(place, boot).is_some_and(|known| known != boot) {
+    /// A frame from this incarnation of a node arrives. A new incarnation means that its old
+    /// process is gone.
+    pub fn on_frame(&mut self, place: usize, incarnation: Boot) {
+        if self.incarnations.insert(place, incarnation).is_some_and(|known| known != incarnation) {
             self.on_lost(place);
         }
     }

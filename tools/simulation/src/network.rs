@@ -7,12 +7,12 @@ use rand::RngExt;
 use servers::transport::Lane;
 use states::random::SplitMix64;
 
-use crate::settings::{Kind, Trouble};
+use crate::settings::{Conditions, Kind};
 
 /// Sender and receiver, by their positions in the cluster.
 pub type LinkId = (usize, usize);
 
-/// Maximum number of frames remembered, to arrive again in a later boot of their sender or
+/// Maximum number of frames remembered, to arrive again in a later incarnation of their sender or
 /// receiver.
 const REMEMBERED: usize = 64;
 
@@ -248,26 +248,26 @@ impl Network {
     pub fn arrivals(
         &mut self,
         random: &mut SplitMix64,
-        trouble: &Trouble,
+        conditions: &Conditions,
         now: u64,
         link: LinkId,
         lane: Lane,
     ) -> (Option<u64>, Option<(u64, Kind)>) {
         let cut = self.is_cut(link);
-        let loss = u64::from(trouble.loss) * self.link(link).loss / 100;
+        let loss = u64::from(conditions.loss) * self.link(link).loss / 100;
         if cut || random.random_range(0..10_000) < loss {
             return (None, None);
         }
-        let first = self.arrival(random, trouble, now, link, lane);
+        let first = self.arrival(random, conditions, now, link, lane);
         let latest = &mut self.link(link).latest;
         *latest = first.max(*latest);
-        if random.random_range(0..10_000) >= trouble.duplication {
+        if random.random_range(0..10_000) >= conditions.duplication {
             return (Some(first), None);
         }
-        let second = if trouble.stragglers && random.random_bool(0.7) {
+        let second = if conditions.stragglers && random.random_bool(0.7) {
             (now + random.random_range(0..1_500_000), Kind::Straggler)
         } else {
-            (self.arrival(random, trouble, now, link, lane), Kind::Duplication)
+            (self.arrival(random, conditions, now, link, lane), Kind::Duplication)
         };
         (Some(first), Some(second))
     }
@@ -280,16 +280,16 @@ impl Network {
     fn arrival(
         &mut self,
         random: &mut SplitMix64,
-        trouble: &Trouble,
+        conditions: &Conditions,
         now: u64,
         link: LinkId,
         lane: Lane,
     ) -> u64 {
         let link = self.link(link);
-        let delay = trouble.delay + random.random_range(0..=trouble.jitter);
+        let delay = conditions.delay + random.random_range(0..=conditions.jitter);
         let at = now.max(link.busy_until[lane as usize])
-            + if trouble.uneven { delay * link.delay / 100 } else { delay };
-        if trouble.reorder {
+            + if conditions.uneven { delay * link.delay / 100 } else { delay };
+        if conditions.reorder {
             return at;
         }
         let last = &mut link.last_arrival[lane as usize];

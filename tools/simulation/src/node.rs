@@ -60,10 +60,10 @@ pub struct Node<M> {
     /// The batches written to its log; kept only if its disk is to be damaged.
     ledger: Option<Ledger>,
     flips: health::Flips,
-    /// The boot with which its present directory last started.
-    boot: Boot,
-    /// The highest boot of its ended processes, on any of its directories.
-    highest_boot: Boot,
+    /// The incarnation with which its present directory last started.
+    incarnation: Boot,
+    /// The highest incarnation of its ended processes, on any of its directories.
+    highest_incarnation: Boot,
     /// How much faster its clock runs than the world's, in ten-thousandths.
     drift: u32,
     /// Total time for which its clock stood still.
@@ -89,13 +89,13 @@ struct Up<M> {
     rounds: storage::GroupCommit<SimulatedDisk>,
     snapshot_files: SnapshotFiles<SimulatedDisk>,
     history: history::History,
-    /// The files that were there at its start. A real folder loses the unfinished ones then.
+    /// The files that were there at its start. A real directory loses the unfinished ones then.
     found: Vec<String>,
     /// Tasks for the background worker.
     tasks: VecDeque<BackgroundTask>,
     /// Whether a step of the background worker is scheduled.
     keeping: bool,
-    /// The newest boot of each peer that the gate has admitted.
+    /// The newest incarnation of each peer that the gate has admitted.
     heard: BTreeMap<NodeId, Boot>,
     mailbox: Vec<Event>,
     /// The node's clock when the last event of the mailbox arrived.
@@ -151,7 +151,7 @@ impl<M: StateMachine> Node<M> {
         self.woken = None;
         self.disk_fails = false;
         self.disk.heal();
-        self.highest_boot = self.highest_boot.max(self.boot());
+        self.highest_incarnation = self.highest_incarnation.max(self.incarnation());
         let Some(up) = self.up.take() else { return Vec::new() };
         let unanswered = up.undone.into_iter().filter_map(|effect| match effect {
             Effect::Reply(client, _) => Some(client),
@@ -180,7 +180,8 @@ impl<M: StateMachine> Node<M> {
     }
 
     /// Receives a frame. Returns false if it is lost, or refused by the gate. The gate must refuse
-    /// a frame that is `corrupt`, or of an earlier boot than it has admitted of the same sender.
+    /// a frame that is `corrupt`, or of an earlier incarnation than it has admitted of the same
+    /// sender.
     pub fn take_frame(&mut self, now: u64, frame: &[u8], corrupt: bool) -> Result<bool, Violation> {
         if self.paused.as_ref().is_some_and(|pause| pause.deaf) {
             return Ok(false);
@@ -188,7 +189,8 @@ impl<M: StateMachine> Node<M> {
         let clock = self.clock(now);
         let Some(up) = &mut self.up else { return Ok(false) };
         let refused = up.gate.refused().total();
-        let Some((from, boot, envelopes)) = up.gate.admit(&Bytes::copy_from_slice(frame)) else {
+        let Some((from, incarnation, envelopes)) = up.gate.admit(&Bytes::copy_from_slice(frame))
+        else {
             up.mailbox.extend(up.gate.take_outdated());
             return match up.gate.refused().total() - refused {
                 1 => Ok(false),
@@ -198,20 +200,24 @@ impl<M: StateMachine> Node<M> {
         if corrupt {
             return Err(format!("gate: {} let a frame in that was changed on its way", self.id));
         }
-        let newest = up.heard.entry(from).or_insert(boot);
-        if boot < *newest {
-            return Err(format!("gate: {} let {from}'s boot {boot} in after {newest}", self.id));
+        let newest = up.heard.entry(from).or_insert(incarnation);
+        if incarnation < *newest {
+            return Err(format!(
+                "gate: {} let {from}'s boot {incarnation} in after {newest}",
+                self.id
+            ));
         }
-        *newest = boot;
+        *newest = incarnation;
         up.newest = clock;
-        up.mailbox.push(Event::Envelopes { from, boot, envelopes });
+        up.mailbox.push(Event::Envelopes { from, incarnation, envelopes });
         Ok(true)
     }
 
-    /// Whether the gate has admitted a later boot of a running node, and so drops its frames.
+    /// Whether the gate has admitted a later incarnation of a running node, and so drops its
+    /// frames.
     pub fn rejects(&self, other: &Self) -> bool {
         let newest = self.up.as_ref().and_then(|up| up.heard.get(&other.id));
-        other.is_up() && newest.is_some_and(|newest| other.boot() < *newest)
+        other.is_up() && newest.is_some_and(|newest| other.incarnation() < *newest)
     }
 
     pub fn take_batch(&mut self, client: usize, batch: Batch) {
@@ -382,9 +388,9 @@ impl<M: StateMachine> Node<M> {
         self.disk.is_log_in_used_file()
     }
 
-    /// Its newest boot.
-    pub fn boot(&self) -> Boot {
-        self.server().map_or(self.boot, Server::boot)
+    /// Its newest incarnation.
+    pub fn incarnation(&self) -> Boot {
+        self.server().map_or(self.incarnation, Server::incarnation)
     }
 
     /// How often it was started.
@@ -439,7 +445,7 @@ impl<M: StateMachine> Node<M> {
             self.promises.on_sent(self.id, to, &envelope.content)?;
         }
         let up = self.up.as_ref().expect("only a node that runs sends");
-        Ok(up.gate.seal(up.server.boot(), to, lane, envelopes))
+        Ok(up.gate.seal(up.server.incarnation(), to, lane, envelopes))
     }
 
     /// Last index, term, applied index and digest of the state machine, on which all nodes must

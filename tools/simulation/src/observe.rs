@@ -136,7 +136,7 @@ impl<W: Workload> World<W> {
         self.note_received(node);
         let seen = &mut self.observed.nodes[node];
         let run = self.nodes[node].run();
-        seen.lines.begin(run, self.trouble.nodes);
+        seen.lines.begin(run, self.conditions.nodes);
         let clock = self.nodes[node].clock(self.now);
         if let Some(replica) = self.nodes[node].replica() {
             seen.hearing.begin(replica.term(), clock, replica.config.election.0);
@@ -150,10 +150,10 @@ impl<W: Workload> World<W> {
                 Event::Batch { batch, .. } => {
                     seen.lines.taken.reads += u64::from(is_read(batch));
                 }
-                Event::Envelopes { from, boot, envelopes } => {
-                    seen.hearing.on_frame(*from, *boot);
+                Event::Envelopes { from, incarnation, envelopes } => {
+                    seen.hearing.on_frame(*from, *incarnation);
                     let Some(place) = self.cluster.host(*from) else { continue };
-                    seen.lines.on_frame(place, *boot);
+                    seen.lines.on_frame(place, *incarnation);
                     for envelope in envelopes {
                         match &envelope.content {
                             Content::Raft { .. } | Content::SnapshotPart(_)
@@ -161,7 +161,7 @@ impl<W: Workload> World<W> {
                             Content::Recognition(answer) => {
                                 seen.lines.taken.replies += 1;
                                 if answer.missing == Boot(0)
-                                    && answer.boot == self.nodes[node].boot()
+                                    && answer.incarnation == self.nodes[node].incarnation()
                                 {
                                     recognized.insert(*from);
                                 }
@@ -169,7 +169,7 @@ impl<W: Workload> World<W> {
                             Content::Raft { term, message } => {
                                 seen.lines.on_taken(place, *term, message);
                                 if shows_leader(message, is_flooded) {
-                                    seen.hearing.on_leader(*from, *boot, *term, clock);
+                                    seen.hearing.on_leader(*from, *incarnation, *term, clock);
                                 }
                             }
                             Content::Forward(forward) => {
@@ -182,7 +182,7 @@ impl<W: Workload> World<W> {
                                 {
                                     questions.push((place, forward.leader_term, forward.number));
                                 }
-                                let newest = seen.copies.entry((*from, *boot)).or_default();
+                                let newest = seen.copies.entry((*from, *incarnation)).or_default();
                                 if forward.number == *newest {
                                     self.report.coverage.add(Mark::CopyTwice);
                                 }
@@ -190,7 +190,7 @@ impl<W: Workload> World<W> {
                             }
                             Content::SnapshotPart(part) => {
                                 seen.lines.on_snapshot(part.meta.position.index);
-                                seen.hearing.on_leader(*from, *boot, part.term, clock);
+                                seen.hearing.on_leader(*from, *incarnation, part.term, clock);
                             }
                             // The last part completes the reply.
                             Content::ForwardReplyPart(part) => {
@@ -346,8 +346,9 @@ impl<W: Workload> World<W> {
                 coverage.add(Mark::InParts);
             }
         }
-        let limit = self.trouble.waiting_bytes;
-        let waiting = (self.nodes[node].waiting(), self.trouble.clients + self.own_batches.len());
+        let limit = self.conditions.waiting_bytes;
+        let waiting =
+            (self.nodes[node].waiting(), self.conditions.clients + self.own_batches.len());
         let load = server.load();
         check_load(view.id, &load, limit, waiting)?;
         if load.held > 0 {
@@ -374,7 +375,7 @@ impl<W: Workload> World<W> {
     fn check_traffic(&mut self, node: usize, turn: &TurnEnd) -> Result<(), Violation> {
         let Some(server) = self.nodes[node].server() else { return Ok(()) };
         let replica = server.replica();
-        let (id, term, nodes) = (replica.id, replica.term(), self.trouble.nodes);
+        let (id, term, nodes) = (replica.id, replica.term(), self.conditions.nodes);
         let member = self.member(node);
         let heartbeat = replica.config.heartbeat.0;
         let clock = self.nodes[node].clock(self.now);
@@ -497,7 +498,7 @@ impl<W: Workload> World<W> {
 
     /// Checks the reads that a turn answers.
     fn check_reads(&mut self, node: usize, turn: &TurnEnd) -> Result<(), Violation> {
-        let longest_lease = if self.trouble.leases { LONGEST_LEASE } else { 0 };
+        let longest_lease = if self.conditions.leases { LONGEST_LEASE } else { 0 };
         for (to, _, envelopes) in &turn.sends {
             for envelope in envelopes {
                 let Content::ForwardReply(reply) = &envelope.content else { continue };

@@ -27,7 +27,7 @@ pub struct Once {
 /// What a node's newest start has written.
 #[derive(Default)]
 struct Batches {
-    boot: Boot,
+    incarnation: Boot,
     floor: u64,
     /// The numbers of all that took effect.
     seen: BTreeSet<u64>,
@@ -71,13 +71,13 @@ impl Once {
         let Payload::Batch(items) = &entry.payload else { return false };
         let Some(origin) = split_origin(items).0 else { return false };
         let known = self.batches.entry(origin.node).or_default();
-        if origin.boot > known.boot {
-            *known = Batches { boot: origin.boot, ..Batches::default() };
+        if origin.incarnation > known.incarnation {
+            *known = Batches { incarnation: origin.incarnation, ..Batches::default() };
         }
-        if origin.boot == known.boot {
+        if origin.incarnation == known.incarnation {
             known.floor = known.floor.max(origin.floor);
         }
-        let is_old = origin.boot < known.boot || origin.number < known.floor;
+        let is_old = origin.incarnation < known.incarnation || origin.number < known.floor;
         let is_repeated = !is_old && !known.seen.insert(origin.number);
         self.note(is_repeated, Mark::HandedOn);
         is_old || is_repeated

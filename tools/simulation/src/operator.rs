@@ -26,19 +26,21 @@ const LEASES: [u64; 4] = [0, 25_000, LONGEST_LEASE, LONGEST_LEASE];
 
 impl<W: Workload> World<W> {
     pub(crate) fn schedule_order(&mut self) {
-        if self.trouble.order_every > 0 && (self.trouble.changes || self.trouble.hand_overs) {
-            let at = self.now + self.operator.random_range(1..2 * self.trouble.order_every);
+        if self.conditions.order_every > 0
+            && (self.conditions.changes || self.conditions.hand_overs)
+        {
+            let at = self.now + self.operator.random_range(1..2 * self.conditions.order_every);
             self.schedule(at, Event::Order);
         }
     }
 
     pub(crate) fn on_order(&mut self) {
         self.schedule_order();
-        if self.trouble.order_every == 0 {
+        if self.conditions.order_every == 0 {
             return; // the time with faults is over
         }
-        let changes =
-            self.trouble.changes && (!self.trouble.hand_overs || self.operator.random_bool(0.7));
+        let changes = self.conditions.changes
+            && (!self.conditions.hand_overs || self.operator.random_bool(0.7));
         if changes {
             self.report.faults.add(Kind::Change);
             self.change_members();
@@ -46,7 +48,7 @@ impl<W: Workload> World<W> {
             self.report.faults.add(Kind::HandOver);
             self.hand_over();
         }
-        if self.trouble.leases && self.operator.random_bool(0.7) {
+        if self.conditions.leases && self.operator.random_bool(0.7) {
             let at = self.now + self.operator.random_range(0..5_000);
             // If the others heard a leader that hands over, they would still elect the next one.
             self.schedule(at, Event::CutOff { is_deaf: !changes });
@@ -64,7 +66,7 @@ impl<W: Workload> World<W> {
     /// Asks a leader for a random change of the members.
     pub(crate) fn change_members(&mut self) {
         // The next voters might lack an intact majority, which would leave little to test.
-        if self.trouble.scenario.profile.is_none() && !self.nodes.iter().all(Node::is_intact) {
+        if self.conditions.scenario.profile.is_none() && !self.nodes.iter().all(Node::is_intact) {
             return;
         }
         let Some(members) = self.members() else { return };
@@ -83,7 +85,7 @@ impl<W: Workload> World<W> {
 
     fn draw_members(&mut self, members: &Membership) -> Membership {
         let mut wanted = members.clone();
-        if self.trouble.leases && self.operator.random_bool(0.4) {
+        if self.conditions.leases && self.operator.random_bool(0.4) {
             wanted.lease = LEASES[self.operator.random_range(0..LEASES.len())];
             return wanted;
         }
@@ -167,7 +169,7 @@ impl<W: Workload> World<W> {
                     self.order(Order::Change(Arc::new(Membership { learners, ..members })));
                 }
             }
-            self.happen_until(4 * self.trouble.election, World::all_vote)?;
+            self.happen_until(4 * self.conditions.election, World::all_vote)?;
             if self.now > end {
                 if let Some(copy) = self.nodes.iter().position(|it| self.calls_no_witness(it)) {
                     self.empty_disk(copy, self.now)?;

@@ -7,7 +7,7 @@ use servers::storage::retention::Policy;
 use states::Micros;
 use states::random::SplitMix64;
 
-use crate::settings::{FAULTS, Trouble};
+use crate::settings::{Conditions, FAULTS};
 use crate::tally::{Named, named};
 
 named! {
@@ -269,8 +269,8 @@ impl Profile {
     }
 
     /// Turns the settings that a seed has drawn into those of this profile.
-    pub(crate) fn apply(self, drawn: &Trouble, random: &mut SplitMix64) -> Trouble {
-        let mut trouble = Trouble {
+    pub(crate) fn apply(self, drawn: &Conditions, random: &mut SplitMix64) -> Conditions {
+        let mut conditions = Conditions {
             nodes: [3, 3, 3, 4, 5, 5][random.random_range(0..6)],
             first_level: Level::NEWEST,
             clients: random.random_range(2..5),
@@ -279,7 +279,7 @@ impl Profile {
             loss: drawn.loss / 4,
             duplication: drawn.duplication / 4,
             stragglers: drawn.stragglers,
-            earlier_boots: drawn.earlier_boots,
+            earlier_incarnations: drawn.earlier_incarnations,
             reorder: drawn.reorder,
             crash_in_start: drawn.crash_in_start / 2,
             weights: [0; FAULTS.len()],
@@ -297,13 +297,13 @@ impl Profile {
             },
             ..drawn.calm()
         };
-        trouble.draw_snapshots(random);
-        self.force(&mut trouble, random);
-        trouble
+        conditions.draw_snapshots(random);
+        self.force(&mut conditions, random);
+        conditions
     }
 
-    fn force(self, trouble: &mut Trouble, random: &mut SplitMix64) {
-        let scenario = &mut trouble.scenario;
+    fn force(self, conditions: &mut Conditions, random: &mut SplitMix64) {
+        let scenario = &mut conditions.scenario;
         scenario.faults.extend(self.faults());
         scenario.triggers.extend(self.triggers());
         match self {
@@ -311,47 +311,49 @@ impl Profile {
                 scenario.is_reckless =
                     random.random_bool(if self == Profile::Quarantine { 0.6 } else { 0.3 });
                 if random.random_bool(0.5) {
-                    trouble.nodes = 3;
+                    conditions.nodes = 3;
                 }
                 scenario.starts_late = self == Profile::EmptyNodes && random.random_bool(0.9);
-                (trouble.snapshot_bytes, trouble.kept_bytes) = (1_000, 0);
-                (trouble.snapshot_rate, trouble.snapshot_part) = (1_000, 200);
-                trouble.pinned_bytes = 1 << 20;
+                (conditions.snapshot_bytes, conditions.kept_bytes) = (1_000, 0);
+                (conditions.snapshot_rate, conditions.snapshot_part) = (1_000, 200);
+                conditions.pinned_bytes = 1 << 20;
             }
             Profile::Restarts => {
                 scenario.has_hashed_ids |= random.random_bool(0.7);
-                (trouble.clients, trouble.stale) = (6, 0);
-                (trouble.sync, trouble.earlier_boots) = (60_000, 5_000);
+                (conditions.clients, conditions.stale) = (6, 0);
+                (conditions.sync, conditions.earlier_incarnations) = (60_000, 5_000);
                 scenario.interval *= 4; // timed faults would often leave no leader to forward to
             }
             Profile::Upgrade => {
                 let levels = [Level::FIRST, Level::NINTH, Level::TENTH];
-                trouble.first_level = levels[random.random_range(0..levels.len())];
+                conditions.first_level = levels[random.random_range(0..levels.len())];
             }
             Profile::Refills => {
-                (trouble.nodes, scenario.is_reckless) = (3, false);
+                (conditions.nodes, scenario.is_reckless) = (3, false);
                 scenario.interval += 2_000_000; // time for the nodes to confirm each other
-                (trouble.snapshot_bytes, trouble.kept_bytes) = (300, 0);
+                (conditions.snapshot_bytes, conditions.kept_bytes) = (300, 0);
             }
             Profile::Fences => {
-                (trouble.nodes, trouble.fault_length, scenario.is_reckless) = (3, 1_000_000, false);
-                (trouble.think, trouble.batch, trouble.stale, trouble.jitter) =
+                (conditions.nodes, conditions.fault_length, scenario.is_reckless) =
+                    (3, 1_000_000, false);
+                (conditions.think, conditions.batch, conditions.stale, conditions.jitter) =
                     (1_500_000, 1, 0, 10_000);
-                (trouble.clients, trouble.sync, scenario.interval) = (6, 500, 200_000);
+                (conditions.clients, conditions.sync, scenario.interval) = (6, 500, 200_000);
             }
             Profile::Rollbacks => {
-                (trouble.nodes, trouble.think, scenario.is_reckless) = (5, 1_000_000, false);
+                (conditions.nodes, conditions.think, scenario.is_reckless) = (5, 1_000_000, false);
                 scenario.interval = 100_000;
             }
             Profile::SlowLinks => {
                 let bandwidth = random.random_range(300..3_000);
                 (scenario.bandwidth, scenario.interval) = (Some(bandwidth), 5_000_000);
                 // Like TCP, since a loss is a reason to send again.
-                (trouble.loss, trouble.duplication, trouble.earlier_boots) = (0, 0, 0);
-                (trouble.reorder, trouble.clock_drift) = (false, 0);
-                trouble.delay = random.random_range(1_000..40_000);
-                trouble.snapshot_part = bandwidth * 2 / 3;
-                (trouble.snapshot_bytes, trouble.kept_bytes) = (1_000, 0);
+                (conditions.loss, conditions.duplication, conditions.earlier_incarnations) =
+                    (0, 0, 0);
+                (conditions.reorder, conditions.clock_drift) = (false, 0);
+                conditions.delay = random.random_range(1_000..40_000);
+                conditions.snapshot_part = bandwidth * 2 / 3;
+                (conditions.snapshot_bytes, conditions.kept_bytes) = (1_000, 0);
             }
             Profile::Retention => {
                 let period = Micros(random.random_range(300_000..4_000_000));
@@ -359,40 +361,42 @@ impl Profile {
                     [random.random_range(2_000..40_000), u64::MAX][random.random_range(0..2)];
                 (scenario.retention, scenario.is_reckless) =
                     (Some(Policy { period, bytes }), false);
-                (trouble.nodes, trouble.think) = (3, 100_000);
-                (trouble.snapshot_bytes, trouble.kept_bytes) = (1_000, 0);
+                (conditions.nodes, conditions.think) = (3, 100_000);
+                (conditions.snapshot_bytes, conditions.kept_bytes) = (1_000, 0);
             }
-            Profile::Twins => trouble.fault_length = 3_000_000,
+            Profile::Twins => conditions.fault_length = 3_000_000,
             Profile::Divergence => scenario.interval *= 2,
-            Profile::Clocks if random.random_bool(0.6) => trouble.first_level = Level::TENTH,
+            Profile::Clocks if random.random_bool(0.6) => conditions.first_level = Level::TENTH,
             Profile::HashedIds | Profile::HashedDamage => scenario.has_hashed_ids = true,
             Profile::Bootstrap | Profile::Joins => {
                 (scenario.bootstraps, scenario.is_reckless) = (true, false)
             }
             Profile::Foreign => {
-                scenario.foreign_hosts = random.random_range(2..=trouble.nodes + 1);
+                scenario.foreign_hosts = random.random_range(2..=conditions.nodes + 1);
                 scenario.is_pinned = random.random_bool(0.4);
             }
             Profile::RepeatedLosses => {
                 scenario.replacement_interval = random.random_range(2_000_000..5_000_000);
-                (trouble.clock_drift, trouble.sync) = (0, 60_000);
+                (conditions.clock_drift, conditions.sync) = (0, 60_000);
             }
-            Profile::Outages => (trouble.sync, trouble.think, trouble.batch) = (40_000, 20_000, 20),
+            Profile::Outages => {
+                (conditions.sync, conditions.think, conditions.batch) = (40_000, 20_000, 20)
+            }
             Profile::SoleNode => {
-                (trouble.nodes, scenario.is_reckless) = (1, true);
-                (trouble.clients, trouble.batch, trouble.think) = (2, 1, 1_000_000);
+                (conditions.nodes, scenario.is_reckless) = (1, true);
+                (conditions.clients, conditions.batch, conditions.think) = (2, 1, 1_000_000);
                 scenario.interval += 20_000_000; // time to record the end of the log
             }
             Profile::Priorities => scenario.has_priorities = true,
             Profile::Mixed => {
                 for _ in 0..2 {
-                    Profile::ALL[random.random_range(0..self.place())].force(trouble, random);
+                    Profile::ALL[random.random_range(0..self.place())].force(conditions, random);
                 }
             }
             _ => {}
         }
         if self.faults().iter().any(|it| matches!(it, Fault::Rot | Fault::Flip | Fault::Corrupt)) {
-            trouble.verify_every = if self == Profile::Refills { 5_000_000 } else { 1_000_000 };
+            conditions.verify_every = if self == Profile::Refills { 5_000_000 } else { 1_000_000 };
         }
     }
 }

@@ -47,7 +47,7 @@ impl<W: Workload> World<W> {
         self.call_all_back()?;
         match (self.nodes.len(), self.random.random_range(0..10)) {
             _ if self.has_flips() => self.heal_flips()?,
-            _ if self.trouble.scenario.profile.is_some() => {}
+            _ if self.conditions.scenario.profile.is_some() => {}
             (3.., 0..3) => self.serve_past_a_cut()?,
             (3..5, 3..5) => self.play_figure_8()?,
             (3.., 5..8) => self.play_flaps()?,
@@ -80,7 +80,7 @@ impl<W: Workload> World<W> {
         shortest: u64,
         route: impl Fn(&mut World<W>),
     ) -> Result<bool, Violation> {
-        let wanted = self.clients.outcomes.done + per_client * self.trouble.clients as u64;
+        let wanted = self.clients.outcomes.done + per_client * self.conditions.clients as u64;
         let (begun, target) = (self.now, self.longest_log());
         let is_served = |world: &World<W>| {
             world.now > begun + shortest && world.clients.outcomes.done >= wanted
@@ -154,9 +154,9 @@ impl<W: Workload> World<W> {
         Ok(self.is_stranded())
     }
 
-    pub(crate) fn end_trouble(&mut self) -> Result<(), Violation> {
-        let has_backlogs = self.trouble.scenario.bandwidth.is_some();
-        self.trouble = self.trouble.calm();
+    pub(crate) fn end_faults(&mut self) -> Result<(), Violation> {
+        let has_backlogs = self.conditions.scenario.bandwidth.is_some();
+        self.conditions = self.conditions.calm();
         if has_backlogs {
             self.happen_until(self.under_way_for(), |_| false)?;
         }
@@ -195,7 +195,7 @@ impl<W: Workload> World<W> {
     /// faults: slow frames make nodes believe that they still hear a leader.
     #[doc(hidden)]
     pub fn await_leader(&mut self) -> Result<u64, Violation> {
-        let longest = self.under_way_for() + TIMEOUTS_TO_ELECT * self.trouble.election;
+        let longest = self.under_way_for() + TIMEOUTS_TO_ELECT * self.conditions.election;
         if !self.happen_until(longest, |world| world.led().is_some())? {
             return Err(
                 "liveness: ten election timeouts without trouble, and no leader".to_string()
@@ -242,9 +242,9 @@ impl<W: Workload> World<W> {
         };
         let first = self.await_leader()?;
         if at_rest {
-            self.happen_until(TIMEOUTS_TO_ELECT * self.trouble.election, |_| false)?;
+            self.happen_until(TIMEOUTS_TO_ELECT * self.conditions.election, |_| false)?;
         }
-        let shortest = TIMEOUTS_TO_ELECT * self.trouble.election;
+        let shortest = TIMEOUTS_TO_ELECT * self.conditions.election;
         let served =
             self.await_answers(2, shortest, |world| world.asked = world.led().unwrap_or_default())?;
         self.asked = (0..self.nodes.len()).collect();
@@ -340,7 +340,7 @@ impl<W: Workload> World<W> {
         first.is_some()
             && self.nodes.iter().all(|node| node.summary() == first)
             && self.own_batches.is_empty()
-            && !(0..self.trouble.clients).any(|client| self.clients.is_waiting(client))
+            && !(0..self.conditions.clients).any(|client| self.clients.is_waiting(client))
     }
 
     /// Checks that all disks hold the same log, and that it is what was committed.
@@ -383,7 +383,7 @@ impl<W: Workload> World<W> {
     /// entry that a node must catch up with.
     fn check_frames(&self, begun: u64, before: (u64, u64), behind: u64) -> Result<(), Violation> {
         let peers = self.nodes.len() as u64 - 1;
-        let heartbeats = (self.now - begun) / (self.trouble.election / 6) + 1;
+        let heartbeats = (self.now - begun) / (self.conditions.election / 6) + 1;
         let asked = self.requests_ended() - before.0;
         let frames = self.report.frames - before.1;
         let usual = FRAMES_PER_HEARTBEAT * heartbeats + FRAMES_PER_REQUEST * asked;
@@ -405,7 +405,7 @@ impl<W: Workload> World<W> {
         done: impl Fn(&World<W>) -> bool,
     ) -> Result<bool, Violation> {
         let (was_asking, mut behind) = (self.asking, u64::MAX);
-        let is_narrow = self.trouble.window == 1 && self.trouble.append_bytes <= ONE_ENTRY;
+        let is_narrow = self.conditions.window == 1 && self.conditions.append_bytes <= ONE_ENTRY;
         let mut is_done = self.happen_until(longest, &done)?;
         while !is_done && self.entries_behind() < behind {
             behind = self.entries_behind();
@@ -420,7 +420,7 @@ impl<W: Workload> World<W> {
 
     pub(crate) fn ask_again(&mut self) {
         self.asking = true;
-        for client in 0..self.trouble.clients {
+        for client in 0..self.conditions.clients {
             self.schedule(self.now, Event::Ask { client });
         }
     }

@@ -32,7 +32,7 @@ impl<W: Workload> World<W> {
     /// Runs until empty hosts have formed their cluster. Lost disks and wrong lists would give it other
     /// ids than the seed has drawn, so those meet in worlds of their own.
     pub(crate) fn bootstrap(&mut self) -> Result<(), Violation> {
-        if self.trouble.scenario.profile == Some(Profile::Bootstrap) {
+        if self.conditions.scenario.profile == Some(Profile::Bootstrap) {
             (0..FOUNDINGS).try_for_each(|_| founding::run(self.thief.random()).map(drop))?;
         }
         let is_formed = |world: &World<W>| !world.is_unformed();
@@ -40,20 +40,20 @@ impl<W: Workload> World<W> {
             return Ok(());
         }
         // It needs rounds in which all hosts answer.
-        let calm = self.trouble.calm();
-        let trouble = std::mem::replace(&mut self.trouble, calm);
+        let calm = self.conditions.calm();
+        let conditions = std::mem::replace(&mut self.conditions, calm);
         self.events.retain(|_, event| !matches!(event, Event::Inject { .. }));
         if !self.happen_until(LONGEST_BOOTSTRAP, is_formed)? {
             return Err("liveness: empty hosts form no cluster".to_owned());
         }
-        self.trouble = trouble;
+        self.conditions = conditions;
         self.schedule_injection();
         Ok(())
     }
 
     pub(crate) fn schedule_injection(&mut self) {
-        if !self.trouble.scenario.faults.is_empty() {
-            let at = self.now + self.thief.random_range(1..2 * self.trouble.scenario.interval);
+        if !self.conditions.scenario.faults.is_empty() {
+            let at = self.now + self.thief.random_range(1..2 * self.conditions.scenario.interval);
             self.schedule(at, Event::Inject { near: None });
         }
     }
@@ -85,9 +85,9 @@ impl<W: Workload> World<W> {
     pub(crate) fn pull_trigger(&mut self, node: usize, trigger: Trigger) {
         // Forwarding is so frequent that it would crowd out the other faults of a profile.
         let is_damped = trigger == Trigger::Forwarded
-            && self.trouble.scenario.profile != Some(Profile::Restarts);
+            && self.conditions.scenario.profile != Some(Profile::Restarts);
         let chance = if is_damped { 0.05 } else { 0.5 };
-        if self.trouble.scenario.triggers.contains(&trigger) && self.thief.random_bool(chance) {
+        if self.conditions.scenario.triggers.contains(&trigger) && self.thief.random_bool(chance) {
             self.report.faults.add_extra(trigger.name());
             let longest = [100, 5_000, 50_000][self.thief.random_range(0..3)];
             let at = self.now + self.thief.random_range(0..longest);
@@ -97,7 +97,7 @@ impl<W: Workload> World<W> {
 
     /// Injects a fault. `near` is the node whose event it follows.
     pub(crate) fn on_injection(&mut self, near: Option<usize>) -> Result<(), Violation> {
-        let faults = &self.trouble.scenario.faults;
+        let faults = &self.conditions.scenario.faults;
         if faults.is_empty() {
             return Ok(());
         }
@@ -105,16 +105,16 @@ impl<W: Workload> World<W> {
         if near.is_none() {
             self.schedule_injection();
         }
-        let any = self.thief.random_range(0..self.trouble.nodes);
+        let any = self.thief.random_range(0..self.conditions.nodes);
         let node = near.filter(|_| self.thief.random_bool(0.6)).unwrap_or(any);
         let is_at_leader =
-            fault == Fault::Flip && self.trouble.scenario.profile == Some(Profile::Refills);
+            fault == Fault::Flip && self.conditions.scenario.profile == Some(Profile::Refills);
         let node = self.nodes.iter().position(|it| is_at_leader && it.leads()).unwrap_or(node);
         // A late node should find a log that has been compacted.
-        let is_early = self.trouble.scenario.starts_late && self.now < LATE_START;
+        let is_early = self.conditions.scenario.starts_late && self.now < LATE_START;
         // Faults before the new twin runs would mostly prevent its fence.
         let has_twins = self.twins.is_some_and(|twins| self.nodes[twins.member].is_up());
-        let is_useless = self.trouble.scenario.profile == Some(Profile::Fences)
+        let is_useless = self.conditions.scenario.profile == Some(Profile::Fences)
             && !has_twins
             && (fault != Fault::Replace || self.nodes[node].leads());
         if !is_early && !is_useless && self.may_inject(fault, node) {
@@ -127,7 +127,7 @@ impl<W: Workload> World<W> {
 
     fn inject(&mut self, fault: Fault, node: usize) -> Result<(), Violation> {
         let soon = self.now + self.thief.random_range(1_000..20_000);
-        let ends = self.now + self.thief.random_range(10_000..self.trouble.fault_length);
+        let ends = self.now + self.thief.random_range(10_000..self.conditions.fault_length);
         let back = if self.thief.random_bool(0.5) { soon } else { ends };
         match fault {
             Fault::Restart => self.end_until(Kind::Kill, node, soon)?,
@@ -139,7 +139,7 @@ impl<W: Workload> World<W> {
             Fault::Empty => self.empty_disk(node, back)?,
             Fault::Replace => self.replace(node),
             Fault::Redeploy => {
-                self.nodes[node].copy_initial_disk(&self.cluster, &self.trouble);
+                self.nodes[node].copy_initial_disk(&self.cluster, &self.conditions);
                 self.put_older_disk_back(node, back)?;
             }
             Fault::RollBack if self.nodes[node].has_copy() => {
@@ -194,7 +194,7 @@ impl<W: Workload> World<W> {
     /// Crashes all nodes. They start again one by one, from `ends` on.
     pub(crate) fn black_out(&mut self, ends: u64) -> Result<(), Violation> {
         (0..self.nodes.len()).try_for_each(|node| {
-            let later = self.thief.random_range(0..self.trouble.fault_length);
+            let later = self.thief.random_range(0..self.conditions.fault_length);
             self.end_until(Kind::Crash, node, ends + later)
         })
     }

@@ -19,7 +19,8 @@ named! {
         Loss = "loss",
         /// Frames arrive twice.
         Duplication = "duplication",
-        /// Second copies of frames arrive seconds later, when their boot or term may be over.
+        /// Second copies of frames arrive seconds later, when their incarnation or term may be
+        /// over.
         Straggler = "straggler",
         /// Frames arrive again right after their sender or receiver was started again.
         #[doc(alias = "incarnation")]
@@ -157,7 +158,7 @@ const LEASED_DRIFT: u32 = 200;
 
 /// The settings of one simulated run. Times are in microseconds, chances out of 10,000.
 #[derive(Clone, Debug)]
-pub struct Trouble {
+pub struct Conditions {
     /// Nodes in the cluster.
     pub nodes: usize,
     /// The log's level when the cluster is created.
@@ -182,11 +183,11 @@ pub struct Trouble {
     pub delay: u64,
     /// Maximum random delay on top of `delay`.
     pub jitter: u64,
-    /// Whether second copies of frames may arrive seconds later, when their boot or term may be
-    /// over.
+    /// Whether second copies of frames may arrive seconds later, when their incarnation or term may
+    /// be over.
     pub stragglers: bool,
     /// Chance that a frame arrives again after the next start of its sender or receiver.
-    pub earlier_boots: u32,
+    pub earlier_incarnations: u32,
     /// Chance that a frame is corrupted.
     pub corruption: u32,
     /// Whether some links are worse than others.
@@ -268,9 +269,9 @@ pub struct Trouble {
     pub scenario: Scenario,
 }
 
-impl Trouble {
+impl Conditions {
     /// Draws a run.
-    pub fn draw(random: &mut SplitMix64) -> Trouble {
+    pub fn draw(random: &mut SplitMix64) -> Conditions {
         let lossy = random.random_bool(0.5);
         let slow = random.random_bool(0.3);
         let faulty = random.random_bool(0.8);
@@ -283,10 +284,10 @@ impl Trouble {
         let (crash_in_turn, crash_in_sync) = (seldom(10), seldom(15));
         let (crash_in_staging, crash_in_start) = (seldom(10), seldom(5_000));
         let (pause_at_clock, pause_in_turn) = (seldom(10), seldom(10));
-        let (earlier_boots, corruption) = (seldom(3_000), seldom(200));
+        let (earlier_incarnations, corruption) = (seldom(3_000), seldom(200));
         let damage = seldom(10_000);
         let (sessions, session_limits) = sessions(random.clone());
-        Trouble {
+        Conditions {
             sessions,
             session_limits,
             first_level: first_level(random.clone()),
@@ -304,7 +305,7 @@ impl Trouble {
                 random.random_range(0..2_000)
             },
             stragglers: lossy && random.random_bool(0.7),
-            earlier_boots,
+            earlier_incarnations,
             corruption,
             uneven: random.random_bool(0.3),
             reorder: random.random_bool(0.5),
@@ -412,7 +413,7 @@ impl Trouble {
     }
 
     /// The same settings without one kind of fault.
-    pub fn without(mut self, kind: Kind) -> Trouble {
+    pub fn without(mut self, kind: Kind) -> Conditions {
         for (place, fault) in FAULTS.iter().enumerate() {
             self.weights[place] *= u32::from(*fault != kind);
         }
@@ -423,7 +424,7 @@ impl Trouble {
             Kind::Loss => self.loss = 0,
             Kind::Duplication => self.duplication = 0,
             Kind::Straggler => self.stragglers = false,
-            Kind::EarlierBoot => self.earlier_boots = 0,
+            Kind::EarlierBoot => self.earlier_incarnations = 0,
             Kind::Corruption => self.corruption = 0,
             Kind::SlowFrames => self.jitter = self.jitter.min(QUICK_FRAME),
             Kind::Reordering => self.reorder = false,
@@ -462,12 +463,12 @@ impl Trouble {
     }
 
     /// The same settings without faults.
-    pub fn calm(&self) -> Trouble {
-        Trouble {
+    pub fn calm(&self) -> Conditions {
+        Conditions {
             loss: 0,
             duplication: 0,
             stragglers: false,
-            earlier_boots: 0,
+            earlier_incarnations: 0,
             corruption: 0,
             uneven: false,
             // Transports promise order (`servers::transport`). Without it, a part of a snapshot

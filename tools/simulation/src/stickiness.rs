@@ -26,7 +26,7 @@ pub struct Hearing {
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 struct Heard {
     leader: NodeId,
-    boot: Boot,
+    incarnation: Boot,
     term: Term,
     at: u64,
 }
@@ -38,18 +38,19 @@ impl Hearing {
             self.heard.filter(|heard| heard.term == term && clock < heard.at + election);
     }
 
-    /// A frame from this boot of a node arrives. A new boot of the leader means that its old
-    /// process is gone.
-    pub fn on_frame(&mut self, from: NodeId, boot: Boot) {
-        if self.heard.is_some_and(|heard| heard.leader == from && heard.boot != boot) {
+    /// A frame from this incarnation of a node arrives. A new incarnation of the leader means that
+    /// its old process is gone.
+    pub fn on_frame(&mut self, from: NodeId, incarnation: Boot) {
+        if self.heard.is_some_and(|heard| heard.leader == from && heard.incarnation != incarnation)
+        {
             self.on_lost(from);
         }
     }
 
     /// A message arrives that only a leader of this term sends.
-    pub fn on_leader(&mut self, leader: NodeId, boot: Boot, term: Term, clock: u64) {
+    pub fn on_leader(&mut self, leader: NodeId, incarnation: Boot, term: Term, clock: u64) {
         if self.heard.is_none_or(|heard| heard.term <= term) {
-            self.heard = Some(Heard { leader, boot, term, at: clock });
+            self.heard = Some(Heard { leader, incarnation, term, at: clock });
         }
     }
 

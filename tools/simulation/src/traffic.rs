@@ -37,7 +37,7 @@ impl<W: Workload> World<W> {
         lane: Lane,
         envelopes: &[Envelope],
     ) -> Result<(), Violation> {
-        let Some(bandwidth) = self.trouble.scenario.bandwidth else { return Ok(()) };
+        let Some(bandwidth) = self.conditions.scenario.bandwidth else { return Ok(()) };
         if !self.nodes[link.1].is_up() {
             return Ok(()); // without a connection, nothing leaves
         }

@@ -52,7 +52,7 @@ impl<W: Workload> World<W> {
             return Ok(());
         }
         self.note_all(|| trace::describe_mailbox(&self.nodes[node]));
-        if self.happens(self.trouble.pause_at_clock) && self.nodes[node].gather_early() {
+        if self.happens(self.conditions.pause_at_clock) && self.nodes[node].gather_early() {
             self.report.faults.add(Kind::PauseAtClock);
             self.pause(node);
         }
@@ -73,9 +73,9 @@ impl<W: Workload> World<W> {
         self.report.steps += turn.inputs;
         self.check(node, &turn)?;
         self.pull_triggers(node, &turn);
-        let pauses = self.happens(self.trouble.pause_in_turn);
+        let pauses = self.happens(self.conditions.pause_in_turn);
         let interruption = if pauses { Kind::PauseInTurn } else { Kind::CrashInTurn };
-        let interrupted = pauses || self.happens(self.trouble.crash_in_turn);
+        let interrupted = pauses || self.happens(self.conditions.crash_in_turn);
         self.perform(node, turn.effects(), interrupted.then_some(interruption))?;
         self.run_inside(node)?;
         if let Some(at) = self.nodes[node].deadline() {
@@ -138,7 +138,7 @@ impl<W: Workload> World<W> {
         }
         self.note_outcome(node, client, &outcome);
         self.clients.on_outcome(client, outcome, &mut self.checks)?;
-        let at = self.now + self.random.random_range(0..self.trouble.think);
+        let at = self.now + self.random.random_range(0..self.conditions.think);
         self.schedule(at, Event::Ask { client });
         Ok(())
     }
@@ -146,7 +146,7 @@ impl<W: Workload> World<W> {
     /// Schedules the next step of the node's background worker, if it has work.
     pub(crate) fn schedule_keeping(&mut self, node: usize) {
         if let Some(run) = self.nodes[node].wants_keeping() {
-            let longest = self.trouble.sync.max(21);
+            let longest = self.conditions.sync.max(21);
             let at = self.now + self.random.random_range(20..=longest);
             self.schedule(at, Event::Keep { node, run });
         }
@@ -156,7 +156,7 @@ impl<W: Workload> World<W> {
     pub(crate) fn on_keep(&mut self, node: usize, run: u32) -> Result<(), Violation> {
         match self.nodes[node].go_on_keeping(run) {
             Ok(told) => {
-                if let Some(policy) = self.trouble.scenario.retention {
+                if let Some(policy) = self.conditions.scenario.retention {
                     self.nodes[node].trim_history(policy, self.now)?;
                 }
                 if told {
@@ -172,7 +172,7 @@ impl<W: Workload> World<W> {
     /// Lets the writer take all queued jobs, if it is idle.
     pub(crate) fn begin_sync(&mut self, node: usize) -> Result<(), Violation> {
         let queued = self.nodes[node].queued();
-        if queued > 0 && self.happens(self.trouble.crash_in_staging) {
+        if queued > 0 && self.happens(self.conditions.crash_in_staging) {
             let some = self.random.random_range(0..=queued);
             return match self.nodes[node].stage(some) {
                 Ok(None) => Ok(()),
@@ -191,9 +191,9 @@ impl<W: Workload> World<W> {
                 }
                 let longest = match self.nodes[node].is_gray(self.now) {
                     true => LONGEST_SYNC,
-                    false => self.trouble.sync.max(21),
+                    false => self.conditions.sync.max(21),
                 };
-                let least = if self.nodes[node].is_stalled() { LOOK } else { 20 };
+                let least = if self.nodes[node].is_stalled() { POLL_INTERVAL } else { 20 };
                 let at = self.now + self.random.random_range(least..=longest.max(least));
                 self.schedule(at, Event::Sync { node, run });
             }
@@ -228,7 +228,7 @@ impl<W: Workload> World<W> {
             }
         };
         self.note_durable(node);
-        let interruption = self.happens(self.trouble.crash_in_sync).then_some(Kind::CrashInSync);
+        let interruption = self.happens(self.conditions.crash_in_sync).then_some(Kind::CrashInSync);
         let promises = promises.into_iter().map(Effect::Send).collect();
         self.perform(node, promises, interruption)?;
         self.wake(node);
@@ -243,7 +243,7 @@ impl<W: Workload> World<W> {
 }
 
 /// Interval at which a write that waits for disk space is tried again, microseconds.
-const LOOK: u64 = 50_000;
+const POLL_INTERVAL: u64 = 50_000;
 
 /// Longest sync of a disk that is slow by `Kind::GrayDisk`, microseconds.
 const LONGEST_SYNC: u64 = 2_000_000;

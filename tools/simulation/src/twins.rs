@@ -24,12 +24,12 @@ pub(crate) struct Twins {
 impl<W: Workload> World<W> {
     /// The position of the member that a host runs as.
     pub(crate) fn member(&self, host: usize) -> usize {
-        self.twins.filter(|_| host == self.trouble.nodes).map_or(host, |twins| twins.member)
+        self.twins.filter(|_| host == self.conditions.nodes).map_or(host, |twins| twins.member)
     }
 
     /// The hosts that run as a member.
     pub(crate) fn hosts(&self, member: usize) -> impl Iterator<Item = usize> + use<W> {
-        let old = self.twins.filter(|twins| twins.member == member).map(|_| self.trouble.nodes);
+        let old = self.twins.filter(|twins| twins.member == member).map(|_| self.conditions.nodes);
         [member].into_iter().chain(old)
     }
 
@@ -37,7 +37,7 @@ impl<W: Workload> World<W> {
     pub(crate) fn route(&self, from: usize, to: usize) -> Option<usize> {
         let Some(Twins { member, stale, are_both_heard }) = self.twins else { return Some(to) };
         let twin_of =
-            |peer: usize| if stale >> peer & 1 == 1 { self.trouble.nodes } else { member };
+            |peer: usize| if stale >> peer & 1 == 1 { self.conditions.nodes } else { member };
         if to == member {
             return Some(twin_of(from));
         }
@@ -58,7 +58,7 @@ impl<W: Workload> World<W> {
         let (stale, are_both_heard) = (self.draw_stale(member), self.thief.random_bool(0.2));
         self.twins = Some(Twins { member, stale, are_both_heard });
         self.schedule(self.now + 1, Event::Restart { node: member });
-        let lasts = match self.trouble.scenario.profile {
+        let lasts = match self.conditions.scenario.profile {
             Some(Profile::Fences) => 2_000_000..3_000_000,
             _ => 3_000_000..7_000_000,
         };
@@ -70,8 +70,8 @@ impl<W: Workload> World<W> {
     /// with it.
     fn draw_stale(&mut self, member: usize) -> u32 {
         let mut stale = self.members_that(|node| !node.leads()) & !(1 << member);
-        while stale.count_ones() as usize > self.trouble.nodes / 2 {
-            stale &= !(1 << self.thief.random_range(0..self.trouble.nodes));
+        while stale.count_ones() as usize > self.conditions.nodes / 2 {
+            stale &= !(1 << self.thief.random_range(0..self.conditions.nodes));
         }
         if self.thief.random_bool(0.7) { stale } else { self.thief.random() }
     }
@@ -82,14 +82,14 @@ impl<W: Workload> World<W> {
             return self.partition(Kind::Halves, victim, ends);
         };
         // An early split mostly just keeps the new twin from being admitted.
-        let is_wanted = self.trouble.scenario.profile == Some(Profile::Fences);
+        let is_wanted = self.conditions.scenario.profile == Some(Profile::Fences);
         if !self.nodes[twins.member].is_intact() && !is_wanted && self.thief.random_bool(0.7) {
             return;
         }
         if self.thief.random_bool(0.2) {
             twins.stale = self.thief.random();
         }
-        let side = twins.stale & !(1 << twins.member) | 1 << self.trouble.nodes;
+        let side = twins.stale & !(1 << twins.member) | 1 << self.conditions.nodes;
         let crosses = |(from, to): &LinkId| (side >> from ^ side >> to) & 1 == 1;
         let partition = self.network.cut(self.network.all().filter(crosses).collect());
         self.note(|| format!("the side of the old twin: {:08b}", side as u8));
@@ -99,7 +99,7 @@ impl<W: Workload> World<W> {
     /// Turns the old host off for good.
     pub(crate) fn end_twins(&mut self) -> Result<(), Violation> {
         let Some(Twins { member, .. }) = self.twins else { return Ok(()) };
-        let host = self.trouble.nodes;
+        let host = self.conditions.nodes;
         self.note(|| format!("the old twin of n{} is turned off", self.nodes[host].id));
         self.kill(host)?;
         let old = self.nodes.remove(host);

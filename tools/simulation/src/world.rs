@@ -22,7 +22,7 @@ use crate::network::{self, Handed, LinkId, Network};
 use crate::node::{Cluster, Node};
 use crate::observe::Observed;
 use crate::scenarios::LATE_START;
-use crate::settings::{Kind, Trouble};
+use crate::settings::{Conditions, Kind};
 use crate::stated::Stated;
 use crate::tally::Tally;
 use crate::trace;
@@ -147,7 +147,7 @@ pub struct World<W: Workload> {
     /// Draws when disks are lost, and the faults of a profile.
     pub(crate) thief: SplitMix64,
     #[doc(hidden)]
-    pub trouble: Trouble,
+    pub conditions: Conditions,
     #[doc(hidden)]
     pub cluster: Cluster,
     #[doc(hidden)]
@@ -183,7 +183,7 @@ impl<W: Workload> World<W> {
     /// Creates the cluster that the plan's seed draws.
     pub fn new(workload: W, plan: &Plan, traced: bool) -> World<W> {
         let mut random = SplitMix64::new(plan.seed);
-        let mut drawn = Trouble::draw(&mut random);
+        let mut drawn = Conditions::draw(&mut random);
         // Generators of their own, so that these draws change nothing else that a seed draws.
         let mut operator = SplitMix64::new(plan.seed.rotate_left(32));
         drawn.draw_orders(&mut operator);
@@ -196,21 +196,27 @@ impl<W: Workload> World<W> {
             None => drawn.draw_snapshots(&mut SplitMix64::new(!plan.seed)),
         }
         drawn.draw_questions(&mut SplitMix64::new(plan.seed.rotate_left(24)));
-        let mut trouble = plan.without.iter().fold(drawn, |trouble, kind| trouble.without(*kind));
-        trouble.nodes = plan.nodes.unwrap_or(trouble.nodes);
-        let cluster = Cluster::draw(&mut random, trouble.nodes);
-        let cluster = if trouble.scenario.has_hashed_ids { cluster.hashed() } else { cluster };
+        let mut conditions =
+            plan.without.iter().fold(drawn, |conditions, kind| conditions.without(*kind));
+        conditions.nodes = plan.nodes.unwrap_or(conditions.nodes);
+        let cluster = Cluster::draw(&mut random, conditions.nodes);
+        let cluster = if conditions.scenario.has_hashed_ids { cluster.hashed() } else { cluster };
         let nodes = cluster
             .ids()
             .map(|id| {
-                Node::found(&cluster, &trouble, id, random.random_range(0..=trouble.clock_drift))
+                Node::found(
+                    &cluster,
+                    &conditions,
+                    id,
+                    random.random_range(0..=conditions.clock_drift),
+                )
             })
             .collect();
-        let network = Network::new(trouble.nodes, trouble.uneven, &mut random);
-        let clients = Clients::new(trouble.clients, workload);
-        let checks = Checks::new(clients.workload.machine(), trouble.session_limits);
+        let network = Network::new(conditions.nodes, conditions.uneven, &mut random);
+        let clients = Clients::new(conditions.clients, workload);
+        let checks = Checks::new(clients.workload.machine(), conditions.session_limits);
         let stated = Stated::new(cluster.ids().collect());
-        let observed = Observed::new(trouble.nodes, trouble.clients);
+        let observed = Observed::new(conditions.nodes, conditions.clients);
         let mut world = World {
             now: 1_000_000,
             sequence: 0,
@@ -218,7 +224,7 @@ impl<W: Workload> World<W> {
             random,
             operator,
             thief,
-            trouble,
+            conditions,
             cluster,
             nodes,
             twins: None,
@@ -239,14 +245,14 @@ impl<W: Workload> World<W> {
             traced,
         };
         for node in 0..world.nodes.len() {
-            let is_late = node == 0 && world.trouble.scenario.starts_late;
+            let is_late = node == 0 && world.conditions.scenario.starts_late;
             let at = match is_late {
                 true => LATE_START + world.random.random_range(0..3_000_000),
                 false => world.now + world.random.random_range(0..100_000),
             };
             world.schedule(at, Event::Restart { node });
         }
-        for client in 0..world.trouble.clients {
+        for client in 0..world.conditions.clients {
             world.schedule(world.now, Event::Ask { client });
         }
         world.asked = (0..world.nodes.len()).collect();
@@ -257,15 +263,15 @@ impl<W: Workload> World<W> {
         world.schedule_injection();
         world.schedule_repair();
         world.note_size();
-        for kind in world.trouble.lasting() {
+        for kind in world.conditions.lasting() {
             world.report.faults.add(kind);
         }
         world
     }
 
     /// The settings that the seed drew.
-    pub fn trouble(&self) -> &Trouble {
-        &self.trouble
+    pub fn conditions(&self) -> &Conditions {
+        &self.conditions
     }
 
     /// Number of inputs that the servers have taken.
@@ -284,10 +290,10 @@ impl<W: Workload> World<W> {
         self.checks.reference.check()?;
         self.bootstrap()?;
         self.happen_up_to(steps)?;
-        let least = least_commits(&self.trouble, steps);
+        let least = least_commits(&self.conditions, steps);
         let is_starved = |world: &World<W>| {
             world.checks.committed() < least
-                && world.trouble.fault_every > 0
+                && world.conditions.fault_every > 0
                 && !world.is_stranded()
         };
         for times in 2..=MAX_EXTENSION {
@@ -297,14 +303,14 @@ impl<W: Workload> World<W> {
         }
         if is_starved(self) {
             // A seed may draw so many faults at once that a majority is hardly ever there.
-            self.trouble.fault_every *= 8;
+            self.conditions.fault_every *= 8;
             self.report.coverage.add_extra(THINNED);
             self.happen_up_to(MAX_EXTENSION * steps + steps / 2)?;
         }
-        self.end_trouble()?;
+        self.end_faults()?;
         if !self.recovers()? {
             self.report.coverage.add_extra(STRANDED);
-            (0..self.trouble.clients).try_for_each(|client| self.clients.lose(client))?;
+            (0..self.conditions.clients).try_for_each(|client| self.clients.lose(client))?;
         } else {
             let commits = self.checks.committed();
             if commits < least {
@@ -321,7 +327,7 @@ impl<W: Workload> World<W> {
 
     fn happen_up_to(&mut self, steps: u64) -> Result<(), Violation> {
         // Without a leader, nodes that have lost their disks never start, and take no steps.
-        let asks = self.trouble.scenario.asks_peers && self.nodes.len() > 1;
+        let asks = self.conditions.scenario.asks_peers && self.nodes.len() > 1;
         let may_start = |node: &Node<_>| node.is_up() || node.is_intact() || !asks;
         while self.report.steps < steps
             && self.report.turns < 4 * steps
@@ -400,7 +406,7 @@ impl<W: Workload> World<W> {
             self.wake(to);
         } else {
             self.note_refusal(to, &refused);
-            if self.nodes[to].refused().older_boot > refused.older_boot {
+            if self.nodes[to].refused().older_incarnation > refused.older_incarnation {
                 self.wake(to);
             }
         }
@@ -456,7 +462,7 @@ impl<W: Workload> World<W> {
             self.check_promise(link, &envelope.content)?;
         }
         self.transmit(link, lane, &envelopes)?;
-        let again = self.happens(self.trouble.earlier_boots).then(|| frame.clone());
+        let again = self.happens(self.conditions.earlier_incarnations).then(|| frame.clone());
         match self.network.hand(link, lane, frame) {
             Handed::Free(frame) => self.travel(link, lane, frame),
             Handed::Held => {}
@@ -474,7 +480,7 @@ impl<W: Workload> World<W> {
     /// Sends a frame over a link, which may lose, duplicate or corrupt it.
     pub(crate) fn travel(&mut self, link: LinkId, lane: Lane, frame: Vec<u8>) {
         let random = &mut self.random;
-        let (first, second) = self.network.arrivals(random, &self.trouble, self.now, link, lane);
+        let (first, second) = self.network.arrivals(random, &self.conditions, self.now, link, lane);
         if let Some((at, kind)) = second {
             self.report.faults.add(kind);
             self.arrive(at, link.1, frame.clone());
@@ -486,7 +492,7 @@ impl<W: Workload> World<W> {
     }
 
     fn arrive(&mut self, at: u64, to: usize, frame: Vec<u8>) {
-        let corrupt = self.happens(self.trouble.corruption);
+        let corrupt = self.happens(self.conditions.corruption);
         let frame = if corrupt {
             self.report.faults.add(Kind::Corruption);
             network::corrupt(&mut self.random, frame)
@@ -511,7 +517,8 @@ impl<W: Workload> World<W> {
         self.lengths.push_back((self.now, all));
         let aged = self.length_at(self.nodes[node].time_before(self.now, AGE));
         let floor = Floor { all, node: applied, aged };
-        let (operations, stale) = self.clients.ask(client, &mut self.random, &self.trouble, floor);
+        let (operations, stale) =
+            self.clients.ask(client, &mut self.random, &self.conditions, floor);
         self.note(|| {
             format!(
                 "client {client} asks {}: {}",

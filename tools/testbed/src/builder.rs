@@ -63,10 +63,10 @@ pub struct Builder {
     pub(crate) absent: u16,
     pub(crate) room: u16,
     pub(crate) program: Option<PathBuf>,
-    pub(crate) folder: Option<PathBuf>,
+    pub(crate) directory: Option<PathBuf>,
     pub(crate) within: Option<PathBuf>,
     pub(crate) pace: Pace,
-    pub(crate) patience: Duration,
+    pub(crate) timeout: Duration,
     pub(crate) has_links: bool,
     pub(crate) settings: BTreeMap<&'static str, OsString>,
     transport: Transport,
@@ -74,17 +74,17 @@ pub struct Builder {
 
 impl Builder {
     /// Creates options for a cluster of `nodes` nodes that run the current program, talk to each
-    /// other directly, and keep their files in a temporary folder.
+    /// other directly, and keep their files in a temporary directory.
     pub fn new(nodes: u16) -> Builder {
         Builder {
             nodes,
             absent: 0,
             room: 0,
             program: None,
-            folder: None,
+            directory: None,
             within: None,
             pace: Pace::Usual,
-            patience: Pace::Usual.patience(),
+            timeout: Pace::Usual.patience(),
             has_links: false,
             settings: BTreeMap::new(),
             transport: Transport::default(),
@@ -96,27 +96,27 @@ impl Builder {
         Builder { program: Some(program.to_owned()), ..self }
     }
 
-    /// Sets a permanent folder for configuration, data and logs.
+    /// Sets a permanent directory for configuration, data and logs.
     #[doc(alias = "directory")]
-    pub fn folder(self, folder: &Path) -> Builder {
-        Builder { folder: Some(folder.to_owned()), ..self }
+    pub fn folder(self, directory: &Path) -> Builder {
+        Builder { directory: Some(directory.to_owned()), ..self }
     }
 
-    /// Sets the folder in which the temporary folder is created, instead of the system's.
-    pub fn within(self, folder: &Path) -> Builder {
-        Builder { within: Some(folder.to_owned()), ..self }
+    /// Sets the directory in which the temporary directory is created, instead of the system's.
+    pub fn within(self, directory: &Path) -> Builder {
+        Builder { within: Some(directory.to_owned()), ..self }
     }
 
     /// Sets the timing, and the matching time to wait for the cluster.
     pub fn pace(self, pace: Pace) -> Builder {
-        Builder { pace, patience: pace.patience(), ..self }.settings(pace.settings())
+        Builder { pace, timeout: pace.patience(), ..self }.settings(pace.settings())
     }
 
     /// Sets the maximum time to wait for a leader, or for a state that the nodes reach once they
     /// have one.
     #[doc(alias = "timeout")]
-    pub fn patience(self, patience: Duration) -> Builder {
-        Builder { patience, ..self }
+    pub fn patience(self, timeout: Duration) -> Builder {
+        Builder { timeout, ..self }
     }
 
     /// Sets the transport between the nodes.
@@ -160,15 +160,15 @@ impl Builder {
         Ok(cluster)
     }
 
-    /// Writes the nodes' configuration files and data folders `n1`, `n2`, ... into a folder.
-    pub(crate) fn init(&self, folder: &Path, addresses: &[Address]) -> anyhow::Result<()> {
+    /// Writes the nodes' configuration files and data directories `n1`, `n2`, ... into a directory.
+    pub(crate) fn init(&self, directory: &Path, addresses: &[Address]) -> anyhow::Result<()> {
         let Some(program) = &self.program else {
-            create::create_cluster(folder, addresses, self.transport)?;
+            create::create_cluster(directory, addresses, self.transport)?;
             return Ok(());
         };
         let members: Vec<String> = addresses.iter().map(Address::to_string).collect();
         let mut init = Command::new(program);
-        init.arg("init").arg(folder).args(["--members", &members.join(",")]);
+        init.arg("init").arg(directory).args(["--members", &members.join(",")]);
         if self.transport != Transport::default() {
             init.args(["--transport", &self.transport.to_string()]);
         }

@@ -39,8 +39,8 @@ pub struct Cluster {
     /// Maximum time to wait for a leader, or for a state that the nodes reach once they have one.
     #[doc(alias = "timeout")]
     pub patience: Duration,
-    /// Folder of the configuration files, data folders and logs.
-    folder: PathBuf,
+    /// Directory of the configuration files, data directories and logs.
+    directory: PathBuf,
     /// The highest commit index that any node has reported.
     committed: u64,
     /// Number of nodes for which there are ports.
@@ -51,8 +51,8 @@ pub struct Cluster {
 }
 
 impl Cluster {
-    /// Creates and starts a cluster, as [`Builder::start`] does. `within` is the folder for the
-    /// temporary folder, if not the system's.
+    /// Creates and starts a cluster, as [`Builder::start`] does. `within` is the directory for the
+    /// temporary directory, if not the system's.
     pub fn start(setup: Setup, within: Option<&Path>) -> anyhow::Result<Cluster> {
         let builder = Builder::from(setup);
         within.map_or(builder.clone(), |within| builder.within(within)).start()
@@ -64,7 +64,7 @@ impl Cluster {
             None => std::env::current_exe().context("cannot find the running program")?,
         };
         let guard = Guard::start(&program, builder.within.as_deref())?;
-        let folder = builder.folder.as_deref().unwrap_or(guard.folder());
+        let directory = builder.directory.as_deref().unwrap_or(guard.folder());
         let count = builder.nodes;
         let claimed = count + builder.room;
         let Some(ports) = Ports::claim(claimed) else {
@@ -72,14 +72,14 @@ impl Cluster {
         };
         let addresses: Vec<Address> =
             (0..count).map(|number| Address::of_this_machine(ports.port(number))).collect();
-        builder.init(folder, &addresses)?;
+        builder.init(directory, &addresses)?;
         let mut cluster = Cluster {
             nodes: Vec::new(),
             links: Links::none(),
             pace: builder.pace,
             interrupt: Interrupt::default(),
-            patience: builder.patience,
-            folder: folder.to_owned(),
+            patience: builder.timeout,
+            directory: directory.to_owned(),
             committed: 0,
             room: claimed.into(),
             connections: addresses.iter().map(|_| None).collect(),
@@ -92,8 +92,8 @@ impl Cluster {
                 name: number.to_string(),
                 address: address.to_string(),
                 program: program.clone(),
-                config: cluster.folder.join(format!("n{number}.toml")),
-                log: cluster.folder.join(format!("n{number}.log")),
+                config: cluster.directory.join(format!("n{number}.toml")),
+                log: cluster.directory.join(format!("n{number}.log")),
                 settings: builder.settings.clone(),
                 process: None,
                 paused: false,
@@ -106,8 +106,8 @@ impl Cluster {
         Ok(cluster)
     }
 
-    /// Puts proxies between the nodes. The changed configuration files are in the guard's folder,
-    /// since they are useless once the proxies are gone.
+    /// Puts proxies between the nodes. The changed configuration files are in the guard's
+    /// directory, since they are useless once the proxies are gone.
     fn put_links_between(&mut self) -> anyhow::Result<()> {
         let peers: Vec<SocketAddr> =
             (1..=self.nodes.len()).map(|number| self.peer_address(number)).collect();
@@ -132,9 +132,9 @@ impl Cluster {
         (Ipv4Addr::LOCALHOST, port + PEER_PORT_OFFSET).into()
     }
 
-    /// Returns the data folder of a node that was there from the start.
+    /// Returns the data directory of a node that was there from the start.
     pub fn data(&self, number: usize) -> PathBuf {
-        self.folder.join(format!("n{number}"))
+        self.directory.join(format!("n{number}"))
     }
 
     /// Lets leaders answer reads by themselves for this long after a majority has answered; with
@@ -163,17 +163,17 @@ impl Cluster {
         (0..self.room).map(|number| self.ports.address(number as u16).to_string()).collect()
     }
 
-    /// Creates a node by `raft init --join`, in a folder of its own as if on another host, and
+    /// Creates a node by `raft init --join`, in a directory of its own as if on another host, and
     /// starts it. It is no member until the cluster is told to add it. Returns its number when it
     /// answers. Needs [`room`](Builder::room), and a cluster without links.
     pub fn join(&mut self) -> anyhow::Result<usize> {
         let number = self.nodes.len() + 1;
         ensure!(number <= self.room, "no port is kept free for node {number}");
         let address = self.ports.address(number as u16 - 1).to_string();
-        let folder = self.folder.join(format!("joined{number}"));
+        let directory = self.directory.join(format!("joined{number}"));
         let Node { program, settings, .. } = &self.nodes[0];
         let mut init = Command::new(program);
-        init.arg("init").arg(&folder).args(["--join", &self.members().join(",")]);
+        init.arg("init").arg(&directory).args(["--join", &self.members().join(",")]);
         let told = builder::run_init(init.args(["--member", &address]))?;
         let name = told.strip_prefix("created node ").and_then(|rest| rest.split(' ').next());
         let name = name.with_context(|| format!("raft init names no node: {told}"))?.to_owned();
@@ -181,9 +181,9 @@ impl Cluster {
             number,
             address,
             program: program.clone(),
-            config: folder.join(format!("n{name}.toml")),
+            config: directory.join(format!("n{name}.toml")),
             name,
-            log: self.folder.join(format!("n{number}.log")),
+            log: self.directory.join(format!("n{number}.log")),
             settings: settings.clone(),
             process: None,
             paused: false,
@@ -212,7 +212,7 @@ impl Cluster {
         members.map(|node| node.address.clone()).collect()
     }
 
-    /// Returns the temporary folder, which is removed when the cluster ends.
+    /// Returns the temporary directory, which is removed when the cluster ends.
     #[doc(alias = "directory")]
     pub fn folder(&self) -> &Path {
         self.guard.folder()
@@ -371,7 +371,7 @@ impl Cluster {
         numbers.iter().try_for_each(|number| self.node(*number).kill().map(drop))
     }
 
-    /// Kills all nodes and removes the temporary folder.
+    /// Kills all nodes and removes the temporary directory.
     pub fn end(mut self) -> anyhow::Result<()> {
         self.kill_at_once(&(1..=self.nodes.len()).collect::<Vec<_>>())?;
         self.guard.release()

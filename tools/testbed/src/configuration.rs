@@ -11,7 +11,7 @@ use super::links::Links;
 
 /// Reads `file`, the configuration of node `number`, and writes a copy to `behind`, with each
 /// peer's address replaced by that of the link to it. Members are numbered in the file's order,
-/// from 1. The data folder is written as an absolute path; all else stays the same.
+/// from 1. The data directory is written as an absolute path; all else stays the same.
 ///
 /// # Errors
 /// If a file cannot be read or written, or the configuration is wrong.
@@ -45,7 +45,7 @@ mod tests {
 
     #[test]
     fn peers_are_behind_proxies_and_all_else_is_as_it_was() {
-        let folder = tempfile::tempdir().expect("a folder");
+        let directory = tempfile::tempdir().expect("a folder");
         let members = [7001, 7002, 7003].map(|port| Member {
             name: (port - 7000).to_string(),
             client: format!("127.0.0.1:{port}"),
@@ -60,7 +60,8 @@ mod tests {
             peer_listen: members[1].peer.clone(),
             ..Config::default()
         };
-        let (file, behind) = (folder.path().join("n2.toml"), folder.path().join("n2.links.toml"));
+        let (file, behind) =
+            (directory.path().join("n2.toml"), directory.path().join("n2.links.toml"));
         fs::write(&file, config::template(&config)).expect("a file");
         let targets = [17001, 17002, 17003].map(|port| ([127, 0, 0, 1], port).into());
         let links = Links::between_all(&targets).expect("ports");

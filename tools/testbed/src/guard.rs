@@ -1,7 +1,7 @@
 //! Kills a cluster's processes when the program that started them ends, however it ends: a guard
 //! process holds the reading end of a pipe, and when the pipe closes, it kills the nodes and
-//! removes their folder. Each node also asks the system to kill it when its parent ends. The guard
-//! refers to processes by handles, because process ids are reused.
+//! removes their directory. Each node also asks the system to kill it when its parent ends. The
+//! guard refers to processes by handles, because process ids are reused.
 
 use std::ffi::OsString;
 use std::fs;
@@ -21,11 +21,11 @@ use rustix::process::{Signal, getppid};
 
 use crate::os::{self, ProcessHandle};
 
-/// Start of the guard's answer if it cannot create a folder. No absolute path begins like this.
+/// Start of the guard's answer if it cannot create a directory. No absolute path begins like this.
 const REFUSAL: &[u8] = b"refused: ";
 
 /// Maximum time to wait for killed processes to end.
-const PATIENCE: Duration = Duration::from_secs(5);
+const TIMEOUT: Duration = Duration::from_secs(5);
 
 /// The guard as seen by the program that started it.
 #[derive(Debug)]
@@ -35,12 +35,12 @@ pub struct Guard {
     /// for any reason.
     pipe: Option<ChildStdin>,
     answers: BufReader<ChildStdout>,
-    folder: PathBuf,
+    directory: PathBuf,
 }
 
 impl Guard {
-    /// Starts the guard, a process of `program`, which is `raft`. It creates a temporary folder in
-    /// `within`, or in the system's usual place, and removes it at the end.
+    /// Starts the guard, a process of `program`, which is `raft`. It creates a temporary directory
+    /// in `within`, or in the system's usual place, and removes it at the end.
     pub fn start(program: &Path, within: Option<&Path>) -> anyhow::Result<Guard> {
         let mut process = Command::new(program)
             .arg("guard")
@@ -54,20 +54,20 @@ impl Guard {
         let pipe = process.stdin.take();
         let stdout = process.stdout.take().context("the guard has no output")?;
         let mut guard =
-            Guard { process, pipe, answers: BufReader::new(stdout), folder: PathBuf::new() };
+            Guard { process, pipe, answers: BufReader::new(stdout), directory: PathBuf::new() };
         let answer = guard.answer()?;
         if let Some(why) = answer.strip_prefix(REFUSAL) {
             let why = String::from_utf8_lossy(why);
             return Err(Failure::new(exit::CANNOT_CREATE, why).into());
         }
-        guard.folder = PathBuf::from(OsString::from_vec(answer));
+        guard.directory = PathBuf::from(OsString::from_vec(answer));
         Ok(guard)
     }
 
-    /// Returns the temporary folder.
+    /// Returns the temporary directory.
     #[doc(alias = "directory")]
     pub fn folder(&self) -> &Path {
-        &self.folder
+        &self.directory
     }
 
     /// Puts a child process under guard. It must not have been waited for. Returns when the guard
@@ -78,14 +78,14 @@ impl Guard {
         self.answer().map(drop)
     }
 
-    /// Ends the guard: it kills the processes and removes the folder. Waits until that is done.
+    /// Ends the guard: it kills the processes and removes the directory. Waits until that is done.
     pub fn release(&mut self) -> anyhow::Result<()> {
         self.pipe = None;
         let status = self.process.wait().context("cannot wait for the guard process")?;
         if !status.success() {
-            // The guard was killed before it removed the folder.
-            remove(&self.folder)
-                .with_context(|| format!("cannot remove {}", self.folder.display()))?;
+            // The guard was killed before it removed the directory.
+            remove(&self.directory)
+                .with_context(|| format!("cannot remove {}", self.directory.display()))?;
         }
         Ok(())
     }
@@ -107,25 +107,25 @@ impl Drop for Guard {
     }
 }
 
-/// Runs the guard process: creates the folder and prints its path, then reads process ids, one per
-/// line, and confirms each.
+/// Runs the guard process: creates the directory and prints its path, then reads process ids, one
+/// per line, and confirms each.
 pub fn guard(within: Option<PathBuf>) -> anyhow::Result<()> {
     // A signal to all processes of a terminal or service must not end the guard before its work is
     // done.
     signals::outlast().context("cannot take signals over")?;
     let within = within.unwrap_or_else(std::env::temp_dir);
-    let folder = match tempfile::Builder::new().prefix("raft-nodes-").tempdir_in(&within) {
-        Ok(folder) => folder,
+    let directory = match tempfile::Builder::new().prefix("raft-nodes-").tempdir_in(&within) {
+        Ok(directory) => directory,
         Err(error) => return refuse(&within, &error),
     };
     let mut watched = Vec::new();
     let input = io::stdin().lock();
-    let _ = take_orders(folder.path(), input, &mut watched); // a broken pipe also means the end
+    let _ = take_orders(directory.path(), input, &mut watched); // a broken pipe also means the end
     kill_all(&watched);
-    folder.close().context("cannot remove the temporary directory")
+    directory.close().context("cannot remove the temporary directory")
 }
 
-/// Prints why there is no folder. The parent process reads it from stdout, since stderr is
+/// Prints why there is no directory. The parent process reads it from stdout, since stderr is
 /// discarded.
 fn refuse(within: &Path, error: &io::Error) -> anyhow::Result<()> {
     let error = error.to_string();
@@ -140,12 +140,12 @@ fn refuse(within: &Path, error: &io::Error) -> anyhow::Result<()> {
 }
 
 fn take_orders(
-    folder: &Path,
+    directory: &Path,
     input: impl BufRead,
     watched: &mut Vec<ProcessHandle>,
 ) -> io::Result<()> {
     let mut output = io::stdout();
-    output.write_all(&[folder.as_os_str().as_bytes(), b"\n"].concat())?;
+    output.write_all(&[directory.as_os_str().as_bytes(), b"\n"].concat())?;
     output.flush()?;
     for line in input.lines() {
         let line = line?;
@@ -160,8 +160,8 @@ fn take_orders(
     Ok(())
 }
 
-fn remove(folder: &Path) -> io::Result<()> {
-    match fs::remove_dir_all(folder) {
+fn remove(directory: &Path) -> io::Result<()> {
+    match fs::remove_dir_all(directory) {
         Err(error) if error.kind() != io::ErrorKind::NotFound => Err(error),
         _ => Ok(()),
     }
@@ -174,13 +174,13 @@ fn kill_all(watched: &[ProcessHandle]) {
     }
     let start = Instant::now();
     for process in watched {
-        process.ends_within(PATIENCE.saturating_sub(start.elapsed()));
+        process.ends_within(TIMEOUT.saturating_sub(start.elapsed()));
     }
 }
 
 /// Waits until the process of a pidfd has ended. Returns whether it ended in time.
-pub fn ends_within(process: &OwnedFd, patience: Duration) -> bool {
-    let timeout = Timespec::try_from(patience).ok();
+pub fn ends_within(process: &OwnedFd, time_limit: Duration) -> bool {
+    let timeout = Timespec::try_from(time_limit).ok();
     let mut ready = [PollFd::new(process, PollFlags::IN)];
     matches!(poll(&mut ready, timeout.as_ref()), Ok(count) if count > 0)
 }

@@ -221,10 +221,10 @@ impl Load {
         while tally.acknowledged < writes {
             let waited = self.shared.advanced.wait_timeout(tally, ROUND);
             tally = waited.unwrap_or_else(PoisonError::into_inner).0;
-            let patience = cluster.patience;
-            if tally.last_acknowledged.elapsed() > patience {
+            let timeout = cluster.patience;
+            if tally.last_acknowledged.elapsed() > timeout {
                 let (writes, outcomes) = (tally.acknowledged, &tally.outcomes);
-                bail!("no write acknowledged for {patience:?}, after {writes}: {outcomes:?}");
+                bail!("no write acknowledged for {timeout:?}, after {writes}: {outcomes:?}");
             }
             cluster.check()?;
         }

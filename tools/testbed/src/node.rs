@@ -100,13 +100,13 @@ impl Node {
         self.exited().map(|status| self.describe_end(status))
     }
 
-    /// Waits until the process has ended, for at most `patience`. Returns `None` if it is still
+    /// Waits until the process has ended, for at most `timeout`. Returns `None` if it is still
     /// running, or was not running at all.
-    pub fn wait(&mut self, patience: Duration) -> anyhow::Result<Option<ExitStatus>> {
+    pub fn wait(&mut self, timeout: Duration) -> anyhow::Result<Option<ExitStatus>> {
         let Some(process) = &self.process else { return Ok(None) };
         let process = ProcessHandle::open(process.id());
         let process = process.with_context(|| format!("cannot wait for node {}", self.number))?;
-        if !process.ends_within(patience) {
+        if !process.ends_within(timeout) {
             return Ok(None);
         }
         // Blocks while strace, if it follows the process, has not yet seen the end.

@@ -24,7 +24,7 @@ pub struct Node {
     disk: Disk,
     /// Writes handed out and not yet durable, with the promises that wait for them, oldest first.
     jobs: VecDeque<Job>,
-    boots: u64,
+    incarnations: u64,
     /// Snapshots taken since the node's start.
     taken: Vec<SnapshotMeta>,
 }
@@ -79,7 +79,7 @@ impl Node {
     /// of its first turn.
     pub fn start(id: u64, voters: u64, config: Config, now: Time) -> (Node, Effects) {
         let founders = Membership::of((1..=voters).map(NodeId));
-        Node::boot(NodeId(id), founders, config, Disk::default(), 0, now)
+        Node::launch(NodeId(id), founders, config, Disk::default(), 0, now)
     }
 
     /// Restarts the node with an empty disk, as one that may have forgotten what it promised.
@@ -88,7 +88,7 @@ impl Node {
         let Replica { id, config, .. } = self.raft.replica;
         let hard_state = HardState { forgetful: true, ..HardState::default() };
         let disk = Disk { hard_state, ..Disk::default() };
-        Node::boot(id, founders, config, disk, self.boots + 1, now)
+        Node::launch(id, founders, config, disk, self.incarnations + 1, now)
     }
 
     /// Restarts the node with a copy of its disk from when its log ended at `last`.
@@ -97,27 +97,27 @@ impl Node {
         self.restart(now)
     }
 
-    fn boot(
+    fn launch(
         id: NodeId,
         founders: Membership,
         config: Config,
         disk: Disk,
-        boots: u64,
+        incarnations: u64,
         now: Time,
     ) -> (Node, Effects) {
-        let seed = id.0 * 1000 + boots;
+        let seed = id.0 * 1000 + incarnations;
         let (hard_state, snapshot, log) = (disk.hard_state, disk.snapshot.clone(), disk.log());
         let replica = Replica::recovered(id, founders, config, seed, hard_state, snapshot, log);
         let mut raft = Raft::new(replica, now, wall(now));
         let effects = raft.finish();
-        (Node { raft, disk, jobs: VecDeque::new(), boots, taken: Vec::new() }, effects)
+        (Node { raft, disk, jobs: VecDeque::new(), incarnations, taken: Vec::new() }, effects)
     }
 
     /// Crashes and restarts the node: everything that was not durable is lost, promises included.
     pub fn restart(self, now: Time) -> (Node, Effects) {
         let founders = Membership::clone(self.raft.replica.log().membership_at(LogIndex(0)));
         let Replica { id, config, .. } = self.raft.replica;
-        Node::boot(id, founders, config, self.disk, self.boots + 1, now)
+        Node::launch(id, founders, config, self.disk, self.incarnations + 1, now)
     }
 
     /// Executes one turn: feeds all inputs, then finishes the state. Promises wait in the node

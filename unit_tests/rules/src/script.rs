@@ -63,12 +63,12 @@ pub fn generate(script: &str) -> std::io::Result<String> {
     goldenscript::generate(&mut Runner { cluster: Cluster::new(3) }, script)
 }
 
-/// Panics if the folder holds a script that is not listed.
-pub fn assert_complete(folder: &str, listed: &[&str]) {
-    let path = Path::new(env!("CARGO_MANIFEST_DIR")).join("scripts").join(folder);
+/// Panics if the directory holds a script that is not listed.
+pub fn assert_complete(directory: &str, listed: &[&str]) {
+    let path = Path::new(env!("CARGO_MANIFEST_DIR")).join("scripts").join(directory);
     for file in std::fs::read_dir(&path).expect("a folder of scripts") {
         let name = file.expect("a readable folder").file_name().into_string().expect("a name");
-        assert!(listed.contains(&name.as_str()), "scripts/{folder}/{name} is run by no test");
+        assert!(listed.contains(&name.as_str()), "scripts/{directory}/{name} is run by no test");
     }
 }
 

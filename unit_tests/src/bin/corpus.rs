@@ -1,6 +1,6 @@
 //! Makes the corpus of a property: `cargo run -p unit_tests --bin corpus -- TARGET [FOLDER...]`.
 //!
-//! Its candidates are random inputs or, if folders are given, the files in them (a fuzzer's
+//! Its candidates are random inputs or, if directories are given, the files in them (a fuzzer's
 //! findings). It keeps candidates that meet a combination of cases which no file of
 //! `unit_tests/corpus/TARGET` meets yet. Those that meet a case for the first time come first, and
 //! shorter ones before longer ones. It never removes a file: some are there because they once found
@@ -48,12 +48,12 @@ fn target(name: &str) -> Result<&'static Target, String> {
 }
 
 fn main() -> io::Result<()> {
-    let Options { target, folders } = command_line::read();
-    let folder = Path::new(env!("CARGO_MANIFEST_DIR")).join("corpus").join(target.name);
-    fs::create_dir_all(&folder)?;
-    let met = read(&folder)?.iter().map(|input| (target.check)(input)).collect();
-    let mut corpus = Corpus { target, folder, met };
-    let tried: Vec<(Vec<u8>, Marks)> = candidates(target, &folders)?
+    let Options { target, folders: directories } = command_line::read();
+    let directory = Path::new(env!("CARGO_MANIFEST_DIR")).join("corpus").join(target.name);
+    fs::create_dir_all(&directory)?;
+    let met = read(&directory)?.iter().map(|input| (target.check)(input)).collect();
+    let mut corpus = Corpus { target, directory, met };
+    let tried: Vec<(Vec<u8>, Marks)> = candidates(target, &directories)?
         .into_iter()
         .map(|input| {
             let marks = (target.check)(&input);
@@ -79,7 +79,7 @@ fn main() -> io::Result<()> {
 /// The corpus of one property.
 struct Corpus {
     target: &'static Target,
-    folder: PathBuf,
+    directory: PathBuf,
     /// The set of cases that each file meets.
     met: Vec<Marks>,
 }
@@ -92,23 +92,23 @@ impl Corpus {
 
     fn keep(&mut self, input: &[u8], marks: &Marks) -> io::Result<()> {
         let mut number = self.met.len();
-        while self.folder.join(format!("case-{number:03}")).exists() {
+        while self.directory.join(format!("case-{number:03}")).exists() {
             number += 1;
         }
         let cases: Vec<&str> = marks.iter().copied().collect();
         println!("{}/case-{number:03}: {}", self.target.name, cases.join(", "));
         self.met.push(marks.clone());
-        fs::write(self.folder.join(format!("case-{number:03}")), input)
+        fs::write(self.directory.join(format!("case-{number:03}")), input)
     }
 }
 
 /// The inputs to try, the shortest first.
-fn candidates(target: &Target, folders: &[PathBuf]) -> io::Result<Vec<Vec<u8>>> {
+fn candidates(target: &Target, directories: &[PathBuf]) -> io::Result<Vec<Vec<u8>>> {
     let mut candidates = Vec::new();
-    for folder in folders {
-        candidates.extend(read(folder)?);
+    for directory in directories {
+        candidates.extend(read(directory)?);
     }
-    if folders.is_empty() {
+    if directories.is_empty() {
         let mut random = SplitMix64::new(4);
         candidates.extend((0..SEARCHED).map(|_| drawn(&mut random, target.longest)));
     }
@@ -127,9 +127,9 @@ fn drawn(random: &mut SplitMix64, longest: usize) -> Vec<u8> {
     (0..length).map(|_| if small { byte(random) % 24 } else { byte(random) }).collect()
 }
 
-fn read(folder: &Path) -> io::Result<Vec<Vec<u8>>> {
+fn read(directory: &Path) -> io::Result<Vec<Vec<u8>>> {
     let mut paths: Vec<PathBuf> =
-        fs::read_dir(folder)?.map(|file| Ok(file?.path())).collect::<io::Result<_>>()?;
+        fs::read_dir(directory)?.map(|file| Ok(file?.path())).collect::<io::Result<_>>()?;
     paths.sort();
     paths.iter().map(fs::read).collect()
 }

@@ -13,7 +13,7 @@ use states::{Micros, Role, Time};
 
 use super::{Driver, Output, START, Setup};
 
-const FIRST_BOOT: Boot = Boot(1 << 32);
+const FIRST_INCARNATION: Boot = Boot(1 << 32);
 
 /// The sender and the receiver of a frame.
 type Link = (u64, u64);
@@ -47,7 +47,7 @@ impl<M: StateMachine + Default> Cluster<M> {
     /// Starts nodes with empty data directories.
     pub fn of(setups: impl IntoIterator<Item = Setup>) -> Cluster<M> {
         let start = |mut setup: Setup| {
-            setup.settings.boot = FIRST_BOOT;
+            setup.settings.incarnation = FIRST_INCARNATION;
             (setup.id, Driver::new(setup))
         };
         Cluster {
@@ -156,13 +156,13 @@ impl<M: StateMachine + Default> Cluster<M> {
 
     /// Kills the process of a node and restarts it from its disk.
     pub fn restart(&mut self, id: u64) {
-        self.restart_as(id, self.server(id).boot().next(17));
+        self.restart_as(id, self.server(id).incarnation().next(17));
     }
 
     /// Like [`Cluster::restart`], as this incarnation.
-    pub fn restart_as(&mut self, id: u64, boot: Boot) {
+    pub fn restart_as(&mut self, id: u64, incarnation: Boot) {
         self.stopped.remove(&id);
-        self.node(id).setup.settings.boot = boot;
+        self.node(id).setup.settings.incarnation = incarnation;
         self.node(id).restart(|| Fate::Lost);
     }
 
@@ -174,7 +174,9 @@ impl<M: StateMachine + Default> Cluster<M> {
 
     /// Lets all nodes perform the handshake from their next start on.
     pub fn remember_starts(&mut self) {
-        self.nodes.values_mut().for_each(|node| node.setup.settings.lineage.add(FIRST_BOOT));
+        self.nodes
+            .values_mut()
+            .for_each(|node| node.setup.settings.known_incarnations.add(FIRST_INCARNATION));
     }
 
     /// Queues an event for a node's next turn.
@@ -293,7 +295,7 @@ impl<M: StateMachine + Default> Cluster<M> {
 
     /// Sends a frame of a node over the network, with all its faults.
     pub fn send(&mut self, from: u64, (NodeId(to), _, mut envelopes): Parcel) {
-        let (boot, link) = (self.server(from).boot(), (from, to));
+        let (incarnation, link) = (self.server(from).incarnation(), (from, to));
         let network = &mut self.network;
         network.sent.extend(envelopes.iter().map(|envelope| envelope.content.clone()));
         if network.refusing.contains(&link) {
@@ -302,7 +304,8 @@ impl<M: StateMachine + Default> Cluster<M> {
         if let Some(is_lost) = &mut network.is_lost {
             envelopes.retain(|envelope| !is_lost(&envelope.content));
         }
-        let frame = || Event::Envelopes { from: NodeId(from), boot, envelopes: envelopes.clone() };
+        let frame =
+            || Event::Envelopes { from: NodeId(from), incarnation, envelopes: envelopes.clone() };
         if network.holding.contains(&link) {
             network.held.push((to, frame()));
         } else if !network.cut.contains(&link)
@@ -320,8 +323,8 @@ impl<M: StateMachine + Default> Cluster<M> {
 
     /// Delivers a frame past the network's faults. The sender need not exist.
     pub fn deliver(&mut self, from: u64, to: u64, contents: Vec<Content>) {
-        let boot = self.nodes.get(&from).map_or(Boot(1), |node| node.server.boot());
-        self.node(to).deliver(NodeId(from), boot, contents);
+        let incarnation = self.nodes.get(&from).map_or(Boot(1), |node| node.server.incarnation());
+        self.node(to).deliver(NodeId(from), incarnation, contents);
     }
 
     /// Tells all other nodes that their connections to this one are lost.

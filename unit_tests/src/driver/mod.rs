@@ -27,7 +27,7 @@ use simulation::{Fate, SimulatedDisk};
 use states::{Config, Decision, Micros, Time, WallTime};
 
 pub use self::cluster::Cluster;
-use crate::snapshot_files::{self, Folder, OWNER, TINY};
+use crate::snapshot_files::{self, Directory, OWNER, TINY};
 
 /// The virtual time at the start, above zero so that a test can use earlier times.
 pub const START: Time = Time(10_000_000);
@@ -123,26 +123,26 @@ impl<M: StateMachine + Default> Driver<M> {
     /// of term 1.
     pub fn with_snapshot(index: u64, settings: ServerSettings) -> Driver<M> {
         let setup = Setup::new(3, settings);
-        let mut folder = Folder::on(setup.empty_disk());
-        folder.append(1, 1, index);
+        let mut directory = Directory::on(setup.empty_disk());
+        directory.append(1, 1, index);
         let mut chunks = all_chunks(&mut (M::default(), Sessions::default()));
         let chunks = std::iter::from_fn(|| chunks.next()).collect();
-        folder.keep_snapshot(snapshot_files::at(index, 1), chunks);
-        Driver::start(folder.disk, setup, START)
+        directory.keep_snapshot(snapshot_files::at(index, 1), chunks);
+        Driver::start(directory.disk, setup, START)
     }
 
     /// Starts a node from the data directory on this disk.
     pub fn start(disk: SimulatedDisk, setup: Setup, now: Time) -> Driver<M> {
         let settings = setup.settings.clone();
-        let seed = setup.seed + settings.boot.0;
+        let seed = setup.seed + settings.incarnation.0;
         let mut opened = storage::open(disk.clone(), &setup.identity().expected(), &TINY, seed)
             .expect("a healthy log");
-        if settings.boot != Boot(0) {
-            opened.boot = settings.boot;
+        if settings.incarnation != Boot(0) {
+            opened.incarnation = settings.incarnation;
         }
-        opened.lineage = settings.lineage.clone();
-        if opened.lineage.introduction().is_some() {
-            opened.lineage.add(opened.boot);
+        opened.known_incarnations = settings.known_incarnations.clone();
+        if opened.known_incarnations.introduction().is_some() {
+            opened.known_incarnations.add(opened.incarnation);
         }
         let moment = (now, setup.wall(now));
         let LoadedServer { server, wal, .. } =
@@ -179,9 +179,9 @@ impl<M: StateMachine + Default> Driver<M> {
     }
 
     /// Queues a frame of this incarnation of a peer for the next turn.
-    pub fn deliver(&mut self, from: NodeId, boot: Boot, contents: Vec<Content>) {
+    pub fn deliver(&mut self, from: NodeId, incarnation: Boot, contents: Vec<Content>) {
         let envelopes = contents.into_iter().map(envelope).collect();
-        self.inbox.push(Event::Envelopes { from, boot, envelopes });
+        self.inbox.push(Event::Envelopes { from, incarnation, envelopes });
     }
 
     /// Executes a turn with all events in the inbox.

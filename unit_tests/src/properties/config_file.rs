@@ -24,7 +24,8 @@ pub const TARGET: Target = Target {
     longest: 400,
 };
 
-/// The path has no folder, so that the data folder read from the file is written out unchanged.
+/// The path has no directory, so that the data directory read from the file is written out
+/// unchanged.
 const FILE: &str = "n1.toml";
 
 const BASE: &str = r#"[node]

@@ -71,7 +71,7 @@ pub fn envelope(choices: &mut Choices, near: &Near) -> Envelope {
         }),
         11 if choices.one_in(2) => Content::Kept(position(choices, near.last)),
         11 => Content::Recognition(Recognition {
-            boot: Boot(number(choices, 0)),
+            incarnation: Boot(number(choices, 0)),
             missing: Boot(number(choices, 0)),
             is_harmless: number(choices, 0) == 1,
             fence: LogIndex(number(choices, 0)),
@@ -254,8 +254,8 @@ fn members(choices: &mut Choices) -> Membership {
 
 /// Where a batch comes from: one of the first nodes, and near numbers, so that some come twice.
 fn origin(length: u64) -> Origin {
-    let (node, boot) = (NodeId(1 + length % 3), Boot(1 + length % 2));
-    Origin { node, boot, number: length % 8, floor: length % 4 }
+    let (node, incarnation) = (NodeId(1 + length % 3), Boot(1 + length % 2));
+    Origin { node, incarnation, number: length % 8, floor: length % 4 }
 }
 
 /// An item of an entry, rarely one of a session.

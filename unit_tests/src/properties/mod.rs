@@ -12,8 +12,9 @@
 //!   events: [`sequence_node`], observed by [`sequence_checks`];
 //! - [`resp_parser`]: the parser of clients' requests, compared with a [`plain_parser`];
 //! - [`store_requests`]: the store's limits, with requests at the borders;
-//! - [`wal_open`]: opening damaged folders; [`written_log`] makes them, [`damage`] damages them;
-//! - [`superblock`]: a node's identity and its boot counter;
+//! - [`wal_open`]: opening damaged directories; [`written_log`] makes them, [`damage`] damages
+//!   them;
+//! - [`superblock`]: a node's identity and its incarnation counter;
 //! - [`config_file`]: configuration files;
 //! - [`redis_files`]: the files of Redis, and the payloads of `RESTORE`;
 //! - [`zmtp`]: the reader of ZeroMQ's protocol.
@@ -46,7 +47,7 @@ pub type Marks = BTreeSet<&'static str>;
 
 /// A property.
 pub struct Target {
-    /// The name of the property, its fuzz target and the folder of its corpus.
+    /// The name of the property, its fuzz target and the directory of its corpus.
     pub name: &'static str,
     /// Checks the property for one input.
     ///

@@ -108,7 +108,7 @@ fn any_entry(choices: &mut Choices, marks: &mut Marks) {
 
 fn header() -> Header {
     let (from, to) = (NodeId(2), NodeId(1));
-    Header { lane: 1, cluster: ClusterId(7), from, boot: Boot(1 << 32), to }
+    Header { lane: 1, cluster: ClusterId(7), from, incarnation: Boot(1 << 32), to }
 }
 
 /// A frame around a body, by the table of `docs/internals/wire.md`.

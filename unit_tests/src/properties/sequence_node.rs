@@ -36,8 +36,8 @@ pub struct Node {
     pub promised: usize,
     driver: Driver<Witnessed>,
     gate: Gate,
-    /// The newest boot that each peer used.
-    boots: BTreeMap<u64, u64>,
+    /// The newest incarnation that each peer used.
+    incarnations: BTreeMap<u64, u64>,
     /// Messages that left for peers, oldest first.
     left: Vec<(NodeId, Envelope)>,
     /// The last received frame with nothing but replies.
@@ -67,7 +67,7 @@ impl Node {
             promised: 0,
             driver: Driver::start(setup.empty_disk(), setup, Time(1_000_000)),
             gate: Gate::new(CLUSTER, OWN),
-            boots: BTreeMap::new(),
+            incarnations: BTreeMap::new(),
             left: Vec::new(),
             replies: None,
             refusing: false,
@@ -157,21 +157,22 @@ impl Node {
 
     /// Delivers a frame to the gate; returns whether the gate accepted it.
     fn arrive(&mut self, frame: &[u8]) -> bool {
-        let Some((from, boot, envelopes)) = self.gate.admit(&Bytes::copy_from_slice(frame)) else {
+        let Some((from, incarnation, envelopes)) = self.gate.admit(&Bytes::copy_from_slice(frame))
+        else {
             return false;
         };
-        self.driver.inbox.push(Event::Envelopes { from, boot, envelopes });
+        self.driver.inbox.push(Event::Envelopes { from, incarnation, envelopes });
         true
     }
 
-    fn say(&mut self, from: u64, boot: u64, envelopes: &[Envelope]) {
+    fn say(&mut self, from: u64, incarnation: u64, envelopes: &[Envelope]) {
         let peer = Gate::new(CLUSTER, NodeId(from));
-        let frame = peer.seal(Boot(boot), OWN, Lane::Control, envelopes);
+        let frame = peer.seal(Boot(incarnation), OWN, Lane::Control, envelopes);
         if !self.arrive(&frame) {
             return;
         }
-        let newest = self.boots.entry(from).or_insert(boot);
-        *newest = boot.max(*newest);
+        let newest = self.incarnations.entry(from).or_insert(incarnation);
+        *newest = incarnation.max(*newest);
         let is_reply = |it: &Envelope| match &it.content {
             Said::Raft { message, .. } => message.is_reply(),
             _ => false,
@@ -181,8 +182,8 @@ impl Node {
         }
     }
 
-    fn boot_of(&self, peer: u64) -> u64 {
-        self.boots.get(&peer).copied().unwrap_or(1 << 32)
+    fn incarnation_of(&self, peer: u64) -> u64 {
+        self.incarnations.get(&peer).copied().unwrap_or(1 << 32)
     }
 
     /// Delivers a frame of any sender with any envelopes.
@@ -192,14 +193,14 @@ impl Node {
             15 => OWN.0,
             other => 2 + other as u64 % self.driver.setup.size.max(2),
         };
-        let mut boot = self.boot_of(from);
+        let mut incarnation = self.incarnation_of(from);
         if choices.one_in(16) {
-            boot = hostile::number(choices, boot);
+            incarnation = hostile::number(choices, incarnation);
         }
         let near = self.near();
         let envelopes: Vec<Envelope> =
             (0..=choices.below(3)).map(|_| hostile::envelope(choices, &near)).collect();
-        self.say(from, boot, &envelopes);
+        self.say(from, incarnation, &envelopes);
     }
 
     /// Answers the oldest messages as an honest peer would.
@@ -207,7 +208,7 @@ impl Node {
         let count = (1 + choices.below(8)).min(self.left.len());
         for (to, request) in self.left.drain(..count).collect::<Vec<_>>() {
             if let Some(answer) = answer(&request.content, self.driver.wall(), choices) {
-                self.say(to.0, self.boot_of(to.0), &[envelope(answer)]);
+                self.say(to.0, self.incarnation_of(to.0), &[envelope(answer)]);
             }
         }
     }
@@ -244,7 +245,7 @@ impl Node {
         let envelopes = [hostile::envelope(choices, &near)];
         let (cluster, to) = (choices.one_of(&[7, 8]), choices.one_of(&[1, 2]));
         let peer = Gate::new(ClusterId(cluster), NodeId(2));
-        let mut frame = peer.seal(Boot(self.boot_of(2)), NodeId(to), Lane::Log, &envelopes);
+        let mut frame = peer.seal(Boot(self.incarnation_of(2)), NodeId(to), Lane::Log, &envelopes);
         let at = choices.below(frame.len());
         frame[at] ^= choices.byte();
         self.arrive(&frame);

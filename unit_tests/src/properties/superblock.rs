@@ -1,5 +1,5 @@
-//! Boots of a node: crashes, failing writes and damage to one slot of its superblock at a time
-//! never make a boot number repeat or fall. Otherwise the folder is refused.
+//! Incarnations of a node: crashes, failing writes and damage to one slot of its superblock at a
+//! time never make an incarnation number repeat or fall. Otherwise the directory is refused.
 
 use servers::storage::{OpenError, Superblock};
 use simulation::SimulatedDisk;
@@ -26,8 +26,8 @@ pub const TARGET: Target = Target {
 const FILE: &str = "superblock";
 const SLOT: usize = 8192;
 
-/// A folder under test.
-struct Folder {
+/// A directory under test.
+struct Directory {
     disk: SimulatedDisk,
     newest: u64,
     seed: u64,
@@ -43,8 +43,8 @@ struct Folder {
 fn check(bytes: &[u8]) -> Marks {
     let mut choices = Choices::new(bytes);
     let log = WrittenLog::new(1);
-    let newest = log.boots.last().expect("it was opened").0 >> 32;
-    let mut folder = Folder {
+    let newest = log.incarnations.last().expect("it was opened").0 >> 32;
+    let mut directory = Directory {
         disk: log.disk.clone(),
         newest,
         seed: 2000,
@@ -54,33 +54,33 @@ fn check(bytes: &[u8]) -> Marks {
         marks: Marks::new(),
     };
     drop(log);
-    while !choices.is_over() && folder.seed < 2040 {
+    while !choices.is_over() && directory.seed < 2040 {
         match choices.below(8) {
-            0..=2 => folder.start(),
-            3 | 4 => folder.start_badly(&mut choices),
-            5 => folder.disk.crash(|| fate(&mut choices)),
-            _ => folder.damage(&mut choices),
+            0..=2 => directory.start(),
+            3 | 4 => directory.start_badly(&mut choices),
+            5 => directory.disk.crash(|| fate(&mut choices)),
+            _ => directory.damage(&mut choices),
         }
-        if folder.damaged == [true; 2] {
+        if directory.damaged == [true; 2] {
             break;
         }
     }
     // If one slot holds an older copy and the other is lost, nothing shows that the copy is old.
-    if folder.damaged != [true; 2] || !folder.marks.contains("a slot is an older one") {
-        folder.start();
+    if directory.damaged != [true; 2] || !directory.marks.contains("a slot is an older one") {
+        directory.start();
     }
-    folder.marks
+    directory.marks
 }
 
-impl Folder {
+impl Directory {
     fn open(&mut self) -> Result<(), OpenError> {
         self.seed += 1;
         let opened = written_log::open(&self.disk, self.seed)?;
-        let counter = opened.boot.0 >> 32;
+        let counter = opened.incarnation.0 >> 32;
         assert!(counter > self.newest, "boot {counter} after {}", self.newest);
         assert_eq!(opened.identity, identity(1));
         let read = Superblock::read(&self.disk).expect("it was just opened");
-        assert_eq!(read.boot, opened.boot, "what is durable is what was told");
+        assert_eq!(read.incarnation, opened.incarnation, "what is durable is what was told");
         self.newest = counter;
         if self.damaged != [false; 2] {
             self.marks.insert("started with a damaged slot");

@@ -191,8 +191,8 @@ fn item(item: &Item) -> Tree {
         Item::Outcome { session, number } => kind(4, [Number(session.0), Number(number.0)]),
         Item::CloseSession(session) => kind(5, [Number(session.0)]),
         Item::Version(version) => kind(7, [Number((*version).into())]),
-        Item::Origin(Origin { node, boot, number, floor }) => {
-            kind(6, [Number(node.0), Number(boot.0), Number(*number), Number(*floor)])
+        Item::Origin(Origin { node, incarnation, number, floor }) => {
+            kind(6, [Number(node.0), Number(incarnation.0), Number(*number), Number(*floor)])
         }
     }
 }
@@ -247,7 +247,7 @@ fn envelope(envelope: &Envelope) -> Tree {
         }
         Content::ForwardReplyAck(reply) => kind(7, [Number(reply.number), Number(reply.taken)]),
         Content::Introduction(Introduction { starts, forgotten, generation }) => {
-            let starts = starts.iter().map(|boot| Number(boot.0)).collect();
+            let starts = starts.iter().map(|incarnation| Number(incarnation.0)).collect();
             let short = kind(8, [List(starts), Number(forgotten.0)]);
             extended(short, generation.0 > 0, [Number(generation.0)])
         }
@@ -257,14 +257,14 @@ fn envelope(envelope: &Envelope) -> Tree {
         Content::AskHeld => kind(13, []),
         Content::Held(held) => kind(14, [List(held.iter().map(|index| Number(index.0)).collect())]),
         Content::Recognition(Recognition {
-            boot,
+            incarnation,
             missing,
             kept,
             generation,
             fence,
             is_harmless,
         }) => {
-            let short = kind(9, [Number(boot.0), Number(missing.0), position(*kept)]);
+            let short = kind(9, [Number(incarnation.0), Number(missing.0), position(*kept)]);
             extended(
                 short,
                 generation.max(fence).0 > 0 || *is_harmless,

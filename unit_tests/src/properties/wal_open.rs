@@ -1,9 +1,9 @@
-//! Opening a folder whose log was damaged. The result is an error that names file and offset and
+//! Opening a directory whose log was damaged. The result is an error that names file and offset and
 //! changes nothing; or a state that the log once had, no older than the remaining bytes prove ("The
 //! log's tail" in docs/internals/design.md).
 //!
-//! Opening never panics and never returns an entry that was not written. A folder that was opened
-//! once can be opened again.
+//! Opening never panics and never returns an entry that was not written. A directory that was
+//! opened once can be opened again.
 
 use servers::storage::{self, Damage, OpenError, Verdict};
 use simulation::{Fate, SimulatedDisk};
@@ -71,7 +71,7 @@ fn damaged(choices: &mut Choices, marks: &mut Marks) {
     marks.extend(&damages);
     // Without damage, the original disk is opened: it may hold bytes that were never synced.
     let disk = if is_damaged { disk_of(&files) } else { log.disk.fork() };
-    let newest_boot = log.boots.iter().max().expect("it was opened").0 >> 32;
+    let newest_incarnation = log.incarnations.iter().max().expect("it was opened").0 >> 32;
     match open_twice(&disk) {
         Ok(opened) => {
             let proven = if is_damaged { log.proven(&files) } else { log.promised };
@@ -82,7 +82,7 @@ fn damaged(choices: &mut Choices, marks: &mut Marks) {
                 log.line,
                 log.cut,
             );
-            assert!(opened.boot.0 >> 32 > newest_boot, "a boot is never used again");
+            assert!(opened.incarnation.0 >> 32 > newest_incarnation, "a boot is never used again");
             note_opened(&log, &opened, is_damaged, marks);
         }
         Err(error) => {
@@ -116,7 +116,7 @@ fn note_opened(
     }
 }
 
-/// Opens a folder, then opens the result again, with and without a power failure in between: the
+/// Opens a directory, then opens the result again, with and without a power failure in between: the
 /// content stays the same. An error changes nothing. `inspect` must predict the outcome.
 fn open_twice(disk: &SimulatedDisk) -> Result<storage::Opened<SimulatedDisk>, OpenError> {
     let before = disk.contents();
@@ -161,7 +161,7 @@ fn open_twice(disk: &SimulatedDisk) -> Result<storage::Opened<SimulatedDisk>, Op
         let again = written_log::open(&copy, 1003).expect("what was opened opens again");
         assert_eq!(content(&again), content(&opened), "opened again, power lost: {power_fails}");
         assert_eq!(again.recovered.cut, None, "what was cut is gone");
-        assert!(again.boot > opened.boot, "boots rise");
+        assert!(again.incarnation > opened.incarnation, "boots rise");
     }
     Ok(opened)
 }
@@ -179,7 +179,8 @@ fn check_refusal(error: &OpenError, files: &Files) {
     assert!(error.to_string().contains(&**file) && error.to_string().contains("damaged at byte"));
 }
 
-/// A folder with a valid superblock and a valid or shortened segment head, followed by any bytes.
+/// A directory with a valid superblock and a valid or shortened segment head, followed by any
+/// bytes.
 fn any_bytes(choices: &mut Choices, marks: &mut Marks) {
     let mut files = WrittenLog::new(1).disk.contents();
     let name = files.keys().find(|name| name.ends_with(".log")).expect("a log").clone();

@@ -1,6 +1,6 @@
-//! A node's folder with a log made by the production writer, and the log's history: all its former
-//! states, and the bytes on the disk that prove each of them. The history must not be derived by
-//! the recovery code, which it checks.
+//! A node's directory with a log made by the production writer, and the log's history: all its
+//! former states, and the bytes on the disk that prove each of them. The history must not be
+//! derived by the recovery code, which it checks.
 
 use std::collections::{BTreeMap, BTreeSet};
 
@@ -16,7 +16,7 @@ use super::Choices;
 /// Small segments, so that a short log has several.
 pub const OPTIONS: Options = Options { first_segment: 2048, segment: 2048, ..Options::DEFAULT };
 
-/// The content of a folder's files, by name.
+/// The content of a directory's files, by name.
 pub type Files = BTreeMap<String, Vec<u8>>;
 
 /// The content of a log.
@@ -54,8 +54,8 @@ pub struct WrittenLog {
     pub promised: usize,
     /// The bytes that prove states.
     pub witnesses: Vec<Witness>,
-    /// All boots so far, oldest first.
-    pub boots: Vec<Boot>,
+    /// All incarnations so far, oldest first.
+    pub incarnations: Vec<Boot>,
     /// Copies of the files at earlier times.
     pub history: Vec<Files>,
     seed: u64,
@@ -106,7 +106,7 @@ impl WrittenLog {
             cut: Vec::new(),
             promised: 0,
             witnesses: Vec::new(),
-            boots: Vec::new(),
+            incarnations: Vec::new(),
             history: Vec::new(),
             seed: node << 32,
         };
@@ -168,13 +168,13 @@ impl WrittenLog {
         let cut = self.line.split_off(place + 1);
         self.cut.extend(cut.into_iter().map(|state| (place, state)));
         self.promised = place;
-        self.take_boot(opened.boot);
+        self.take_incarnation(opened.incarnation);
     }
 
-    fn take_boot(&mut self, boot: Boot) {
-        let newest = self.boots.last().map_or(0, |boot| boot.0 >> 32);
-        assert!(boot.0 >> 32 > newest, "boots rise");
-        self.boots.push(boot);
+    fn take_incarnation(&mut self, incarnation: Boot) {
+        let newest = self.incarnations.last().map_or(0, |incarnation| incarnation.0 >> 32);
+        assert!(incarnation.0 >> 32 > newest, "boots rise");
+        self.incarnations.push(incarnation);
     }
 
     fn write(&mut self, choices: &mut Choices) {
@@ -269,7 +269,7 @@ pub fn content(opened: &Opened<SimulatedDisk>) -> Content {
     Content { hard_state: recovered.hard_state, entries: recovered.entries.clone() }
 }
 
-/// Opens a folder of node 1.
+/// Opens a directory of node 1.
 pub fn open(disk: &SimulatedDisk, seed: u64) -> Result<Opened<SimulatedDisk>, OpenError> {
     storage::open(disk.clone(), &expected(), &OPTIONS, seed)
 }

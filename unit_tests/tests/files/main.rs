@@ -1,7 +1,7 @@
 //! The files of Redis as `moving::files` reads them, made by hand: what no server at hand writes, and
 //! all that must be refused. `behavioral_tests/processes/moving/reader.rs` has those of real servers.
 
-mod folders;
+mod directories;
 mod snapshots;
 
 use std::fs;
@@ -27,14 +27,14 @@ fn aof(lines: &str) -> Vec<u8> {
     lines.split(';').flat_map(request).collect()
 }
 
-fn folder(files: &[(&str, &[u8])]) -> TempDir {
-    let folder = tempfile::tempdir().unwrap();
+fn directory(files: &[(&str, &[u8])]) -> TempDir {
+    let directory = tempfile::tempdir().unwrap();
     for (name, content) in files {
-        let path = folder.path().join(name);
+        let path = directory.path().join(name);
         fs::create_dir_all(path.parent().unwrap()).unwrap();
         fs::write(path, content).unwrap();
     }
-    folder
+    directory
 }
 
 fn drops(kinds: &str) -> Drops {
@@ -53,11 +53,11 @@ fn requests_of(path: &Path, dropped: &str) -> Result<String, String> {
 }
 
 fn requests(content: &[u8], dropped: &str) -> Result<String, String> {
-    requests_of(&folder(&[("file", content)]).path().join("file"), dropped)
+    requests_of(&directory(&[("file", content)]).path().join("file"), dropped)
 }
 
 fn filled(content: &[u8]) -> Result<Store, String> {
-    let files = Files::open(&folder(&[("file", content)]).path().join("file")).unwrap();
+    let files = Files::open(&directory(&[("file", content)]).path().join("file")).unwrap();
     let filled = files.fill(&Drops::default(), None, (LogIndex(1), NOW), &mut || ());
     filled.map(|(store, _)| store).map_err(|error| error.to_string())
 }

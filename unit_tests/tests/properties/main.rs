@@ -20,14 +20,14 @@ use unit_tests::properties::{self, Marks, Target};
 const MOST_FILES: usize = 200;
 const LONGEST_FILE: u64 = 4096;
 
-fn folder(target: &Target) -> PathBuf {
+fn directory(target: &Target) -> PathBuf {
     Path::new(env!("CARGO_MANIFEST_DIR")).join("corpus").join(target.name)
 }
 
 /// The corpus of a target: names and contents of the files.
 fn corpus(target: &Target) -> Vec<(String, Vec<u8>)> {
-    let folder = folder(target);
-    let files = fs::read_dir(&folder).unwrap_or_else(|error| panic!("{folder:?}: {error}"));
+    let directory = directory(target);
+    let files = fs::read_dir(&directory).unwrap_or_else(|error| panic!("{directory:?}: {error}"));
     let mut corpus: Vec<(String, Vec<u8>)> = files
         .map(|file| {
             let path = file.expect("a readable folder").path();
@@ -110,13 +110,13 @@ fn config(cases: u32) -> Config {
     Config { cases, rng_seed: RngSeed::Fixed(4), ..config }
 }
 
-/// Writes a failing input to the target folder, not to the sources, because there may be many;
+/// Writes a failing input to the target directory, not to the sources, because there may be many;
 /// returns the path.
 fn keep(target: &Target, input: &[u8]) -> PathBuf {
-    let folder = Path::new(env!("CARGO_TARGET_TMPDIR")).join("../properties");
+    let directory = Path::new(env!("CARGO_TARGET_TMPDIR")).join("../properties");
     let hash = input.iter().fold(0_u64, |hash, byte| hash.wrapping_mul(31) + u64::from(*byte));
-    let file = folder.join(format!("{}-{hash:016x}", target.name));
-    fs::create_dir_all(&folder).and_then(|()| fs::write(&file, input)).expect("a file to write");
+    let file = directory.join(format!("{}-{hash:016x}", target.name));
+    fs::create_dir_all(&directory).and_then(|()| fs::write(&file, input)).expect("a file to write");
     file
 }
 
@@ -154,9 +154,9 @@ fn corpora_are_small_and_belong_to_a_target() {
             assert!(input.len() as u64 <= LONGEST_FILE, "{}/{name} is too long", target.name);
         }
     }
-    let folders = fs::read_dir(Path::new(env!("CARGO_MANIFEST_DIR")).join("corpus"));
-    for folder in folders.expect("a folder of corpora") {
-        let name = folder.expect("a readable folder").file_name();
+    let directories = fs::read_dir(Path::new(env!("CARGO_MANIFEST_DIR")).join("corpus"));
+    for directory in directories.expect("a folder of corpora") {
+        let name = directory.expect("a readable folder").file_name();
         let known = properties::TARGETS.iter().any(|target| name.to_str() == Some(target.name));
         assert!(known, "{name:?} is no target's corpus");
     }

@@ -16,11 +16,11 @@ pub const DESCRIBED_AS_IN_7_4: [&str; 9] =
 /// has the time `inactive`.
 pub const ANSWERED_AS_IN_7_4: [&str; 4] = ["xautoclaim", "xclaim", "xreadgroup", "xinfo|consumers"];
 
-/// A running Redis, with a socket in a folder of its own.
+/// A running Redis, with a socket in a directory of its own.
 pub struct Redis {
     process: Child,
     socket: PathBuf,
-    _folder: tempfile::TempDir,
+    _directory: tempfile::TempDir,
 }
 
 impl Redis {
@@ -32,21 +32,21 @@ impl Redis {
         redis
     }
 
-    /// Starts a program below the folder that `NEWER_SERVERS` names.
+    /// Starts a program below the directory that `NEWER_SERVERS` names.
     pub fn newer(program: &str) -> Redis {
-        let folder = std::env::var_os("NEWER_SERVERS")
+        let directory = std::env::var_os("NEWER_SERVERS")
             .unwrap_or_else(|| panic!("set NEWER_SERVERS to a folder with {program}"));
-        Redis::run(&Path::new(&folder).join(program))
+        Redis::run(&Path::new(&directory).join(program))
     }
 
     fn run(program: &Path) -> Redis {
-        let folder = tempfile::tempdir().expect("a folder");
-        let socket = folder.path().join("redis");
+        let directory = tempfile::tempdir().expect("a folder");
+        let socket = directory.path().join("redis");
         let mut process = Command::new(program)
             .args(["--hz", "500"]) // or each time-out of a pop takes 100 ms
             .args(["--port", "0", "--save", "", "--appendonly", "no", "--unixsocket"])
             .arg(&socket)
-            .current_dir(folder.path())
+            .current_dir(directory.path())
             .stdout(Stdio::piped())
             .spawn()
             .unwrap_or_else(|error| panic!("install {}: {error}", program.display()));
@@ -56,7 +56,7 @@ impl Redis {
             lines.any(|line| line.to_lowercase().contains("ready to accept connections")),
             "redis-server ended before it was ready"
         );
-        Redis { process, socket, _folder: folder }
+        Redis { process, socket, _directory: directory }
     }
 
     /// Returns whether it has a command or a subcommand.

@@ -29,7 +29,7 @@ use tokio::sync::mpsc::{UnboundedReceiver, UnboundedSender, unbounded_channel};
 use tokio::sync::{Semaphore, oneshot};
 
 /// Time limit for bytes that should arrive.
-const PATIENCE: Duration = Duration::from_secs(20);
+const TIMEOUT: Duration = Duration::from_secs(20);
 
 const SNAPSHOT: Snapshot =
     Snapshot { position: LogPosition { term: Term(2), index: LogIndex(3) }, bytes: 4_000 };
@@ -318,7 +318,7 @@ fn run(
     local.block_on(&runtime, async {
         let listener = TcpListener::from_std(listener).expect("a listener");
         let mut store = Store::new();
-        let server = Rc::new(RedisServer::new(settings).with_events(store.events(), PATIENCE));
+        let server = Rc::new(RedisServer::new(settings).with_events(store.events(), TIMEOUT));
         store.raise_level(level);
         let fake = Rc::new(Fake {
             store: RefCell::new(store),
@@ -348,8 +348,8 @@ fn run(
 impl Open {
     pub fn connect(&self) -> Client<TcpStream> {
         let stream = TcpStream::connect(("127.0.0.1", self.port)).expect("the server is open");
-        stream.set_read_timeout(Some(PATIENCE)).expect("a time-out");
-        stream.set_write_timeout(Some(PATIENCE)).expect("a time-out");
+        stream.set_read_timeout(Some(TIMEOUT)).expect("a time-out");
+        stream.set_write_timeout(Some(TIMEOUT)).expect("a time-out");
         stream.set_nodelay(true).expect("no delay");
         Client::new(stream)
     }
@@ -369,7 +369,7 @@ impl Open {
     pub fn await_batches(&self, count: usize) {
         let begin = Instant::now();
         while self.batches().len() < count {
-            assert!(begin.elapsed() < PATIENCE, "only {} batches came", self.batches().len());
+            assert!(begin.elapsed() < TIMEOUT, "only {} batches came", self.batches().len());
             std::thread::yield_now();
         }
     }

@@ -20,7 +20,7 @@ fn a_thousand_seeds_never_make_two_clusters() {
 }
 
 #[test]
-fn copies_of_one_waiting_folder_are_not_two_members() {
+fn copies_of_one_waiting_directory_are_not_two_members() {
     let members = BTreeSet::from(["a", "b"].map(String::from));
     let open = |disk: &mut _, name| Founder::open(disk, (name, members.clone()), None, 7).unwrap();
     let mut disk = SimulatedDisk::new();

@@ -33,8 +33,8 @@ fn a_reply_to_an_earlier_incarnation_reaches_no_client() {
 #[test]
 fn writes_take_effect_although_the_log_knows_a_higher_incarnation() {
     let mut bench = Bench::newest(3);
-    for (boot, text) in [(AHEAD, "a"), (Boot(2 << 32), "b")] {
-        bench.restart_as(2, boot);
+    for (incarnation, text) in [(AHEAD, "a"), (Boot(2 << 32), "b")] {
+        bench.restart_as(2, incarnation);
         [1, 3].into_iter().for_each(|other| bench.restart(other));
         bench.run_for(3_000);
         let token = bench.submit(2, vec![command(text)]);
@@ -45,8 +45,8 @@ fn writes_take_effect_although_the_log_knows_a_higher_incarnation() {
 }
 
 /// Delivers something to a node, and returns what it answers in that turn.
-fn answers(bench: &mut Bench, to: u64, boot: Boot, content: Content) -> Vec<Content> {
-    bench.node(to).deliver(NodeId(2), boot, vec![content]);
+fn answers(bench: &mut Bench, to: u64, incarnation: Boot, content: Content) -> Vec<Content> {
+    bench.node(to).deliver(NodeId(2), incarnation, vec![content]);
     promises(bench, to)
 }
 
@@ -56,11 +56,19 @@ fn promises(bench: &mut Bench, node: u64) -> Vec<Content> {
 }
 
 /// Introduces a directory of node 2 that knows only one start. Returns the start that it misses.
-fn introduce(bench: &mut Bench, to: u64, boot: Boot, generation: u64, recovers: bool) -> Boot {
-    let (forgotten, generation) = (if recovers { boot } else { Boot(0) }, LogIndex(generation));
-    let told = Content::Introduction(Introduction { starts: vec![boot], forgotten, generation });
+fn introduce(
+    bench: &mut Bench,
+    to: u64,
+    incarnation: Boot,
+    generation: u64,
+    recovers: bool,
+) -> Boot {
+    let (forgotten, generation) =
+        (if recovers { incarnation } else { Boot(0) }, LogIndex(generation));
+    let told =
+        Content::Introduction(Introduction { starts: vec![incarnation], forgotten, generation });
     let missing = |it| if let Content::Recognition(it) = it { Some(it.missing) } else { None };
-    answers(bench, to, boot, told).into_iter().find_map(missing).unwrap()
+    answers(bench, to, incarnation, told).into_iter().find_map(missing).unwrap()
 }
 
 #[test]
@@ -76,17 +84,17 @@ fn a_start_on_an_empty_directory_does_not_hide_an_older_copy() {
 fn a_start_on_an_unmounted_volume_does_not_disqualify_the_real_directory() {
     let mut bench = Bench::newest(2);
     bench.remember_starts();
-    let real = bench.server(2).boot();
+    let real = bench.server(2).incarnation();
     introduce(&mut bench, 1, real, 0, false);
     bench.stop(2);
     introduce(&mut bench, 1, AHEAD, 0, true);
     answers(&mut bench, 1, AHEAD, Content::Kept(at(9, 1)));
-    assert_eq!(bench.server(1).self_check().counted_boots, [(NodeId(2), real)].into());
+    assert_eq!(bench.server(1).self_check().counted_incarnations, [(NodeId(2), real)].into());
     bench.run_for(3_000);
     bench.restart(2);
-    bench.tell(1, Event::Outdated(NodeId(2), bench.server(2).boot()));
+    bench.tell(1, Event::Outdated(NodeId(2), bench.server(2).incarnation()));
     bench.run_for(2_000);
-    assert!(bench.server(2).boot() > AHEAD && bench.leader_among(&[1, 2]).is_some());
+    assert!(bench.server(2).incarnation() > AHEAD && bench.leader_among(&[1, 2]).is_some());
 }
 
 #[test]
@@ -97,12 +105,12 @@ fn without_a_leader_a_running_replaced_host_yields_to_its_replacement() {
     bench.stop(1);
     bench.run_for(1_000);
     introduce(&mut bench, 3, replaced, 0, true);
-    bench.tell(3, Event::Outdated(NodeId(2), bench.server(2).boot()));
+    bench.tell(3, Event::Outdated(NodeId(2), bench.server(2).incarnation()));
     bench.run_for(1);
-    assert!(bench.server(2).boot() > replaced && !bench.server(2).status().forgetful);
+    assert!(bench.server(2).incarnation() > replaced && !bench.server(2).status().forgetful);
 }
 
-fn with_introductions() -> Bench {
+fn with_handshake() -> Bench {
     let mut bench = Bench::newest(3);
     bench.remember_starts();
     (1..=3).for_each(|node| bench.restart(node));
@@ -112,41 +120,42 @@ fn with_introductions() -> Bench {
 
 #[test]
 fn a_readmitted_start_is_remembered_as_one_that_counts() {
-    let mut bench = with_introductions();
+    let mut bench = with_handshake();
     bench.server_mut(2).retire();
     bench.run_for(500);
     readmit(&mut bench);
     let leader = bench.leader_among(&[1, 3]).unwrap();
-    assert_eq!(bench.server(leader).self_check().counted_boots, [].into());
+    assert_eq!(bench.server(leader).self_check().counted_incarnations, [].into());
 }
 
 #[test]
 fn a_recovering_node_says_so_in_its_first_introduction() {
-    let mut bench = with_introductions();
+    let mut bench = with_handshake();
     bench.isolate(2);
     tell_of(&mut bench, AHEAD, LogIndex(0));
     bench.restart(2);
     bench.deliver(1, 2, vec![]);
-    let boot = bench.server(2).boot();
-    let says_so = |it: &Content| matches!(it, Content::Introduction(it) if it.forgotten == boot);
+    let incarnation = bench.server(2).incarnation();
+    let says_so =
+        |it: &Content| matches!(it, Content::Introduction(it) if it.forgotten == incarnation);
     assert!(promises(&mut bench, 2).iter().any(says_so));
 }
 
 #[test]
 fn an_empty_candidate_is_told_of_a_commit_each_time() {
-    let mut bench = with_introductions();
+    let mut bench = with_handshake();
     bench.deliver(2, 3, vec![]);
     bench.run_for(3_000);
-    let (boot, term) = (bench.server(2).boot(), Term(0));
+    let (incarnation, term) = (bench.server(2).incarnation(), Term(0));
     let message = Message::PreVote(PreVote { proposed: Term(1), last: at(0, 0), round: Round(1) });
-    let told = answers(&mut bench, 3, boot, Content::Raft { term, message });
+    let told = answers(&mut bench, 3, incarnation, Content::Raft { term, message });
     assert!(told.iter().any(|it| matches!(it, Content::Kept(kept) if *kept != at(0, 0))));
 }
 
 #[test]
 fn a_node_whose_frames_are_dropped_recovers_at_once_and_exceeds_only_a_silent_incarnation() {
     let mut bench = Bench::newest(3);
-    let own = bench.server(2).boot();
+    let own = bench.server(2).incarnation();
     bench.cut(2, 1);
     introduce(&mut bench, 1, AHEAD, 0, false);
     for (silence, exceeds) in [(100, false), (3_000, true)] {
@@ -154,7 +163,7 @@ fn a_node_whose_frames_are_dropped_recovers_at_once_and_exceeds_only_a_silent_in
         bench.tell(1, Event::Outdated(NodeId(2), own));
         bench.run_for(1);
         let server = bench.server(2);
-        assert_eq!((server.boot() > AHEAD, server.status().forgetful), (exceeds, true));
+        assert_eq!((server.incarnation() > AHEAD, server.status().forgetful), (exceeds, true));
     }
 }
 
@@ -169,9 +178,9 @@ fn a_directory_without_entries_listens_only_to_nodes_that_have_recognized_it() {
 
 /// Tells node 2 that it has missed an incarnation of this generation.
 fn tell_of(bench: &mut Bench, missing: Boot, generation: LogIndex) {
-    let (boot, kept, fence) = (bench.server(2).boot(), at(0, 0), LogIndex(0));
+    let (incarnation, kept, fence) = (bench.server(2).incarnation(), at(0, 0), LogIndex(0));
     let content = Content::Recognition(Recognition {
-        boot,
+        incarnation,
         missing,
         kept,
         generation,
@@ -197,7 +206,7 @@ fn an_incarnation_of_a_replaced_directory_is_exceeded_without_a_recovery() {
         let own = readmit(&mut bench);
         tell_of(&mut bench, later, if is_own { own } else { LogIndex(0) });
         assert_eq!(
-            (bench.server(2).boot() > later, bench.server(2).status().forgetful),
+            (bench.server(2).incarnation() > later, bench.server(2).status().forgetful),
             (true, is_own)
         );
     }
@@ -207,9 +216,9 @@ fn an_incarnation_of_a_replaced_directory_is_exceeded_without_a_recovery() {
 fn only_a_leader_lets_a_replaced_host_displace_its_replacement() {
     for (witness, displaces) in [(1, true), (3, false)] {
         let mut bench = Bench::newest(3);
-        let old = bench.server(2).boot();
+        let old = bench.server(2).incarnation();
         let generation = readmit(&mut bench);
-        let new = bench.server(2).boot();
+        let new = bench.server(2).incarnation();
         introduce(&mut bench, witness, new, generation.0, true);
         bench.isolate(2);
         bench.run_for(3_000);
@@ -220,7 +229,7 @@ fn only_a_leader_lets_a_replaced_host_displace_its_replacement() {
         bench.tell(witness, Event::Outdated(NodeId(2), old));
         bench.run_for(1);
         assert_eq!(
-            (bench.server(2).boot() > AHEAD, bench.server(2).status().forgetful),
+            (bench.server(2).incarnation() > AHEAD, bench.server(2).status().forgetful),
             (displaces, true)
         );
     }

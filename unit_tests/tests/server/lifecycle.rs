@@ -14,7 +14,7 @@ const A: NodeId = NodeId(1);
 const B: NodeId = NodeId(2);
 const C: NodeId = NodeId(3);
 const NAMES: [(NodeId, &str); 3] = [(A, "a"), (B, "b"), (C, "c")];
-const BOOT: Boot = Boot(5 << 32);
+const INCARNATION: Boot = Boot(5 << 32);
 const WALL: u64 = 1_800_000_000_000_000;
 
 /// The process of node c, and what hosts answer it. A host's address is its name.
@@ -48,7 +48,7 @@ fn report(node: NodeId) -> Report {
         members_version: 0,
         is_changing: false,
         healthy: [A, B, C].into(),
-        peers: [(C, PeerReport { boot: Some(BOOT), ..PeerReport::default() })].into(),
+        peers: [(C, PeerReport { incarnation: Some(INCARNATION), ..PeerReport::default() })].into(),
         emptied_ago: BTreeMap::new(),
         needed_capacity: 0,
     }
@@ -130,12 +130,12 @@ impl Scene {
     }
 
     fn finds_intact(&mut self) {
-        let (level, boot) = (Level::NINTH, BOOT);
+        let (level, incarnation) = (Level::NINTH, INCARNATION);
         let is_suspect = self.own.integrity == Integrity::Suspect;
         let found = Found {
             identity: identity(),
             level,
-            boot,
+            incarnation,
             is_replacement: false,
             is_suspect,
             contradicts_list: false,
@@ -255,9 +255,9 @@ fn a_diverged_directory_is_kept_even_without_its_superblock() {
 #[test]
 fn an_outdated_directory_displaces_a_newer_one_only_beside_a_leader() {
     let newer = Boot(2_000 << 32);
-    for (leader, above) in [(Some(A), newer), (None, BOOT)] {
+    for (leader, above) in [(Some(A), newer), (None, INCARNATION)] {
         let mut scene = Scene::created();
-        scene.at("a").peers.entry(C).or_default().boot = Some(newer);
+        scene.at("a").peers.entry(C).or_default().incarnation = Some(newer);
         scene.at("a").leader = leader;
         scene.finds_intact();
         assert_eq!(
@@ -270,11 +270,14 @@ fn an_outdated_directory_displaces_a_newer_one_only_beside_a_leader() {
 #[test]
 fn a_later_incarnation_that_has_not_counted_shows_no_rollback() {
     let mut scene = Scene::created();
-    let (boot, counted_boot) = (Some(BOOT.next(0)), Some(BOOT));
-    scene.at("a").peers.insert(C, PeerReport { boot, counted_boot, ..PeerReport::default() });
+    let (incarnation, counted_incarnation) = (Some(INCARNATION.next(0)), Some(INCARNATION));
+    scene
+        .at("a")
+        .peers
+        .insert(C, PeerReport { incarnation, counted_incarnation, ..PeerReport::default() });
     scene.finds_intact();
     let start = last!(scene, Action::Start(start) => start).unwrap();
-    assert_eq!((Some(start.above), start.is_rolled_back), (boot, false));
+    assert_eq!((Some(start.above), start.is_rolled_back), (incarnation, false));
 }
 
 #[test]
@@ -330,7 +333,10 @@ fn a_replacement_waits_until_the_member_is_silent_and_exceeds_it_whatever_the_cl
     for level in [Level::TENTH, Level::NEWEST] {
         let mut scene = Scene::created();
         let tomorrow = Some(Boot::at(WALL + 86_400_000_000));
-        scene.at("b").peers.insert(C, PeerReport { boot: tomorrow, ..PeerReport::default() });
+        scene
+            .at("b")
+            .peers
+            .insert(C, PeerReport { incarnation: tomorrow, ..PeerReport::default() });
         scene.at("a").peers.entry(C).or_default().heard_ago = Some(Micros(0));
         scene.at("a").level = level;
         scene.finds_empty();
@@ -344,7 +350,7 @@ fn a_replacement_waits_until_the_member_is_silent_and_exceeds_it_whatever_the_cl
 
 #[test]
 fn the_clock_bounds_incarnations_only_below_level_11() {
-    for (level, above) in [(Level::TENTH, Boot::at(WALL)), (Level::ELEVENTH, BOOT)] {
+    for (level, above) in [(Level::TENTH, Boot::at(WALL)), (Level::ELEVENTH, INCARNATION)] {
         let mut scene = Scene::created();
         scene.answers.remove("b");
         scene.at("a").level = level;

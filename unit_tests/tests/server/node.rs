@@ -33,32 +33,32 @@ use unit_tests::counter::Counter;
 use unit_tests::ports::Ports;
 
 /// Limit for every wait; much longer than any takes unless the test fails.
-const PATIENCE: Duration = Duration::from_secs(20);
+const TIMEOUT: Duration = Duration::from_secs(20);
 
-/// A new cluster: the data folders of its nodes and the network between them.
+/// A new cluster: the data directories of its nodes and the network between them.
 struct Cluster {
-    folder: TempDir,
+    directory: TempDir,
     identities: Vec<Identity>,
     hub: Hub,
 }
 
 impl Cluster {
     fn found(count: usize) -> Cluster {
-        let folder = TempDir::new().unwrap();
+        let directory = TempDir::new().unwrap();
         let founders: Vec<NewNode> = (1..=count)
             .map(|number| NewNode {
                 name: number.to_string(),
-                folder: folder.path().join(number.to_string()),
+                directory: directory.path().join(number.to_string()),
             })
             .collect();
         let identities = create_cluster(&founders, &storage::Options::default()).unwrap();
-        Cluster { folder, identities, hub: Hub::new() }
+        Cluster { directory, identities, hub: Hub::new() }
     }
 
     fn settings(&self, number: usize, network: Network) -> NodeSettings {
         let cluster = self.identities[number - 1].cluster;
         NodeSettings {
-            folder: self.folder.path().join(number.to_string()),
+            directory: self.directory.path().join(number.to_string()),
             is_older: false,
             above: Boot(0),
             configured: Default::default(),
@@ -88,7 +88,7 @@ impl Cluster {
 
 fn block_on<F: Future>(future: F) -> F::Output {
     let runtime = tokio::runtime::Builder::new_current_thread().enable_time().build().unwrap();
-    runtime.block_on(async { tokio::time::timeout(PATIENCE, future).await.expect("in time") })
+    runtime.block_on(async { tokio::time::timeout(TIMEOUT, future).await.expect("in time") })
 }
 
 fn batch(operations: Vec<Operation>) -> Batch {
@@ -179,20 +179,20 @@ fn another_node_takes_over_and_nothing_is_lost() {
 }
 
 #[test]
-fn a_node_goes_on_from_its_disk_in_a_later_boot() {
+fn a_node_goes_on_from_its_disk_in_a_later_incarnation() {
     let cluster = Cluster::found(1);
     let node = cluster.start(1);
     submit(node.mailbox(), vec![add(), add()]);
-    let (boot, term) = (node.boot(), node.status().term);
+    let (incarnation, term) = (node.incarnation(), node.status().term);
     node.shutdown().unwrap();
     let node = cluster.start(1);
     assert_eq!(submit(node.mailbox(), vec![count()]), ["2"]);
-    assert!(node.boot() > boot);
+    assert!(node.incarnation() > incarnation);
     assert!(node.status().term > term);
 }
 
 #[test]
-fn a_stopped_node_answers_so_and_frees_its_folder() {
+fn a_stopped_node_answers_so_and_frees_its_directory() {
     let cluster = Cluster::found(1);
     let node = cluster.start(1);
     submit(node.mailbox(), vec![add()]);
@@ -201,7 +201,7 @@ fn a_stopped_node_answers_so_and_frees_its_folder() {
     node.shutdown().unwrap();
     assert!(begun.elapsed() < Duration::from_secs(5), "a node stops within five seconds");
     assert_eq!(block_on(mailbox.submit(batch(vec![add()]))), Outcome::Stopped);
-    drop(cluster.start(1)); // the folder is not locked; the drop stops the node
+    drop(cluster.start(1)); // the directory is not locked; the drop stops the node
     drop(cluster.start(1));
 }
 
@@ -226,7 +226,7 @@ fn a_stop_finishes_what_is_under_way() {
         })
         .collect();
     for _ in 0..40 {
-        said.recv_timeout(PATIENCE).unwrap();
+        said.recv_timeout(TIMEOUT).unwrap();
     }
     node.shutdown().unwrap();
     for client in clients {
@@ -262,7 +262,7 @@ fn a_stop_answers_what_it_cannot_finish() {
     let client = std::thread::spawn(move || block_on(mailbox.submit(batch(vec![add()]))));
     let begun = Instant::now();
     while alone.status().last.index < LogIndex(3) {
-        assert!(begun.elapsed() < PATIENCE, "it is appended");
+        assert!(begun.elapsed() < TIMEOUT, "it is appended");
         std::thread::yield_now();
     }
     let begun = Instant::now();
@@ -284,9 +284,9 @@ fn clients_are_served_on_the_nodes_thread_until_the_end() {
         say.send((None, true)).unwrap();
     })
     .unwrap();
-    assert_eq!(said.recv_timeout(PATIENCE).unwrap(), (Some("node".to_owned()), true));
+    assert_eq!(said.recv_timeout(TIMEOUT).unwrap(), (Some("node".to_owned()), true));
     node.shutdown().unwrap();
-    assert_eq!(said.recv_timeout(PATIENCE).unwrap(), (None, true));
+    assert_eq!(said.recv_timeout(TIMEOUT).unwrap(), (None, true));
 }
 
 #[test]
@@ -296,13 +296,13 @@ fn changes_of_leadership_are_told() {
     let mut settings = cluster.settings(1, cluster.hub.network());
     settings.on_leadership = Box::new(move |leadership| say.send(leadership.role).unwrap());
     let node = Node::start(settings, Counter::default(), |_| async {}).unwrap();
-    let roles = std::iter::from_fn(|| said.recv_timeout(PATIENCE).ok());
+    let roles = std::iter::from_fn(|| said.recv_timeout(TIMEOUT).ok());
     assert!(roles.into_iter().any(|role| role == Role::Leader));
     node.shutdown().unwrap();
 }
 
 #[test]
-fn a_folder_of_another_node_is_refused() {
+fn a_directory_of_another_node_is_refused() {
     let cluster = Cluster::found(2);
     let mut settings = cluster.settings(1, cluster.hub.network());
     settings.expected.name = "2".to_owned();
@@ -385,11 +385,12 @@ fn clients_that_hold_up_the_thread_cause_no_election() {
     };
     let before = terms();
     begin.send(()).unwrap();
-    nodes.iter().for_each(|_| ended.recv_timeout(PATIENCE).unwrap());
+    nodes.iter().for_each(|_| ended.recv_timeout(TIMEOUT).unwrap());
     assert_eq!(terms(), before);
 }
 
-/// A requested snapshot is in its folder when the request is answered, and the next start uses it.
+/// A requested snapshot is in its directory when the request is answered, and the next start uses
+/// it.
 #[test]
 fn a_snapshot_that_is_wanted_is_in_place_and_started_from() {
     let cluster = Cluster::found(1);
@@ -402,7 +403,7 @@ fn a_snapshot_that_is_wanted_is_in_place_and_started_from() {
     assert!(snapshot.position.index >= applied, "{snapshot:?} covers {applied}");
     assert_eq!(node.status().snapshot, Some(snapshot));
     assert_eq!(block_on(node.mailbox().snapshot()), Ok(snapshot), "nothing was applied since");
-    let files = std::fs::read_dir(cluster.folder.path().join("1")).unwrap();
+    let files = std::fs::read_dir(cluster.directory.path().join("1")).unwrap();
     let names = files.map(|file| file.unwrap().file_name().into_string().unwrap());
     let snapshots: Vec<String> = names.filter(|name| name.contains("snap")).collect();
     assert_eq!(snapshots.len(), 1, "{snapshots:?}");

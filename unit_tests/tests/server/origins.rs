@@ -3,8 +3,8 @@
 use messages::{Boot, NodeId, Origin};
 use servers::group::apply::sessions::origins::Origins;
 
-fn origin(boot: u64, number: u64, floor: u64) -> Origin {
-    Origin { node: NodeId(7), boot: Boot(boot), number, floor }
+fn origin(incarnation: u64, number: u64, floor: u64) -> Origin {
+    Origin { node: NodeId(7), incarnation: Boot(incarnation), number, floor }
 }
 
 #[test]

@@ -238,9 +238,9 @@ fn a_copy_for_another_term_is_refused_and_its_number_remembered() {
 }
 
 /// A restarted leader does not know which copies it received before. So its refusal says nothing
-/// about copies that it received in an earlier boot.
+/// about copies that it received in an earlier incarnation.
 #[test]
-fn a_refusal_by_a_later_boot_proves_nothing() {
+fn a_refusal_by_a_later_incarnation_proves_nothing() {
     let mut bench = Bench::elected(3);
     bench.cut(1, 2);
     let token = bench.submit(2, vec![command("a")]);
@@ -256,10 +256,10 @@ fn a_refusal_by_a_later_boot_proves_nothing() {
     assert_eq!(bench.machine(leader).commands, ["a"]);
 }
 
-/// Numbers of copies rise from boot to boot, so a reply to an earlier boot matches no copy of the
-/// current one.
+/// Numbers of copies rise from one incarnation to the next, so a reply to an earlier incarnation
+/// matches no copy of the current one.
 #[test]
-fn an_answer_meant_for_an_earlier_boot_is_ignored() {
+fn an_answer_meant_for_an_earlier_incarnation_is_ignored() {
     let mut bench = Bench::elected(3);
     bench.cut(1, 2);
     bench.submit(2, vec![command("a")]);
@@ -605,8 +605,8 @@ fn envelopes_of_another_group_are_ignored() {
         generation: LogIndex(0),
     };
     let envelope = Envelope { group: GroupId(7), content: Content::Forward(forward) };
-    let (from, boot) = (NodeId(1), bench.server(1).boot());
-    bench.tell(1, Event::Envelopes { from, boot, envelopes: vec![envelope] });
+    let (from, incarnation) = (NodeId(1), bench.server(1).incarnation());
+    bench.tell(1, Event::Envelopes { from, incarnation, envelopes: vec![envelope] });
     bench.run_for(10);
     assert_eq!(bench.machine(1).commands, Vec::<String>::new());
 }

@@ -53,7 +53,8 @@ impl Alone {
         for (_, outcome) in output.replies {
             assert!(matches!(outcome, Outcome::Done { .. }), "{outcome:?}");
         }
-        self.superblock_writes += output.jobs.iter().filter(|job| job.lineage.is_some()).count();
+        self.superblock_writes +=
+            output.jobs.iter().filter(|job| job.known_incarnations.is_some()).count();
         self.driver.sync();
     }
 

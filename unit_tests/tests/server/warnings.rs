@@ -6,7 +6,7 @@ use std::collections::{BTreeMap, BTreeSet};
 use messages::{ClusterId, Level, LogIndex, LogPosition, Membership, NodeId, Term};
 use servers::group::api::{PeerStatus, Status, Usage, WrongClock};
 use servers::monitoring::observer::RoundTrips;
-use servers::monitoring::warnings::{Facts, Notice, Peer, Troubles};
+use servers::monitoring::warnings::{Facts, Notice, Peer, Warnings};
 use servers::peers::gate::Refusal;
 use servers::peers::registry::Directory;
 use servers::transport;
@@ -21,7 +21,7 @@ const STEP: u64 = 500_000;
 /// A node in a cluster of three, and the state that it observes.
 struct Scene {
     directory: Directory,
-    troubles: Troubles,
+    warnings: Warnings,
     now: Time,
     status: Status,
     facts: Facts,
@@ -74,7 +74,7 @@ impl Scene {
         let peers = [(SECOND, Peer::default()), (THIRD, Peer::default())].into();
         Scene {
             directory: Directory::of(names),
-            troubles: Troubles::new(Micros(300_000)),
+            warnings: Warnings::new(Micros(300_000)),
             now: Time(1_000_000_000),
             status,
             facts: Facts { peers, ..Facts::default() },
@@ -110,7 +110,7 @@ impl Scene {
         self.silent_since.remove(&id);
     }
 
-    /// Lets one step of time pass, and looks for troubles once.
+    /// Lets one step of time pass, and checks for warnings once.
     fn look(&mut self) -> Vec<Notice> {
         self.now = Time(self.now.0 + STEP);
         for peer in &mut self.status.peers {
@@ -119,8 +119,8 @@ impl Scene {
             peer.replicates = peer.matched.map(|_| since.is_none());
         }
         self.status.replicates = (self.status.role == Role::Leader).then_some(true);
-        self.decisions.iter().for_each(|decision| self.troubles.note(decision));
-        self.troubles.look(self.now, &mut self.status, &self.facts, &self.directory)
+        self.decisions.iter().for_each(|decision| self.warnings.note(decision));
+        self.warnings.look(self.now, &mut self.status, &self.facts, &self.directory)
     }
 
     /// Lets this time pass; returns all notices, with `! ` before a trouble and `. ` before its
@@ -150,12 +150,12 @@ impl Scene {
 
     /// The kinds of the troubles that the status lists.
     fn kinds(&self) -> Vec<&str> {
-        self.status.troubles.iter().map(|trouble| trouble.kind).collect()
+        self.status.troubles.iter().map(|warning| warning.kind).collect()
     }
 }
 
-fn refused(port: u16) -> Option<transport::Trouble> {
-    Some(transport::Trouble::Refused { address: format!("127.0.0.1:{port}") })
+fn refused(port: u16) -> Option<transport::LinkFailure> {
+    Some(transport::LinkFailure::Refused { address: format!("127.0.0.1:{port}") })
 }
 
 #[test]
@@ -349,7 +349,7 @@ fn what_a_follower_waits_for_is_told() {
 }
 
 #[test]
-fn an_old_copy_of_a_folder_is_named_and_not_counted() {
+fn an_old_copy_of_a_directory_is_named_and_not_counted() {
     let mut scene = Scene::leader();
     scene.decisions = vec![Decision::Forgot(SECOND, LogPosition::new(21, 2))];
     let told = scene.tells(60);
@@ -365,7 +365,7 @@ fn an_old_copy_of_a_folder_is_named_and_not_counted() {
 }
 
 #[test]
-fn a_node_says_itself_that_its_folder_is_old() {
+fn a_node_says_itself_that_its_directory_is_old() {
     let mut scene = Scene::follower();
     scene.decisions = vec![Decision::Mismatched(SECOND, LogPosition::new(90, 3))];
     let told = scene.tells(60);
@@ -405,7 +405,7 @@ fn a_follower_says_whom_it_cannot_reach() {
     let mut scene = Scene::follower();
     let address = "127.0.0.1:17003".to_owned();
     scene.facts_of(THIRD).unreachable =
-        Some(transport::Trouble::AnotherNode { address, node: SECOND });
+        Some(transport::LinkFailure::AnotherNode { address, node: SECOND });
     let told = scene.tells(30);
     assert_eq!(told, "! node 3 has been unreachable for 2 s: node 2 answers at 127.0.0.1:17003");
     scene.facts_of(THIRD).unreachable = None;
@@ -431,7 +431,7 @@ fn refused_frames_are_told_with_the_reason() {
             "this node has been connecting to itself instead of node 3",
         ),
         (Refusal::FromMyself, "sent under its own name"),
-        (Refusal::OlderBoot(SECOND), "two processes have run as node 2"),
+        (Refusal::OlderIncarnation(SECOND), "two processes have run as node 2"),
         (Refusal::TooManySenders, "more nodes have connected than a cluster can have"),
     ];
     for (refusal, expected) in cases {
@@ -478,13 +478,13 @@ fn a_follower_without_room_is_not_counted() {
     assert_eq!(scene.status.survives, Some(0));
 }
 
-/// The leader refuses frames from a node whose folder is an old copy, because it remembers a later
-/// boot.
+/// The leader refuses frames from a node whose directory is an old copy, because it remembers a
+/// later incarnation.
 #[test]
 fn a_refused_follower_is_no_silent_one() {
     let mut scene = Scene::leader();
     scene.falls_silent(SECOND);
-    scene.facts.refused = BTreeSet::from([Refusal::OlderBoot(SECOND)]);
+    scene.facts.refused = BTreeSet::from([Refusal::OlderIncarnation(SECOND)]);
     let told = scene.pass(30);
     let last = told.last().unwrap();
     assert!(
@@ -495,13 +495,13 @@ fn a_refused_follower_is_no_silent_one() {
     assert!(!told.iter().any(|line| line.contains("silent")), "{told:?}");
 }
 
-/// A node with an old folder is restarted until its boot number exceeds the one that its peers
-/// remember.
+/// A node with an old directory is restarted until its incarnation number exceeds the one that its
+/// peers remember.
 #[test]
 fn one_process_after_another_is_not_taken_for_two() {
     let mut scene = Scene::leader();
     scene.falls_silent(SECOND);
-    scene.facts.refused = BTreeSet::from([Refusal::OlderBoot(SECOND)]);
+    scene.facts.refused = BTreeSet::from([Refusal::OlderIncarnation(SECOND)]);
     scene.pass(20);
     scene.is_heard_again(SECOND);
     let mut told = scene.pass(0);
@@ -509,13 +509,13 @@ fn one_process_after_another_is_not_taken_for_two() {
         told.extend(scene.look().into_iter().map(|notice| format!("{notice:?}")));
         scene.facts.refused.clear();
         assert!(
-            scene.status.troubles.iter().all(|trouble| !trouble.text.contains("two processes"))
+            scene.status.troubles.iter().all(|warning| !warning.text.contains("two processes"))
         );
     }
     assert_eq!(told.len(), 1, "it is over: {told:?}");
 }
 
-/// A node that no longer leads cannot know whether the trouble is over.
+/// A node that no longer leads cannot know whether the problem is over.
 #[test]
 fn a_deposed_leader_claims_nothing() {
     let mut scene = Scene::leader();
@@ -533,14 +533,14 @@ fn a_restless_node_is_told_of_once_instead_of_each_change() {
     let mut single = 0;
     let mut told = Vec::new();
     for _ in 0..100 {
-        single += (0..2).filter(|_| scene.troubles.changes_role()).count();
+        single += (0..2).filter(|_| scene.warnings.changes_role()).count();
         told.extend(scene.look());
     }
     assert!(single <= 12, "{single}");
     let [Notice::Wrong(text)] = &told[..] else { panic!("{told:?}") };
     assert!(text.starts_with("this node has been in an election storm"), "{text}");
     assert!(scene.tells(60).starts_with(". this node's role is stable again"));
-    assert!(scene.troubles.changes_role());
+    assert!(scene.warnings.changes_role());
 }
 
 #[test]

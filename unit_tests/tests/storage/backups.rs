@@ -8,20 +8,20 @@ use messages::{ClusterId, Fence, Level, LogIndex, LogTime, NodeId, SnapshotMeta}
 use servers::lifecycle::creation::{NewNode, Origin, create_cluster_from};
 use servers::machine::{Chunks, one_chunk};
 use servers::storage::backup::{self, LooseFile};
-use servers::storage::{self, FolderDisk, OpenError, Options, Recovered};
+use servers::storage::{self, DirectoryDisk, OpenError, Options, Recovered};
 use states::HardState;
-use unit_tests::snapshot_files::{Folder, at, meta, name, take};
+use unit_tests::snapshot_files::{Directory, at, meta, name, take};
 
 #[test]
 fn a_snapshot_that_is_read_stays_until_its_reader_has_gone() {
-    let mut folder = Folder::default();
-    folder.append(1, 1, 20);
-    let mut files = folder.wal.snapshot_files();
+    let mut directory = Directory::default();
+    directory.append(1, 1, 20);
+    let mut files = directory.wal.snapshot_files();
     let holder = Arc::new(());
     files.hold(at(2, 1), &holder);
     for index in [2, 4, 6, 8] {
         let whole = take(&mut files, &meta(at(index, 1)), vec![vec![1]]);
-        let obsolete = folder.wal.keep(whole).expect("a healthy disk").obsolete;
+        let obsolete = directory.wal.keep(whole).expect("a healthy disk").obsolete;
         assert_eq!(obsolete.contains(&name(at(2, 1))), index > 4, "two are kept in any case");
         files.remove_obsolete(&obsolete).expect("a healthy disk");
         let read = files.read(at(2, 1), 0, 9).expect("a healthy disk");
@@ -30,15 +30,15 @@ fn a_snapshot_that_is_read_stays_until_its_reader_has_gone() {
     assert_eq!(files.read(at(4, 1), 0, 9).expect("a healthy disk"), None, "nobody holds it");
     drop(holder);
     let whole = take(&mut files, &meta(at(9, 1)), vec![vec![1]]);
-    let obsolete = folder.wal.keep(whole).expect("a healthy disk").obsolete;
+    let obsolete = directory.wal.keep(whole).expect("a healthy disk").obsolete;
     files.remove_obsolete(&obsolete).expect("a healthy disk");
     assert_eq!(files.read(at(2, 1), 0, 9).expect("a healthy disk"), None);
 }
 
 /// Reads a file with these bytes as a backup, to its end.
 fn read(bytes: &[u8]) -> Result<(SnapshotMeta, Vec<Vec<u8>>), OpenError> {
-    let folder = tempfile::tempdir().expect("a folder");
-    let path = folder.path().join("backup");
+    let directory = tempfile::tempdir().expect("a folder");
+    let path = directory.path().join("backup");
     fs::write(&path, bytes).expect("room");
     let file = LooseFile::new(File::open(&path).expect("a file"), "backup".to_owned());
     let mut reader = backup::read(&file)?;
@@ -95,12 +95,12 @@ fn a_backup_is_read_back_unless_any_byte_is_changed_or_missing() {
 
 #[test]
 fn a_cluster_that_begins_with_a_state_has_ids_and_positions_of_its_own() {
-    let folder = tempfile::tempdir().expect("a folder");
+    let directory = tempfile::tempdir().expect("a folder");
     let mut before = None;
     for restored in ["one", "other"] {
         let founders = ["1", "2"].map(|name| NewNode {
             name: name.to_owned(),
-            folder: folder.path().join(restored).join(name),
+            directory: directory.path().join(restored).join(name),
         });
         let fences = vec![Fence { node: NodeId(2), index: LogIndex(3), emptied_at: LogTime(9) }];
         let meta = SnapshotMeta { level: Level::NINTH, fences, ..meta(at(5, 3)) };
@@ -113,7 +113,7 @@ fn a_cluster_that_begins_with_a_state_has_ids_and_positions_of_its_own() {
         let identities = create_cluster_from(Some(origin), &founders, &options).expect("room");
         let mut positions = Vec::new();
         for (founder, identity) in founders.iter().zip(&identities) {
-            let disk = FolderDisk::open(&founder.folder).expect("a folder");
+            let disk = DirectoryDisk::open(&founder.directory).expect("a folder");
             let opened = storage::open(disk, &identity.expected(), &options, 5).expect("whole");
             assert_eq!(opened.first_level, Level::NINTH);
             let Recovered { hard_state, snapshot, entries, lost, cut, .. } = opened.recovered;

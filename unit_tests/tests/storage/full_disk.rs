@@ -11,7 +11,7 @@ use servers::transport::Lane;
 use simulation::{Fate, Room, SimulatedDisk};
 use states::{HardState, Space, Write, WriteId};
 use unit_tests::snapshot_files::{
-    Folder, Given, OWNER, TINY, at, entries, meta, open, take, write,
+    Directory, Given, OWNER, TINY, at, entries, meta, open, take, write,
 };
 
 /// A job whose promise acknowledges all entries up to its last one.
@@ -23,7 +23,7 @@ fn job(id: u64, entries: Write) -> Job {
     let promise = Envelope { group: GroupId(0), content };
     Job {
         keep: None,
-        lineage: None,
+        known_incarnations: None,
         write: Some(Write { id: WriteId(id), ..entries }),
         promises: vec![(NodeId(2), Lane::Log, vec![promise])],
     }
@@ -36,7 +36,7 @@ fn vote(id: u64, term: u64) -> Job {
 
 /// An empty log on a disk with this room left.
 fn filled(room: Room) -> (SimulatedDisk, GroupCommit<SimulatedDisk>) {
-    let Folder { disk, wal } = Folder::default();
+    let Directory { disk, wal } = Directory::default();
     disk.fill(room);
     (disk, GroupCommit::new(wal))
 }
@@ -138,7 +138,7 @@ fn a_snapshot_that_finds_no_room_is_given_up() {
     let chunks = || vec![vec![b'x'; 300]; 20];
     let mut given_up = 0;
     for room in (0..7_000).step_by(100) {
-        let Folder { disk, wal } = Folder::with_snapshot(vec![b"old".to_vec()]);
+        let Directory { disk, wal } = Directory::with_snapshot(vec![b"old".to_vec()]);
         let before = disk.contents();
         disk.fill(Room::Bytes(room));
         let mut snapshot_files = wal.snapshot_files();

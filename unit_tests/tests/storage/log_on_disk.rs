@@ -1,6 +1,6 @@
 //! The log on disk without faults, on a simulated disk and on real files: written entries are read
 //! back, and promises wait for the sync. `recovery.rs` tests crashes, `damage.rs` damage,
-//! `superblock.rs` the folder's identity.
+//! `superblock.rs` the directory's identity.
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::fs;
@@ -20,8 +20,8 @@ use proptest::prelude::*;
 use servers::lifecycle::creation::{create, demonstration};
 use servers::storage::files::disk::Blank;
 use servers::storage::{
-    self, Disk, Done, Expected, FolderDisk, GroupCommit, Job, OpenError, Options, Owner, Verdict,
-    Wal, Writer,
+    self, DirectoryDisk, Disk, Done, Expected, GroupCommit, Job, OpenError, Options, Owner,
+    Verdict, Wal, Writer,
 };
 use servers::transport::Lane;
 use simulation::{Fate, SimulatedDisk};
@@ -302,8 +302,8 @@ fn a_failed_sync_reaches_the_node_and_releases_nothing() {
 
 #[test]
 fn real_files_hold_what_was_synced() {
-    let folder = tempfile::tempdir().unwrap();
-    let disk = FolderDisk::create(&folder.path().join("a/b")).unwrap();
+    let directory = tempfile::tempdir().unwrap();
+    let disk = DirectoryDisk::create(&directory.path().join("a/b")).unwrap();
     let mut wal = new_wal(disk, &SMALL);
     let entries: Vec<Entry> = (1..=100).map(|index| entry(index, 1, 100)).collect();
     for entry in &entries {
@@ -311,7 +311,7 @@ fn real_files_hold_what_was_synced() {
         wal.sync().unwrap();
     }
     drop(wal);
-    let disk = FolderDisk::open(&folder.path().join("a/b")).unwrap();
+    let disk = DirectoryDisk::open(&directory.path().join("a/b")).unwrap();
     assert!(disk.list().unwrap().len() > 4);
     let (_, recovered) = Wal::open(disk, OWNER, &SMALL, 13).unwrap();
     assert_eq!(recovered.entries, entries);
@@ -328,8 +328,8 @@ proptest! {
         length in prop_oneof![Just(4 * 4096_u64), 1..20_000_u64],
         writes in vec((0..18_000_u64, vec(any::<u8>(), 0..9_000)), 1..12),
     ) {
-        let folder = tempfile::tempdir().unwrap();
-        let mut disk = FolderDisk::open(folder.path()).unwrap();
+        let directory = tempfile::tempdir().unwrap();
+        let mut disk = DirectoryDisk::open(directory.path()).unwrap();
         disk.create("file", length).unwrap();
         let mut expected = vec![0; length as usize];
         for (offset, bytes) in writes {
@@ -345,7 +345,7 @@ proptest! {
 }
 
 /// Has a segment prepared, and opens its file as soon as that exists.
-fn prepare_segment(disk: &mut FolderDisk, directory: &Path, length: u64) -> fs::File {
+fn prepare_segment(disk: &mut DirectoryDisk, directory: &Path, length: u64) -> fs::File {
     let (before, begun) = (disk.list().unwrap(), Instant::now());
     assert!(disk.prepare(length));
     loop {
@@ -359,12 +359,12 @@ fn prepare_segment(disk: &mut FolderDisk, directory: &Path, length: u64) -> fs::
 
 #[test]
 fn segments_prepared_ahead_are_whole_and_leave_nothing() {
-    let folder = tempfile::tempdir().unwrap();
-    let mut disk = FolderDisk::open(folder.path()).unwrap();
-    let ahead = prepare_segment(&mut disk, folder.path(), 10_000_000);
+    let directory = tempfile::tempdir().unwrap();
+    let mut disk = DirectoryDisk::open(directory.path()).unwrap();
+    let ahead = prepare_segment(&mut disk, directory.path(), 10_000_000);
     disk.create("other", 5000).unwrap(); // another length, so created without preparation
     disk.create("prepared", 10_000_000).unwrap();
-    let created = fs::metadata(folder.path().join("prepared")).unwrap();
+    let created = fs::metadata(directory.path().join("prepared")).unwrap();
     assert_eq!(created.ino(), ahead.metadata().unwrap().ino(), "the prepared file is used");
     for (name, length) in [("other", 5000), ("prepared", 10_000_000)] {
         let bytes = disk.read(name).unwrap();
@@ -375,18 +375,18 @@ fn segments_prepared_ahead_are_whole_and_leave_nothing() {
         disk.create("other", 1).map_err(|error| error.kind()),
         Err(io::ErrorKind::AlreadyExists)
     );
-    prepare_segment(&mut disk, folder.path(), 20_000_000); // never used
+    prepare_segment(&mut disk, directory.path(), 20_000_000); // never used
     drop(disk);
     let mut names: Vec<_> =
-        fs::read_dir(folder.path()).unwrap().map(|file| file.unwrap().file_name()).collect();
+        fs::read_dir(directory.path()).unwrap().map(|file| file.unwrap().file_name()).collect();
     names.sort();
     assert_eq!(names, ["lock", "other", "prepared"]);
 }
 
 #[test]
 fn a_prepared_segment_that_was_skipped_hides_no_full_disk() {
-    let folder = tempfile::tempdir().unwrap();
-    let mut disk = FolderDisk::open(folder.path()).unwrap();
+    let directory = tempfile::tempdir().unwrap();
+    let mut disk = DirectoryDisk::open(directory.path()).unwrap();
     assert!(disk.prepare(1 << 20));
     assert!(!disk.prepare(1 << 60));
     assert_eq!(disk.list().unwrap(), ["lock"]);
@@ -394,8 +394,8 @@ fn a_prepared_segment_that_was_skipped_hides_no_full_disk() {
 
 #[test]
 fn a_write_of_many_mebibytes_lands_where_it_belongs() {
-    let folder = tempfile::tempdir().unwrap();
-    let mut disk = FolderDisk::open(folder.path()).unwrap();
+    let directory = tempfile::tempdir().unwrap();
+    let mut disk = DirectoryDisk::open(directory.path()).unwrap();
     disk.create("file", 10 << 20).unwrap();
     let bytes = b"1234567".repeat(1_300_000);
     disk.write_at("file", 5, &bytes).unwrap();
@@ -406,8 +406,8 @@ fn a_write_of_many_mebibytes_lands_where_it_belongs() {
 /// Long writes are not copied if they lie in memory as in the file.
 #[test]
 fn long_writes_change_their_own_bytes_and_no_others_wherever_they_lie_in_memory() {
-    let folder = tempfile::tempdir().unwrap();
-    let mut disk = FolderDisk::open(folder.path()).unwrap();
+    let directory = tempfile::tempdir().unwrap();
+    let mut disk = DirectoryDisk::open(directory.path()).unwrap();
     disk.create("file", 32 * 4096).unwrap();
     let mut expected = vec![0; 32 * 4096];
     let mut memory = vec![0_u8; 32 * 4096];
@@ -432,8 +432,8 @@ fn long_writes_change_their_own_bytes_and_no_others_wherever_they_lie_in_memory(
 /// shortened file, not even after a crash.
 #[test]
 fn a_large_file_that_is_removed_has_lost_its_name_at_once_and_all_its_room_in_the_end() {
-    let folder = tempfile::tempdir().unwrap();
-    let mut disk = FolderDisk::open(folder.path()).unwrap();
+    let directory = tempfile::tempdir().unwrap();
+    let mut disk = DirectoryDisk::open(directory.path()).unwrap();
     disk.create("large", 8 << 20).unwrap();
     disk.create("larger", 12 << 20).unwrap();
     let mut other = disk.another();
@@ -450,7 +450,7 @@ fn a_large_file_that_is_removed_has_lost_its_name_at_once_and_all_its_room_in_th
     assert_eq!(disk.remove("larger").map_err(|error| error.kind()), Err(io::ErrorKind::NotFound));
     drop(disk);
     drop(other);
-    let names = fs::read_dir(folder.path()).unwrap().map(|file| file.unwrap().file_name());
+    let names = fs::read_dir(directory.path()).unwrap().map(|file| file.unwrap().file_name());
     assert_eq!(names.collect::<BTreeSet<_>>(), BTreeSet::from(["large".into(), "lock".into()]));
 }
 
@@ -460,19 +460,19 @@ fn a_large_file_that_is_removed_has_lost_its_name_at_once_and_all_its_room_in_th
 #[test]
 fn removed_files_give_up_their_room_faster_than_others_are_written() {
     const MIB: u64 = 1 << 20;
-    let folder = tempfile::tempdir().unwrap();
-    let mut disk = FolderDisk::open(folder.path()).unwrap();
+    let directory = tempfile::tempdir().unwrap();
+    let mut disk = DirectoryDisk::open(directory.path()).unwrap();
     let mut beside = disk.another();
     // Sparse files and overwrites, so that the test itself is no load on the disk.
     for name in ["a", "b", "c", "d"] {
-        fs::File::create(folder.path().join(name)).unwrap().set_len(600 * MIB).unwrap();
+        fs::File::create(directory.path().join(name)).unwrap().set_len(600 * MIB).unwrap();
         beside.remove(name).unwrap();
     }
     disk.create("log", 0).unwrap();
     let bytes = vec![7; MIB as usize];
     for written in 1..=1200 {
         disk.write_at("log", 0, &bytes).unwrap();
-        let files = fs::read_dir(folder.path()).unwrap();
+        let files = fs::read_dir(directory.path()).unwrap();
         let room: u64 = files.filter_map(|file| Some(file.ok()?.metadata().ok()?.len())).sum();
         let most = 2400 - 2 * written + 256 + 1;
         assert!(room <= most * MIB, "{} MiB after {written} MiB were written", room / MIB);
@@ -482,8 +482,8 @@ fn removed_files_give_up_their_room_faster_than_others_are_written() {
 #[test]
 fn a_file_of_the_length_that_is_wanted_next_is_used_again() {
     const LENGTH: usize = 4 << 20;
-    let folder = tempfile::tempdir().unwrap();
-    let mut disk = FolderDisk::open(folder.path()).unwrap();
+    let directory = tempfile::tempdir().unwrap();
+    let mut disk = DirectoryDisk::open(directory.path()).unwrap();
     for name in ["first", "second"] {
         assert!(disk.prepare(LENGTH as u64));
         assert_eq!(disk.create(name, LENGTH as u64).unwrap(), Blank::Zeros);
@@ -503,15 +503,15 @@ fn a_file_of_the_length_that_is_wanted_next_is_used_again() {
     other.remove("fourth").unwrap(); // no later segment needs it
     drop(disk);
     drop(other);
-    let names = fs::read_dir(folder.path()).unwrap().map(|file| file.unwrap().file_name());
+    let names = fs::read_dir(directory.path()).unwrap().map(|file| file.unwrap().file_name());
     assert_eq!(names.collect::<BTreeSet<_>>(), BTreeSet::from(["lock".into(), "third".into()]));
 }
 
 #[test]
 fn leftovers_of_a_crash_while_filling_are_removed() {
-    let folder = tempfile::tempdir().unwrap();
-    fs::write(folder.path().join("next-4096.unfinished"), b"stale").unwrap();
-    let mut disk = FolderDisk::open(folder.path()).unwrap();
+    let directory = tempfile::tempdir().unwrap();
+    fs::write(directory.path().join("next-4096.unfinished"), b"stale").unwrap();
+    let mut disk = DirectoryDisk::open(directory.path()).unwrap();
     assert_eq!(disk.list().unwrap(), ["lock"]);
     disk.create("new", 4096).unwrap();
     assert_eq!(disk.read("new").unwrap(), [0; 4096]);
@@ -519,43 +519,47 @@ fn leftovers_of_a_crash_while_filling_are_removed() {
 
 #[test]
 fn a_second_process_is_refused() {
-    let folder = tempfile::tempdir().unwrap();
-    let first = FolderDisk::open(folder.path()).unwrap();
-    assert!(matches!(FolderDisk::open(folder.path()), Err(OpenError::Locked { .. })));
-    assert!(matches!(FolderDisk::open_read_only(folder.path()), Err(OpenError::Locked { .. })));
+    let directory = tempfile::tempdir().unwrap();
+    let first = DirectoryDisk::open(directory.path()).unwrap();
+    assert!(matches!(DirectoryDisk::open(directory.path()), Err(OpenError::Locked { .. })));
+    assert!(matches!(
+        DirectoryDisk::open_read_only(directory.path()),
+        Err(OpenError::Locked { .. })
+    ));
     drop(first);
-    drop(FolderDisk::open(folder.path()).expect("the lock went with its holder"));
+    drop(DirectoryDisk::open(directory.path()).expect("the lock went with its holder"));
 }
 
 /// Read-only access takes a shared lock, because network file systems give exclusive locks only to
 /// processes that may write.
 #[test]
-fn several_may_look_at_a_folder_and_none_while_it_is_written() {
-    let folder = tempfile::tempdir().unwrap();
-    drop(FolderDisk::open(folder.path()).unwrap());
-    let looks = [0; 2].map(|_| FolderDisk::open_read_only(folder.path()).expect("nobody writes"));
+fn several_may_look_at_a_directory_and_none_while_it_is_written() {
+    let directory = tempfile::tempdir().unwrap();
+    drop(DirectoryDisk::open(directory.path()).unwrap());
+    let looks =
+        [0; 2].map(|_| DirectoryDisk::open_read_only(directory.path()).expect("nobody writes"));
     assert!(looks.iter().all(|disk| disk.unlockable().is_none()));
-    assert!(matches!(FolderDisk::open(folder.path()), Err(OpenError::Locked { .. })));
+    assert!(matches!(DirectoryDisk::open(directory.path()), Err(OpenError::Locked { .. })));
 }
 
 #[test]
-fn a_folder_that_cannot_be_made_is_said_so() {
-    let folder = tempfile::tempdir().unwrap();
-    let file = folder.path().join("file");
+fn a_directory_that_cannot_be_made_is_said_so() {
+    let directory = tempfile::tempdir().unwrap();
+    let file = directory.path().join("file");
     fs::write(&file, b"").unwrap();
-    let error = FolderDisk::create(&file.join("below")).expect_err("a file is no folder");
+    let error = DirectoryDisk::create(&file.join("below")).expect_err("a file is no folder");
     assert!(matches!(error, OpenError::CannotCreate { .. }), "{error}");
-    let error = FolderDisk::open(&folder.path().join("missing")).expect_err("no folder");
+    let error = DirectoryDisk::open(&directory.path().join("missing")).expect_err("no folder");
     assert!(matches!(error, OpenError::Empty { .. }), "{error}");
 }
 
-// Inspecting a folder.
+// Inspecting a directory.
 
 #[test]
 fn inspecting_changes_nothing_and_tells_what_is_there() {
-    let folder = tempfile::tempdir().unwrap();
-    let path = folder.path().join("n2");
-    let mut disk = FolderDisk::create(&path).unwrap();
+    let directory = tempfile::tempdir().unwrap();
+    let path = directory.path().join("n2");
+    let mut disk = DirectoryDisk::create(&path).unwrap();
     let identity = demonstration(&[1, 2], 2);
     let expected = Expected { cluster: identity.cluster, name: "2".to_owned() };
     create(&mut disk, &identity, &SMALL, 1).unwrap();
@@ -570,7 +574,7 @@ fn inspecting_changes_nothing_and_tells_what_is_there() {
         files.map(|file| (file.clone(), fs::read(file).unwrap())).collect()
     };
     let before = snapshot();
-    let seen = storage::inspect(&FolderDisk::open_read_only(&path).unwrap()).unwrap();
+    let seen = storage::inspect(&DirectoryDisk::open_read_only(&path).unwrap()).unwrap();
     assert_eq!(seen.superblock.unwrap().identity, identity);
     assert_eq!(
         seen.hard_state,
@@ -588,7 +592,7 @@ fn inspecting_changes_nothing_and_tells_what_is_there() {
     bytes[700] ^= 1;
     fs::write(&seen.segments[1].file, bytes).unwrap();
     let before = snapshot();
-    let seen = storage::inspect(&FolderDisk::open_read_only(&path).unwrap()).unwrap();
+    let seen = storage::inspect(&DirectoryDisk::open_read_only(&path).unwrap()).unwrap();
     let Verdict::Damaged(damage) = &seen.verdict else { panic!("{:?}", seen.verdict) };
     assert!(damage.file.contains("0000000002-"), "{damage}");
     assert!(damage.offset >= 512 && damage.offset <= 700, "{damage}");

@@ -7,7 +7,7 @@ use std::path::Path;
 use servers::lifecycle::creation::create;
 use servers::storage::scrub::Found;
 use servers::storage::{
-    self, Disk, FolderDisk, GroupCommit, Identity, Job, OpenError, Opened, Verdict, Wal, Writer,
+    self, DirectoryDisk, Disk, GroupCommit, Identity, Job, OpenError, Opened, Verdict, Wal, Writer,
 };
 use simulation::{Fate, SimulatedDisk};
 use unit_tests::snapshot_files::{OWNER, TINY, at, entries, keep, meta, name, take};
@@ -69,11 +69,11 @@ fn a_start_records_the_end() {
 }
 
 #[test]
-fn a_lineage_records_the_end_without_another_sync() {
+fn known_incarnations_record_the_end_without_another_sync() {
     let disk = SimulatedDisk::new();
-    let Opened { wal, lineage, .. } = filled(disk.clone());
+    let Opened { wal, known_incarnations, .. } = filled(disk.clone());
     let (mut writer, before) = (GroupCommit::new(wal), disk.syncs());
-    writer.stage(Job { lineage: Some(lineage), ..Job::default() }).unwrap();
+    writer.stage(Job { known_incarnations: Some(known_incarnations), ..Job::default() }).unwrap();
     writer.sync().unwrap();
     assert_eq!(disk.syncs(), before + 1);
     assert_lost_tail_is_damage(&disk);
@@ -86,12 +86,12 @@ fn neither_a_power_cut_nor_replaced_entries_are_damage() {
         (0..16).flat_map(|n| [Fate::Lost, Fate::Torn(20)].map(|fate| (n, fate)))
     {
         let disk = SimulatedDisk::new();
-        let Opened { wal, lineage, .. } = filled(disk.clone());
+        let Opened { wal, known_incarnations, .. } = filled(disk.clone());
         let mut writer = GroupCommit::new(wal);
         disk.fail_after(operations, io::ErrorKind::Other);
-        let jobs = [(entries(11, 1, 1), Some(lineage)), (entries(3, 2, 1), None)];
-        let written = jobs.into_iter().try_for_each(|(write, lineage)| {
-            writer.stage(Job { write: Some(write), lineage, ..Job::default() })?;
+        let jobs = [(entries(11, 1, 1), Some(known_incarnations)), (entries(3, 2, 1), None)];
+        let written = jobs.into_iter().try_for_each(|(write, known_incarnations)| {
+            writer.stage(Job { write: Some(write), known_incarnations, ..Job::default() })?;
             writer.sync().map(drop)
         });
         assert!(written.is_ok() || operations < 15, "the last round does everything");
@@ -103,18 +103,19 @@ fn neither_a_power_cut_nor_replaced_entries_are_damage() {
 
 /// Harms a file under a running writer, which writes on. Returns what a probe and a scrub find.
 fn found_after(prefix: &str, harm: fn(&Path)) -> [Found; 2] {
-    let folder = tempfile::tempdir().unwrap();
-    let Opened { mut wal, lineage, .. } = filled(FolderDisk::open(folder.path()).unwrap());
+    let directory = tempfile::tempdir().unwrap();
+    let Opened { mut wal, known_incarnations, .. } =
+        filled(DirectoryDisk::open(directory.path()).unwrap());
     wal.stage(&entries(11, 1, 1)).unwrap(); // begins a segment, which has room for the mark
     snapshot(&mut wal, 1);
     snapshot(&mut wal, 2);
     let files = wal.snapshot_files();
-    let names = fs::read_dir(&folder).unwrap().map(|file| file.unwrap().file_name());
+    let names = fs::read_dir(&directory).unwrap().map(|file| file.unwrap().file_name());
     let last = names.filter(|name| name.to_string_lossy().starts_with(prefix)).max().unwrap();
-    harm(&folder.path().join(last));
+    harm(&directory.path().join(last));
     let mut writer = GroupCommit::new(wal);
     writer.mark().unwrap();
-    writer.stage(Job { lineage: Some(lineage), ..Job::default() }).unwrap();
+    writer.stage(Job { known_incarnations: Some(known_incarnations), ..Job::default() }).unwrap();
     writer.sync().unwrap();
     [files.rereader(|| true).probe(), files.rereader(|| true).read(None)]
 }

@@ -253,9 +253,9 @@ fn whatever_happens_promises_are_kept() {
 fn live_through(seed: u64) {
     let mut random = Random(seed);
     let mut fixture = Fixture::new(TINY);
-    let trouble = 2 + random.below(12);
+    let fault_odds = 2 + random.below(12);
     for _ in 0..60 {
-        if random.one_in(trouble) {
+        if random.one_in(fault_odds) {
             if random.one_in(2) {
                 fixture.disk.fail_after(random.below(4), io::ErrorKind::Other);
                 let healthy = act(&mut fixture, &mut random).is_ok();

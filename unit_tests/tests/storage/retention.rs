@@ -6,27 +6,27 @@ use servers::storage::snapshot_files::{SnapshotFiles, Whole};
 use servers::storage::{self, Disk, OpenError, Options, Reach, Verdict, Wal};
 use simulation::SimulatedDisk;
 use states::{Micros, Time};
-use unit_tests::snapshot_files::{Folder, OWNER, TINY, at, meta, take};
+use unit_tests::snapshot_files::{Directory, OWNER, TINY, at, meta, take};
 
 /// Each entry takes a millisecond.
 const PERIOD: u64 = 200;
 
 struct Node {
-    folder: Folder,
+    directory: Directory,
     files: SnapshotFiles<SimulatedDisk>,
     last: u64,
 }
 
 impl Node {
     fn new(bytes: u64) -> Node {
-        Node::start(Folder::default().disk, bytes, 0)
+        Node::start(Directory::default().disk, bytes, 0)
     }
 
     fn start(disk: SimulatedDisk, bytes: u64, last: u64) -> Node {
         let options =
             Options { retention: Policy { period: Micros(PERIOD * 1000), bytes }, ..TINY };
         let (wal, _) = Wal::open(disk.clone(), OWNER, &options, last).expect("it starts");
-        Node { files: wal.snapshot_files(), folder: Folder { disk, wal }, last }
+        Node { files: wal.snapshot_files(), directory: Directory { disk, wal }, last }
     }
 
     fn survey(&mut self, idle: u64) -> DiskUsage {
@@ -34,13 +34,13 @@ impl Node {
     }
 
     fn keep(&mut self, whole: Whole) {
-        self.files.retire(&self.folder.wal.keep(whole).unwrap().obsolete).unwrap();
+        self.files.retire(&self.directory.wal.keep(whole).unwrap().obsolete).unwrap();
     }
 
     /// Appends five entries and takes a snapshot of this size, so many times.
     fn run(&mut self, rounds: u64, size: usize) {
         for _ in 0..rounds {
-            self.folder.append(self.last + 1, 1, 5);
+            self.directory.append(self.last + 1, 1, 5);
             self.last += 5;
             self.survey(0);
             let whole = take(&mut self.files, &meta(at(self.last, 1)), vec![vec![1; size]]);
@@ -50,10 +50,10 @@ impl Node {
 
     /// Returns the index after which a tool can read every entry.
     fn readable(&self) -> u64 {
-        let found = storage::inspect_from(&self.folder.disk, Reach::Oldest).unwrap();
+        let found = storage::inspect_from(&self.directory.disk, Reach::Oldest).unwrap();
         let base = found.snapshot.as_ref().map_or(0, |meta| meta.position.index.0);
         let mut indexes = Vec::new();
-        let visited = found.visit::<OpenError>(&self.folder.disk, |entry, _| {
+        let visited = found.visit::<OpenError>(&self.directory.disk, |entry, _| {
             indexes.push(entry.position.index.0);
             Ok(())
         });
@@ -70,7 +70,12 @@ impl Node {
     }
 
     fn retained(&self) -> Vec<(String, Vec<u8>)> {
-        self.folder.disk.contents().into_iter().filter(|it| it.0.ends_with(".retained")).collect()
+        self.directory
+            .disk
+            .contents()
+            .into_iter()
+            .filter(|it| it.0.ends_with(".retained"))
+            .collect()
     }
 }
 
@@ -83,7 +88,7 @@ fn history_covers_the_period_and_little_more_and_expires_on_an_idle_node() {
         assert!((PERIOD.min(node.last)..=PERIOD * 5 / 4 + 5).contains(&covered), "{covered}");
     }
     let until = node.last - 70;
-    let near = storage::inspect_from(&node.folder.disk, Reach::Index(LogIndex(until))).unwrap();
+    let near = storage::inspect_from(&node.directory.disk, Reach::Index(LogIndex(until))).unwrap();
     assert!((until - PERIOD / 4..=until).contains(&near.snapshot.unwrap().position.index.0));
     node.survey(PERIOD);
     assert_eq!(node.retained(), []);
@@ -97,16 +102,16 @@ fn a_full_budget_is_kept_and_mostly_spent_on_reach() {
         assert!(node.retained().iter().map(|it| it.1.len()).sum::<usize>() <= 40_000);
         assert!(node.last - node.reach() >= node.last.min(70));
     }
-    assert!(node.folder.disk.is_log_in_used_file());
+    assert!(node.directory.disk.is_log_in_used_file());
 }
 
 #[test]
 fn a_restart_keeps_the_history_unless_retention_is_turned_off() {
     let mut node = Node::new(u64::MAX);
     node.run(10, 100);
-    let mut node = Node::start(node.folder.disk, u64::MAX, node.last);
+    let mut node = Node::start(node.directory.disk, u64::MAX, node.last);
     assert_eq!(node.survey(100 * PERIOD).reach.unwrap().index.0, 0);
-    let mut node = Node::start(node.folder.disk, 0, node.last);
+    let mut node = Node::start(node.directory.disk, 0, node.last);
     assert_eq!((node.reach(), node.retained()), (45, vec![]));
 }
 
@@ -115,12 +120,12 @@ fn an_installed_snapshot_ends_the_reach_also_after_a_restart() {
     for rounds in 0..5 {
         let mut node = Node::new(u64::MAX);
         node.run(5, 100);
-        let whole = node.folder.received(at(40, 1));
+        let whole = node.directory.received(at(40, 1));
         node.keep(whole);
-        node.folder.reset(at(40, 1), 1);
+        node.directory.reset(at(40, 1), 1);
         node.last = 40;
         node.run(rounds, 100);
-        assert_eq!(Node::start(node.folder.disk.fork(), u64::MAX, node.last).reach(), 40);
+        assert_eq!(Node::start(node.directory.disk.fork(), u64::MAX, node.last).reach(), 40);
         assert_eq!(node.reach(), 40);
     }
 }
@@ -141,7 +146,7 @@ fn damage_to_any_retained_file_only_shortens_the_reach() {
     assert!(healthy.retained().len() > 8);
     for (name, bytes) in healthy.retained() {
         for kind in ["missing", "truncated", "head", "body"] {
-            let (mut disk, middle) = (healthy.folder.disk.fork(), bytes.len() / 2);
+            let (mut disk, middle) = (healthy.directory.disk.fork(), bytes.len() / 2);
             match kind {
                 "head" => disk.write_at(&name, 0, b"rot").unwrap(),
                 "body" => disk.write_at(&name, middle as u64, b"rot").unwrap(),

@@ -14,7 +14,7 @@ use unit_tests::snapshot_files::{
     Given, OWNER, TINY, at, entries, meta, open, part, snapshot_of, write,
 };
 
-/// A step in the life of a folder.
+/// A step in the life of a directory.
 enum Step {
     /// Appends this number of entries from this position on, without a sync.
     Append(LogPosition, u64),
@@ -78,7 +78,7 @@ impl Content {
     }
 }
 
-/// A folder, and the states that a start may find in it.
+/// A directory, and the states that a start may find in it.
 struct Witness {
     disk: SimulatedDisk,
     /// The states of the log, one for each batch.
@@ -278,7 +278,7 @@ fn the_life_has_all_that_can_go_wrong() {
 }
 
 #[test]
-fn power_lost_at_any_step_leaves_a_folder_that_starts() {
+fn power_lost_at_any_step_leaves_a_directory_that_starts() {
     let operations = operations();
     assert!(operations > 100, "{operations} operations are hardly a life");
     for after in 0..=operations {

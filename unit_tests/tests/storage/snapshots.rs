@@ -7,26 +7,26 @@ use std::io;
 use crc32c::crc32c;
 use messages::{ClusterId, LogIndex, LogPosition, NodeId, SnapshotPart, Term};
 use servers::storage::snapshot_files::{SnapshotFiles, Stored, Taken};
-use servers::storage::{FolderDisk, OpenError, Recovered, Wal};
+use servers::storage::{DirectoryDisk, OpenError, Recovered, Wal};
 use simulation::{Room, SimulatedDisk};
 use states::{HardState, Write};
 use unit_tests::properties::written_log::disk_of;
 use unit_tests::snapshot_files::{
-    Folder, Given, OWNER, TINY, at, chunks_of, entries, keep, meta, name, open, part, snapshot_of,
-    take,
+    Directory, Given, OWNER, TINY, at, chunks_of, entries, keep, meta, name, open, part,
+    snapshot_of, take,
 };
 
-/// A folder with a log of eight entries of term 1, and a snapshot up to each of these indexes.
-fn folder(snapshots: &[u64]) -> Folder {
-    let mut folder = Folder::default();
-    folder.append(1, 1, 8);
+/// A directory with a log of eight entries of term 1, and a snapshot up to each of these indexes.
+fn directory(snapshots: &[u64]) -> Directory {
+    let mut directory = Directory::default();
+    directory.append(1, 1, 8);
     for index in snapshots {
-        folder.snapshot(at(*index, 1));
+        directory.snapshot(at(*index, 1));
     }
-    folder
+    directory
 }
 
-/// Opens a copy of the folder.
+/// Opens a copy of the directory.
 fn reopened(disk: &SimulatedDisk) -> Result<Recovered, OpenError> {
     open(&disk.fork(), 99).map(|(_, recovered)| recovered)
 }
@@ -52,19 +52,19 @@ fn log(range: impl IntoIterator<Item = u64>, term: u64) -> Vec<LogPosition> {
 #[test]
 fn what_was_taken_is_read_back_chunk_by_chunk() {
     for sizes in [&[][..], &[0], &[1], &[3, 0, 70_000, 5], &[300_000, 300_000]] {
-        let mut folder = folder(&[]);
+        let mut directory = directory(&[]);
         let chunks: Vec<Vec<u8>> =
             (1..).zip(sizes).map(|(filling, size)| vec![filling; *size]).collect();
-        let whole = take(&mut folder.wal.snapshot_files(), &meta(at(3, 1)), chunks.clone());
-        keep(&mut folder.wal, whole.clone());
-        let mut reader = folder.wal.snapshot(at(3, 1)).expect("a snapshot");
+        let whole = take(&mut directory.wal.snapshot_files(), &meta(at(3, 1)), chunks.clone());
+        keep(&mut directory.wal, whole.clone());
+        let mut reader = directory.wal.snapshot(at(3, 1)).expect("a snapshot");
         assert_eq!(*reader.meta(), meta(at(3, 1)));
         let mut read = Vec::new();
         while let Some(chunk) = reader.next_chunk().expect("as it was written") {
             read.push(chunk);
         }
         assert_eq!(read, chunks);
-        let file = &folder.disk.contents()[&name(at(3, 1))];
+        let file = &directory.disk.contents()[&name(at(3, 1))];
         assert_eq!((reader.size(), whole.size), (file.len() as u64, file.len() as u64));
     }
 }
@@ -72,12 +72,12 @@ fn what_was_taken_is_read_back_chunk_by_chunk() {
 /// Entries 5 to 20 of term 1 are replaced, and then come back, as in Figure 8 of the paper.
 #[test]
 fn entries_are_fetched_from_among_those_that_were_replaced() {
-    let mut folder = Folder::default();
+    let mut directory = Directory::default();
     for (indexes, term) in [(1..=20, 1), (5..=30, 2), (5..=12, 1), (13..=40, 3)] {
-        indexes.for_each(|index| folder.append(index, term, 1));
+        indexes.for_each(|index| directory.append(index, term, 1));
     }
-    assert!(folder.segments().len() > 3);
-    let mut files = folder.wal.snapshot_files();
+    assert!(directory.segments().len() > 3);
+    let mut files = directory.wal.snapshot_files();
     for first in (1..=38).chain((1..=38).rev()) {
         let (term, last) = if first <= 12 { (1, 12) } else { (3, 38) };
         for last in [first, last] {
@@ -89,8 +89,8 @@ fn entries_are_fetched_from_among_those_that_were_replaced() {
 
     // Here the entry that was replaced lies in the same file as the one that counts.
     for index in 41..=44 {
-        folder.append(index, 2 * index, 1);
-        folder.append(index, 2 * index + 1, 1);
+        directory.append(index, 2 * index, 1);
+        directory.append(index, 2 * index + 1, 1);
         let fetched = files.fetch(piece(at(index, 2 * index + 1), index));
         assert_eq!(fetched, entries(index, 2 * index + 1, 1).entries);
     }
@@ -99,7 +99,7 @@ fn entries_are_fetched_from_among_those_that_were_replaced() {
 #[test]
 fn the_same_on_real_files() {
     let place = tempfile::tempdir().expect("a folder");
-    let mut disk = FolderDisk::create(place.path()).expect("a folder");
+    let mut disk = DirectoryDisk::create(place.path()).expect("a folder");
     Wal::create(&mut disk, OWNER, &TINY, 1).expect("a log");
     let (mut wal, _) = Wal::open(disk, OWNER, &TINY, 2).expect("a log");
     wal.stage(&entries(1, 1, 8)).expect("a healthy disk");
@@ -118,8 +118,8 @@ fn the_same_on_real_files() {
 /// The layout as the module's documentation describes it, encoded without its code.
 #[test]
 fn the_file_is_laid_out_as_is_written_down() {
-    let folder = Folder::with_snapshot(vec![b"abc".to_vec(), Vec::new()]);
-    let file = &folder.disk.contents()[&name(at(3, 1))];
+    let directory = Directory::with_snapshot(vec![b"abc".to_vec(), Vec::new()]);
+    let file = &directory.disk.contents()[&name(at(3, 1))];
     let mut encoded_meta = Vec::new();
     messages::wire::encode(&meta(at(3, 1)), &mut encoded_meta);
     let mut vouched = Vec::new();
@@ -140,8 +140,8 @@ fn the_file_is_laid_out_as_is_written_down() {
 }
 
 /// Checks that a start refuses the snapshot, reports that, and uses the log alone.
-fn assert_refused(folder: &Folder, name: &str, bytes: Vec<u8>, what: &str) {
-    let mut files = folder.disk.contents();
+fn assert_refused(directory: &Directory, name: &str, bytes: Vec<u8>, what: &str) {
+    let mut files = directory.disk.contents();
     files.remove(&self::name(at(3, 1)));
     files.insert(name.to_owned(), bytes);
     let recovered = reopened(&disk_of(&files)).unwrap_or_else(|error| panic!("{what}: {error}"));
@@ -153,47 +153,47 @@ fn assert_refused(folder: &Folder, name: &str, bytes: Vec<u8>, what: &str) {
 
 #[test]
 fn no_byte_of_it_can_change() {
-    let folder = Folder::with_snapshot(vec![b"all that was applied".to_vec(), vec![0; 40]]);
-    let file = folder.disk.contents()[&name(at(3, 1))].clone();
+    let directory = Directory::with_snapshot(vec![b"all that was applied".to_vec(), vec![0; 40]]);
+    let file = directory.disk.contents()[&name(at(3, 1))].clone();
     for place in 0..file.len() {
         for flip in [1, 0x80, 0xff] {
             let mut changed = file.clone();
             changed[place] ^= flip;
-            assert_refused(&folder, &name(at(3, 1)), changed, &format!("byte {place} ^ {flip}"));
+            assert_refused(&directory, &name(at(3, 1)), changed, &format!("byte {place} ^ {flip}"));
         }
     }
 }
 
 #[test]
 fn it_is_whole_or_nothing() {
-    let folder = Folder::with_snapshot(vec![b"all that was applied".to_vec(), vec![0; 40]]);
-    let file = folder.disk.contents()[&name(at(3, 1))].clone();
+    let directory = Directory::with_snapshot(vec![b"all that was applied".to_vec(), vec![0; 40]]);
+    let file = directory.disk.contents()[&name(at(3, 1))].clone();
     for length in 0..file.len() {
         let cut = file[..length].to_vec();
-        assert_refused(&folder, &name(at(3, 1)), cut, &format!("cut after {length}"));
+        assert_refused(&directory, &name(at(3, 1)), cut, &format!("cut after {length}"));
     }
     for more in [&[0][..], &[0; 16], &file] {
         let longer = [&file, more].concat();
-        assert_refused(&folder, &name(at(3, 1)), longer, &format!("{} more", more.len()));
+        assert_refused(&directory, &name(at(3, 1)), longer, &format!("{} more", more.len()));
     }
 }
 
 #[test]
 fn another_clusters_and_a_renamed_file_are_nobodys() {
-    let folder = Folder::with_snapshot(vec![b"ours".to_vec()]);
+    let directory = Directory::with_snapshot(vec![b"ours".to_vec()]);
     let foreign = snapshot_of(ClusterId(8), at(3, 1), vec![b"theirs".to_vec()]);
     let error = {
-        let mut files = folder.disk.contents();
+        let mut files = directory.disk.contents();
         files.insert(name(at(3, 1)), foreign.clone());
         let disk = disk_of(&files);
         let (wal, _) = open(&disk, 5).expect("a log");
         wal.snapshot(at(3, 1)).map(drop).expect_err("another cluster's").to_string()
     };
     assert!(error.contains("belongs to another cluster"), "{error}");
-    assert_refused(&folder, &name(at(3, 1)), foreign, "another cluster's");
-    let file = folder.disk.contents()[&name(at(3, 1))].clone();
+    assert_refused(&directory, &name(at(3, 1)), foreign, "another cluster's");
+    let file = directory.disk.contents()[&name(at(3, 1))].clone();
     for other in [at(4, 1), at(3, 2)] {
-        assert_refused(&folder, &name(other), file.clone(), "renamed");
+        assert_refused(&directory, &name(other), file.clone(), "renamed");
     }
 }
 
@@ -201,8 +201,8 @@ fn another_clusters_and_a_renamed_file_are_nobodys() {
 /// longer hold what the snapshot covers.
 #[test]
 fn another_version_stops_the_start() {
-    let folder = Folder::with_snapshot(vec![b"of tomorrow".to_vec()]);
-    let mut files = folder.disk.contents();
+    let directory = Directory::with_snapshot(vec![b"of tomorrow".to_vec()]);
+    let mut files = directory.disk.contents();
     let file = files.get_mut(&name(at(3, 1))).expect("a snapshot");
     file[8] = 4;
     let length = u32::from_le_bytes(file[12..16].try_into().expect("four bytes")) as usize;
@@ -217,7 +217,7 @@ fn another_version_stops_the_start() {
 #[test]
 fn the_suffix_of_a_log_that_leads_up_to_the_snapshot_is_kept() {
     for (snapshots, covered) in [(&[3][..], 3), (&[3, 5], 5), (&[8], 8), (&[1, 2, 3], 3)] {
-        let recovered = reopened(&folder(snapshots).disk).expect("a healthy folder");
+        let recovered = reopened(&directory(snapshots).disk).expect("a healthy folder");
         assert_eq!(found(&recovered), (covered, log(covered + 1..=8, 1)), "{snapshots:?}");
         assert_eq!(recovered.lost, [""; 0]);
     }
@@ -228,89 +228,90 @@ fn the_suffix_of_a_log_that_leads_up_to_the_snapshot_is_kept() {
 #[test]
 fn a_log_that_does_not_lead_up_to_the_snapshot_goes_and_the_vote_stays() {
     for position in [at(5, 2), at(8, 2), at(9, 2), at(30, 3), at(30, 1)] {
-        let mut folder = folder(&[]);
+        let mut directory = directory(&[]);
         let vote = HardState { term: Term(4), voted_for: Some(NodeId(2)), ..HardState::NEW };
-        folder.set(vote);
-        folder.snapshot(position);
-        let (mut wal, recovered) = open(&folder.disk, 5).expect("a healthy folder");
+        directory.set(vote);
+        directory.snapshot(position);
+        let (mut wal, recovered) = open(&directory.disk, 5).expect("a healthy folder");
         assert_eq!(found(&recovered), (position.index.0, vec![]), "{position}");
         assert_eq!(recovered.hard_state, vote);
         // From then on the log begins after the snapshot, whether or not entries were appended.
-        let again = reopened(&folder.disk).expect("a healthy folder");
+        let again = reopened(&directory.disk).expect("a healthy folder");
         assert_eq!(found(&again), (position.index.0, vec![]), "{position}");
         let next = Write { hard_state: vote, ..entries(position.index.0 + 1, 4, 2) };
         wal.stage(&next).expect("it goes on behind the snapshot");
         wal.sync().expect("a healthy disk");
-        let grown = reopened(&folder.disk).expect("a healthy folder");
+        let grown = reopened(&directory.disk).expect("a healthy folder");
         let next = position.index.0 + 1;
         assert_eq!(found(&grown), (position.index.0, log(next..=next + 1, 4)), "{position}");
     }
 }
 
 /// A node makes a term durable before it holds a snapshot of that term, so no crash leaves such a
-/// folder.
+/// directory.
 #[test]
 fn a_snapshot_of_a_term_above_the_nodes_is_damage_at_the_first_start() {
     for position in [at(3, 2), at(8, 2), at(20, 2)] {
-        let mut folder = folder(&[1]);
-        folder.snapshot(position);
-        let before = folder.disk.contents();
+        let mut directory = directory(&[1]);
+        directory.snapshot(position);
+        let before = directory.disk.contents();
         for _ in 0..2 {
-            let error = reopened(&folder.disk).expect_err("a snapshot that cannot be this node's");
+            let error =
+                reopened(&directory.disk).expect_err("a snapshot that cannot be this node's");
             assert!(
                 error.to_string().contains("of a term above the node's"),
                 "{position}: {error}"
             );
         }
-        assert_eq!(folder.disk.contents(), before, "{position}: nothing was changed");
+        assert_eq!(directory.disk.contents(), before, "{position}: nothing was changed");
     }
 }
 
 #[test]
 fn a_reset_drops_the_log_and_what_follows_it_stays() {
-    let mut folder = folder(&[2]);
+    let mut directory = directory(&[2]);
     // The sender's term comes first.
-    folder.set(HardState { term: Term(3), ..HardState::NEW });
-    let whole = folder.received(at(20, 3));
-    keep(&mut folder.wal, whole);
-    folder.reset(at(20, 3), 3);
-    let recovered = reopened(&folder.disk).expect("a healthy folder");
+    directory.set(HardState { term: Term(3), ..HardState::NEW });
+    let whole = directory.received(at(20, 3));
+    keep(&mut directory.wal, whole);
+    directory.reset(at(20, 3), 3);
+    let recovered = reopened(&directory.disk).expect("a healthy folder");
     assert_eq!(found(&recovered), (20, vec![]));
-    folder.append(21, 3, 3);
-    let recovered = reopened(&folder.disk).expect("a healthy folder");
+    directory.append(21, 3, 3);
+    let recovered = reopened(&directory.disk).expect("a healthy folder");
     assert_eq!(found(&recovered), (20, log(21..=23, 3)));
     assert_eq!(recovered.hard_state.term, Term(3));
 }
 
 #[test]
 fn segments_that_the_older_snapshot_covers_go_and_the_vote_stays() {
-    let mut folder = Folder::default();
+    let mut directory = Directory::default();
     let vote = HardState { term: Term(1), voted_for: Some(NodeId(3)), ..HardState::NEW };
-    folder.set(vote);
+    directory.set(vote);
     for index in 1..=40 {
-        folder.append(index, 1, 1);
+        directory.append(index, 1, 1);
     }
-    let all = folder.segments().len();
-    folder.snapshot(at(30, 1));
-    assert_eq!(folder.segments().len(), all, "one snapshot alone covers nothing");
-    folder.snapshot(at(35, 1));
-    let left = folder.segments();
+    let all = directory.segments().len();
+    directory.snapshot(at(30, 1));
+    assert_eq!(directory.segments().len(), all, "one snapshot alone covers nothing");
+    directory.snapshot(at(35, 1));
+    let left = directory.segments();
     assert!(left.len() < all - 3 && !left[0].starts_with("0000000001-"), "{left:?} of {all}");
-    let recovered = reopened(&folder.disk).expect("a healthy folder");
+    let recovered = reopened(&directory.disk).expect("a healthy folder");
     assert_eq!(found(&recovered), (35, log(36..=40, 1)));
     assert_eq!(recovered.hard_state, vote, "no segment takes the vote with it");
-    folder.snapshot(at(39, 1));
+    directory.snapshot(at(39, 1));
     let names: Vec<String> =
-        folder.disk.contents().into_keys().filter(|name| name.ends_with(".snap")).collect();
+        directory.disk.contents().into_keys().filter(|name| name.ends_with(".snap")).collect();
     assert_eq!(names, [name(at(35, 1)), name(at(39, 1))], "the two newest are kept");
-    folder.append(41, 1, 2);
-    let recovered = reopened(&folder.disk).expect("a healthy folder");
+    directory.append(41, 1, 2);
+    let recovered = reopened(&directory.disk).expect("a healthy folder");
     assert_eq!(found(&recovered), (39, log(40..=42, 1)));
 }
 
-/// A copy of the folder in which the middle byte of these snapshots is damaged.
-fn damaged(folder: &Folder, snapshots: &[LogPosition]) -> SimulatedDisk {
-    let mut files = folder.disk.contents();
+/// A copy of the directory in which the middle byte of these snapshots is damaged.
+fn damaged(directory: &Directory, snapshots: &[LogPosition]) -> SimulatedDisk {
+    let mut files = directory.disk.contents();
     for position in snapshots {
         let file = files.get_mut(&name(*position)).expect("a snapshot");
         let middle = file.len() / 2;
@@ -321,15 +322,16 @@ fn damaged(folder: &Folder, snapshots: &[LogPosition]) -> SimulatedDisk {
 
 #[test]
 fn the_older_snapshot_stands_in_for_a_damaged_one() {
-    let mut folder = Folder::default();
-    (1..=40).for_each(|index| folder.append(index, 1, 1));
-    folder.snapshot(at(30, 1));
-    folder.snapshot(at(35, 1));
-    let recovered = reopened(&damaged(&folder, &[at(35, 1)])).expect("the older one stands in");
+    let mut directory = Directory::default();
+    (1..=40).for_each(|index| directory.append(index, 1, 1));
+    directory.snapshot(at(30, 1));
+    directory.snapshot(at(35, 1));
+    let recovered = reopened(&damaged(&directory, &[at(35, 1)])).expect("the older one stands in");
     assert_eq!(found(&recovered), (30, log(31..=40, 1)), "and the log still leads on from it");
     assert!(recovered.lost[0].contains(&name(at(35, 1))), "{:?}", recovered.lost);
 
-    let error = reopened(&damaged(&folder, &[at(30, 1), at(35, 1)])).expect_err("nothing is left");
+    let error =
+        reopened(&damaged(&directory, &[at(30, 1), at(35, 1)])).expect_err("nothing is left");
     let OpenError::Damaged(damage) = &error else { panic!("{error}") };
     assert!(damage.what.contains("a snapshot that is not there"), "{error}");
 }
@@ -338,15 +340,15 @@ fn the_older_snapshot_stands_in_for_a_damaged_one() {
 /// snapshot the log has nothing to continue from.
 #[test]
 fn without_any_snapshot_a_log_needs_its_first_segment() {
-    let damaged_both = damaged(&folder(&[3, 5]), &[at(3, 1), at(5, 1)]);
+    let damaged_both = damaged(&directory(&[3, 5]), &[at(3, 1), at(5, 1)]);
     let recovered = reopened(&damaged_both).expect("the log has all");
     assert_eq!((found(&recovered), recovered.lost.len()), ((0, log(1..=8, 1)), 2));
 
-    let mut folder = Folder::default();
-    (1..=40).for_each(|index| folder.append(index, 1, 1));
-    folder.snapshot(at(30, 1));
-    folder.snapshot(at(35, 1));
-    let mut files = folder.disk.contents();
+    let mut directory = Directory::default();
+    (1..=40).for_each(|index| directory.append(index, 1, 1));
+    directory.snapshot(at(30, 1));
+    directory.snapshot(at(35, 1));
+    let mut files = directory.disk.contents();
     files.retain(|name, _| !name.ends_with(".snap"));
     let error = reopened(&disk_of(&files)).expect_err("nothing leads up to the log");
     assert!(error.to_string().contains("first segment is missing"), "{error}");
@@ -355,13 +357,13 @@ fn without_any_snapshot_a_log_needs_its_first_segment() {
 /// A log that begins after a received snapshot needs exactly that snapshot.
 #[test]
 fn no_older_snapshot_stands_in_where_the_log_was_reset() {
-    let mut folder = folder(&[2]);
+    let mut directory = directory(&[2]);
     // The sender's term comes first.
-    folder.set(HardState { term: Term(3), ..HardState::NEW });
-    let whole = folder.received(at(20, 3));
-    keep(&mut folder.wal, whole);
-    folder.reset(at(20, 3), 3);
-    let error = reopened(&damaged(&folder, &[at(20, 3)])).expect_err("a gap");
+    directory.set(HardState { term: Term(3), ..HardState::NEW });
+    let whole = directory.received(at(20, 3));
+    keep(&mut directory.wal, whole);
+    directory.reset(at(20, 3), 3);
+    let error = reopened(&damaged(&directory, &[at(20, 3)])).expect_err("a gap");
     let OpenError::Damaged(damage) = &error else { panic!("{error}") };
     assert!(damage.file.contains(&name(at(20, 3))), "{error}");
 }
@@ -382,9 +384,13 @@ struct Arriving {
 
 impl Arriving {
     fn new() -> Arriving {
-        let folder = folder(&[]);
+        let directory = directory(&[]);
         let file = snapshot_of(OWNER.cluster, at(20, 3), vec![vec![7; 100], vec![8; 900]]);
-        Arriving { disk: folder.disk.clone(), snapshot_files: folder.wal.snapshot_files(), file }
+        Arriving {
+            disk: directory.disk.clone(),
+            snapshot_files: directory.wal.snapshot_files(),
+            file,
+        }
     }
 
     fn part(&self, offset: usize, length: usize) -> SnapshotPart {
@@ -485,7 +491,8 @@ fn what_is_not_what_it_says_is_thrown_away() {
             "{why}: {:?}",
             done.lost
         );
-        // A warning about a damaged folder would be wrong here: the node's own data is unchanged.
+        // A warning about a damaged directory would be wrong here: the node's own data is
+        // unchanged.
         assert!(!done.lost.is_some_and(|lost| lost.contains("must not vote")), "{why}");
         assert_eq!(arriving.files(), 0, "{why}");
         arriving.finish(0);
@@ -534,16 +541,16 @@ fn a_disk_that_fails_otherwise_is_an_error() {
 /// A snapshot is read for a follower as plain bytes. It may be removed meanwhile.
 #[test]
 fn what_is_sent_is_read_by_bytes() {
-    let mut folder = folder(&[3]);
-    let snapshot_files = folder.wal.snapshot_files();
-    let file = folder.disk.contents()[&name(at(3, 1))].clone();
+    let mut directory = directory(&[3]);
+    let snapshot_files = directory.wal.snapshot_files();
+    let file = directory.disk.contents()[&name(at(3, 1))].clone();
     let read =
         |offset, length| snapshot_files.read(at(3, 1), offset, length).expect("a healthy disk");
     assert_eq!(read(0, 10), Some(file[..10].to_vec()));
     assert_eq!(read(10, 1 << 20), Some(file[10..].to_vec()));
     assert_eq!(read(1 << 40, 10), Some(Vec::new()));
-    folder.snapshot(at(5, 1));
-    folder.snapshot(at(6, 1));
+    directory.snapshot(at(5, 1));
+    directory.snapshot(at(6, 1));
     let gone = snapshot_files.read(at(3, 1), 0, 10).expect("a healthy disk");
     assert_eq!(gone, None, "two newer ones are kept");
 }

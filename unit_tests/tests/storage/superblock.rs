@@ -1,5 +1,5 @@
-//! The superblock, which identifies a folder's node and must survive every crash, and the creation
-//! of clusters.
+//! The superblock, which identifies a directory's node and must survive every crash, and the
+//! creation of clusters.
 
 use std::collections::BTreeMap;
 use std::io;
@@ -7,8 +7,8 @@ use std::io;
 use messages::{Boot, ClusterId, LogIndex, LogPosition, NodeId, Term};
 use servers::lifecycle::creation::{NewNode, create, create_cluster, demonstration};
 use servers::storage::{
-    self, Disk, Expected, FolderDisk, GroupCommit, Identity, Job, LastStart, Lineage, OpenError,
-    Opened, Options, Owner, Wal,
+    self, DirectoryDisk, Disk, Expected, GroupCommit, Identity, Job, KnownIncarnations,
+    LastIncarnation, OpenError, Opened, Options, Owner, Wal,
 };
 use simulation::{Fate, SimulatedDisk};
 use states::{HardState, Write, WriteId};
@@ -29,23 +29,23 @@ fn expected() -> Expected {
     Expected { cluster: ClusterId(5), name: "n2".to_owned() }
 }
 
-fn counter(boot: Boot) -> u64 {
-    boot.0 >> 32
+fn counter(incarnation: Boot) -> u64 {
+    incarnation.0 >> 32
 }
 
 #[test]
-fn a_created_folder_opens_again_and_again_each_time_as_another_boot() {
+fn a_created_directory_opens_again_and_again_each_time_as_another_incarnation() {
     let mut disk = SimulatedDisk::new();
     create(&mut disk, &identity(), &SMALL, 1).unwrap();
     disk.crash(|| Fate::Lost);
-    let mut boots = Vec::new();
+    let mut incarnations = Vec::new();
     for seed in 2..10 {
         let opened = storage::open(disk.clone(), &expected(), &SMALL, seed).unwrap();
         assert_eq!(opened.identity, identity());
-        boots.push(opened.boot);
-        disk.crash(|| Fate::Lost); // loses everything but the synced boot
+        incarnations.push(opened.incarnation);
+        disk.crash(|| Fate::Lost); // loses everything but the synced incarnation
     }
-    let counters: Vec<u64> = boots.iter().map(|boot| counter(*boot)).collect();
+    let counters: Vec<u64> = incarnations.iter().map(|incarnation| counter(*incarnation)).collect();
     assert_eq!(counters, [1, 2, 3, 4, 5, 6, 7, 8]);
 }
 
@@ -59,8 +59,9 @@ fn created() -> SimulatedDisk {
 #[test]
 fn the_counter_rises_above_its_own_value_and_the_lower_bound() {
     let disk = created();
-    let start =
-        |at: Boot| storage::open_at(at, disk.clone(), &expected(), &SMALL, at.0).unwrap().boot;
+    let start = |at: Boot| {
+        storage::open_at(at, disk.clone(), &expected(), &SMALL, at.0).unwrap().incarnation
+    };
     let clocks = [5_000_000, 5_000_100, 4_000_000, 20_000_000];
     assert_eq!(clocks.map(|micros| counter(start(Boot::at(micros)))), [6, 7, 8, 21]);
     let last = Boot(u64::MAX << 32);
@@ -69,22 +70,30 @@ fn the_counter_rises_above_its_own_value_and_the_lower_bound() {
 }
 
 #[test]
-fn a_boot_counted_while_running_and_a_suspicion_survive_the_loss_of_either_slot() {
+fn an_incarnation_counted_while_running_and_a_suspicion_survive_the_loss_of_either_slot() {
     let disk = created();
-    let Opened { wal, mut lineage, .. } =
+    let Opened { wal, mut known_incarnations, .. } =
         storage::open(disk.clone(), &expected(), &SMALL, 2).unwrap();
     let mut writer = GroupCommit::new(wal);
-    lineage.add(Boot(50 << 32));
+    known_incarnations.add(Boot(50 << 32));
     for is_suspect in [true, false, true] {
-        assert!(lineage.set_suspect(is_suspect) && !lineage.set_suspect(is_suspect));
-        writer.stage(Job { lineage: Some(lineage.clone()), ..Job::default() }).unwrap();
+        assert!(
+            known_incarnations.set_suspect(is_suspect)
+                && !known_incarnations.set_suspect(is_suspect)
+        );
+        writer
+            .stage(Job { known_incarnations: Some(known_incarnations.clone()), ..Job::default() })
+            .unwrap();
         writer.sync().unwrap();
         for slot in [100, 8192 + 100] {
             let copy = disk.fork();
             copy.crash(|| Fate::Lost);
             copy.corrupt("superblock", slot, |bytes| bytes[0] ^= 0x40);
             let again = storage::open(copy, &expected(), &SMALL, 3).unwrap();
-            assert_eq!((counter(again.boot), again.lineage.is_suspect()), (51, is_suspect));
+            assert_eq!(
+                (counter(again.incarnation), again.known_incarnations.is_suspect()),
+                (51, is_suspect)
+            );
         }
     }
 }
@@ -110,12 +119,12 @@ fn an_older_copy_lacks_a_start_that_others_remember() {
         let at = Boot::at(seconds * 1_000_000);
         storage::open_at(at, disk.clone(), &expected(), &SMALL, seconds).unwrap()
     };
-    let mut other = Lineage::default();
+    let mut other = KnownIncarnations::default();
     let mut meet = |opened: &Opened<SimulatedDisk>| {
-        let told = opened.lineage.introduction().unwrap();
+        let told = opened.known_incarnations.introduction().unwrap();
         let missing = other.missing(NodeId(20), &told);
         if missing.is_none() {
-            other.remember(NodeId(20), opened.boot, LogIndex(0));
+            other.remember(NodeId(20), opened.incarnation, LogIndex(0));
         }
         missing
     };
@@ -124,9 +133,9 @@ fn an_older_copy_lacks_a_start_that_others_remember() {
     let newest = (2..100).map(|seconds| start(&disk, seconds)).next_back().unwrap();
     assert_eq!(meet(&newest), None); // though many starts were not met
     let mut copy = start(&older, 200);
-    assert_eq!(meet(&copy), Some(newest.boot));
-    assert_eq!(meet(&copy), Some(newest.boot)); // until the node has drawn its conclusion
-    assert!(copy.lineage.forget());
+    assert_eq!(meet(&copy), Some(newest.incarnation));
+    assert_eq!(meet(&copy), Some(newest.incarnation)); // until the node has drawn its conclusion
+    assert!(copy.known_incarnations.forget());
     assert_eq!(meet(&copy), None);
 }
 
@@ -140,12 +149,12 @@ fn no_length_of_names_makes_a_start_look_like_one_of_an_older_copy() {
         let mut identity = identity();
         identity.members.insert(NodeId(10), "n".repeat(length));
         create(&mut disk, &identity, &SMALL, 1).unwrap();
-        let mut other = Lineage::default();
+        let mut other = KnownIncarnations::default();
         for seed in 2..42 {
             let opened = storage::open(disk.clone(), &expected(), &SMALL, seed).unwrap();
-            let Some(told) = opened.lineage.introduction() else { continue };
+            let Some(told) = opened.known_incarnations.introduction() else { continue };
             assert_eq!(other.missing(NodeId(20), &told), None, "names of {length} bytes");
-            other.remember(NodeId(20), opened.boot, LogIndex(0));
+            other.remember(NodeId(20), opened.incarnation, LogIndex(0));
             introduced += 1;
         }
     }
@@ -157,45 +166,48 @@ fn no_length_of_names_makes_a_start_look_like_one_of_an_older_copy() {
 fn the_starts_of_other_nodes_are_remembered() {
     let mut disk = SimulatedDisk::new();
     create(&mut disk, &identity(), &SMALL, 1).unwrap();
-    let Opened { wal, mut lineage, .. } =
+    let Opened { wal, mut known_incarnations, .. } =
         storage::open(disk.clone(), &expected(), &SMALL, 2).unwrap();
     for node in 0..100 {
-        lineage.remember(NodeId(node), Boot(1_000 + node), LogIndex(node));
+        known_incarnations.remember(NodeId(node), Boot(1_000 + node), LogIndex(node));
     }
     let kept = LogPosition { term: Term(3), index: LogIndex(7) };
-    lineage.note_kept(NodeId(99), kept);
+    known_incarnations.note_kept(NodeId(99), kept);
     let mut writer = GroupCommit::new(wal);
-    assert!(matches!(writer.stage(Job { lineage: Some(lineage), ..Job::default() }), Ok(None)));
+    assert!(matches!(
+        writer.stage(Job { known_incarnations: Some(known_incarnations), ..Job::default() }),
+        Ok(None)
+    ));
     writer.sync().unwrap();
     disk.crash(|| Fate::Lost);
     disk.corrupt("superblock", 100, |bytes| bytes[0] ^= 0x40);
-    let again = storage::open(disk, &expected(), &SMALL, 3).unwrap().lineage;
+    let again = storage::open(disk, &expected(), &SMALL, 3).unwrap().known_incarnations;
     assert_eq!(
         again.of(NodeId(99)),
-        LastStart { boot: Boot(1_099), generation: LogIndex(99), kept }
+        LastIncarnation { incarnation: Boot(1_099), generation: LogIndex(99), kept }
     );
-    assert_eq!(again.of(NodeId(0)), LastStart::default()); // the oldest make way
+    assert_eq!(again.of(NodeId(0)), LastIncarnation::default()); // the oldest make way
 }
 
-/// Whatever a crash leaves in the slot of the next boot, the folder opens and no boot number
-/// repeats.
+/// Whatever a crash leaves in the slot of the next incarnation, the directory opens and no
+/// incarnation number repeats.
 #[test]
-fn a_torn_slot_falls_back_to_the_other_and_no_boot_comes_twice() {
+fn a_torn_slot_falls_back_to_the_other_and_no_incarnation_comes_twice() {
     for kept in 0..80 {
         let mut disk = SimulatedDisk::new();
         create(&mut disk, &identity(), &SMALL, 1).unwrap();
-        let first = storage::open(disk.clone(), &expected(), &SMALL, 2).unwrap().boot;
-        // Six operations succeed: the write of the log's head and its sync, the folder's sync, the
-        // rewrite of the slot that was read and its sync, and the write of the next slot. The sync
-        // of that slot fails.
+        let first = storage::open(disk.clone(), &expected(), &SMALL, 2).unwrap().incarnation;
+        // Six operations succeed: the write of the log's head and its sync, the directory's sync,
+        // the rewrite of the slot that was read and its sync, and the write of the next slot. The
+        // sync of that slot fails.
         disk.fail_after(6, io::ErrorKind::Other);
         let torn = storage::open(disk.clone(), &expected(), &SMALL, 3);
         assert!(matches!(torn, Err(OpenError::Io(_))));
         disk.heal();
         disk.crash(|| Fate::Torn(kept));
-        let next = storage::open(disk.clone(), &expected(), &SMALL, 4).unwrap().boot;
+        let next = storage::open(disk.clone(), &expected(), &SMALL, 4).unwrap().incarnation;
         assert!(counter(next) > counter(first), "{kept}");
-        let last = storage::open(disk.clone(), &expected(), &SMALL, 5).unwrap().boot;
+        let last = storage::open(disk.clone(), &expected(), &SMALL, 5).unwrap().incarnation;
         assert!(counter(last) > counter(next));
     }
 }
@@ -218,8 +230,8 @@ fn both_slots_are_never_under_way_at_once() {
 }
 
 /// After a failed sync a slot can be read but is not durable, and the next start must not rely on
-/// it. Otherwise a power failure would take it back to a boot two numbers below the other slot's;
-/// if that one were damaged then, a boot number would repeat.
+/// it. Otherwise a power failure would take it back to an incarnation two numbers below the other
+/// slot's; if that one were damaged then, an incarnation number would repeat.
 #[test]
 fn a_slot_whose_sync_failed_is_not_built_upon() {
     for failing in 0..9 {
@@ -229,13 +241,13 @@ fn a_slot_whose_sync_failed_is_not_built_upon() {
         disk.fail_after(failing, io::ErrorKind::Other);
         drop(storage::open(disk.clone(), &expected(), &SMALL, 3));
         disk.heal(); // another process starts, power did not fail
-        let newest = storage::open(disk.clone(), &expected(), &SMALL, 4).unwrap().boot;
+        let newest = storage::open(disk.clone(), &expected(), &SMALL, 4).unwrap().incarnation;
         disk.crash(|| Fate::Lost);
         for slot in [100, 8192 + 100] {
             let copy = disk.fork();
             copy.corrupt("superblock", slot, |bytes| bytes[0] ^= 0x40);
-            let boot = storage::open(copy, &expected(), &SMALL, 5).unwrap().boot;
-            assert!(counter(boot) > counter(newest), "boot {} again", counter(boot));
+            let incarnation = storage::open(copy, &expected(), &SMALL, 5).unwrap().incarnation;
+            assert!(counter(incarnation) > counter(newest), "boot {} again", counter(incarnation));
         }
     }
 }
@@ -244,16 +256,18 @@ fn a_slot_whose_sync_failed_is_not_built_upon() {
 fn a_slot_that_is_lost_is_not_reused_and_both_lost_is_damage() {
     let mut disk = SimulatedDisk::new();
     create(&mut disk, &identity(), &SMALL, 1).unwrap();
-    let boots: Vec<u64> = (2..5)
-        .map(|seed| counter(storage::open(disk.clone(), &expected(), &SMALL, seed).unwrap().boot))
+    let incarnations: Vec<u64> = (2..5)
+        .map(|seed| {
+            counter(storage::open(disk.clone(), &expected(), &SMALL, seed).unwrap().incarnation)
+        })
         .collect();
-    assert_eq!(boots, [1, 2, 3]);
+    assert_eq!(incarnations, [1, 2, 3]);
     let slots = [100, 8192 + 100];
     for slot in slots {
         let copy = disk.fork();
         copy.corrupt("superblock", slot, |bytes| bytes[0] ^= 0x40);
-        let boot = storage::open(copy, &expected(), &SMALL, 6).unwrap().boot;
-        assert!(counter(boot) > 3, "boot {} again", counter(boot));
+        let incarnation = storage::open(copy, &expected(), &SMALL, 6).unwrap().incarnation;
+        assert!(counter(incarnation) > 3, "boot {} again", counter(incarnation));
     }
     for slot in slots {
         disk.corrupt("superblock", slot, |bytes| bytes[0] ^= 0x40);
@@ -262,26 +276,27 @@ fn a_slot_that_is_lost_is_not_reused_and_both_lost_is_damage() {
     assert!(matches!(error, OpenError::Damaged(_)), "{error}");
 }
 
-/// A start that finds one slot damaged repairs the superblock, so the boot number cannot repeat if
-/// a slot is damaged again.
+/// A start that finds one slot damaged repairs the superblock, so the incarnation number cannot
+/// repeat if a slot is damaged again.
 #[test]
-fn a_slot_that_is_lost_again_and_again_never_brings_a_boot_back() {
+fn a_slot_that_is_lost_again_and_again_never_brings_an_incarnation_back() {
     for lost in [[0, 0, 0], [1, 1, 1], [0, 1, 0], [1, 0, 0]] {
         let mut disk = SimulatedDisk::new();
         create(&mut disk, &identity(), &SMALL, 1).unwrap();
         let mut newest = 0;
         for (seed, slot) in (2..).zip(lost) {
             disk.corrupt("superblock", slot * 8192 + 100, |bytes| bytes[0] ^= 0x40);
-            let boot =
-                counter(storage::open(disk.clone(), &expected(), &SMALL, seed).unwrap().boot);
-            assert!(boot > newest, "slots {lost:?}: boot {boot} after {newest}");
-            newest = boot;
+            let incarnation = counter(
+                storage::open(disk.clone(), &expected(), &SMALL, seed).unwrap().incarnation,
+            );
+            assert!(incarnation > newest, "slots {lost:?}: boot {incarnation} after {newest}");
+            newest = incarnation;
         }
     }
 }
 
 #[test]
-fn a_folder_of_another_node_or_cluster_is_refused_and_not_changed() {
+fn a_directory_of_another_node_or_cluster_is_refused_and_not_changed() {
     let mut disk = SimulatedDisk::new();
     create(&mut disk, &identity(), &SMALL, 1).unwrap();
     let before = disk.contents();
@@ -296,7 +311,7 @@ fn a_folder_of_another_node_or_cluster_is_refused_and_not_changed() {
 }
 
 #[test]
-fn an_emptied_folder_is_told_from_a_log_that_was_lost() {
+fn an_emptied_directory_is_told_from_a_log_that_was_lost() {
     let empty = storage::open(SimulatedDisk::new(), &expected(), &SMALL, 1);
     assert!(matches!(empty, Err(OpenError::Empty { .. })));
     let mut disk = SimulatedDisk::new();
@@ -353,10 +368,10 @@ fn a_log_without_its_superblock_is_not_overwritten() {
 }
 
 #[test]
-fn founding_a_cluster_gives_each_node_its_folder() {
-    let folder = tempfile::tempdir().unwrap();
+fn founding_a_cluster_gives_each_node_its_directory() {
+    let directory = tempfile::tempdir().unwrap();
     let founders: Vec<NewNode> = ["1", "2", "3"]
-        .map(|name| NewNode { name: name.to_owned(), folder: folder.path().join(name) })
+        .map(|name| NewNode { name: name.to_owned(), directory: directory.path().join(name) })
         .into();
     let identities = create_cluster(&founders, &SMALL).unwrap();
     assert_eq!(identities.len(), 3);
@@ -365,7 +380,7 @@ fn founding_a_cluster_gives_each_node_its_folder() {
         assert_eq!(identity.members, identities[0].members);
         assert_eq!(identity.membership().voters.len(), 3);
         let expected = Expected { cluster: identities[0].cluster, name: founder.name.clone() };
-        let disk = FolderDisk::open(&founder.folder).unwrap();
+        let disk = DirectoryDisk::open(&founder.directory).unwrap();
         let opened = storage::open(disk, &expected, &SMALL, 5).unwrap();
         assert_eq!(opened.identity, *identity);
         assert_eq!(opened.recovered.entries, []);
@@ -391,7 +406,7 @@ fn nodes_of_a_demonstration_find_each_other_by_their_ports() {
 
 #[test]
 fn only_a_start_of_the_same_or_a_later_generation_can_be_missing() {
-    let mut witness = storage::Lineage::default();
+    let mut witness = storage::KnownIncarnations::default();
     witness.remember(NodeId(2), Boot(9), LogIndex(5));
     for (generation, missing) in [(4, Some(Boot(9))), (5, Some(Boot(9))), (6, None)] {
         let (starts, generation) = (vec![Boot(7)], LogIndex(generation));

@@ -15,7 +15,7 @@ use store::{Store, listening};
 
 use crate::limits::request;
 
-const PATIENCE: Micros = Micros(1_000_000);
+const TIMEOUT: Micros = Micros(1_000_000);
 const A: usize = 0;
 const B: usize = 1;
 
@@ -51,7 +51,7 @@ impl Pair {
         let nodes = [A, B].map(|node| {
             let mut store = Store::new();
             store.raise_level(Level::TENTH);
-            let hub = Hub::new(NodeId(node as u64), store.events(), PATIENCE, 1 << 20, 0);
+            let hub = Hub::new(NodeId(node as u64), store.events(), TIMEOUT, 1 << 20, 0);
             Node { store, hub, applied: 0 }
         });
         Pair { nodes, log: Vec::new(), now: Time(0), clients: 0 }
@@ -363,7 +363,7 @@ fn a_snapshot_closes_the_subscribers_and_wakes_the_waiters() {
 #[test]
 fn a_node_that_was_taken_for_dead_begins_anew_and_a_late_copy_of_that_does_nothing() {
     let mut pair = Pair::new();
-    let gone = listening::gone(Epoch { node: NodeId(B as u64), number: 0, patience: PATIENCE.0 });
+    let gone = listening::gone(Epoch { node: NodeId(B as u64), number: 0, timeout: TIMEOUT.0 });
     for (closed, count) in [(1, ":0"), (0, ":1")] {
         let _subscriber = pair.subscriber(B);
         pair.log.push(gone.clone());
@@ -387,7 +387,7 @@ fn a_node_that_cannot_apply_its_log_closes_its_subscribers() {
 }
 
 #[test]
-fn the_subscribers_of_a_silent_node_count_for_twice_its_patience() {
+fn the_subscribers_of_a_silent_node_count_for_twice_its_timeout() {
     let mut pair = Pair::new();
     let _subscriber = pair.subscriber(B);
     let counts = [0, 1_900_000, 2_200_000].map(|micros| {

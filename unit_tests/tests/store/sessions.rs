@@ -622,8 +622,13 @@ const _: () = assert!(WINDOW == 64, "the texts above say 64");
 #[test]
 fn a_late_copy_of_an_earlier_start_has_no_effect() {
     let mut sessions = Sessions::new(Limits::default());
-    let mut admit = |boot, number| {
-        sessions.admit(&Origin { node: NodeId(7), boot: Boot(boot), number, floor: 1 })
+    let mut admit = |incarnation, number| {
+        sessions.admit(&Origin {
+            node: NodeId(7),
+            incarnation: Boot(incarnation),
+            number,
+            floor: 1,
+        })
     };
     assert!(admit(7, 5));
     assert!(admit(8, 1));

@@ -34,7 +34,9 @@ async fn stays_out(authority: &Authority, own: &str, settings: &Tls, why: &str) 
     let place = Place::zeromq();
     let mut a = open(&place, A, "a", &authority.settings(authority.member("a")));
     let mut b = open(&place, B, own, settings);
-    while a.counts().unnamed < 6 || !a.trouble(B).is_some_and(|it| it.to_string().contains(why)) {
+    while a.counts().unnamed < 6
+        || !a.link_failure(B).is_some_and(|it| it.to_string().contains(why))
+    {
         assert_eq!(a.send(B, Lane::Control, b"secret".to_vec()), Sent::Dropped);
         assert_eq!(b.send(A, Lane::Control, b"forged".to_vec()), Sent::Dropped);
         assert_eq!(next_within(&mut *a, PACE).await, None);

@@ -29,7 +29,7 @@ async fn next_change(transport: &mut dyn Transport) -> (Vec<Vec<u8>>, Change) {
             }
         }
     };
-    let change = timeout(PATIENCE, change).await.expect("a change is told");
+    let change = timeout(TIMEOUT, change).await.expect("a change is told");
     (before, change)
 }
 
@@ -134,7 +134,7 @@ pub async fn next_unflushed(transport: &mut dyn Transport) -> Change {
             readable(transport).await;
         }
     };
-    timeout(PATIENCE, change).await.expect("a change")
+    timeout(TIMEOUT, change).await.expect("a change")
 }
 
 /// Changes end the wait for the transport, even if nothing is sent or flushed.
@@ -146,7 +146,7 @@ pub async fn the_loss_and_the_return_of_a_peer_are_told(place: Place) {
         assert_eq!(next_unflushed(&mut *a).await, Change::Lost(B));
         assert_eq!(a.change(), None);
         b = place.open(B);
-        let looks = async { while timeout(PATIENCE, readable(&mut *b)).await.is_ok() {} };
+        let looks = async { while timeout(TIMEOUT, readable(&mut *b)).await.is_ok() {} };
         tokio::select! {
             () = looks => panic!("nobody connects"),
             change = next_unflushed(&mut *a) => assert_eq!(change, Change::Found(B)),
@@ -173,7 +173,7 @@ pub async fn changes_that_nobody_asks_for_do_no_harm(place: Place) {
                 let _ = timeout(PACE, readable(&mut *a)).await;
             }
         };
-        timeout(PATIENCE, lost).await.expect("it is noticed");
+        timeout(TIMEOUT, lost).await.expect("it is noticed");
     }
     assert_eq!(next_within(&mut *a, A_WHILE).await, None, "and the wait is a wait");
     let changes: Vec<Change> = std::iter::from_fn(|| a.change()).collect();

@@ -4,18 +4,18 @@
 //! - `certificates`: who gets in over TLS;
 //! - `sockets`: cases that only occur with sockets;
 //! - `changes`: reports of lost and restored connections;
-//! - `troubles`: reports of unreachable peers;
+//! - `failures`: reports of unreachable peers;
 //! - `zeromq` and `tcp`: cases of one protocol only;
 //! - `libzmq`: the same promises with ZeroMQ's own library at one end or both
 //!   (`--features libzmq`).
 
 mod certificates;
 mod changes;
+mod failures;
 #[cfg(feature = "libzmq")]
 mod libzmq;
 mod sockets;
 mod tcp;
-mod troubles;
 mod zeromq;
 
 use std::future::poll_fn;
@@ -42,7 +42,7 @@ const A: NodeId = NodeId(0xa);
 const B: NodeId = NodeId(0xb);
 
 /// Time limit for everything that should happen, long enough for a busy computer.
-const PATIENCE: Duration = Duration::from_secs(30);
+const TIMEOUT: Duration = Duration::from_secs(30);
 /// How long a test watches for something that should not happen: several heartbeats of ZeroMQ.
 const A_WHILE: Duration = Duration::from_millis(700);
 /// Pause between two attempts at something that raises no event.
@@ -177,7 +177,7 @@ fn kernels() -> u64 {
 fn run(test: impl Future<Output = ()>) {
     let runtime =
         tokio::runtime::Builder::new_current_thread().enable_all().build().expect("a runtime");
-    runtime.block_on(async { timeout(PATIENCE * 2, test).await.expect("no test takes so long") });
+    runtime.block_on(async { timeout(TIMEOUT * 2, test).await.expect("no test takes so long") });
 }
 
 /// Defines one test of a promise for each of these transports.
@@ -222,7 +222,7 @@ async fn next_within(transport: &mut dyn Transport, time: Duration) -> Option<Ve
 
 /// The next frame; panics if none arrives.
 async fn next(transport: &mut dyn Transport) -> Vec<u8> {
-    next_within(transport, PATIENCE).await.expect("a frame arrives")
+    next_within(transport, TIMEOUT).await.expect("a frame arrives")
 }
 
 /// Lets a transport read the beginning of a frame, until it has allocated at least `least` bytes.
@@ -235,7 +235,7 @@ async fn read_until_allocated(transport: &mut dyn Transport, least: u64) -> u64 
             used += measure(|| assert_eq!(transport.receive(), None)).bytes_total;
         }
     };
-    timeout(PATIENCE, read).await.unwrap_or_else(|_| panic!("only {used} bytes were allocated"));
+    timeout(TIMEOUT, read).await.unwrap_or_else(|_| panic!("only {used} bytes were allocated"));
     used
 }
 
@@ -262,7 +262,7 @@ async fn meet(from: &mut dyn Transport, to: NodeId, at: &mut dyn Transport, lane
             }
         }
     };
-    timeout(PATIENCE, greet).await.expect("the peers meet");
+    timeout(TIMEOUT, greet).await.expect("the peers meet");
     // A connection may have been replaced by a better one, which loses the frames that were under
     // way.
     for _ in 1..under_way {
@@ -547,7 +547,7 @@ async fn what_is_left_is_announced_again(place: Place) {
         assert_eq!(a.send(B, Lane::Log, numbered(number)), Sent::Queued);
     }
     for number in 0..20 {
-        timeout(PATIENCE, readable(&mut *b)).await.expect("readable again");
+        timeout(TIMEOUT, readable(&mut *b)).await.expect("readable again");
         let frame = b.receive().expect("readable means that there is one");
         assert_eq!(number_of(&frame), number);
     }

@@ -12,7 +12,7 @@ use super::*;
 /// A connection made by hand. Each read from it has a time limit.
 pub fn stranger(address: SocketAddr) -> TcpStream {
     let stream = TcpStream::connect(address).expect("connected");
-    stream.set_read_timeout(Some(PATIENCE)).expect("a time-out");
+    stream.set_read_timeout(Some(TIMEOUT)).expect("a time-out");
     stream
 }
 
@@ -41,7 +41,7 @@ pub async fn heard(other: &mut dyn Transport, stream: &mut TcpStream, length: us
             }
         }
     };
-    timeout(PATIENCE, hearing).await.expect("one way or the other");
+    timeout(TIMEOUT, hearing).await.expect("one way or the other");
     stream.set_nonblocking(false).expect("it can be");
     heard
 }
@@ -234,7 +234,7 @@ fn exit(place: fn() -> Place) {
         });
         done.send(()).expect("somebody waits");
     });
-    is_done.recv_timeout(PATIENCE).expect("the exit does not hang");
+    is_done.recv_timeout(TIMEOUT).expect("the exit does not hang");
 }
 
 #[test]

@@ -277,7 +277,7 @@ fn a_frame_that_is_no_longer_than_an_earlier_one_gets_its_memory_at_once() {
             stream.write_all(&frame).expect("written");
             (stream, frame)
         });
-        assert_eq!(next_within(&mut *b, PATIENCE).await.map(|frame| frame.len()), Some(1 << 20));
+        assert_eq!(next_within(&mut *b, TIMEOUT).await.map(|frame| frame.len()), Some(1 << 20));
         let (mut stream, frame) = writer.join().expect("it has written");
         stream.write_all(&frame[..1_000]).expect("written");
         let used = read_until_allocated(&mut *b, 1 << 20).await;
@@ -354,7 +354,7 @@ async fn listening_peer(a: &mut dyn Transport, listener: &TcpListener) -> TcpStr
             }
         }
     };
-    timeout(PATIENCE, accept).await.expect("it connects")
+    timeout(TIMEOUT, accept).await.expect("it connects")
 }
 
 /// Whether the other end has closed the connection without sending more.
@@ -387,7 +387,7 @@ fn nothing_is_sent_to_a_peer_that_has_not_answered() {
                     look(&mut *a).await;
                 }
             };
-            timeout(PATIENCE, ends).await.expect("it is given up");
+            timeout(TIMEOUT, ends).await.expect("it is given up");
             assert_eq!((a.receive(), a.change()), (None, None));
         }
         let mut stream = listening_peer(&mut *a, &listener).await;

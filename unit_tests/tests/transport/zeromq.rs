@@ -251,7 +251,7 @@ async fn router(a: &mut dyn Transport, listener: &TcpListener) -> TcpStream {
             }
         }
     };
-    timeout(PATIENCE, accept).await.expect("it connects")
+    timeout(TIMEOUT, accept).await.expect("it connects")
 }
 
 #[test]

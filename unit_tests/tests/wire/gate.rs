@@ -12,8 +12,8 @@ use servers::transport::Lane;
 const CLUSTER: ClusterId = ClusterId(0x1122_3344_5566_7788);
 const SENDER: NodeId = NodeId(1);
 const RECEIVER: NodeId = NodeId(2);
-/// The offset of the boot in a frame's header (docs/internals/wire.md).
-const BOOT_AT: usize = 24;
+/// The offset of the incarnation in a frame's header (docs/internals/wire.md).
+const INCARNATION_AT: usize = 24;
 
 fn sender() -> Gate {
     Gate::new(CLUSTER, SENDER)
@@ -31,15 +31,18 @@ fn envelopes() -> Vec<Envelope> {
     vec![Envelope { group: GroupId(0), content }]
 }
 
-/// A frame from the sender, with this boot, to the receiver.
-fn sealed(boot: u64) -> Vec<u8> {
-    sender().seal(Boot(boot), RECEIVER, Lane::Control, &envelopes())
+/// A frame from the sender, with this incarnation, to the receiver.
+fn sealed(incarnation: u64) -> Vec<u8> {
+    sender().seal(Boot(incarnation), RECEIVER, Lane::Control, &envelopes())
 }
 
 #[track_caller]
-fn admits(gate: &mut Gate, boot: u64) {
+fn admits(gate: &mut Gate, incarnation: u64) {
     let before = gate.refused();
-    assert_eq!(gate.admit(&sealed(boot).into()), Some((SENDER, Boot(boot), envelopes())));
+    assert_eq!(
+        gate.admit(&sealed(incarnation).into()),
+        Some((SENDER, Boot(incarnation), envelopes()))
+    );
     assert_eq!(gate.refused(), before);
 }
 
@@ -55,9 +58,9 @@ fn drops(gate: &mut Gate, frame: &[u8], reason: fn(&mut Refused) -> &mut u64) {
 #[test]
 fn seals_as_frozen_on_both_lanes() {
     let frozen = crate::frozen::read(include_str!("../frozen/frames.txt"));
-    let boot = 5 << 32 | 0xdead_beef;
-    assert_eq!(sealed(boot), frozen["frame/control"]);
-    let log = sender().seal(Boot(boot), RECEIVER, Lane::Log, &envelopes());
+    let incarnation = 5 << 32 | 0xdead_beef;
+    assert_eq!(sealed(incarnation), frozen["frame/control"]);
+    let log = sender().seal(Boot(incarnation), RECEIVER, Lane::Log, &envelopes());
     assert_eq!(frame::header(&log).map(|header| header.lane), Ok(1));
 }
 
@@ -107,7 +110,7 @@ fn why_frames_are_refused_is_told_once_each() {
         assert_eq!(gate.admit(&may_still_apply.into()), None);
     }
     let expected =
-        [Refusal::OtherReceiver { from: SENDER, to: NodeId(3) }, Refusal::OlderBoot(SENDER)];
+        [Refusal::OtherReceiver { from: SENDER, to: NodeId(3) }, Refusal::OlderIncarnation(SENDER)];
     assert_eq!(gate.take_refusals(), expected.into());
     assert_eq!(gate.take_refusals(), [].into());
     for cluster in 0..10_000 {
@@ -147,13 +150,13 @@ fn every_flipped_bit_is_dropped() {
 }
 
 #[test]
-fn older_boots_are_dropped_sender_by_sender() {
+fn older_incarnations_are_dropped_sender_by_sender() {
     let mut gate = receiver();
     admits(&mut gate, 5);
-    drops(&mut gate, &sealed(4), |refused| &mut refused.older_boot);
+    drops(&mut gate, &sealed(4), |refused| &mut refused.older_incarnation);
     admits(&mut gate, 5);
     admits(&mut gate, 6);
-    drops(&mut gate, &sealed(5), |refused| &mut refused.older_boot);
+    drops(&mut gate, &sealed(5), |refused| &mut refused.older_incarnation);
 
     let other = Gate::new(CLUSTER, NodeId(9)).seal(Boot(1), RECEIVER, Lane::Log, &envelopes());
     assert_eq!(gate.admit(&other.into()), Some((NodeId(9), Boot(1), envelopes())));
@@ -161,25 +164,27 @@ fn older_boots_are_dropped_sender_by_sender() {
 }
 
 #[test]
-fn a_damaged_frame_teaches_no_boot() {
+fn a_damaged_frame_teaches_no_incarnation() {
     let mut gate = receiver();
     admits(&mut gate, 5);
     let mut damaged = sealed(5);
-    damaged[BOOT_AT + 7] = 0xff;
+    damaged[INCARNATION_AT + 7] = 0xff;
     drops(&mut gate, &damaged, |refused| &mut refused.garbage);
     admits(&mut gate, 5);
 }
 
 #[test]
-fn an_undamaged_frame_teaches_its_boot_even_if_its_body_cannot_be_read() {
+fn an_undamaged_frame_teaches_its_incarnation_even_if_its_body_cannot_be_read() {
     let refused = crate::frozen::read(include_str!("../frozen/refused.txt"));
     for frame in refused.values() {
         let mut gate = receiver();
         admits(&mut gate, 1);
         drops(&mut gate, frame, |refused| &mut refused.body);
-        let boot_of_the_frame = 5 << 32 | 0xdead_beef;
-        drops(&mut gate, &sealed(boot_of_the_frame - 1), |refused| &mut refused.older_boot);
-        admits(&mut gate, boot_of_the_frame);
+        let incarnation_of_frame = 5 << 32 | 0xdead_beef;
+        drops(&mut gate, &sealed(incarnation_of_frame - 1), |refused| {
+            &mut refused.older_incarnation
+        });
+        admits(&mut gate, incarnation_of_frame);
     }
 }
 
@@ -203,7 +208,7 @@ fn the_total_counts_each_reason() {
         other_cluster: 100,
         other_receiver: 1_000,
         from_myself: 10_000,
-        older_boot: 100_000,
+        older_incarnation: 100_000,
         too_many_senders: 1_000_000,
         body: 10_000_000,
     };

@@ -204,7 +204,7 @@ fn commands_are_parts_of_their_frame_unless_that_is_much_larger() {
         lane: 1,
         cluster: ClusterId(1),
         from: NodeId(1),
-        boot: Boot(1),
+        incarnation: Boot(1),
         to: NodeId(2),
     };
     for (reply, shared) in [(0, true), (5_000, true), (50_000, false)] {

@@ -243,7 +243,12 @@ fn entry_cases() -> Vec<Case> {
         case("item/close_session", Item::CloseSession(SessionId(70_000 * 1024 + 3))),
         case(
             "item/origin",
-            Item::Origin(Origin { node: NodeId(300), boot: Boot(70_000), number: 9, floor: 8 }),
+            Item::Origin(Origin {
+                node: NodeId(300),
+                incarnation: Boot(70_000),
+                number: 9,
+                floor: 8,
+            }),
         ),
         case("entry/blank", entry_no_op()),
         case("entry/command", entry_command()),
@@ -442,7 +447,7 @@ fn checking(condition: Condition) -> Content {
 fn recognition(generation: u64, fence: u64) -> Content {
     let kept = LogPosition { term: Term(300), index: LogIndex(70_000) };
     Content::Recognition(Recognition {
-        boot: Boot(70_000),
+        incarnation: Boot(70_000),
         missing: Boot(300),
         is_harmless: fence > 0,
         kept,
@@ -469,7 +474,7 @@ pub fn frames() -> Vec<(&'static str, Header, Vec<Envelope>)> {
         lane: 0,
         cluster: ClusterId(0x1122_3344_5566_7788),
         from: NodeId(1),
-        boot: Boot(0x5_dead_beef),
+        incarnation: Boot(0x5_dead_beef),
         to: NodeId(2),
     };
     let log = Header { lane: 1, from: NodeId(u64::MAX), ..control };

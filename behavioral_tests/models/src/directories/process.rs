@@ -9,7 +9,7 @@ use states::{
 
 use super::Scenario;
 use crate::digest::hasher;
-use crate::node::{Outgoing, PATIENCE};
+use crate::node::{Outgoing, TIMEOUT};
 
 #[derive(Clone, Debug)]
 pub(super) struct Process {
@@ -45,7 +45,7 @@ impl Process {
         if scenario.is_replacement(place) {
             replica.begin_forgetful(scenario.hashed_ids);
         }
-        Process::boot(replica, seed)
+        Process::launch(replica, seed)
     }
 
     pub fn restarted(&self) -> Process {
@@ -54,10 +54,10 @@ impl Process {
         let (config, log) = (old.config.clone(), Log::recovered(self.entries().cloned().collect()));
         let replica =
             Replica::recovered(old.id, founders, config, seed, old.hard_state(), None, log);
-        Process::boot(replica, seed)
+        Process::launch(replica, seed)
     }
 
-    fn boot(replica: Replica, seed: u64) -> Process {
+    fn launch(replica: Replica, seed: u64) -> Process {
         let clock = Time(0);
         let raft = Raft::new(replica, clock, WallTime(0));
         let mut process = Process {
@@ -78,7 +78,7 @@ impl Process {
     pub fn turn(&mut self, input: Input) -> Vec<Outgoing> {
         // A change needs members that were heard within the timeout.
         let is_change = matches!(input, Input::Change(..));
-        self.raft.replica.config.election = if is_change { PATIENCE } else { Micros(0) };
+        self.raft.replica.config.election = if is_change { TIMEOUT } else { Micros(0) };
         self.raft.begin(self.clock, WallTime(0));
         self.raft.step(input);
         let effects = self.raft.finish();

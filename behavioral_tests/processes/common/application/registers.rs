@@ -15,7 +15,7 @@ use library::{Application, At, Consistency, Handle, MemoryMachine, Node, Propose
 use serde::{Deserialize, Serialize};
 
 use super::{NAME, data_address};
-use crate::common::PATIENCE;
+use crate::common::TIMEOUT;
 use crate::common::cluster::{bulk, ok};
 
 #[derive(Clone, Default, Serialize, Deserialize)]
@@ -159,7 +159,7 @@ impl Client {
             }
             ("INFO", _) => self.info().ok_or(ProposeError::Stopped)?,
             ("RAFT.STATUS", _) => {
-                Dialer::plain().call(&self.admin, PATIENCE, words).or(Err(ProposeError::Stopped))?
+                Dialer::plain().call(&self.admin, TIMEOUT, words).or(Err(ProposeError::Stopped))?
             }
             _ => Reply::Error("ERR unknown command".into()),
         })

@@ -11,7 +11,7 @@ use crate::common::{raft, raft_at};
 use crate::moving::redis::Redis;
 use crate::program::output::{done, failed};
 
-/// Runs `raft backup` in the cluster's folder.
+/// Runs `raft backup` in the cluster's directory.
 fn backup(cluster: &Cluster, line: &str) -> Output {
     let mut command = raft();
     command.current_dir(cluster.folder()).args(["backup", "--at", &cluster.address(1)]);

@@ -10,7 +10,7 @@ use client::{Client, Reply};
 use tls::testing::Authority;
 
 use super::load::{self, Load};
-use crate::common::PATIENCE;
+use crate::common::TIMEOUT;
 use crate::common::cluster::{Cluster, ask, await_some, bulk, ok};
 use crate::moving::redis::Redis;
 use crate::program::encryption;
@@ -55,7 +55,7 @@ fn assert_equal(redis: &Redis, cluster: &Cluster, node: usize, after: &str) -> S
             return id;
         }
         assert!(
-            start.elapsed() < PATIENCE / 10,
+            start.elapsed() < TIMEOUT / 10,
             "{:#?} after {after}",
             outcome.map(|it| it.differences)
         );

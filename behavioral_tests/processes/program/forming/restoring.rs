@@ -9,7 +9,7 @@ use tls::testing::Authority;
 
 use super::{Site, logs};
 use crate::common::cluster::{CALM, await_some};
-use crate::common::{PATIENCE, Process, init, namespace, raft};
+use crate::common::{Process, TIMEOUT, init, namespace, raft};
 use crate::program::output::{done, failed};
 
 impl Site {
@@ -24,7 +24,7 @@ impl Site {
     /// Returns a command without the variables of a node.
     fn bare(&self, line: &str) -> Command {
         let mut command = raft();
-        command.args(line.split(' ')).envs(CALM).current_dir(self.folder.path());
+        command.args(line.split(' ')).envs(CALM).current_dir(self.directory.path());
         command
     }
 
@@ -89,7 +89,7 @@ fn hosts_serve_only_when_all_have_restored_the_same() {
 #[ignore = "slow"]
 fn the_nodes_of_raft_init_keep_their_files() {
     let (site, _) = Site::after_a_mistake();
-    init(site.folder.path(), &site.ports, 2);
+    init(site.directory.path(), &site.ports, 2);
     for file in ["n1.toml", "n2.toml"] {
         done(&site.bare(&format!("restore good --config {file}")).output().expect("it runs"));
     }
@@ -112,9 +112,9 @@ fn a_refused_restore_changes_nothing() {
     site.ok(0, "backup large");
     site.ok(0, "backup dump.rdb --format rdb");
     drop(node);
-    let (before, folder) = (site.files(0), site.folder.path().to_owned());
-    let bytes = fs::read(folder.join("good")).expect("a backup");
-    fs::write(folder.join("cut"), &bytes[..bytes.len() - 1]).expect("room");
+    let (before, directory) = (site.files(0), site.directory.path().to_owned());
+    let bytes = fs::read(directory.join("good")).expect("a backup");
+    fs::write(directory.join("cut"), &bytes[..bytes.len() - 1]).expect("room");
     failed(&site.run(0, &["restore", "cut"]), 65, "Nothing was changed");
     failed(&site.run(0, &["restore", "good", "a"]), 2, "--members");
     failed(&site.run(0, &["restore", "good", "--save", "cut"]), 73, "already exists");
@@ -131,13 +131,13 @@ fn a_refused_restore_changes_nothing() {
 
     site.listed = 1;
     site.ok(0, "restore good");
-    fs::copy(folder.join("cut"), site.data(0).join("restore-pending")).expect("room");
+    fs::copy(directory.join("cut"), site.data(0).join("restore-pending")).expect("room");
     assert_eq!(site.start(0, &[]).exit_code(), Some(65));
     assert!(site.files(0).contains("superblock"));
 
     site.ok(0, "restore dump.rdb --save converted");
-    fs::write(folder.join("env"), "RAFT_CONFIG=toml\nRAFT_DATA=a").expect("room");
-    fs::write(folder.join("toml"), "node.data = 'overruled'").expect("room");
+    fs::write(directory.join("env"), "RAFT_CONFIG=toml\nRAFT_DATA=a").expect("room");
+    fs::write(directory.join("toml"), "node.data = 'overruled'").expect("room");
     done(&site.bare("restore converted --config env").output().expect("it runs"));
     let _node = site.start(0, &[]);
     site.awaits(0, &["cli", "dbsize"], |count| count == "2\n");
@@ -152,7 +152,7 @@ fn a_restore_survives_a_crash_before_any_sync() {
         let (plain, mut strace) = (site.raft(0, words), crate::common::raft_at("strace"));
         strace.args(["-D", "-o", "/dev/null", "-e", "trace=fsync", "-e"]);
         strace.arg(format!("inject=fsync:signal=KILL:when={sync}"));
-        strace.arg(plain.get_program()).args(plain.get_args()).current_dir(site.folder.path());
+        strace.arg(plain.get_program()).args(plain.get_args()).current_dir(site.directory.path());
         strace.envs(plain.get_envs().filter_map(|(name, value)| Some((name, value?)))).envs(pin);
         Process::start(&mut strace)
     };
@@ -177,7 +177,7 @@ fn a_restore_survives_a_crash_before_any_sync() {
 #[ignore = "slow"]
 fn selected_keys_return_to_a_serving_cluster() {
     let (site, _node) = Site::after_a_mistake();
-    let mut client = Client::connect(&site.address(0), PATIENCE).expect("a node");
+    let mut client = Client::connect(&site.address(0), TIMEOUT).expect("a node");
     let mut call = |line: &str| match client.call(&Vec::from_iter(line.split(' '))) {
         Ok(Reply::Error(why)) => panic!("{why}"),
         reply => reply.expect("a reply"),
@@ -230,7 +230,7 @@ fn an_import_of_keys_outlives_its_node() {
     let ([mut a, _b, _c], _) = site.found();
     let commands =
         (10_000..22_000).map(|key| format!("*3\r\n$3\r\nSET\r\n$5\r\n{key}\r\n$1\r\nv\r\n"));
-    fs::write(site.folder.path().join("aof"), String::from_iter(commands)).expect("room");
+    fs::write(site.directory.path().join("aof"), String::from_iter(commands)).expect("room");
     let at = format!("{},{}", site.address(0), site.address(1));
     let mut import =
         Process::start(&mut site.raft(1, &["import", "aof", "--keys", "*", "--at", &at]));

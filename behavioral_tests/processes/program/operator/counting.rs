@@ -11,7 +11,7 @@ use std::time::Duration;
 use config::tls::Tls;
 use tls::{Connector, Stream};
 
-use crate::common::PATIENCE;
+use crate::common::TIMEOUT;
 use crate::common::cluster::await_some;
 
 pub const KEYS: [&str; 3] = ["shop:a", "shop:b", "shop:c"];
@@ -103,7 +103,7 @@ impl Shared {
 
     fn count_at(&self, address: SocketAddr, key: usize) -> io::Result<()> {
         let socket = TcpStream::connect(address)?;
-        socket.set_read_timeout(Some(PATIENCE))?;
+        socket.set_read_timeout(Some(TIMEOUT))?;
         let mut stream = BufReader::new(self.connector.connect(socket)?);
         if call(&mut stream, &format!("AUTH {} {}", USER.0, USER.1))? != "+OK" {
             return Ok(());

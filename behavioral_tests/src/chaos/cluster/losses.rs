@@ -154,12 +154,12 @@ impl FaultyCluster {
 
     /// Starts a new node in the place of one that was removed.
     fn recreate(&mut self, node: usize, leader: usize) -> Result<Stage> {
-        let (folder, data) = (tempfile::tempdir_in(&self.folder)?, self.cluster.data(node));
+        let (directory, data) = (tempfile::tempdir_in(&self.directory)?, self.cluster.data(node));
         let (own, leader) = (&self.cluster.nodes[node - 1], &self.cluster.nodes[leader - 1]);
         let mut init = Command::new(&own.program);
-        init.arg("init").arg(folder.path()).args(["--join", &leader.address]);
+        init.arg("init").arg(directory.path()).args(["--join", &leader.address]);
         let output = init.envs(&own.settings).args(["--member", &own.address]).output()?;
-        let created = folder.path().join(format!("n{node}"));
+        let created = directory.path().join(format!("n{node}"));
         if !output.status.success() || !created.exists() {
             return Ok(Stage::Leaving); // the leader has failed meanwhile, or the removal was undone
         }

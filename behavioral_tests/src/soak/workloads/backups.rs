@@ -15,8 +15,8 @@ use crate::operator::{Operator, run_to_end};
 
 const PAUSE: Duration = Duration::from_secs(15);
 
-pub fn start(workloads: &mut Workloads, operator: &Operator, folder: &Path) {
-    let (mut operator, file) = (operator.clone(), folder.join("backup.raft"));
+pub fn start(workloads: &mut Workloads, operator: &Operator, directory: &Path) {
+    let (mut operator, file) = (operator.clone(), directory.join("backup.raft"));
     workloads.start("backups", move |worker| {
         let counters = &worker.shared.counters;
         loop {
@@ -41,9 +41,9 @@ pub fn start(workloads: &mut Workloads, operator: &Operator, folder: &Path) {
 /// Restores a backup or an archive, and checks that the counters have at least these values.
 pub fn check(operator: &Operator, source: &Path, counters: &Counters, least: Values) -> Result<()> {
     let mut cluster = Builder::new(1).program(&operator.program).create()?;
-    let (folder, address) = (cluster.folder().join("restored"), cluster.node(1).address.clone());
-    run_to_end(operator.raft("restore").args([source, &folder]).args(["--members", &address]))?;
-    cluster.node(1).config = folder.join("n1.toml");
+    let (directory, address) = (cluster.folder().join("restored"), cluster.node(1).address.clone());
+    run_to_end(operator.raft("restore").args([source, &directory]).args(["--members", &address]))?;
+    cluster.node(1).config = directory.join("n1.toml");
     cluster.start_node(1)?;
     let checked = counters.check(&address, least);
     cluster.check().and(checked).with_context(|| format!("restored from {}", source.display()))

@@ -19,9 +19,11 @@ const SENTINEL_PORT_OFFSET: u16 = 20_000;
 
 /// Installs BullMQ, once, and returns the directory of its modules.
 pub fn install() -> Result<PathBuf> {
-    let folder = run_to_end(Command::new(format!("{PROGRAMS}/install")).stderr(Stdio::inherit()));
-    let folder = folder.context("BullMQ needs Node 20 or newer with npm, and Python with venv")?;
-    Ok(Path::new(folder.trim()).join("node_modules"))
+    let directory =
+        run_to_end(Command::new(format!("{PROGRAMS}/install")).stderr(Stdio::inherit()));
+    let directory =
+        directory.context("BullMQ needs Node 20 or newer with npm, and Python with venv")?;
+    Ok(Path::new(directory.trim()).join("node_modules"))
 }
 
 pub(in crate::soak) fn start(soak: &mut Soak, modules: &Path) -> Result<()> {

@@ -18,7 +18,7 @@ const OPTIONS: Options = Options { first_segment: 4 << 10, segment: 8 << 10, ..O
 struct Grown {
     disk: SimulatedDisk,
     ledger: Ledger,
-    boot: Boot,
+    incarnation: Boot,
     places: Vec<Vec<Extent>>,
 }
 
@@ -36,7 +36,7 @@ fn grow(entries: u64) -> Grown {
     let identity = Identity { cluster: ClusterId(5), node: A, members, joined: false };
     creation::create(&mut disk, &identity, &OPTIONS, 1).expect("a healthy disk");
     disk.watch();
-    let Opened { mut wal, boot, .. } = open(&disk, 2);
+    let Opened { mut wal, incarnation, .. } = open(&disk, 2);
     disk.take_writes();
     let (mut ledger, mut places) = (Ledger::default(), Vec::new());
     for index in 1..=entries {
@@ -53,7 +53,7 @@ fn grow(entries: u64) -> Grown {
         wal.sync().expect("a healthy disk");
         ledger.on_synced();
     }
-    Grown { disk, ledger, boot, places }
+    Grown { disk, ledger, incarnation, places }
 }
 
 const STATE: HardState = HardState { term: Term(1), ..HardState::NEW };
@@ -67,7 +67,7 @@ fn long(index: u64) -> Entry {
 
 impl Grown {
     fn trial(&self, kind: Kind, seed: u64) -> Result<Verdict, Violation> {
-        let (disk, ledger, newest) = (&self.disk, &self.ledger, self.boot);
+        let (disk, ledger, newest) = (&self.disk, &self.ledger, self.incarnation);
         let trial = Trial { disk, ledger, newest, expected: &expected(), options: &OPTIONS };
         let verdict = trial.run(kind, &mut SplitMix64::new(seed))?;
         Ok(verdict.expect("a superblock with two whole slots stands every single fault"))
@@ -156,9 +156,9 @@ fn a_start_with_a_log_that_never_was_is_found() {
 }
 
 #[test]
-fn a_boot_that_was_used_is_found() {
+fn an_incarnation_that_was_used_is_found() {
     let mut grown = grow(6);
-    grown.boot = Boot(u64::MAX);
+    grown.incarnation = Boot(u64::MAX);
     is_found(&grown, "boot");
 }
 

@@ -40,7 +40,7 @@ fn pass(world: &mut World<Counting>, micros: u64) -> Result<(), Violation> {
 /// ten-thousandths.
 fn cut_off(drift: u32) -> Result<(), Violation> {
     let mut world = World::new(Counting, &Plan { nodes: Some(3), ..Plan::new(1, 0) }, false);
-    world.trouble = Trouble {
+    world.warning = Trouble {
         first_level: Level::NEWEST,
         leases: true,
         election: 300_000,
@@ -50,10 +50,10 @@ fn cut_off(drift: u32) -> Result<(), Violation> {
         delay: 100,
         jitter: 100,
         sync: 200,
-        ..world.trouble.calm()
+        ..world.warning.calm()
     };
     for (node, drift) in world.nodes.iter_mut().zip([0, drift, drift]) {
-        *node = Node::found(&world.cluster, &world.trouble, node.id, drift);
+        *node = Node::found(&world.cluster, &world.warning, node.id, drift);
     }
     pass(&mut world, 1_000_000)?;
     let members = Membership::clone(&world.members().expect("a leader"));

@@ -13,10 +13,10 @@ const LONG_APPEND: usize = 1 << 20;
 
 /// Runs a new cluster for two seconds. Returns it with the places of its leader and its followers.
 fn serving(level: Level, append_bytes: usize) -> (World<impl Workload>, [usize; 3]) {
-    let mut world = calm_world(move |trouble| {
-        (trouble.first_level, trouble.snapshot_bytes) = (level, u64::MAX);
-        (trouble.window, trouble.append_bytes, trouble.apply_budget) = (1, append_bytes, 1);
-        (trouble.scenario.asks_peers, trouble.scenario.replacement_interval) = (true, 0);
+    let mut world = calm_world(move |warning| {
+        (warning.first_level, warning.snapshot_bytes) = (level, u64::MAX);
+        (warning.window, warning.append_bytes, warning.apply_budget) = (1, append_bytes, 1);
+        (warning.scenario.asks_peers, warning.scenario.replacement_interval) = (true, 0);
     });
     world.happen_until(2 * SECOND, |_| false).expect("a healthy start");
     let leader = world.nodes.iter().position(Node::leads).expect("a leader");
@@ -98,16 +98,16 @@ fn a_node_counts_once_it_has_applied_the_writes_of_its_higher_incarnation() {
         world.asked.clear();
         assert!(is_recovering(&world.nodes[emptied]));
     }
-    let higher = world.nodes[emptied].boot();
+    let higher = world.nodes[emptied].incarnation();
     world.empty_disk(emptied, world.now + 4 * SECOND).expect("no violation");
     pass(&mut world, SECOND);
-    world.trouble.append_bytes = LONG_APPEND; // so it is trusted before it has applied all
+    world.warning.append_bytes = LONG_APPEND; // so it is trusted before it has applied all
     [leader, peer].into_iter().try_for_each(|node| world.kill(node)).expect("no violation");
     reach(&mut world, |world| world.nodes[emptied].is_intact());
-    assert!(world.nodes[emptied].boot() < higher);
+    assert!(world.nodes[emptied].incarnation() < higher);
 
     assert_eq!(world.await_all_counting(), Ok(()));
-    assert!(world.nodes[emptied].boot() > higher && !is_recovering(&world.nodes[emptied]));
+    assert!(world.nodes[emptied].incarnation() > higher && !is_recovering(&world.nodes[emptied]));
 }
 
 fn change_members(world: &mut World<impl Workload>, voters: &[usize], learner: usize) {

@@ -14,14 +14,14 @@ enum CatchesUp {
 fn await_answers_with_a_follower_that(catches_up: CatchesUp) -> (bool, u64) {
     let plan = Plan { nodes: Some(3), ..Plan::new(1, 0) };
     let mut world = World::new(Simulation::of(Count::default), &plan, false);
-    world.trouble = world.trouble.calm();
-    (world.trouble.window, world.trouble.append_bytes) = (1, 1);
-    (world.trouble.snapshot_bytes, world.trouble.election) = (u64::MAX, 300_000);
+    world.warning = world.warning.calm();
+    (world.warning.window, world.warning.append_bytes) = (1, 1);
+    (world.warning.snapshot_bytes, world.warning.election) = (u64::MAX, 300_000);
     if catches_up == CatchesUp::BySlowSnapshot {
-        let trouble = &mut world.trouble;
-        (trouble.snapshot_bytes, trouble.kept_bytes, trouble.pinned_bytes) = (2_000, 0, 0);
+        let warning = &mut world.warning;
+        (warning.snapshot_bytes, warning.kept_bytes, warning.pinned_bytes) = (2_000, 0, 0);
         // One snapshot of some 130 bytes must take longer than clients would otherwise get.
-        (trouble.snapshot_rate, trouble.snapshot_part) = (10, 2);
+        (warning.snapshot_rate, warning.snapshot_part) = (10, 2);
     }
     world.await_leader().expect("a healthy start");
     world.happen_until(SECOND, |_| false).expect("no violation");
@@ -36,7 +36,7 @@ fn await_answers_with_a_follower_that(catches_up: CatchesUp) -> (bool, u64) {
         world.mend_links();
     }
     isolate(&mut world, (leader + 2) % 3);
-    (world.trouble.delay, world.trouble.stale) = (15_000, 0);
+    (world.warning.delay, world.warning.stale) = (15_000, 0);
     let begun = world.now;
     let is_served = world.await_answers(4, SECOND, |_| {}).expect("no violation");
     (is_served, (world.now - begun) / SECOND)

@@ -6,7 +6,7 @@ use std::sync::{Arc, PoisonError};
 use messages::LogIndex;
 use servers::node::committed::Committed;
 use servers::os::clock;
-use servers::storage::FolderDisk;
+use servers::storage::DirectoryDisk;
 use servers::storage::format::excerpt::Excerpt;
 use servers::storage::retention::WithRetained;
 use states::Time;
@@ -31,7 +31,7 @@ impl Admin {
             Some(Committed::OnDisk(commit)) => {
                 let (log, data) = (Arc::clone(&self.committed), self.settings.data.clone());
                 let read = tokio::task::spawn_blocking(move || {
-                    let disk = WithRetained::new(&FolderDisk::of_running_node(&data));
+                    let disk = WithRetained::new(&DirectoryDisk::of_running_node(&data));
                     let mut log = log.lock().unwrap_or_else(PoisonError::into_inner);
                     let (after, entries) = log.read(&disk, after?, commit, Committed::BYTES)?;
                     Some(reply(Excerpt::encode(cluster, after, &entries), 0))

@@ -52,7 +52,7 @@ impl Target {
         Ok(Target { path, file, unfinished: None, is_piped: true })
     }
 
-    /// Creates a file in the same folder that vanishes when it is closed.
+    /// Creates a file in the same directory that vanishes when it is closed.
     pub fn scratch(&self) -> Result<File, Failure> {
         let (file, unfinished) =
             create(&self.path, "unread").map_err(|error| self.failed(&error))?;
@@ -112,11 +112,12 @@ impl Target {
             Err(Errno::EXIST) => return Err(exists(&self.path)),
             Err(error) => return Err(self.failed(&error.into())),
         }
-        let synced = storage::sync_folder(folder(&self.path)).and_then(|()| self.file.metadata());
+        let synced =
+            storage::sync_directory(directory(&self.path)).and_then(|()| self.file.metadata());
         synced.map(|file| file.len()).map_err(|error| self.failed(&error))
     }
 
-    /// Like [`finish`](Self::finish), with another name in the same folder.
+    /// Like [`finish`](Self::finish), with another name in the same directory.
     pub fn finish_as(mut self, path: PathBuf) -> Result<u64, Failure> {
         self.path = path;
         self.finish()
@@ -146,14 +147,14 @@ fn exists(path: &Path) -> Failure {
     Failure::new(exit::CANNOT_CREATE, text)
 }
 
-fn folder(path: &Path) -> &Path {
-    path.parent().filter(|folder| **folder != *"").unwrap_or(Path::new("."))
+fn directory(path: &Path) -> &Path {
+    path.parent().filter(|directory| **directory != *"").unwrap_or(Path::new("."))
 }
 
-/// Creates a file without a name in the folder of `path`, or else one with a temporary name, which
-/// ends with `ending`.
+/// Creates a file without a name in the directory of `path`, or else one with a temporary name,
+/// which ends with `ending`.
 fn create(path: &Path, ending: &str) -> io::Result<(File, Option<PathBuf>)> {
-    match os::create_unnamed(folder(path)) {
+    match os::create_unnamed(directory(path)) {
         Ok(file) => Ok((file.into(), None)),
         // ISDIR: as of a system that does not know the flag.
         Err(Errno::OPNOTSUPP | Errno::ISDIR | Errno::INVAL) => {

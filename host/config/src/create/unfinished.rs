@@ -7,31 +7,35 @@ use std::io::{self, Write};
 use std::path::{Path, PathBuf};
 
 use console::exit::{self, Failure};
-use servers::storage::{self, FolderDisk, Superblock};
+use servers::storage::{self, DirectoryDisk, Superblock};
 
 use super::cannot_create;
 
-/// File name of the note. It has a line for each file or folder, all of them next to the note.
+/// File name of the note. It has a line for each file or directory, all of them next to the note.
 const NOTE: &str = "raft-init.unfinished";
 
-/// Locks the folder, since two calls at the same time would take each other's work for unfinished.
-/// The lock is released when the file is dropped or the process ends.
-pub fn lock(folder: &Path) -> Result<Option<File>, Failure> {
-    match File::open(folder).map(|file| (file.try_lock(), file)) {
+/// Locks the directory, since two calls at the same time would take each other's work for
+/// unfinished. The lock is released when the file is dropped or the process ends.
+pub fn lock(directory: &Path) -> Result<Option<File>, Failure> {
+    match File::open(directory).map(|file| (file.try_lock(), file)) {
         Ok((Ok(()), file)) => Ok(Some(file)),
         Ok((Err(TryLockError::WouldBlock), _)) => {
-            let folder = folder.display();
-            let text = format!("another raft init is running in {folder}; wait until it ends");
+            let directory = directory.display();
+            let text = format!("another raft init is running in {directory}; wait until it ends");
             Err(Failure::new(exit::CANNOT_CREATE, text))
         }
-        // Some network file systems cannot lock folders.
+        // Some network file systems cannot lock directories.
         Ok((Err(TryLockError::Error(_)), _)) | Err(_) => Ok(None),
     }
 }
 
 /// Writes a note of what is about to be created. Returns its path, to be removed when all is there.
-pub fn note(folder: &Path, paths: &[&Path], made: &mut Vec<PathBuf>) -> Result<PathBuf, Failure> {
-    let note = folder.join(NOTE);
+pub fn note(
+    directory: &Path,
+    paths: &[&Path],
+    made: &mut Vec<PathBuf>,
+) -> Result<PathBuf, Failure> {
+    let note = directory.join(NOTE);
     let names = paths.iter().filter_map(|path| path.file_name()?.to_str());
     let text: String = names.map(|name| format!("{name}\n")).collect();
     let written =
@@ -39,22 +43,22 @@ pub fn note(folder: &Path, paths: &[&Path], made: &mut Vec<PathBuf>) -> Result<P
             made.push(note.clone());
             file.write_all(text.as_bytes())?;
             file.sync_all()?;
-            storage::sync_folder(folder)
+            storage::sync_directory(directory)
         });
     written.map_err(|error| cannot_create(&note, &error))?;
     Ok(note)
 }
 
-/// Removes what an interrupted `raft init` has created in this folder, if there was one.
-pub fn clear(folder: &Path) -> Result<(), Failure> {
-    let note = folder.join(NOTE);
+/// Removes what an interrupted `raft init` has created in this directory, if there was one.
+pub fn clear(directory: &Path) -> Result<(), Failure> {
+    let note = directory.join(NOTE);
     let names = match fs::read_to_string(&note) {
         Ok(names) => names,
         Err(error) if error.kind() == io::ErrorKind::NotFound => return Ok(()),
         Err(error) => return Err(cannot_create(&note, &error)),
     };
     let names = names.lines().filter(|name| Path::new(name).file_name() == Some(name.as_ref()));
-    let paths: Vec<PathBuf> = names.map(|name| folder.join(name)).collect();
+    let paths: Vec<PathBuf> = names.map(|name| directory.join(name)).collect();
     // If a node was started, `raft init` was interrupted at the very end, and nothing is
     // unfinished.
     if !paths.iter().any(|path| was_started(path)) {
@@ -72,13 +76,13 @@ pub fn clear(folder: &Path) -> Result<(), Failure> {
     fs::remove_file(&note).map_err(|error| cannot_remove(&note, &error))
 }
 
-/// Returns whether a node has ever run with this data folder, or is running now.
+/// Returns whether a node has ever run with this data directory, or is running now.
 fn was_started(path: &Path) -> bool {
     if !path.is_dir() {
         return false;
     }
-    match FolderDisk::open_read_only(path) {
-        Ok(disk) => Superblock::read(&disk).is_ok_and(|superblock| superblock.boot.0 > 0),
+    match DirectoryDisk::open_read_only(path) {
+        Ok(disk) => Superblock::read(&disk).is_ok_and(|superblock| superblock.incarnation.0 > 0),
         Err(_) => true, // a process has it open
     }
 }

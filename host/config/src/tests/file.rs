@@ -161,7 +161,7 @@ fn a_flag_counts_more_than_the_environment_that_more_than_the_file_that_more_tha
 }
 
 #[test]
-fn a_data_folder_counts_from_the_file_only_if_the_file_names_it() {
+fn a_data_directory_counts_from_the_file_only_if_the_file_names_it() {
     let flags = [("data", "here".to_owned())];
     let file = Path::new("conf/n1.toml");
     let loaded = crate::read(file, FILE, |_| None, &flags).expect("good");

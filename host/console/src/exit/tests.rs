@@ -1,5 +1,5 @@
 //! The exit codes of errors, however they are wrapped: 65 for damaged or foreign data, 73 for a
-//! folder that is locked or cannot be created, 74 for a failed write or sync.
+//! directory that is locked or cannot be created, 74 for a failed write or sync.
 
 use std::io;
 use std::sync::Arc;

@@ -5,7 +5,7 @@ use std::error::Error;
 use servers::node::start::StartError;
 use servers::storage::{OpenError, WalError};
 
-use super::{FAILED, Failure, STORAGE, code_of_folder};
+use super::{FAILED, Failure, STORAGE, code_of_directory};
 
 /// Returns the exit code for an error, and the line to print, if any.
 pub fn verdict(error: &anyhow::Error) -> (u8, Option<String>) {
@@ -30,9 +30,9 @@ fn code_of(error: &(dyn Error + 'static)) -> Option<u8> {
     if let Some(failure) = error.downcast_ref::<Failure>() {
         Some(failure.code)
     } else if let Some(error) = error.downcast_ref::<OpenError>() {
-        Some(code_of_folder(error))
+        Some(code_of_directory(error))
     } else if let Some(StartError::Storage(error)) = error.downcast_ref::<StartError>() {
-        Some(code_of_folder(error))
+        Some(code_of_directory(error))
     } else {
         error.downcast_ref::<WalError>().map(|_| STORAGE)
     }

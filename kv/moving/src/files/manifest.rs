@@ -1,4 +1,4 @@
-//! The manifest of a folder of append-only files, from Redis 7 on. It has a line such as
+//! The manifest of a directory of append-only files, from Redis 7 on. It has a line such as
 //! `file appendonly.aof.2.incr.aof seq 2 type i` for the base, for each increment, and for each file
 //! that is history. Must never let a part of the files pass for all.
 
@@ -24,7 +24,7 @@ struct Listed {
     kind: u8,
 }
 
-/// Returns the files of a folder or a manifest in the order in which they are applied; `None` if
+/// Returns the files of a directory or a manifest in the order in which they are applied; `None` if
 /// the path is something else.
 pub fn files(path: &Path) -> Result<Option<Vec<PathBuf>>, Failure> {
     if path.is_dir() {
@@ -68,17 +68,17 @@ fn number(word: &[u8]) -> Option<u64> {
     str::from_utf8(word).ok()?.parse().ok()
 }
 
-fn paths_in(folder: &Path) -> Result<Vec<PathBuf>, Failure> {
-    let folder = if folder == "" { Path::new(".") } else { folder };
-    let paths = fs::read_dir(folder).and_then(|all| all.map(|each| Ok(each?.path())).collect());
-    paths.map_err(|error| unreadable(&folder.display().to_string(), &error))
+fn paths_in(directory: &Path) -> Result<Vec<PathBuf>, Failure> {
+    let directory = if directory == "" { Path::new(".") } else { directory };
+    let paths = fs::read_dir(directory).and_then(|all| all.map(|each| Ok(each?.path())).collect());
+    paths.map_err(|error| unreadable(&directory.display().to_string(), &error))
 }
 
-fn manifest_in(folder: &Path) -> Result<PathBuf, Failure> {
+fn manifest_in(directory: &Path) -> Result<PathBuf, Failure> {
     // Redis writes a new manifest under the first name, and archives of macOS add the second.
     let is_aside =
         |path: &Path| [&b"temp-"[..], b"._"].iter().any(|it| name_of(path).starts_with(it));
-    let mut found = paths_in(folder)?;
+    let mut found = paths_in(directory)?;
     found.retain(|path| is_manifest(path) && !is_aside(path));
     let cause = match found.len() {
         1 => return Ok(found.remove(0)),
@@ -88,13 +88,13 @@ fn manifest_in(folder: &Path) -> Result<PathBuf, Failure> {
         }
         _ => "it has several manifests; name one of them",
     };
-    Err(Failure::new(exit::FAILED, format!("cannot read {}: {cause}", folder.display())))
+    Err(Failure::new(exit::FAILED, format!("cannot read {}: {cause}", directory.display())))
 }
 
 fn files_of(manifest: &Path) -> Result<Vec<PathBuf>, Failure> {
     let wrong =
         |cause: String| Failure::new(exit::DATA, format!("{}: {cause}", manifest.display()));
-    let (mut all, folder): (Vec<Listed>, _) = (Vec::new(), manifest.with_file_name(""));
+    let (mut all, directory): (Vec<Listed>, _) = (Vec::new(), manifest.with_file_name(""));
     for (number, line) in lines(manifest)? {
         let new = parse(&line).map_err(|cause| wrong(format!("line {number} {cause}")))?;
         let before = all.iter().rfind(|before| before.kind == new.kind);
@@ -106,7 +106,7 @@ fn files_of(manifest: &Path) -> Result<Vec<PathBuf>, Failure> {
         all.extend(Some(new).filter(|new| new.kind != HISTORY));
     }
     all.sort_by_key(|listed| listed.kind != BASE);
-    let path_of = |listed: &Listed| folder.join(OsStr::from_bytes(&listed.name));
+    let path_of = |listed: &Listed| directory.join(OsStr::from_bytes(&listed.name));
     if let Some(missing) = all.iter().find(|listed| !path_of(listed).exists()) {
         return Err(wrong(format!("it lists {}, which is missing", shown(&missing.name))));
     }
@@ -118,7 +118,7 @@ fn files_of(manifest: &Path) -> Result<Vec<PathBuf>, Failure> {
                 && path.metadata().is_ok_and(|file| file.len() > 0)
         })
     };
-    if let Some(path) = paths_in(&folder)?.iter().find(is_forgotten) {
+    if let Some(path) = paths_in(&directory)?.iter().find(is_forgotten) {
         let name = shown(name_of(path));
         return Err(wrong(format!("it lacks {name}: it is truncated, or older than that file")));
     }

@@ -11,7 +11,7 @@ use console::exit::{self, Failure};
 use console::text;
 
 use super::report::Report;
-use super::spool::{Folder, Reach, Spool};
+use super::spool::{Reach, Spool, SpoolDirectory};
 use crate::server::{Info, Server, TIMEOUT};
 
 /// Maximum number of bytes that are read at once.
@@ -79,7 +79,7 @@ impl Master<'_> {
     }
 
     /// Receives the full copy into a file, and returns that at its start.
-    pub fn copy(&mut self, folder: &Folder, report: &Report) -> Result<File, Failure> {
+    pub fn copy(&mut self, directory: &SpoolDirectory, report: &Report) -> Result<File, Failure> {
         let waiting = report.begin("waiting for the copy", None);
         let line = self.line()?;
         let (size, mark) = match (line.strip_prefix("$EOF:"), line.strip_prefix('$')) {
@@ -90,16 +90,16 @@ impl Master<'_> {
         drop(waiting);
         let work = report.begin("receiving the copy", size);
         let mut input = work.counting(self.client.incoming().take(size.unwrap_or(u64::MAX)));
-        let (mut file, mut chunk, mut tail) = (folder.file()?, vec![0; CHUNK], Vec::new());
+        let (mut file, mut chunk, mut tail) = (directory.file()?, vec![0; CHUNK], Vec::new());
         // Nothing follows the mark until we have acknowledged.
         while size.map_or(tail != mark, |size| work.done() < size) {
             let length = read(&mut input, &mut chunk).map_err(|error| self.server.lost(&error))?;
-            file.write_all(&chunk[..length]).map_err(|error| folder.broken(&error))?;
+            file.write_all(&chunk[..length]).map_err(|error| directory.broken(&error))?;
             tail.extend_from_slice(&chunk[length.saturating_sub(MARK)..length]);
             tail.drain(..tail.len().saturating_sub(MARK));
         }
         let cut = file.set_len(work.done() - mark.len() as u64).and_then(|()| file.rewind());
-        cut.map(|()| file).map_err(|error| folder.broken(&error))
+        cut.map(|()| file).map_err(|error| directory.broken(&error))
     }
 
     /// Adds the stream to the spool until something fails.

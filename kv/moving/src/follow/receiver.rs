@@ -12,7 +12,7 @@ use console::exit::{self, Failure};
 
 use super::master::{Answer, Master};
 use super::report::Report;
-use super::spool::{Folder, Reach, Spool};
+use super::spool::{Reach, Spool, SpoolDirectory};
 use crate::server::Server;
 
 /// The pause before the next try doubles from the first of these to the second.
@@ -29,7 +29,7 @@ pub struct Copy {
 /// What the thread needs.
 pub struct Receiver {
     pub server: Server,
-    pub folder: Folder,
+    pub directory: SpoolDirectory,
     pub report: Report,
     /// Where the stream goes now.
     pub spool: Option<Arc<Spool>>,
@@ -46,7 +46,7 @@ impl Receiver {
             if failure.code() != exit::UNAVAILABLE {
                 return self.deliver(Err(failure));
             }
-            self.report.trouble(Some(failure.to_string()));
+            self.report.note_problem(Some(failure.to_string()));
             pause = if began.elapsed() > PAUSES[1] { PAUSES[0] } else { PAUSES[1].min(pause * 2) };
             thread::sleep(pause);
         }
@@ -55,7 +55,7 @@ impl Receiver {
     fn receive(&mut self) -> Result<Infallible, Failure> {
         let (server, known) = (self.server.clone(), self.spool.as_deref().map(Spool::reach));
         let (mut master, answer) = Master::ask(&server, known.as_ref())?;
-        self.report.trouble(None);
+        self.report.note_problem(None);
         match (answer, &self.spool) {
             (Answer::Stream(id), Some(spool)) => {
                 id.into_iter().for_each(|id| spool.rename(id));
@@ -72,9 +72,9 @@ impl Receiver {
                         known.received
                     ),
                 });
-                let file = master.copy(&self.folder, &self.report)?;
+                let file = master.copy(&self.directory, &self.report)?;
                 let reach = Reach { id, received: offset, committed: None };
-                let spool = Arc::new(Spool::new(&self.folder, reach)?);
+                let spool = Arc::new(Spool::new(&self.directory, reach)?);
                 self.deliver(Ok(Copy { file, offset, spool: Arc::clone(&spool) }));
                 master.stream(self.spool.insert(spool), &self.report)
             }

@@ -19,7 +19,7 @@ use super::spool::Spool;
 use crate::server::Server;
 
 /// Time between two looks at the state.
-const LOOK: Duration = Duration::from_millis(200);
+const POLL_INTERVAL: Duration = Duration::from_millis(200);
 /// Time between two lines of a log, and the same when there is nothing to wait for.
 const LOG: [Duration; 2] = [Duration::from_secs(5), Duration::from_secs(60)];
 /// After this time, a log gets the state only at the longer of these intervals.
@@ -46,7 +46,7 @@ struct State {
     /// When it has told them, unless it is a replica that has lost its own master.
     confirmed: Option<Instant>,
     /// Since when the master does not send, and why.
-    trouble: Option<(Instant, String)>,
+    problem: Option<(Instant, String)>,
 }
 
 /// A step that takes a copy byte by byte. It is shown until it is dropped.
@@ -90,14 +90,14 @@ impl Report {
     }
 
     /// Notes why the master does not send, or that it does.
-    pub fn trouble(&self, reason: Option<String>) {
+    pub fn note_problem(&self, reason: Option<String>) {
         let mut state = self.state();
-        let (since, before) = state.trouble.take().unzip();
+        let (since, before) = state.problem.take().unzip();
         if let Some(reason) = reason {
             if before.as_ref() != Some(&reason) {
                 state.say(&format!("{reason}; trying again"));
             }
-            state.trouble = Some((since.unwrap_or_else(Instant::now), reason));
+            state.problem = Some((since.unwrap_or_else(Instant::now), reason));
         }
     }
 
@@ -157,7 +157,7 @@ impl Report {
         let (is_terminal, began) = (io::stderr().is_terminal(), Instant::now());
         let (mut logged, mut was_level) = (Instant::now(), false);
         loop {
-            thread::sleep(LOOK);
+            thread::sleep(POLL_INTERVAL);
             let mut state = self.state();
             let Some((mut text, is_level)) = state.look() else { continue };
             if state.stream.upgrade().is_some_and(|spool| spool.is_full()) {
@@ -198,7 +198,7 @@ impl State {
         if let Some(work) = self.work.upgrade() {
             return Some((work.text(work.began.elapsed()), false));
         }
-        if let Some((since, _)) = self.trouble {
+        if let Some((since, _)) = self.problem {
             return Some((
                 format!("no connection to the old server for {}", span(now - since)),
                 false,

@@ -15,9 +15,9 @@ use console::exit::{self, Failure};
 /// Maximum number of bytes that are taken out at once, and that an empty spool keeps on disk.
 const PIECE: u64 = 1 << 20;
 
-/// The folder for the files.
+/// The directory for the files.
 #[derive(Clone)]
-pub struct Folder {
+pub struct SpoolDirectory {
     path: PathBuf,
     /// Maximum size of a spool, in bytes.
     limit: u64,
@@ -27,14 +27,15 @@ pub struct Folder {
 pub struct Spool {
     /// The stream is that of a server older than Redis 7.
     pub is_before_7: AtomicBool,
-    folder: Folder,
+    directory: SpoolDirectory,
     state: Mutex<State>,
     changed: Condvar,
 }
 
 struct State {
     file: File,
-    /// The bytes that have not been taken. The file is a ring, which wraps at the folder's limit.
+    /// The bytes that have not been taken. The file is a ring, which wraps at the directory's
+    /// limit.
     start: u64,
     end: u64,
     reach: Reach,
@@ -51,11 +52,11 @@ pub struct Reach {
     pub committed: Option<u64>,
 }
 
-impl Folder {
+impl SpoolDirectory {
     /// Fails if no file can be created there.
-    pub fn new(path: &Path, limit: u64) -> Result<Folder, Failure> {
-        let folder = Folder { path: path.to_owned(), limit: limit.max(PIECE) };
-        folder.file().map(|_| folder)
+    pub fn new(path: &Path, limit: u64) -> Result<SpoolDirectory, Failure> {
+        let directory = SpoolDirectory { path: path.to_owned(), limit: limit.max(PIECE) };
+        directory.file().map(|_| directory)
     }
 
     pub fn file(&self) -> Result<File, Failure> {
@@ -68,18 +69,18 @@ impl Folder {
     }
 
     fn failure(&self, code: u8, error: &io::Error) -> Failure {
-        let (folder, why) = (self.path.display(), io::Error::from(error.kind()));
+        let (directory, why) = (self.path.display(), io::Error::from(error.kind()));
         let advice = "give a directory with room for the old server's data with --spool";
-        Failure::new(code, format!("cannot keep the stream in {folder}: {why}; {advice}"))
+        Failure::new(code, format!("cannot keep the stream in {directory}: {why}; {advice}"))
     }
 }
 
 impl Spool {
-    pub fn new(folder: &Folder, reach: Reach) -> Result<Spool, Failure> {
-        let state = State { file: folder.file()?, start: 0, end: 0, reach, is_closed: false };
+    pub fn new(directory: &SpoolDirectory, reach: Reach) -> Result<Spool, Failure> {
+        let state = State { file: directory.file()?, start: 0, end: 0, reach, is_closed: false };
         Ok(Spool {
             is_before_7: AtomicBool::new(false),
-            folder: folder.clone(),
+            directory: directory.clone(),
             state: Mutex::new(state),
             changed: Condvar::new(),
         })
@@ -102,19 +103,19 @@ impl Spool {
     }
 
     pub fn is_full(&self) -> bool {
-        self.state().len() == self.folder.limit
+        self.state().len() == self.directory.limit
     }
 
     /// Waits while the spool is full.
     pub fn add(&self, mut bytes: &[u8]) -> Result<(), Failure> {
-        let limit = self.folder.limit;
+        let limit = self.directory.limit;
         while !bytes.is_empty() {
             let waited = self.changed.wait_while(self.state(), |state| state.len() == limit);
             let mut state = waited.expect("a panic ends the process");
             let at = state.end % limit;
             let length = (limit - at.max(state.len())).min(bytes.len() as u64);
             let (part, rest) = bytes.split_at(length as usize);
-            state.file.write_all_at(part, at).map_err(|error| self.folder.broken(&error))?;
+            state.file.write_all_at(part, at).map_err(|error| self.directory.broken(&error))?;
             state.end += length;
             state.reach.received += length;
             bytes = rest;
@@ -129,13 +130,13 @@ impl Spool {
         self.changed.notify_one();
     }
 
-    /// Waits until there may be news, for at most `patience`. Returns false if all has been taken,
+    /// Waits until there may be news, for at most `timeout`. Returns false if all has been taken,
     /// and nothing will follow.
-    pub fn wait(&self, patience: Duration) -> bool {
+    pub fn wait(&self, timeout: Duration) -> bool {
         let state = self.state();
         let is_empty = state.start == state.end;
         if is_empty && !state.is_closed {
-            drop(self.changed.wait_timeout(state, patience));
+            drop(self.changed.wait_timeout(state, timeout));
             return true;
         }
         !is_empty
@@ -143,9 +144,9 @@ impl Spool {
 
     /// Replaces `bytes` by the next piece, which may be empty. Returns whether that is all for now.
     pub fn take(&self, bytes: &mut Vec<u8>) -> Result<bool, Failure> {
-        let taken = self.state().take(bytes, self.folder.limit);
+        let taken = self.state().take(bytes, self.directory.limit);
         self.changed.notify_one();
-        taken.map_err(|error| self.folder.broken(&error))
+        taken.map_err(|error| self.directory.broken(&error))
     }
 }
 
@@ -175,11 +176,12 @@ mod tests {
 
     #[test]
     fn bytes_come_out_in_order_within_the_limit_and_leave_the_disk() {
-        let folder = tempfile::tempdir().expect("a folder");
+        let directory = tempfile::tempdir().expect("a folder");
         let reach = Reach { id: "a".into(), received: 7, committed: None };
         let limit = 2 * PIECE + 3;
         let spool =
-            Spool::new(&Folder::new(folder.path(), limit).expect("usable"), reach).expect("made");
+            Spool::new(&SpoolDirectory::new(directory.path(), limit).expect("usable"), reach)
+                .expect("made");
         let sent = Vec::from_iter((0..7 * PIECE).map(|number| (number % 251) as u8));
         let (mut taken, mut piece, mut largest) = (Vec::<u8>::new(), Vec::new(), 0);
         std::thread::scope(|scope| {
@@ -196,6 +198,6 @@ mod tests {
         assert!(taken == sent);
         assert_eq!(spool.reach().received, 7 + sent.len() as u64);
         assert_eq!(spool.state().file.metadata().expect("open").len(), 0);
-        assert_eq!(folder.path().read_dir().expect("a folder").count(), 0);
+        assert_eq!(directory.path().read_dir().expect("a folder").count(), 0);
     }
 }

@@ -7,21 +7,22 @@ use messages::Level;
 
 use super::master::Master;
 use super::report::Report;
-use super::spool::Folder;
+use super::spool::SpoolDirectory;
 use super::{BUFFER, Order};
 use crate::files::{self, Summary};
 use crate::rehearsal::Rehearsal;
 
 /// Fails unless a copy can be kept where the order says.
 pub fn spool(order: Order) -> Result<(), Failure> {
-    Folder::new(order.spool, order.spool_limit).map(drop)
+    SpoolDirectory::new(order.spool, order.spool_limit).map(drop)
 }
 
 /// Receives a full copy, and checks it for a cluster at this level.
 pub fn copy(order: Order, level: Level) -> anyhow::Result<Summary> {
     let Order { server, spool, spool_limit, drops, .. } = order;
-    let file =
-        Master::ask(server, None)?.0.copy(&Folder::new(spool, spool_limit)?, &Report::default())?;
+    let file = Master::ask(server, None)?
+        .0
+        .copy(&SpoolDirectory::new(spool, spool_limit)?, &Report::default())?;
     let (mut input, mut rehearsal) = (BufReader::with_capacity(BUFFER, file), Rehearsal::at(level));
     files::rdb(&mut input, "its copy", drops, &mut |_, words| rehearsal.code(words))
 }

@@ -37,15 +37,15 @@ pub struct Feeder {
     client: Option<Client>,
     under_way: VecDeque<Place>,
     /// Since when items fail, and why the last one did.
-    trouble: Option<(Instant, String)>,
+    problem: Option<(Instant, String)>,
 }
 
 impl Feeder {
     pub(super) fn new(link: Link, from: &Status, max_request: usize) -> Feeder {
         let most = max_request.saturating_sub(OF_HEAD).max(max_request / 2);
         let (backlog, size) = (Backlog::new(from, most), USUAL_SIZE.min(most));
-        let (client, under_way, trouble) = (None, VecDeque::new(), None);
-        Feeder { link, run: from.run, backlog, size, usual_size: size, client, under_way, trouble }
+        let (client, under_way, problem) = (None, VecDeque::new(), None);
+        Feeder { link, run: from.run, backlog, size, usual_size: size, client, under_way, problem }
     }
 
     /// Adds a request, and sends the items that are full. Unless the request is too large for any
@@ -98,10 +98,10 @@ impl Feeder {
     }
 
     fn on_reply(&mut self, reply: Result<Reply, String>) -> Result<(), Error> {
-        let trouble = match (reply, self.under_way.pop_front()) {
+        let problem = match (reply, self.under_way.pop_front()) {
             (Ok(Reply::Status(_)), Some(end)) => {
                 self.backlog.commit(end);
-                (self.size, self.trouble) = (self.usual_size.min(2 * self.size), None);
+                (self.size, self.problem) = (self.usual_size.min(2 * self.size), None);
                 return Ok(());
             }
             (Ok(ref reply @ Reply::Error(ref text)), _) => {
@@ -114,7 +114,7 @@ impl Feeder {
             (Ok(_), _) => "an unexpected reply".to_owned(),
             (Err(reason), _) => reason,
         };
-        self.note_trouble(&trouble);
+        self.note_problem(&problem);
         Ok(())
     }
 
@@ -123,10 +123,10 @@ impl Feeder {
         (self.size > 1).then(|| self.size = self.size.div_ceil(8))
     }
 
-    fn note_trouble(&mut self, reason: &str) {
-        let since = self.trouble.take().map_or_else(Instant::now, |(since, _)| since);
+    fn note_problem(&mut self, reason: &str) {
+        let since = self.problem.take().map_or_else(Instant::now, |(since, _)| since);
         let text = format!("{}: {}", self.link.cluster.address(), console::text::plain(reason));
-        (self.client, self.trouble) = (None, Some((since, text)));
+        (self.client, self.problem) = (None, Some((since, text)));
         self.link.cluster.leave_node();
         sleep(PAUSE);
     }
@@ -142,16 +142,16 @@ impl Feeder {
         let is_fed = is_own && status.phase.is_fed();
         match is_fed.then(|| self.backlog.go_back_to(status.serial)).flatten() {
             None => return Err(Error::Superseded(status)),
-            Some(true) => self.trouble = None,
+            Some(true) => self.problem = None,
             Some(false) => {}
         }
-        let patience = self.link.patience;
-        if let Some((_, text)) = self.trouble.take_if(|(since, _)| since.elapsed() > patience) {
+        let timeout = self.link.timeout;
+        if let Some((_, text)) = self.problem.take_if(|(since, _)| since.elapsed() > timeout) {
             return Err(Error::Unavailable(text));
         }
         match Client::connect(self.link.cluster.address(), TIMEOUT) {
             Ok(client) => self.client = Some(client),
-            Err(error) => self.note_trouble(&client::reason(&error)),
+            Err(error) => self.note_problem(&client::reason(&error)),
         }
         Ok(())
     }

@@ -19,7 +19,7 @@ use crate::talk::{self, request};
 /// With 0 here, the old server ignores how many replicas it has.
 const LAG: (&str, &str) = ("min-replicas-max-lag", "10");
 /// Time between two looks at a replica that is behind.
-pub const LOOK: Duration = Duration::from_millis(2);
+pub const POLL_INTERVAL: Duration = Duration::from_millis(2);
 /// Time after which a replica that is behind and does not move counts as stopped.
 pub const STOPPED: Duration = Duration::from_secs(10);
 
@@ -87,7 +87,7 @@ pub fn sides(server: &Server, ours: &Ours) -> anyhow::Result<Sides> {
             } else if last.1.elapsed() > STOPPED {
                 bail!("the cluster is behind {server} and gets nothing; is raft follow running?");
             }
-            thread::sleep(LOOK);
+            thread::sleep(POLL_INTERVAL);
         }
     };
     Ok(Sides { clients, catch_up: Box::new(catch_up) })

@@ -16,7 +16,7 @@ use console::logging::say;
 use console::progress::Progress;
 use console::{text, units};
 
-use super::inward::{LOOK, STOPPED};
+use super::inward::{POLL_INTERVAL, STOPPED};
 use super::user::User;
 use super::worker::Sides;
 use super::{NotOpened, Options, Way, readiness};
@@ -27,7 +27,7 @@ use crate::survey::{self, FENCE, Ours, count_keys};
 use crate::talk::{self, request};
 
 /// Time between two looks at a replica that takes its full copy.
-const SLOW_LOOK: Duration = Duration::from_millis(50);
+const SLOW_POLL_INTERVAL: Duration = Duration::from_millis(50);
 
 pub struct Outward {
     server: Server,
@@ -52,7 +52,7 @@ fn produced(node: &Info, old: &Info) -> Option<u64> {
     line.split(',').find_map(|field| field.strip_prefix("produced="))?.parse().ok()
 }
 
-fn trouble(node: &Info) -> &str {
+fn problem(node: &Info) -> &str {
     node.text("redis_replica_trouble").unwrap_or_default()
 }
 
@@ -164,9 +164,9 @@ fn attach(
         node,
         request!["CONFIG", "SET", "replica-target", format!("{}-{release}", kind.to_lowercase())],
     )?;
-    let earlier_trouble = trouble(&talk::info(node, "replication")?).to_owned();
+    let earlier_problem = problem(&talk::info(node, "replication")?).to_owned();
     talk::ask(&mut old, request!["REPLICAOF", host, port.to_string()])?;
-    await_copy(node, &mut old, &earlier_trouble, user).inspect_err(|_| {
+    await_copy(node, &mut old, &earlier_problem, user).inspect_err(|_| {
         say(&format!("{server} stays a replica, and keeps trying; REPLICAOF NO ONE ends that."));
     })?;
     Ok(node.address().to_owned())
@@ -175,7 +175,7 @@ fn attach(
 fn await_copy(
     node: &mut Client,
     old: &mut Client,
-    earlier_trouble: &str,
+    earlier_problem: &str,
     user: &User,
 ) -> anyhow::Result<()> {
     let (mut progress, mut absent) = (Progress::default(), Duration::ZERO);
@@ -186,20 +186,20 @@ fn await_copy(
             return Ok(());
         }
         let is_copying = replicas(&ours).any(|line| !line.contains("state=online"));
-        absent += if is_copying { Duration::ZERO } else { SLOW_LOOK };
-        match trouble(&ours) {
+        absent += if is_copying { Duration::ZERO } else { SLOW_POLL_INTERVAL };
+        match problem(&ours) {
             "" if absent > STOPPED => bail!(
                 "{} does not connect; its log says why. It may need masteruser and masterauth, \
                  tls-replication, or --node-address",
                 old.address()
             ),
-            why if !why.is_empty() && (why != earlier_trouble || absent > STOPPED) => {
+            why if !why.is_empty() && (why != earlier_problem || absent > STOPPED) => {
                 bail!("{} gives no full copy: {}", node.address(), text::plain(why))
             }
             _ => {}
         }
         user.goes_on()?;
-        thread::sleep(SLOW_LOOK);
+        thread::sleep(SLOW_POLL_INTERVAL);
     }
 }
 
@@ -254,7 +254,7 @@ fn catch_up([node, old]: &mut [&mut Client; 2]) -> anyhow::Result<()> {
     loop {
         let theirs = talk::info(old, "replication")?;
         let Some(goal) = produced(&ours, &theirs) else {
-            let why = text::plain(trouble(&talk::info(node, "replication")?));
+            let why = text::plain(problem(&talk::info(node, "replication")?));
             bail!("{} is no longer a replica of {}. {why}", old.address(), node.address());
         };
         match theirs.number("slave_repl_offset") {
@@ -265,7 +265,7 @@ fn catch_up([node, old]: &mut [&mut Client; 2]) -> anyhow::Result<()> {
             }
             _ => {}
         }
-        thread::sleep(LOOK);
+        thread::sleep(POLL_INTERVAL);
     }
 }
 

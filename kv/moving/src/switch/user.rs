@@ -10,7 +10,7 @@ use console::exit::{self, Failure};
 use console::signals::{self, Hangup, Stop};
 
 /// Time between two looks for a signal.
-const LOOK: Duration = Duration::from_millis(10);
+const POLL_INTERVAL: Duration = Duration::from_millis(10);
 
 pub struct User {
     stop: Stop,
@@ -44,7 +44,7 @@ impl User {
         until: Option<Instant>,
     ) -> anyhow::Result<Option<T>> {
         while until.is_none_or(|until| Instant::now() < until) {
-            let received = from.recv_timeout(LOOK);
+            let received = from.recv_timeout(POLL_INTERVAL);
             self.goes_on()?;
             if !matches!(received, Err(RecvTimeoutError::Timeout)) {
                 return Ok(Some(received?));

@@ -26,7 +26,7 @@ use crate::server::RedisServer;
 const PART: usize = 2 << 20;
 
 /// Time for which a step waits for room. It outlasts a request whose node has died.
-const PATIENCE: Duration = Duration::from_secs(IDLE_SECONDS + 5);
+const TIMEOUT: Duration = Duration::from_secs(IDLE_SECONDS + 5);
 /// Time for which a request waits for a new member to tell its memory.
 const INTRODUCTION: Duration = Duration::from_secs(2);
 const RETRY: Duration = Duration::from_millis(100);
@@ -169,7 +169,7 @@ impl<B: Backend> Transfer<B> {
 
     /// Submits a batch, which gets a timeout of its own, until there is room for it.
     async fn ask(&self, operations: Vec<Operation>) -> Outcome {
-        let deadline = Instant::now() + PATIENCE;
+        let deadline = Instant::now() + TIMEOUT;
         loop {
             let (arrived, operations) = ((self.server.settings.clock)(), operations.clone());
             let outcome = self.backend.submit(Batch { arrived, operations, stale: None }).await;

@@ -30,14 +30,14 @@ use crate::server::roster::Client;
 use crate::state::Handshake;
 
 /// Maximum time until this node has applied the entry at which the copy is made.
-const PATIENCE: Duration = Duration::from_secs(10);
+const TIMEOUT: Duration = Duration::from_secs(10);
 
 /// Time between two signs of life, without which a replica gives up.
 const BEAT: Duration = Duration::from_secs(1);
 const PING: &[u8] = b"*1\r\n$4\r\nPING\r\n";
 
 /// Time between two looks at the memory while a copy is sent.
-const LOOK: Duration = Duration::from_millis(5);
+const POLL_INTERVAL: Duration = Duration::from_millis(5);
 
 /// Number of parts of a copy that are made ahead.
 const AHEAD: usize = 4;
@@ -52,7 +52,7 @@ impl<B: Backend> Connection<B> {
         let (replica, copy) = match self.begin_link(&handshake).await {
             Ok(begun) => begun,
             Err(why) => {
-                server.replicas.note_trouble(&client.address, &why);
+                server.replicas.note_problem(&client.address, &why);
                 reply::error(&mut self.out, &format!("ERR no copy: {why}"));
                 self.write().await?;
                 return self.linger().await;
@@ -90,7 +90,7 @@ impl<B: Backend> Connection<B> {
             closed = poll_fn(|cx| replica.outlet.poll_closed(cx)) => reason(&closed, &replica),
             never = beat(&replica) => match never {},
         };
-        server.replicas.note_trouble(&client.address, &why);
+        server.replicas.note_problem(&client.address, &why);
         Ok(())
     }
 
@@ -132,7 +132,7 @@ impl<B: Backend> Connection<B> {
             Outcome::Full | Outcome::Busy if self.copy_without_entry(terms.ticket).await => {}
             _ => return Err("the cluster accepts no writes at the moment".into()),
         }
-        let copies = timeout(PATIENCE, poll_fn(|cx| replica.outlet.poll_copies(cx))).await;
+        let copies = timeout(TIMEOUT, poll_fn(|cx| replica.outlet.poll_copies(cx))).await;
         let copies = copies.or(Err("this node is behind the leader; ask another"))?;
         let copies = copies.map_err(|closed| reason(&closed, &replica))?;
         // Only now is this node sure to know the users of that moment.
@@ -197,11 +197,11 @@ async fn send_copy(
     let ceiling = Ceiling::now();
     let watching = async {
         while !ceiling.is_reached() {
-            sleep(LOOK).await;
+            sleep(POLL_INTERVAL).await;
         }
         server
             .replicas
-            .note_trouble(&client.address, "this node has too little memory for the copy");
+            .note_problem(&client.address, "this node has too little memory for the copy");
         Err(io::ErrorKind::OutOfMemory.into())
     };
     tokio::select! {
@@ -278,7 +278,7 @@ async fn take_acknowledgements(
                 replica.acknowledged.set(offset.unsigned_abs());
                 replica.heard.set((server.settings.clock)());
                 if replica.stage.replace(Stage::Online) != Stage::Online {
-                    server.replicas.trouble.take();
+                    server.replicas.problem.take();
                 }
             }
             request.clear();

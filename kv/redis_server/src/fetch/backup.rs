@@ -20,9 +20,9 @@ use crate::replies;
 use crate::server::RedisServer;
 
 /// Maximum time that a node waits until it has applied what the leader had.
-const PATIENCE: Micros = Micros(10_000_000);
+const TIMEOUT: Micros = Micros(10_000_000);
 /// Interval at which it looks.
-const LOOK: Duration = Duration::from_millis(1);
+const POLL_INTERVAL: Duration = Duration::from_millis(1);
 
 /// Result of beginning a backup.
 pub type Begun = Result<HeldSnapshot, NoBackup>;
@@ -68,10 +68,10 @@ pub async fn catch_up<B: Backend>(backend: &B, server: &RedisServer) -> Result<(
     let begin = clock();
     let index = acknowledged(backend, server, begin).await.map_err(NoBackup::Unread)?;
     while backend.status().applied_index < index {
-        if clock() - begin > PATIENCE {
+        if clock() - begin > TIMEOUT {
             return Err(NoBackup::Behind);
         }
-        tokio::time::sleep(LOOK).await;
+        tokio::time::sleep(POLL_INTERVAL).await;
     }
     Ok(())
 }

@@ -11,12 +11,12 @@ use crate::server::RedisServer;
 use crate::server::adjustable::TIMEOUT;
 
 /// Time between two looks. Redis counts both in seconds.
-const LOOK: Duration = Duration::from_secs(1);
+const POLL_INTERVAL: Duration = Duration::from_secs(1);
 
 /// Closes the connections that were idle for longer than `timeout`. Never returns.
 pub async fn close_idle(server: &RedisServer) {
     loop {
-        tokio::time::sleep(LOOK).await;
+        tokio::time::sleep(POLL_INTERVAL).await;
         let (seconds @ 1.., now) = (server.adjustable.get(TIMEOUT), (server.settings.clock)())
         else {
             continue;
@@ -27,7 +27,7 @@ pub async fn close_idle(server: &RedisServer) {
                 || client.is_monitor.get()
                 || client.is_replica()
             {
-                client.idle_since.set(now + Micros::from(LOOK)); // it may be until the next look
+                client.idle_since.set(now + Micros::from(POLL_INTERVAL)); // it may be until the next look
             } else if now > client.idle_since.get() + Micros(1_000_000 * seconds.unsigned_abs()) {
                 server.roster.remove(client.id).inspect(AbortHandle::abort);
             }
@@ -41,7 +41,7 @@ pub async fn sample_rates(server: &RedisServer) {
         let now = (server.settings.clock)();
         server.statistics.borrow_mut().sample(now);
         server.sample_traffic(now);
-        tokio::time::sleep(LOOK).await;
+        tokio::time::sleep(POLL_INTERVAL).await;
     }
 }
 
@@ -49,7 +49,7 @@ pub async fn sample_rates(server: &RedisServer) {
 pub async fn save_in_background(server: &RedisServer, backend: &impl Backend) {
     let (saves, mut newest) = (&server.saves, backend.status().snapshot);
     loop {
-        let is_wanted = tokio::time::timeout(LOOK, saves.wanted.notified()).await.is_ok();
+        let is_wanted = tokio::time::timeout(POLL_INTERVAL, saves.wanted.notified()).await.is_ok();
         let mut is_saved = false;
         if is_wanted {
             let taken = backend.snapshot().await;

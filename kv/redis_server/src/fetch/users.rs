@@ -9,13 +9,13 @@ use crate::server::RedisServer;
 use crate::server::access::Guard;
 
 /// Interval at which a node looks whether it knows a leader to ask.
-const LOOK: Duration = Duration::from_millis(20);
+const POLL_INTERVAL: Duration = Duration::from_millis(20);
 
 /// Asks for the users, but waits only as long as a leader is known. Returns whether they were told.
 pub async fn ask_if_led(guard: &Guard, backend: &impl Backend, now: Time) -> bool {
     let leaderless = async {
         while backend.status().leader.is_some() {
-            tokio::time::sleep(LOOK).await;
+            tokio::time::sleep(POLL_INTERVAL).await;
         }
     };
     tokio::select! {
@@ -29,6 +29,6 @@ pub async fn ask_if_led(guard: &Guard, backend: &impl Backend, now: Time) -> boo
 pub async fn make_sure(server: &RedisServer, backend: &impl Backend) {
     let (guard, clock) = (&server.guard, server.settings.clock);
     while guard.is_unsure() && !ask_if_led(guard, backend, clock()).await {
-        tokio::time::sleep(LOOK).await;
+        tokio::time::sleep(POLL_INTERVAL).await;
     }
 }

@@ -191,7 +191,7 @@ fn replication(node: &Node, status: &Status, text: &mut String) -> std::fmt::Res
     for (number, replica) in replicas.all().iter().enumerate() {
         write!(text, "redis_replica{number}:{}\r\n", replica.line(now))?;
     }
-    write!(text, "redis_replica_trouble:{}\r\n", replicas.trouble.borrow())
+    write!(text, "redis_replica_trouble:{}\r\n", replicas.problem.borrow())
 }
 
 fn among_nodes(node: &Node, status: &Status, text: &mut String) -> std::fmt::Result {
@@ -312,8 +312,8 @@ fn raft(node: &Node, status: &Status, text: &mut String) -> std::fmt::Result {
     let survives = status.survives.map_or_else(String::new, |number| number.to_string());
     write!(text, "raft_survives:{survives}\r\n")?;
     write!(text, "raft_troubles:{}\r\n", status.troubles.len())?;
-    for (number, trouble) in status.troubles.iter().enumerate() {
-        write!(text, "raft_trouble{number}:{}: {}\r\n", trouble.kind, trouble.text)?;
+    for (number, warning) in status.troubles.iter().enumerate() {
+        write!(text, "raft_trouble{number}:{}: {}\r\n", warning.kind, warning.text)?;
     }
     Ok(())
 }

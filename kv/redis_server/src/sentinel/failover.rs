@@ -20,7 +20,7 @@ use crate::server::login::Login;
 use crate::slot;
 
 /// Time that a hand-over may take besides an election.
-const PATIENCE: Duration = Duration::from_secs(2);
+const TIMEOUT: Duration = Duration::from_secs(2);
 
 /// What a client has given in `AUTH`. It is checked only when it is needed.
 pub struct Credentials {
@@ -91,8 +91,8 @@ pub async fn carry_out(
         backend.ask_for_hand_over();
         let is_over =
             leadership.wait_for(|now| now.leader.is_some() && now.leader != status.leader);
-        let patience = server.settings.silent_after + PATIENCE;
-        if tokio::time::timeout(patience, is_over).await.is_ok_and(|led| led.is_ok()) {
+        let timeout = server.settings.silent_after + TIMEOUT;
+        if tokio::time::timeout(timeout, is_over).await.is_ok_and(|led| led.is_ok()) {
             return reply::ok(out);
         }
     }

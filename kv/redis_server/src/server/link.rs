@@ -47,7 +47,7 @@ impl Seen {
         self.silence.get()
     }
 
-    pub fn trouble(&self, link: impl FnOnce() -> Status, now: Time) -> Option<Trouble> {
+    pub fn warning(&self, link: impl FnOnce() -> Status, now: Time) -> Option<Trouble> {
         let (_, since) = self.phase.get().filter(|(phase, _)| phase.is_open())?;
         let text = self.text(&link())?;
         Some(Trouble { kind: "link", about: None, lasts: (now - since).0, text })

@@ -96,15 +96,15 @@ impl Memory {
         self.seen.replace(gauge);
         if is_tight != was_tight {
             self.tight_since.replace(is_tight.then_some(now));
-            match self.trouble(now) {
-                Some(trouble) => warn!("{}", trouble.text),
+            match self.warning(now) {
+                Some(warning) => warn!("{}", warning.text),
                 None => info!("the data are within the memory limit again"),
             }
         }
     }
 
     /// Returns the warning of a store that is nearly full.
-    pub fn trouble(&self, now: Time) -> Option<Trouble> {
+    pub fn warning(&self, now: Time) -> Option<Trouble> {
         let (since, gauge) = ((*self.tight_since.borrow())?, self.seen.borrow());
         let limit = gauge.capacity.limit()?;
         let state = if gauge.used > limit {
@@ -126,15 +126,15 @@ impl Memory {
         let allowed = self.host.get().and_then(|host| capacity.shortfall(node, host, *used));
         let since = self.shortfall.get().map(|(since, _)| since);
         self.shortfall.set(allowed.map(|allowed| (since.unwrap_or(now), allowed)));
-        match (since, self.shortfall_trouble(now)) {
-            (None, Some(trouble)) => warn!("{}", trouble.text),
+        match (since, self.shortfall_warning(now)) {
+            (None, Some(warning)) => warn!("{}", warning.text),
             (Some(_), None) => info!("this node no longer conflicts with the memory limit"),
             _ => {}
         }
     }
 
     /// Returns the warning of a node that is too small for the data.
-    pub fn shortfall_trouble(&self, now: Time) -> Option<Trouble> {
+    pub fn shortfall_warning(&self, now: Time) -> Option<Trouble> {
         let (since, allowed) = self.shortfall.get()?;
         let [allowed, used] = [allowed, self.seen.borrow().used].map(rounded_size);
         let text = format!(

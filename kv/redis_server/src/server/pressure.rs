@@ -56,8 +56,8 @@ impl Pressure {
         }
         self.onset.set((!self.is_on()).then_some((now, connected + FURTHER_CLIENTS)));
         self.changed.notify_one();
-        match self.trouble(now) {
-            Some(trouble) => warn!("{}", trouble.text),
+        match self.warning(now) {
+            Some(warning) => warn!("{}", warning.text),
             None => info!("this node has enough memory again"),
         }
     }
@@ -76,7 +76,7 @@ impl Pressure {
         self.onset.get().map_or(usize::MAX, |(_, most)| most)
     }
 
-    pub fn trouble(&self, now: Time) -> Option<Trouble> {
+    pub fn warning(&self, now: Time) -> Option<Trouble> {
         let ((since, _), Measured { resident, allowed }) = (self.onset.get()?, self.last.get());
         let [resident, allowed] = [resident, allowed].map(rounded_size);
         let text = format!(

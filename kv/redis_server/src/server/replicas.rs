@@ -59,7 +59,7 @@ impl Drop for Replica {
 pub struct Replicas {
     links: RefCell<Vec<Weak<Replica>>>,
     /// Why a link was last refused or closed, until one is online again.
-    pub trouble: RefCell<String>,
+    pub problem: RefCell<String>,
 }
 
 impl Replicas {
@@ -75,8 +75,8 @@ impl Replicas {
     }
 
     /// Notes why a link ends, and logs that unless it is known: a replica tries again each second.
-    pub fn note_trouble(&self, address: &str, why: &str) {
-        if self.trouble.replace(why.to_owned()) != why {
+    pub fn note_problem(&self, address: &str, why: &str) {
+        if self.problem.replace(why.to_owned()) != why {
             log::warn!("no link for the replica at {address}: {why}");
         }
     }

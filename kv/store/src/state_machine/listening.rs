@@ -32,21 +32,21 @@ pub fn listen(
     adds: bool,
     names: &[&[u8]],
 ) -> Vec<u8> {
-    let Epoch { node, number, patience } = epoch;
-    let head = of_numbers(&[node.0, number, patience, ticket, audience as u64, adds.into()]);
+    let Epoch { node, number, timeout } = epoch;
+    let head = of_numbers(&[node.0, number, timeout, ticket, audience as u64, adds.into()]);
     encode([LISTEN, &head].into_iter().chain(names.iter().map(|name| name as &[u8])))
 }
 
 /// Returns the command that ends an epoch.
-pub fn gone(Epoch { node, number, patience }: Epoch) -> Vec<u8> {
-    encode([GONE, &of_numbers(&[node.0, number, patience])])
+pub fn gone(Epoch { node, number, timeout }: Epoch) -> Vec<u8> {
+    encode([GONE, &of_numbers(&[node.0, number, timeout])])
 }
 
 /// Executes one of these commands; `None` if the request is none.
 pub(super) fn apply(store: &mut Store, mut request: Arguments) -> Option<Result> {
-    let (name, [node, number, patience, ticket, audience, adds]) =
+    let (name, [node, number, timeout, ticket, audience, adds]) =
         (request.next()?, numbers(request.next()?));
-    let epoch = Epoch { node: NodeId(node), number, patience };
+    let epoch = Epoch { node: NodeId(node), number, timeout };
     match name {
         LISTEN => {
             let counted =

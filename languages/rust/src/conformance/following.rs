@@ -6,7 +6,7 @@ use std::time::{Duration, Instant};
 use prost::Message;
 
 use super::Check;
-use super::kit::{A, B, Checked, Kit, PATIENCE, Wrong, wrong};
+use super::kit::{A, B, Checked, Kit, TIMEOUT, Wrong, wrong};
 use super::log::{Log, Position, at};
 use super::words::{
     append, append_commands, append_entries, entry, harmless, heartbeat, heartbeat_reply, matched,
@@ -259,7 +259,7 @@ fn unknown_is_silence(kit: &mut Kit) -> Checked {
     kit.beat(term, 1, 0)?;
     // By a pre-vote, so that a node that never stands for election can pass.
     let begin = Instant::now();
-    while begin.elapsed() < PATIENCE {
+    while begin.elapsed() < TIMEOUT {
         send_unknown_kind(kit, term);
         kit.pause(Duration::from_millis(100));
         kit.send(B, term, pre_vote(term + 1, kit.last(), 1));
@@ -268,7 +268,7 @@ fn unknown_is_silence(kit: &mut Kit) -> Checked {
             return Ok(());
         }
     }
-    wrong("a pre-vote, as no leader is heard", format!("only refusals for {PATIENCE:?}"))
+    wrong("a pre-vote, as no leader is heard", format!("only refusals for {TIMEOUT:?}"))
 }
 
 fn gaps(kit: &mut Kit) -> Checked {

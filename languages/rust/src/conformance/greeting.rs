@@ -3,7 +3,7 @@
 use prost::Message;
 use tonic::Code;
 
-use super::kit::{A, B, Checked, Kit, PATIENCE, said, wrong};
+use super::kit::{A, B, Checked, Kit, TIMEOUT, said, wrong};
 use super::streams::{self, Wire};
 use super::words::{heartbeat, heartbeat_reply, shown};
 use super::{Check, hello};
@@ -137,7 +137,7 @@ fn wrong_answers(kit: &mut Kit) -> Checked {
     let checked = answers.iter().try_for_each(|answer| {
         answer_next_call(kit, answer)?;
         let stream = kit.played[B].stream;
-        match kit.wait(PATIENCE, |kit| (kit.played[B].stream != stream).then_some(())) {
+        match kit.wait(TIMEOUT, |kit| (kit.played[B].stream != stream).then_some(())) {
             Some(()) => Ok(()),
             None => wrong(format!("a new call after {}", shown(answer)), "none"),
         }
@@ -198,9 +198,9 @@ fn ends_stream(kit: &mut Kit, message: &PeerMessage, texts: &[&str]) -> Checked 
 fn broken_stream(kit: &mut Kit) -> Checked {
     kit.connect()?;
     kit.played[A].line = None;
-    let again = kit.wait(PATIENCE, |kit| kit.played[A].line.is_some().then_some(()));
+    let again = kit.wait(TIMEOUT, |kit| kit.played[A].line.is_some().then_some(()));
     if again.is_none() {
-        return wrong("a new stream", format!("none within {PATIENCE:?}"));
+        return wrong("a new stream", format!("none within {TIMEOUT:?}"));
     }
     let term = kit.term + 1;
     kit.send(A, term, heartbeat(1, 0));

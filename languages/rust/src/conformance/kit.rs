@@ -27,7 +27,7 @@ pub const A: usize = 0;
 /// The other member that the kit plays.
 pub const B: usize = 1;
 /// Maximum time to wait for anything: three election timeouts.
-pub const PATIENCE: Duration = Duration::from_secs(3);
+pub const TIMEOUT: Duration = Duration::from_secs(3);
 /// Maximum number of messages that are shown when a check fails.
 const MOST_SHOWN: usize = 12;
 
@@ -177,7 +177,7 @@ impl Kit {
         wanted: &str,
         unwanted: &[&str],
     ) -> Result<PeerMessage, Wrong> {
-        let found = self.wait(PATIENCE, |kit| {
+        let found = self.wait(TIMEOUT, |kit| {
             let inbox = &mut kit.played[to].inbox;
             let sought = |it: &PeerMessage| {
                 (it.term >= kit.confirmed || it.term == 0)
@@ -188,7 +188,7 @@ impl Kit {
         match found {
             Some(message) if name(&message) == wanted => Ok(plain(message)),
             Some(message) => wrong(expected, shown(&message)),
-            None => wrong(expected, format!("no {wanted} within {PATIENCE:?}")),
+            None => wrong(expected, format!("no {wanted} within {TIMEOUT:?}")),
         }
     }
 
@@ -208,7 +208,7 @@ impl Kit {
         expected: &str,
         is_so: impl Fn(&StatusReply) -> bool,
     ) -> Result<StatusReply, Wrong> {
-        let deadline = Instant::now() + PATIENCE;
+        let deadline = Instant::now() + TIMEOUT;
         loop {
             let status = self.status()?;
             if is_so(&status) {
@@ -248,12 +248,12 @@ impl Kit {
     /// Waits until `look` finds something.
     pub fn wait<T>(
         &mut self,
-        patience: Duration,
+        timeout: Duration,
         mut look: impl FnMut(&mut Kit) -> Option<T>,
     ) -> Option<T> {
         let runtime = self.runtime.clone();
         runtime.block_on(async {
-            let deadline = tokio::time::Instant::now() + patience;
+            let deadline = tokio::time::Instant::now() + timeout;
             loop {
                 if let Some(found) = look(self) {
                     return Some(found);
@@ -271,7 +271,7 @@ impl Kit {
     ) -> Result<T, Status> {
         let runtime = self.runtime.clone();
         runtime.block_on(async {
-            let mut call = pin!(tokio::time::timeout(PATIENCE * 5, call));
+            let mut call = pin!(tokio::time::timeout(TIMEOUT * 5, call));
             loop {
                 tokio::select! {
                     result = &mut call => {

@@ -5,7 +5,7 @@ use std::time::Duration;
 use tonic::Code;
 
 use super::Check;
-use super::kit::{A, Answers, B, Checked, Kit, PATIENCE, said, wrong};
+use super::kit::{A, Answers, B, Checked, Kit, TIMEOUT, said, wrong};
 use super::log::Log;
 use super::words::{harmless, heartbeat_reply, request_vote, shown, vote_reply};
 use crate::proto::clients_client::ClientsClient;
@@ -65,7 +65,7 @@ fn repairs(kit: &mut Kit) -> Checked {
     log.cut(scene.entry(1, 1).index);
     (0..3).for_each(|_| log.push(scene.entry(2, 2).term));
     kit.let_it_lead()?;
-    let repaired = kit.wait(PATIENCE, |kit| (kit.played[A].log.last() == kit.last()).then_some(()));
+    let repaired = kit.wait(TIMEOUT, |kit| (kit.played[A].log.last() == kit.last()).then_some(()));
     let last = kit.last();
     let has_all = kit.played[A].log.has(scene.entry(3, 3)) && kit.played[A].log.has(last);
     match repaired.is_some() && has_all {
@@ -246,7 +246,7 @@ fn from_nothing(kit: &mut Kit) -> Checked {
     kit.played[A].log = Log::default();
     kit.let_it_lead()?;
     let all = |kit: &mut Kit| (kit.played[A].log.last() == kit.last()).then_some(());
-    match kit.wait(PATIENCE * 5, all) {
+    match kit.wait(TIMEOUT * 5, all) {
         Some(()) => Ok(()),
         None => {
             let got = kit.played[A].inbox.back().map(shown);

@@ -3,7 +3,7 @@
 
 use std::time::Duration;
 
-use super::kit::{A, Answers, B, Kit, PATIENCE, Wrong, wrong};
+use super::kit::{A, Answers, B, Kit, TIMEOUT, Wrong, wrong};
 use super::log::{Position, at};
 use super::words::{append, heartbeat, heartbeat_reply, matched};
 
@@ -35,7 +35,7 @@ impl Kit {
     /// Waits until both played members have a stream with the node.
     pub fn connect(&mut self) -> Result<(), Wrong> {
         let both = |kit: &mut Kit| kit.played.iter().all(|it| it.line.is_some()).then_some(());
-        match self.wait(PATIENCE * 2, both) {
+        match self.wait(TIMEOUT * 2, both) {
             Some(()) => Ok(()),
             None => wrong("a stream between the node and each member", "there is none"),
         }
@@ -46,7 +46,7 @@ impl Kit {
         let process = self.process.as_mut().expect("only some checks restart the node");
         process.kill();
         let gone = |kit: &mut Kit| kit.played.iter().all(|it| it.line.is_none()).then_some(());
-        if self.wait(PATIENCE, gone).is_none() {
+        if self.wait(TIMEOUT, gone).is_none() {
             return wrong("a node that is dead after a kill", "its streams are still open");
         }
         if let Err(why) = self.process.as_mut().expect("it is there").start() {

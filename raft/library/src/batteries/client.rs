@@ -21,7 +21,7 @@ const MAX_WRITES: usize = 64;
 /// Time after which an unused session is given up: long before the cluster ends it, since a write
 /// in a session that has ended has no known outcome.
 const MAX_IDLE: Duration = Duration::from_secs(600);
-const DEFAULT_PATIENCE: Duration = Duration::from_secs(10);
+const DEFAULT_TIMEOUT: Duration = Duration::from_secs(10);
 const PAUSE: Duration = Duration::from_millis(50);
 
 /// Access to the objects of a cluster through one of its nodes. Make one for a node and clone it:
@@ -29,7 +29,7 @@ const PAUSE: Duration = Duration::from_millis(50);
 #[derive(Clone, Debug)]
 pub struct Batteries {
     shared: Arc<Shared>,
-    patience: Duration,
+    timeout: Duration,
 }
 
 #[derive(Debug)]
@@ -60,15 +60,15 @@ impl Batteries {
             idle: Mutex::default(),
             lines: Mutex::default(),
         };
-        Batteries { shared: Arc::new(shared), patience: DEFAULT_PATIENCE }
+        Batteries { shared: Arc::new(shared), timeout: DEFAULT_TIMEOUT }
     }
 
     /// Sets for how long a call makes new attempts while the cluster is unavailable; 10 s by
     /// default. Each attempt can take [`Config::timeout`](crate::Config::timeout).
     #[must_use]
     #[doc(alias = "with_timeout")]
-    pub fn with_patience(self, patience: Duration) -> Batteries {
-        Batteries { patience, ..self }
+    pub fn with_patience(self, timeout: Duration) -> Batteries {
+        Batteries { timeout, ..self }
     }
 
     pub(super) async fn query(&self, query: Bytes) -> Result<Bytes, Error> {
@@ -101,7 +101,7 @@ impl Batteries {
             Ok(permit) => permit,
             Err(_) => {
                 let permit = self.shared.writes.acquire().await.expect("it is never closed");
-                if begun.elapsed() >= self.patience {
+                if begun.elapsed() >= self.timeout {
                     return Err(Error::Unavailable("too many writes are waiting".to_owned()));
                 }
                 permit
@@ -166,7 +166,7 @@ impl Batteries {
     }
 
     async fn pause_or_give_up(&self, begun: Instant, cause: ProposeError) -> Result<(), Error> {
-        if cause == ProposeError::Stopped || begun.elapsed() >= self.patience {
+        if cause == ProposeError::Stopped || begun.elapsed() >= self.timeout {
             return Err(Error::unavailable(cause));
         }
         pause().await

@@ -9,7 +9,7 @@ use library::batteries::{Batteries, Objects};
 use library::{Application, Builder, Config, Node};
 use messages::{ClusterId, LogPosition};
 use servers::lifecycle::bootstrap::{Answer, Founder, Step};
-use servers::storage::{FolderDisk, WRONG_DATA};
+use servers::storage::{DirectoryDisk, WRONG_DATA};
 
 use crate::cluster::{Counter, Site, assert_has, counter, in_time, read, ready, until, write};
 use crate::on_disk::vault::vault;
@@ -189,7 +189,7 @@ async fn a_directory_of_node_start_is_recovered_by_its_own_machine() {
 #[test]
 fn a_node_that_restarts_without_the_state_during_the_bootstrap_is_no_founder() {
     let directory = tempfile::tempdir().unwrap();
-    let mut disk = FolderDisk::create(directory.path()).unwrap();
+    let mut disk = DirectoryDisk::create(directory.path()).unwrap();
     let mut start = || Founder::open(&mut disk, ("a", ["a".to_owned()].into()), None, 1).unwrap();
     let mut founder = start();
     founder.restore(ClusterId(1), LogPosition::ZERO);

@@ -117,7 +117,7 @@ async fn the_directory_of_another_application_is_left_untouched() {
         Node::start_over_tcp(config, Objects::default())
     };
     write(&site.start(0, Node::builder("other", Counter::default)).await, 1).await;
-    let store = NewNode { name: "1".to_owned(), folder: site.data(1) };
+    let store = NewNode { name: "1".to_owned(), directory: site.data(1) };
     create_cluster(&[store], &Default::default()).unwrap();
     drop(old(site.data(2)).await.unwrap());
     for (number, owner) in ["\"other\"", "the key-value store", "migrate_from"].iter().enumerate() {

@@ -138,9 +138,9 @@ impl Archiver {
 
     /// Archives until a stop, an error of the target, or until another cluster has replaced this one.
     fn archive(&mut self, root: &Place, cluster: ClusterId) -> Result<(), Stopped> {
-        let folder = format!("{PREFIX}{:016x}", cluster.0);
-        let is_named = self.options.place.ends_with(&folder);
-        let place = if is_named { root.clone() } else { root.join(&folder) };
+        let directory = format!("{PREFIX}{:016x}", cluster.0);
+        let is_named = self.options.place.ends_with(&directory);
+        let place = if is_named { root.clone() } else { root.join(&directory) };
         let writer = Writer::open(&place, cluster, &self.name, self.options.plan)?;
         let catalog = Catalog::list(&place, Some(cluster))?;
         let (full, last) = (catalog.fulls().next_back().map(|it| it.0), catalog.resume_after());

@@ -50,7 +50,7 @@ pub fn demo(options: options::Demo) -> anyhow::Result<()> {
     let transport = options.transport.unwrap_or_default();
     let cluster = Builder::new(nodes).pace(pace).transport(transport).links();
     let cluster = match &options.keep {
-        Some(folder) => cluster.folder(folder),
+        Some(directory) => cluster.folder(directory),
         None => cluster,
     };
     let mut cluster = cluster.start()?;

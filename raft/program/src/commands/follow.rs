@@ -7,7 +7,7 @@ use moving::follow::Order;
 
 use crate::options::Follow;
 
-/// The folder for large temporary files: `/tmp` is often in memory.
+/// The directory for large temporary files: `/tmp` is often in memory.
 const ON_DISK: &str = "/var/tmp";
 
 pub fn follow(options: Follow) -> anyhow::Result<()> {

@@ -1,5 +1,5 @@
 //! Runs a node with its server for Redis clients, for `raft run` and `raft serve`. Must never
-//! initialize a data folder, and must take addresses and limits only from the configuration.
+//! initialize a data directory, and must take addresses and limits only from the configuration.
 
 mod clients;
 
@@ -48,7 +48,7 @@ const ASKED_EVERY: Duration = Duration::from_secs(100);
 /// Interval at which a stopping node checks whether the last clients have their replies.
 const LAST_CLIENTS: Duration = Duration::from_millis(2);
 
-/// Starts the node that the configuration describes. Its data folder must have been initialized
+/// Starts the node that the configuration describes. Its data directory must have been initialized
 /// before. Listens for clients before other nodes can hear of this one. `machine` may wrap the
 /// store.
 pub fn start_store<M: StateMachine + 'static>(
@@ -76,11 +76,11 @@ pub fn start_store<M: StateMachine + 'static>(
     let told = if sentinel.is_some() { config.sentinel_for_others() } else { OFF.to_owned() };
     let sentinel = sentinel.map(|claimed| (claimed, config.sentinel_name.clone()));
     let http = listen::for_http(&config.http_listen)?;
-    let (host, patience, mode) = (host(config), config.client_timeout, config.mode);
+    let (host, timeout, mode) = (host(config), config.client_timeout, config.mode);
     let listed = config.members.len();
     let admin = assembly::admin_settings(config, identity, security, &Application::Store);
     let serve = move |mailbox: Mailbox| {
-        let server = RedisServer::new(server).on_host(host).with_events(events, patience);
+        let server = RedisServer::new(server).on_host(host).with_events(events, timeout);
         let server = server.with_listed(listed).with_unique_ids();
         let server = Rc::new(server.appearing(mode, mailbox.published().presence()));
         let clients = Clients { admin: admin::Admin::new(admin, mailbox, standing), server };

@@ -1,5 +1,5 @@
-//! `raft init`: creates a cluster, with a configuration file and a data folder for each node. Must
-//! never overwrite anything, and never write a file that `raft serve` would refuse.
+//! `raft init`: creates a cluster, with a configuration file and a data directory for each node.
+//! Must never overwrite anything, and never write a file that `raft serve` would refuse.
 
 use std::collections::BTreeSet;
 use std::path::{Path, PathBuf};
@@ -24,26 +24,26 @@ pub fn init(options: options::Init) -> anyhow::Result<()> {
         return join(&options, cluster, member);
     }
     let transport = options.transport.unwrap_or_default();
-    let ([folder], members) = paths_and_members("init", [options.folder], options.members)?;
+    let ([directory], members) = paths_and_members("init", [options.folder], options.members)?;
     let protection = match &options.protection {
         options::Protection { secure: false, like: None } => Protection::default(),
         asked => protection::of_new_cluster(asked, None)?,
     };
-    let cluster = create_protected(None, &folder, &members, transport, &protection)?;
-    print::text(report(&folder, &cluster, &protection, |_| false))?;
+    let cluster = create_protected(None, &directory, &members, transport, &protection)?;
+    print::text(report(&directory, &cluster, &protection, |_| false))?;
     listen::warn_of_outgoing_ports(&cluster.nodes);
     Ok(())
 }
 
 /// Creates one more node for a cluster that runs.
 fn join(options: &options::Init, cluster: &str, member: &str) -> anyhow::Result<()> {
-    let ([folder], address) =
+    let ([directory], address) =
         paths_and_members("init", [options.folder.clone()], vec![member.to_owned()])?;
     let given = protection::given(&options.protection)?;
     login::enable_as_node(given.password.as_ref(), given.secret.as_ref())?;
     let (cluster, locks) = existing(cluster)?;
     let has = |key: &str| locks.get(key) == Some(&true);
-    let beside = || protection::found_in(protection::files_in(&folder), cluster.cluster);
+    let beside = || protection::found_in(protection::files_in(&directory), cluster.cluster);
     let protection = options.protection.like.is_none().then(beside).flatten().unwrap_or(given);
     if protection.secret.is_none() && (has(locks::SECRET) || options.protection.secure) {
         let text = "a new node needs the secret of its cluster: name a member's file with --like, or \
@@ -51,7 +51,7 @@ fn join(options: &options::Init, cluster: &str, member: &str) -> anyhow::Result<
         return Err(Failure::new(exit::CONFIGURATION, text).into());
     }
     let Created { nodes, .. } =
-        create_joining_protected(&folder, &cluster, &address[0], &protection)?;
+        create_joining_protected(&directory, &cluster, &address[0], &protection)?;
     // Released versions tell no locks, and a new node knows no users yet.
     let has_used = |variable| std::env::var_os(variable).is_some();
     let was_on = |key: &str| match key {
@@ -101,7 +101,7 @@ pub fn members(status: &ClusterStatus) -> Option<Vec<(NodeId, Member)>> {
     status.members.iter().map(member).collect()
 }
 
-/// Returns the paths, the last of which is a folder, and the members' addresses. If paths come
+/// Returns the paths, the last of which is a directory, and the members' addresses. If paths come
 /// after the members, the command line takes them for the last of these.
 pub fn paths_and_members<const N: usize>(
     command: &str,
@@ -142,13 +142,13 @@ pub fn paths_and_members<const N: usize>(
 /// Describes a new cluster, and how to start it. `was_on` tells which protection its data may have
 /// had before.
 pub fn report(
-    folder: &Path,
+    directory: &Path,
     Created { cluster, nodes }: &Created,
     protection: &Protection,
     was_on: impl Fn(&str) -> bool,
 ) -> String {
     let plural = if nodes.len() == 1 { "node" } else { "nodes" };
-    let (number, shown) = (nodes.len(), folder.display());
+    let (number, shown) = (nodes.len(), directory.display());
     let mut text = format!("created cluster {:016x} of {number} {plural} in {shown}\n", cluster.0);
     text.push_str(&format!("{}\n", survives(number)));
     let hosts: BTreeSet<&str> =

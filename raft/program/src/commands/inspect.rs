@@ -10,7 +10,7 @@ use jiff::Timestamp;
 use messages::{Entry, Item, Membership, NodeId, Payload, Term, split_origin};
 use servers::group::apply::disk_machine;
 use servers::storage::application::Application;
-use servers::storage::{self, FolderDisk, Inspection, OpenError, Reach, Superblock, Verdict};
+use servers::storage::{self, DirectoryDisk, Inspection, OpenError, Reach, Superblock, Verdict};
 use states::WallTime;
 use store::arguments::Arguments;
 use store::scope::Scope;
@@ -58,7 +58,7 @@ pub fn inspect(options: options::Inspect) -> anyhow::Result<()> {
         print::line(format_args!("{name}: backup of cluster {cluster:016x}, {described}"))?;
         return Ok(print::line(WHOLE)?);
     }
-    let disk = FolderDisk::open_read_only(&options.folder)?;
+    let disk = DirectoryDisk::open_read_only(&options.folder)?;
     if let Some(error) = disk.unlockable() {
         logging::say(&format!(
             "raft: cannot tell whether a node uses {}, as its lock cannot be taken ({error}); if one does, \
@@ -103,8 +103,8 @@ pub fn inspect(options: options::Inspect) -> anyhow::Result<()> {
     conclude(inspection)
 }
 
-/// Returns an error text if `path` is not a data folder but a node's configuration, or the folder
-/// of a whole cluster. The text names the data folders.
+/// Returns an error text if `path` is not a data directory but a node's configuration, or the
+/// directory of a whole cluster. The text names the data directories.
 fn meant(path: &Path) -> Option<String> {
     let shown = path.display();
     if path.is_file() {
@@ -137,13 +137,13 @@ pub fn time(at: WallTime) -> String {
     Timestamp::from_microsecond(at.0.cast_signed()).map_or("?".into(), |at| format!("{at:.6}"))
 }
 
-/// More starts than any node has had. Above that, boots begin with the time.
+/// More starts than any node has had. Above that, incarnations begin with the time.
 const COUNTED: u64 = 1_000_000_000;
 
 /// Returns when the node last started. Older programs have only counted its starts.
 fn started(superblock: &Superblock) -> String {
-    let counted = superblock.boot.0 >> 32;
-    if superblock.boot == superblock.began {
+    let counted = superblock.incarnation.0 >> 32;
+    if superblock.incarnation == superblock.began {
         return "never started".to_owned();
     }
     match Timestamp::from_second(counted.cast_signed()) {

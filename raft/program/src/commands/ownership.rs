@@ -12,7 +12,7 @@ use messages::{Item, Payload};
 use servers::group::snapshots::of_machine;
 use servers::machine::StateMachine;
 use servers::storage::application::{self, Application};
-use servers::storage::{self, FolderDisk, Inspection};
+use servers::storage::{self, DirectoryDisk, Inspection};
 use store::Store;
 use store::arguments::Arguments;
 use store::scope::Scope;
@@ -23,7 +23,7 @@ const TIMEOUT: Duration = Duration::from_secs(1);
 
 /// Returns whose data a directory holds. Its content decides if it has lost its identity, and for
 /// `Node::start`, whose machine may be the store.
-pub fn of(disk: &FolderDisk, found: &Inspection) -> Application {
+pub fn of(disk: &DirectoryDisk, found: &Inspection) -> Application {
     let items = found.entries.iter().flat_map(|entry| match &entry.payload {
         Payload::Batch(items) => &items[..],
         _ => &[],
@@ -52,7 +52,7 @@ fn is_known(mut command: Arguments) -> bool {
 }
 
 /// Returns whether the store accepts the machine's first chunk, if there is one.
-fn has_snapshot_of_store(disk: &FolderDisk, found: &Inspection) -> Option<bool> {
+fn has_snapshot_of_store(disk: &DirectoryDisk, found: &Inspection) -> Option<bool> {
     let (meta, mut store) = (found.snapshot.as_ref()?, Store::new());
     let mut reader = storage::snapshot(disk, storage::cluster_of(disk)?, meta.position).ok()?;
     store.raise_level(meta.level);
@@ -73,7 +73,7 @@ pub fn refusal(name: impl Display, owner: &Application, advice: &str) -> Failure
 /// Fails if a node of the store must not run on a directory. Other errors are left to its start.
 pub fn require_directory(path: &Path) -> Result<(), Failure> {
     let by_content = || {
-        let disk = FolderDisk::open_read_only(path).ok()?;
+        let disk = DirectoryDisk::open_read_only(path).ok()?;
         Some(of(&disk, &storage::inspect(&disk).ok()?))
     };
     match application::at(path).or_else(by_content) {

@@ -39,7 +39,7 @@ pub fn ask(address: &str, cluster: &str) -> Locks {
     Locks::from([(key.to_owned(), is_on)])
 }
 
-/// Returns a trouble for each member that is open where another is not. `newcomer` has the name
+/// Returns a warning for each member that is open where another is not. `newcomer` has the name
 /// and the address of a node that is to become one.
 pub fn open_members(status: &ClusterStatus, newcomer: Option<(&str, &str)>) -> Vec<TroubleStatus> {
     if status.members.len() == 1 && newcomer.is_none() {
@@ -56,7 +56,7 @@ pub fn open_members(status: &ClusterStatus, newcomer: Option<(&str, &str)>) -> V
         let (other, _) = with(key).filter(|_| key != PASSWORD || with(USERS).is_none())?;
         Some(format!("{key}, as node {other} does"))
     };
-    let trouble = |(name, locks): &(&str, Locks)| {
+    let warning = |(name, locks): &(&str, Locks)| {
         let off = locks.iter().filter(|(key, is_on)| !**is_on && *key != USERS);
         let lacks: Vec<String> = off.filter_map(|(key, _)| lack(key)).collect();
         (!lacks.is_empty()).then(|| TroubleStatus {
@@ -70,7 +70,7 @@ pub fn open_members(status: &ClusterStatus, newcomer: Option<(&str, &str)>) -> V
             ),
         })
     };
-    nodes.iter().filter_map(trouble).collect()
+    nodes.iter().filter_map(warning).collect()
 }
 
 /// Returns the protection that the command line and the environment state.
@@ -104,9 +104,9 @@ pub fn found_in(
     configs.find(|config| config.cluster == cluster).map(Protection::from)
 }
 
-/// Returns the configuration files in a folder.
-pub fn files_in(folder: &Path) -> Vec<PathBuf> {
-    let paths = folder.read_dir().into_iter().flatten().flatten().map(|file| file.path());
+/// Returns the configuration files in a directory.
+pub fn files_in(directory: &Path) -> Vec<PathBuf> {
+    let paths = directory.read_dir().into_iter().flatten().flatten().map(|file| file.path());
     let mut files = Vec::from_iter(paths.filter(|path| path.extension() == Some("toml".as_ref())));
     files.sort();
     files

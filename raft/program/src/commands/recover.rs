@@ -1,6 +1,6 @@
 //! `raft recover`: creates a cluster of what is left of one whose majority is lost for good, or
-//! of its log up to some entry. Must never change the folders that it reads, and never make a node
-//! that could join the old cluster.
+//! of its log up to some entry. Must never change the directories that it reads, and never make a
+//! node that could join the old cluster.
 
 use std::path::Path;
 
@@ -10,7 +10,7 @@ use console::progress::Progress;
 use messages::{ClusterId, LogPosition};
 use servers::lifecycle::survivor;
 use servers::storage::application::Application;
-use servers::storage::{self, Damage, FolderDisk, OpenError, Reach, Verdict};
+use servers::storage::{self, Damage, DirectoryDisk, OpenError, Reach, Verdict};
 use states::WallTime;
 use store::Store;
 
@@ -18,16 +18,16 @@ use super::backup::content::Content;
 use super::{init, inspect, ownership, protection, restore};
 use crate::options::{self, Until};
 
-/// A folder of the old cluster.
+/// A directory of the old cluster.
 struct Left<'a> {
-    folder: &'a Path,
+    directory: &'a Path,
     cluster: ClusterId,
     name: String,
     owner: Application,
     last: LogPosition,
     /// The earliest and the latest entry up to which it can be recovered, with their times.
     reach: Option<[(LogPosition, WallTime); 2]>,
-    /// The entry that `--until` names, if the folder has it.
+    /// The entry that `--until` names, if the directory has it.
     until: Option<LogPosition>,
     /// Damage of its log or superblock. The fields above describe what is still readable.
     damage: Option<Damage>,
@@ -46,14 +46,14 @@ pub fn recover(options: options::Recover) -> anyhow::Result<()> {
         .collect::<Result<_, _>>()?;
     if let Some(foreign) = left.iter().find(|node| node.owner != Application::Store) {
         let advice = "Call Builder::recover in that application";
-        return Err(ownership::refusal(foreign.folder.display(), &foreign.owner, advice).into());
+        return Err(ownership::refusal(foreign.directory.display(), &foreign.owner, advice).into());
     }
     // As voters compare logs: the later term first, then the longer log (paper, section 5.4.1).
     left.sort_by_key(|node| (std::cmp::Reverse(node.last), node.is_suspect, node.damage.is_some()));
     let newest = &left[0];
     let cluster = newest.cluster;
     if let Some(other) = left.iter().find(|node| node.cluster != cluster) {
-        let (one, two) = (newest.folder.display(), other.folder.display());
+        let (one, two) = (newest.directory.display(), other.directory.display());
         let text = format!("{one} and {two} belong to different clusters; nothing was changed");
         return Err(Failure::new(exit::DATA, text).into());
     }
@@ -63,20 +63,20 @@ pub fn recover(options: options::Recover) -> anyhow::Result<()> {
         print::line(format_args!(
             "warning: {} is suspect, so the new cluster may hold wrong data. To use another \
              directory, leave this one out",
-            chosen.folder.display()
+            chosen.directory.display()
         ))?;
     }
     if options.plan {
         return Ok(print::line("nothing was changed")?);
     }
     let read = || {
-        let disk = FolderDisk::open_read_only(chosen.folder)?;
+        let disk = DirectoryDisk::open_read_only(chosen.directory)?;
         let mut progress = Progress::default();
         progress.begin("replaying the log");
         let found =
             survivor::read(&disk, cluster, Store::new(), chosen.until.map(|until| until.index))?;
         let content = Content::new(cluster, found.meta, found.state);
-        let done = format!("recovered {}: {}", chosen.folder.display(), content.describe());
+        let done = format!("recovered {}: {}", chosen.directory.display(), content.describe());
         Ok((content, done))
     };
     match &options.save {
@@ -87,20 +87,21 @@ pub fn recover(options: options::Recover) -> anyhow::Result<()> {
         None => {}
     }
     let transport = options.transport.unwrap_or_default();
-    let ([folder], members) =
+    let ([directory], members) =
         init::paths_and_members("recover", [options.folder], options.members)?;
-    let beside = left.iter().filter_map(|node| std::path::absolute(node.folder).ok());
-    let files = beside.flat_map(|folder| protection::files_in(folder.parent().unwrap_or(&folder)));
+    let beside = left.iter().filter_map(|node| std::path::absolute(node.directory).ok());
+    let files =
+        beside.flat_map(|directory| protection::files_in(directory.parent().unwrap_or(&directory)));
     let former = protection::found_in(files, cluster);
     let protection = protection::of_new_cluster(&options.protection, former)?;
     let (content, done) = read()?;
-    restore::begin(content, &done, &folder, &members, transport, &protection)
+    restore::begin(content, &done, &directory, &members, transport, &protection)
 }
 
-fn look(folder: &Path, until: Option<Until>) -> Result<Left<'_>, OpenError> {
-    let disk = FolderDisk::open_read_only(folder)?;
+fn look(directory: &Path, until: Option<Until>) -> Result<Left<'_>, OpenError> {
+    let disk = DirectoryDisk::open_read_only(directory)?;
     let mut progress = Progress::default();
-    progress.begin(&format!("checking {}", folder.display()));
+    progress.begin(&format!("checking {}", directory.display()));
     let mut found = storage::inspect_from(&disk, Reach::Oldest)?;
     let owner = ownership::of(&disk, &found);
     found.drop_detached_entries();
@@ -113,7 +114,7 @@ fn look(folder: &Path, until: Option<Until>) -> Result<Left<'_>, OpenError> {
     found.moment_of_snapshot().into_iter().for_each(&mut note);
     found.visit::<OpenError>(&disk, |entry, at| {
         note((entry.position, at));
-        progress.show(|| format!("reading {}: {}", folder.display(), inspect::time(at)));
+        progress.show(|| format!("reading {}: {}", directory.display(), inspect::time(at)));
         Ok(())
     })?;
     let until = until.and_then(|until| kept.filter(|kept| until.is_met_by(*kept)));
@@ -135,7 +136,7 @@ fn look(folder: &Path, until: Option<Until>) -> Result<Left<'_>, OpenError> {
         Verdict::Whole | Verdict::Cut(_) => lost_superblock,
     };
     Ok(Left {
-        folder,
+        directory,
         cluster,
         name,
         owner,
@@ -150,7 +151,7 @@ fn look(folder: &Path, until: Option<Until>) -> Result<Left<'_>, OpenError> {
     })
 }
 
-/// Replaces the advice for a missing folder, which is meant for a node that starts.
+/// Replaces the advice for a missing directory, which is meant for a node that starts.
 fn advise(error: OpenError) -> Failure {
     let OpenError::Empty { file } = error else { return error.into() };
     let text = format!(
@@ -161,7 +162,7 @@ fn advise(error: OpenError) -> Failure {
 }
 
 fn describe(node: &Left) -> String {
-    let (folder, name) = (node.folder.display(), &node.name);
+    let (directory, name) = (node.directory.display(), &node.name);
     let reach = node.reach.map_or_else(String::new, |[(first, begun), (_, ended)]| {
         let (begun, ended) = (inspect::time(begun), inspect::time(ended));
         format!("    it can be recovered to any point from {first}, at {begun}, to {ended}\n")
@@ -171,7 +172,7 @@ fn describe(node: &Left) -> String {
     let doubt = node.doubt.map(|doubt| format!("    {doubt}\n"));
     let loss = node.lost_history.as_ref().map(|loss| format!("    {loss}\n"));
     let notes: String = damage.into_iter().chain(doubt).chain(loss).collect();
-    format!("{folder}: node {name}, all entries up to {}\n{reach}{notes}", node.last)
+    format!("{directory}: node {name}, all entries up to {}\n{reach}{notes}", node.last)
 }
 
 /// Returns the directories that are not marked as wrong; at least one.
@@ -181,13 +182,16 @@ fn without_wrong<'a>(left: &'a [Left<'a>]) -> anyhow::Result<Vec<&'a Left<'a>>> 
         let text = format!(
             "every directory holds wrong data; nothing was changed. Use that of another node, or \
              restore a backup. To accept the wrong data, delete {}",
-            left[0].folder.join(storage::WRONG_DATA).display()
+            left[0].directory.join(storage::WRONG_DATA).display()
         );
         return Err(Failure::new(exit::DATA, text).into());
     };
     for node in wrong {
         let loss = if node.last > best.last { ", although its log reaches further" } else { "" };
-        print::line(format_args!("{} is skipped for its wrong data{loss}", node.folder.display()))?;
+        print::line(format_args!(
+            "{} is skipped for its wrong data{loss}",
+            node.directory.display()
+        ))?;
     }
     Ok(others)
 }
@@ -202,14 +206,14 @@ fn require_intact(node: &Left) -> Result<(), Failure> {
     Err(Failure::new(exit::DATA, format!("{damage}. Nothing was changed. {advice}")))
 }
 
-/// Returns the folder to recover, and says what that loses. The first of `left` has most.
+/// Returns the directory to recover, and says what that loses. The first of `left` has most.
 fn choose<'a>(left: &'a [Left<'a>], until: Option<Until>) -> anyhow::Result<&'a Left<'a>> {
     let left = without_wrong(left)?;
-    let (folder, last) = (left[0].folder.display(), left[0].last);
+    let (directory, last) = (left[0].directory.display(), left[0].last);
     if until.is_none() {
         require_intact(left[0])?;
         print::line(format_args!(
-            "{folder} has the most recent log. Entries after {last} are lost if only the missing \
+            "{directory} has the most recent log. Entries after {last} are lost if only the missing \
              nodes had them; its own last writes may never have been acknowledged"
         ))?;
         return Ok(left[0]);
@@ -227,9 +231,9 @@ fn choose<'a>(left: &'a [Left<'a>], until: Option<Until>) -> anyhow::Result<&'a 
                     earlier point in time, restore a backup";
         return Err(Failure::new(exit::DATA, text.to_owned()).into());
     };
-    let (folder, gone) = (chosen.folder.display(), last.index.0.saturating_sub(kept.index.0));
+    let (directory, gone) = (chosen.directory.display(), last.index.0.saturating_sub(kept.index.0));
     print::line(format_args!(
-        "{folder} is kept up to {kept}. Later entries that are discarded: {gone}"
+        "{directory} is kept up to {kept}. Later entries that are discarded: {gone}"
     ))?;
     Ok(chosen)
 }

@@ -35,12 +35,12 @@ pub fn restore(options: options::Restore) -> anyhow::Result<()> {
     let open = |file: &Path| source::open(file, options.until, keys);
     let Some(file) = options.file.as_deref().filter(|_| options.members.is_empty()) else {
         let given = [options.file.clone(), options.folder.clone()];
-        let ([file, folder], members) =
+        let ([file, directory], members) =
             init::paths_and_members("restore", given, options.members.clone())?;
         let protection = protection::of_new_cluster(&options.protection, None)?;
         let (content, done) = read(open(&file)?, &options)?;
         let transport = options.transport.unwrap_or_default();
-        return begin(content, &done, &folder, &members, transport, &protection);
+        return begin(content, &done, &directory, &members, transport, &protection);
     };
     if options.protection.secure || options.protection.like.is_some() {
         let text = "--secure and --like need DIR and --members; see raft restore --help";
@@ -188,7 +188,7 @@ fn detach(content: &mut Content, moment: u64) {
 pub fn begin(
     mut content: Content,
     done: &str,
-    folder: &Path,
+    directory: &Path,
     members: &[Address],
     transport: Transport,
     protection: &Protection,
@@ -201,10 +201,10 @@ pub fn begin(
     progress.begin("writing the data of the nodes");
     let meta = creation::SnapshotMeta::of(&content.meta);
     let origin = Origin { meta, chunks: &mut || content.chunks() };
-    let cluster = create_protected(Some(origin), folder, members, transport, protection)?;
+    let cluster = create_protected(Some(origin), directory, members, transport, protection)?;
     drop(progress);
     std::mem::forget(content); // to free millions of keys one by one would take seconds
-    let report = init::report(folder, &cluster, protection, |_| !protection.is_of_a_node);
+    let report = init::report(directory, &cluster, protection, |_| !protection.is_of_a_node);
     print::text(format_args!("{done}\n{report}"))?;
     listen::warn_of_outgoing_ports(&cluster.nodes);
     Ok(())

@@ -2,7 +2,7 @@
 //! ports on the command line determine everything that `raft serve` reads from a file.
 
 mod counter;
-mod folder;
+mod directory;
 #[cfg(feature = "grpc")]
 mod languages;
 mod teller;
@@ -54,7 +54,7 @@ pub fn run(options: options::Run) -> anyhow::Result<()> {
     let identity = creation::demonstration(&ports, options.port);
     let config = config(&options, transport, &identity);
     let log = assembly::log_options(&config);
-    folder::claim(&config.data, &identity, options.fresh)?;
+    directory::claim(&config.data, &identity, options.fresh)?;
     let start = prepare_hashed(&config.data, &identity, &log)?;
     logging::start(&config.name, config.log_level, config.log_format);
     let stop = signals::take_over(Hangup::Stop).context("cannot install signal handlers")?;
@@ -137,15 +137,15 @@ fn first_lines(options: &options::Run, config: &Config, status: &Status) -> Stri
         format!("adds {by} to '{}' every {} {}", counter::KEY, &every[..unit], &every[unit..])
     };
     let pid = std::process::id();
-    let folder = config.data.display();
+    let directory = config.data.display();
     let fresh = if options.fresh {
         "--fresh: discards the old data; use it on all nodes of the cluster, or on none\n"
     } else {
         ""
     };
     let begins = match status.last.index.0 {
-        0 => format!("begins with an empty log in {folder}"),
-        _ => format!("continues from {} in {folder}", status.last),
+        0 => format!("begins with an empty log in {directory}"),
+        _ => format!("continues from {} in {directory}", status.last),
     };
     format!(
         "demonstration: {adds}; for a service use raft serve\n\

@@ -103,7 +103,7 @@ fn whole_view(mut status: ClusterStatus, address: &str) -> (ClusterStatus, Versi
         let is_silent = failures.iter().all(|failure| failure.node != member.name);
         fill(member, by_itself, by_leader, is_silent);
     }
-    status.troubles = troubles(leader.copied(), &ours, &status);
+    status.troubles = warnings(leader.copied(), &ours, &status);
     status.troubles.extend(failures);
     let version =
         |(status, version): (ClusterStatus, Option<Program>)| Some((status.node, version?));
@@ -112,23 +112,23 @@ fn whole_view(mut status: ClusterStatus, address: &str) -> (ClusterStatus, Versi
 
 /// Returns the problems that any node reports, each once. The leader's reports come first, so other
 /// nodes' reports on the same problem are left out.
-pub(super) fn troubles(
+pub(super) fn warnings(
     leader: Option<&ClusterStatus>,
     answers: &[&ClusterStatus],
     asked: &ClusterStatus,
 ) -> Vec<TroubleStatus> {
     let mut found: Vec<TroubleStatus> = Vec::new();
     let all = leader.into_iter().chain(answers.iter().copied()).chain([asked]);
-    for trouble in all.flat_map(|answer| &answer.troubles) {
+    for warning in all.flat_map(|answer| &answer.troubles) {
         let is_known = |known: &TroubleStatus| {
-            let is_same = known.kind == trouble.kind || trouble.kind == "unreached";
-            match &trouble.about {
-                Some(_) => is_same && known.about == trouble.about,
-                None => is_same && (known.node == trouble.node || trouble.kind == "link"),
+            let is_same = known.kind == warning.kind || warning.kind == "unreached";
+            match &warning.about {
+                Some(_) => is_same && known.about == warning.about,
+                None => is_same && (known.node == warning.node || warning.kind == "link"),
             }
         };
         if !found.iter().any(is_known) {
-            found.push(trouble.clone());
+            found.push(warning.clone());
         }
     }
     found
@@ -254,12 +254,12 @@ fn table(status: &ClusterStatus, versions: &Versions) -> String {
     for column in table.column_iter_mut().skip(3) {
         column.set_cell_alignment(CellAlignment::Right);
     }
-    let troubles: String = status.troubles.iter().map(|each| survey::line(each) + "\n").collect();
+    let warnings: String = status.troubles.iter().map(|each| survey::line(each) + "\n").collect();
     let application = application(versions).map_or_else(String::new, |it| {
         format!("application {:?}, version {}\n", it.application, it.cluster_version)
     });
     let reach = reach(versions).unwrap_or_default();
-    format!("{}\n{troubles}{application}{reach}{}", lines(&mut table).join("\n"), summary(status))
+    format!("{}\n{warnings}{application}{reach}{}", lines(&mut table).join("\n"), summary(status))
 }
 
 /// Returns the lines of a table, with columns as narrow as is readable.

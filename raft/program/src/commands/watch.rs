@@ -25,7 +25,7 @@ pub fn watch(options: options::Watch) -> anyhow::Result<()> {
     let mut cluster = Cluster::new(options.at.as_deref())?.with_timeout(TIMEOUT);
     let mut cursor = options.from.map_or(b"$".to_vec(), |from| from.trim().into());
     let mut left = options.count.map_or(usize::MAX, usize::from);
-    let (mut has_begun, mut is_troubled) = (false, false);
+    let (mut has_begun, mut is_interrupted) = (false, false);
     while left > 0 {
         let mut words = vec![b"RAFT.CHANGES", &cursor[..], b"MATCH", options.pattern.as_bytes()];
         // The first request turns `$` into a cursor at once, so that a lost reply loses no change.
@@ -36,17 +36,17 @@ pub fn watch(options: options::Watch) -> anyhow::Result<()> {
                     let from = if cursor == b"$" { &next } else { &cursor };
                     logging::say(&format!("raft: watching from {}", from.escape_ascii()));
                 }
-                (cursor, has_begun, is_troubled) = (next, true, false);
+                (cursor, has_begun, is_interrupted) = (next, true, false);
                 changes
             }
-            Err(Trouble::Passing(failure)) if has_begun => {
-                if !std::mem::replace(&mut is_troubled, true) {
+            Err(Interruption::Passing(failure)) if has_begun => {
+                if !std::mem::replace(&mut is_interrupted, true) {
                     logging::say(&format!("raft: {failure}; trying again"));
                 }
                 std::thread::sleep(PAUSE);
                 continue;
             }
-            Err(Trouble::Passing(failure) | Trouble::Lasting(failure)) => {
+            Err(Interruption::Passing(failure) | Interruption::Lasting(failure)) => {
                 return Err(failure.into());
             }
         };
@@ -58,31 +58,31 @@ pub fn watch(options: options::Watch) -> anyhow::Result<()> {
     Ok(())
 }
 
-enum Trouble {
+enum Interruption {
     /// Another node, or a later try, may do better.
     Passing(Failure),
     Lasting(Failure),
 }
 
 /// Returns the next cursor, and the changes before it.
-fn ask(cluster: &mut Cluster, words: &[&[u8]]) -> Result<(Vec<u8>, Vec<Reply>), Trouble> {
+fn ask(cluster: &mut Cluster, words: &[&[u8]]) -> Result<(Vec<u8>, Vec<Reply>), Interruption> {
     let reply = cluster.call(words).map_err(|error| match error.is_denial() {
-        true => Trouble::Lasting(error.failure()),
-        false => Trouble::Passing(error.failure()),
+        true => Interruption::Lasting(error.failure()),
+        false => Interruption::Passing(error.failure()),
     })?;
     let (address, is_unavailable) = (cluster.address().to_owned(), reply.is_unavailable());
     let said = |code, error: &str| Failure::new(code, format!("{address}: {}", text::plain(error)));
     match reply {
         Reply::Array(parts) => match <[Reply; 2]>::try_from(parts) {
             Ok([Reply::Bulk(next), Reply::Array(changes)]) => Ok((next, changes)),
-            _ => Err(Trouble::Lasting(foreign(&address))),
+            _ => Err(Interruption::Lasting(foreign(&address))),
         },
         Reply::Error(error) if is_unavailable || error.starts_with("TRYAGAIN") => {
             cluster.leave_node();
-            Err(Trouble::Passing(said(exit::UNAVAILABLE, &error)))
+            Err(Interruption::Passing(said(exit::UNAVAILABLE, &error)))
         }
-        Reply::Error(error) => Err(Trouble::Lasting(said(exit::FAILED, &error))),
-        _ => Err(Trouble::Lasting(foreign(&address))),
+        Reply::Error(error) => Err(Interruption::Lasting(said(exit::FAILED, &error))),
+        _ => Err(Interruption::Lasting(foreign(&address))),
     }
 }
 

@@ -73,11 +73,11 @@ fn ask(at: Option<&str>) -> anyhow::Result<Answers> {
     if !statuses.iter().any(|status| status.node == first.node) {
         statuses.push(first);
     }
-    let troubles: Vec<TroubleStatus> =
+    let warnings: Vec<TroubleStatus> =
         statuses.iter().flat_map(|status| status.troubles.clone()).chain(failures).collect();
     // What an old leader says is over when another one has been elected.
     let newest = statuses.into_iter().max_by_key(|status| (status.term, status.leader.is_some()));
-    let status = ClusterStatus { troubles, ..newest.expect("at least the first") };
+    let status = ClusterStatus { troubles: warnings, ..newest.expect("at least the first") };
     Ok(Answers { status, accounts, recovering })
 }
 

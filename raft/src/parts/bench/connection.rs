@@ -25,9 +25,9 @@ impl Connection {
         address: SocketAddr,
         pipeline: usize,
         requests: &Requests,
-        patience: Duration,
+        timeout: Duration,
     ) -> io::Result<Connection> {
-        let full = full::Connection::open(address, pipeline, &requests.full, patience)?;
+        let full = full::Connection::open(address, pipeline, &requests.full, timeout)?;
         Ok(Connection { full, requests: requests.clone() })
     }
 

@@ -33,8 +33,8 @@ impl Probe {
     }
 
     /// Writes until a write is acknowledged. Returns when that was, or `None` if none is within
-    /// `patience`. To be called after the fault.
-    pub fn first_acknowledged(self, patience: Duration) -> io::Result<Option<Instant>> {
-        self.0.first_success(patience)
+    /// `timeout`. To be called after the fault.
+    pub fn first_acknowledged(self, timeout: Duration) -> io::Result<Option<Instant>> {
+        self.0.first_success(timeout)
     }
 }

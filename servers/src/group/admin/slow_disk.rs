@@ -14,7 +14,7 @@ const SLOW: Micros = Micros(100_000);
 /// Time after which a disk without slow entries is healthy.
 const HEALTHY: Micros = Micros(500_000);
 /// Time for which the disk must be slow before another node is to lead.
-const PATIENCE: Micros = Micros(1_000_000);
+const TIMEOUT: Micros = Micros(1_000_000);
 /// Time after a hand-over in which there is no other.
 const REST: Micros = Micros(60_000_000);
 /// Number of entries that a disk which has lagged must store in time. An idle disk shows nothing.
@@ -64,7 +64,7 @@ impl SlowDisk {
     }
 
     fn lags(&self) -> bool {
-        self.slow.is_some_and(|(began, seen)| seen - began >= PATIENCE)
+        self.slow.is_some_and(|(began, seen)| seen - began >= TIMEOUT)
     }
 
     /// Returns whether another node is to lead now.

@@ -169,8 +169,8 @@ impl<M: StateMachine> Applier<M> {
 
     /// Lets the clients of this node know their results from the log, whichever leader appended
     /// them.
-    pub fn set_node(&mut self, node: NodeId, boot: Boot) {
-        self.own = Some((node, boot));
+    pub fn set_node(&mut self, node: NodeId, incarnation: Boot) {
+        self.own = Some((node, incarnation));
     }
 
     /// Returns state machine and sessions.
@@ -366,7 +366,7 @@ impl<M: StateMachine> Applier<M> {
     fn own_request(&self, entry: &Entry, requests: &Requests) -> Option<RequestId> {
         let origin = origin_of(entry)?;
         let id = RequestId(origin.number);
-        let is_own = self.own == Some((origin.node, origin.boot));
+        let is_own = self.own == Some((origin.node, origin.incarnation));
         (is_own && requests.get(id).is_some_and(Request::is_clients_write)).then_some(id)
     }
 

@@ -162,8 +162,8 @@ impl Sessions {
     }
 
     /// Returns the newest incarnation of a node whose writes were applied.
-    pub(crate) fn newest_boot(&self, node: NodeId) -> Option<Boot> {
-        self.origins.newest_boot(node)
+    pub(crate) fn newest_incarnation(&self, node: NodeId) -> Option<Boot> {
+        self.origins.newest_incarnation(node)
     }
 
     /// Returns the version of the application that the log has reached.

@@ -21,7 +21,7 @@ pub const TICK: Micros = Micros(1_000_000);
 /// Number of quick checks by which nodes may be apart and are still compared.
 const REMEMBERED: usize = 64;
 /// Time without a report after which a node is not waited for.
-const PATIENCE: Micros = Micros(3_500_000);
+const TIMEOUT: Micros = Micros(3_500_000);
 /// Without quick digests: how many times its duration must pass after a deep check before the next
 /// one that a node wants, and before the next one that only new entries call for.
 const REST_IF_WANTED: u64 = 20;
@@ -128,7 +128,7 @@ impl Digests {
 
     /// Returns what the others have reported of themselves lately.
     pub fn conditions(&self, now: Time) -> impl Iterator<Item = (NodeId, Condition)> {
-        let heard = self.peers.iter().filter(move |(_, peer)| now < peer.heard + PATIENCE);
+        let heard = self.peers.iter().filter(move |(_, peer)| now < peer.heard + TIMEOUT);
         heard.map(|(node, peer)| (*node, peer.report.condition))
     }
 
@@ -382,8 +382,8 @@ impl Digests {
                 None => (None, asked),
             };
             let value = own.zip(report).and_then(|(own, report)| answer(report, own.check));
-            let is_checking = report.is_some_and(|it| it.is_checking) && now < heard + PATIENCE;
-            if self.has_more() || is_checking || (value.is_none() && now < asked + PATIENCE) {
+            let is_checking = report.is_some_and(|it| it.is_checking) && now < heard + TIMEOUT;
+            if self.has_more() || is_checking || (value.is_none() && now < asked + TIMEOUT) {
                 return None;
             }
             if let (Some(own), Some(value), Some(report)) = (own, value, report) {

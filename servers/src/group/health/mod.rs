@@ -19,7 +19,7 @@ pub mod vitals;
 use states::{Replica, Time};
 
 use self::digests::{Comparison, Digests};
-use self::handshake::Introductions;
+use self::handshake::Handshake;
 use self::own::OwnHealth;
 use self::scrub::Rereading;
 use self::vitals::Watermark;
@@ -32,18 +32,22 @@ pub(super) struct HealthTables {
     /// How the nodes compare their data, if they do.
     pub comparison: Option<Comparison>,
     pub scrub: Rereading,
-    pub handshake: Introductions,
+    pub handshake: Handshake,
     pub watermark: Watermark,
 }
 
 impl HealthTables {
     pub fn new(settings: &ServerSettings, replica: &Replica, now: Time) -> HealthTables {
         HealthTables {
-            own: OwnHealth::new(settings.is_wrong, settings.lineage.is_suspect()),
+            own: OwnHealth::new(settings.is_wrong, settings.known_incarnations.is_suspect()),
             digests: Digests::new(settings.verify_every),
             comparison: None,
             scrub: Rereading::new(settings.verify_every, now),
-            handshake: Introductions::new(settings.boot, settings.lineage.clone(), replica),
+            handshake: Handshake::new(
+                settings.incarnation,
+                settings.known_incarnations.clone(),
+                replica,
+            ),
             watermark: Watermark::default(),
         }
     }

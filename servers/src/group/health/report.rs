@@ -49,9 +49,9 @@ pub struct Report {
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
 pub struct PeerReport {
     /// The newest incarnation.
-    pub boot: Option<Boot>,
+    pub incarnation: Option<Boot>,
     /// The newest one that may have counted, if that is an earlier one.
-    pub counted_boot: Option<Boot>,
+    pub counted_incarnation: Option<Boot>,
     /// The time since the last frame.
     pub heard_ago: Option<Micros>,
     /// The number of frames.
@@ -70,9 +70,17 @@ impl Report {
         let contact = |node| {
             membership.contact(node).or_else(|| configured.iter().find(|known| known.node == node))
         };
-        let peer = |&PeerStatus { id, boot, heard_ago, frames, .. }| {
-            let counted_boot = check.counted_boots.get(&id).copied();
-            (id, PeerReport { boot, counted_boot, heard_ago: heard_ago.map(Micros), frames })
+        let peer = |&PeerStatus { id, boot: incarnation, heard_ago, frames, .. }| {
+            let counted_incarnation = check.counted_incarnations.get(&id).copied();
+            (
+                id,
+                PeerReport {
+                    incarnation,
+                    counted_incarnation,
+                    heard_ago: heard_ago.map(Micros),
+                    frames,
+                },
+            )
         };
         Report {
             cluster,

@@ -97,7 +97,7 @@ pub struct SelfCheck {
     /// log time.
     pub emptied_ago: BTreeMap<NodeId, Micros>,
     /// For members whose newest incarnation has not counted, the newest one that may have.
-    pub counted_boots: BTreeMap<NodeId, Boot>,
+    pub counted_incarnations: BTreeMap<NodeId, Boot>,
     /// The versions of an embedding application.
     pub versions: Versions,
 }

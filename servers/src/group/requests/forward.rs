@@ -82,10 +82,10 @@ pub enum Replied {
 
 impl Copies {
     /// Creates an empty collection. Replies name only the number of a copy, so the numbers begin at a
-    /// hash of the whole boot: two copies of a data directory count the same starts.
-    pub fn new(boot: Boot, heartbeat: Micros, client_timeout: Micros) -> Copies {
+    /// hash of the whole incarnation: two copies of a data directory count the same starts.
+    pub fn new(incarnation: Boot, heartbeat: Micros, client_timeout: Micros) -> Copies {
         Copies {
-            next: (mix(boot.0) >> 2) + 1,
+            next: (mix(incarnation.0) >> 2) + 1,
             out: BTreeMap::new(),
             bytes: 0,
             heartbeat,
@@ -104,7 +104,7 @@ impl Copies {
         &mut self,
         requests: &mut Requests,
         id: RequestId,
-        (to, term, boot): (NodeId, Term, Option<Boot>),
+        (to, term, incarnation): (NodeId, Term, Option<Boot>),
         applied: Level,
         generation: LogIndex,
         now: Time,
@@ -128,7 +128,8 @@ impl Copies {
             number,
             leader_term: term,
             operations: requests[id].operations.clone(),
-            first: requests.set_forwarded(id, ForwardedCopy { number, to, term, boot, repeat }),
+            first: requests
+                .set_forwarded(id, ForwardedCopy { number, to, term, incarnation, repeat }),
             takes_parts: true,
             batch: id.0,
             floor: requests.floor(),
@@ -184,7 +185,7 @@ impl Copies {
     pub fn on_reply(
         &mut self,
         requests: &mut Requests,
-        (from, boot): (NodeId, Boot),
+        (from, incarnation): (NodeId, Boot),
         reply: ForwardReply,
         now: Time,
     ) -> Option<(RequestId, Replied)> {
@@ -205,8 +206,10 @@ impl Copies {
             }
             // No correct peer sends that.
             ForwardOutcome::Done(_) | ForwardOutcome::ReadAt(..) => return None,
-            // Only the boot that the copy was meant for knows whether it was appended.
-            ForwardOutcome::NotAppended(_) if request.writes && copy.boot != Some(boot) => {
+            // Only the incarnation that the copy was meant for knows whether it was appended.
+            ForwardOutcome::NotAppended(_)
+                if request.writes && copy.incarnation != Some(incarnation) =>
+            {
                 return None;
             }
             ForwardOutcome::NotAppended(NotAppended::Busy) => refused(request, Outcome::Busy),

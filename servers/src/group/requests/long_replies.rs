@@ -35,7 +35,7 @@ pub struct Answers {
     /// Maximum size of a part, in bytes.
     part: usize,
     /// Time until a part is sent again. It doubles with each repetition.
-    patience: Micros,
+    resend_interval: Micros,
     /// Time without an acknowledgement after which a reply is given up.
     timeout: Micros,
 }
@@ -59,7 +59,7 @@ struct Answer {
     /// Offset up to which the receiver has acknowledged the bytes.
     taken: usize,
     /// Time until the present part is sent again.
-    patience: Micros,
+    resend_interval: Micros,
     /// Time when the reply is given up if no part is acknowledged before.
     expires: Time,
 }
@@ -68,8 +68,8 @@ impl Answers {
     pub fn new(settings: &ServerSettings, heartbeat: Micros) -> Answers {
         let (part, timeout) = (settings.reply_part, settings.client_timeout);
         let most_bytes = settings.log_bytes.min(MOST_BYTES) as usize;
-        let patience = Micros(SILENT_HEARTBEATS * heartbeat.0);
-        Answers { nodes: BTreeMap::new(), bytes: 0, most_bytes, part, patience, timeout }
+        let resend_interval = Micros(SILENT_HEARTBEATS * heartbeat.0);
+        Answers { nodes: BTreeMap::new(), bytes: 0, most_bytes, part, resend_interval, timeout }
     }
 
     /// Returns the reply to another node's batch that leaves in one frame. There is none if it is
@@ -117,7 +117,7 @@ impl Answers {
             number: copy.number,
             bytes: Bytes::from(bytes),
             taken: 0,
-            patience: self.patience,
+            resend_interval: self.resend_interval,
             expires: now + self.timeout,
         };
         node.insert(copy.first, answer);
@@ -129,10 +129,10 @@ impl Answers {
         let Some(node) = self.nodes.get_mut(&copy.node) else { return false };
         let Some(answer) = node.answers.remove(&copy.first) else { return false };
         node.under_way.remove(&copy.first);
-        let (patience, expires) = (self.patience, now + self.timeout);
+        let (resend_interval, expires) = (self.resend_interval, now + self.timeout);
         node.insert(
             copy.first,
-            Answer { number: copy.number, taken: 0, patience, expires, ..answer },
+            Answer { number: copy.number, taken: 0, resend_interval, expires, ..answer },
         );
         true
     }
@@ -151,7 +151,7 @@ impl Answers {
         }
         node.under_way.remove(&first);
         if taken < answer.bytes.len() {
-            (answer.taken, answer.patience) = (taken, self.patience);
+            (answer.taken, answer.resend_interval) = (taken, self.resend_interval);
             answer.expires = now + self.timeout;
             node.turns.push_back(first);
         } else {
@@ -171,7 +171,7 @@ impl Answers {
                 match node.answers.get(&first) {
                     Some(answer) if answer.expires <= now => self.bytes -= node.forget(first),
                     Some(answer) if !node.under_way.contains_key(&first) => {
-                        node.under_way.insert(first, now + answer.patience);
+                        node.under_way.insert(first, now + answer.resend_interval);
                         parts.push((*to, answer.part(self.part)));
                     }
                     Some(_) | None => {}
@@ -215,7 +215,7 @@ impl ToNode {
         let late = self.under_way.extract_if(.., |_, due| *due <= now);
         for (first, _) in late {
             if let Some(answer) = self.answers.get_mut(&first) {
-                answer.patience = Micros(answer.patience.0 * 2);
+                answer.resend_interval = Micros(answer.resend_interval.0 * 2);
                 self.turns.push_front(first);
             }
         }

@@ -49,7 +49,7 @@ impl RequestTables {
     pub fn new(settings: &ServerSettings, heartbeat: Micros) -> RequestTables {
         RequestTables {
             pending: Requests::new(settings.waiting_bytes),
-            forwarded: Copies::new(settings.boot, heartbeat, settings.client_timeout),
+            forwarded: Copies::new(settings.incarnation, heartbeat, settings.client_timeout),
             questions: Questions::default(),
             long_replies: Answers::new(settings, heartbeat),
             no_ops: NoOps::default(),

@@ -10,7 +10,7 @@ use crate::machine::StateMachine;
 
 /// Time that something due waits for an entry of a client before the leader adds a no-op entry. If
 /// a read asks for it, it does not wait.
-const PATIENCE: Micros = Micros(100_000);
+const TIMEOUT: Micros = Micros(100_000);
 
 /// Time between two no-op entries while more is due than the last one could handle.
 const BACKLOG_PACE: Micros = Micros(5_000);
@@ -55,7 +55,7 @@ impl NoOps {
         }
         let ahead = Micros(due.0.saturating_sub(log_time.0));
         let behind = log_time.0.saturating_sub(due.0);
-        Some(Time((now + ahead + PATIENCE).0.saturating_sub(behind)))
+        Some(Time((now + ahead + TIMEOUT).0.saturating_sub(behind)))
     }
 
     /// Lets a read wait for a no-op entry, because it asks for something that is due.

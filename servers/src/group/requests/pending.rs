@@ -136,9 +136,9 @@ pub struct ForwardedCopy {
     pub to: NodeId,
     /// The leader's term.
     pub term: Term,
-    /// The newest boot of the leader that was known when the copy was sent. A refusal by a later
-    /// boot proves nothing, since the earlier one may have appended the copy.
-    pub boot: Option<Boot>,
+    /// The newest incarnation of the leader that was known when the copy was sent. A refusal by a
+    /// later incarnation proves nothing, since the earlier one may have appended the copy.
+    pub incarnation: Option<Boot>,
     /// Time when a poll or another copy is sent if no reply has come and the batch is repeatable.
     pub repeat: Time,
 }

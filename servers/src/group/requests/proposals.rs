@@ -10,7 +10,7 @@ use crate::group::requests::pending::{Request, Requester, Requests, Stage};
 
 /// Returns the input that passes a request to the rules of this node. They answer in this turn, or
 /// in a later one if it is a read.
-pub fn ask(requests: &mut Requests, id: RequestId, replica: &Replica, boot: Boot) -> Input {
+pub fn ask(requests: &mut Requests, id: RequestId, replica: &Replica, incarnation: Boot) -> Input {
     requests.set(id, Stage::Asked);
     let request = &requests[id];
     let (leader_term, origin) = match request.requester {
@@ -19,9 +19,10 @@ pub fn ask(requests: &mut Requests, id: RequestId, replica: &Replica, boot: Boot
         }
         _ if !request.writes => return Input::Read(id),
         Requester::Peer { leader_term, origin, .. } => (Some(leader_term), origin),
-        Requester::Client(_) | Requester::Reads => {
-            (None, Some(Origin { node: replica.id, boot, number: id.0, floor: requests.floor() }))
-        }
+        Requester::Client(_) | Requester::Reads => (
+            None,
+            Some(Origin { node: replica.id, incarnation, number: id.0, floor: requests.floor() }),
+        ),
     };
     // With its origin in the log, the batch takes effect once, however many leaders get it.
     let origin = origin.filter(|_| replica.log().level() >= Level::NINTH);

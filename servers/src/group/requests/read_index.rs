@@ -13,7 +13,7 @@ use crate::group::requests::pending::{Request, Requester, Requests, Stage};
 
 /// Number of heartbeat intervals after which the leader runs a read itself, if this node has not
 /// applied the log that far.
-const PATIENCE: u64 = 4;
+const TIMEOUT: u64 = 4;
 
 /// The questions to the leader.
 #[derive(Debug, Default)]
@@ -110,8 +110,8 @@ pub fn may_ask(replica: &Replica, applied: Level) -> bool {
 }
 
 /// Returns the time until which a read waits here for its index.
-pub fn end_of_patience(now: Time, replica: &Replica) -> Time {
-    now + Micros(PATIENCE * replica.config.heartbeat.0)
+pub fn end_of_timeout(now: Time, replica: &Replica) -> Time {
+    now + Micros(TIMEOUT * replica.config.heartbeat.0)
 }
 
 /// The time until which a read waits that no other node could run sooner.

@@ -61,7 +61,7 @@ impl<M: StateMachine> Server<M> {
     }
 
     /// Gives a request whose time is over more of it, if a node is busy.
-    pub(super) fn be_patient(&mut self, id: RequestId) {
+    pub(super) fn extend_timeout(&mut self, id: RequestId) {
         let request = &self.requests.pending[id];
         if request.expires <= self.now && self.now < self.requests.no_timeout_until {
             let latest = request.arrived + self.settings.client_timeout + self.settings.max_busy;

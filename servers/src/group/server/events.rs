@@ -26,12 +26,13 @@ pub enum Event {
     Envelopes {
         /// The sender.
         from: NodeId,
-        /// The sender's boot; never older than one seen before.
-        boot: Boot,
+        /// The sender's incarnation; never older than one seen before.
+        incarnation: Boot,
         /// The messages in the frame.
         envelopes: Vec<Envelope>,
     },
-    /// The gate has dropped a frame of this node and boot, since it knows a later boot.
+    /// The gate has dropped a frame of this node and incarnation, since it knows a later
+    /// incarnation.
     Outdated(NodeId, Boot),
     /// This write and all earlier ones are durable.
     Written(WriteId),
@@ -54,26 +55,26 @@ impl<M: StateMachine> Server<M> {
     pub(super) fn on_event(&mut self, event: Event) {
         match event {
             Event::Batch { token, batch, placement } => self.on_batch(token, batch, placement),
-            Event::Envelopes { from, boot, envelopes } => {
+            Event::Envelopes { from, incarnation, envelopes } => {
                 // Also of a node that is no member yet: it may lead, and have an entry that makes
                 // it one.
-                if self.peers.note(from, boot, self.now) {
+                if self.peers.note(from, incarnation, self.now) {
                     self.step(Input::PeerLost(from)); // its former process is gone
                 }
-                self.health.handshake.introduce(from, boot, self.now, &self.raft.replica);
+                self.health.handshake.introduce(from, incarnation, self.now, &self.raft.replica);
                 for envelope in envelopes {
-                    self.on_envelope(from, boot, envelope);
+                    self.on_envelope(from, incarnation, envelope);
                 }
             }
             Event::Written(id) => self.on_written(id),
-            Event::Outdated(from, boot) => self.on_outdated(from, boot),
+            Event::Outdated(from, incarnation) => self.on_outdated(from, incarnation),
             Event::Space(space) => self.step(Input::Space(space)),
             Event::Lost(peer) => self.step(Input::PeerLost(peer)),
             Event::Background(event) => self.on_background_event(event),
         }
     }
 
-    fn on_envelope(&mut self, from: NodeId, boot: Boot, envelope: Envelope) {
+    fn on_envelope(&mut self, from: NodeId, incarnation: Boot, envelope: Envelope) {
         if envelope.group != self.settings.group {
             return;
         }
@@ -81,12 +82,12 @@ impl<M: StateMachine> Server<M> {
             Content::Introduction(told) => {
                 self.health.handshake.on_introduction(
                     from,
-                    boot,
+                    incarnation,
                     &told,
                     self.displacing_generation(from),
                 );
             }
-            Content::Recognition(told) => self.on_recognition(from, boot, told),
+            Content::Recognition(told) => self.on_recognition(from, incarnation, told),
             Content::Kept(kept) => {
                 self.health.handshake.on_kept(from, kept);
                 let is_news =
@@ -114,8 +115,8 @@ impl<M: StateMachine> Server<M> {
                 }
             }
             Content::Held(held) => self.requests.holders.on_held(held, self.now),
-            Content::Forward(forward) => self.on_forward(from, boot, forward),
-            Content::ForwardReply(reply) => self.on_forward_reply(from, boot, reply),
+            Content::Forward(forward) => self.on_forward(from, incarnation, forward),
+            Content::ForwardReply(reply) => self.on_forward_reply(from, incarnation, reply),
             Content::ForwardReplyPart(part) => {
                 let (ack, complete) = self.requests.forwarded.on_part(
                     &mut self.requests.pending,
@@ -125,7 +126,7 @@ impl<M: StateMachine> Server<M> {
                 );
                 self.send(from, Content::ForwardReplyAck(ack));
                 if let Some(reply) = complete {
-                    self.on_forward_reply(from, boot, reply);
+                    self.on_forward_reply(from, incarnation, reply);
                 }
             }
             Content::ForwardReplyAck(ack) => {

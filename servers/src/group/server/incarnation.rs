@@ -20,8 +20,8 @@ const NO_GENERATION: LogIndex = LogIndex(u64::MAX);
 
 impl<M: StateMachine> Server<M> {
     /// Returns this node's incarnation, for the headers of frames. It can rise in any turn.
-    pub fn boot(&self) -> Boot {
-        self.settings.boot
+    pub fn incarnation(&self) -> Boot {
+        self.settings.incarnation
     }
 
     /// Repeats the handshakes that peers have not answered.
@@ -34,19 +34,19 @@ impl<M: StateMachine> Server<M> {
 
     /// Tells a peer whose frame was dropped that it is behind, so that an older copy stops counting
     /// at once.
-    pub(super) fn on_outdated(&mut self, from: NodeId, boot: Boot) {
+    pub(super) fn on_outdated(&mut self, from: NodeId, incarnation: Boot) {
         let replica = &self.raft.replica;
         if handshake::are_understood(replica)
             && let Some(missing) = self.peers.remind(from, self.now, replica.config.heartbeat)
         {
             let counted = self.health.handshake.last_counted(from);
             let told = Recognition {
-                boot,
+                incarnation,
                 missing,
                 kept: LogPosition::ZERO,
                 generation: counted.map_or(NO_GENERATION, |last| last.generation),
                 fence: self.displacing_generation(from).max(self.outranking(from, missing)),
-                is_harmless: counted.is_some_and(|last| last.boot <= boot),
+                is_harmless: counted.is_some_and(|last| last.incarnation <= incarnation),
             };
             self.send(from, Content::Recognition(told));
         }
@@ -81,7 +81,7 @@ impl<M: StateMachine> Server<M> {
             && told.generation >= self.replica().generation();
         let input = self.health.handshake.on_recognition(from, its, told, is_older);
         self.step(input);
-        if told.boot == self.boot() {
+        if told.incarnation == self.incarnation() {
             self.health.digests.repeat_report();
             self.exceed(told.missing, told.fence, is_older.then_some(from));
         }
@@ -90,7 +90,10 @@ impl<M: StateMachine> Server<M> {
     /// Exceeds the incarnation whose writes the applied log has recorded last.
     pub(super) fn exceed_logged_incarnation(&mut self) {
         let replica = self.replica();
-        let logged = self.sessions().newest_boot(replica.id).filter(|boot| *boot > self.boot());
+        let logged = self
+            .sessions()
+            .newest_incarnation(replica.id)
+            .filter(|incarnation| *incarnation > self.incarnation());
         if let Some((logged, leader)) = logged.zip(self.state().leader(replica)) {
             self.exceed(logged, replica.log().fence(replica.id), Some(leader));
         }
@@ -100,21 +103,21 @@ impl<M: StateMachine> Server<M> {
     /// witness says that the other may have made promises, this node has to recover. Open writes carry
     /// the old number, and end as uncertain.
     fn exceed(&mut self, known: Boot, fence: LogIndex, witness: Option<NodeId>) {
-        if known <= self.boot() || self.replica().generation() < fence {
+        if known <= self.incarnation() || self.replica().generation() < fence {
             return;
         }
         warn!("the cluster knows a later incarnation of this node: it continues above that one");
         self.abandon();
         // The lowest bit marks a directory that was empty lately.
-        let own = self.boot().0;
-        let boot = known.next((mix(own) & !1 | own & 1) as u32);
-        self.settings.boot = boot;
-        self.applier.set_node(self.raft.replica.id, boot);
+        let own = self.incarnation().0;
+        let incarnation = known.next((mix(own) & !1 | own & 1) as u32);
+        self.settings.incarnation = incarnation;
+        self.applier.set_node(self.raft.replica.id, incarnation);
         self.step(witness.map(|by| Input::Recognized {
             by,
             is_older: true,
             kept: LogPosition::ZERO,
         }));
-        self.health.handshake.restart(boot, &self.raft.replica);
+        self.health.handshake.restart(incarnation, &self.raft.replica);
     }
 }

@@ -16,7 +16,7 @@ use crate::group::requests::pending::{
     ForwardedCopy, PeerCopy, Placement, Request, Requester, Stage,
 };
 use crate::group::requests::proposals::{ask, refused, timed_out};
-use crate::group::requests::read_index::{NEVER, end_of_patience, may_ask, may_run_here};
+use crate::group::requests::read_index::{NEVER, end_of_timeout, may_ask, may_run_here};
 use crate::machine::StateMachine;
 
 impl<M: StateMachine> Server<M> {
@@ -88,14 +88,17 @@ impl<M: StateMachine> Server<M> {
     }
 
     /// Handles a batch that another node forwards to the leader, which this node may be.
-    pub(super) fn on_forward(&mut self, from: NodeId, boot: Boot, forward: Forward) {
-        if !self.replica().membership().is_member(from) || !self.peers.admit(from, boot, &forward) {
+    pub(super) fn on_forward(&mut self, from: NodeId, incarnation: Boot, forward: Forward) {
+        if !self.replica().membership().is_member(from)
+            || !self.peers.admit(from, incarnation, &forward)
+        {
             return;
         }
         let Forward { number, leader_term, operations, first, batch, floor, generation, .. } =
             forward;
         let first = if first == 0 { number } else { first };
-        let origin = (batch > 0).then_some(Origin { node: from, boot, number: batch, floor });
+        let origin =
+            (batch > 0).then_some(Origin { node: from, incarnation, number: batch, floor });
         let copy = PeerCopy { node: from, number, first };
         if first != number
             && (self.requests.pending.hand_to(copy)
@@ -181,12 +184,13 @@ impl<M: StateMachine> Server<M> {
         if is_behind && self.requests.pending[id].writes && self.state().role() == Role::Leader {
             return self.on_answer(id, Answer::Busy);
         }
-        let input = ask(&mut self.requests.pending, id, &self.raft.replica, self.settings.boot);
+        let input =
+            ask(&mut self.requests.pending, id, &self.raft.replica, self.settings.incarnation);
         self.step(input);
     }
 
     fn forward(&mut self, id: RequestId, leader: NodeId, term: Term) {
-        let (to, level) = ((leader, term, self.peers.boot(leader)), self.applier.level());
+        let (to, level) = ((leader, term, self.peers.incarnation(leader)), self.applier.level());
         let generation = self.replica().generation();
         if let Some(copy) = self.requests.forwarded.hand_out(
             &mut self.requests.pending,
@@ -244,16 +248,21 @@ impl<M: StateMachine> Server<M> {
         }
     }
 
-    pub(super) fn on_forward_reply(&mut self, from: NodeId, boot: Boot, reply: ForwardReply) {
+    pub(super) fn on_forward_reply(
+        &mut self,
+        from: NodeId,
+        incarnation: Boot,
+        reply: ForwardReply,
+    ) {
         match self.requests.forwarded.on_reply(
             &mut self.requests.pending,
-            (from, boot),
+            (from, incarnation),
             reply,
             self.now,
         ) {
             Some((id, Replied::Outcome(outcome))) => self.reply(id, outcome),
             Some((question, Replied::ReadAt(index, time))) => {
-                let until = end_of_patience(self.now, self.replica());
+                let until = end_of_timeout(self.now, self.replica());
                 self.requests.questions.on_index(self.requests.pending[question].arrived, index);
                 for read in self.requests.questions.close(&self.requests.pending, question) {
                     let stays = self.requests.pending[read].placement == Placement::Here;
@@ -300,7 +309,7 @@ impl<M: StateMachine> Server<M> {
     /// that.
     fn wake_requests(&mut self) {
         for id in self.requests.pending.due(self.now) {
-            self.be_patient(id);
+            self.extend_timeout(id);
             let expired = self.requests.pending[id].expires <= self.now;
             match self.requests.pending[id].stage {
                 Stage::Unplaced { .. } if expired => self.time_out(id),

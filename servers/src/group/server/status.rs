@@ -118,7 +118,7 @@ impl<M: StateMachine> Server<M> {
             matched: state.matched(id),
             heard_ago: self.peers.heard(id).map(|heard| (self.now - heard).0),
             level: state.level_of(id),
-            boot: self.peers.boot(id).max(self.health.handshake.remembered(id)),
+            boot: self.peers.incarnation(id).max(self.health.handshake.remembered(id)),
             frames: self.peers.frames(id),
             replicates: self.is_healthy(id),
             clock_ahead: state.clock_ahead(id),

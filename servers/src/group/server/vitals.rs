@@ -16,15 +16,15 @@ impl<M: StateMachine> Server<M> {
         let emptied_ago = replica.membership().all().filter_map(|node| {
             Some((node, Micros(self.log_time?.0.saturating_sub(replica.log().emptied_at(node)?.0))))
         });
-        let counted_boots = replica.membership().followers(replica.id).filter_map(|node| {
-            let counted = self.health.handshake.last_counted(node)?.boot;
-            (counted < self.peers.boot(node)?).then_some((node, counted))
+        let counted_incarnations = replica.membership().followers(replica.id).filter_map(|node| {
+            let counted = self.health.handshake.last_counted(node)?.incarnation;
+            (counted < self.peers.incarnation(node)?).then_some((node, counted))
         });
         SelfCheck {
             integrity: self.integrity(),
             readiness: self.health.own.readiness(self.own_vitals()),
             emptied_ago: emptied_ago.collect(),
-            counted_boots: counted_boots.collect(),
+            counted_incarnations: counted_incarnations.collect(),
             versions: self.versions(),
         }
     }

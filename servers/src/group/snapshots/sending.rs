@@ -19,7 +19,7 @@ const WINDOW: (u64, u64) = (4, 64);
 /// timeout if that is longer.
 const SILENCE: Micros = Micros(500_000);
 /// Number of such times after which it is given up.
-const PATIENCE: u64 = 4;
+const TIMEOUT: u64 = 4;
 /// Bytes of a complete snapshot that a follower checks in a microsecond, on a slow disk.
 const CHECKED: u64 = 32;
 
@@ -72,7 +72,7 @@ impl Sending {
     /// Returns when the transfer needs attention.
     pub fn deadline(&self) -> Option<Time> {
         let transfer = self.transfer.as_ref()?;
-        let repeat = (transfer.last + self.silence).min(transfer.end_of_patience(self.silence));
+        let repeat = (transfer.last + self.silence).min(transfer.end_of_timeout(self.silence));
         Some(if transfer.has_room(self.window) { transfer.next.min(repeat) } else { repeat })
     }
 
@@ -119,7 +119,7 @@ impl Sending {
     pub fn give_up(&mut self, now: Time, state: &State) -> Option<Input> {
         self.needy.retain(|peer| state.needs_snapshot(*peer));
         self.transfer.take_if(|each| !state.needs_snapshot(each.to));
-        let given_up = self.transfer.take_if(|each| now >= each.end_of_patience(self.silence))?;
+        let given_up = self.transfer.take_if(|each| now >= each.end_of_timeout(self.silence))?;
         self.needy.retain(|peer| *peer != given_up.to);
         Some(Input::SnapshotFailed(given_up.to))
     }
@@ -213,10 +213,10 @@ impl Transfer {
         Transfer { to, meta, size, taken: 0, sent: 0, asked: false, progress, last, next }
     }
 
-    fn end_of_patience(&self, silence: Micros) -> Time {
+    fn end_of_timeout(&self, silence: Micros) -> Time {
         let is_being_checked = self.sent == self.size && self.taken < self.size;
         let check = if is_being_checked { self.size / CHECKED } else { 0 };
-        self.progress + Micros(PATIENCE * silence.0 + check)
+        self.progress + Micros(TIMEOUT * silence.0 + check)
     }
 
     fn part(&self, term: Term, offset: u64, bytes: Bytes) -> SnapshotPart {

@@ -14,7 +14,7 @@ use super::{Facts, Signs, distance, health, space, syncs};
 use crate::group::api::{PeerStatus, Status, WrongClock};
 use crate::peers::gate::Refusal;
 use crate::peers::registry::Directory;
-use crate::transport::Trouble;
+use crate::transport::LinkFailure;
 
 /// Time to wait for problems that are certain, so that they are seen more than once.
 pub(super) const AT_ONCE: Micros = Micros(1_000_000);
@@ -110,10 +110,10 @@ impl View<'_> {
     /// Returns the reason why a peer cannot be reached, if that is known.
     fn unreachable(&self, id: NodeId) -> Option<String> {
         match self.facts.peers.get(&id)?.unreachable.as_ref()? {
-            Trouble::AnotherNode { address, node } => {
+            LinkFailure::AnotherNode { address, node } => {
                 Some(format!("{} answers at {address}", self.node(*node)))
             }
-            trouble => Some(trouble.to_string()),
+            warning => Some(warning.to_string()),
         }
     }
 
@@ -130,10 +130,10 @@ impl View<'_> {
 }
 
 impl Finding {
-    pub(super) fn new(kind: &'static str, about: Option<NodeId>, patience: Micros) -> Finding {
+    pub(super) fn new(kind: &'static str, about: Option<NodeId>, timeout: Micros) -> Finding {
         let (what, why, over) = Default::default();
         let (calm, since, office) = (STEADY, None, None);
-        Finding { kind, about, patience, calm, since, office, what, why, over }
+        Finding { kind, about, timeout, calm, since, office, what, why, over }
     }
 }
 
@@ -288,7 +288,7 @@ fn behind(view: &View<'_>) -> Vec<Finding> {
         let facts = view.facts.peers.get(&peer.id).cloned().unwrap_or_default();
         let missing = view.status.last.index.0 - peer.matched.map_or(0, |matched| matched.0);
         let is_outdated = peer.level.is_some_and(|known| known < view.status.level);
-        let (patience, what, why) = if is_outdated {
+        let (timeout, what, why) = if is_outdated {
             let why = "its program is too old for this cluster, whose level was raised: it takes no \
                        part until a newer one runs there";
             (SOON, "has accepted no entries", why.to_owned())
@@ -312,7 +312,7 @@ fn behind(view: &View<'_>) -> Vec<Finding> {
             what: format!("{node} {what}"),
             why: why + &view.survives(),
             over: format!("{node} keeps up again"),
-            ..Finding::new("behind", Some(peer.id), patience)
+            ..Finding::new("behind", Some(peer.id), timeout)
         }
     };
     view.peers(true).filter(is_behind).map(finding).collect()
@@ -378,7 +378,7 @@ fn impossible(view: &View<'_>) -> Vec<Finding> {
     view.signs.impossible.iter().map(finding).collect()
 }
 
-/// Returns whether a later boot of this peer is heard, and was already at the previous look.
+/// Returns whether a later incarnation of this peer is heard, and was already at the previous look.
 fn runs_newer(view: &View<'_>, peer: NodeId) -> bool {
     view.heard_before.contains(&peer) && view.peers(true).any(|heard| heard.id == peer)
 }
@@ -409,7 +409,7 @@ fn wrong_clocks(view: &View<'_>) -> Vec<Finding> {
 
 /// Returns whether a silent peer does send, but is refused.
 fn is_refused(view: &View<'_>, peer: NodeId) -> bool {
-    view.facts.refused.contains(&Refusal::OlderBoot(peer))
+    view.facts.refused.contains(&Refusal::OlderIncarnation(peer))
         || view.facts.refused.contains(&Refusal::Body(peer))
 }
 
@@ -467,13 +467,13 @@ fn refusal_finding(view: &View<'_>, refusal: Refusal) -> Finding {
             "this node has received messages sent under its own name".to_owned(),
             copy_elsewhere.to_owned(),
         ),
-        Refusal::OlderBoot(from) if runs_newer(view, from) => (
+        Refusal::OlderIncarnation(from) if runs_newer(view, from) => (
             "older-run",
             Some(from),
             format!("two processes have run as {}", view.node(from)),
             format!("{copy_elsewhere}; messages from the older process are rejected"),
         ),
-        Refusal::OlderBoot(from) => (
+        Refusal::OlderIncarnation(from) => (
             "older-run",
             Some(from),
             format!("messages from {} have been rejected", view.node(from)),

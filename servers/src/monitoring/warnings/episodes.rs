@@ -22,7 +22,7 @@ pub(super) struct Finding {
     /// The other node that the problem is about, if there is one.
     pub about: Option<NodeId>,
     /// Time that the problem must last before it is logged.
-    pub patience: Micros,
+    pub timeout: Micros,
     /// Minimum time of absence before the problem can be over. Shorter gaps do not count.
     pub calm: Micros,
     /// Beginning of the problem, if it is known better than from the first look.
@@ -86,7 +86,7 @@ impl Episodes {
         let is_present = |episode: &&Episode| {
             episode.stage == Stage::Logged && self.now - episode.seen < episode.finding.calm
         };
-        self.episodes.values().filter(is_present).map(Episode::trouble).collect()
+        self.episodes.values().filter(is_present).map(Episode::warning).collect()
     }
 }
 
@@ -102,7 +102,7 @@ impl Episode {
             (self.stage, self.first) = (Stage::Begun, now);
         }
         (self.seen, self.finding) = (now, finding);
-        if self.stage == Stage::Logged || now - self.first < self.finding.patience {
+        if self.stage == Stage::Logged || now - self.first < self.finding.timeout {
             return None;
         }
         self.stage = Stage::Logged;
@@ -147,7 +147,7 @@ impl Episode {
         plain(&format!("{what} for {}: {why}", span(self.lasts())))
     }
 
-    fn trouble(&self) -> Trouble {
+    fn warning(&self) -> Trouble {
         let Finding { kind, about, .. } = self.finding;
         Trouble { kind, about, lasts: self.lasts().0, text: self.text() }
     }

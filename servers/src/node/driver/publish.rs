@@ -41,11 +41,11 @@ impl<M: StateMachine + 'static> Driver<M> {
         }
     }
 
-    /// Adds present troubles to the status, and logs those that begin or end.
+    /// Adds present warnings to the status, and logs those that begin or end.
     fn update_warnings(&mut self, status: &mut Status) {
         let Parts { server, transport, gate, writer, worker, mailbox, .. } = &mut self.parts;
-        if server.now() < self.troubles.deadline() {
-            return self.troubles.complete(status);
+        if server.now() < self.warnings.deadline() {
+            return self.warnings.complete(status);
         }
         let mut facts = Facts::gather(server, transport.lock().as_ref(), gate, writer);
         let snapshot = server.next_snapshot_size().max(mailbox.data_size());
@@ -60,7 +60,7 @@ impl<M: StateMachine + 'static> Driver<M> {
                 transport.lock().connect(*peer, other);
             }
         }
-        for notice in self.troubles.look(server.now(), status, &facts, &gate.directory) {
+        for notice in self.warnings.look(server.now(), status, &facts, &gate.directory) {
             match notice {
                 Notice::Wrong(text) => warn!("{text}"),
                 Notice::Over(text) => info!("{text}"),
@@ -74,7 +74,7 @@ impl<M: StateMachine + 'static> Driver<M> {
         if new.role == old.role && follows.is_none() {
             return;
         }
-        let level = if self.troubles.changes_role() { Level::Info } else { Level::Debug };
+        let level = if self.warnings.changes_role() { Level::Info } else { Level::Debug };
         if new.role != old.role {
             log!(level, "{} in term {}, was {}", new.role, new.term, old.role);
         }
@@ -96,7 +96,7 @@ impl<M: StateMachine + 'static> Driver<M> {
         for decision in decisions {
             debug!("decided {decision:?}");
             mailbox.published().remember(|history| history.note(wall(), term, &decision));
-            self.troubles.note(&decision);
+            self.warnings.note(&decision);
             let directory = &gate.directory;
             notices::tell(&decision, |id| directory.node(id));
             if let Some(warning) = self.notices.warning(&decision, |id| directory.node(id)) {

@@ -1,15 +1,15 @@
-//! Moves all files of a node into a folder inside its data folder, which is then empty. Must never
-//! remove one: a majority can be wrong. Must never leave half a log under the old identity, which
-//! would look like a short, healthy one.
+//! Moves all files of a node into a directory inside its data directory, which is then empty. Must
+//! never remove one: a majority can be wrong. Must never leave half a log under the old identity,
+//! which would look like a short, healthy one.
 
 use std::path::{Path, PathBuf};
 use std::{fs, io};
 
+use crate::storage::files::directory;
 use crate::storage::files::disk::RETAINED;
-use crate::storage::files::folder;
 use crate::storage::{OpenError, WRONG_DATA, WalError, application, is_identity, is_ours};
 
-/// Name of the folder until all files are in it.
+/// Name of the directory until all files are in it.
 const UNDER_WAY: &str = "aside-under-way";
 
 /// Returns whether a crash has interrupted [`set_aside`].
@@ -17,12 +17,12 @@ pub fn is_half_aside(data: &Path) -> bool {
     data.join(UNDER_WAY).exists()
 }
 
-/// Sets the files aside, or goes on with that. Returns the folder that has them.
+/// Sets the files aside, or goes on with that. Returns the directory that has them.
 ///
 /// # Errors
-/// If a process has the data folder open, or the disk fails.
+/// If a process has the data directory open, or the disk fails.
 pub fn set_aside(data: &Path) -> Result<PathBuf, OpenError> {
-    let _lock = folder::lock(data)?;
+    let _lock = directory::lock(data)?;
     set_aside_locked(data)
 }
 
@@ -31,15 +31,15 @@ pub fn set_aside_locked(data: &Path) -> Result<PathBuf, OpenError> {
     let failed =
         |error| WalError::new(data.display().to_string(), "quarantine the files of", error);
     let under_way = data.join(UNDER_WAY);
-    folder::make(&under_way)?;
+    directory::make(&under_way)?;
     copy_application(data, &under_way).map_err(failed)?;
-    // Without its identity, no version of the program takes the folder for that of a node.
+    // Without its identity, no version of the program takes the directory for that of a node.
     move_files(data, &under_way, is_identity).map_err(failed)?;
     move_files(data, &under_way, |name| is_ours(name) || name == WRONG_DATA).map_err(failed)?;
     move_files(data, &under_way, |name| name.ends_with(RETAINED)).map_err(failed)?;
     let mut names = (1..u32::MAX).map(|number| data.join(format!("aside-{number}")));
     let aside = names.find(|name| !name.exists()).expect("fewer folders than numbers");
-    fs::rename(&under_way, &aside).and_then(|()| folder::sync(data)).map_err(failed)?;
+    fs::rename(&under_way, &aside).and_then(|()| directory::sync(data)).map_err(failed)?;
     Ok(aside)
 }
 
@@ -48,7 +48,7 @@ fn copy_application(from: &Path, to: &Path) -> io::Result<()> {
     for file in fs::read_dir(from)? {
         let name = file?.file_name();
         if application::name_in(&name.to_string_lossy()).is_some() {
-            folder::private_file().create(true).open(to.join(name))?;
+            directory::private_file().create(true).open(to.join(name))?;
         }
     }
     Ok(())
@@ -60,5 +60,5 @@ fn move_files(from: &Path, to: &Path, is_moved: impl Fn(&str) -> bool) -> io::Re
             fs::rename(file.path(), to.join(file.file_name()))?;
         }
     }
-    folder::sync(to).and_then(|()| folder::sync(from))
+    directory::sync(to).and_then(|()| directory::sync(from))
 }

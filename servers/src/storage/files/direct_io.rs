@@ -42,7 +42,7 @@ struct Direct {
 impl Output {
     /// Creates an empty file that will grow to `length` bytes and is written from its beginning.
     pub fn create(path: &Path, length: u64) -> io::Result<Output> {
-        let file = super::folder::private_file().create(true).truncate(true).open(path)?;
+        let file = super::directory::private_file().create(true).truncate(true).open(path)?;
         if length > 0 {
             os::disable_copy_on_write(&file); // other files are written only once
         }

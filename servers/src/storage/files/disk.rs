@@ -1,5 +1,5 @@
-//! The files of one data folder, as the log needs them. `folder_disk` implements this with real
-//! files, and the simulator with its own.
+//! The files of one data directory, as the log needs them. `directory_disk` implements this with
+//! real files, and the simulator with its own.
 
 use std::io;
 use std::path::PathBuf;
@@ -13,7 +13,7 @@ pub enum Blank {
     Leftovers,
 }
 
-/// The file system that holds a folder.
+/// The file system that holds a directory.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub struct Volume {
     /// Its size in bytes.
@@ -22,7 +22,7 @@ pub struct Volume {
     pub available: u64,
 }
 
-/// A flat folder of files, whose names have no slashes. Only `sync` and `sync_dir` make anything
+/// A flat directory of files, whose names have no slashes. Only `sync` and `sync_dir` make anything
 /// durable: a crash may keep, lose or tear each sector that was written since, and may undo the
 /// creations, renames and removals since the last `sync_dir`.
 pub trait Disk: Send {
@@ -50,7 +50,7 @@ pub trait Disk: Send {
         None
     }
 
-    /// Returns another handle to the same folder. Two handles must not write to the same file.
+    /// Returns another handle to the same directory. Two handles must not write to the same file.
     fn another(&self) -> Self
     where
         Self: Sized;
@@ -116,7 +116,7 @@ pub trait Disk: Send {
     }
 }
 
-/// Files that can only be read, such as a backup outside of any data folder.
+/// Files that can only be read, such as a backup outside of any data directory.
 pub trait Source {
     /// Reads up to `length` bytes of a file from `offset` on. Returns fewer only at its end.
     fn read_part(&self, name: &str, offset: u64, length: usize) -> io::Result<Vec<u8>>;

@@ -10,7 +10,7 @@ use std::path::Path;
 use rustix::fs::statfs;
 
 use crate::os;
-use crate::storage::files::folder;
+use crate::storage::files::directory;
 use crate::storage::format::segment::SegmentId;
 use crate::storage::superblock;
 
@@ -29,17 +29,17 @@ pub(in crate::storage) fn written_elsewhere(path: &Path) -> Option<&'static str>
     (!is_told).then_some(*name)
 }
 
-/// Returns the name of a data folder's file system if a node cannot continue there on a full disk,
-/// because overwriting needs new space.
-pub fn needs_room_to_overwrite(folder: &Path) -> Option<&'static str> {
-    overwritten(folder).ok()?.iter().find_map(|name| written_elsewhere(&folder.join(name)))
+/// Returns the name of a data directory's file system if a node cannot continue there on a full
+/// disk, because overwriting needs new space.
+pub fn needs_room_to_overwrite(directory: &Path) -> Option<&'static str> {
+    overwritten(directory).ok()?.iter().find_map(|name| written_elsewhere(&directory.join(name)))
 }
 
-/// Returns the names of the files in a folder that are overwritten: the last of the log, and the
+/// Returns the names of the files in a directory that are overwritten: the last of the log, and the
 /// superblock.
-fn overwritten(folder: &Path) -> io::Result<Vec<String>> {
+fn overwritten(directory: &Path) -> io::Result<Vec<String>> {
     let mut names = Vec::new();
-    for file in fs::read_dir(folder)? {
+    for file in fs::read_dir(directory)? {
         names.extend(file?.file_name().into_string());
     }
     let last = names.iter().filter_map(|name| SegmentId::parse(name)).max_by_key(|id| id.sequence);
@@ -47,7 +47,7 @@ fn overwritten(folder: &Path) -> io::Result<Vec<String>> {
     Ok(last.map(|id| id.name()).into_iter().chain(superblock).collect())
 }
 
-/// Replaces files of a folder for which btrfs does not have the setting yet: an earlier version
+/// Replaces files of a directory for which btrfs does not have the setting yet: an earlier version
 /// wrote them, or they were copied from a backup, which loses it. Each gets a durable copy with the
 /// same bytes. If there is no space for a copy, the file stays as it is, and
 /// `needs_room_to_overwrite` reports it.
@@ -55,27 +55,27 @@ fn overwritten(folder: &Path) -> io::Result<Vec<String>> {
 /// # Errors
 /// If it is unknown whether a crash would leave the old or the new file. Then nothing may be
 /// written to either.
-pub(in crate::storage) fn renew(folder: &Path, unfinished: &str) -> io::Result<()> {
+pub(in crate::storage) fn renew(directory: &Path, unfinished: &str) -> io::Result<()> {
     let mut is_renewed = false;
-    for name in overwritten(folder)? {
-        let path = folder.join(&name);
+    for name in overwritten(directory)? {
+        let path = directory.join(&name);
         if written_elsewhere(&path) != Some("btrfs") {
             continue;
         }
-        let copy = folder.join(format!("{name}{unfinished}"));
+        let copy = directory.join(format!("{name}{unfinished}"));
         match copy_to(&path, &copy).and_then(|()| fs::rename(&copy, &path)) {
             Ok(()) => is_renewed = true,
             Err(_) => drop(fs::remove_file(&copy)), // otherwise the next start removes it
         }
     }
-    if is_renewed { folder::sync(folder) } else { Ok(()) }
+    if is_renewed { directory::sync(directory) } else { Ok(()) }
 }
 
 /// Copies by reading and writing. A copy made by the system could share its space with the
 /// original.
 fn copy_to(path: &Path, copy: &Path) -> io::Result<()> {
     let mut from = File::open(path)?;
-    let mut to = folder::private_file().create(true).truncate(true).open(copy)?;
+    let mut to = directory::private_file().create(true).truncate(true).open(copy)?;
     os::disable_copy_on_write(&to);
     to.set_permissions(from.metadata()?.permissions())?;
     let mut bytes = vec![0; CHUNK];

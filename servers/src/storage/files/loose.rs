@@ -1,11 +1,11 @@
-//! A file outside of any data folder, to be read. Must never lock, create or change anything.
+//! A file outside of any data directory, to be read. Must never lock, create or change anything.
 
 use std::fs::File;
 use std::io;
 use std::sync::{Arc, Condvar, Mutex, PoisonError};
 
+use crate::storage::files::directory_disk::read_part;
 use crate::storage::files::disk::Source;
-use crate::storage::files::folder_disk::read_part;
 
 /// An open file and its name for people.
 #[derive(Debug)]

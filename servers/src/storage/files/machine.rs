@@ -6,7 +6,7 @@ use std::path::{Path, PathBuf};
 
 use rand::Rng;
 
-use crate::storage::files::folder;
+use crate::storage::files::directory;
 
 /// Name of the empty file which says that the node has had a database.
 pub(crate) const MARKER: &str = "on-disk";
@@ -50,7 +50,7 @@ pub(crate) fn sync_tree(directory: &Path) -> io::Result<()> {
             path => File::open(path)?.sync_all()?,
         }
     }
-    folder::sync(directory)
+    directory::sync(directory)
 }
 
 /// Copies a directory, if it exists. The copies can be written even if the originals cannot.
@@ -58,7 +58,7 @@ pub(crate) fn copy_tree(from: &Path, to: &Path) -> io::Result<()> {
     if !from.try_exists()? {
         return Ok(());
     }
-    folder::private_folder(to)?;
+    directory::private_directory(to)?;
     for entry in fs::read_dir(from)? {
         let name = entry?.file_name();
         let (from, to) = (from.join(&name), to.join(&name));
@@ -79,7 +79,7 @@ impl Scratch {
     /// Creates one in `parent`.
     pub fn new(parent: &Path) -> io::Result<Scratch> {
         let path = parent.join(format!("raft-{:016x}", rand::rng().next_u64()));
-        folder::private_folder(&path).map(|()| Scratch(path))
+        directory::private_directory(&path).map(|()| Scratch(path))
     }
 
     /// Returns its path.

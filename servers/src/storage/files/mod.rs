@@ -1,18 +1,18 @@
-//! The files of a data folder. No other module of this crate touches real files, except
+//! The files of a data directory. No other module of this crate touches real files, except
 //! [`outgoing`](crate::net::ephemeral_ports), which reads the system's settings.
 //!
 //! In reading order: [`disk`], the operations that the log needs, which the simulator provides,
-//! too; `folder_disk`, the real implementation, and its parts `folder`, `in_place`, `direct_io` and
-//! `spare_files`; [`loose`], a file outside of the folder; `aside`, emptying the folder;
-//! [`machine`], the directories of a state machine on disk.
+//! too; `directory_disk`, the real implementation, and its parts `directory`, `in_place`,
+//! `direct_io` and `spare_files`; [`loose`], a file outside of the directory; `aside`, emptying the
+//! directory; [`machine`], the directories of a state machine on disk.
 
 #![allow(clippy::disallowed_methods, clippy::disallowed_types, reason = "files are touched here")]
 
 pub(super) mod aside;
 pub(crate) mod direct_io;
+pub(crate) mod directory;
+pub(crate) mod directory_disk;
 pub mod disk;
-pub(crate) mod folder;
-pub(crate) mod folder_disk;
 pub(crate) mod in_place;
 pub mod loose;
 pub mod machine;

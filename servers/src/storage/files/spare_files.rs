@@ -1,7 +1,7 @@
 //! Work on large files beside the log, on threads of their own: filling the next segment with
 //! zeros, and freeing the space of files that are no longer needed, unless they can become later
-//! segments. Must never hurry unless told to, or unless the folder would grow: the disk is there for
-//! the log.
+//! segments. Must never hurry unless told to, or unless the directory would grow: the disk is there
+//! for the log.
 
 use std::fs::{self, OpenOptions};
 use std::io;

@@ -88,7 +88,7 @@ struct Connection<P> {
     /// Beats since something was read, and the number of them after which the connection is given
     /// up, if the other end has told one.
     silent: u32,
-    patience: Option<u32>,
+    timeout: Option<u32>,
     /// Whether a frame was taken since the last beat, or waited then.
     has_spoken: bool,
     /// Nothing more will be read, and no whole frame is left: the other end has closed the
@@ -320,7 +320,7 @@ impl<P: Protocol> Connection<P> {
             longest: 0,
             within: false,
             silent: 0,
-            patience: None,
+            timeout: None,
             has_spoken: false,
             ended: false,
         }
@@ -371,7 +371,7 @@ impl<P: Protocol> Connection<P> {
         let waits = matches!(P::next(&self.buffer, self.within), Next::Frame { .. });
         self.has_spoken = waits;
         self.silent = if waits { 0 } else { self.silent + 1 };
-        self.ended |= self.patience.is_some_and(|patience| self.silent > patience);
+        self.ended |= self.timeout.is_some_and(|timeout| self.silent > timeout);
     }
 
     fn poll_frame(&mut self, context: &Context<'_>, record: &mut Record) -> bool {
@@ -418,7 +418,7 @@ impl<P: Protocol> Connection<P> {
                 record.counts.malformed += u64::from(is_last);
             }
             Aside::Ping { silence, pong } => {
-                self.patience = P::BEAT
+                self.timeout = P::BEAT
                     .filter(|_| !silence.is_zero())
                     .map(|beat| silence.as_millis().div_ceil(beat.as_millis()) as u32);
                 if !self.stream.say(&pong) {

@@ -24,7 +24,7 @@ use super::protocol::{Aside, Next, Protocol, Said, Short};
 use super::security::Security;
 use super::{Record, keep_alive};
 use crate::net::socket::Socket;
-use crate::transport::{Change, Lane, MAX_FRAME, Sent, Trouble};
+use crate::transport::{Change, Lane, LinkFailure, MAX_FRAME, Sent};
 
 /// Maximum size of the frames that wait for a connection in addition to the kernel's buffer, in
 /// bytes.
@@ -63,14 +63,14 @@ pub struct Link<P> {
     /// Pause after the next attempt that fails.
     rest: Duration,
     /// Reason why there is no connection.
-    trouble: Option<Trouble>,
+    failure: Option<LinkFailure>,
     /// Whether the peer is called even if there is nothing to send.
     pub is_member: bool,
     /// Whether a frame was dropped since the last attempt began or succeeded.
     is_wanted: bool,
 }
 
-type Attempt = Pin<Box<dyn Future<Output = Result<(Socket, String), Trouble>> + Send>>;
+type Attempt = Pin<Box<dyn Future<Output = Result<(Socket, String), LinkFailure>> + Send>>;
 
 enum State<P> {
     /// Waiting for the next attempt.
@@ -112,7 +112,7 @@ impl<P: Protocol> Link<P> {
             preamble,
         )));
         let (is_member, is_wanted) = (true, false);
-        Link { place, security, preamble, state, rest: REST, trouble: None, is_member, is_wanted }
+        Link { place, security, preamble, state, rest: REST, failure: None, is_member, is_wanted }
     }
 
     /// Returns the number of the next connection of this lane.
@@ -121,8 +121,8 @@ impl<P: Protocol> Link<P> {
     }
 
     /// Returns the reason why the peer cannot be reached, as far as is known.
-    pub fn trouble(&self) -> Option<&Trouble> {
-        self.trouble.as_ref()
+    pub fn failure(&self) -> Option<&LinkFailure> {
+        self.failure.as_ref()
     }
 
     /// Sends a frame, which must not exceed the size limit.
@@ -167,10 +167,10 @@ impl<P: Protocol> Link<P> {
                     Poll::Ready(Ok((stream, address))) => {
                         self.state = State::Standing(Connection::new(stream, address));
                         self.rest = REST;
-                        (self.trouble, self.is_wanted) = (None, false);
+                        (self.failure, self.is_wanted) = (None, false);
                         self.tell(Change::Found(self.preamble.to), record);
                     }
-                    Poll::Ready(Err(trouble)) => self.rest(trouble),
+                    Poll::Ready(Err(failure)) => self.rest(failure),
                     Poll::Pending => return,
                 },
                 State::Standing(connection) => match connection.poll(context) {
@@ -205,16 +205,16 @@ impl<P: Protocol> Link<P> {
     fn lose(&mut self, error: &io::Error, record: &mut Record) {
         if let State::Standing(connection) = &mut self.state {
             record.counts.lost += connection.backlog.len() as u64;
-            let trouble = place::trouble(std::mem::take(&mut connection.address), error);
+            let failure = place::failure(std::mem::take(&mut connection.address), error);
             self.tell(Change::Lost(self.preamble.to), record);
-            self.rest(trouble);
+            self.rest(failure);
         }
     }
 
-    fn rest(&mut self, trouble: Trouble) {
+    fn rest(&mut self, failure: LinkFailure) {
         let (peer, lane, rest) = (self.preamble.to, self.preamble.lane, self.rest);
-        debug!("no connection to {peer} for {lane:?}: {trouble}");
-        self.trouble = Some(trouble);
+        debug!("no connection to {peer} for {lane:?}: {failure}");
+        self.failure = Some(failure);
         self.state = State::Resting(Box::pin(sleep(rest)));
         self.rest = (rest * 2).min(LONGEST_REST);
     }
@@ -389,7 +389,7 @@ async fn attempt<P: Protocol>(
     place: Arc<Mutex<Place>>,
     security: Security,
     preamble: Preamble,
-) -> Result<(Socket, String), Trouble> {
+) -> Result<(Socket, String), LinkFailure> {
     let addresses = place.lock().await.addresses(preamble.lane).await;
     let mut telling = None;
     for address in addresses {
@@ -400,15 +400,15 @@ async fn attempt<P: Protocol>(
                 return Ok((stream, words));
             }
             // An answer from the wrong node or service says more than no answer.
-            Err(trouble) if telling.is_none() || was_answered(&trouble) => telling = Some(trouble),
+            Err(failure) if telling.is_none() || was_answered(&failure) => telling = Some(failure),
             Err(_) => {}
         }
     }
-    Err(place.lock().await.trouble(telling))
+    Err(place.lock().await.failure(telling))
 }
 
-fn was_answered(trouble: &Trouble) -> bool {
-    matches!(trouble, Trouble::AnotherNode { .. } | Trouble::AnotherService { .. })
+fn was_answered(failure: &LinkFailure) -> bool {
+    matches!(failure, LinkFailure::AnotherNode { .. } | LinkFailure::AnotherService { .. })
 }
 
 async fn connect<P: Protocol>(
@@ -416,8 +416,8 @@ async fn connect<P: Protocol>(
     words: &str,
     security: &Security,
     preamble: Preamble,
-) -> Result<Socket, Trouble> {
-    let failed = |error: io::Error| place::trouble(words.to_owned(), &error);
+) -> Result<Socket, LinkFailure> {
+    let failed = |error: io::Error| place::failure(words.to_owned(), &error);
     let stream = open(address, preamble.lane).await.map_err(failed)?;
     let greeting = async {
         let mut stream = security.connect(stream, preamble.to).await?;
@@ -428,8 +428,10 @@ async fn connect<P: Protocol>(
     match answer {
         // Nodes of other programs do not tell their ids.
         Said::Whole(node) if node.is_none_or(|node| node == preamble.to) => Ok(stream),
-        Said::Whole(Some(node)) => Err(Trouble::AnotherNode { address: words.to_owned(), node }),
-        _ => Err(Trouble::AnotherService { address: words.to_owned() }),
+        Said::Whole(Some(node)) => {
+            Err(LinkFailure::AnotherNode { address: words.to_owned(), node })
+        }
+        _ => Err(LinkFailure::AnotherService { address: words.to_owned() }),
     }
 }
 

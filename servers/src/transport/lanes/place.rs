@@ -9,7 +9,7 @@ use tokio::sync::oneshot;
 use tokio::time::timeout;
 
 use crate::net::names::{self, Found};
-use crate::transport::{Lane, Trouble};
+use crate::transport::{Lane, LinkFailure};
 
 /// Maximum time that an attempt waits for a look-up if earlier addresses are known, and if none
 /// are. The look-up continues, and the next attempt uses its result.
@@ -23,13 +23,13 @@ pub struct Place {
     known: Vec<SocketAddr>,
     asked: Option<oneshot::Receiver<Found>>,
     /// Reason why the last look-up found nothing.
-    trouble: Option<Trouble>,
+    failure: Option<LinkFailure>,
 }
 
 impl Place {
     /// Creates a place that was not looked up yet.
     pub fn new(address: String) -> Place {
-        Place { address, known: Vec::new(), asked: None, trouble: None }
+        Place { address, known: Vec::new(), asked: None, failure: None }
     }
 
     /// Returns the addresses to try; there may be none. The control lane also looks them up for the
@@ -42,16 +42,16 @@ impl Place {
     }
 
     async fn look_up(&mut self) {
-        let patience = if self.known.is_empty() { LONG } else { SHORT };
+        let time_limit = if self.known.is_empty() { LONG } else { SHORT };
         let asked = self.asked.get_or_insert_with(|| names::ask(&self.address));
-        let found = match timeout(patience, asked).await {
+        let found = match timeout(time_limit, asked).await {
             Ok(answer) => {
                 self.asked = None;
                 answer.unwrap_or_else(|_| Err(names::silent()))
             }
             Err(_) => Err(names::silent()),
         };
-        self.trouble = None;
+        self.failure = None;
         match found {
             Ok(addresses) => {
                 let (mut known, new): (Vec<_>, Vec<_>) =
@@ -61,7 +61,7 @@ impl Place {
             }
             Err(error) => {
                 let (address, why) = (self.address.clone(), error.to_string());
-                self.trouble = Some(Trouble::Unresolved { address, why });
+                self.failure = Some(LinkFailure::Unresolved { address, why });
             }
         }
     }
@@ -73,9 +73,9 @@ impl Place {
 
     /// Returns the reason why the peer was not reached. If its name cannot be looked up now, that
     /// is the reason, since errors of old addresses say little.
-    pub fn trouble(&self, of_addresses: Option<Trouble>) -> Trouble {
-        let nowhere = || Trouble::Silent { address: self.address.clone() };
-        self.trouble.clone().or(of_addresses).unwrap_or_else(nowhere)
+    pub fn failure(&self, of_addresses: Option<LinkFailure>) -> LinkFailure {
+        let nowhere = || LinkFailure::Silent { address: self.address.clone() };
+        self.failure.clone().or(of_addresses).unwrap_or_else(nowhere)
     }
 
     /// Returns an address for people: the configured name, and the address that it stood for.
@@ -88,16 +88,16 @@ impl Place {
 }
 
 /// Returns what an error of a connection says about the peer.
-pub fn trouble(address: String, error: &io::Error) -> Trouble {
+pub fn failure(address: String, error: &io::Error) -> LinkFailure {
     use io::ErrorKind::{
         BrokenPipe, ConnectionAborted, ConnectionRefused, ConnectionReset, TimedOut, UnexpectedEof,
     };
     match error.kind() {
-        ConnectionRefused => Trouble::Refused { address },
-        TimedOut => Trouble::Silent { address },
+        ConnectionRefused => LinkFailure::Refused { address },
+        TimedOut => LinkFailure::Silent { address },
         UnexpectedEof | ConnectionReset | ConnectionAborted | BrokenPipe => {
-            Trouble::Closed { address }
+            LinkFailure::Closed { address }
         }
-        _ => Trouble::Other { address, why: error.to_string() },
+        _ => LinkFailure::Other { address, why: error.to_string() },
     }
 }

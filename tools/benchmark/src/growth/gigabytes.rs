@@ -26,9 +26,9 @@ use crate::{fill, requests, samples};
 /// Size of a value, in bytes.
 const SIZE: usize = 1 << 10;
 /// Maximum time for one piece of work.
-const PATIENCE: Duration = Duration::from_secs(900);
+const TIMEOUT: Duration = Duration::from_secs(900);
 /// Pause between two looks at a server.
-const LOOK: Duration = Duration::from_millis(10);
+const POLL_INTERVAL: Duration = Duration::from_millis(10);
 
 /// A piece of work that grows with the data.
 #[derive(Clone, Copy, PartialEq, Eq)]
@@ -130,7 +130,7 @@ impl Plan {
         thread::sleep(self.span);
         let at_rest = [None, machine::resident(id).map(|bytes| bytes as f64), None, None];
         let mut rows = vec![("filling".to_owned(), filled), ("at rest".to_owned(), at_rest)];
-        // A node whose folder is empty twice in an hour is not taken in again.
+        // A node whose directory is empty twice in an hour is not taken in again.
         let is_felt = |work| self.has_load && !matches!(work, Work::Restart | Work::EmptyNode);
         for is_loaded in [false, true] {
             for (work, name) in WORKS.into_iter().filter(|(work, _)| !is_loaded || is_felt(*work)) {
@@ -155,7 +155,7 @@ impl Plan {
             processes: Processes { servers: vec![id], aside: Vec::new() },
             keys: self.keys,
             size: SIZE,
-            time: PATIENCE,
+            time: TIMEOUT,
             warm_up: Some(Duration::ZERO),
             ..Load::default()
         };
@@ -197,7 +197,7 @@ fn write(address: SocketAddr, keys: u64) -> anyhow::Result<()> {
 }
 
 fn ask(address: SocketAddr, words: &[&str]) -> anyhow::Result<Reply> {
-    match Client::connect(&address.to_string(), PATIENCE)?.call(words)? {
+    match Client::connect(&address.to_string(), TIMEOUT)?.call(words)? {
         Reply::Error(error) => bail!("{address} refuses {}: {error}", words[0]),
         reply => Ok(reply),
     }
@@ -209,7 +209,7 @@ fn run(command: &mut Command) -> anyhow::Result<Option<u64>> {
         (command.stdout(Stdio::null()).stderr(Stdio::null()).spawn()?, None);
     while child.try_wait()?.is_none() {
         peak = machine::peak(child.id()).or(peak);
-        thread::sleep(LOOK);
+        thread::sleep(POLL_INTERVAL);
     }
     ensure!(child.wait()?.success(), "{command:?} has failed");
     Ok(peak)

@@ -36,11 +36,11 @@ pub fn size(bed: &mut Bed<'_>, size: u64) -> anyhow::Result<()> {
     Ok(())
 }
 
-/// Returns how many bytes per second a file in this folder takes, if they are appended in chunks of
-/// 1 MiB that are each synced.
-pub fn disk_rate(folder: &Path, time: Duration) -> io::Result<f64> {
+/// Returns how many bytes per second a file in this directory takes, if they are appended in chunks
+/// of 1 MiB that are each synced.
+pub fn disk_rate(directory: &Path, time: Duration) -> io::Result<f64> {
     let chunk: Vec<u8> = (0..1 << 20).map(|number| (number % 251) as u8).collect();
-    let mut file = tempfile::tempfile_in(folder)?;
+    let mut file = tempfile::tempfile_in(directory)?;
     let mut write = || file.write_all(&chunk).and_then(|()| file.sync_data());
     write()?; // not measured, as the first sync also stores the new file's metadata
     let begin = Instant::now();

@@ -13,7 +13,7 @@ use client::{Client, Reply};
 use testbed::cluster::Cluster;
 use testbed::view::View;
 
-use crate::hosted::{Hosted, PATIENCE};
+use crate::hosted::{Hosted, TIMEOUT};
 use crate::report::in_micros;
 use crate::requests;
 use crate::rounds::Spread;
@@ -82,12 +82,12 @@ pub fn until_serves(hosted: &mut Hosted, number: usize, committed: u64) -> anyho
 }
 
 fn ask(cluster: &mut Cluster, number: usize, question: &[&str]) -> Option<Reply> {
-    Client::connect(&cluster.node(number).address, PATIENCE).ok()?.call(question).ok()
+    Client::connect(&cluster.node(number).address, TIMEOUT).ok()?.call(question).ok()
 }
 
 /// Fails unless a node itself has exactly this number of keys.
 pub fn check_keys(hosted: &mut Hosted, number: usize, keys: u64) -> anyhow::Result<()> {
-    let mut client = Client::connect(&hosted.cluster.node(number).address, PATIENCE)?;
+    let mut client = Client::connect(&hosted.cluster.node(number).address, TIMEOUT)?;
     client.call(&["READONLY"])?; // otherwise the node would ask the leader
     let told = client.call(&["DBSIZE"])?;
     let right = told == Reply::Integer(keys as i64);
@@ -95,10 +95,10 @@ pub fn check_keys(hosted: &mut Hosted, number: usize, keys: u64) -> anyhow::Resu
     Ok(())
 }
 
-/// Returns how many bytes of the disk a node's data folder takes, apart from retained history,
+/// Returns how many bytes of the disk a node's data directory takes, apart from retained history,
 /// which has its own budget. A file that is removed meanwhile is not counted.
-pub fn on_disk(folder: &Path) -> io::Result<u64> {
-    let files = fs::read_dir(folder)?.flatten();
+pub fn on_disk(directory: &Path) -> io::Result<u64> {
+    let files = fs::read_dir(directory)?.flatten();
     let files = files.filter(|file| file.path().extension() != Some("retained".as_ref()));
     Ok(files.filter_map(|file| file.metadata().ok()).map(|file| file.blocks() * 512).sum())
 }

@@ -8,20 +8,20 @@ use anyhow::{bail, ensure};
 use client::{Client, Reply};
 use console::exit::{self, Failure};
 use messages::{Payload, split_origin};
-use servers::storage::{self, FolderDisk};
+use servers::storage::{self, DirectoryDisk};
 use testbed::builder::Settings;
 use testbed::view::View;
 
 use super::serving::{self, Starts};
 use super::{Bed, DEPTH};
-use crate::hosted::{Hosted, PATIENCE, Server};
+use crate::hosted::{Hosted, Server, TIMEOUT};
 use crate::options::Load;
 use crate::report::{grouped, in_micros};
 use crate::samples;
 use crate::{fill, generator};
 
 /// Pause between two queries of the nodes' status, which cost them something.
-const LOOK: Duration = Duration::from_millis(20);
+const POLL_INTERVAL: Duration = Duration::from_millis(20);
 
 /// Returns the setting with which the log holds this many keys and a quarter to a half more before a
 /// snapshot is due.
@@ -40,7 +40,7 @@ pub fn restart(bed: &mut Bed<'_>, entries: u64) -> anyhow::Result<()> {
     bed.hosted.cluster.wait_until_applied(last)?;
     let starts = Starts::of(&mut bed.hosted, bed.follower, bed.quick)?;
     bed.hosted.cluster.node(bed.follower).kill()?;
-    let disk = FolderDisk::open_read_only(&bed.hosted.cluster.data(bed.follower))?;
+    let disk = DirectoryDisk::open_read_only(&bed.hosted.cluster.data(bed.follower))?;
     let log = storage::inspect(&disk)?;
     let (mut writes, count) = (0, log.shelf.count() + log.entries.len());
     log.visit(&disk, |entry, _| {
@@ -73,9 +73,9 @@ fn grow(bed: &mut Bed<'_>, entries: u64) -> anyhow::Result<u64> {
         let missing = Duration::from_secs_f64((entries - last) as f64 / 40_000.0);
         let time = missing.clamp(Duration::from_millis(20), Duration::from_secs(1));
         let load = Load { seed, time, warm_up: Some(Duration::ZERO), ..load.clone() };
-        if let Some(trouble) = generator::run(&load)?.trouble() {
+        if let Some(problem) = generator::run(&load)?.trouble() {
             let text =
-                format!("{}: the log cannot be written: {trouble}", bed.hosted.description());
+                format!("{}: the log cannot be written: {problem}", bed.hosted.description());
             return Err(Failure::new(exit::UNAVAILABLE, text).into());
         }
         seed += 1;
@@ -91,7 +91,7 @@ pub fn snapshot(bed: &mut Bed<'_>, keys: u64) -> anyhow::Result<()> {
     // Shorter with few keys, because the threshold is then low and another snapshot would soon
     // follow.
     let least = Duration::from_millis(keys / 20).min(Duration::from_secs(5));
-    let during = Load { time: PATIENCE, ..alone.clone() };
+    let during = Load { time: TIMEOUT, ..alone.clone() };
     let ((), found) = samples::beside(&during, &name, || {
         let begin = Instant::now();
         take_snapshots(&mut bed.hosted, filled + 1)?; // by then the load has begun
@@ -121,7 +121,7 @@ pub fn catchup(bed: &mut Bed<'_>, keys: u64) -> anyhow::Result<()> {
     let filled = write_keys(bed, keys)?;
     take_snapshots(&mut bed.hosted, filled)?;
     // As long as the log begins with the first entry, the node could catch up without a snapshot.
-    bed.hosted.wait_until("the log is not cut", LOOK, |cluster| {
+    bed.hosted.wait_until("the log is not cut", POLL_INTERVAL, |cluster| {
         cluster.views()[leader - 1].as_ref().is_some_and(|view| view.first > 1)
     })?;
     let View { snapshot_bytes, term, .. } = bed.hosted.view(leader)?;
@@ -135,7 +135,7 @@ pub fn catchup(bed: &mut Bed<'_>, keys: u64) -> anyhow::Result<()> {
     bed.hosted.cluster.start_node(empty)?;
     // The process of the new node is known only now. Its work is also the servers'.
     let processes = bed.hosted.measured();
-    let meanwhile = Load { processes, time: PATIENCE, warm_up: Some(Duration::ZERO), ..load };
+    let meanwhile = Load { processes, time: TIMEOUT, warm_up: Some(Duration::ZERO), ..load };
     let (served, found) = samples::beside(&meanwhile, &name, || {
         serving::until_serves(&mut bed.hosted, empty, committed)
     })?;
@@ -171,7 +171,7 @@ fn take_snapshots(hosted: &mut Hosted, index: u64) -> anyhow::Result<()> {
     hosted.cluster.wait_until_applied(index)?;
     let (addresses, mut clients) = (hosted.cluster.addresses(), Vec::new());
     for number in hosted.cluster.heard() {
-        let mut client = Client::connect(&addresses[number - 1], PATIENCE)?;
+        let mut client = Client::connect(&addresses[number - 1], TIMEOUT)?;
         client.send(&["RAFT.SNAPSHOT"])?;
         clients.push((number, client));
     }

@@ -33,7 +33,7 @@ impl<W: Workload> World<W> {
             return fail("is of another cluster");
         }
         if replaces.is_some() {
-            if !evidence.round.misses(id, Micros(self.trouble.election)) {
+            if !evidence.round.misses(id, Micros(self.conditions.election)) {
                 return fail("replaces a member that no leader misses");
             }
             self.check_interval(id, &evidence.round)?;
@@ -56,7 +56,8 @@ impl<W: Workload> World<W> {
 
     /// Whether the hosts have yet to bootstrap their cluster.
     pub(crate) fn is_unformed(&self) -> bool {
-        self.trouble.scenario.bootstraps && !self.report.coverage.extra().contains_key(BOOTSTRAPPED)
+        self.conditions.scenario.bootstraps
+            && !self.report.coverage.extra().contains_key(BOOTSTRAPPED)
     }
 
     pub(super) fn check_interval(&self, id: NodeId, round: &Round) -> Result<(), Violation> {
@@ -71,7 +72,7 @@ impl<W: Workload> World<W> {
     pub(super) fn was_just_replaced(&self, id: NodeId, round: &Round) -> bool {
         self.observed.fences.iter().any(|(position, fence)| {
             (fence.node, fence.emptied) == (id, true)
-                && self.now < fence.written + self.trouble.scenario.replacement_interval * 3 / 4
+                && self.now < fence.written + self.conditions.scenario.replacement_interval * 3 / 4
                 && position.index.0 <= round.committed
                 && Some(position.term) <= round.oldest_leader()
                 && self.checks.committed_term(position.index) == Some(position.term)

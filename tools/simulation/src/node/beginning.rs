@@ -23,7 +23,7 @@ use crate::disk::SimulatedDisk;
 use crate::durable_state::{Change, Promises};
 use crate::ledger::Ledger;
 use crate::profiles::Fault;
-use crate::settings::{Kind, Trouble};
+use crate::settings::{Conditions, Kind};
 use crate::witness::Witness;
 
 /// Small segments, so that runs cross many of them.
@@ -42,15 +42,15 @@ pub enum Beginning {
     Damaged(Box<Directory>),
 }
 
-fn config(trouble: &Trouble) -> Config {
+fn config(conditions: &Conditions) -> Config {
     Config {
-        heartbeat: Micros(trouble.election / 6),
-        election: Micros(trouble.election),
-        append_bytes: trouble.append_bytes,
-        window_messages: trouble.window,
-        uncommitted_bytes: trouble.waiting_bytes,
-        kept_bytes: trouble.kept_bytes,
-        pinned_bytes: trouble.pinned_bytes,
+        heartbeat: Micros(conditions.election / 6),
+        election: Micros(conditions.election),
+        append_bytes: conditions.append_bytes,
+        window_messages: conditions.window,
+        uncommitted_bytes: conditions.waiting_bytes,
+        kept_bytes: conditions.kept_bytes,
+        pinned_bytes: conditions.pinned_bytes,
         ..Config::default()
     }
 }
@@ -60,25 +60,35 @@ fn identity(cluster: &Cluster, node: NodeId) -> Identity {
 }
 
 /// The disk that a node is deployed with. It is empty if the node creates its own directory.
-pub(super) fn initial_disk(cluster: &Cluster, trouble: &Trouble, id: NodeId) -> SimulatedDisk {
+pub(super) fn initial_disk(
+    cluster: &Cluster,
+    conditions: &Conditions,
+    id: NodeId,
+) -> SimulatedDisk {
     let mut disk = SimulatedDisk::new();
-    if !trouble.scenario.starts_empty() {
-        creation::create_at(trouble.first_level, &mut disk, &identity(cluster, id), &OPTIONS, id.0)
-            .expect("a healthy disk");
+    if !conditions.scenario.starts_empty() {
+        creation::create_at(
+            conditions.first_level,
+            &mut disk,
+            &identity(cluster, id),
+            &OPTIONS,
+            id.0,
+        )
+        .expect("a healthy disk");
     }
     disk
 }
 
 impl<M: StateMachine> Node<M> {
     /// Creates a node, with its initial files and not yet started.
-    pub fn found(cluster: &Cluster, trouble: &Trouble, id: NodeId, drift: u32) -> Node<M> {
-        let disk = initial_disk(cluster, trouble, id);
-        if trouble.damage > 0 || trouble.scenario.faults.contains(&Fault::Corrupt) {
+    pub fn found(cluster: &Cluster, conditions: &Conditions, id: NodeId, drift: u32) -> Node<M> {
+        let disk = initial_disk(cluster, conditions, id);
+        if conditions.damage > 0 || conditions.scenario.faults.contains(&Fault::Corrupt) {
             disk.watch();
         }
         let mut node = Node::on(disk, id, drift);
-        node.ledger = (trouble.damage > 0).then(Ledger::default);
-        if trouble.scenario.starts_empty() {
+        node.ledger = (conditions.damage > 0).then(Ledger::default);
+        if conditions.scenario.starts_empty() {
             node.lose_disk(); // it cannot tell its first start from that
         }
         node
@@ -96,8 +106,8 @@ impl<M: StateMachine> Node<M> {
             witnesses: None,
             ledger: None,
             flips: Flips::default(),
-            boot: Boot(0),
-            highest_boot: Boot(0),
+            incarnation: Boot(0),
+            highest_incarnation: Boot(0),
             drift,
             behind: 0,
             paused: None,
@@ -111,12 +121,12 @@ impl<M: StateMachine> Node<M> {
     }
 
     /// The configuration of its processes.
-    pub fn configuration(&self, cluster: &Cluster, trouble: &Trouble) -> lifecycle::Settings {
-        let (scenario, name) = (&trouble.scenario, cluster.name(self.id));
+    pub fn configuration(&self, cluster: &Cluster, conditions: &Conditions) -> lifecycle::Settings {
+        let (scenario, name) = (&conditions.scenario, cluster.name(self.id));
         let asks = scenario.asks_peers;
         let host = |host| Host { name: cluster.address(host), address: cluster.address(host) };
-        let listed = (0..trouble.nodes + scenario.foreign_hosts).map(host);
-        let Config { heartbeat, election, .. } = config(trouble);
+        let listed = (0..conditions.nodes + scenario.foreign_hosts).map(host);
+        let Config { heartbeat, election, .. } = config(conditions);
         lifecycle::Settings {
             directory: "its directory".to_owned(),
             others: listed.filter(|host| asks && host.name != name).collect(),
@@ -185,7 +195,7 @@ impl<M: StateMachine> Node<M> {
     pub fn start(
         &mut self,
         start: &Start,
-        trouble: &Trouble,
+        conditions: &Conditions,
         machine: M,
         seed: u64,
         now: u64,
@@ -193,8 +203,8 @@ impl<M: StateMachine> Node<M> {
         self.run += 1;
         let expected = start.identity.expected();
         self.spare_last_writes(&expected);
-        let mut options = Options { resident: trouble.resident_bytes, ..OPTIONS };
-        if let Some(retention) = trouble.scenario.retention {
+        let mut options = Options { resident: conditions.resident_bytes, ..OPTIONS };
+        if let Some(retention) = conditions.scenario.retention {
             options = Options { segment: 2 << 10, retention, ..options };
         }
         let opened = storage::open_at(start.above, self.disk.clone(), &expected, &options, seed);
@@ -208,33 +218,36 @@ impl<M: StateMachine> Node<M> {
             ledger.on_recovered(recovered.hard_state, &recovered.entries);
             self.disk.take_writes();
         }
-        if opened.boot <= self.boot {
-            return Err(format!("boot: {} starts as {} after {}", self.id, opened.boot, self.boot));
+        if opened.incarnation <= self.incarnation {
+            return Err(format!(
+                "boot: {} starts as {} after {}",
+                self.id, opened.incarnation, self.incarnation
+            ));
         }
-        self.boot = opened.boot;
-        self.promises.looks_stale |= self.boot < self.highest_boot;
+        self.incarnation = opened.incarnation;
+        self.promises.looks_stale |= self.incarnation < self.highest_incarnation;
         if !recovered.lost.is_empty() && !self.flips.in_files {
             return Err(format!("storage: {} lost {:?}", self.id, recovered.lost));
         }
         let (cut, snapshot) = (recovered.cut.is_some(), recovered.snapshot.is_some());
         let settings = ServerSettings {
-            apply_budget: trouble.apply_budget,
-            sessions: trouble.session_limits,
-            waiting_bytes: trouble.waiting_bytes,
-            snapshot_bytes: trouble.snapshot_bytes,
-            resident_bytes: trouble.resident_bytes,
-            vacates_from: trouble.vacates_from,
-            snapshot_rate: trouble.snapshot_rate,
-            snapshot_part: trouble.snapshot_part,
-            reply_part: trouble.snapshot_part as usize,
-            verify_every: Micros(trouble.verify_every),
-            rises: trouble.scenario.has_hashed_ids,
-            priority: if trouble.scenario.has_priorities { self.id.0 % 3 } else { 0 },
+            apply_budget: conditions.apply_budget,
+            sessions: conditions.session_limits,
+            waiting_bytes: conditions.waiting_bytes,
+            snapshot_bytes: conditions.snapshot_bytes,
+            resident_bytes: conditions.resident_bytes,
+            vacates_from: conditions.vacates_from,
+            snapshot_rate: conditions.snapshot_rate,
+            snapshot_part: conditions.snapshot_part,
+            reply_part: conditions.snapshot_part as usize,
+            verify_every: Micros(conditions.verify_every),
+            rises: conditions.scenario.has_hashed_ids,
+            priority: if conditions.scenario.has_priorities { self.id.0 % 3 } else { 0 },
             ..ServerSettings::default()
         };
         let machine = Witness::on(&self.disk, machine);
         let moment = self.moment(now);
-        let started = load_server(opened, settings, config(trouble), seed, machine, moment);
+        let started = load_server(opened, settings, config(conditions), seed, machine, moment);
         let LoadedServer { server, gate, wal, .. } = match started {
             Ok(started) => started,
             Err(error) => return self.fail_to_start(error, &expected),
@@ -267,7 +280,7 @@ impl<M: StateMachine> Node<M> {
             next_token: 0,
             committed,
         });
-        if trouble.older_disks {
+        if conditions.older_disks {
             self.copy_disk();
         }
         Ok(Beginning::Started { cut, snapshot })
@@ -334,7 +347,7 @@ impl<M: StateMachine> Node<M> {
     ) -> Result<Option<Verdict>, Violation> {
         let Some(ledger) = &self.ledger else { return Ok(None) };
         let expected = &self.expected(cluster);
-        let (disk, newest) = (&self.disk, self.boot);
+        let (disk, newest) = (&self.disk, self.incarnation);
         let trial = Trial { disk, ledger, newest, expected, options: &OPTIONS };
         trial.run(kind, random).map_err(|what| format!("{what}, on {}", self.id))
     }

@@ -14,7 +14,7 @@ use crate::checks::Violation;
 use crate::damage::{self, Verdict};
 use crate::disk::SimulatedDisk;
 use crate::durable_state::{Change, Kept};
-use crate::settings::{DAMAGES, Trouble};
+use crate::settings::{Conditions, DAMAGES};
 
 /// More starts than an old twin has, so that the runs of twins differ.
 const RUNS_APART: u32 = 1_000;
@@ -24,7 +24,7 @@ pub(super) struct OlderDisk {
     disk: SimulatedDisk,
     held: Kept,
     /// The newest incarnation that it knows.
-    boot: Boot,
+    incarnation: Boot,
     /// The end of its log.
     last: LogIndex,
 }
@@ -37,13 +37,13 @@ impl<M: StateMachine> Node<M> {
 
     /// Gives the node, which must not run, the copy of its disk.
     pub fn take_older_disk(&mut self, witnesses: u32) {
-        let OlderDisk { disk, held, boot, .. } = self.older.take().expect("there is one");
-        self.swap_disk(disk, held, boot);
+        let OlderDisk { disk, held, incarnation, .. } = self.older.take().expect("there is one");
+        self.swap_disk(disk, held, incarnation);
         self.witnesses = Some(witnesses);
     }
 
-    fn swap_disk(&mut self, disk: SimulatedDisk, held: Kept, boot: Boot) {
-        (self.disk, self.boot, self.older, self.witnesses) = (disk, boot, None, None);
+    fn swap_disk(&mut self, disk: SimulatedDisk, held: Kept, incarnation: Boot) {
+        (self.disk, self.incarnation, self.older, self.witnesses) = (disk, incarnation, None, None);
         (self.flips, self.change) = (Flips::default(), Change::default());
         self.promises.on_lost(held);
     }
@@ -59,7 +59,7 @@ impl<M: StateMachine> Node<M> {
             && told.missing == Boot(0)
             && !self.flips.in_files
             && let Ok(superblock) = Superblock::read(&self.disk.fork())
-            && superblock.lineage.of(to).boot < told.boot
+            && superblock.known_incarnations.of(to).incarnation < told.incarnation
         {
             return Err(format!(
                 "promise: the disk of {} does not know the start of {to}",
@@ -92,8 +92,8 @@ impl<M: StateMachine> Node<M> {
         let durable = other.disk.fork();
         durable.crash(|| crate::Fate::Lost);
         Superblock::read(&durable).is_ok_and(|superblock| {
-            let known = superblock.lineage.of(self.id);
-            (known.boot > older.boot && known.generation >= older.held.generation())
+            let known = superblock.known_incarnations.of(self.id);
+            (known.incarnation > older.incarnation && known.generation >= older.held.generation())
                 || known.kept.index > older.last
         })
     }
@@ -120,15 +120,24 @@ impl<M: StateMachine> Node<M> {
         let asks = log.level() >= Level::NINTH && members.others(self.id).next().is_some();
         if self.is_at_rest() && asks && self.is_intact() {
             let (disk, held) = (self.disk.fork(), self.promises.durable());
-            self.older = Some(OlderDisk { disk, held, boot: self.boot(), last: log.last().index });
+            self.older = Some(OlderDisk {
+                disk,
+                held,
+                incarnation: self.incarnation(),
+                last: log.last().index,
+            });
         }
     }
 
     /// Makes the directory with which the node was created its copy.
-    pub fn copy_initial_disk(&mut self, cluster: &Cluster, trouble: &Trouble) {
-        let disk = initial_disk(cluster, trouble, self.id);
-        self.older =
-            Some(OlderDisk { disk, held: Kept::default(), boot: Boot(0), last: LogIndex(0) });
+    pub fn copy_initial_disk(&mut self, cluster: &Cluster, conditions: &Conditions) {
+        let disk = initial_disk(cluster, conditions, self.id);
+        self.older = Some(OlderDisk {
+            disk,
+            held: Kept::default(),
+            incarnation: Boot(0),
+            last: LogIndex(0),
+        });
     }
 
     /// Has its files damaged before its next start.

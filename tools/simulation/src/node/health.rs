@@ -122,7 +122,8 @@ impl<M: StateMachine> Node<M> {
 
     /// Whether it differs from a majority that cannot prove it wrong, and runs or cannot start.
     pub fn is_suspect(&self) -> bool {
-        let by_disk = || Superblock::read(&self.disk).is_ok_and(|it| it.lineage.is_suspect());
+        let by_disk =
+            || Superblock::read(&self.disk).is_ok_and(|it| it.known_incarnations.is_suspect());
         self.server().map_or_else(
             || self.is_rotten() && by_disk(),
             |it| it.integrity() == Integrity::Suspect,

@@ -118,7 +118,7 @@ impl<M: StateMachine> Node<M> {
         self.up.as_ref().is_some_and(|up| up.snapshot_files.is_taking() || !up.tasks.is_empty())
     }
 
-    /// Whether a snapshot was renamed into place and its folder not synced since.
+    /// Whether a snapshot was renamed into place and its directory not synced since.
     pub fn renames_snapshot(&self) -> bool {
         self.disk.has_unsynced_name(".snap")
     }

@@ -25,7 +25,7 @@ impl<W: Workload> World<W> {
         content: &Content,
     ) -> Result<(), Violation> {
         // The start of a recovering or replaced directory need not be remembered.
-        if to < self.trouble.nodes && self.nodes[to].promises().has_first_disk() {
+        if to < self.conditions.nodes && self.nodes[to].promises().has_first_disk() {
             self.nodes[from].check_recognition(self.nodes[to].id, content)?;
         }
         let Content::Raft { term, message } = content else { return Ok(()) };
@@ -80,7 +80,7 @@ impl<W: Workload> World<W> {
     /// The node's gate has refused a frame; `before` are its counts before that.
     pub(crate) fn note_refusal(&mut self, node: usize, before: &Refused) {
         let now = self.nodes[node].refused();
-        if now.older_boot > before.older_boot {
+        if now.older_incarnation > before.older_incarnation {
             self.report.coverage.add(Mark::OlderBoot);
         }
         if now.garbage > before.garbage {
@@ -91,7 +91,7 @@ impl<W: Workload> World<W> {
     /// Notes what has become durable on a node's disk.
     pub(crate) fn note_durable(&mut self, node: usize) {
         let change = self.nodes[node].take_change();
-        let nodes = self.trouble.nodes;
+        let nodes = self.conditions.nodes;
         let node = if node < nodes { node } else { self.member(node) + OLD_TWINS };
         for replaced in self.checks.on_replaced(node, nodes, &change.replaced) {
             self.note(|| format!("{replaced} was durable on a majority, and is replaced"));
@@ -169,7 +169,8 @@ impl<W: Workload> World<W> {
                 }
                 let Some(server) = self.nodes[node].server() else { return };
                 let (sent, reads) = self.observed.asked[client];
-                let is_quick = !self.trouble.uneven && self.now - sent < 2 * self.trouble.delay;
+                let is_quick =
+                    !self.conditions.uneven && self.now - sent < 2 * self.conditions.delay;
                 if reads && is_quick && server.replica().membership().voters.len() > 1 {
                     coverage.add(Mark::ReadByLease);
                 }

@@ -63,7 +63,7 @@ impl<W: Workload> World<W> {
                     let seen = &mut self.observed.nodes[node];
                     if let Some((suspected, at)) = seen.suspects.take()
                         && suspected.next() == term
-                        && self.now < at + self.trouble.election
+                        && self.now < at + self.conditions.election
                     {
                         coverage.add(Mark::ReplacedOnHint);
                     }

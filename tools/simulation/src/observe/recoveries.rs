@@ -149,13 +149,13 @@ impl<W: Workload> World<W> {
         seen: &Received,
         clock: u64,
     ) -> Result<(), &'static str> {
-        let knows_cluster =
-            !self.trouble.scenario.has_hashed_ids || replica.commit_index() > turn.committed_before;
+        let knows_cluster = !self.conditions.scenario.has_hashed_ids
+            || replica.commit_index() > turn.committed_before;
         if replica.is_forgetful() && knows_cluster && !replica.hard_state().established {
             return Err("has lost its data, and takes the cluster for new");
         }
-        let patience = CUT_TAIL_TIMEOUTS * self.trouble.election;
-        let must_wait = seen.cut_at.is_some_and(|at| clock < at + patience)
+        let timeout = CUT_TAIL_TIMEOUTS * self.conditions.election;
+        let must_wait = seen.cut_at.is_some_and(|at| clock < at + timeout)
             && replica.membership().others(replica.id).any(|it| !seen.heard.contains_key(&it));
         for decision in &turn.decisions {
             match *decision {
@@ -206,8 +206,8 @@ impl Received {
         {
             return Err("does not confirm its readmission");
         }
-        let introductions = contents(turn).filter(|(_, it)| matches!(it, Content::Introduction(_)));
-        self.introduced.extend(introductions.map(|(to, _)| (to, clock)));
+        let handshake = contents(turn).filter(|(_, it)| matches!(it, Content::Introduction(_)));
+        self.introduced.extend(handshake.map(|(to, _)| (to, clock)));
         if std::mem::take(&mut self.is_answered) || replica.log().level() < Level::NINTH {
             self.introduced.clear();
         }

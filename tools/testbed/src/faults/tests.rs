@@ -15,20 +15,20 @@ struct FakeCluster {
     full: BTreeSet<usize>,
     deeds: Vec<&'static str>,
     /// The number of the recorded action that fails.
-    patience: usize,
+    timeout: usize,
 }
 
 impl FakeCluster {
-    fn new(patience: usize) -> FakeCluster {
+    fn new(timeout: usize) -> FakeCluster {
         let nowhere = SocketAddr::from((Ipv4Addr::LOCALHOST, 9));
         let links = Links::between_all(&[nowhere; 3]).expect("ports");
         let (down, paused, full) = (BTreeSet::new(), BTreeSet::new(), BTreeSet::new());
-        FakeCluster { links, down, paused, full, deeds: Vec::new(), patience }
+        FakeCluster { links, down, paused, full, deeds: Vec::new(), timeout }
     }
 
     fn note(&mut self, deed: &'static str) -> Result<()> {
         self.deeds.push(deed);
-        if self.deeds.len() == self.patience { bail!("enough") } else { Ok(()) }
+        if self.deeds.len() == self.timeout { bail!("enough") } else { Ok(()) }
     }
 
     fn all_well(&self) -> bool {
@@ -105,11 +105,11 @@ fn all_faults_are_counted_told_and_healed() {
 
 #[test]
 fn an_error_ends_the_faults_and_all_is_healed() {
-    for patience in 1..20 {
-        let mut dolls = FakeCluster::new(patience);
-        let mut faults = Faults::new(patience as u64, hectic());
+    for timeout in 1..20 {
+        let mut dolls = FakeCluster::new(timeout);
+        let mut faults = Faults::new(timeout as u64, hectic());
         let run = faults.run(&mut dolls, Duration::from_secs(60), &mut |_| {});
         assert_eq!(run.expect_err("an action fails").to_string(), "enough");
-        assert!(dolls.all_well(), "not all is healed after action {patience} failed");
+        assert!(dolls.all_well(), "not all is healed after action {timeout} failed");
     }
 }

@@ -41,7 +41,7 @@ pub struct Session<'a> {
     process: u64,
     addresses: &'a [String],
     connections: Vec<Option<Client>>,
-    patience: Duration,
+    timeout: Duration,
     stopping: &'a AtomicBool,
     id: String,
     number: u64,
@@ -56,7 +56,7 @@ impl Session<'_> {
     pub fn new<'a>(
         history: &'a Arc<History>,
         addresses: &'a [String],
-        patience: Duration,
+        timeout: Duration,
         stopping: &'a AtomicBool,
     ) -> Session<'a> {
         Session {
@@ -64,7 +64,7 @@ impl Session<'_> {
             process: history.processes.fetch_add(1, Ordering::Relaxed),
             addresses,
             connections: addresses.iter().map(|_| None).collect(),
-            patience,
+            timeout,
             stopping,
             id: String::new(),
             number: 0,
@@ -221,7 +221,7 @@ impl Session<'_> {
             let node = rand::rng().random_range(0..self.addresses.len());
             let open = self.connections[node].take();
             let open: io::Result<Client> =
-                open.map_or_else(|| Client::connect(&self.addresses[node], self.patience), Ok);
+                open.map_or_else(|| Client::connect(&self.addresses[node], self.timeout), Ok);
             let Ok(mut open) = open else {
                 thread::sleep(PAUSE);
                 if self.stopping.load(Ordering::Relaxed) {

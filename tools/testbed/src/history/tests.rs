@@ -8,7 +8,7 @@ use client::{CallError, Reply};
 use super::*;
 use crate::fake::Fake;
 
-const PATIENCE: Duration = Duration::from_secs(20);
+const TIMEOUT: Duration = Duration::from_secs(20);
 
 /// Starts a store that has a single copy of its data and answers correctly.
 fn honest() -> String {
@@ -46,7 +46,7 @@ fn stubborn(reply: &'static str) -> String {
 }
 
 fn open(history: &Arc<History>, address: impl AsRef<str>) -> Connection {
-    Connection::open(history, address.as_ref(), PATIENCE).expect("it listens")
+    Connection::open(history, address.as_ref(), TIMEOUT).expect("it listens")
 }
 
 fn call(connection: &mut Connection, line: &str) -> Reply {

@@ -7,7 +7,7 @@ use std::time::{Duration, Instant};
 use super::*;
 
 /// Maximum time for anything that must happen, on a busy machine.
-const PATIENCE: Duration = Duration::from_secs(20);
+const TIMEOUT: Duration = Duration::from_secs(20);
 /// Time to wait for bytes that must not arrive.
 const SILENCE: Duration = Duration::from_millis(100);
 
@@ -27,7 +27,7 @@ impl Pair {
 
     fn open(&self) -> TcpStream {
         let stream = TcpStream::connect(self.links.address(1, 2)).expect("the proxy listens");
-        stream.set_read_timeout(Some(PATIENCE)).expect("a time-out");
+        stream.set_read_timeout(Some(TIMEOUT)).expect("a time-out");
         stream
     }
 
@@ -49,19 +49,19 @@ fn accept(listener: &TcpListener) -> TcpStream {
     let far = loop {
         match listener.accept() {
             Ok((far, _)) => break far,
-            Err(_) => assert!(start.elapsed() < PATIENCE, "the proxy must connect"),
+            Err(_) => assert!(start.elapsed() < TIMEOUT, "the proxy must connect"),
         }
         thread::sleep(Duration::from_millis(1));
     };
     far.set_nonblocking(false).expect("a socket");
-    far.set_read_timeout(Some(PATIENCE)).expect("a time-out");
+    far.set_read_timeout(Some(TIMEOUT)).expect("a time-out");
     far
 }
 
 fn silent(stream: &TcpStream) -> bool {
     stream.set_read_timeout(Some(SILENCE)).expect("a time-out");
     let seen = stream.peek(&mut [0]);
-    stream.set_read_timeout(Some(PATIENCE)).expect("a time-out");
+    stream.set_read_timeout(Some(TIMEOUT)).expect("a time-out");
     matches!(seen, Err(error) if error.kind() == io::ErrorKind::WouldBlock)
 }
 
@@ -118,7 +118,7 @@ fn where_nobody_listens_connections_are_closed() {
     let Pair { links, listener } = Pair::new();
     drop(listener);
     let mut near = TcpStream::connect(links.address(1, 2)).expect("the proxy listens");
-    near.set_read_timeout(Some(PATIENCE)).expect("a time-out");
+    near.set_read_timeout(Some(TIMEOUT)).expect("a time-out");
     assert!(ends(&mut near));
 }
 

@@ -2,20 +2,20 @@
 //! breaks a wrong implementation. The tests here need numbers or several inputs in one turn. The
 //! rules are named as in docs/internals/design.md. The modules have the scripts of each role.
 
-/// Defines one test for each listed script of a folder, and one that fails if a script is not
+/// Defines one test for each listed script of a directory, and one that fails if a script is not
 /// listed.
 macro_rules! scripts {
-    ($folder:literal: $($name:ident)*) => {
+    ($directory:literal: $($name:ident)*) => {
         $(
             #[test]
             fn $name() {
-                rules::script::run(concat!($folder, "/", stringify!($name)));
+                rules::script::run(concat!($directory, "/", stringify!($name)));
             }
         )*
 
         #[test]
         fn every_script_has_a_test() {
-            rules::script::assert_complete($folder, &[$(stringify!($name)),*]);
+            rules::script::assert_complete($directory, &[$(stringify!($name)),*]);
         }
     };
 }

@@ -1,4 +1,5 @@
-//! The bytes that logs and snapshots keep. If a test here fails, old data folders would be misread.
+//! The bytes that logs and snapshots keep. If a test here fails, old data directories would be
+//! misread.
 
 use bytes::Bytes;
 

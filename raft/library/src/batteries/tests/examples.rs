@@ -45,8 +45,8 @@ async fn the_examples_run() -> Tested {
     assert_eq!(jobs.pop().await?.as_deref(), Some("resize"));
     assert_eq!(jobs.peek().await?.as_deref(), Some("upload"));
 
-    let (lease, patience) = (Duration::from_secs(60), Duration::from_secs(5));
-    let (job, receipt) = jobs.take(lease, patience).await?.expect("one is left");
+    let (lease, timeout) = (Duration::from_secs(60), Duration::from_secs(5));
+    let (job, receipt) = jobs.take(lease, timeout).await?.expect("one is left");
     assert_eq!(job, "upload");
     assert!(jobs.acknowledge(receipt).await?);
     assert_eq!(jobs.pop_within(Duration::from_millis(10)).await?, None);

@@ -64,7 +64,7 @@ impl Place {
         if self.is_remote {
             return Ok(None);
         }
-        storage::create_folder(&self.path)?;
+        storage::create_directory(&self.path)?;
         let file = storage::private_file().create(true).open(self.path.join("lock"));
         let file = file.map_err(|error| self.failed("write to", error))?;
         match file.try_lock() {
@@ -137,7 +137,7 @@ impl Place {
             new.as_file_mut().write_all(bytes)?;
             new.as_file().sync_all()?;
             new.persist(&file.path)?;
-            storage::sync_folder(&self.path)
+            storage::sync_directory(&self.path)
         };
         write().map_err(|error| self.failed("write to", error))
     }

@@ -176,8 +176,8 @@ mod tests {
 
     #[test]
     fn small_pieces_are_merged_without_loss() {
-        let (folder, cluster) = (tempfile::tempdir().unwrap(), ClusterId(1));
-        let place = Place::new(folder.path()).unwrap();
+        let (directory, cluster) = (tempfile::tempdir().unwrap(), ClusterId(1));
+        let place = Place::new(directory.path()).unwrap();
         let mut writer = Writer::open(&place, cluster, "a test", Plan::default()).ok().unwrap();
         for index in 1..=70 {
             let (last, kind) = (LogPosition::new(index, 1), Kind::Log(LogIndex(index)));

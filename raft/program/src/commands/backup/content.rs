@@ -221,8 +221,9 @@ pub fn spool(mut pipe: impl Read, name: &str) -> Result<File, Failure> {
 /// Creates a file without a name, through which a backup passes on its way to or from a pipe.
 pub fn temporary() -> Result<File, Failure> {
     tempfile::tempfile().map_err(|error| {
-        let folder = std::env::temp_dir();
-        let text = format!("no file can be created in {}: {error}; set $TMPDIR", folder.display());
+        let directory = std::env::temp_dir();
+        let text =
+            format!("no file can be created in {}: {error}; set $TMPDIR", directory.display());
         Failure::new(exit::CANNOT_CREATE, text)
     })
 }

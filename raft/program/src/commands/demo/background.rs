@@ -43,7 +43,7 @@ impl Background {
         mut client: Client,
         number: usize,
         words: &[Vec<u8>],
-        patience: Duration,
+        timeout: Duration,
     ) -> io::Result<Option<Reply>> {
         let listens = client::subscribes(words);
         let socket = Arc::new(client.wait_for_ever()?);
@@ -69,7 +69,7 @@ impl Background {
             }
             tell("the connection has ended");
         });
-        Ok(awaited.recv_timeout(if listens { patience } else { AT_ONCE }).ok())
+        Ok(awaited.recv_timeout(if listens { timeout } else { AT_ONCE }).ok())
     }
 
     /// Closes all connections, and returns their number.

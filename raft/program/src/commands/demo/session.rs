@@ -173,12 +173,12 @@ impl Session {
         let follower = order.iter().find(|each| Some(**each) != leader).or(order.first());
         let number = number.or(follower.copied()).ok_or_else(|| anyhow!(NO_NODE))?;
         self.must_be_awake(number)?;
-        let patience = self.cluster.pace.client_patience();
-        let mut client = Client::connect(&self.cluster.node(number).address, patience)?;
+        let timeout = self.cluster.pace.client_patience();
+        let mut client = Client::connect(&self.cluster.node(number).address, timeout)?;
         self.choices
             .repeat(words, |choice| client.call(choice))
             .map_err(|error| anyhow!("{error}"))?;
-        Ok(match self.background.start(client, number, words, patience)? {
+        Ok(match self.background.start(client, number, words, timeout)? {
             Some(error @ Reply::Error(_)) => Answer::Refused(render::reply(&error)),
             Some(reply) if !client::subscribes(words) => Answer::Text(render::reply(&reply)),
             Some(_) => Answer::Text(format!("listens at node {number} until 'unsubscribe'")),
@@ -239,8 +239,8 @@ impl Session {
     fn connect(&mut self, number: usize, next: &[Vec<u8>]) -> Result<&mut Connection, CallError> {
         if self.connection.as_ref().is_none_or(|(connected, _)| *connected != number) {
             let address = &self.cluster.nodes[number - 1].address;
-            let patience = self.cluster.pace.client_patience();
-            let connection = Connection::open(&self.history, address, patience);
+            let timeout = self.cluster.pace.client_patience();
+            let connection = Connection::open(&self.history, address, timeout);
             let mut connection = connection.map_err(CallError::NotSent)?;
             self.choices.repeat(next, |choice| connection.call(choice))?;
             self.connection = Some((number, connection));
@@ -268,13 +268,13 @@ impl Session {
     /// Sends a command to one node and returns its reply, which may be an error.
     fn at(&mut self, number: usize, words: &[Vec<u8>]) -> anyhow::Result<String> {
         self.must_be_awake(number)?;
-        let patience = self.cluster.pace.client_patience();
+        let timeout = self.cluster.pace.client_patience();
         let address = self.cluster.node(number).address.clone();
         let (slot, choices) = &mut self.direct[number - 1];
         let mut connection = match slot.take() {
             Some(connection) => connection,
             None => {
-                let mut connection = Connection::open(&self.history, &address, patience)
+                let mut connection = Connection::open(&self.history, &address, timeout)
                     .map_err(|error| anyhow!("node {number}: {}", reason(&error)))?;
                 choices
                     .repeat(words, |choice| connection.call(choice))
@@ -374,9 +374,9 @@ impl Session {
         }
         let killed = self.cluster.node(number).pid().map(|_| self.kill(Target::Node(number)));
         let killed = killed.transpose()?.map(|text| text + "\n").unwrap_or_default();
-        let folder = self.cluster.data(number);
-        if folder.exists() {
-            std::fs::remove_dir_all(folder)?;
+        let directory = self.cluster.data(number);
+        if directory.exists() {
+            std::fs::remove_dir_all(directory)?;
         }
         Ok(format!("{killed}removed the data of node {number}; 'restart {number}' starts it empty"))
     }

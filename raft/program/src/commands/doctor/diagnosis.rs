@@ -35,7 +35,7 @@ pub fn of(evidence: &Evidence) -> Diagnosis {
     }
     let Evidence { status, nodes, failures, .. } = evidence;
     let statuses = Vec::from_iter(nodes.iter().map(|node| &node.status));
-    let mut warnings = status::troubles(Some(status), &statuses, status);
+    let mut warnings = status::warnings(Some(status), &statuses, status);
     let is_silent = |member: &&MemberStatus| {
         !nodes.iter().any(|it| it.name() == member.name)
             && !failures.iter().any(|it| it.node == member.name)

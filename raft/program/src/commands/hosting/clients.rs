@@ -65,7 +65,7 @@ impl Backend for Clients {
     }
 
     fn status(&self) -> Status {
-        self.admin.status(self.server.troubles())
+        self.admin.status(self.server.warnings())
     }
 
     fn describe(&self, server: &RedisServer, files: Option<Files>) -> Option<String> {

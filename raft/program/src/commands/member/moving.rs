@@ -15,7 +15,7 @@ use console::text;
 use crate::options::{self, MemberMove};
 
 /// Maximum time to wait for the port for nodes.
-const PATIENCE: Duration = Duration::from_secs(2);
+const TIMEOUT: Duration = Duration::from_secs(2);
 
 /// The new addresses of a member.
 pub struct Move {
@@ -102,7 +102,7 @@ impl Move {
 fn refuses(address: &Address) -> bool {
     let Ok(mut places) = address.to_string().to_socket_addrs() else { return true };
     places.all(|place| {
-        let connected = TcpStream::connect_timeout(&place, PATIENCE);
+        let connected = TcpStream::connect_timeout(&place, TIMEOUT);
         connected.is_err_and(|error| error.kind() == ErrorKind::ConnectionRefused)
     })
 }

@@ -10,7 +10,7 @@ use console::print;
 use console::units::rounded_size;
 
 /// Interval between two looks.
-const LOOK: Duration = Duration::from_millis(100);
+const POLL_INTERVAL: Duration = Duration::from_millis(100);
 /// Time between two lines about a change that takes longer.
 const TOLD: Duration = Duration::from_secs(2);
 
@@ -23,7 +23,7 @@ pub fn until_it_ends(before: &ClusterStatus, plan: &Plan) -> anyhow::Result<()> 
     let (begun, mut told) = (Instant::now(), Instant::now());
     let mut first: Option<(Instant, Progress)> = None;
     loop {
-        thread::sleep(LOOK);
+        thread::sleep(POLL_INTERVAL);
         // While a leader is removed, there may be none for a moment.
         let Ok(status) = status::ask_leader(&mut cluster) else { continue };
         if plan.is_done(&status)? {

@@ -19,7 +19,7 @@ use messages::ClusterId;
 use runtime::Restore;
 use servers::lifecycle::bootstrap::{self, Founder};
 use servers::lifecycle::creation;
-use servers::storage::{self, Disk, FolderDisk, Options, WalError};
+use servers::storage::{self, DirectoryDisk, Disk, Options, WalError};
 
 use crate::commands::backup::content::{Checked, Content, Keys};
 
@@ -56,7 +56,7 @@ impl Pending {
     }
 
     fn open(data: &Path, name: &str, pinned: Option<ClusterId>) -> anyhow::Result<Option<Pending>> {
-        let (mut disk, path) = (FolderDisk::open(data)?, data.join(name));
+        let (mut disk, path) = (DirectoryDisk::open(data)?, data.join(name));
         let shown = path.display().to_string();
         let failed = || format!("cannot restore {shown}");
         let names = disk.list().with_context(failed)?;
@@ -79,7 +79,7 @@ impl Pending {
                 );
             }
             let renamed = fs::rename(&path, &under_way);
-            renamed.and_then(|()| storage::sync_folder(data)).with_context(failed)?;
+            renamed.and_then(|()| storage::sync_directory(data)).with_context(failed)?;
         }
         Ok(Some(Pending { content, file, path: under_way.display().to_string(), pinned }))
     }
@@ -118,7 +118,7 @@ impl Pending {
 }
 
 fn remove_staged(data: &Path) -> io::Result<()> {
-    fs::remove_file(data.join(UNDER_WAY)).and_then(|()| storage::sync_folder(data))
+    fs::remove_file(data.join(UNDER_WAY)).and_then(|()| storage::sync_directory(data))
 }
 
 fn successor_prefix(old: ClusterId) -> String {
@@ -132,7 +132,11 @@ fn successor(data: &Path, old: ClusterId) -> Option<ClusterId> {
     })
 }
 
-fn note_successor(disk: &mut FolderDisk, old: Option<ClusterId>, new: ClusterId) -> io::Result<()> {
+fn note_successor(
+    disk: &mut DirectoryDisk,
+    old: Option<ClusterId>,
+    new: ClusterId,
+) -> io::Result<()> {
     let Some(prefix) = old.map(successor_prefix) else { return Ok(()) };
     for name in disk.list()?.iter().filter(|name| name.starts_with(&prefix)) {
         disk.remove(name)?;

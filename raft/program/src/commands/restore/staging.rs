@@ -11,7 +11,7 @@ use console::exit::{self, Failure};
 use console::units::rounded_size;
 use rustix::fs::fstatvfs;
 use rustix::process::geteuid;
-use servers::storage::{self, FolderDisk, OpenError};
+use servers::storage::{self, DirectoryDisk, OpenError};
 
 use super::pending::PENDING;
 use crate::commands::backup::content::{Content, unchanged};
@@ -40,7 +40,7 @@ impl Node {
             return Err(Failure::new(exit::USAGE, text));
         }
         if data.is_dir() {
-            FolderDisk::open_read_only(&data).map_err(refusal)?;
+            DirectoryDisk::open_read_only(&data).map_err(refusal)?;
         }
         ownership::require_directory(&data)?;
         Ok(Node { data, members })
@@ -52,7 +52,7 @@ impl Node {
         let lock = data.join(storage::LOCK);
         let is_missing = |path: &&Path| **path != *"" && !path.exists();
         let created = Vec::from_iter(lock.ancestors().take_while(is_missing));
-        let _locked = FolderDisk::create(data).map_err(refusal)?;
+        let _locked = DirectoryDisk::create(data).map_err(refusal)?;
         let (unfinished, pending) = (data.join(UNFINISHED), data.join(PENDING));
         let write = || {
             let file = storage::private_file().create_new(true).open(&unfinished)?;
@@ -74,7 +74,7 @@ impl Node {
             let _ = fs::remove_file(&unfinished); // otherwise the next start removes it
             return Err(unchanged(failed(error)));
         }
-        storage::sync_folder(data).map_err(failed)?;
+        storage::sync_directory(data).map_err(failed)?;
         let next = match &self.members[..] {
             [_] => "start the node".to_owned(),
             [] => "restore the same on every other member, and start the nodes".to_owned(),
@@ -109,9 +109,9 @@ fn require_room(file: &File, size: u64) -> io::Result<()> {
 
 fn refusal(error: OpenError) -> Failure {
     unchanged(match error {
-        OpenError::Locked { folder } => Failure::new(
+        OpenError::Locked { folder: directory } => Failure::new(
             exit::CANNOT_CREATE,
-            format!("{folder} is in use by a running node or another command; stop that first"),
+            format!("{directory} is in use by a running node or another command; stop that first"),
         ),
         other => other.into(),
     })

@@ -159,9 +159,9 @@ pub fn why_no_leader(
 /// Returns those of the nodes that another one does not reach or hear. Each version names them in
 /// the same way when it has no leader.
 fn missed<'a>(nodes: &BTreeSet<&'a str>, status: &ClusterStatus) -> BTreeSet<&'a str> {
-    let leaderless = || status.troubles.iter().filter(|trouble| trouble.kind == "no-leader");
+    let leaderless = || status.troubles.iter().filter(|warning| warning.kind == "no-leader");
     let is_missed = |node: &&str| {
-        leaderless().any(|trouble| trouble.text.contains(&format!("; node {node}: ")))
+        leaderless().any(|warning| warning.text.contains(&format!("; node {node}: ")))
     };
     nodes.iter().copied().filter(is_missed).collect()
 }

@@ -9,7 +9,7 @@ use std::time::SystemTime;
 use super::OnDisk;
 use crate::machine::Applied;
 use crate::machine::disk::{DiskStateMachine, Note, SyncJob};
-use crate::storage::files::{folder, machine};
+use crate::storage::files::{directory, machine};
 
 /// Writes what a view shows.
 pub type Source = Box<dyn FnOnce(&mut dyn Write) -> io::Result<()> + Send>;
@@ -72,14 +72,14 @@ impl<D: DiskStateMachine> Engine for EngineOf<D> {
         directory: &Path,
         from: Option<&mut dyn Read>,
     ) -> io::Result<Box<dyn Database>> {
-        folder::private_folder(directory)?;
+        directory::private_directory(directory)?;
         from.map_or(Ok(()), |from| D::import(directory, from))?;
         Ok(Box::new(Erased(D::open(directory)?)))
     }
 
     fn persist(&self, directory: &Path) -> io::Result<()> {
         machine::sync_tree(directory)?;
-        folder::sync(&directory.join(".."))
+        directory::sync(&directory.join(".."))
     }
 
     fn open(&self, directory: &Path) -> io::Result<Option<Box<dyn Database>>> {
@@ -87,7 +87,7 @@ impl<D: DiskStateMachine> Engine for EngineOf<D> {
             return Ok(None);
         }
         let database = D::open(directory)?;
-        folder::sync(directory)?; // it may have created a journal
+        directory::sync(directory)?; // it may have created a journal
         Ok(Some(Box::new(Erased(database))))
     }
 

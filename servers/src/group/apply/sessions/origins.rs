@@ -29,15 +29,15 @@ pub struct Origins(pub BTreeMap<NodeId, Start>);
 /// What is known of one start of a node.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct Start {
-    boot: Boot,
+    incarnation: Boot,
     floor: u64,
     /// Whether each number from `floor` rounded down to a word has taken effect.
     pub seen: VecDeque<u64>,
 }
 
 impl Start {
-    fn new(boot: Boot) -> Start {
-        Start { boot, floor: 0, seen: VecDeque::new() }
+    fn new(incarnation: Boot) -> Start {
+        Start { incarnation, floor: 0, seen: VecDeque::new() }
     }
 
     fn raise(&mut self, floor: u64) {
@@ -71,25 +71,25 @@ impl Origins {
 
     /// Returns whether a batch takes effect, and remembers that it did.
     pub fn admit(&mut self, origin: &Origin) -> bool {
-        let start = self.0.entry(origin.node).or_insert_with(|| Start::new(origin.boot));
-        if origin.boot < start.boot {
+        let start = self.0.entry(origin.node).or_insert_with(|| Start::new(origin.incarnation));
+        if origin.incarnation < start.incarnation {
             return false;
         }
-        if origin.boot > start.boot {
-            *start = Start::new(origin.boot);
+        if origin.incarnation > start.incarnation {
+            *start = Start::new(origin.incarnation);
         }
         start.raise(origin.floor);
         start.note(origin.number)
     }
 
-    pub fn newest_boot(&self, node: NodeId) -> Option<Boot> {
-        self.0.get(&node).map(|start| start.boot)
+    pub fn newest_incarnation(&self, node: NodeId) -> Option<Boot> {
+        self.0.get(&node).map(|start| start.incarnation)
     }
 
     /// Appends the table to a chunk.
     pub fn write(&self, chunk: &mut Vec<u8>) {
         for (node, start) in &self.0 {
-            let words = [node.0, start.boot.0, start.floor, start.seen.len() as u64];
+            let words = [node.0, start.incarnation.0, start.floor, start.seen.len() as u64];
             for word in words.iter().chain(&start.seen) {
                 chunk.extend_from_slice(&word.to_le_bytes());
             }
@@ -100,7 +100,7 @@ impl Origins {
     pub fn read(mut rest: &[u8]) -> Result<Origins, Unreadable> {
         let mut origins = Origins::default();
         while !rest.is_empty() {
-            let [node, boot, floor, count] = [(); 4].map(|()| take_u64(&mut rest));
+            let [node, incarnation, floor, count] = [(); 4].map(|()| take_u64(&mut rest));
             let (node, floor, count) = (NodeId(node?), floor?, count?);
             if count > rest.len() as u64
                 || origins.0.last_key_value().is_some_and(|(last, _)| *last >= node)
@@ -108,7 +108,7 @@ impl Origins {
                 return Err(super::chunks::UNREADABLE);
             }
             let seen = (0..count).map(|_| take_u64(&mut rest)).collect::<Result<_, _>>()?;
-            origins.0.insert(node, Start { boot: Boot(boot?), floor, seen });
+            origins.0.insert(node, Start { incarnation: Boot(incarnation?), floor, seen });
         }
         Ok(origins)
     }

@@ -7,7 +7,7 @@ use std::{env, fs, thread};
 
 use anyhow::Context;
 
-use super::{LOOK, Subject, Work, ask, run, write};
+use super::{POLL_INTERVAL, Subject, Work, ask, run, write};
 use crate::growth::{Bed, serving};
 use crate::machine;
 
@@ -45,7 +45,7 @@ impl Subject for Bed<'_> {
             let (held, leader) = (self.hosted.cluster.committed(), self.leader);
             write(self.main()?.0, MISSED)?;
             self.snapshot(leader)?;
-            self.hosted.wait_until("the log is not cut", LOOK, |cluster| {
+            self.hosted.wait_until("the log is not cut", POLL_INTERVAL, |cluster| {
                 cluster.views()[leader - 1].as_ref().is_some_and(|view| view.first > held + 1)
             })?;
         }

@@ -9,8 +9,8 @@ use std::time::Instant;
 use anyhow::{Context, ensure};
 use client::info::Info;
 
-use super::{LOOK, PATIENCE, Subject, Work, ask, run, write};
-use crate::folder::Place;
+use super::{POLL_INTERVAL, Subject, TIMEOUT, Work, ask, run, write};
+use crate::directory::Place;
 use crate::machine;
 use crate::redis::Redis;
 
@@ -39,8 +39,8 @@ fn info(server: &Redis) -> anyhow::Result<Info> {
 fn until(server: &Redis, holds: impl Fn(Info) -> bool) -> anyhow::Result<Option<u64>> {
     let begin = Instant::now();
     while !holds(info(server)?) {
-        ensure!(begin.elapsed() < PATIENCE, "redis-server does not finish");
-        thread::sleep(LOOK);
+        ensure!(begin.elapsed() < TIMEOUT, "redis-server does not finish");
+        thread::sleep(POLL_INTERVAL);
     }
     Ok(machine::peak(server.id()))
 }

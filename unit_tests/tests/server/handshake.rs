@@ -1,4 +1,4 @@
-//! What nodes conclude from the starts of others.
+//! What nodes conclude from the incarnations of others.
 
 use messages::{
     AppendEntries, Boot, Content, Entry, Envelope, Introduction, LogPosition, Membership, Message,
@@ -29,19 +29,19 @@ fn a_start_is_on_the_disk_before_another_node_relies_on_that() {
         job.promises.iter().any(|(to, _, envelopes)| *to == NodeId(2) && answers(envelopes))
     };
     let job = jobs.iter().find(is_answer).expect("an answer");
-    let lineage = job.lineage.as_ref().expect("it is written first");
-    assert_ne!(lineage.of(NodeId(2)).boot, Boot(0));
+    let known_incarnations = job.known_incarnations.as_ref().expect("it is written first");
+    assert_ne!(known_incarnations.of(NodeId(2)).incarnation, Boot(0));
 }
 
-/// "Lost connections are hints": a frame of a newer boot of the leader is such a hint, too. Without
-/// it no node would stand for election before the election timeout, which is at least three times
-/// as long as this test waits.
+/// "Lost connections are hints": a frame of a newer incarnation of the leader is such a hint, too.
+/// Without it no node would stand for election before the election timeout, which is at least three
+/// times as long as this test waits.
 #[test]
 fn a_leader_that_was_started_again_is_replaced_at_once() {
     let mut bench = Bench::elected(3);
     let term = bench.server(1).replica().term();
     for other in [2, 3] {
-        bench.deliver(1, other, vec![]); // from the boot that leads
+        bench.deliver(1, other, vec![]); // from the incarnation that leads
     }
     bench.run_for(10);
     assert_eq!(bench.leader_among(&[1, 2, 3]), Some(1));
@@ -54,22 +54,26 @@ fn a_leader_that_was_started_again_is_replaced_at_once() {
     assert_eq!(bench.server(new).replica().term(), term.next());
 }
 
-/// The leader was a member under an earlier boot, and is one again by an entry of its own.
+/// The leader was a member under an earlier incarnation, and is one again by an entry of its own.
 #[test]
 fn a_leader_that_becomes_a_member_by_its_own_entry_is_not_taken_for_gone() {
     let mut bench = Bench::elected(3);
     bench.isolate(2);
     let raft = |term, message| Content::Raft { term, message };
-    let mut state = |boot, term, members: &[u64]| {
+    let mut state = |incarnation, term, members: &[u64]| {
         let log = bench.server(2).replica().log();
         let (previous, time) = (log.last(), log.last_time());
         let position = LogPosition { term, index: previous.index.next() };
         let payload = Payload::Members(Membership::of(members.iter().copied().map(NodeId)).into());
         let entries = vec![Entry { position, time, payload }];
         let append = AppendEntries { previous, entries, commit: previous.index };
-        bench.node(2).deliver(NodeId(4), boot, vec![raft(term, Message::AppendEntries(append))]);
+        bench.node(2).deliver(
+            NodeId(4),
+            incarnation,
+            vec![raft(term, Message::AppendEntries(append))],
+        );
         bench.turn(2);
-        bench.node(2).deliver(NodeId(4), boot, vec![]);
+        bench.node(2).deliver(NodeId(4), incarnation, vec![]);
         bench.turn(2);
         assert_eq!(bench.server(2).replica().log().last(), position);
         position

@@ -1,5 +1,5 @@
-//! How real nodes report lasting troubles in their logs, in `raft status` and in `INFO`: silent
-//! nodes, a missing leader, and old or duplicate copies of a data folder.
+//! How real nodes report lasting problems in their logs, in `raft status` and in `INFO`: silent
+//! nodes, a missing leader, and old or duplicate copies of a data directory.
 
 use std::fs;
 use std::path::Path;
@@ -20,7 +20,7 @@ fn warns(cluster: &mut Cluster, node: usize, words: &[&str]) -> String {
     cluster.log_where(node, is_meant)
 }
 
-/// Copies a folder that has no subfolders.
+/// Copies a directory that has no subdirectories.
 fn copy(from: &Path, to: &Path) {
     fs::create_dir(to).expect("a new folder");
     for file in fs::read_dir(from).expect("a folder") {
@@ -62,7 +62,7 @@ fn a_node_says_whom_it_misses_and_when_they_are_back() {
 
 #[test]
 #[ignore = "slow"]
-fn an_old_copy_of_a_folder_does_not_stay_unnoticed() {
+fn an_old_copy_of_a_directory_does_not_stay_unnoticed() {
     let mut cluster = Cluster::start_new(3, &[]);
     let leader = cluster.leader();
     let node = cluster.others(leader)[0];
@@ -88,7 +88,7 @@ fn an_old_copy_of_a_folder_does_not_stay_unnoticed() {
 /// The copy cannot ask the others before it starts. Otherwise it would refuse to.
 #[test]
 #[ignore = "slow"]
-fn a_folder_that_runs_twice_is_told_by_the_others() {
+fn a_directory_that_runs_twice_is_told_by_the_others() {
     let mut cluster = Cluster::start_new(3, &[]);
     let leader = cluster.leader();
     let node = cluster.others(leader)[0];

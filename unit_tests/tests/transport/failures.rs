@@ -2,45 +2,45 @@
 
 use std::net::TcpListener;
 
-use servers::transport::Trouble;
+use servers::transport::LinkFailure;
 
 use super::tcp::look;
 use super::*;
 
 const C: NodeId = NodeId(0xc);
 
-/// The first trouble with B that `a` reports and that `fits` accepts.
-async fn trouble_like(a: &mut dyn Transport, fits: impl Fn(&Trouble) -> bool) -> Trouble {
+/// The first failure with B that `a` reports and that `fits` accepts.
+async fn failure_like(a: &mut dyn Transport, fits: impl Fn(&LinkFailure) -> bool) -> LinkFailure {
     let told = async {
         loop {
             look(a).await;
-            if let Some(trouble) = a.trouble(B).filter(&fits) {
-                return trouble;
+            if let Some(failure) = a.link_failure(B).filter(&fits) {
+                return failure;
             }
         }
     };
-    timeout(PATIENCE, told).await.unwrap_or_else(|_| panic!("not told: {:?}", a.trouble(B)))
+    timeout(TIMEOUT, told).await.unwrap_or_else(|_| panic!("not told: {:?}", a.link_failure(B)))
 }
 
 async fn why_a_peer_is_not_reached_is_told(place: Place) {
     let address = place.address(B).to_string();
     let mut a = place.open(A);
-    assert_eq!(a.trouble(B), None, "nothing is known yet");
-    let trouble = trouble_like(&mut *a, |_| true).await;
-    assert_eq!(trouble, Trouble::Refused { address: address.clone() });
+    assert_eq!(a.link_failure(B), None, "nothing is known yet");
+    let failure = failure_like(&mut *a, |_| true).await;
+    assert_eq!(failure, LinkFailure::Refused { address: address.clone() });
 
     let silent = TcpListener::bind(place.address(B)).expect("free");
-    let trouble =
-        trouble_like(&mut *a, |trouble| !matches!(trouble, Trouble::Refused { .. })).await;
-    assert_eq!(trouble, Trouble::Silent { address: address.clone() });
+    let failure =
+        failure_like(&mut *a, |failure| !matches!(failure, LinkFailure::Refused { .. })).await;
+    assert_eq!(failure, LinkFailure::Silent { address: address.clone() });
     drop(silent);
 
     let other = if place.kind(B) == Kind::Tcp { Kind::ZeroMq } else { Kind::Tcp };
     for (id, kind) in [(B, other), (C, place.kind(B))] {
         let mut wrong = kind.open(id, &address, Vec::new()).expect("opened");
         let expected = match id {
-            B => Trouble::Closed { address: address.clone() },
-            _ => Trouble::AnotherNode { address: address.clone(), node: C },
+            B => LinkFailure::Closed { address: address.clone() },
+            _ => LinkFailure::AnotherNode { address: address.clone(), node: C },
         };
         let looks = async {
             loop {
@@ -49,8 +49,8 @@ async fn why_a_peer_is_not_reached_is_told(place: Place) {
         };
         tokio::select! {
             () = looks => {}
-            trouble = trouble_like(&mut *a, |trouble| *trouble == expected) => {
-                assert!(trouble.to_string().contains(&address), "{trouble}");
+            failure = failure_like(&mut *a, |failure| *failure == expected) => {
+                assert!(failure.to_string().contains(&address), "{failure}");
             }
         }
         assert!(wrong.counts().unnamed > 0, "{kind:?} refuses it");
@@ -58,10 +58,13 @@ async fn why_a_peer_is_not_reached_is_told(place: Place) {
 
     let mut b = place.open(B);
     meet(&mut *a, B, &mut *b, Lane::Control).await;
-    assert_eq!(a.trouble(B), None, "it is reached");
+    assert_eq!(a.link_failure(B), None, "it is reached");
     drop(b);
-    let trouble = trouble_like(&mut *a, |_| true).await;
-    assert!(matches!(trouble, Trouble::Closed { .. } | Trouble::Refused { .. }), "{trouble:?}");
+    let failure = failure_like(&mut *a, |_| true).await;
+    assert!(
+        matches!(failure, LinkFailure::Closed { .. } | LinkFailure::Refused { .. }),
+        "{failure:?}"
+    );
 }
 
 ask!(why_a_peer_is_not_reached_is_told of zeromq, tcp);
@@ -69,9 +72,9 @@ ask!(why_a_peer_is_not_reached_is_told of zeromq, tcp);
 async fn a_name_without_an_address_is_told(place: Place) {
     let peers = vec![(B, "nobody.invalid:7001".to_owned())];
     let mut a = place.kind(A).open(A, &place.address(A).to_string(), peers).expect("opened");
-    let trouble = trouble_like(&mut *a, |_| true).await;
-    let Trouble::Unresolved { address, why } = &trouble else { panic!("{trouble:?}") };
-    assert!(address == "nobody.invalid:7001" && !why.is_empty(), "{trouble}");
+    let failure = failure_like(&mut *a, |_| true).await;
+    let LinkFailure::Unresolved { address, why } = &failure else { panic!("{failure:?}") };
+    assert!(address == "nobody.invalid:7001" && !why.is_empty(), "{failure}");
 }
 
 ask!(a_name_without_an_address_is_told of zeromq, tcp);

@@ -6,7 +6,7 @@ use messages::NodeId;
 
 /// The reason why a peer cannot be reached, with the peer's address, `host:port`.
 #[derive(Clone, Debug, PartialEq, Eq)]
-pub enum Trouble {
+pub enum LinkFailure {
     /// The host responds that nothing listens at the port.
     Refused {
         /// The peer's address.
@@ -52,25 +52,25 @@ pub enum Trouble {
     },
 }
 
-impl fmt::Display for Trouble {
+impl fmt::Display for LinkFailure {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
         match self {
-            Trouble::Refused { address } => write!(f, "nothing listens at {address}"),
-            Trouble::Silent { address } => write!(f, "nobody answers at {address}"),
-            Trouble::Unresolved { address, why } => {
+            LinkFailure::Refused { address } => write!(f, "nothing listens at {address}"),
+            LinkFailure::Silent { address } => write!(f, "nobody answers at {address}"),
+            LinkFailure::Unresolved { address, why } => {
                 write!(f, "the address {address} cannot be looked up: {why}")
             }
-            Trouble::AnotherNode { address, node } => {
+            LinkFailure::AnotherNode { address, node } => {
                 write!(f, "another node answers at {address}: the one with the id {:016x}", node.0)
             }
-            Trouble::AnotherService { address } => {
+            LinkFailure::AnotherService { address } => {
                 write!(f, "what answers at {address} is not a node with this transport")
             }
-            Trouble::Closed { address } => write!(
+            LinkFailure::Closed { address } => write!(
                 f,
                 "what listens at {address} closes the connection; is the node down behind a proxy, or has it another transport, secret or TLS?"
             ),
-            Trouble::Other { address, why } => write!(f, "{address} cannot be reached: {why}"),
+            LinkFailure::Other { address, why } => write!(f, "{address} cannot be reached: {why}"),
         }
     }
 }

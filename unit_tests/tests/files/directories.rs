@@ -1,11 +1,11 @@
-//! Append-only files, their folders, and the users beside them.
+//! Append-only files, their directories, and the users beside them.
 
 use std::fs;
 
 use moving::files::Files;
 use store::arguments::Arguments;
 
-use crate::{aof, ask, drops, filled, folder, rdb, refused, requests, requests_of};
+use crate::{aof, ask, directory, drops, filled, rdb, refused, requests, requests_of};
 
 #[test]
 fn commands_come_with_their_databases_and_without_what_is_around_them() {
@@ -72,7 +72,7 @@ const SECOND: &str = "file a.2.incr.aof seq 2 type i\n";
 const THIRD: &str = "file a.3.incr.aof seq 3 type i\n";
 
 fn listed(manifest: &str) -> tempfile::TempDir {
-    folder(&[
+    directory(&[
         ("a.manifest", manifest.as_bytes()),
         ("temp-a.manifest", b"half"),
         ("a.1.incr.aof", &aof("incr history")),
@@ -83,20 +83,20 @@ fn listed(manifest: &str) -> tempfile::TempDir {
 }
 
 #[test]
-fn a_folder_is_read_by_its_manifest() {
+fn a_directory_is_read_by_its_manifest() {
     let history = "file a.1.incr.aof seq 1 type h\n";
     let typed = "\u{feff}# note\r\n\r\n type i  seq 2\tfile \"a.2.incr.aof\" startoffset 7\r\n";
     for manifest in [[BASE, history, SECOND, THIRD].concat(), [typed, THIRD, BASE.trim()].concat()]
     {
-        let folder = listed(&manifest);
-        for path in [folder.path(), &folder.path().join("a.manifest")] {
+        let directory = listed(&manifest);
+        for path in [directory.path(), &directory.path().join("a.manifest")] {
             assert_eq!(requests_of(path, "").unwrap(), "0 SET a 1; 1 incr b; 0 incr c;");
         }
     }
 }
 
 #[test]
-fn no_part_of_a_folder_passes_for_all() {
+fn no_part_of_a_directory_passes_for_all() {
     for (lines, what) in [
         (&[BASE, SECOND][..], "lacks \"a.3.incr.aof\""),
         (&[SECOND, THIRD], "lacks \"a.2.base.rdb\""),
@@ -111,24 +111,27 @@ fn no_part_of_a_folder_passes_for_all() {
     ] {
         refused(requests_of(listed(&lines.concat()).path(), "torn-end"), &[what]);
     }
-    let folder = listed(&[BASE, SECOND, THIRD].concat());
-    let [base, second] = ["a.2.base.rdb", "a.2.incr.aof"].map(|name| folder.path().join(name));
+    let directory = listed(&[BASE, SECOND, THIRD].concat());
+    let [base, second] = ["a.2.base.rdb", "a.2.incr.aof"].map(|name| directory.path().join(name));
     for part in [&base, &second] {
         refused(requests_of(part, ""), &["only a part", "base"]);
     }
     assert!(requests(&fs::read(base).unwrap(), "").unwrap().contains("later writes"));
     fs::write(second, &aof("incr b")[..9]).unwrap();
-    refused(requests_of(folder.path(), "torn-end"), &["a.2.incr.aof, at byte 0", "others follow"]);
+    refused(
+        requests_of(directory.path(), "torn-end"),
+        &["a.2.incr.aof, at byte 0", "others follow"],
+    );
 }
 
-/// Returns the requests for a file of users in the folder above that of append-only files.
+/// Returns the requests for a file of users in the directory above that of append-only files.
 fn users(text: &str, dropped: &str) -> Result<Vec<String>, String> {
-    let folder = folder(&[
+    let directory = directory(&[
         ("users.acl", text.as_bytes()),
         ("dir/a.manifest", b"file a seq 1 type i"),
         ("dir/a", b""),
     ]);
-    let files = Files::open(&folder.path().join("dir")).unwrap();
+    let files = Files::open(&directory.path().join("dir")).unwrap();
     let users = files.users(None, &drops(dropped)).map_err(|failure| failure.to_string())?;
     let line = |request: Vec<u8>| Vec::from_iter(Arguments::again(&request)).join(&b' ');
     let requests = users.into_iter().flat_map(|users| users.requests);
@@ -173,8 +176,8 @@ fn rules_keep_the_meaning_that_they_had_at_their_server() {
         (14, "-@array (+json.get ~a +get -@search)", "( ~a +get)", "\"-@search\""),
     ] {
         let (head, line) = (format!("REDIS{version:04}"), format!("user a {given}"));
-        let folder = folder(&[("dump.rdb", head.as_bytes()), ("users.acl", line.as_bytes())]);
-        let files = Files::open(&folder.path().join("dump.rdb")).unwrap();
+        let directory = directory(&[("dump.rdb", head.as_bytes()), ("users.acl", line.as_bytes())]);
+        let files = Files::open(&directory.path().join("dump.rdb")).unwrap();
         let users = files.users(None, &drops("")).unwrap().unwrap();
         let words = Vec::from_iter(Arguments::again(&users.requests[0]).skip(4)).join(&b' ');
         assert_eq!(String::from_utf8(words).unwrap(), rules);

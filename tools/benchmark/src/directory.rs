@@ -1,5 +1,5 @@
-//! Finds a folder for the logs of measured servers. It must never be in memory, where a sync costs
-//! nothing: the figures would be worthless.
+//! Finds a directory for the logs of measured servers. It must never be in memory, where a sync
+//! costs nothing: the figures would be worthless.
 
 use std::fmt;
 use std::fs;
@@ -8,7 +8,8 @@ use std::path::{Path, PathBuf};
 use console::exit::{self, Failure};
 use rustix::fs::statfs;
 
-/// Folder for temporary files that survive a restart of the machine, and are therefore on a disk.
+/// Directory for temporary files that survive a restart of the machine, and are therefore on a
+/// disk.
 const LASTING: &str = "/var/tmp";
 
 const TMPFS: u32 = 0x0102_1994;
@@ -28,21 +29,21 @@ const KNOWN: [(u32, &str); 10] = [
     (0x0102_1997, "9p"),
 ];
 
-/// A folder on a real disk, in which servers get temporary folders. If it was created for this, it
-/// is removed on drop.
+/// A directory on a real disk, in which servers get temporary directories. If it was created for
+/// this, it is removed on drop.
 #[derive(Debug)]
 pub struct Place {
-    pub folder: PathBuf,
+    pub directory: PathBuf,
     file_system: String,
     made: bool,
 }
 
 impl Place {
-    /// Returns the requested folder, or else the system's folder for temporary files, or
+    /// Returns the requested directory, or else the system's directory for temporary files, or
     /// [`LASTING`] if that is in memory.
     pub fn new(asked: Option<&Path>) -> Result<Place, Failure> {
-        if let Some(folder) = asked {
-            return Place::at(folder);
+        if let Some(directory) = asked {
+            return Place::at(directory);
         }
         let temporary = std::env::temp_dir();
         match Place::at(&temporary) {
@@ -53,10 +54,10 @@ impl Place {
         }
     }
 
-    fn at(folder: &Path) -> Result<Place, Failure> {
-        let shown = folder.display();
-        // A folder that does not exist yet will be on the file system of its parent.
-        let existing = folder.ancestors().find(|ancestor| ancestor.exists());
+    fn at(directory: &Path) -> Result<Place, Failure> {
+        let shown = directory.display();
+        // A directory that does not exist yet will be on the file system of its parent.
+        let existing = directory.ancestors().find(|ancestor| ancestor.exists());
         let existing =
             existing.filter(|path| !path.as_os_str().is_empty()).unwrap_or(Path::new("."));
         let found = statfs(existing).map_err(|error| {
@@ -71,25 +72,25 @@ impl Place {
             );
             return Err(Failure::new(exit::USAGE, text));
         }
-        let made = !folder.exists();
-        fs::create_dir_all(folder).map_err(|error| {
+        let made = !directory.exists();
+        fs::create_dir_all(directory).map_err(|error| {
             Failure::new(exit::CANNOT_CREATE, format!("cannot create --data {shown}: {error}"))
         })?;
-        Ok(Place { folder: folder.to_owned(), file_system, made })
+        Ok(Place { directory: directory.to_owned(), file_system, made })
     }
 }
 
 impl fmt::Display for Place {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
-        write!(f, "{} in {}", self.file_system, self.folder.display())
+        write!(f, "{} in {}", self.file_system, self.directory.display())
     }
 }
 
 impl Drop for Place {
     fn drop(&mut self) {
         if self.made {
-            // This fails if the folder contains other files by now, which must stay.
-            let _ = fs::remove_dir(&self.folder);
+            // This fails if the directory contains other files by now, which must stay.
+            let _ = fs::remove_dir(&self.directory);
         }
     }
 }
@@ -105,20 +106,20 @@ mod tests {
 
     #[test]
     #[cfg_attr(not(target_os = "linux"), ignore = "needs /dev/shm")]
-    fn a_folder_in_memory_is_refused_even_before_it_is_made() {
+    fn a_directory_in_memory_is_refused_even_before_it_is_made() {
         let failure = Place::at(Path::new("/dev/shm/is not there/at all")).expect_err("in memory");
         assert_eq!(failure.code(), exit::USAGE);
         assert!(!Path::new("/dev/shm/is not there").exists());
     }
 
     #[test]
-    fn a_folder_is_removed_only_if_it_was_made_for_the_measurement() {
+    fn a_directory_is_removed_only_if_it_was_made_for_the_measurement() {
         let outer = tempfile::tempdir_in(LASTING).expect("a folder");
-        let folder = outer.path().join("made");
-        let place = Place::at(&folder).expect("on a disk");
-        assert!(folder.is_dir());
+        let directory = outer.path().join("made");
+        let place = Place::at(&directory).expect("on a disk");
+        assert!(directory.is_dir());
         drop(place);
-        assert!(!folder.exists());
+        assert!(!directory.exists());
         drop(Place::at(outer.path()).expect("on a disk"));
         assert!(outer.path().exists(), "it was there before");
     }

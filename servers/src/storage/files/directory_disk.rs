@@ -11,7 +11,7 @@ use rustix::fs::statvfs;
 use crate::storage::files::direct_io::Output;
 use crate::storage::files::disk::{Blank, Disk, UNFINISHED, Volume, is_no_space};
 use crate::storage::files::spare_files::{self, Freeing, HASTY_CHUNK, Preparation};
-use crate::storage::files::{folder, in_place, machine};
+use crate::storage::files::{directory, in_place, machine};
 use crate::storage::{OpenError, WalError, retention};
 
 /// Space that is left to others on a file system that is nearly full, in bytes.
@@ -20,72 +20,77 @@ const SPARED: u64 = 64 << 10;
 /// segment.
 const HANDLES: usize = 4;
 
-/// Real files in a folder that stays locked while this exists.
+/// Real files in a directory that stays locked while this exists.
 #[derive(Debug)]
-pub struct FolderDisk {
-    folder: PathBuf,
+pub struct DirectoryDisk {
+    directory: PathBuf,
     handles: Vec<(String, Output)>,
     preparation: Option<Preparation>,
-    /// Shared by all handles to the folder.
+    /// Shared by all handles to the directory.
     freeing: Arc<Freeing>,
     /// Holds the lock. The system releases it when the process ends, however that happens.
-    _lock: Option<folder::Lock>,
-    /// Reason why the folder could not be locked, if it should be locked.
+    _lock: Option<directory::Lock>,
+    /// Reason why the directory could not be locked, if it should be locked.
     unlockable: Option<io::Error>,
 }
 
-impl FolderDisk {
-    /// Creates the folder and its parents if they are missing, and opens it.
-    pub fn create(folder: &Path) -> Result<FolderDisk, OpenError> {
-        folder::make(folder)?;
-        FolderDisk::open(folder)
+impl DirectoryDisk {
+    /// Creates the directory and its parents if they are missing, and opens it.
+    pub fn create(directory: &Path) -> Result<DirectoryDisk, OpenError> {
+        directory::make(directory)?;
+        DirectoryDisk::open(directory)
     }
 
-    /// Opens and locks an existing folder.
-    pub fn open(folder: &Path) -> Result<FolderDisk, OpenError> {
-        if !folder.is_dir() {
-            return Err(OpenError::Empty { file: folder.display().to_string() });
+    /// Opens and locks an existing directory.
+    pub fn open(directory: &Path) -> Result<DirectoryDisk, OpenError> {
+        if !directory.is_dir() {
+            return Err(OpenError::Empty { file: directory.display().to_string() });
         }
-        let lock = folder::lock(folder)?;
-        folder::close_files(folder);
-        let disk = FolderDisk::unlocked(folder, Arc::default(), Some(lock));
-        let failed = |doing| move |error| WalError::new(folder.display().to_string(), doing, error);
+        let lock = directory::lock(directory)?;
+        directory::close_files(directory);
+        let disk = DirectoryDisk::unlocked(directory, Arc::default(), Some(lock));
+        let failed =
+            |doing| move |error| WalError::new(directory.display().to_string(), doing, error);
         disk.remove_unfinished().map_err(failed("remove unfinished files in"))?;
-        in_place::renew(folder, UNFINISHED).map_err(failed("sync"))?;
+        in_place::renew(directory, UNFINISHED).map_err(failed("sync"))?;
         Ok(disk)
     }
 
-    /// Opens a folder for reading; nothing in it is changed. Fails if a process has it open, as far
-    /// as that can be told: see [`FolderDisk::unlockable`].
-    pub fn open_read_only(folder: &Path) -> Result<FolderDisk, OpenError> {
-        if !folder.is_dir() {
-            return Err(OpenError::Empty { file: folder.display().to_string() });
+    /// Opens a directory for reading; nothing in it is changed. Fails if a process has it open, as
+    /// far as that can be told: see [`DirectoryDisk::unlockable`].
+    pub fn open_read_only(directory: &Path) -> Result<DirectoryDisk, OpenError> {
+        if !directory.is_dir() {
+            return Err(OpenError::Empty { file: directory.display().to_string() });
         }
-        let (lock, unlockable) = match folder::lock_to_read(folder)? {
+        let (lock, unlockable) = match directory::lock_to_read(directory)? {
             Ok(lock) => (lock, None),
             Err(error) => (None, Some(error)),
         };
-        let mut disk = FolderDisk::unlocked(folder, Arc::default(), lock);
+        let mut disk = DirectoryDisk::unlocked(directory, Arc::default(), lock);
         disk.unlockable = unlockable;
         Ok(disk)
     }
 
-    /// Returns a handle for reading a folder that this process has open.
+    /// Returns a handle for reading a directory that this process has open.
     #[doc(hidden)]
-    pub fn of_running_node(folder: &Path) -> FolderDisk {
-        FolderDisk::unlocked(folder, Arc::default(), None)
+    pub fn of_running_node(directory: &Path) -> DirectoryDisk {
+        DirectoryDisk::unlocked(directory, Arc::default(), None)
     }
 
-    /// Returns the reason why it is unknown whether another process has the folder open. What is
+    /// Returns the reason why it is unknown whether another process has the directory open. What is
     /// read may then be incomplete.
     pub fn unlockable(&self) -> Option<&io::Error> {
         self.unlockable.as_ref()
     }
 
-    fn unlocked(folder: &Path, freeing: Arc<Freeing>, lock: Option<folder::Lock>) -> FolderDisk {
-        let folder = folder.to_owned();
-        FolderDisk {
-            folder,
+    fn unlocked(
+        directory: &Path,
+        freeing: Arc<Freeing>,
+        lock: Option<directory::Lock>,
+    ) -> DirectoryDisk {
+        let directory = directory.to_owned();
+        DirectoryDisk {
+            directory,
             handles: Vec::new(),
             preparation: None,
             freeing,
@@ -97,7 +102,7 @@ impl FolderDisk {
     fn remove_unfinished(&self) -> io::Result<()> {
         for name in self.list()? {
             if name.ends_with(UNFINISHED) {
-                fs::remove_file(self.folder.join(name))?;
+                fs::remove_file(self.directory.join(name))?;
             }
         }
         Ok(())
@@ -111,7 +116,7 @@ impl FolderDisk {
                 self.handles.swap(place, last);
             }
             None => {
-                let file = Output::open(&self.folder.join(name))?;
+                let file = Output::open(&self.directory.join(name))?;
                 if self.handles.len() == HANDLES {
                     self.handles.remove(0);
                 }
@@ -138,7 +143,7 @@ impl FolderDisk {
     }
 
     fn is_free(&self, length: u64) -> bool {
-        statvfs(&self.folder).map_or(true, |system| {
+        statvfs(&self.directory).map_or(true, |system| {
             system.f_bavail.saturating_mul(system.f_frsize) >= length.saturating_add(SPARED)
         })
     }
@@ -157,7 +162,7 @@ impl FolderDisk {
                 let mut names = self.list().unwrap_or_default();
                 names.retain(|name| retention::is_history(name));
                 names.sort_unstable();
-                names.iter().map(|name| self.folder.join(name)).collect()
+                names.iter().map(|name| self.directory.join(name)).collect()
             })
     }
 
@@ -174,44 +179,44 @@ impl FolderDisk {
 
     /// Removes a file that could not be filled, since others need its space.
     fn remove_unused(&self, name: &str) {
-        drop(fs::remove_file(self.folder.join(name))); // otherwise the next start removes it
+        drop(fs::remove_file(self.directory.join(name))); // otherwise the next start removes it
     }
 }
 
-impl Disk for FolderDisk {
+impl Disk for DirectoryDisk {
     fn list(&self) -> io::Result<Vec<String>> {
         let mut names = Vec::new();
-        for file in fs::read_dir(&self.folder)? {
+        for file in fs::read_dir(&self.directory)? {
             names.extend(file?.file_name().into_string()); // this crate's names are valid text
         }
         Ok(names)
     }
 
     fn read(&self, name: &str) -> io::Result<Vec<u8>> {
-        fs::read(self.folder.join(name))
+        fs::read(self.directory.join(name))
     }
 
     fn read_at(&self, name: &str, offset: u64, length: usize) -> io::Result<Vec<u8>> {
-        read_part(&File::open(self.folder.join(name))?, offset, length)
+        read_part(&File::open(self.directory.join(name))?, offset, length)
     }
 
     fn size(&self, name: &str) -> io::Result<u64> {
-        Ok(fs::metadata(self.folder.join(name))?.len())
+        Ok(fs::metadata(self.directory.join(name))?.len())
     }
 
     fn volume(&self) -> Option<Volume> {
         let worthless = self.freeing.spare_bytes() + self.freeing.queued_bytes();
-        let system = statvfs(&self.folder).ok().filter(|system| system.f_blocks > 0)?;
+        let system = statvfs(&self.directory).ok().filter(|system| system.f_blocks > 0)?;
         let bytes = |blocks: u64| blocks.saturating_mul(system.f_frsize).min(u64::MAX / 2);
         Some(Volume { size: bytes(system.f_blocks), available: bytes(system.f_bavail) + worthless })
     }
 
-    fn another(&self) -> FolderDisk {
-        FolderDisk::unlocked(&self.folder, Arc::clone(&self.freeing), None)
+    fn another(&self) -> DirectoryDisk {
+        DirectoryDisk::unlocked(&self.directory, Arc::clone(&self.freeing), None)
     }
 
     fn create(&mut self, name: &str, length: u64) -> io::Result<Blank> {
-        let target = self.folder.join(name);
+        let target = self.directory.join(name);
         if target.try_exists()? {
             return Err(io::ErrorKind::AlreadyExists.into());
         }
@@ -220,10 +225,10 @@ impl Disk for FolderDisk {
             blank = Blank::Leftovers;
             spared
         } else if self.take_prepared(length) {
-            self.folder.join(prepared_name(length))
+            self.directory.join(prepared_name(length))
         } else if self.has_room(length) {
             let unfinished = format!("{name}{UNFINISHED}");
-            let source = self.folder.join(&unfinished);
+            let source = self.directory.join(&unfinished);
             self.with_room(|disk| {
                 spare_files::fill(&source, length).inspect_err(|_| disk.remove_unused(&unfinished))
             })?;
@@ -264,7 +269,7 @@ impl Disk for FolderDisk {
             return false;
         }
         // Without a thread the file is filled when it is needed.
-        let path = self.folder.join(prepared_name(length));
+        let path = self.directory.join(prepared_name(length));
         self.preparation = Preparation::begin(path, length);
         true
     }
@@ -302,18 +307,18 @@ impl Disk for FolderDisk {
     }
 
     fn sync_dir(&mut self) -> io::Result<()> {
-        folder::sync(&self.folder)
+        directory::sync(&self.directory)
     }
 
     fn rename(&mut self, from: &str, to: &str) -> io::Result<()> {
         self.forget_handle(from);
         self.forget_handle(to);
-        self.with_room(|disk| fs::rename(disk.folder.join(from), disk.folder.join(to)))
+        self.with_room(|disk| fs::rename(disk.directory.join(from), disk.directory.join(to)))
     }
 
     fn remove(&mut self, name: &str) -> io::Result<()> {
         self.forget_handle(name);
-        let path = self.folder.join(name);
+        let path = self.directory.join(name);
         if machine::is_directory(name) {
             return fs::remove_dir_all(path);
         }
@@ -321,7 +326,7 @@ impl Disk for FolderDisk {
         if length <= HASTY_CHUNK {
             return fs::remove_file(path);
         }
-        let gone = self.folder.join(format!("gone-{name}{UNFINISHED}"));
+        let gone = self.directory.join(format!("gone-{name}{UNFINISHED}"));
         fs::rename(path, &gone)?;
         self.sync_dir()?; // otherwise a crash could restore the name, but not the content
         // Keeps no file if space is short, or if the file system does not overwrite the file in
@@ -342,15 +347,15 @@ impl Disk for FolderDisk {
     }
 
     fn path(&self, name: &str) -> PathBuf {
-        self.folder.join(name)
+        self.directory.join(name)
     }
 
     fn describe(&self, name: &str) -> String {
-        self.folder.join(name).display().to_string()
+        self.directory.join(name).display().to_string()
     }
 }
 
-impl Drop for FolderDisk {
+impl Drop for DirectoryDisk {
     fn drop(&mut self) {
         if let Some(mut preparation) = self.preparation.take() {
             preparation.stop();

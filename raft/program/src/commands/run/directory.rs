@@ -1,31 +1,32 @@
-//! The data folder of `raft run`: emptied on request, and refused if it belongs to other
-//! ports. Without `--fresh`, must never remove data, also if the folder's identity is lost. Must
-//! never remove anything while another process uses the folder.
+//! The data directory of `raft run`: emptied on request, and refused if it belongs to other
+//! ports. Without `--fresh`, must never remove data, also if the directory's identity is lost. Must
+//! never remove anything while another process uses the directory.
 
 use std::path::Path;
 
 use anyhow::Context;
 use console::exit::{self, Failure};
 use servers::lifecycle::creation;
-use servers::storage::{FolderDisk, Identity, OpenError, Superblock};
+use servers::storage::{DirectoryDisk, Identity, OpenError, Superblock};
 
 use crate::commands::ownership;
 
-/// Refuses the folder of another node. If `fresh` is true, empties that of any `raft run`.
-pub fn claim(folder: &Path, identity: &Identity, fresh: bool) -> anyhow::Result<()> {
-    ownership::require_directory(folder)?;
-    let mut disk = FolderDisk::create(folder)?;
+/// Refuses the directory of another node. If `fresh` is true, empties that of any `raft run`.
+pub fn claim(directory: &Path, identity: &Identity, fresh: bool) -> anyhow::Result<()> {
+    ownership::require_directory(directory)?;
+    let mut disk = DirectoryDisk::create(directory)?;
     let found = match Superblock::read(&disk) {
         Ok(superblock) => Some(superblock.identity),
         Err(OpenError::Empty { .. }) => None,
         Err(error) => return Err(error.into()),
     };
     match &found {
-        Some(found) if !is_demonstration(found) => Err(no_demonstration(folder, found).into()),
-        Some(found) if !fresh && found != identity => Err(foreign(folder, found, identity).into()),
-        _ if fresh => {
-            creation::clear(&mut disk).with_context(|| format!("cannot empty {}", folder.display()))
+        Some(found) if !is_demonstration(found) => Err(no_demonstration(directory, found).into()),
+        Some(found) if !fresh && found != identity => {
+            Err(foreign(directory, found, identity).into())
         }
+        _ if fresh => creation::clear(&mut disk)
+            .with_context(|| format!("cannot empty {}", directory.display())),
         _ => Ok(()),
     }
 }
@@ -37,19 +38,19 @@ fn is_demonstration(identity: &Identity) -> bool {
     ports.contains(&own) && creation::demonstration(&ports, own) == *identity
 }
 
-fn no_demonstration(folder: &Path, found: &Identity) -> Failure {
+fn no_demonstration(directory: &Path, found: &Identity) -> Failure {
     let text = format!(
         "{} belongs to {found}, which raft serve runs; choose another directory with --data",
-        folder.display()
+        directory.display()
     );
     Failure::new(exit::DATA, text)
 }
 
-fn foreign(folder: &Path, found: &Identity, expected: &Identity) -> Failure {
+fn foreign(directory: &Path, found: &Identity, expected: &Identity) -> Failure {
     let text = format!(
         "{} holds the data of raft run {}, not of raft run {}; start it with the same ports, \
          choose another directory with --data, or start over with --fresh on all nodes",
-        folder.display(),
+        directory.display(),
         ports(found),
         ports(expected)
     );
