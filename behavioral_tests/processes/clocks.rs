@@ -24,7 +24,7 @@ struct Clocks {
 impl Clocks {
     /// Starts three nodes whose clocks are ahead by these numbers of seconds.
     fn start(ahead: [f64; 3]) -> Clocks {
-        Clocks::start_in(Cluster::found(3, &[]), &ahead)
+        Clocks::start_in(Cluster::bootstrap(3, &[]), &ahead)
     }
 
     fn start_in(mut cluster: Cluster, ahead: &[f64]) -> Clocks {
@@ -130,7 +130,7 @@ fn elect(cluster: &Cluster, node: usize) {
 #[ignore = "needs faketime"]
 fn a_restart_brings_back_an_emptied_node_that_a_peer_rejects_at_level_1() {
     let (witness, emptied) = (1, 5);
-    let cluster = Cluster::found(5, &[]);
+    let cluster = Cluster::bootstrap(5, &[]);
     cluster.all().into_iter().for_each(|node| lower_to_level_1(&cluster.data(node)));
     let mut clocks = Clocks::start_in(cluster, &[0.0, 0.0, 0.0, 0.0, DAY]);
     elect(&clocks.cluster, witness);

@@ -26,9 +26,9 @@ const BTRFS: &str = "TEST_BTRFS";
 
 /// Creates a cluster and moves each node's data to a file system of its own. Logs stay outside: a
 /// full disk must not hide what a node reports.
-fn found(nodes: usize, mount: impl Fn(&Path) -> Command) -> Cluster {
+fn bootstrap(nodes: usize, mount: impl Fn(&Path) -> Command) -> Cluster {
     let settings = [("RAFT_STORAGE_SEGMENT", "4MiB")];
-    let cluster = Cluster::found(nodes, &settings);
+    let cluster = Cluster::bootstrap(nodes, &settings);
     for node in cluster.all() {
         let data = cluster.data(node);
         let created = fs::read_dir(&data).expect("a folder").map(|file| file.expect("a file"));
@@ -85,7 +85,7 @@ fn a_cluster_of_one_refuses_writes_while_its_disk_is_full() {
     if !namespace::is_inside(&[]) {
         return;
     }
-    let mut cluster = found(1, in_memory);
+    let mut cluster = bootstrap(1, in_memory);
     cluster.start_all();
     let ballast = fill(&cluster, 1);
     let mut client = cluster.client(1);
@@ -113,7 +113,7 @@ fn a_cluster_of_one_refuses_writes_while_its_disk_is_full() {
 
 /// Returns a node with 6 MB of data, and segments that it keeps for reuse. Its disk is full.
 fn full_with_spare_segments(verify: &str) -> Cluster {
-    let mut cluster = found(1, in_memory);
+    let mut cluster = bootstrap(1, in_memory);
     cluster.set(1, "RAFT_STORAGE_SEGMENT", "2MiB");
     cluster.set(1, "RAFT_STORAGE_SNAPSHOT", "1GiB");
     cluster.set(1, "RAFT_STORAGE_RETENTION", "0");
@@ -180,7 +180,7 @@ fn history_takes_a_tenth_of_the_volume_and_yields_to_writes_and_snapshots() {
     if !namespace::is_inside(&[]) {
         return;
     }
-    let mut cluster = found(1, in_memory);
+    let mut cluster = bootstrap(1, in_memory);
     cluster.set(1, "RAFT_STORAGE_SEGMENT", "1MiB");
     cluster.start_all();
     let mut client = cluster.client(1);
@@ -209,7 +209,7 @@ fn a_write_to_a_suddenly_full_disk_erases_only_the_history_that_it_must() {
     if !namespace::is_inside(&[]) {
         return;
     }
-    let (cluster, bytes) = (found(1, in_memory), vec![1; 1 << 20]);
+    let (cluster, bytes) = (bootstrap(1, in_memory), vec![1; 1 << 20]);
     let path = |number| cluster.data(1).join(format!("{number:010}-{:016}.log.retained", 0));
     (1..=5).for_each(|number| fs::write(path(number), &bytes).expect("room"));
     let mut disk = DirectoryDisk::open(&cluster.data(1)).expect("it is not in use");
@@ -229,7 +229,7 @@ fn a_disk_that_fills_up_is_reported_before_a_snapshot_fails() {
     if !namespace::is_inside(&[]) {
         return;
     }
-    let mut cluster = found(1, in_memory);
+    let mut cluster = bootstrap(1, in_memory);
     cluster.start_all();
     let ballast = leave(&cluster, 1, 10 << 20);
     cluster.ask(1, &["SETRANGE", "short-in-the-log", "12000000", "x"]);
@@ -248,7 +248,7 @@ fn backups_work_while_all_disks_are_full() {
     if !namespace::is_inside(&[]) {
         return;
     }
-    let mut cluster = found(3, in_memory);
+    let mut cluster = bootstrap(3, in_memory);
     cluster.start_all();
     let mut client = cluster.client(cluster.leader());
     (0..20).for_each(|number| assert_eq!(set(&mut client, number), ok()));
@@ -282,7 +282,7 @@ fn a_leader_whose_disk_is_full_lets_another_lead_and_catches_up() {
     if !namespace::is_inside(&[]) {
         return;
     }
-    let mut cluster = found(3, in_memory);
+    let mut cluster = bootstrap(3, in_memory);
     cluster.start_all();
     let (full, term) = cluster.leader_after(0);
     let ballast = fill(&cluster, full);
@@ -391,7 +391,7 @@ fn on_btrfs_a_full_disk_is_no_failure_either() {
     let Some(btrfs) = btrfs() else { return };
     let directory = btrfs.join("data");
     fs::create_dir(&directory).expect("a folder");
-    let mut cluster = found(1, |data| {
+    let mut cluster = bootstrap(1, |data| {
         let mut mount = Command::new("mount");
         mount.arg("--bind").args([&directory, data]);
         mount

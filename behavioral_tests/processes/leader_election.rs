@@ -60,7 +60,7 @@ fn start_two(cluster: &mut Cluster, eager: usize, patient: usize) {
 
 #[test]
 fn the_preferred_node_leads_and_does_so_again_after_its_death() {
-    let mut cluster = Cluster::found(3, &[]);
+    let mut cluster = Cluster::bootstrap(3, &[]);
     cluster.set(3, "RAFT_PRIORITY", "1");
     cluster.start(1);
     cluster.start(2);
@@ -210,7 +210,7 @@ fn nobody_stands_while_the_leader_lives() {
 /// their messages waits there. Returns the cluster, the leader and its term.
 fn self_assured() -> (Cluster, usize, u64) {
     let patient = [("RAFT_ELECTION", "4s")];
-    let mut cluster = Cluster::found(3, &patient);
+    let mut cluster = Cluster::bootstrap(3, &patient);
     cluster.start(1);
     cluster.start(2);
     let (leader, term) = cluster.leader_after(0);
@@ -274,7 +274,7 @@ fn a_paused_leader_is_replaced_and_never_answers_with_the_past() {
 /// lost connection can tell them that the leader is gone.
 #[test]
 fn a_killed_leader_is_replaced_long_before_any_election_timeout() {
-    let mut cluster = Cluster::found(3, &[]);
+    let mut cluster = Cluster::bootstrap(3, &[]);
     for patient in [2, 3] {
         cluster.set(patient, "RAFT_ELECTION", "60s");
     }

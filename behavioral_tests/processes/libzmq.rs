@@ -8,7 +8,7 @@ use crate::common::raft;
 
 #[test]
 fn nodes_with_and_without_the_library_are_one_cluster() {
-    let mut cluster = Cluster::found(3, &[]);
+    let mut cluster = Cluster::bootstrap(3, &[]);
     cluster.set(1, "RAFT_PEER_TRANSPORT", "libzmq");
     cluster.start_all();
     let mut hits = 0;
@@ -49,7 +49,7 @@ fn the_version_names_the_library_and_whether_it_has_curve() {
 #[test]
 fn the_library_refuses_a_secret_that_it_could_not_keep() {
     let secret = ("RAFT_CLUSTER_SECRET", "5f1c0e7a9b3d48e2a6c47d10b8f3e95c");
-    let mut cluster = Cluster::found(1, &[("RAFT_PEER_TRANSPORT", "libzmq"), secret]);
+    let mut cluster = Cluster::bootstrap(1, &[("RAFT_PEER_TRANSPORT", "libzmq"), secret]);
     cluster.start_node(1).expect("it runs");
     assert_eq!(cluster.exit_code(1), Some(64));
     assert!(cluster.log(1)[0].contains("cluster.secret: expected \"\", since libzmq has no TLS"));

@@ -73,8 +73,11 @@ fn name_server() -> Arc<AtomicBool> {
 }
 
 /// Creates a cluster, and rewrites each node's configuration.
-fn found_with(transport: &'static str, rewrite: impl Fn(&Cluster, String) -> String) -> Cluster {
-    let cluster = Cluster::found(3, &[("RAFT_PEER_TRANSPORT", transport)]);
+fn bootstrap_with(
+    transport: &'static str,
+    rewrite: impl Fn(&Cluster, String) -> String,
+) -> Cluster {
+    let cluster = Cluster::bootstrap(3, &[("RAFT_PEER_TRANSPORT", transport)]);
     for node in cluster.all() {
         let file = cluster.data(node).with_extension("toml");
         let text = fs::read_to_string(&file).expect("readable");
@@ -84,8 +87,8 @@ fn found_with(transport: &'static str, rewrite: impl Fn(&Cluster, String) -> Str
 }
 
 /// Creates a cluster whose members all have this host name.
-fn found(host: &str, transport: &'static str) -> Cluster {
-    found_with(transport, |_, text| text.replace("127.0.0.1", host))
+fn bootstrap(host: &str, transport: &'static str) -> Cluster {
+    bootstrap_with(transport, |_, text| text.replace("127.0.0.1", host))
 }
 
 #[test]
@@ -97,7 +100,7 @@ fn members_are_listened_at_and_reached_at_all_addresses_of_a_name() {
     // As in Debian's hosts file.
     let _names = Names::new("127.0.0.1 localhost\n::1 localhost ip6-localhost ip6-loopback\n");
     for transport in TRANSPORTS {
-        let mut cluster = found("localhost", transport);
+        let mut cluster = bootstrap("localhost", transport);
         cluster.start_all();
         cluster.leader();
         for node in cluster.all() {
@@ -120,7 +123,7 @@ fn a_silent_name_server_and_a_dead_follower_stop_no_majority() {
     let is_silent = name_server();
     for transport in TRANSPORTS {
         is_silent.store(false, Ordering::Relaxed);
-        let mut cluster = found("store.test", transport);
+        let mut cluster = bootstrap("store.test", transport);
         cluster.start_all();
         let (leader, term) = cluster.leader_after(0);
         cluster.caught_up();
@@ -147,7 +150,7 @@ fn names_that_are_known_only_later_are_waited_for() {
     let names = Names::new("127.0.0.1 localhost\n");
     for transport in TRANSPORTS {
         names.tell("127.0.0.1 localhost\n");
-        let mut cluster = found("store.test", transport);
+        let mut cluster = bootstrap("store.test", transport);
         cluster.start_all();
         for node in cluster.all() {
             let is_told = |line: &String| line.contains("WARN") && line.contains("store.test");
@@ -178,7 +181,7 @@ fn a_member_that_comes_back_at_another_address_is_found() {
     let names = Names::new("");
     for transport in TRANSPORTS {
         names.tell("127.0.0.1 n1.test n2.test n3.test\n");
-        let mut cluster = found_with(transport, |cluster, text| {
+        let mut cluster = bootstrap_with(transport, |cluster, text| {
             let by_name = |text: String, node: usize| {
                 let address = cluster.peer_address(node);
                 text.replace(&address, &address.replace("127.0.0.1", &format!("n{node}.test")))
@@ -205,7 +208,7 @@ fn sentinel_lists_no_name_that_has_gone_with_its_host() {
     let port = |cluster: &Cluster, node| {
         cluster.address(node).rsplit_once(':').unwrap().1.parse::<u16>().unwrap() + 20_000
     };
-    let mut cluster = found_with("tcp", |cluster, text| {
+    let mut cluster = bootstrap_with("tcp", |cluster, text| {
         cluster.all().into_iter().fold(text, |text, node| {
             let port = port(cluster, node);
             text.replace(&format!("127.0.0.1:{port}"), &format!("n{node}.test:{port}"))

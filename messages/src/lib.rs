@@ -38,8 +38,8 @@ pub use ids::{
 pub use level::Level;
 pub use membership::{Contact, LONGEST_LEASE, Learner, Membership};
 pub use message::{
-    AppendEntries, AppendEntriesReply, AppendOutcome, Forgetful, Heartbeat, HeartbeatReply,
-    LentEntries, Message, PreVote, PreVoteReply, RequestVote, RequestVoteReply, SnapshotReply,
+    AppendEntries, AppendEntriesReply, AppendOutcome, Heartbeat, HeartbeatReply, LentEntries,
+    Message, PreVote, PreVoteReply, Recovering, RequestVote, RequestVoteReply, SnapshotReply,
     Stamped, TermStart, Trust, WrongClock,
 };
 pub use snapshot::{Fence, SnapshotMeta, SnapshotPart, SnapshotPartReply};

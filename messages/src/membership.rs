@@ -1,5 +1,5 @@
 //! The members of a cluster: who decides, who only follows, and where each can be reached. The log
-//! states them, from the founders' list on.
+//! states them, from the list of initial members on.
 
 use std::collections::BTreeSet;
 
@@ -17,7 +17,8 @@ pub struct Membership {
     pub next_voters: BTreeSet<NodeId>,
     /// Nodes that get the log and do not vote.
     pub learners: BTreeSet<Learner>,
-    /// Names and addresses. Founders of which nothing is stated keep those of the configuration.
+    /// Names and addresses. Initial members of which nothing is stated keep those of the
+    /// configuration.
     pub contacts: BTreeSet<Contact>,
     /// For how long after a quorum has answered a leader answers reads by itself, in microseconds;
     /// at most [`LONGEST_LEASE`]. Above zero only from [`Level::NINTH`](crate::Level::NINTH) on.

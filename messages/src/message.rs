@@ -30,17 +30,17 @@ pub enum Message {
     PreVote(PreVote),
     /// Answers a [`PreVote`].
     PreVoteReply(PreVoteReply),
-    /// Asks a follower to stand for election at once, since the leader hands over (thesis, section
-    /// 3.10). Only for programs that know [`Level::NINTH`].
+    /// Asks a follower to stand for election at once, since the leader transfers leadership
+    /// (thesis, section 3.10). Only for programs that know [`Level::NINTH`].
     TimeoutNow,
 
     // This project's additions, for the rules in `states/src/extensions`.
     /// A reply of a node that may have forgotten what it promised. It counts for no quorum.
-    Forgetful(Forgetful),
+    Recovering(Recovering),
     /// Tells a follower that it had acknowledged all entries up to this one, which it seems to
     /// lack. The term is zero if the leader does not know it any more.
     Remind(LogPosition),
-    /// Tells a forgetful node that it may vote again: it has everything that it could have
+    /// Tells a recovering node that it may vote again: it has everything that it could have
     /// promised.
     Trust(Trust),
     /// Asks a node with a longer log for the entries after this position. Exists from
@@ -65,7 +65,7 @@ pub struct PreVote {
     /// Position of the last entry of the sender's log.
     pub last: LogPosition,
     /// The round to repeat in the reply. Above zero if the sender asks because of a hint that its
-    /// leader is gone, and asks repeatedly; zero if its election timeout has passed. A forgetful
+    /// leader is gone, and asks repeatedly; zero if its election timeout has passed. A recovering
     /// sender names its start instead.
     pub round: Round,
 }
@@ -87,7 +87,7 @@ pub struct RequestVote {
     /// Position of the last entry of the candidate's log (paper, section 5.4.1).
     pub last: LogPosition,
     /// The leader has asked the candidate to stand, so that voters need not protect the leader.
-    pub handed_over: bool,
+    pub is_transfer: bool,
 }
 
 /// Grants or denies a vote.
@@ -246,7 +246,7 @@ pub struct SnapshotReply {
 
 /// A reply to a leader, of a node that may have forgotten votes or entries.
 #[derive(Clone, Debug, PartialEq, Eq, Hash)]
-pub struct Forgetful {
+pub struct Recovering {
     /// Identifies the present start of the node.
     pub run: u64,
     /// The reply: to entries, a heartbeat or a snapshot.
@@ -266,7 +266,7 @@ pub struct Stamped {
     pub reply: Arc<Message>,
 }
 
-/// Ends the forgetfulness of a node.
+/// Ends the recovery of a node.
 #[derive(Clone, Debug, PartialEq, Eq, Hash)]
 pub struct Trust {
     /// The start of the node for which this is meant.
@@ -296,7 +296,7 @@ impl Message {
             | Message::HeartbeatReply(_)
             | Message::SnapshotReply(_)
             | Message::Stamped(_)
-            | Message::Forgetful(_)
+            | Message::Recovering(_)
             | Message::LentEntries(_) => true,
             Message::PreVote(_)
             | Message::RequestVote(_)

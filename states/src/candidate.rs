@@ -17,7 +17,7 @@ pub struct Candidate {
     ballot: Ballot,
     own_vote: OwnVote,
     /// The leader of the term before has asked for the election.
-    handed_over: bool,
+    is_transfer: bool,
     /// The highest level that the program of each voter knows.
     levels: BTreeMap<NodeId, Level>,
 }
@@ -35,19 +35,19 @@ enum OwnVote {
 impl Candidate {
     /// Starts an election. "To begin an election, a follower increments its current term and
     /// transitions to candidate state. It then votes for itself and issues RequestVote RPCs"
-    /// (paper, section 5.2). `handed_over` says that the leader has asked for it.
-    pub(crate) fn stand(replica: &mut Replica, handed_over: bool) -> Candidate {
+    /// (paper, section 5.2). `is_transfer` says that the leader has asked for it.
+    pub(crate) fn stand(replica: &mut Replica, is_transfer: bool) -> Candidate {
         let term = replica.term().next();
         replica.adopt_term(term);
         replica.vote_for(replica.id);
         replica.decide(Decision::Became(Role::Candidate, term));
-        let request = RequestVote { last: replica.log.last(), handed_over };
+        let request = RequestVote { last: replica.log.last(), is_transfer };
         for peer in replica.peers() {
             // A promise: it says that this node's vote is given away.
             replica.promise(peer, Message::RequestVote(request.clone()));
         }
         let own_vote = OwnVote::Writing(replica.upcoming_write());
-        Candidate { ballot: Ballot::default(), own_vote, handed_over, levels: BTreeMap::new() }
+        Candidate { ballot: Ballot::default(), own_vote, is_transfer, levels: BTreeMap::new() }
     }
 
     pub(crate) fn deadline(&self) -> Option<Time> {
@@ -88,7 +88,7 @@ impl Candidate {
             | Message::HeartbeatReply(_)
             | Message::SnapshotReply(_)
             | Message::Stamped(_)
-            | Message::Forgetful(_)
+            | Message::Recovering(_)
             | Message::LentEntries(_) => State::Candidate(self),
         }
     }
@@ -161,6 +161,6 @@ impl Candidate {
     fn into_leader(self, replica: &mut Replica) -> Leader {
         let vote = replica.hard_state().voted_for;
         assert_eq!(vote, Some(replica.id), "a leader voted for itself, durably");
-        Leader::elected(replica, self.ballot.median_wall(), &self.levels, self.handed_over)
+        Leader::elected(replica, self.ballot.median_wall(), &self.levels, self.is_transfer)
     }
 }

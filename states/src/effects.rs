@@ -22,7 +22,7 @@ pub struct Effects {
     pub write: Option<Write>,
     /// Votes and acknowledgements. They can leave when this write and all earlier ones are durable.
     pub promises: Vec<(NodeId, Term, Message)>,
-    /// Shelved entries that followers need. `Input::Fetched` follows for each.
+    /// Evicted entries that followers need. `Input::Fetched` follows for each.
     pub fetches: Vec<Fetch>,
     /// Followers that need the newest snapshot.
     pub snapshots: Vec<NodeId>,
@@ -74,7 +74,7 @@ pub struct HardState {
     pub voted_for: Option<NodeId>,
     /// The node may have forgotten votes and entries that it had promised to keep, so it counts for
     /// no quorum until a leader trusts it again.
-    pub forgetful: bool,
+    pub recovering: bool,
     /// The cluster is known not to be new, so no empty log may win an election. Only recorded while
     /// the node is recovering or its log is empty.
     pub established: bool,
@@ -89,7 +89,7 @@ impl HardState {
     pub const NEW: HardState = HardState {
         term: Term(0),
         voted_for: None,
-        forgetful: false,
+        recovering: false,
         established: false,
         generation: LogIndex(0),
         halted: false,

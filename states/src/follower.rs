@@ -113,7 +113,7 @@ impl Follower {
             | Message::HeartbeatReply(_)
             | Message::SnapshotReply(_)
             | Message::Stamped(_)
-            | Message::Forgetful(_) => {}
+            | Message::Recovering(_) => {}
         }
         State::Follower(self)
     }

@@ -82,10 +82,10 @@ pub enum Input {
     /// Find an index at which a linearizable read may run.
     Read(RequestId),
     /// The same for reads that had arrived at this other node when it was in this term, had this
-    /// generation, and was not forgetful.
+    /// generation, and was not recovering.
     ReadFor(RequestId, NodeId, Term, LogIndex),
     /// Let this voter lead, or the one that is best prepared.
-    HandOver(RequestId, Option<NodeId>),
+    Transfer(RequestId, Option<NodeId>),
     /// Change the members to these. The version must be that of the present members, which the
     /// caller has edited; `next_voters` must be empty. Answered like a proposal, with this id.
     Change(RequestId, Arc<Membership>),
@@ -131,9 +131,9 @@ pub enum Answer {
     Unheard(NodeId),
     /// Refused: this member's program knows no level above this one.
     Outdated(NodeId, Level),
-    /// This node hands its leadership over to that one. It may fail within an election timeout.
-    HandsOver(NodeId),
-    /// Leadership is not handed over: there is no voter that could lead, or not this one.
+    /// This node transfers its leadership to that one. It may fail within an election timeout.
+    Transferring(NodeId),
+    /// Leadership is not transferred: there is no voter that could lead, or not this one.
     NoSuccessor,
     /// The members are not changed: another change is under way, or this leader is so new that it
     /// does not know yet whether one is.

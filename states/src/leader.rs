@@ -28,7 +28,7 @@ use self::heartbeat::Rounds;
 use self::members::Changes;
 use self::progress::Progress;
 use self::reads::Reads;
-use self::transfer::HandOver;
+use self::transfer::Transfer;
 use crate::{Answer, Decision, Follower, Replica, RequestId, Role, State, Time, WallTime, voting};
 
 /// Facts that only a leader needs.
@@ -47,7 +47,7 @@ pub struct Leader {
     reads: Reads,
     leases: Leases,
     /// Set while another node is to take the leadership over.
-    hand_over: Option<Box<HandOver>>,
+    transfer: Option<Box<Transfer>>,
     changes: Changes,
     clock: LogClock,
     wall_clocks: WallClocks,
@@ -68,7 +68,7 @@ impl Leader {
         is_successor: bool,
     ) -> Leader {
         replica.decide(Decision::Became(Role::Leader, replica.term()));
-        replica.remember(); // a forgetful node wins only where there was nothing to forget
+        replica.remember(); // a recovering node wins only where there was nothing to forget
         let clock = LogClock::start(replica, median_wall, replica.now);
         let next = replica.log.last().index.next();
         // "reinitialized after election ... initialized to leader last log index + 1" (Figure 2).
@@ -83,7 +83,7 @@ impl Leader {
             reassured: BTreeSet::new(),
             reads: Reads::default(),
             leases: Leases::start(replica, is_successor),
-            hand_over: None,
+            transfer: None,
             changes: Changes::default(),
             clock,
             wall_clocks: WallClocks::start(replica.now),
@@ -163,8 +163,8 @@ impl Leader {
                     self.on_reply(replica, from, &message);
                 }
             }
-            Message::Forgetful(marked) => {
-                if self.on_forgetful(replica, from, &marked) {
+            Message::Recovering(marked) => {
+                if self.on_recovering(replica, from, &marked) {
                     self.on_reply(replica, from, &marked.reply);
                 }
             }
@@ -184,7 +184,7 @@ impl Leader {
     pub(crate) fn on_timeout(mut self, replica: &mut Replica) -> State {
         if !self.hears_quorum(replica) {
             // Perhaps only the next voters are silent, of a change that can still be taken back.
-            self.take_back(replica);
+            self.roll_back(replica);
             self.count_echoes(replica);
         }
         if self.hears_quorum(replica) {
@@ -253,7 +253,7 @@ impl Leader {
         self.restore_trust(replica);
         self.advance_members(replica);
         self.replicate(replica);
-        self.advance_hand_over(replica);
+        self.advance_transfer(replica);
         self.compact(replica);
     }
 

@@ -3,7 +3,7 @@
 //! rules for that.
 //!
 //! Invariants: indexes have no gap from the base on; terms and log times never decrease; `base ≤
-//! shelved ≤ durable ≤ handed_out ≤ last`.
+//! last_evicted ≤ durable ≤ handed_out ≤ last`.
 
 mod evicted;
 mod fences;
@@ -15,7 +15,7 @@ use messages::{
     Entry, Fence, Level, LogIndex, LogPosition, LogTime, Membership, Payload, SnapshotMeta, Term,
 };
 
-pub use self::evicted::{Piece, Shelf};
+pub use self::evicted::{EvictedEntries, Piece};
 use crate::WriteId;
 
 /// Memory that an item takes besides its size, in bytes. For short commands, that is most of it.
@@ -26,7 +26,7 @@ const OF_ITEM: usize = 64;
 pub struct Log {
     /// Position before the first entry. A snapshot covers everything up to it.
     base: LogPosition,
-    /// `None` at index zero, and at the end of a run that was truncated on the shelf.
+    /// `None` at index zero, and at the end of a run that was truncated after its eviction.
     base_time: Option<LogTime>,
     base_level: Level,
     /// Entries that raise the level: the index, and the new level.
@@ -42,8 +42,8 @@ pub struct Log {
     members: Vec<(LogIndex, Arc<Membership>)>,
     /// Fences, oldest first, including those that a snapshot covers.
     fences: Vec<Fence>,
-    shelf: Shelf,
-    /// The entries after those of the shelf.
+    evicted: EvictedEntries,
+    /// The entries after the evicted ones.
     entries: VecDeque<Entry>,
     /// Size of the entries in memory, in bytes.
     bytes: usize,
@@ -61,13 +61,13 @@ pub struct Log {
 impl Log {
     /// Creates a complete log from entries recovered from disk, which are durable.
     pub fn recovered(entries: Vec<Entry>) -> Log {
-        Log::recovered_with(None, Shelf::default(), entries)
+        Log::recovered_with(None, EvictedEntries::default(), entries)
     }
 
     /// Creates a log that begins after a snapshot, from entries recovered from disk, which are
     /// durable.
     pub fn recovered_after(meta: &SnapshotMeta, entries: Vec<Entry>) -> Log {
-        Log::recovered_with(Some(meta), Shelf::default(), entries)
+        Log::recovered_with(Some(meta), EvictedEntries::default(), entries)
     }
 
     /// Creates an empty log that begins after a snapshot.
@@ -83,15 +83,15 @@ impl Log {
         }
     }
 
-    /// Creates a log from all that was recovered: the shelf follows the snapshot, and the entries
-    /// follow the shelf.
+    /// Creates a log from all that was recovered: the evicted entries follow the snapshot, and the
+    /// entries in memory follow those.
     pub fn recovered_with(
         snapshot: Option<&SnapshotMeta>,
-        shelf: Shelf,
+        evicted: EvictedEntries,
         entries: Vec<Entry>,
     ) -> Log {
-        let mut log = Log { shelf, ..snapshot.map_or_else(Log::default, Log::after) };
-        std::mem::take(&mut log.shelf.facts).iter().for_each(|entry| log.note_facts(entry));
+        let mut log = Log { evicted, ..snapshot.map_or_else(Log::default, Log::after) };
+        std::mem::take(&mut log.evicted.facts).iter().for_each(|entry| log.note_facts(entry));
         entries.into_iter().for_each(|entry| log.append(entry));
         (log.handed_out, log.durable) = (log.last().index, log.last().index);
         log
@@ -103,8 +103,8 @@ impl Log {
     }
 
     /// Returns what is known of the entries that lie only on disk.
-    pub fn shelf(&self) -> &Shelf {
-        &self.shelf
+    pub fn evicted(&self) -> &EvictedEntries {
+        &self.evicted
     }
 
     /// Returns the position before the first entry; index zero if the log is complete.
@@ -119,28 +119,28 @@ impl Log {
 
     /// Returns the size of all entries, also of those that lie only on disk, in bytes.
     pub fn all_bytes(&self) -> usize {
-        self.shelf.bytes() + self.bytes
+        self.evicted.bytes() + self.bytes
     }
 
     /// Returns the position before the first entry in memory.
-    pub fn shelved(&self) -> LogPosition {
-        self.shelf.last().unwrap_or(self.base)
+    pub fn last_evicted(&self) -> LogPosition {
+        self.evicted.last().unwrap_or(self.base)
     }
 
-    /// Returns the lowest index up to which shelved entries can be forgotten, if there are any.
+    /// Returns the lowest index up to which evicted entries can be forgotten, if there are any.
     pub(crate) fn first_run_end(&self) -> Option<LogIndex> {
-        self.shelf.run_of(self.base.index).map(|run| run.last.index)
+        self.evicted.run_of(self.base.index).map(|run| run.last.index)
     }
 
     /// Returns the position of the last entry, or the base if there is none.
     pub fn last(&self) -> LogPosition {
-        self.entries.back().map_or_else(|| self.shelved(), |entry| entry.position)
+        self.entries.back().map_or_else(|| self.last_evicted(), |entry| entry.position)
     }
 
     /// Returns the log time of the last entry, or the base's if there is none.
     pub fn last_time(&self) -> LogTime {
-        let shelved = || self.time_at(self.shelved().index).unwrap_or_default();
-        self.entries.back().map_or_else(shelved, |entry| entry.time)
+        let last_evicted = || self.time_at(self.last_evicted().index).unwrap_or_default();
+        self.entries.back().map_or_else(last_evicted, |entry| entry.time)
     }
 
     /// Returns the log's level after its last entry.
@@ -148,9 +148,9 @@ impl Log {
         self.raised.last().map_or(self.base_level, |(_, level)| *level)
     }
 
-    /// Sets the members of a log that no snapshot precedes: the cluster's founders.
-    pub(crate) fn set_founders(&mut self, founders: Membership) {
-        self.base_members = Arc::new(founders);
+    /// Sets the members of a log that no snapshot precedes: the cluster's initial members.
+    pub(crate) fn set_initial_members(&mut self, initial_members: Membership) {
+        self.base_members = Arc::new(initial_members);
     }
 
     /// Returns the members after the last entry, committed or not: "a server always uses the latest
@@ -200,7 +200,7 @@ impl Log {
 
     /// Returns where the entry at `index` is in `entries`, or would be if it existed.
     fn place(&self, index: LogIndex) -> Option<usize> {
-        usize::try_from(index.0.checked_sub(self.shelved().index.0)?.checked_sub(1)?).ok()
+        usize::try_from(index.0.checked_sub(self.last_evicted().index.0)?.checked_sub(1)?).ok()
     }
 
     /// Returns the entry at `index`, if it is in memory.
@@ -213,22 +213,22 @@ impl Log {
         if index <= self.base.index {
             return (index == self.base.index).then_some(self.base.term);
         }
-        let shelved = || self.shelf.term_at(index);
-        self.entry(index).map(|entry| entry.position.term).or_else(shelved)
+        let last_evicted = || self.evicted.term_at(index);
+        self.entry(index).map(|entry| entry.position.term).or_else(last_evicted)
     }
 
-    /// Returns the log time at `index`; `None` outside the log, and for most shelved entries.
+    /// Returns the log time at `index`; `None` outside the log, and for most evicted entries.
     pub fn time_at(&self, index: LogIndex) -> Option<LogTime> {
         if index == self.base.index {
             return self.base_time.or((index == LogIndex(0)).then(LogTime::default));
         }
-        let shelved = || self.shelf.newest().filter(|run| run.last.index == index)?.time;
-        self.entry(index).map(|entry| entry.time).or_else(shelved)
+        let last_evicted = || self.evicted.newest().filter(|run| run.last.index == index)?.time;
+        self.entry(index).map(|entry| entry.time).or_else(last_evicted)
     }
 
-    /// Like [`time_at`](Self::time_at), but returns an upper bound for a shelved entry.
+    /// Like [`time_at`](Self::time_at), but returns an upper bound for an evicted entry.
     pub(crate) fn latest_time_at(&self, index: LogIndex) -> Option<LogTime> {
-        self.time_at(index).or_else(|| self.shelf.run_of(index)?.time)
+        self.time_at(index).or_else(|| self.evicted.run_of(index)?.time)
     }
 
     /// Returns whether the log has an entry with this index and term (paper, section 5.3: the
@@ -243,12 +243,12 @@ impl Log {
     pub fn last_not_above(&self, at: LogPosition) -> LogPosition {
         let end = self.place(at.index.min(self.last().index)).map_or(0, |place| place + 1);
         let count = self.entries.partition_point(|entry| entry.position.term <= at.term).min(end);
-        let shelved = || {
-            let index = self.shelf.end_of_term(at)?.min(at.index);
+        let last_evicted = || {
+            let index = self.evicted.end_of_term(at)?.min(at.index);
             Some(LogPosition { term: self.term_at(index)?, index })
         };
         let in_memory = count.checked_sub(1).map(|place| self.entries[place].position);
-        in_memory.or_else(shelved).unwrap_or(self.base)
+        in_memory.or_else(last_evicted).unwrap_or(self.base)
     }
 
     /// Returns the entries from `first` on: as many as fit into `bytes`, but at least one. Returns
@@ -268,7 +268,7 @@ impl Log {
             size <= bytes
         };
         let stay = self.entries.range(..end).rev().take_while(stays).count();
-        LogIndex(self.shelved().index.0 + (end - stay) as u64).min(index.max(self.base.index))
+        LogIndex(self.last_evicted().index.0 + (end - stay) as u64).min(index.max(self.base.index))
     }
 
     /// Adds an entry at the end.
@@ -306,7 +306,7 @@ impl Log {
         while let Some(last) = self.entries.pop_back_if(|entry| entry.position.index > kept) {
             self.uncount(&last);
         }
-        self.shelf.forget_after(kept);
+        self.evicted.forget_after(kept);
         self.fences.retain(|fence| fence.index <= kept);
         self.raised.retain(|(index, _)| *index <= kept);
         self.clocks.retain(|(index, _)| *index <= kept);
@@ -327,13 +327,13 @@ impl Log {
 
     /// Leaves durable entries up to `index` to the disk, until the rest takes `bytes` of memory.
     #[doc(hidden)]
-    pub fn shelve(&mut self, index: LogIndex, bytes: usize) {
+    pub fn evict(&mut self, index: LogIndex, bytes: usize) {
         let index = index.min(self.durable);
         while self.bytes + self.items * OF_ITEM > bytes
             && let Some(first) = self.entries.pop_front_if(|entry| entry.position.index <= index)
         {
             let size = self.uncount(&first);
-            self.shelf.add(&first, size);
+            self.evicted.add(&first, size);
         }
     }
 
@@ -341,7 +341,7 @@ impl Log {
     /// `index` must be durable.
     pub fn compact(&mut self, index: LogIndex, bytes: usize) {
         assert!(index <= self.durable, "base ≤ durable");
-        while let Some(run) = self.shelf.take_oldest(index) {
+        while let Some(run) = self.evicted.take_oldest(index) {
             (self.base, self.base_time) = (run.last, run.time);
         }
         let most = self.bytes.saturating_sub(bytes);

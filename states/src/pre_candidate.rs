@@ -65,7 +65,8 @@ impl PreCandidate {
                 }
                 State::PreCandidate(self)
             }
-            // Replies to an earlier candidacy or leadership. A leader that hands over asks again.
+            // Replies to an earlier candidacy or leadership. A leader that transfers leadership
+            // asks again.
             Message::TimeoutNow
             | Message::Remind(_)
             | Message::Fenced(_)
@@ -75,7 +76,7 @@ impl PreCandidate {
             | Message::HeartbeatReply(_)
             | Message::SnapshotReply(_)
             | Message::Stamped(_)
-            | Message::Forgetful(_) => State::PreCandidate(self),
+            | Message::Recovering(_) => State::PreCandidate(self),
         }
     }
 

@@ -45,7 +45,7 @@ pub struct Replica {
     pub(crate) wrong_clocks: Vec<WrongClock>,
     pub(crate) random: SplitMix64,
     pub(crate) hard_state: HardState,
-    /// Identifies this recovery of the node while it is forgetful.
+    /// Identifies this recovery of the node while that lasts.
     pub(crate) run: u64,
     /// The log was empty when the node started, and it has not been readmitted since.
     pub(crate) was_empty: bool,
@@ -74,11 +74,11 @@ pub struct Replica {
 }
 
 impl Replica {
-    /// Creates the facts of a node from what was recovered from its disk. `founders` are the first
-    /// members of the cluster; snapshot and log tell how they changed.
+    /// Creates the facts of a node from what was recovered from its disk. `initial_members` are the
+    /// first members of the cluster; snapshot and log tell how they changed.
     pub fn recovered(
         id: NodeId,
-        founders: Membership,
+        initial_members: Membership,
         config: Config,
         seed: u64,
         hard_state: HardState,
@@ -87,7 +87,7 @@ impl Replica {
     ) -> Replica {
         assert!(log.last().term <= hard_state.term, "no entry is of a term above the node's");
         if snapshot.is_none() {
-            log.set_founders(founders);
+            log.set_initial_members(initial_members);
         }
         Replica {
             id,
@@ -106,7 +106,7 @@ impl Replica {
             pins_for_absent: false,
             covered: log.base().index,
             reset: None,
-            was_empty: hard_state.forgetful && log.last() == LogPosition::ZERO,
+            was_empty: hard_state.recovering && log.last() == LogPosition::ZERO,
             cut_tail: None,
             rejects_leader: false,
             log,
@@ -326,16 +326,16 @@ impl Replica {
         self.effects.install = Some(meta);
     }
 
-    /// Returns whether shelved entries that a snapshot covers are kept for a follower.
-    pub fn pins_shelved(&self) -> bool {
+    /// Returns whether evicted entries that a snapshot covers are kept for a follower.
+    pub fn pins_evicted(&self) -> bool {
         self.log.first_run_end().is_some_and(|end| end <= self.covered)
     }
 
     /// Lets applied entries leave the memory while the log has more than `bytes` bytes there.
     /// Followers then get them from the disk. Only between two turns.
-    pub fn shelve(&mut self, applied: LogIndex, bytes: usize) {
+    pub fn evict(&mut self, applied: LogIndex, bytes: usize) {
         assert!(applied <= self.commit_index, "applied ≤ commit index");
-        self.log.shelve(applied, bytes);
+        self.log.evict(applied, bytes);
     }
 
     /// Forgets entries that a snapshot covers. Those after `needed` stay for a follower, unless the

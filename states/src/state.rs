@@ -145,9 +145,9 @@ impl State {
                 }
                 self.step(replica, Input::Read(id))
             }
-            Input::HandOver(id, to) => {
+            Input::Transfer(id, to) => {
                 let answer = match &mut self {
-                    State::Leader(leader) => leader.on_hand_over(replica, to),
+                    State::Leader(leader) => leader.on_transfer(replica, to),
                     State::Follower(_) | State::PreCandidate(_) | State::Candidate(_) => {
                         Answer::NotLeader
                     }
@@ -219,7 +219,9 @@ impl State {
     pub fn sign_of_life(&self, replica: &Replica) -> Option<Message> {
         match self {
             State::Leader(_) => Some(Message::Heartbeat(Heartbeat::new(Round(0), LogIndex(0)))),
-            State::Follower(follower) if follower.leader().is_some() && !replica.is_forgetful() => {
+            State::Follower(follower)
+                if follower.leader().is_some() && !replica.is_recovering() =>
+            {
                 let (full, level) = (replica.space != Space::Enough, Level::NEWEST);
                 let echo = HeartbeatReply { round: Round(0), full, level, wall: 0 };
                 Some(replica.stamped(Message::HeartbeatReply(echo)))

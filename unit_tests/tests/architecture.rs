@@ -12,7 +12,7 @@ const LONGEST_SOURCE: usize = 500;
 const LONGEST_TEST: usize = 700;
 
 /// The top directories with packages, from the bottom of the house to its top.
-const FLOORS: [&str; 11] = [
+const LAYERS: [&str; 11] = [
     "messages",
     "states",
     "servers",
@@ -47,8 +47,8 @@ fn files(directory: &Path, extension: &str) -> Vec<PathBuf> {
 fn sources() -> Vec<(PathBuf, String)> {
     let of = |directory: &Path| files(directory, "rs");
     let sources: Vec<PathBuf> =
-        FLOORS.iter().flat_map(|directory| of(&root().join(directory))).collect();
-    assert!(sources.len() > FLOORS.len(), "the check would see nothing");
+        LAYERS.iter().flat_map(|directory| of(&root().join(directory))).collect();
+    assert!(sources.len() > LAYERS.len(), "the check would see nothing");
     let text = |path: &PathBuf| fs::read_to_string(path).expect("UTF-8");
     sources.into_iter().map(|path| (path.clone(), text(&path))).collect()
 }
@@ -96,17 +96,17 @@ fn manifest(path: &Path) -> toml::Table {
 }
 
 /// Returns the number of the top directory that holds a file or directory.
-fn floor(path: &Path) -> usize {
+fn layer(path: &Path) -> usize {
     let path = path.canonicalize().expect("a path that exists");
     let root = root().canonicalize().expect("a workspace");
-    let floor = FLOORS.iter().position(|directory| path.starts_with(root.join(directory)));
-    floor.unwrap_or_else(|| panic!("{path:?} lies on no floor"))
+    let layer = LAYERS.iter().position(|directory| path.starts_with(root.join(directory)));
+    layer.unwrap_or_else(|| panic!("{path:?} lies in no layer"))
 }
 
 #[test]
 fn no_package_depends_on_a_higher_directory() {
     let mut arrows = 0;
-    let all = FLOORS.iter().flat_map(|directory| files(&root().join(directory), "toml"));
+    let all = LAYERS.iter().flat_map(|directory| files(&root().join(directory), "toml"));
     for path in all.filter(|path| path.ends_with("Cargo.toml")) {
         let package = manifest(&path);
         let is_workspace = |it: &&Path| it.join("Cargo.lock").exists();
@@ -123,12 +123,12 @@ fn no_package_depends_on_a_higher_directory() {
                 None => (path.with_file_name(""), needed),
             };
             if let Some(directory) = needed.get("path").and_then(|directory| directory.as_str()) {
-                assert!(floor(&base.join(directory)) <= floor(&path), "{path:?} depends on {name}");
+                assert!(layer(&base.join(directory)) <= layer(&path), "{path:?} depends on {name}");
                 arrows += 1;
             }
         }
     }
-    assert!(arrows > FLOORS.len(), "the check would see nothing");
+    assert!(arrows > LAYERS.len(), "the check would see nothing");
 }
 
 /// Returns the paths that a text names from the root of its crate, without their braces.
@@ -245,7 +245,7 @@ fn no_test_stands_where_cargo_does_not_look() {
         assert!(!(has_example && is_off(target, "doctest")), "{path:?}: remove `doctest = false`");
         looked_at += 1;
     }
-    assert!(looked_at > FLOORS.len(), "the check would see nothing");
+    assert!(looked_at > LAYERS.len(), "the check would see nothing");
 }
 
 /// For inline tests, Cargo compiles a library a second time, which is slow if it is optimized.

@@ -13,7 +13,8 @@ use crate::node::TIMEOUT;
 use crate::settings::{Operation, PreVotes, Setting};
 use crate::world::World;
 
-/// Time after which a leader gives up a change or a hand-over, in a setting where members change.
+/// Time after which a leader gives up a change or a leadership transfer, in a setting where members
+/// change.
 pub(crate) const GIVES_UP: Micros = Micros(2 * TIMEOUT.0);
 
 /// One message under way.
@@ -60,7 +61,7 @@ pub enum Action {
     /// As `Stand`, but as many others are asked as must vote for it: while voters change, one is
     /// not always enough.
     Campaign(NodeId),
-    /// A leader has waited for so long that it gives up a change or a hand-over.
+    /// A leader has waited for so long that it gives up a change or a leadership transfer.
     GiveUp(NodeId),
     /// A message arrives.
     Deliver(Arc<Parcel>),

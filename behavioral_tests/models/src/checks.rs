@@ -248,7 +248,7 @@ pub(crate) fn promise(stage: &mut Stage, id: NodeId, promise: &Outgoing) {
         stage.breaks(Rule::Promises, what);
     }
     let reply = match message {
-        Message::Forgetful(forgetful) => &forgetful.reply,
+        Message::Recovering(recovering) => &recovering.reply,
         message => message,
     };
     if let Message::AppendEntriesReply(reply) = reply

@@ -33,10 +33,10 @@
 //! - *Pre-votes*: in most settings a node stands for election only if one other would vote for it,
 //!   and that is one action, since pre-votes promise nothing. Late and crossing pre-votes are in M6
 //!   and M7.
-//! - *Members*: in settings where these change (C1 and on), or where a leader hands over (H1),
-//!   nodes stand at any moment, too. But a leader lets only those join or lead that it has heard
-//!   lately, so there it hears all that it has ever heard, until it has waited for too long, which
-//!   is an action. Heartbeats go only to those whose program it does not know.
+//! - *Members*: in settings where these change (C1 and on), or where a leader transfers leadership
+//!   (H1), nodes stand at any moment, too. But a leader lets only those join or lead that it has
+//!   heard lately, so there it hears all that it has ever heard, until it has waited for too long,
+//!   which is an action. Heartbeats go only to those whose program it does not know.
 //! - *Lost disks*: in the settings E1 and on, one node loses its disk once, at any moment, and
 //!   starts with an empty one. The checks remember the lost one, since promises rested on it.
 //!

@@ -46,17 +46,17 @@ pub enum Mark {
     /// A change of the voters was ended by a later leader.
     ChangeEndedByAnother,
     /// A change of the voters was taken back.
-    ChangeTakenBack,
+    ChangeRolledBack,
     /// The beginning of a change was replaced in a log.
     ChangeLost,
     /// A leader was elected because the one before asked it to stand.
-    HandedOver,
+    LeadershipTransferred,
     /// A leader led on because its successor did not take over.
     LedOn,
     /// A vote or pre-vote was refused because the voter had lost its disk.
-    ForgetfulRefused,
+    RecoveringRefused,
     /// A leader was elected while a node that had lost its disk did not count.
-    ElectedBesideForgetful,
+    ElectedWithRecoveringNode,
     /// A node that had lost its disk counts again.
     Trusted,
 }
@@ -82,12 +82,12 @@ pub const MARKS: [Mark; 26] = [
     Mark::ChangeCommitted,
     Mark::ChangeEnded,
     Mark::ChangeEndedByAnother,
-    Mark::ChangeTakenBack,
+    Mark::ChangeRolledBack,
     Mark::ChangeLost,
-    Mark::HandedOver,
+    Mark::LeadershipTransferred,
     Mark::LedOn,
-    Mark::ForgetfulRefused,
-    Mark::ElectedBesideForgetful,
+    Mark::RecoveringRefused,
+    Mark::ElectedWithRecoveringNode,
     Mark::Trusted,
 ];
 
@@ -113,12 +113,12 @@ impl fmt::Display for Mark {
             Mark::ChangeCommitted => "a change of the voters begun",
             Mark::ChangeEnded => "a change ended by the leader that began it",
             Mark::ChangeEndedByAnother => "a change ended by a later leader",
-            Mark::ChangeTakenBack => "a change taken back",
+            Mark::ChangeRolledBack => "a change taken back",
             Mark::ChangeLost => "a change replaced before it was committed",
-            Mark::HandedOver => "a leadership handed over",
+            Mark::LeadershipTransferred => "a leadership handed over",
             Mark::LedOn => "a leader that led on as nobody took over",
-            Mark::ForgetfulRefused => "a vote refused: the voter had lost its disk",
-            Mark::ElectedBesideForgetful => "a leader beside a node without its disk",
+            Mark::RecoveringRefused => "a vote refused: the voter had lost its disk",
+            Mark::ElectedWithRecoveringNode => "a leader beside a node without its disk",
             Mark::Trusted => "a node trusted again after it lost its disk",
         })
     }

@@ -52,16 +52,19 @@ pub(crate) struct Job {
 impl Node {
     /// A node with an empty disk. Only the voters, n1 to n`voters`, know of each other.
     pub(crate) fn start(id: NodeId, setting: &Setting) -> Node {
-        let founders = (1..=setting.voters).map(NodeId);
-        let founders =
-            if id.0 <= setting.voters { Membership::of(founders) } else { Membership::default() };
+        let initial_members = (1..=setting.voters).map(NodeId);
+        let initial_members = if id.0 <= setting.voters {
+            Membership::of(initial_members)
+        } else {
+            Membership::default()
+        };
         let timeout = setting.changes.then_some(TIMEOUT);
-        Node::launch(id, founders, setting.config(), Arc::default(), Time(0), timeout, 0)
+        Node::launch(id, initial_members, setting.config(), Arc::default(), Time(0), timeout, 0)
     }
 
     fn launch(
         id: NodeId,
-        founders: Membership,
+        initial_members: Membership,
         config: Config,
         disk: Arc<Disk>,
         clock: Time,
@@ -70,7 +73,8 @@ impl Node {
     ) -> Node {
         let (hard_state, entries) = (disk.hard_state, disk.entries.clone());
         let log = Log::recovered(entries);
-        let replica = Replica::recovered(id, founders, config, starts, hard_state, None, log);
+        let replica =
+            Replica::recovered(id, initial_members, config, starts, hard_state, None, log);
         let mut raft = Raft::new(replica, clock, WallTime(0));
         raft.finish();
         let (jobs, log) = (VecDeque::new(), Vec::new());
@@ -86,14 +90,14 @@ impl Node {
 
     /// Crashes the node and starts it again with an empty disk.
     pub(crate) fn restart_empty(&self) -> Node {
-        let hard_state = HardState { forgetful: true, ..HardState::default() };
+        let hard_state = HardState { recovering: true, ..HardState::default() };
         self.restart_with(Arc::new(Disk { hard_state, entries: Vec::new() }), self.starts + 1)
     }
 
     fn restart_with(&self, disk: Arc<Disk>, starts: u64) -> Node {
         let Replica { id, config, .. } = self.raft.replica.clone();
-        let founders = Membership::clone(self.raft.replica.log().membership_at(LogIndex(0)));
-        Node::launch(id, founders, config, disk, self.clock, self.timeout, starts)
+        let initial_members = Membership::clone(self.raft.replica.log().membership_at(LogIndex(0)));
+        Node::launch(id, initial_members, config, disk, self.clock, self.timeout, starts)
     }
 
     /// Gives the node one input, as a turn of its own. What must be durable first waits in the node

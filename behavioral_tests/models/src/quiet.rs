@@ -66,7 +66,7 @@ impl Stage<'_> {
         let mut leaders = core.iter().map(|id| self.world.node(*id)).filter(|node| node.leads());
         let Some(leader) = leaders.next() else { return false };
         let last = leader.log().len() as u64;
-        let is_back = |node: &Node| node.commit() == last && !node.replica().is_forgetful();
+        let is_back = |node: &Node| node.commit() == last && !node.replica().is_recovering();
         leaders.next().is_none() && core.iter().all(|id| is_back(self.world.node(*id)))
     }
 

@@ -14,9 +14,9 @@ use crate::stage::Stage;
 pub(crate) fn is_quorum(stage: &Stage, log: &[Entry], agrees: impl Fn(&Node) -> bool) -> bool {
     let agree = |voter: &NodeId| agrees(stage.world.node(*voter));
     let Some((_, members)) = statements(log).next_back() else {
-        let founders = stage.setting.voters;
-        let agreeing = (1..=founders).filter(|id| agree(&NodeId(*id))).count();
-        return agreeing * 2 > founders as usize;
+        let initial_members = stage.setting.voters;
+        let agreeing = (1..=initial_members).filter(|id| agree(&NodeId(*id))).count();
+        return agreeing * 2 > initial_members as usize;
     };
     [&members.voters, &members.next_voters]
         .into_iter()
@@ -43,7 +43,7 @@ pub(crate) fn note_changes(stage: &Stage, log: &[Entry], known: u64, new: u64) {
         stage.met.add(match members.voters == begun.next_voters {
             true if position.term > begun_at.term => Mark::ChangeEndedByAnother,
             true => Mark::ChangeEnded,
-            false => Mark::ChangeTakenBack,
+            false => Mark::ChangeRolledBack,
         });
     }
 }

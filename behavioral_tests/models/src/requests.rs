@@ -60,9 +60,9 @@ impl Stage<'_> {
                 wanted.voters = nodes.iter().copied().map(NodeId).collect();
                 self.input(id, Input::Change(request, Arc::new(wanted)));
             }
-            Operation::HandOver => {
-                self.say(|| format!("hand_over n{id}"));
-                self.input(id, Input::HandOver(request, None));
+            Operation::Transfer => {
+                self.say(|| format!("transfer_leadership n{id}"));
+                self.input(id, Input::Transfer(request, None));
             }
         }
         true
@@ -91,7 +91,7 @@ impl Stage<'_> {
             | Answer::Full
             | Answer::Unheard(_)
             | Answer::Outdated(..)
-            | Answer::HandsOver(_)
+            | Answer::Transferring(_)
             | Answer::NoSuccessor
             | Answer::Changing
             | Answer::OtherVersion(_)

@@ -85,8 +85,8 @@ pub(crate) fn arrival(parcel: &Parcel) -> String {
             ("pre_vote_reply", format!("proposed={} granted={granted}{round}", m.proposed))
         }
         Message::RequestVote(m) => {
-            let handed_over = if m.handed_over { " handed_over=yes" } else { "" };
-            ("request_vote", format!("last={}{handed_over}", m.last))
+            let is_transfer = if m.is_transfer { " transfer=yes" } else { "" };
+            ("request_vote", format!("last={}{is_transfer}", m.last))
         }
         Message::RequestVoteReply(m) => {
             ("vote", format!("answers={} granted={}", m.request_term, yes(m.granted)))
@@ -106,7 +106,7 @@ pub(crate) fn arrival(parcel: &Parcel) -> String {
         Message::HeartbeatReply(m) => ("echo", format!("round={}", m.round)),
         Message::SnapshotReply(m) => ("snapshotted", format!("snapshot={}", m.position)),
         Message::TimeoutNow => ("timeout_now", String::new()),
-        Message::Forgetful(_)
+        Message::Recovering(_)
         | Message::Stamped(_)
         | Message::Remind(_)
         | Message::Fenced(_)

@@ -20,8 +20,8 @@ pub struct Setting {
     pub voters: u64,
     /// Number of nodes after these that are no members at first.
     pub strangers: u64,
-    /// Whether members change or leaders hand over. Only a member that was heard lately may join or
-    /// lead, so leaders hear all at any time, and all others nobody.
+    /// Whether members change or leaders transfer leadership. Only a member that was heard lately
+    /// may join or lead, so leaders hear all at any time, and all others nobody.
     pub changes: bool,
     /// The election timeout: zero (it has always expired), or at most two microseconds, so that
     /// there is only one value to draw.
@@ -117,7 +117,7 @@ pub enum Operation {
     /// Let these nodes be the voters.
     Change(&'static [u64]),
     /// Let another voter lead.
-    HandOver,
+    Transfer,
 }
 
 impl Setting {

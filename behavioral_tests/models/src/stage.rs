@@ -307,11 +307,11 @@ impl<'a> Stage<'a> {
             match decision {
                 Decision::Became(Role::Leader, term) => {
                     self.met.add(Mark::Elected);
-                    if self.world.nodes.iter().any(|node| node.replica().is_forgetful()) {
-                        self.met.add(Mark::ElectedBesideForgetful);
+                    if self.world.nodes.iter().any(|node| node.replica().is_recovering()) {
+                        self.met.add(Mark::ElectedWithRecoveringNode);
                     }
                     if self.world.memory.successors.get(&id) == Some(term) {
-                        self.met.add(Mark::HandedOver);
+                        self.met.add(Mark::LeadershipTransferred);
                     }
                 }
                 Decision::LeadsOn(_) => self.met.add(Mark::LedOn),
@@ -324,7 +324,7 @@ impl<'a> Stage<'a> {
                     self.met.add(Mark::HeardLeader);
                 }
                 Decision::VoteRefused(_, states::Refusal::Forgetful) => {
-                    self.met.add(Mark::ForgetfulRefused);
+                    self.met.add(Mark::RecoveringRefused);
                 }
                 Decision::Trusted => self.met.add(Mark::Trusted),
                 Decision::Suspects(_) => self.met.add(Mark::Suspected),

@@ -66,7 +66,7 @@ fn only_the_leader_calls_itself_master_and_all_name_the_addresses_for_clients() 
 #[test]
 #[ignore = "slow"]
 fn without_a_majority_only_the_first_request_of_a_connection_waits() {
-    let mut cluster = Cluster::found(3, &SETTINGS);
+    let mut cluster = Cluster::bootstrap(3, &SETTINGS);
     cluster.set(2, "RAFT_CLIENT_UNAVAILABLE", "clusterdown");
     for (node, word) in [(1, "LOADING"), (2, "CLUSTERDOWN")] {
         cluster.start(node);

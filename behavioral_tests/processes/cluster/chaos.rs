@@ -1,5 +1,5 @@
-//! A short run of the tool `chaos`, with only those faults that need no further programs or rights,
-//! and the conditions under which it reports a run as failed.
+//! A short run of the tool `chaos`, with only those faults that need no further programs or
+//! permissions, and the conditions under which it reports a run as failed.
 
 use std::collections::BTreeMap;
 use std::time::Duration;

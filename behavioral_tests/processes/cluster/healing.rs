@@ -94,7 +94,7 @@ fn await_healed(cluster: &mut Cluster, node: usize) {
     await_some("all are well", || run(cluster, node, &["verify"]).status.success().then_some(()));
 }
 
-/// Leaves a directory as a crash does after these files were moved aside.
+/// Leaves a directory as a crash does after these files were quarantined.
 fn interrupt_quarantine(data: &Path, is_moved: fn(&str) -> bool) {
     let (all, under_way) = (files(data, ""), data.join("aside-under-way"));
     fs::create_dir(&under_way).expect("a new folder");
@@ -103,7 +103,7 @@ fn interrupt_quarantine(data: &Path, is_moved: fn(&str) -> bool) {
     }
 }
 
-fn assert_nothing_aside(cluster: &Cluster) {
+fn assert_nothing_quarantined(cluster: &Cluster) {
     for node in cluster.all() {
         assert!(!cluster.data(node).join("aside-1").exists(), "node {node}");
     }
@@ -144,7 +144,7 @@ fn deleted_files_are_noticed_long_before_the_next_scrub() {
     let delete = |ending| files(&data, ending).iter().try_for_each(fs::remove_file).expect("ours");
     delete(".snap");
     await_some("a new snapshot", || files(&data, ".snap").pop());
-    assert_nothing_aside(&cluster);
+    assert_nothing_quarantined(&cluster);
     delete(".log");
     cluster.log_where(node, |line| line.contains(".log is damaged"));
     cluster.log_where(node, |line| line.contains("this node has everything, and votes"));
@@ -164,7 +164,7 @@ fn a_snapshot_that_rots_is_replaced_from_memory() {
     let snapshots = || files(&cluster.data(leader), ".snap");
     await_some("only whole snapshots", || snapshots().iter().all(is_whole).then_some(()));
     assert_ne!(snapshots().len(), 0);
-    assert_nothing_aside(&cluster);
+    assert_nothing_quarantined(&cluster);
 }
 
 #[test]
@@ -226,7 +226,7 @@ fn with_two_of_three_damaged_nothing_is_erased() {
         cluster.start_node(node).expect("it starts");
         cluster.log_where(node, |line| line.contains("keeps its files for now"));
     }
-    assert_nothing_aside(&cluster);
+    assert_nothing_quarantined(&cluster);
 }
 
 #[test]
@@ -259,7 +259,7 @@ fn a_wrong_node_that_may_not_heal_serves_nobody_but_votes_also_after_a_start() {
     );
     let backup = cluster.folder().join("backup");
     assert!(!run(&cluster, wrong, &["backup", &backup.to_string_lossy()]).status.success());
-    assert_nothing_aside(&cluster);
+    assert_nothing_quarantined(&cluster);
 }
 
 #[test]
@@ -272,7 +272,7 @@ fn two_nodes_that_differ_only_warn() {
         cluster.log_where(node, |line| line.contains("no majority shows which is wrong"));
         assert_eq!(local_read(&cluster, node, "logged"), Some(bulk(IN_THE_LOG)));
     }
-    assert_nothing_aside(&cluster);
+    assert_nothing_quarantined(&cluster);
 }
 
 also_embedded![

@@ -31,7 +31,7 @@ fn with_names(head: &str, count: usize, name: &str, tail: &str) -> Vec<String> {
 fn under_pressure() -> Cluster {
     let limit =
         [("RAFT_MAXMEMORY", "1GiB"), ("RAFT_MAXMEMORY_POLICY", "allkeys-random"), LONG_TIMEOUTS];
-    let mut cluster = Cluster::found(3, &limit);
+    let mut cluster = Cluster::bootstrap(3, &limit);
     cluster.set(3, "RAFT_MEMORY", "96MiB");
     cluster.start_all();
     await_limit(&cluster, 1, 1024 * MIB);
@@ -186,7 +186,7 @@ fn the_nodes_own_replies_to_a_transaction_are_bounded() {
 #[test]
 #[ignore = "slow"]
 fn clients_without_a_login_get_little_memory_on_both_ports() {
-    let mut cluster = Cluster::found(1, &[("RAFT_CLIENT_PASSWORD", "correct horse")]);
+    let mut cluster = Cluster::bootstrap(1, &[("RAFT_CLIENT_PASSWORD", "correct horse")]);
     cluster.start(1);
     let word = format!("$16000\r\n{}\r\n", "x".repeat(16_000));
     let channels = (0..9).map(|number| format!("subscribe {number:016000}\r\n"));

@@ -73,7 +73,7 @@ fn bad_requests_and_idle_connections_keep_no_probe_out() {
 #[ignore = "slow"]
 fn a_node_whose_port_is_taken_says_so_and_ends() {
     let taken = TcpListener::bind("127.0.0.1:0").expect("a free port");
-    let mut cluster = Cluster::found(1, &[]);
+    let mut cluster = Cluster::bootstrap(1, &[]);
     cluster.set(1, "RAFT_HTTP_LISTEN", taken.local_addr().expect("bound").to_string());
     cluster.start_node(1).expect("it starts");
     assert_eq!(cluster.exit_code(1), Some(1));

@@ -231,7 +231,7 @@ fn a_node_exits_if_its_log_is_damaged_before_it_is_replayed() {
 
 #[test]
 fn check_config_advises_against_the_former_rate() {
-    let cluster = Cluster::found(1, &[]);
+    let cluster = Cluster::bootstrap(1, &[]);
     let mut check = raft();
     check.arg("check-config").arg(cluster.data(1).with_extension("toml"));
     assert!(!outcome(&mut check).1.contains("former default"));

@@ -203,7 +203,7 @@ fn a_follower_knows_and_announces_that_another_one_is_down() {
 #[test]
 #[ignore = "slow"]
 fn other_sentinels_are_named_where_they_listen() {
-    let (mut cluster, spare) = (Cluster::found(3, &[]), Ports::claim(1).expect("a free port"));
+    let (mut cluster, spare) = (Cluster::bootstrap(3, &[]), Ports::claim(1).expect("a free port"));
     let elsewhere = spare.address(0).to_string();
     cluster.set(2, "RAFT_CLIENT_SENTINEL", format!("0.0.0.0:{}", spare.port(0)));
     cluster.set(3, "RAFT_CLIENT_SENTINEL", "off");

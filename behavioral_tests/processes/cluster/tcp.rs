@@ -49,7 +49,7 @@ fn a_cluster_over_tcp_survives_the_loss_of_its_leader_and_a_rolling_restart() {
 #[test]
 #[ignore = "slow"]
 fn a_node_with_another_transport_is_left_out_and_does_no_harm() {
-    let mut cluster = Cluster::found(3, &[("RAFT_PEER_TRANSPORT", "tcp")]);
+    let mut cluster = Cluster::bootstrap(3, &[("RAFT_PEER_TRANSPORT", "tcp")]);
     cluster.set(3, "RAFT_PEER_TRANSPORT", "zeromq");
     cluster.start_all();
     let leader = await_some("a leader of the two", || cluster.info(1).leader());

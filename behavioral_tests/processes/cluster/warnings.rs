@@ -32,7 +32,7 @@ fn copy(from: &Path, to: &Path) {
 #[test]
 #[ignore = "slow"]
 fn a_node_says_whom_it_misses_and_when_they_are_back() {
-    let mut cluster = Cluster::found(3, &[]);
+    let mut cluster = Cluster::bootstrap(3, &[]);
     cluster.start(1);
     warns(&mut cluster, 1, &["no leader for ", "nodes heard: 1 of 3", "node 2", "node 3"]);
     assert!(status(&cluster, 1).contains("node 1 says: no leader for "), "{}", status(&cluster, 1));

@@ -39,7 +39,7 @@ pub fn builder(nodes: usize, settings: &[(&'static str, &'static str)]) -> Build
 
 impl Cluster {
     /// Creates a cluster without starting its nodes.
-    pub fn found(nodes: usize, settings: &[(&'static str, &'static str)]) -> Cluster {
+    pub fn bootstrap(nodes: usize, settings: &[(&'static str, &'static str)]) -> Cluster {
         Cluster::create(&builder(nodes, settings))
     }
 
@@ -53,7 +53,7 @@ impl Cluster {
     /// Creates a cluster, starts all nodes, and waits for a leader and for the entries that the nodes
     /// write by themselves.
     pub fn start_new(nodes: usize, settings: &[(&'static str, &'static str)]) -> Cluster {
-        let mut cluster = Cluster::found(nodes, settings);
+        let mut cluster = Cluster::bootstrap(nodes, settings);
         cluster.start_all();
         await_some("the memory of all nodes in the log", || {
             let info = cluster.info(cluster.leader());

@@ -8,7 +8,7 @@ use super::{Ports, TIMEOUT};
 
 /// Starts a cluster. The function returns a node's `http.listen`.
 pub fn monitored(nodes: usize) -> (Cluster, impl Fn(usize) -> SocketAddr) {
-    let mut cluster = Cluster::found(nodes, &[]);
+    let mut cluster = Cluster::bootstrap(nodes, &[]);
     let ports = Ports::claim(nodes as u16).expect("free ports");
     let address = move |node: usize| ports.address(node as u16 - 1);
     for node in cluster.all() {

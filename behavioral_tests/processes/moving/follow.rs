@@ -4,7 +4,7 @@ use std::process::Command;
 
 use client::Reply;
 use rustix::process::Signal;
-use tls::testing::Authority;
+use tls::testing::CertificateAuthority;
 
 use super::link::addresses;
 use super::redis::Redis;
@@ -200,7 +200,7 @@ fn a_second_follower_takes_over_and_nothing_counts_twice() {
 #[test]
 #[ignore = "needs redis-server; .ci/run installs it and runs this"]
 fn the_old_server_has_its_own_tls_user_and_password() {
-    let (authority, ports) = (Authority::default(), Ports::claim(1).unwrap());
+    let (authority, ports) = (CertificateAuthority::default(), Ports::claim(1).unwrap());
     let files = [authority.file(), authority.issue(&["127.0.0.1"], 4000)];
     let [ca, own] = files.each_ref().map(|file| file.to_str().unwrap());
     let port = ports.first().to_string();
@@ -210,7 +210,7 @@ fn the_old_server_has_its_own_tls_user_and_password() {
     );
     let redis = Redis::start(&Vec::from_iter(settings.split(' ')));
     send(&redis, "debug populate 5000");
-    let mut cluster = Cluster::found(1, &[("RAFT_CLIENT_PASSWORD", "ours")]);
+    let mut cluster = Cluster::bootstrap(1, &[("RAFT_CLIENT_PASSWORD", "ours")]);
     cluster.start_all();
     let with = |url: &str, flags: &[&str]| {
         let mut command = follow(&url.replace("HOST", &ports.address(0).to_string()), &cluster);
@@ -218,7 +218,7 @@ fn the_old_server_has_its_own_tls_user_and_password() {
         command
     };
     let all = ["--old-ca", ca, "--old-cert", own];
-    let stranger = Authority::default();
+    let stranger = CertificateAuthority::default();
     for (url, flags, why) in [
         ("redis://HOST", &[][..], "if that port has TLS, use rediss://"),
         ("rediss://HOST", &["--old-ca", stranger.file().to_str().unwrap()], "(--old-ca)"),

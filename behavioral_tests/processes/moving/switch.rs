@@ -8,7 +8,7 @@ use std::thread::{self, JoinHandle};
 
 use client::{Client, Reply};
 use rustix::process::Signal;
-use tls::testing::Authority;
+use tls::testing::CertificateAuthority;
 
 use super::compare::run;
 use super::redis::{NEWER, Redis};
@@ -187,7 +187,7 @@ fn no_answered_write_is_lost_on_the_way_there_and_back() {
 #[test]
 #[ignore = "needs redis-server"]
 fn both_sides_may_have_tls_and_a_password_of_their_own() {
-    let (authority, ports) = (Authority::default(), Ports::claim(1).unwrap());
+    let (authority, ports) = (CertificateAuthority::default(), Ports::claim(1).unwrap());
     let files = [authority.file(), authority.issue(&["127.0.0.1"], 4000)];
     let [ca, own] = files.each_ref().map(|file| file.to_str().unwrap());
     let settings = format!(
@@ -196,7 +196,7 @@ fn both_sides_may_have_tls_and_a_password_of_their_own() {
         ports.first()
     );
     let redis = Redis::start(&Vec::from_iter(settings.split(' ')));
-    let mut cluster = encryption::found(1, &authority);
+    let mut cluster = encryption::bootstrap(1, &authority);
     cluster.set(1, "RAFT_CLIENT_PASSWORD", "ours");
     cluster.start(1);
     let old = format!("rediss://:s3cret@{} --old-ca {ca}", ports.address(0));

@@ -46,7 +46,7 @@ fn there_and_back(name: &str) {
     let seed = std::env::var("SEED").map_or(1, |seed| seed.parse().expect("a number"));
     let redis =
         Redis::named(name, &["--requirepass", "s3cret", "--masterauth", "s3cret", "--hz", "500"]);
-    let mut cluster = Cluster::found(1, &[("RAFT_CLIENT_PASSWORD", "s3cret")]);
+    let mut cluster = Cluster::bootstrap(1, &[("RAFT_CLIENT_PASSWORD", "s3cret")]);
     cluster.start_all();
     let tool = |line: &str| {
         let mut command = raft();

@@ -105,7 +105,7 @@ fn a_file_may_list_the_present_members_or_the_first_ones() {
 
 #[test]
 #[ignore = "slow"]
-fn a_founder_without_its_directory_finds_those_that_joined_it() {
+fn an_initial_member_without_its_directory_finds_those_that_joined_it() {
     let mut club = Club::of(1);
     for number in [2, 3] {
         club.create(number);
@@ -229,7 +229,8 @@ fn a_removed_node_serves_nothing_even_if_it_was_away() {
 #[test]
 #[ignore = "slow"]
 fn blocked_ports_for_nodes_are_why_there_is_no_leader() {
-    let (mut cluster, elsewhere) = (Cluster::found(3, &[]), Ports::claim(3).expect("free ports"));
+    let (mut cluster, elsewhere) =
+        (Cluster::bootstrap(3, &[]), Ports::claim(3).expect("free ports"));
     for node in cluster.all() {
         cluster.set(node, "RAFT_PEER_LISTEN", elsewhere.address(node as u16 - 1).to_string());
     }

@@ -9,7 +9,7 @@ use library::batteries::{Batteries, Objects};
 use library::{Builder, Config, Handle, Node, StateMachine, Untyped};
 use serde_json::Value;
 use tempfile::TempDir;
-use tls::testing::Authority;
+use tls::testing::CertificateAuthority;
 
 use super::encryption::{fails, outcome, succeeds};
 use super::page::Page;
@@ -141,7 +141,7 @@ async fn the_tools_work_for_those_who_know_the_secret() {
 #[tokio::test]
 #[ignore = "slow"]
 async fn the_tools_work_for_those_who_have_a_certificate() {
-    let (site, authority) = (Site::new(), Authority::default());
+    let (site, authority) = (Site::new(), CertificateAuthority::default());
     let certify = |name: &str, builder: Builder<Untyped>| {
         let own = authority.member(name);
         builder.certificates(&own, &own, authority.file())

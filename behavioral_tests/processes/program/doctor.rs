@@ -9,7 +9,7 @@ use std::time::Duration;
 use behavioral_tests::chaos::strace::{Strace, Syncs};
 use client::Reply;
 use testbed::Builder;
-use tls::testing::Authority;
+use tls::testing::CertificateAuthority;
 
 use super::encryption::{self, fails, outcome, succeeds, tool};
 use super::output::{failed, run};
@@ -209,8 +209,8 @@ fn memory_pressure_is_named() {
 #[test]
 #[ignore = "slow"]
 fn it_logs_in_over_tls_and_says_what_it_may_not_see() {
-    let authority = Authority::default();
-    let mut cluster = encryption::found(1, &authority);
+    let authority = CertificateAuthority::default();
+    let mut cluster = encryption::bootstrap(1, &authority);
     cluster.set(1, "RAFT_CLIENT_PASSWORD", "master");
     cluster.start_all();
     let tool = |line| tool(&cluster, 1, &authority.file(), line);

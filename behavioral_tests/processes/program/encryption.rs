@@ -6,7 +6,7 @@ use std::path::{Path, PathBuf};
 use std::process::{Command, Stdio};
 
 use client::{Client, Reply};
-use tls::testing::Authority;
+use tls::testing::CertificateAuthority;
 
 use crate::common::cluster::{Cluster, await_some};
 use crate::common::http::metric;
@@ -18,8 +18,8 @@ fn own(cluster: &Cluster, node: usize) -> PathBuf {
 }
 
 /// Creates a cluster whose files require TLS everywhere.
-pub fn found(nodes: usize, authority: &Authority) -> Cluster {
-    let cluster = Cluster::found(nodes, &[]);
+pub fn bootstrap(nodes: usize, authority: &CertificateAuthority) -> Cluster {
+    let cluster = Cluster::bootstrap(nodes, &[]);
     for node in cluster.all() {
         fs::copy(authority.member(&node.to_string()), own(&cluster, node)).unwrap();
         let file = cluster.data(node).with_extension("toml");
@@ -64,9 +64,9 @@ pub fn fails(command: &mut Command, why: &str) -> Option<i32> {
 
 #[test]
 #[ignore = "slow"]
-fn a_cluster_serves_and_mends_a_lost_disk_over_tls() {
-    let authority = Authority::default();
-    let (mut cluster, trusted) = (found(3, &authority), authority.file());
+fn a_cluster_serves_and_repairs_a_lost_disk_over_tls() {
+    let authority = CertificateAuthority::default();
+    let (mut cluster, trusted) = (bootstrap(3, &authority), authority.file());
     for node in cluster.all() {
         cluster.set(node, "RAFT_PEER_TRANSPORT", "tcp");
     }
@@ -88,8 +88,8 @@ fn a_cluster_serves_and_mends_a_lost_disk_over_tls() {
 #[test]
 #[ignore = "slow"]
 fn the_memory_limit_follows_the_voters_over_tls_and_whatever_the_default_user_may_do() {
-    let authority = Authority::default();
-    let (mut cluster, trusted) = (found(3, &authority), authority.file());
+    let authority = CertificateAuthority::default();
+    let (mut cluster, trusted) = (bootstrap(3, &authority), authority.file());
     cluster.start_all();
     succeeds(&mut tool(&cluster, 1, &trusted, "cli acl setuser default >secret -@all +info"));
     cluster.kill(3);
@@ -104,8 +104,8 @@ fn the_memory_limit_follows_the_voters_over_tls_and_whatever_the_default_user_ma
 
 #[test]
 fn no_client_gets_in_without_a_valid_certificate() {
-    let (authority, other) = (Authority::default(), Authority::default());
-    let (mut cluster, spare) = (found(1, &authority), Ports::claim(1).unwrap());
+    let (authority, other) = (CertificateAuthority::default(), CertificateAuthority::default());
+    let (mut cluster, spare) = (bootstrap(1, &authority), Ports::claim(1).unwrap());
     let sentinel = spare.address(0).to_string();
     cluster.set(1, "RAFT_TLS_CLIENT_CERTIFICATES", "true");
     cluster.set(1, "RAFT_CLIENT_SENTINEL", &sentinel);
@@ -128,8 +128,8 @@ fn no_client_gets_in_without_a_valid_certificate() {
 #[test]
 #[ignore = "slow"]
 fn files_are_renewed_without_a_restart_and_only_by_valid_ones() {
-    let (old, new) = (Authority::default(), Authority::default());
-    let mut cluster = found(1, &old);
+    let (old, new) = (CertificateAuthority::default(), CertificateAuthority::default());
+    let mut cluster = bootstrap(1, &old);
     cluster.start_all();
     fs::copy(new.member("1"), own(&cluster, 1)).unwrap();
     cluster
@@ -144,8 +144,8 @@ fn files_are_renewed_without_a_restart_and_only_by_valid_ones() {
 #[test]
 #[ignore = "slow"]
 fn a_node_does_not_start_with_files_that_others_would_refuse() {
-    let (authority, other) = (Authority::default(), Authority::default());
-    let cluster = found(1, &authority);
+    let (authority, other) = (CertificateAuthority::default(), CertificateAuthority::default());
+    let cluster = bootstrap(1, &authority);
     let file = cluster.data(1).with_extension("toml");
     let expired = authority.issue(&["raft.internal", "1.raft.internal"], 2000);
     for (key, value, why) in [
@@ -178,8 +178,8 @@ fn a_node_does_not_start_with_files_that_others_would_refuse() {
 #[test]
 #[ignore = "needs redis-cli"]
 fn redis_cli_gets_in_with_and_without_tls_where_it_is_allowed() {
-    let authority = Authority::default();
-    let mut cluster = found(1, &authority);
+    let authority = CertificateAuthority::default();
+    let mut cluster = bootstrap(1, &authority);
     cluster.set(1, "RAFT_TLS_CLIENTS", "allowed");
     cluster.start_all();
     cluster.leader();
@@ -193,9 +193,12 @@ fn redis_cli_gets_in_with_and_without_tls_where_it_is_allowed() {
 #[test]
 #[ignore = "slow"]
 fn the_end_of_an_authority_is_a_warning_until_it_is_renewed() {
-    let (old, new, spare) =
-        (Authority::until(2001), Authority::default(), Ports::claim(1).unwrap());
-    let mut cluster = found(1, &old);
+    let (old, new, spare) = (
+        CertificateAuthority::until(2001),
+        CertificateAuthority::default(),
+        Ports::claim(1).unwrap(),
+    );
+    let mut cluster = bootstrap(1, &old);
     // An authority that does not vouch for the node hides nothing.
     let both = [&old, &new].map(|authority| fs::read(authority.file()).unwrap());
     fs::write(old.file(), both.concat()).unwrap();
@@ -215,8 +218,8 @@ fn the_end_of_an_authority_is_a_warning_until_it_is_renewed() {
 
 #[test]
 fn a_certificate_that_only_names_the_host_serves_clients() {
-    let public = Authority::default();
-    let mut cluster = found(1, &public);
+    let public = CertificateAuthority::default();
+    let mut cluster = bootstrap(1, &public);
     cluster.set(1, "RAFT_TLS_PEERS", "off");
     fs::copy(public.issue(&["shop.example"], 4000), own(&cluster, 1)).unwrap();
     fails(&mut cluster.node(1).command(), "does not name");
@@ -230,7 +233,7 @@ fn by_the_recipe(change: (&str, &str)) -> Cluster {
     let page = include_str!("../../../docs/tls.md");
     let recipe = page.split("```").find_map(|block| block.strip_prefix("sh\n")).unwrap();
     assert!(recipe.contains(change.0));
-    let mut cluster = Cluster::found(1, &[("RAFT_TLS_CLIENTS", "required")]);
+    let mut cluster = Cluster::bootstrap(1, &[("RAFT_TLS_CLIENTS", "required")]);
     let (directory, recipe) = (cluster.folder().to_owned(), recipe.replace(change.0, change.1));
     succeeds(Command::new("sh").current_dir(&directory).args(["-ec", &recipe]));
     cluster.set(1, "RAFT_TLS_CERTIFICATE", directory.join("n1.crt"));
@@ -270,8 +273,8 @@ fn a_strict_client_takes_the_recipe_and_sees_each_end_of_its_connection() {
 #[test]
 #[ignore = "needs openssl"]
 fn applications_get_the_public_certificate_and_subcommands_the_nodes_own() {
-    let (ours, public) = (Authority::default(), Authority::default());
-    let (mut cluster, file) = (found(1, &ours), public.issue(&["127.0.0.1"], 4000));
+    let (ours, public) = (CertificateAuthority::default(), CertificateAuthority::default());
+    let (mut cluster, file) = (bootstrap(1, &ours), public.issue(&["127.0.0.1"], 4000));
     cluster.set(1, "RAFT_TLS_PUBLIC_CERTIFICATE", &file);
     fails(&mut cluster.node(1).command(), "tls.public_certificate_key");
     let mut check = raft();

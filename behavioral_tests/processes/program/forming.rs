@@ -9,7 +9,7 @@ use std::path::PathBuf;
 use std::process::{Command, Output};
 
 use tempfile::TempDir;
-use tls::testing::Authority;
+use tls::testing::CertificateAuthority;
 
 use crate::common::application::{also_embedded, data_address, failure_code, is_embedded, serve};
 use crate::common::cluster::{CALM, await_some};
@@ -24,7 +24,7 @@ struct Site {
     directory: TempDir,
     listed: usize,
     /// With it, all ports require TLS.
-    authority: Option<Authority>,
+    authority: Option<CertificateAuthority>,
 }
 
 impl Site {
@@ -103,7 +103,7 @@ impl Site {
     }
 
     /// Starts three nodes, and writes a key. Returns them, and the id of their cluster.
-    fn found(&self) -> ([Process; 3], String) {
+    fn bootstrap(&self) -> ([Process; 3], String) {
         let nodes = [0, 1, 2].map(|node| self.start(node, &[]));
         self.awaits(0, &["cli", "set", "kept", "yes"], |reply| reply == "OK\n");
         (0..3).for_each(|node| self.await_key(node));
@@ -178,8 +178,8 @@ fn clients_of_a_waiting_node_do_not_take_its_peers_refusal_for_their_own() {
 #[test]
 #[ignore = "slow"]
 fn clients_of_a_waiting_node_do_not_take_its_peers_certificate_error_for_their_own() {
-    let site = Site { authority: Some(Authority::default()), ..Site::new() };
-    let stranger = Authority::default();
+    let site = Site { authority: Some(CertificateAuthority::default()), ..Site::new() };
+    let stranger = CertificateAuthority::default();
     let (own, trusted) = (stranger.member("b"), stranger.file());
     let [own, trusted] = [&own, &trusted].map(|file| file.to_str().expect("text"));
     let settings =
@@ -190,8 +190,8 @@ fn clients_of_a_waiting_node_do_not_take_its_peers_certificate_error_for_their_o
 #[test]
 #[ignore = "slow"]
 fn later_and_emptied_nodes_join_and_a_removed_one_stays_out() {
-    let mut site = Site { authority: Some(Authority::default()), ..Site::new() };
-    let ([a, mut b, c], id) = site.found();
+    let mut site = Site { authority: Some(CertificateAuthority::default()), ..Site::new() };
+    let ([a, mut b, c], id) = site.bootstrap();
     b.kill();
     site.empty(1);
     let mut b = site.start(1, &[]);
@@ -227,9 +227,9 @@ fn nodes_whose_lists_or_secrets_differ_found_nothing() {
 
 #[test]
 #[ignore = "slow"]
-fn no_empty_cluster_is_founded_beside_data_or_with_a_pinned_id() {
+fn no_empty_cluster_is_bootstrapped_beside_data_or_with_a_pinned_id() {
     let site = Site::new();
-    let (nodes, id) = site.found();
+    let (nodes, id) = site.bootstrap();
     drop(nodes);
     [0, 1].into_iter().for_each(|node| site.empty(node));
     let (mut a, _b) = (site.start(0, &[]), site.start(1, &[]));
@@ -261,7 +261,7 @@ fn no_empty_cluster_is_founded_beside_data_or_with_a_pinned_id() {
 #[ignore = "slow"]
 fn a_foreign_or_unwritable_volume_is_refused() {
     let (site, other) = (Site::new(), Site::new());
-    let ((_, foreign), ([_a, _b, mut c], id)) = (other.found(), site.found());
+    let ((_, foreign), ([_a, _b, mut c], id)) = (other.bootstrap(), site.bootstrap());
     c.kill();
     let with =
         |data: PathBuf| site.raft(2, &["serve"]).env("RAFT_DATA", data).output().expect("runs");
@@ -288,7 +288,7 @@ fn the_directory_of_an_application_is_refused() {
 #[ignore = "slow"]
 fn a_restored_node_is_joined_by_the_empty_ones() {
     let site = Site::new();
-    let (nodes, _) = site.found();
+    let (nodes, _) = site.bootstrap();
     done(&site.run(1, &["backup", "monday.raft"]));
     drop(nodes);
     (0..3).for_each(|node| site.empty(node));
@@ -304,7 +304,7 @@ fn a_restored_node_is_joined_by_the_empty_ones() {
 #[ignore = "slow"]
 fn hosts_that_have_restored_one_backup_do_not_serve_side_by_side() {
     let site = Site::new();
-    let (nodes, _) = site.found();
+    let (nodes, _) = site.bootstrap();
     done(&site.run(1, &["backup", "monday.raft"]));
     drop(nodes);
     let mut restored = [0, 1].map(|node| {
@@ -330,7 +330,7 @@ fn hosts_that_have_restored_one_backup_do_not_serve_side_by_side() {
 #[ignore = "slow"]
 fn the_password_changes_without_an_outage() {
     let site = Site::new();
-    let ([mut a, _b, _c], _) = site.found();
+    let ([mut a, _b, _c], _) = site.bootstrap();
     done(&site.run(0, &["cli", "acl", "setuser", "default", ">new"]));
     let get = |password| site.run(0, &["cli", "-a", password, "get", "kept"]);
     assert_eq!([done(&get("hush")), done(&get("new"))], ["yes\n", "yes\n"]);
@@ -343,7 +343,7 @@ fn the_password_changes_without_an_outage() {
 #[test]
 #[ignore = "slow"]
 fn subcommands_fall_back_on_the_certificates_and_the_secret_of_the_node() {
-    let site = Site { authority: Some(Authority::default()), ..Site::new() };
+    let site = Site { authority: Some(CertificateAuthority::default()), ..Site::new() };
     let _nodes =
         [0, 1, 2].map(|node| site.start(node, &[("RAFT_TLS_CLIENT_CERTIFICATES", "true")]));
     let run = |line: &str, more: &[(&str, &str)]| {
@@ -460,6 +460,6 @@ also_embedded![
     a_majority_waits_for_the_last_member_and_says_so,
     later_and_emptied_nodes_join_and_a_removed_one_stays_out,
     nodes_whose_lists_or_secrets_differ_found_nothing,
-    no_empty_cluster_is_founded_beside_data_or_with_a_pinned_id,
+    no_empty_cluster_is_bootstrapped_beside_data_or_with_a_pinned_id,
     a_foreign_or_unwritable_volume_is_refused,
 ];

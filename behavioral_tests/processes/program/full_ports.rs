@@ -8,7 +8,7 @@ use admin::Unanswered;
 use client::login;
 use client::{Client, Reply};
 use tls::Connector;
-use tls::testing::Authority;
+use tls::testing::CertificateAuthority;
 
 use super::encryption::{self, succeeds, tool};
 use crate::common::cluster::Cluster;
@@ -34,7 +34,7 @@ fn returns_after_a_lost_disk(mut cluster: Cluster) {
 #[ignore = "slow"]
 fn an_emptied_member_returns_through_full_ports() {
     for settings in [&[MAX_CLIENTS][..], &[MAX_CLIENTS, PASSWORD], &[MAX_CLIENTS, SECRET]] {
-        let mut cluster = Cluster::found(3, settings);
+        let mut cluster = Cluster::bootstrap(3, settings);
         cluster.start_all();
         let write = ["cli", "--at", &cluster.address(3), "set", "a", "1"];
         succeeds(raft().args(write).env(config::PASSWORD_VARIABLE, PASSWORD.1));
@@ -45,8 +45,8 @@ fn an_emptied_member_returns_through_full_ports() {
 #[test]
 #[ignore = "slow"]
 fn an_emptied_member_returns_through_full_ports_with_tls() {
-    let authority = Authority::default();
-    let mut cluster = encryption::found(3, &authority);
+    let authority = CertificateAuthority::default();
+    let mut cluster = encryption::bootstrap(3, &authority);
     (1..=3).for_each(|node| cluster.set(node, MAX_CLIENTS.0, MAX_CLIENTS.1));
     cluster.start_all();
     succeeds(&mut tool(&cluster, 3, &authority.file(), "cli set a 1"));
@@ -56,7 +56,7 @@ fn an_emptied_member_returns_through_full_ports_with_tls() {
 #[test]
 #[ignore = "slow"]
 fn the_reserve_is_bounded_and_serves_no_application() {
-    let mut cluster = Cluster::found(1, &[MAX_CLIENTS, SECRET]);
+    let mut cluster = Cluster::bootstrap(1, &[MAX_CLIENTS, SECRET]);
     cluster.start_all();
     let (_pool, address) = (pool(&cluster, 1, 4), cluster.address(1));
     let mut reserved = [(); 32].map(|()| {

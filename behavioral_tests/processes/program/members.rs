@@ -29,12 +29,12 @@ impl Club {
         Club::of(3)
     }
 
-    pub fn of(founders: usize) -> Club {
+    pub fn of(initial_members: usize) -> Club {
         let (directory, ports) = (tempfile::tempdir().expect("a folder"), Ports::claim(6));
         let ports = ports.expect("free ports");
-        init(directory.path(), &ports, founders as u16);
+        init(directory.path(), &ports, initial_members as u16);
         let mut club = Club { nodes: (0..6).map(|_| None).collect(), ports, directory };
-        (1..=founders).for_each(|number| club.serve_new(number));
+        (1..=initial_members).for_each(|number| club.serve_new(number));
         club.leader();
         club
     }
@@ -173,7 +173,7 @@ fn every_node_is_replaced_while_clients_count() {
 
 #[test]
 #[ignore = "slow"]
-fn a_leader_that_stops_hands_over() {
+fn a_leader_that_stops_transfers_leadership() {
     let mut club = Club::start();
     let leader = club.leader();
     assert_eq!(ask(&mut club.client(leader), &["SET", "a", "1"]), ok());
@@ -319,7 +319,7 @@ fn leases_are_set_for_the_whole_cluster_and_outlive_the_leader() {
 
 also_embedded![
     every_node_is_replaced_while_clients_count,
-    a_leader_that_stops_hands_over,
+    a_leader_that_stops_transfers_leadership,
     another_node_leads_when_told_to,
     bad_input_changes_no_member,
     leases_are_set_for_the_whole_cluster_and_outlive_the_leader,

@@ -12,7 +12,7 @@ use rand::seq::SliceRandom;
 use rand::{RngExt, SeedableRng};
 use rustix::process::Signal;
 use tempfile::TempDir;
-use tls::testing::Authority;
+use tls::testing::CertificateAuthority;
 
 use self::counting::{Counting, KEYS, USER};
 use crate::common::cluster::{CALM, await_some};
@@ -49,7 +49,7 @@ struct Site {
     /// The directory with the files and the data of the present cluster.
     directory: PathBuf,
     /// The authority that signs now, and the one before or after it.
-    authorities: [Authority; 2],
+    authorities: [CertificateAuthority; 2],
     random: StdRng,
     ports: Ports,
     root: TempDir,
@@ -60,7 +60,7 @@ struct Site {
 fn every_recipe_works_after_any_other() {
     let released = std::env::var("RELEASED_RAFT").expect("$RELEASED_RAFT");
     let seed = std::env::var("SEED").map_or(1, |seed| seed.parse().expect("$SEED is a number"));
-    let mut site = Site::found(&released, seed);
+    let mut site = Site::bootstrap(&released, seed);
     let mut recipes = RECIPES;
     recipes.shuffle(&mut site.random);
     let first: [(&str, Recipe); 2] = [("upgrade", Site::upgrade), ("secret", Site::close)];
@@ -77,9 +77,9 @@ fn every_recipe_works_after_any_other() {
 
 impl Site {
     /// Creates and starts a cluster with the released program.
-    fn found(released: &str, seed: u64) -> Site {
+    fn bootstrap(released: &str, seed: u64) -> Site {
         let (root, ports) = (tempfile::tempdir().unwrap(), Ports::claim(ADDRESSES).unwrap());
-        let authorities = [Authority::default(), Authority::default()];
+        let authorities = [CertificateAuthority::default(), CertificateAuthority::default()];
         let trusted = root.path().join("trusted.pem");
         trust(&trusted, &authorities);
         let addresses = (0..ADDRESSES).map(|number| ports.address(number)).collect();
@@ -392,7 +392,7 @@ impl Drop for Site {
 }
 
 /// Writes the certificates of these authorities into one file.
-fn trust(file: &Path, authorities: &[Authority]) {
+fn trust(file: &Path, authorities: &[CertificateAuthority]) {
     let each = authorities.iter().map(|authority| fs::read_to_string(authority.file()).unwrap());
     fs::write(file, each.collect::<String>()).unwrap();
 }

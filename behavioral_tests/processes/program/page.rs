@@ -5,9 +5,9 @@ use std::net::SocketAddr;
 use std::process::{Command, Stdio};
 
 use serde_json::Value;
-use tls::testing::Authority;
+use tls::testing::CertificateAuthority;
 
-use super::encryption::{fails, found, succeeds, tool};
+use super::encryption::{bootstrap, fails, succeeds, tool};
 use crate::common::cluster::{Cluster, await_some};
 use crate::common::http::exchange;
 use crate::common::{Process, raft};
@@ -85,8 +85,8 @@ fn only_the_page_itself_reads_the_data_and_presses_buttons() {
 #[test]
 #[ignore = "slow"]
 fn a_cluster_without_a_leader_is_shown_with_password_and_tls_but_none_of_its_data() {
-    let authority = Authority::default();
-    let (mut cluster, trusted) = (found(3, &authority), authority.file());
+    let authority = CertificateAuthority::default();
+    let (mut cluster, trusted) = (bootstrap(3, &authority), authority.file());
     cluster.start_all();
     succeeds(&mut tool(&cluster, 1, &trusted, "cli set private-key private-value"));
     fails(&mut tool(&cluster, 1, &trusted, "cli incr private-key"), "not an integer");

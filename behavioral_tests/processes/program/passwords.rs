@@ -36,7 +36,7 @@ fn holds_no_secret(cluster: &Cluster, node: usize) {
 
 #[test]
 fn subcommands_and_an_emptied_node_log_in_with_the_password() {
-    let mut cluster = Cluster::found(3, &[("RAFT_CLIENT_PASSWORD", SECRET)]);
+    let mut cluster = Cluster::bootstrap(3, &[("RAFT_CLIENT_PASSWORD", SECRET)]);
     cluster.start_all();
     keeps_out(cluster.client(1));
     await_some("a write", || {
@@ -114,7 +114,7 @@ fn the_prompt_keeps_its_user_and_database_over_a_new_connection() {
 
 #[test]
 fn the_configuration_never_shows_its_password() {
-    let mut cluster = Cluster::found(1, &[]);
+    let mut cluster = Cluster::bootstrap(1, &[]);
     let file = cluster.node(1).config.clone();
     let written = fs::read_to_string(&file).expect("a file");
     for (value, code) in

@@ -6,7 +6,7 @@ use std::path::Path;
 use std::process::Command;
 
 use client::Reply;
-use tls::testing::Authority;
+use tls::testing::CertificateAuthority;
 
 use super::encryption::{self, fails, outcome, succeeds, tool};
 use crate::common::cluster::{Cluster, await_some, bulk, ok};
@@ -46,7 +46,7 @@ fn assert_private(path: &Path) {
 
 /// Node 3 has all that a member has, but for the secret.
 fn a_stranger_gets_nothing_and_changes_nothing(transport: &'static str) {
-    let mut cluster = Cluster::found(3, &[(SECRET, OURS), ("RAFT_PEER_TRANSPORT", transport)]);
+    let mut cluster = Cluster::bootstrap(3, &[(SECRET, OURS), ("RAFT_PEER_TRANSPORT", transport)]);
     cluster.set(3, "RAFT_CLIENT_TIMEOUT", "500ms");
     cluster.start(1);
     cluster.start(2);
@@ -121,8 +121,8 @@ fn the_secret_is_turned_on_and_changed_node_by_node() {
 #[test]
 #[ignore = "slow"]
 fn with_certificates_a_node_needs_both_and_a_lost_disk_needs_no_password() {
-    let authority = Authority::default();
-    let (mut cluster, trusted) = (encryption::found(3, &authority), authority.file());
+    let authority = CertificateAuthority::default();
+    let (mut cluster, trusted) = (encryption::bootstrap(3, &authority), authority.file());
     for node in cluster.all() {
         cluster.set(node, SECRET, OURS);
     }
@@ -219,8 +219,8 @@ fn one_flag_closes_a_cluster_and_new_files_carry_that_along() {
 #[test]
 #[ignore = "slow"]
 fn a_member_without_the_secret_or_tls_of_the_others_is_reported() {
-    let authority = Authority::default();
-    let mut cluster = encryption::found(2, &authority);
+    let authority = CertificateAuthority::default();
+    let mut cluster = encryption::bootstrap(2, &authority);
     for node in cluster.all() {
         cluster.set(node, SECRET, OURS);
     }
@@ -239,7 +239,7 @@ fn a_member_without_the_secret_or_tls_of_the_others_is_reported() {
 #[test]
 #[ignore = "slow"]
 fn a_secret_is_the_same_however_it_is_saved_and_a_weak_one_is_refused() {
-    let mut cluster = Cluster::found(2, &[]);
+    let mut cluster = Cluster::bootstrap(2, &[]);
     let (file, config) = (cluster.folder().join("secret"), cluster.node(1).config.clone());
     let check = |variable: &str, value: &str| {
         let mut command = raft();

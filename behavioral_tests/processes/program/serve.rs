@@ -18,8 +18,8 @@ use crate::common::{Process, TIMEOUT, of_a_terminal, raft};
 struct Cluster(cluster::Cluster);
 
 impl Cluster {
-    fn found(nodes: usize) -> Cluster {
-        Cluster(cluster::Cluster::found(nodes, &[]))
+    fn bootstrap(nodes: usize) -> Cluster {
+        Cluster(cluster::Cluster::bootstrap(nodes, &[]))
     }
 
     /// Returns node 1's port for clients.
@@ -74,7 +74,7 @@ fn ending(output: &Output) -> (Option<i32>, String) {
 
 #[test]
 fn a_signal_ends_it_with_0_and_what_was_answered_is_there_again() {
-    let cluster = Cluster::found(1);
+    let cluster = Cluster::bootstrap(1);
     for (number, signal) in [(1, Signal::TERM), (2, Signal::INT)] {
         let mut node = cluster.start(1);
         assert_eq!(ask(&mut cluster.client(1), &["INCR", "starts"]), Reply::Integer(number));
@@ -92,7 +92,7 @@ fn a_signal_ends_it_with_0_and_what_was_answered_is_there_again() {
 #[cfg_attr(not(target_os = "linux"), ignore = "needs /proc")]
 #[cfg_attr(target_os = "linux", ignore = "slow")]
 fn an_idle_node_gives_back_the_memory_of_its_former_log() {
-    let cluster = Cluster::found(1);
+    let cluster = Cluster::bootstrap(1);
     let mut command = cluster.serve(1);
     command.env("MIMALLOC_PURGE_DELAY", "3600000"); // so that the allocator does nothing by itself
     let mut node = Process::start(&mut command);
@@ -117,7 +117,7 @@ fn an_idle_node_gives_back_the_memory_of_its_former_log() {
 
 #[test]
 fn sigkill_loses_nothing_that_was_answered() {
-    let cluster = Cluster::found(1);
+    let cluster = Cluster::bootstrap(1);
     let mut answered = 0;
     for _ in 0..3 {
         let mut node = cluster.start(1);
@@ -135,7 +135,7 @@ fn sigkill_loses_nothing_that_was_answered() {
 
 #[test]
 fn a_log_line_has_utc_milliseconds_node_term_and_role() {
-    let cluster = Cluster::found(1);
+    let cluster = Cluster::bootstrap(1);
     let mut node = Process::start(&mut cluster.serve(1));
     let line = node.log_where(|line| line.contains(" leader in term "));
     let words: Vec<&str> = line.split_whitespace().collect();
@@ -146,7 +146,7 @@ fn a_log_line_has_utc_milliseconds_node_term_and_role() {
 
 #[test]
 fn log_lines_as_json_are_objects_with_the_same_facts() {
-    let cluster = Cluster::found(1);
+    let cluster = Cluster::bootstrap(1);
     let mut node = Process::start(cluster.serve(1).args(["--log-format", "json"]));
     let line = node.log_where(|line| line.contains("leader in term "));
     let json: serde_json::Value = serde_json::from_str(&line).expect("JSON");
@@ -159,7 +159,7 @@ fn log_lines_as_json_are_objects_with_the_same_facts() {
 
 #[test]
 fn a_second_process_on_a_data_directory_exits_73() {
-    let cluster = Cluster::found(1);
+    let cluster = Cluster::bootstrap(1);
     let _node = cluster.start(1);
     let (code, line) = cluster.refused(1, &[]);
     let directory = cluster.data(1);
@@ -174,7 +174,7 @@ fn a_second_process_on_a_data_directory_exits_73() {
 #[test]
 #[ignore = "slow"]
 fn a_port_in_use_is_named_and_exits_1() {
-    let cluster = Cluster::found(1);
+    let cluster = Cluster::bootstrap(1);
     let port = cluster.port();
     let clients = TcpListener::bind(("127.0.0.1", port)).expect("a free port");
     let (code, line) = cluster.refused(1, &[]);
@@ -194,7 +194,7 @@ fn a_port_in_use_is_named_and_exits_1() {
 
 #[test]
 fn an_emptied_directory_makes_a_stranger_and_exits_65() {
-    let cluster = Cluster::found(1);
+    let cluster = Cluster::bootstrap(1);
     fs::remove_dir_all(cluster.data(1)).expect("a folder");
     fs::create_dir(cluster.data(1)).expect("a folder");
     let (code, line) = cluster.refused(1, &[]);
@@ -205,7 +205,7 @@ fn an_emptied_directory_makes_a_stranger_and_exits_65() {
 
 #[test]
 fn a_directory_of_another_node_or_cluster_exits_65() {
-    let (cluster, other) = (Cluster::found(3), Cluster::found(3));
+    let (cluster, other) = (Cluster::bootstrap(3), Cluster::bootstrap(3));
     let data = |cluster: &Cluster, node| cluster.data(node).display().to_string();
     for directory in [data(&cluster, 2), data(&other, 1)] {
         let (code, line) = cluster.refused(1, &["--data", &directory]);
@@ -216,7 +216,7 @@ fn a_directory_of_another_node_or_cluster_exits_65() {
 
 #[test]
 fn other_members_than_at_creation_exit_65() {
-    let cluster = Cluster::found(1);
+    let cluster = Cluster::bootstrap(1);
     let text = fs::read_to_string(cluster.file(1)).expect("the file");
     let more =
         "[[cluster.members]]\nname = \"2\"\nclient = \"127.0.0.1:7\"\npeer = \"127.0.0.1:8\"\n";
@@ -238,7 +238,7 @@ fn log_file(data: &Path) -> PathBuf {
 
 #[test]
 fn a_stopped_nodes_log_can_be_read_and_damage_in_it_exits_65() {
-    let cluster = Cluster::found(1);
+    let cluster = Cluster::bootstrap(1);
     let mut node = cluster.start(1);
     let mut client = cluster.client(1);
     for value in ["a b", "2", "3"] {
@@ -275,7 +275,7 @@ fn a_stopped_nodes_log_can_be_read_and_damage_in_it_exits_65() {
 
 #[test]
 fn listening_beyond_this_machine_is_warned_of_once() {
-    let cluster = Cluster::found(1);
+    let cluster = Cluster::bootstrap(1);
     let everywhere = format!("0.0.0.0:{}", cluster.port());
     let mut serve = cluster.serve(1);
     serve.args(["--client-listen", &everywhere]);
@@ -287,7 +287,7 @@ fn listening_beyond_this_machine_is_warned_of_once() {
          client.password and cluster.secret, or restrict access to these ports"
     );
     assert!(line.ends_with(&expected), "{line}");
-    let loopback = Cluster::found(1);
+    let loopback = Cluster::bootstrap(1);
     let mut quiet = Process::start(&mut loopback.serve(1));
     let lines =
         quiet.log_where(|line| line.contains(" WARN ") || line.contains(" leader in term "));
@@ -302,7 +302,7 @@ fn status(cluster: &Cluster, node: usize) -> serde_json::Value {
 
 #[test]
 fn any_node_answers_and_status_shows_who_leads_and_what_may_fail() {
-    let cluster = Cluster::found(3);
+    let cluster = Cluster::bootstrap(3);
     let mut nodes: Vec<Process> = (1..=3).map(|node| cluster.start(node)).collect();
     for (node, hits) in (1..=3).zip(1..) {
         assert_eq!(ask(&mut cluster.client(node), &["INCR", "hits"]), Reply::Integer(hits));
@@ -345,7 +345,7 @@ fn any_node_answers_and_status_shows_who_leads_and_what_may_fail() {
 
 #[test]
 fn a_second_signal_ends_it_at_once_and_an_echo_of_the_first_is_none() {
-    let cluster = Cluster::found(1);
+    let cluster = Cluster::bootstrap(1);
     let mut node = cluster.start(1);
     let mut slow = cluster.client(1);
     assert_eq!(ask(&mut slow, &["SET", "a", &"x".repeat(900_000)]), Reply::Status("OK".into()));
@@ -372,7 +372,7 @@ fn a_second_signal_ends_it_at_once_and_an_echo_of_the_first_is_none() {
 /// Log rotation and closed terminals send such signals, which must not stop a service.
 #[test]
 fn signals_that_ask_for_nothing_end_no_service() {
-    let cluster = Cluster::found(1);
+    let cluster = Cluster::bootstrap(1);
     let mut node = Process::start(&mut of_a_terminal(&cluster.serve(1)));
     node.log_where(|line| line.contains(" ready: "));
     for signal in [Signal::HUP, Signal::USR1, Signal::USR2, Signal::PIPE] {
@@ -386,7 +386,7 @@ fn signals_that_ask_for_nothing_end_no_service() {
 
 #[test]
 fn a_log_that_nobody_reads_stops_nothing() {
-    let cluster = Cluster::found(1);
+    let cluster = Cluster::bootstrap(1);
     let (_unread, stderr) = crate::common::full_pipe();
     let mut node = cluster.serve(1).stderr(stderr).spawn().expect("it starts");
     let mut client = crate::common::cluster::await_some("it listens", || {

@@ -80,7 +80,7 @@ fn words_that_look_like_options_can_be_data_and_h_alone_is_help() {
 
 #[test]
 fn passwords_users_and_databases_come_from_options_and_urls() {
-    let mut cluster = Cluster::found(1, &[("RAFT_CLIENT_PASSWORD", "p@ss,w/rd")]);
+    let mut cluster = Cluster::bootstrap(1, &[("RAFT_CLIENT_PASSWORD", "p@ss,w/rd")]);
     cluster.start_all();
     let at = &cluster.address(1);
     let user = "cli -a p@ss,w/rd acl setuser shop on >s:3 ~* +@all";
@@ -175,7 +175,8 @@ fn nodes_have_the_names_that_they_were_given() {
     failed(&init(format!("a={one},a={two}")), 2, "two members are called");
     failed(&init(format!("../a={one}")), 2, "expected a name of 1 to 32");
     done(&init(format!("berlin={one},{two}")));
-    let _founders = ["berlin.toml", "n2.toml"].map(|file| serve(&directory.path().join(file), &[]));
+    let _initial_members =
+        ["berlin.toml", "n2.toml"].map(|file| serve(&directory.path().join(file), &[]));
     let join = |member: String| run(&["init", path, "--join", &one, "--member", &member]);
     failed(&join(format!("berlin={three}")), 2, "two members are called");
     done(&join(format!("Paris-1={three}")));

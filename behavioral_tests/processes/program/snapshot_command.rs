@@ -69,7 +69,7 @@ fn a_snapshot_is_taken_when_asked_for_and_started_from() {
 /// There is nothing to take a snapshot of, so the command fails and says why.
 #[test]
 fn a_node_that_has_applied_nothing_says_so() {
-    let mut cluster = Cluster::found(3, &[]);
+    let mut cluster = Cluster::bootstrap(3, &[]);
     cluster.start(1); // alone of three, so nothing can be committed
     let output = snapshot(&cluster, 1);
     assert_eq!(output.status.code(), Some(69), "{output:?}");

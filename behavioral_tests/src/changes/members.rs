@@ -16,14 +16,14 @@ use super::{NODES, Step};
 
 /// How long clients go on after each change, so that its effects are not measured with the next.
 const REST: Duration = Duration::from_secs(1);
-/// Time from the order to replace one of the first nodes until the leader is killed.
+/// Time from the admin request to replace one of the first nodes until the leader is killed.
 const KILL_AFTER: [Duration; NODES as usize] =
     [Duration::from_millis(20), Duration::from_millis(100), Duration::from_millis(300)];
 /// How long a killed node is down.
 const DOWN: Duration = Duration::from_millis(500);
 /// Time until a refused order is given again.
 const AGAIN: Duration = Duration::from_millis(100);
-/// Time between two looks at a running command.
+/// Time between two checks of a running command.
 const POLL_INTERVAL: Duration = Duration::from_millis(2);
 /// No change takes longer, even of a cluster with many keys.
 const LIMIT: Duration = Duration::from_secs(900);
@@ -40,12 +40,12 @@ pub struct Members<'a> {
     pub tell: &'a mut dyn FnMut(Step),
 }
 
-/// An order to change the members.
-struct Order<'a> {
+/// An admin request to change the members.
+struct ChangeRequest<'a> {
     words: &'a [&'a str],
     /// Numbers of the nodes that are no members afterwards.
     leave: &'a [usize],
-    /// Time from the order until the leader is killed.
+    /// Time from the admin request until the leader is killed.
     kill_after: Option<Duration>,
 }
 
@@ -62,16 +62,16 @@ impl Members<'_> {
         let added = [self.add()?, self.add()?];
         let [one, other] = added.map(|node| self.name(node));
         let words = ["remove", &one, &other];
-        let order = Order { words: &words, leave: &added, kill_after: None };
-        self.carry_out(&format!("nodes {one} and {other} removed"), &order)?;
+        let request = ChangeRequest { words: &words, leave: &added, kill_after: None };
+        self.carry_out(&format!("nodes {one} and {other} removed"), &request)?;
         (1..).zip(KILL_AFTER).try_for_each(|(old, after)| self.replace(old, after))
     }
 
     fn add(&mut self) -> Result<usize> {
         let new = self.cluster.join()?;
         let (name, address) = (self.name(new), self.cluster.node(new).address.clone());
-        let order = Order { words: &["add", &address], leave: &[], kill_after: None };
-        self.carry_out(&format!("node {name} added, until it votes"), &order)?;
+        let request = ChangeRequest { words: &["add", &address], leave: &[], kill_after: None };
+        self.carry_out(&format!("node {name} added, until it votes"), &request)?;
         Ok(new)
     }
 
@@ -82,31 +82,31 @@ impl Members<'_> {
         let words = ["replace", &gone, &address];
         let kill_after = self.kills.then_some(kill_after);
         let killed = if self.kills { ", leader killed" } else { "" };
-        let order = Order { words: &words, leave: &[old], kill_after };
-        self.carry_out(&format!("node {gone} replaced by {name}{killed}"), &order)
+        let request = ChangeRequest { words: &words, leave: &[old], kill_after };
+        self.carry_out(&format!("node {gone} replaced by {name}{killed}"), &request)
     }
 
     fn name(&mut self, node: usize) -> String {
         self.cluster.node(node).name.clone()
     }
 
-    /// Gives an order until it is carried out, and stops the nodes that have left.
-    fn carry_out(&mut self, what: &str, order: &Order) -> Result<()> {
+    /// Submits an admin request until it is carried out, and stops the nodes that have left.
+    fn carry_out(&mut self, what: &str, request: &ChangeRequest) -> Result<()> {
         self.writes.take_longest_gap();
-        let (start, mut kill_after) = (Instant::now(), order.kill_after);
+        let (start, mut kill_after) = (Instant::now(), request.kill_after);
         let mut refused = None;
         let took = loop {
-            let (status, ended, error) = self.run(order.words, kill_after.take())?;
-            // A command whose leader dies cannot know whether the order is carried out.
-            if status.success() || (self.kills && self.are_without(order.leave)) {
+            let (status, ended, error) = self.run(request.words, kill_after.take())?;
+            // A command whose leader dies cannot know whether the admin request is carried out.
+            if status.success() || (self.kills && self.are_without(request.leave)) {
                 break ended - start;
             }
             let later = status.code() == Some(UNAVAILABLE.into()) || self.kills;
-            ensure!(later && start.elapsed() < LIMIT, "{}: {error}", order.words.join(" "));
+            ensure!(later && start.elapsed() < LIMIT, "{}: {error}", request.words.join(" "));
             refused = Some(error);
             thread::sleep(AGAIN);
         };
-        order.leave.iter().try_for_each(|node| self.cluster.retire(*node))?;
+        request.leave.iter().try_for_each(|node| self.cluster.retire(*node))?;
         self.cluster.wait_until_all_follow()?;
         thread::sleep(REST);
         self.told(what, took, refused);

@@ -102,7 +102,7 @@ fn calm_world(adjust: impl FnOnce(&mut Trouble)) -> World<impl Workload> {
     adjust(&mut world.warning);
     world.flipping = false;
     for node in &mut world.nodes {
-        *node = Node::found(&world.cluster, &world.warning, node.id, 0);
+        *node = Node::bootstrap(&world.cluster, &world.warning, node.id, 0);
     }
     world
 }

@@ -2,8 +2,8 @@
 //! cluster go through [`dispatch()`]. For those that only read, the server that has received the
 //! command fetches the data.
 
+mod admin_requests;
 mod dispatch;
-mod orders;
 mod results;
 mod verify;
 

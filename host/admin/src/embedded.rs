@@ -29,11 +29,11 @@ impl Admin {
     ) {
         let shared = Arc::clone(&self);
         let answer = move |connection| Arc::clone(&shared).answer(connection);
-        let take_felt = || std::mem::take(&mut self.counters().felt);
+        let take_client_latency = || std::mem::take(&mut self.counters().client_latency);
         let count_leader = || self.counters().leaders_seen += 1;
         tokio::select! {
             () = port::serve(listeners, encryption, answer) => {}
-            () = self.record_frames(|| self.status_and_limits(None), take_felt) => {}
+            () = self.record_frames(|| self.status_and_limits(None), take_client_latency) => {}
             () = metrics::count_leaders(self.mailbox.published().leadership(), count_leader) => {}
             () = self.mailbox.stopping() => {}
         }

@@ -61,7 +61,7 @@ impl Dialer {
     }
 
     /// Sends a request to the leader that this status names, and returns its reply if that is no error.
-    pub fn order<W: AsRef<[u8]>>(
+    pub fn administer<W: AsRef<[u8]>>(
         &self,
         status: &ClusterStatus,
         words: &[W],
@@ -69,7 +69,8 @@ impl Dialer {
         self.lines(status, words, TIMEOUT).map(|lines| lines.join(" "))
     }
 
-    /// Like [`order`](Dialer::order), for a reply of several lines that may take up to `timeout`.
+    /// Like [`administer`](Dialer::administer), for a reply of several lines that may take up to
+    /// `timeout`.
     pub fn lines<W: AsRef<[u8]>>(
         &self,
         status: &ClusterStatus,
@@ -120,7 +121,7 @@ impl Dialer {
             return Ok(leader.to_owned());
         }
         let leader =
-            self.order(status, &Vec::from_iter(["RAFT.TRANSFER"].into_iter().chain(to)))?;
+            self.administer(status, &Vec::from_iter(["RAFT.TRANSFER"].into_iter().chain(to)))?;
         if let Some(wanted) = to.filter(|wanted| *wanted != leader) {
             let text = format!("node {wanted} did not take over; node {leader} leads now");
             return Err(Failure::new(exit::UNAVAILABLE, text));

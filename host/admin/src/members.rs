@@ -30,7 +30,7 @@ impl Dialer {
         let status = self.find_leader(None, cluster)?;
         let new = Newcomer::new(self.ask(own)?, own, || Ok(status.clone()))?;
         if !status.members.iter().any(|member| member.id == new.member.id) {
-            self.order(&status, Plan::add(&status, &new, true, None)?.order())?;
+            self.administer(&status, Plan::add(&status, &new, true, None)?.command())?;
         }
         Ok(())
     }

@@ -26,7 +26,7 @@ use crate::dialer::Dialer;
 use crate::history::history_json;
 use crate::locks::{self, Locks};
 use crate::metrics;
-use crate::record::{Felt, Recorder, Sight};
+use crate::record::{ClientLatency, Recorder, Sight};
 use crate::report::{self, Embedded};
 use crate::status::{self, ClusterStatus, Names};
 
@@ -85,7 +85,7 @@ pub struct Admin {
 /// What an embedded node counts. The Redis server counts for itself, without a lock.
 #[derive(Default)]
 pub(crate) struct Counters {
-    pub felt: Felt,
+    pub client_latency: ClientLatency,
     pub leaders_seen: u64,
     failed_proposals: u64,
     failed_reads: u64,
@@ -169,10 +169,12 @@ impl Admin {
     pub async fn record_frames(
         &self,
         now: impl Fn() -> (Status, Vec<Limit>),
-        take_felt: impl Fn() -> Felt,
+        take_client_latency: impl Fn() -> ClientLatency,
     ) {
         loop {
-            self.recording(now(), |recorder, sight| recorder.add_frame(sight, &take_felt()));
+            self.recording(now(), |recorder, sight| {
+                recorder.add_frame(sight, &take_client_latency())
+            });
             let passed = (clock::wall().0 + 500_000) % 1_000_000;
             tokio::time::sleep(Duration::from_micros(1_000_000 - passed)).await;
         }
@@ -216,7 +218,7 @@ impl Admin {
     pub fn count(&self, arrived: Time, writes: bool, outcome: &Outcome) {
         let (took, is_done) = (clock::now() - arrived, matches!(outcome, Outcome::Done { .. }));
         let mut counters = self.counters();
-        counters.felt.note(1, took, is_done);
+        counters.client_latency.note(1, took, is_done);
         counters.failed_proposals += u64::from(!is_done && writes);
         counters.failed_reads += u64::from(!is_done && !writes);
     }
@@ -313,7 +315,7 @@ impl AdministeredNode for Admin {
         self.mailbox.raise_level().await
     }
 
-    async fn order(&self, order: Order) -> Result<Done, NotDone> {
-        self.mailbox.order(order).await
+    async fn administer(&self, order: Order) -> Result<Done, NotDone> {
+        self.mailbox.administer(order).await
     }
 }

@@ -1,7 +1,7 @@
 //! A node's record of its last minutes: a frame each second, and the steps between them. Runs on
 //! the node's thread, so no call may take long. Times are microseconds of the node's own clock.
 
-mod felt;
+mod client_latency;
 mod ring;
 
 use messages::NodeId;
@@ -11,7 +11,7 @@ use servers::monitoring::observer::{Observer, Stages, Stand, Step};
 use servers::os::clock;
 use states::{Space, Time};
 
-pub use self::felt::Felt;
+pub use self::client_latency::ClientLatency;
 pub use self::ring::Ring;
 use crate::metrics::process::processor_wait;
 use crate::report::Embedded;
@@ -62,14 +62,14 @@ impl Default for Recorder {
 
 impl Recorder {
     /// Adds a frame, with the times that were measured since the one before.
-    pub fn add_frame(&mut self, sight: &mut Sight, felt: &Felt) {
+    pub fn add_frame(&mut self, sight: &mut Sight, client_latency: &ClientLatency) {
         self.add_steps(sight);
         let (now, mut frame) = (clock::now(), sight.frame());
         frame["felt"] = json!({
             "span": (now - std::mem::replace(&mut self.framed, now)).0,
-            "counts": Vec::from_iter(felt.histogram()),
-            "failed": felt.failed,
-            "longest": felt.longest.0,
+            "counts": Vec::from_iter(client_latency.histogram()),
+            "failed": client_latency.failed,
+            "longest": client_latency.longest.0,
         });
         let before = std::mem::replace(&mut self.stages, sight.observer.stages.clone());
         for ((name, all), (_, earlier)) in self.stages.named().into_iter().zip(before.named()) {
@@ -128,7 +128,7 @@ impl Sight<'_> {
             "term": stand.term.0,
             "vote": stand.vote.map(|id| self.name(id)),
             "leader": stand.leader.map(|id| self.name(id)),
-            "forgetful": stand.is_forgetful,
+            "forgetful": stand.is_recovering,
             "marks": stand.marks.map(|index| index.0),
             "terms": Vec::from_iter(stand.terms.iter().map(|first| [first.term.0, first.index.0])),
         })

@@ -90,8 +90,8 @@ pub struct ClusterStatus {
     /// The level by whose rules the node applies the log; missing from versions without levels.
     #[serde(default)]
     pub level: Option<u64>,
-    /// Number of changes of the members since the cluster was created. An order to change them
-    /// names it.
+    /// Number of changes of the members since the cluster was created. An admin request to change
+    /// them names it.
     #[serde(default)]
     pub members_version: Option<u64>,
     /// The voters are being changed.

@@ -1,5 +1,5 @@
-//! Orders of an embedded application to its leader. Nobody is there to repeat or interrupt them, so
-//! they outlast an election, and give up by themselves. All of it blocks.
+//! Admin requests of an embedded application to its leader. Nobody is there to repeat or interrupt
+//! them, so they outlast an election, and give up by themselves. All of it blocks.
 
 use std::thread;
 use std::time::{Duration, Instant};
@@ -10,7 +10,8 @@ use crate::members::Plan;
 use crate::node::Admin;
 use crate::status::ClusterStatus;
 
-/// Maximum time without a leader that accepts an order, or without an answer of a new member.
+/// Maximum time without a leader that accepts an admin request, or without an answer of a new
+/// member.
 const TIMEOUT: Duration = Duration::from_secs(10);
 /// Maximum time in which a new member answers but gets no further, as while it imports a snapshot.
 const STALL_TIMEOUT: Duration = Duration::from_secs(300);
@@ -45,7 +46,7 @@ impl Admin {
     ) -> Result<(), Failure> {
         let ordered = self.at_leader(|status| {
             let Some(plan) = plan(status)? else { return Ok(None) };
-            self.settings.dialer.order(status, plan.order()).map(|_| Some(plan))
+            self.settings.dialer.administer(status, plan.command()).map(|_| Some(plan))
         })?;
         let Some(plan) = ordered else { return Ok(()) };
         let (mut heard, mut advanced, mut furthest) = (Instant::now(), Instant::now(), None);

@@ -278,20 +278,20 @@ fn initialize_directories(
     beginning: Beginning,
     nodes: &[CreatedNode],
 ) -> Result<ClusterId, Failure> {
-    let founder =
+    let initial_member =
         |node: &CreatedNode| NewNode { name: node.name.clone(), directory: node.data.clone() };
-    let founders: Vec<NewNode> = nodes.iter().map(founder).collect();
+    let initial_members: Vec<NewNode> = nodes.iter().map(initial_member).collect();
     let options = storage::Options::default();
     let identities = match beginning {
-        Beginning::Nothing => creation::create_cluster_from(None, &founders, &options)?,
+        Beginning::Nothing => creation::create_cluster_from(None, &initial_members, &options)?,
         Beginning::State(origin) => {
-            creation::create_cluster_from(Some(origin), &founders, &options)?
+            creation::create_cluster_from(Some(origin), &initial_members, &options)?
         }
         Beginning::Cluster(Existing { cluster, members, .. }) => {
             let names = members.iter().map(|(id, member)| (*id, member.name.clone()));
             let names: BTreeMap<NodeId, String> = names.collect();
-            let joining = founders.iter().map(|founder| {
-                creation::create_joining(founder, *cluster, names.clone(), &options)
+            let joining = initial_members.iter().map(|initial_member| {
+                creation::create_joining(initial_member, *cluster, names.clone(), &options)
             });
             joining.collect::<Result<_, _>>()?
         }

@@ -52,7 +52,7 @@ pub struct Extended {
     pub memory: u64,
     /// Of the voters that keep up, the one with the highest priority leads.
     pub priority: u64,
-    /// A cluster that this node founds reaches the newest level by itself. No key sets this.
+    /// A cluster that this node bootstraps reaches the newest level by itself. No key sets this.
     pub rises: bool,
     /// Maximum time for which a busy node is waited for.
     pub max_busy: Duration,

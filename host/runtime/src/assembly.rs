@@ -62,7 +62,7 @@ pub fn node_settings(config: &Extended, start: &Start, network: Network) -> Node
             max_busy: Micros::from(config.max_busy),
             snapshot_bytes: config.snapshot,
             log_bytes: if_limited(config.memory / 8),
-            vacates_from: if_limited(LARGE_SNAPSHOT),
+            unloads_from: if_limited(LARGE_SNAPSHOT),
             snapshot_rate: config.snapshot_rate,
             rises: config.rises,
             priority: config.priority,

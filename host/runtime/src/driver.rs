@@ -21,7 +21,7 @@ use servers::storage::application::{self, Application};
 use servers::storage::{self, DirectoryDisk, Disk, OpenError, Options};
 use tokio::sync::{mpsc, watch};
 
-use crate::lobby::{self, Lobby};
+use crate::bootstrap_port::{self, BootstrapPort};
 use crate::{NotStarted, Restore, Security, assembly};
 
 /// What a driver needs to know.
@@ -90,7 +90,7 @@ pub struct Driver<S> {
     disk: Option<DirectoryDisk>,
     is_intact: bool,
     restore: Option<Restore>,
-    lobby: Option<Lobby>,
+    bootstrap_port: Option<BootstrapPort>,
     node: Option<Node>,
 }
 
@@ -126,7 +126,7 @@ impl<S: Service> Driver<S> {
             disk: None,
             is_intact: false,
             restore: None,
-            lobby: None,
+            bootstrap_port: None,
             node: None,
         }
     }
@@ -170,8 +170,12 @@ impl<S: Service> Driver<S> {
                 let (dialer, own) =
                     (self.settings.security.dialer.clone(), self.settings.application.clone());
                 self.in_background(move || {
-                    let answer =
-                        lobby::ask(&dialer, &own, &address, Duration::from_micros(timeout.0));
+                    let answer = bootstrap_port::ask(
+                        &dialer,
+                        &own,
+                        &address,
+                        Duration::from_micros(timeout.0),
+                    );
                     Fact::Answer { round, address, answer }
                 });
             }
@@ -180,7 +184,7 @@ impl<S: Service> Driver<S> {
             Action::Create(new) => {
                 let mut disk = self.take_disk()?;
                 self.mark(&mut disk)?;
-                if self.restore.take_if(|_| !new.is_founder()).is_some() {
+                if self.restore.take_if(|_| !new.is_initial_member()).is_some() {
                     log::warn!("nothing is restored, since the listed members have a cluster");
                 }
                 match self.restore.take() {
@@ -189,7 +193,7 @@ impl<S: Service> Driver<S> {
                         directory::create(&mut disk, &new, &Options::default(), creation::seed())?
                     }
                 }
-                self.lobby = None;
+                self.bootstrap_port = None;
             }
             Action::Start(start) => self.start_incarnation(&start)?,
             Action::Join if self.settings.waits_to_be_added => log::info!("waiting to be added"),
@@ -208,7 +212,7 @@ impl<S: Service> Driver<S> {
             Action::Stop => self.stop_node().await?,
             Action::Quarantine => {
                 self.disk = None;
-                let quarantine = storage::set_aside(&self.settings.config.data)?;
+                let quarantine = storage::quarantine(&self.settings.config.data)?;
                 log::warn!(
                     "this node resyncs from the others. Its old files are quarantined in {}; \
                      delete them when you no longer need them",
@@ -217,7 +221,7 @@ impl<S: Service> Driver<S> {
             }
             Action::Log(level, line) => {
                 log::log!(level, "{line}");
-                if self.lobby.is_some() {
+                if self.bootstrap_port.is_some() {
                     self.service.on_stage(Stage::Bootstrap(&text::plain(&line)));
                 }
             }
@@ -236,7 +240,7 @@ impl<S: Service> Driver<S> {
     fn inspect(&mut self) -> Result<Directory, Failure> {
         let data = &self.settings.config.data;
         let disk = match self.settings.config.forms_itself {
-            _ if storage::is_half_aside(data) => return Ok(Directory::HalfQuarantined),
+            _ if storage::is_half_quarantined(data) => return Ok(Directory::HalfQuarantined),
             true => DirectoryDisk::create(data)?,
             false if data.exists() => DirectoryDisk::open(data)?,
             false => return Ok(Directory::Empty(None)),
@@ -267,10 +271,10 @@ impl<S: Service> Driver<S> {
     }
 
     fn offer(&mut self, offer: &Offer, why: &str) -> Result<(), Failure> {
-        if let Some(lobby) = &self.lobby {
-            lobby.show(offer, why);
+        if let Some(bootstrap_port) = &self.bootstrap_port {
+            bootstrap_port.show(offer, why);
         } else {
-            self.lobby = Some(Lobby::open(&self.settings, offer, why)?);
+            self.bootstrap_port = Some(BootstrapPort::open(&self.settings, offer, why)?);
             self.service.on_stage(Stage::Bootstrap("asks the other members"));
         }
         Ok(())

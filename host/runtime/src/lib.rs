@@ -2,17 +2,17 @@
 //! several, so this must never use signals, install a logger or keep credentials in a static.
 //!
 //! - [`Driver`] performs what the [lifecycle](servers::lifecycle) decides, and has a [`Service`]
-//!   start each incarnation; `lobby` answers until there is a cluster;
+//!   start each incarnation; `bootstrap_port` answers until there is a cluster;
 //! - a [`Source`] has the state with which a restored cluster begins;
 //! - [`assembly`] turns a configuration into the settings of a node; [`ports`], [`memory`] and
 //!   [`Security`] are what it needs of its host;
 //! - [`Embedded`] describes the service of an application, and [`Running`] is the handle to it.
 
 pub mod assembly;
+mod bootstrap_port;
 mod driver;
 mod embedded;
 mod error;
-mod lobby;
 pub mod memory;
 pub mod ports;
 mod restore;

@@ -1,4 +1,4 @@
-//! The state of another cluster, with which a new one begins. Only the founders of a bootstrap get
+//! The state of another cluster, with which a new one begins. Only the initial members get
 //! it: a node that loses its disk later must never return with it, as if it had promised nothing.
 //! Must never change the source.
 
@@ -27,7 +27,7 @@ pub enum Source {
     Survivor(PathBuf),
 }
 
-/// Fills the empty directory of a founder with a state that was checked.
+/// Fills the empty directory of an initial member with a state that was checked.
 pub type Restore = Box<dyn FnOnce(&mut DirectoryDisk, &Identity) -> Result<(), OpenError>>;
 
 impl Source {
@@ -52,13 +52,13 @@ impl Source {
             return Err(refuse(format!("the source must be outside the data directory {data}")));
         }
         match found {
-            Directory::Empty(Some(founder)) if founder.offer().objection.is_none() => {
+            Directory::Empty(Some(bootstrapper)) if bootstrapper.offer().objection.is_none() => {
                 let read = match self {
                     Source::Backup(_) => of_backup(path, application),
                     Source::Survivor(_) => of_survivor(path, application, embedded, machine()),
                 };
                 let (cluster, meta, restore) = read.map_err(refuse)?;
-                founder.restore(cluster, meta.position);
+                bootstrapper.restore(cluster, meta.position);
                 return Ok(Some(restore));
             }
             Directory::Intact(found) if bootstrap::began_empty(&found.identity) => {

@@ -10,20 +10,20 @@ use tempfile::TempDir;
 use crate::ANY_NODE;
 
 /// An authority. Its files are removed when it is dropped.
-pub struct Authority {
+pub struct CertificateAuthority {
     directory: TempDir,
     issuer: Issuer<'static, KeyPair>,
 }
 
-impl Default for Authority {
-    fn default() -> Authority {
-        Authority::until(4000)
+impl Default for CertificateAuthority {
+    fn default() -> CertificateAuthority {
+        CertificateAuthority::until(4000)
     }
 }
 
-impl Authority {
+impl CertificateAuthority {
     /// Creates an authority whose own certificate expires in this year.
-    pub fn until(year: i32) -> Authority {
+    pub fn until(year: i32) -> CertificateAuthority {
         let directory = tempfile::tempdir().expect("a folder");
         let mut own = CertificateParams::default();
         own.not_after = rcgen::date_time_ymd(year, 1, 1);
@@ -31,7 +31,7 @@ impl Authority {
         own.distinguished_name.push(DnType::CommonName, directory.path().to_string_lossy());
         let key = KeyPair::generate().expect("a key");
         let certificate = own.self_signed(&key).expect("signed");
-        let authority = Authority { directory, issuer: Issuer::new(own, key) };
+        let authority = CertificateAuthority { directory, issuer: Issuer::new(own, key) };
         fs::write(authority.file(), certificate.pem()).expect("written");
         authority
     }

@@ -312,9 +312,10 @@ impl Subscribers {
                 if change.adds { change.changed } else { BTreeSet::new() },
             );
         };
-        let has_rights = !change.adds || may_use(users, user, change.audience, &change.changed);
+        let has_permissions =
+            !change.adds || may_use(users, user, change.audience, &change.changed);
         self.confirm(client, change);
-        if !has_rights {
+        if !has_permissions {
             self.close(client, REVOKED, outbox);
         }
     }

@@ -8,7 +8,7 @@ use store::rows::{self, NO_KEYS};
 use store::scope::DATABASES;
 use store::users::rule::UNKNOWN_NAME;
 use store::users::user::User;
-use store::users::{Claim, DEFAULT_NAME, Rights};
+use store::users::{Claim, DEFAULT_NAME, Permissions};
 
 use crate::quoting::shown;
 use crate::rehearsal::Rehearsal;
@@ -201,14 +201,14 @@ impl Account {
         let users = rehearsal.users();
         let Some((id, user)) = users.named(b"0") else { return false };
         let Some((other_id, other)) = users.named(b"1") else { return true };
-        let has_more = |patterns: fn(&Rights) -> Vec<Vec<u8>>, all: &[u8]| {
-            let of = |user: &User| Vec::from_iter(user.rights().flat_map(patterns));
+        let has_more = |patterns: fn(&Permissions) -> Vec<Vec<u8>>, all: &[u8]| {
+            let of = |user: &User| Vec::from_iter(user.permissions().flat_map(patterns));
             let others = of(other);
             of(user).iter().any(|own| others.iter().all(|it| it != own && it != all))
         };
         let mut commands = rows::runnable().filter(|row| !row.name.starts_with("raft."));
-        has_more(Rights::key_rules, b"~*")
-            || has_more(Rights::channel_rules, b"&*")
+        has_more(Permissions::key_rules, b"~*")
+            || has_more(Permissions::channel_rules, b"&*")
             || commands.any(|row| {
                 let claim = Claim::new(row.name, row.categories(), &NO_KEYS, Arguments::none());
                 users.admit(id, claim.clone()).is_ok() && users.admit(other_id, claim).is_err()

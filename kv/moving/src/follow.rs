@@ -49,7 +49,7 @@ use crate::survey::{EXPOSED, FENCE, Ours};
 
 /// For how long a cluster without a leader is tried at the start. Later it is tried for ever.
 const FIRST_TIMEOUT: Duration = Duration::from_secs(10);
-/// Time between two looks at the link while nothing is fed, which would show that it has ended.
+/// Time between two checks of the link while nothing is fed, which would show that it has ended.
 const POLL_INTERVAL: Duration = Duration::from_millis(500);
 /// Time between two empty items, which tell the nodes that an idle master is still followed.
 const HEARTBEAT: Duration = Duration::from_secs(5);
@@ -60,7 +60,7 @@ const BUFFER: usize = 256 << 10;
 
 /// What is to be followed, and how.
 #[derive(Clone, Copy)]
-pub struct Order<'a> {
+pub struct FollowRequest<'a> {
     /// The master.
     pub server: &'a Server,
     /// The addresses of our cluster, as `--at` gives them.
@@ -76,9 +76,9 @@ pub struct Order<'a> {
 }
 
 /// Follows until the link is ended. Leaves threads behind, so the process must end after this.
-pub fn follow(order: Order) -> anyhow::Result<()> {
-    let Order { server, at, replace, .. } = order;
-    let directory = SpoolDirectory::new(order.spool, order.spool_limit)?;
+pub fn follow(request: FollowRequest) -> anyhow::Result<()> {
+    let FollowRequest { server, at, replace, .. } = request;
+    let directory = SpoolDirectory::new(request.spool, request.spool_limit)?;
     let mut link = Link::new(Cluster::new(at)?).with_timeout(FIRST_TIMEOUT);
     let status = link.status().map_err(Failure::from)?;
     if admission::is_over(&status, server.address(), replace) {
@@ -104,7 +104,7 @@ pub fn follow(order: Order) -> anyhow::Result<()> {
     }
     let level = Level(info(at, "raft")?.and_then(|it| it.number("raft_level")).unwrap_or(0));
     let (report, link) = (Report::start(server), link.with_timeout(Duration::MAX));
-    let mut follower = Follower { order, directory, report, link, level, status, begins: None };
+    let mut follower = Follower { request, directory, report, link, level, status, begins: None };
     let Err(error) = follower.run(start);
     follower.report.end();
     if is_shut_out_by_switch(&error, server) { Ok(()) } else { explain(error) }
@@ -171,7 +171,7 @@ fn explain(error: anyhow::Error) -> anyhow::Result<()> {
 }
 
 struct Follower<'a> {
-    order: Order<'a>,
+    request: FollowRequest<'a>,
     directory: SpoolDirectory,
     report: Report,
     link: Link,
@@ -201,7 +201,7 @@ impl Follower<'_> {
         }
         let (sender, copies) = mpsc::sync_channel(1);
         let receiver = Receiver {
-            server: self.order.server.clone(),
+            server: self.request.server.clone(),
             directory: self.directory.clone(),
             report: self.report.clone(),
             spool: resumed.as_ref().map(|(_, spool)| Arc::clone(spool)),
@@ -234,11 +234,11 @@ impl Follower<'_> {
     /// Fails if the master seems to have lost its data in a restart: ours may be all that is left.
     fn check_loss(&self, status: &Status, id: &str, theirs: u64) -> Result<(), Failure> {
         let is_new = Position::read(&status.position).is_some_and(|position| position.id != id);
-        if self.order.replace || status.phase != Phase::Following || !is_new {
+        if self.request.replace || status.phase != Phase::Following || !is_new {
             return Ok(());
         }
-        match keys(self.order.at)? {
-            ours if theirs < ours.div_ceil(2) => Err(self.order.server.failure(format!(
+        match keys(self.request.at)? {
+            ours if theirs < ours.div_ceil(2) => Err(self.request.server.failure(format!(
                 "has come back with {theirs} keys, and our cluster has {ours}. To keep ours and \
                  open the cluster for writes: raft cli raft.link end. To take that copy: --replace"
             ))),
@@ -255,7 +255,7 @@ impl Follower<'_> {
         let status = self.check_link()?;
         self.check_loss(&status, &spool.reach().id, checked.keys)?;
         self.status = match self.begins.take() {
-            Some(replaces) => self.link.begin(self.order.server.address(), replaces)?,
+            Some(replaces) => self.link.begin(self.request.server.address(), replaces)?,
             None => self.link.again(self.status.run)?,
         };
         let mut feeder = self.link.feeder(&self.status)?;
@@ -275,12 +275,17 @@ impl Follower<'_> {
         let size = size.map_err(|error| self.directory.broken(&error))?.len();
         let work = self.report.begin(step, Some(size));
         let mut input = BufReader::with_capacity(BUFFER, work.counting(file));
-        files::rdb(&mut input, &format!("the copy of {}", self.order.server), self.order.drops, put)
+        files::rdb(
+            &mut input,
+            &format!("the copy of {}", self.request.server),
+            self.request.drops,
+            put,
+        )
     }
 
     /// Feeds a stream until it ends. The next items gather while the last ones are committed.
     fn feed(&mut self, mut feeder: Feeder, from: Position, spool: &Spool) -> anyhow::Result<()> {
-        let (mut stream, mut piece) = (Stream::new(from, self.order.drops), Vec::new());
+        let (mut stream, mut piece) = (Stream::new(from, self.request.drops), Vec::new());
         let [mut looked, mut fed] = [Instant::now(); 2];
         loop {
             let is_all = spool.take(&mut piece)?;

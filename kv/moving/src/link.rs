@@ -189,7 +189,7 @@ impl Link {
         self.next_run(&["RESUME", &run.to_string()], run, |_| true)
     }
 
-    fn order(&mut self, words: &[&str]) -> Result<(), Error> {
+    fn send_command(&mut self, words: &[&str]) -> Result<(), Error> {
         match self.call(words)?.0 {
             Reply::Error(error) => Err(refusal(&error)),
             _ => Ok(()),
@@ -198,17 +198,17 @@ impl Link {
 
     /// Opens the cluster for writes, unless its data are half loaded.
     pub fn end(&mut self) -> Result<(), Error> {
-        self.order(&["END"])
+        self.send_command(&["END"])
     }
 
     /// Removes what an open link has brought, and ends it.
     pub fn discard(&mut self) -> Result<(), Error> {
-        self.order(&["END", "DISCARD"])
+        self.send_command(&["END", "DISCARD"])
     }
 
     /// Lets the data stand still until [`end`](Link::end).
     pub fn fence(&mut self) -> Result<(), Error> {
-        self.order(&["FENCE"])
+        self.send_command(&["FENCE"])
     }
 
     /// Returns a feeder that goes on where the link stands, with connections of its own.

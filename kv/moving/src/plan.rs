@@ -17,7 +17,7 @@ use store::scope::DATABASES;
 use crate::compare::{Key, named};
 use crate::files::Loss;
 use crate::follow::admission::{self, Start};
-use crate::follow::{Order, SMALL_BACKLOG};
+use crate::follow::{FollowRequest, SMALL_BACKLOG};
 use crate::link::Link;
 use crate::server::Info;
 use crate::survey::{self, Ours};
@@ -29,7 +29,7 @@ const TYPES: [&str; 6] = ["string", "hash", "list", "set", "zset", "stream"];
 const TOO_LONG: &str = "too long";
 
 struct Plan<'a> {
-    order: Order<'a>,
+    request: FollowRequest<'a>,
     old: Client,
     node: Client,
     /// The old server's `INFO`, from before the plan has sent it more than that.
@@ -44,14 +44,14 @@ struct Plan<'a> {
 }
 
 /// Prints the plan. Fails if something stands in the way.
-pub fn plan(order: Order) -> anyhow::Result<()> {
-    let Order { server, at, .. } = order;
+pub fn plan(request: FollowRequest) -> anyhow::Result<()> {
+    let FollowRequest { server, at, .. } = request;
     let (ours, mut old) = (Ours::at(at), server.connect()?);
     server.check_kind(&mut old)?;
     let (info, node) = (server.info(&mut old, "all")?, ours.connect()?);
     let [facts, warnings, obstacles] = Default::default();
     let (level, doubt) = (Level::NEWEST, None);
-    let mut plan = Plan { order, old, node, info, level, doubt, facts, warnings, obstacles };
+    let mut plan = Plan { request, old, node, info, level, doubt, facts, warnings, obstacles };
     plan.cluster(&ours)?;
     plan.keys()?;
     plan.memory()?;
@@ -108,7 +108,7 @@ impl Plan<'_> {
         }
         let (status, keys) =
             (Link::new(ours.cluster()?).status()?, survey::count_keys(&mut self.node)?);
-        let Order { server, replace, .. } = self.order;
+        let FollowRequest { server, replace, .. } = self.request;
         match admission::admit(&status, keys > 0, server.address(), &self.info, replace) {
             Err(refusal) => self.obstacles.push(format!("At present {refusal}.")),
             Ok(Start::Resume) => self.facts.push("The cluster follows it already.".into()),
@@ -157,7 +157,7 @@ impl Plan<'_> {
     }
 
     fn lose(&mut self, loss: Loss, text: String) {
-        match self.order.drops.allow(loss) {
+        match self.request.drops.allow(loss) {
             true => self.warnings.push(text),
             false => self.obstacles.push(format!("{text} --drop {loss} continues without them.")),
         }
@@ -270,7 +270,7 @@ impl Plan<'_> {
     }
 
     fn replication(&mut self) -> anyhow::Result<()> {
-        let (server, old) = (self.order.server, &mut self.old);
+        let (server, old) = (self.request.server, &mut self.old);
         if self.info.text("role") != Some("master") {
             self.warnings.push("It is a replica, so raft switch needs its master's URL.".into());
         }

@@ -20,7 +20,7 @@ const CONNECT_TIMEOUT: Duration = Duration::from_secs(5);
 /// Maximum time to wait for a reply. It is Redis's own `repl-timeout`.
 pub(crate) const TIMEOUT: Duration = Duration::from_secs(60);
 /// Where systems keep the authorities that they trust: Debian, Red Hat, SUSE, Alpine.
-const SYSTEM_AUTHORITIES: [&str; 4] = [
+const SYSTEM_CA_FILES: [&str; 4] = [
     "/etc/ssl/certs/ca-certificates.crt",
     "/etc/pki/tls/certs/ca-bundle.crt",
     "/etc/ssl/ca-bundle.pem",
@@ -81,7 +81,7 @@ impl Options {
     }
 
     fn tls(&self) -> Result<Foreign, String> {
-        let of_system = || SYSTEM_AUTHORITIES.iter().map(Path::new).find(|path| path.exists());
+        let of_system = || SYSTEM_CA_FILES.iter().map(Path::new).find(|path| path.exists());
         let authority = self.old_ca.as_deref().or_else(of_system);
         let authority = authority.ok_or("this system has no trusted CAs; give --old-ca")?;
         let own = self.old_cert.as_deref();

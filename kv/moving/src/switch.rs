@@ -29,7 +29,7 @@ use self::inward::Inward;
 use self::outward::Outward;
 use self::tracker::{QUIET, Tally};
 use self::user::User;
-use self::worker::{Order, Sides, Worker};
+use self::worker::{Job, Sides, Worker};
 use crate::access::{Access, Guard};
 use crate::accounts::Account;
 use crate::compare::{Difference, Kinship, MOST_DIFFERENCES, Pair, named};
@@ -244,7 +244,7 @@ fn prepare(
     say(&format!("No difference in {} keys.", tally.keys));
     user.confirm(&way.announce())?;
     users::create(accounts, || way.replica())?;
-    worker.order(Order::Prepare);
+    worker.submit(Job::Prepare);
     worker.report(user, None)?;
     Ok(worker)
 }
@@ -257,7 +257,7 @@ fn behind_fence(
 ) -> anyhow::Result<Tally> {
     let start = Instant::now();
     way.fence()?;
-    worker.order(Order::Finish(start + options.pause / 2));
+    worker.submit(Job::Finish(start + options.pause / 2));
     // The last tenth is for opening, or for lifting the fence.
     let watch = if options.fence_by_hand { QUIET } else { Duration::ZERO };
     let tally = worker.report(user, Some(start + options.pause / 10 * 9 + watch))?;

@@ -130,9 +130,9 @@ pub trait Backend: 'static {
         std::future::ready(Err(NotVerified::Unsupported))
     }
 
-    /// Asks the leader to hand over, be it this node or another, for `SENTINEL FAILOVER`.
+    /// Asks the leader to transfer leadership, be it this node or another, for `SENTINEL FAILOVER`.
     #[doc(hidden)]
-    fn ask_for_hand_over(&self) {}
+    fn ask_for_transfer(&self) {}
 
     /// Raises the log's level to the newest that this program knows, for `RAFT.UPGRADE`.
     fn raise_level(&self) -> impl Future<Output = Result<Level, NotRaised>> {
@@ -145,7 +145,7 @@ pub trait Backend: 'static {
         MembershipRestrictions::default()
     }
 
-    /// Carries an order out, for `RAFT.TRANSFER`, `RAFT.MEMBER` and `RAFT.SET`.
+    /// Carries an admin request out, for `RAFT.TRANSFER`, `RAFT.MEMBER` and `RAFT.SET`.
     fn order(&self, order: Order) -> impl Future<Output = Result<Done, NotDone>> {
         let _ = order;
         std::future::ready(Err(NotDone::NotLeader))

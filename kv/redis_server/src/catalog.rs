@@ -4,7 +4,7 @@
 pub mod absent;
 mod flags;
 mod key_specs;
-pub mod rights;
+pub mod permissions;
 mod rows;
 
 use store::arguments::Arguments;

@@ -412,14 +412,14 @@ impl Command {
                 | Kind::Fetch(Fetch::Backup | Fetch::Part | Fetch::Excerpt)
                 | Kind::Fetch(Fetch::NewLimit | Fetch::Holders)
         );
-        is_last || self.may_be_long() || self.is_order()
+        is_last || self.may_be_long() || self.is_admin_request()
     }
 
-    /// Returns whether the command or its subcommands are orders to the leader.
-    pub fn is_order(&self) -> bool {
+    /// Returns whether the command or its subcommands are admin requests to the leader.
+    pub fn is_admin_request(&self) -> bool {
         match self.kind {
             Kind::Fetch(fetch) => fetch == Fetch::Order,
-            Container(subcommands) => subcommands.iter().any(Command::is_order),
+            Container(subcommands) => subcommands.iter().any(Command::is_admin_request),
             _ => false,
         }
     }

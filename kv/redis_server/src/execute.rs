@@ -6,7 +6,7 @@ use store::categories::FAST;
 use store::events::stopwatch::Timed;
 use store::{MAX_REPLY, reply};
 
-use crate::catalog::{self, rights};
+use crate::catalog::{self, permissions};
 use crate::commands::{Command, Handler, Lookup};
 use crate::server::RedisServer;
 use crate::server::roster::Client;
@@ -66,8 +66,8 @@ fn look_up(lookup: Lookup, state: &ConnectionState, call: Call) {
         Lookup::Keys => catalog::getkeys(call),
         Lookup::KeysAndFlags => catalog::getkeysandflags(state, call),
         Lookup::Help => reply::lines(call.out, catalog::HELP),
-        Lookup::Category => rights::cat(call),
-        Lookup::DryRun => rights::dryrun(state, call),
+        Lookup::Category => permissions::cat(call),
+        Lookup::DryRun => permissions::dryrun(state, call),
     }
 }
 

@@ -55,7 +55,7 @@ pub enum Fetch {
     Holders,
     /// A leader, if one is just being elected.
     Leader,
-    /// The result of an order to the leader.
+    /// The result of an admin request to the leader.
     Order,
 }
 

@@ -47,7 +47,7 @@ impl<B: Backend> Monitored for Http<B> {
             + &admin::disk::metrics(self.backend.disk_usage())
     }
 
-    /// The question for the users is the one linearizable read that needs no rights.
+    /// The question for the users is the one linearizable read that needs no permissions.
     async fn read(&self) -> bool {
         users::ask_if_led(&self.server.guard, &*self.backend, (self.server.settings.clock)()).await
     }

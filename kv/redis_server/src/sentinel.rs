@@ -355,7 +355,7 @@ impl<B: Backend> Talk<B> {
             ("failover", Some(_)) => {
                 let (server, backend) = (&*sentinel.server, &*sentinel.backend);
                 let (client, credentials) = (self.client, self.credentials.as_ref());
-                match failover::check_rights(server, backend, client, credentials).await {
+                match failover::check_permissions(server, backend, client, credentials).await {
                     Ok(()) => {
                         failover::carry_out(server, backend, self.leadership.clone(), out).await
                     }

@@ -27,7 +27,7 @@ use std::rc::Rc;
 use std::time::Duration;
 
 use admin::commands::{self, View};
-use admin::record::Felt;
+use admin::record::ClientLatency;
 use admin::status::Name;
 use config::extended::ClientMode;
 use config::limits::Limit;
@@ -94,7 +94,7 @@ pub struct RedisServer {
     slowlog: RefCell<SlowLog>,
     pub(crate) traffic: RefCell<traffic::Samples>,
     pub(crate) spikes: RefCell<Spikes>,
-    pub(crate) felt: RefCell<Felt>,
+    pub(crate) client_latency: RefCell<ClientLatency>,
     pub(crate) saves: Saves,
     /// The last `CLIENT PAUSE`, until a connection finds it ended.
     pub(crate) pause: Cell<Option<Pause>>,
@@ -156,7 +156,7 @@ impl RedisServer {
             slowlog: RefCell::default(),
             traffic: RefCell::default(),
             spikes: RefCell::default(),
-            felt: RefCell::default(),
+            client_latency: RefCell::default(),
             saves: Saves {
                 last: Cell::new(((settings.wall)().0 / 1_000_000) as i64),
                 ..Saves::default()
@@ -471,8 +471,8 @@ impl RedisServer {
 
     /// Returns how long clients have waited since the last call.
     #[doc(hidden)]
-    pub fn take_felt(&self) -> Felt {
-        self.felt.take()
+    pub fn take_client_latency(&self) -> ClientLatency {
+        self.client_latency.take()
     }
 
     /// Records the time of a batch if it is a spike.

@@ -98,8 +98,8 @@ impl Slot {
         matches!(self, Slot::Store(command) | Slot::Once(Once::Do { command, .. }) if command.changes_users())
     }
 
-    /// Returns whether the request can be staged, or needs no other node. The hub and orders cannot
-    /// stage theirs.
+    /// Returns whether the request can be staged, or needs no other node. The hub and admin
+    /// requests cannot stage theirs.
     pub fn may_be_large(self) -> bool {
         match self {
             Slot::Store(command) => !command.may_wait(),

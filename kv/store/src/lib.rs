@@ -2,7 +2,7 @@
 //! are lists of arguments ([`arguments`]), replies are RESP ([`reply`]). Nothing may depend on a
 //! clock, on random numbers or on the size of a hash table, or the replicas would diverge.
 //!
-//! The store has floors, and each uses only those before it:
+//! The store has layers, and each uses only those before it:
 //!
 //! 1. `protocol`: requests, replies and errors as bytes;
 //! 2. `memory`: the hash table, the tree and the other structures that hold data;

@@ -1,8 +1,8 @@
 //! Users, and what each may do (docs/acl.md). They are replicated state. A node checks a
 //! client's password, and states the user in the scope of each request; the store checks the user's
-//! rights at the request's place in the log. Must never see a plain password.
+//! permissions at the request's place in the log. Must never see a plain password.
 //!
-//! - [`rule`]: the words of `ACL SETUSER`; `rights`: to commands, keys and channels; [`user`]:
+//! - [`rule`]: the words of `ACL SETUSER`; `permissions`: to commands, keys and channels; [`user`]:
 //!   one user;
 //! - `all`: all users; `checks`: whether a request is executed;
 //! - [`mirror`]: the users as a node's server knows them; [`owner`]: whose reply a session keeps.
@@ -11,7 +11,7 @@ pub(crate) mod all;
 pub(crate) mod checks;
 pub mod mirror;
 pub mod owner;
-mod rights;
+mod permissions;
 pub mod rule;
 pub mod user;
 
@@ -20,6 +20,6 @@ pub use checks::{Attempt, Denial};
 #[doc(hidden)]
 pub use checks::{Claim, Refusal};
 #[doc(hidden)]
-pub use rights::Rights;
+pub use permissions::Permissions;
 
 pub use crate::protocol::user_id::UserId;

@@ -85,7 +85,7 @@ pub fn to_proto(term: Term, message: Message) -> PeerMessage {
         // or for logs of a higher level.
         Message::TimeoutNow
         | Message::Stamped(_)
-        | Message::Forgetful(_)
+        | Message::Recovering(_)
         | Message::Remind(_)
         | Message::Fenced(_)
         | Message::Trust(_)
@@ -134,7 +134,7 @@ pub fn from_proto(message: PeerMessage) -> Result<Option<Message>, UnknownOperat
         }),
         Kind::RequestVote(it) => Message::RequestVote(RequestVote {
             last: position(it.last_index, it.last_term),
-            handed_over: false,
+            is_transfer: false,
         }),
         Kind::RequestVoteReply(it) => Message::RequestVoteReply(RequestVoteReply {
             request_term: Term(it.request_term),

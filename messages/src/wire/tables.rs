@@ -3,8 +3,8 @@
 use super::*;
 use crate::health::{Check, Condition, Depth, Digest, Health};
 use crate::message::{
-    AppendEntries, AppendEntriesReply, AppendOutcome, Forgetful, Heartbeat, HeartbeatReply,
-    LentEntries, Message, PreVote, PreVoteReply, RequestVote, RequestVoteReply, SnapshotReply,
+    AppendEntries, AppendEntriesReply, AppendOutcome, Heartbeat, HeartbeatReply, LentEntries,
+    Message, PreVote, PreVoteReply, Recovering, RequestVote, RequestVoteReply, SnapshotReply,
     Stamped, TermStart, Trust, WrongClock,
 };
 use crate::{
@@ -116,7 +116,7 @@ kinds! { Message {
     1 [proposed, last, round = Round(0)] (PreVote(PreVote { proposed, last, round }))
     2 [proposed, granted, round = Round(0)]
         (PreVoteReply(PreVoteReply { proposed, granted, round }))
-    3 [last] (RequestVote(RequestVote { last, handed_over: false }))
+    3 [last] (RequestVote(RequestVote { last, is_transfer: false }))
     4 [request_term, granted, wall, level = Level::FIRST; request_last]
         (RequestVoteReply(RequestVoteReply { request_term, granted, wall, level, request_last }))
     5 [previous, entries, commit = LogIndex(0)]
@@ -128,9 +128,9 @@ kinds! { Message {
         (HeartbeatReply(HeartbeatReply { round, full, level, wall }))
     9 [position] (SnapshotReply(SnapshotReply { position }))
     10 [] (TimeoutNow)
-    11 [last] (RequestVote(RequestVote { last, handed_over: true }))
+    11 [last] (RequestVote(RequestVote { last, is_transfer: true }))
     12 [run, reply; established, was_empty]
-        (Forgetful(Forgetful { run, reply, established, was_empty }))
+        (Recovering(Recovering { run, reply, established, was_empty }))
     13 [position] (Remind(position))
     14 [run; generation] (Trust(Trust { run, generation }))
     15 [after] (AskForEntries(after))

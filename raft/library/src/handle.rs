@@ -199,7 +199,7 @@ impl<A> Handle<A> {
         self.running.ended().await
     }
 
-    /// Hands the leadership over, finishes the work in progress, and stops the node for all clones.
+    /// Transfers the leadership, finishes the work in progress, and stops the node for all clones.
     ///
     /// # Errors
     /// If the node has failed, now or before.

@@ -200,7 +200,7 @@ impl Node {
             return Err(StartError::NoAddress { member: config.listen });
         }
         let identity = by_names(&config.members, &config.listen);
-        aside(move || open(config, &identity, machine, network))
+        run_blocking(move || open(config, &identity, machine, network))
             .await
             .map_err(StartError::System)?
             .map(|inner| Node { inner })
@@ -270,7 +270,7 @@ impl Node {
     /// Raises the log's level to the newest that this version supports. From then on, commands are
     /// applied by the rules of that level ([`StateMachine::raise_level`]). This cannot be undone.
     /// Only the leader can do it, and only when all nodes run this version. A cluster that this
-    /// version has founded gets there by itself, once all its nodes have met.
+    /// version has bootstrapped gets there by itself, once all its nodes have met.
     ///
     /// # Errors
     /// If this node does not lead, or another one does not respond or runs an older version; see
@@ -300,7 +300,7 @@ impl Node {
     /// As for [`ended`](Node::ended), also if the node has ended before.
     pub async fn shutdown(self) -> Result<(), WalError> {
         let ended = self.ended();
-        drop(aside(move || drop(self)).await); // without a thread, the node is dropped here
+        drop(run_blocking(move || drop(self)).await); // without a thread, the node is dropped here
         ended.await
     }
 }
@@ -344,7 +344,7 @@ where
 }
 
 /// Runs blocking work on a thread of its own, so that any executor can wait for it.
-pub(crate) async fn aside<R: Send + 'static>(
+pub(crate) async fn run_blocking<R: Send + 'static>(
     work: impl FnOnce() -> R + Send + 'static,
 ) -> io::Result<R> {
     let (sender, result) = oneshot::channel();

@@ -14,11 +14,11 @@ use servers::node::start::StartError;
 use servers::transport::memory::Hub;
 use states::Role;
 
-use crate::node::{Config, Node, aside};
+use crate::node::{Config, Node, run_blocking};
 
 /// Maximum time to wait for new nodes.
 const TIMEOUT: Duration = Duration::from_secs(60);
-/// Interval between two looks at a new node.
+/// Interval between two checks of a new node.
 const POLL_INTERVAL: Duration = Duration::from_millis(5);
 
 /// A cluster in this process. Its directories are deleted when it is dropped.
@@ -100,7 +100,7 @@ async fn until_trusted(nodes: &[Node]) -> io::Result<()> {
                 return Err(io::Error::new(io::ErrorKind::TimedOut, "the nodes do not meet"));
             }
             // The caller's executor need not have a timer.
-            aside(|| thread::sleep(POLL_INTERVAL)).await?;
+            run_blocking(|| thread::sleep(POLL_INTERVAL)).await?;
         }
     }
     Ok(())

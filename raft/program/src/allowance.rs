@@ -9,7 +9,8 @@ use servers::machine::headroom;
 
 use crate::os::{ram, resident};
 
-/// Time between two looks at the process, and the number of looks after which the limits are read again.
+/// Time between two checks of the process, and the number of looks after which the limits are read
+/// again.
 const POLL_INTERVAL: Duration = Duration::from_millis(50);
 const LOOKS: usize = 20;
 

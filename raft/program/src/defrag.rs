@@ -12,7 +12,7 @@ use tokio::time::sleep;
 
 use crate::os::resident;
 
-/// Time between two looks at the process.
+/// Time between two checks of the process.
 const POLL_INTERVAL: Duration = Duration::from_millis(250);
 /// Time between two surveys of the heap, unless the waste grows or memory is short. Both times
 /// grow with the data.

@@ -3,11 +3,11 @@
 
 mod archive;
 mod backup;
+mod cluster;
 mod doctor;
 mod follow;
 mod import;
 mod member;
-mod orders;
 mod restore;
 mod switch;
 mod until;
@@ -28,11 +28,11 @@ use structopt::clap::{AppSettings, Shell};
 
 pub use self::archive::{Archive, Plan};
 pub use self::backup::{Backup, Format};
+pub use self::cluster::{Set, Snapshot, Transfer, Upgrade, Verify, Why};
 pub use self::doctor::Doctor;
 pub use self::follow::Follow;
 pub use self::import::Import;
 pub use self::member::{Change, Member, MemberList, MemberMove};
-pub use self::orders::{Set, Snapshot, Transfer, Upgrade, Verify, Why};
 pub use self::restore::Restore;
 pub use self::switch::Switch;
 pub use self::until::Until;

@@ -8,7 +8,7 @@ use messages::LogPosition;
 use servers::machine::disposal;
 use servers::node::mailbox::Mailbox;
 
-/// Time between two looks at the log.
+/// Time between two checks of the log.
 const POLL_INTERVAL: Duration = Duration::from_secs(1);
 /// Writes are calm if the log grows by less than this between two looks, in bytes.
 const TRICKLE: u64 = 256 << 10;

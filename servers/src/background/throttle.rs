@@ -9,7 +9,7 @@ use crate::group::server::Server;
 use crate::machine::StateMachine;
 use crate::machine::headroom::Ceiling;
 
-/// Time between two looks at the memory.
+/// Time between two checks of the memory.
 const POLL_INTERVAL: Micros = Micros(2_000);
 
 #[derive(Default)]
@@ -18,25 +18,31 @@ pub struct Throttle {
     waits_since: Option<Time>,
     ceiling: Option<Ceiling>,
     next_look: Time,
-    is_braked: bool,
+    has_backpressure: bool,
 }
 
 impl Throttle {
     /// Must be called in each turn, before entries are applied.
-    pub fn brake<M: StateMachine + 'static>(&mut self, server: &mut Server<M>, thread: &Worker<M>) {
+    pub fn apply_backpressure<M: StateMachine + 'static>(
+        &mut self,
+        server: &mut Server<M>,
+        thread: &Worker<M>,
+    ) {
         if !thread.holds_copy() {
-            (self.ceiling, self.is_braked) = (None, false);
-        } else if server.now() >= self.next_look && !self.is_braked {
+            (self.ceiling, self.has_backpressure) = (None, false);
+        } else if server.now() >= self.next_look && !self.has_backpressure {
             self.next_look = server.now() + POLL_INTERVAL;
-            self.is_braked = self.ceiling.get_or_insert_with(Ceiling::now).is_reached();
-            if self.is_braked {
+            self.has_backpressure = self.ceiling.get_or_insert_with(Ceiling::now).is_reached();
+            if self.has_backpressure {
                 info!(
                     "memory is low: writes are throttled until a snapshot or a check of the data \
                      ends"
                 );
             }
         }
-        server.brake(self.is_braked || thread.demand().is_outrun(server.due_of_leader()));
+        server.apply_backpressure(
+            self.has_backpressure || thread.demand().is_outrun(server.due_of_leader()),
+        );
     }
 
     /// Must be called at the end of each turn.

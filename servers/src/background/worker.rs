@@ -302,14 +302,14 @@ where
                         .unwrap_or_else(|panic| Some(BackgroundEvent::NotDigested(check, panic.0)))
                 });
             }
-            BackgroundTask::Reread(only) => {
+            BackgroundTask::Scrub(only) => {
                 // Somebody waits for a single snapshot.
                 let pause = if only.is_some() { Duration::ZERO } else { REST_OF_READS };
-                let reader = self.snapshot_files.rereader(move || {
+                let reader = self.snapshot_files.scrubber(move || {
                     std::thread::sleep(pause);
                     checks.strong_count() > 0
                 });
-                self.spawn_check(move || Some(BackgroundEvent::Reread(only, reader.read(only))));
+                self.spawn_check(move || Some(BackgroundEvent::Scrub(only, reader.read(only))));
             }
             task => {
                 self.copy = copy.or(self.copy.take());
@@ -421,12 +421,12 @@ pub fn perform<D: Disk>(
         BackgroundTask::Retire(names) => snapshot_files.retire(&names).map(|()| None),
         BackgroundTask::Remove(names) => snapshot_files.remove_obsolete(&names).map(|()| None),
         BackgroundTask::Digest { check, steps } => Ok(digest(check, steps, || true)),
-        BackgroundTask::Reread(only) => {
-            Ok(Some(BackgroundEvent::Reread(only, snapshot_files.rereader(|| true).read(only))))
+        BackgroundTask::Scrub(only) => {
+            Ok(Some(BackgroundEvent::Scrub(only, snapshot_files.scrubber(|| true).read(only))))
         }
         BackgroundTask::Probe => {
             snapshot_files.disk().yield_spares(0); // others may have filled the disk
-            let found = snapshot_files.rereader(|| true).probe();
+            let found = snapshot_files.scrubber(|| true).probe();
             Ok((found != Found::default()).then_some(BackgroundEvent::Probed(found)))
         }
         BackgroundTask::MarkAsWrong => snapshot_files.mark_as_wrong().map(|()| None),

@@ -60,9 +60,9 @@ pub enum BackgroundTask {
         /// Its steps.
         steps: DigestSteps,
     },
-    /// Read the snapshot up to this position again, or else all files. `BackgroundEvent::Reread`
+    /// Read the snapshot up to this position again, or else all files. `BackgroundEvent::Scrub`
     /// follows.
-    Reread(Option<LogPosition>),
+    Scrub(Option<LogPosition>),
     /// Check that the files are still there. `BackgroundEvent::Probed` follows if they are not.
     Probe,
     /// Note in the directory that its data is wrong.
@@ -111,7 +111,7 @@ pub enum BackgroundEvent {
     /// The state machine has panicked in a deep digest.
     NotDigested(Check, String),
     /// The snapshot up to this position was read again, or else all files.
-    Reread(Option<LogPosition>, Found),
+    Scrub(Option<LogPosition>, Found),
     /// Files are missing or were replaced.
     Probed(Found),
 }

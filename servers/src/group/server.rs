@@ -23,7 +23,7 @@ use messages::{Content, LogTime, Message, NodeId, Term};
 use states::{Effects, Input, Raft, Replica, Role, Time, WallTime, Write};
 
 pub use self::events::Event;
-use crate::group::admin::requests::{ORDER, Order};
+use crate::group::admin::requests::{ADMIN_REQUEST, Order};
 use crate::group::admin::{AdminTables, levels};
 use crate::group::api::Outcome;
 use crate::group::apply::applier::{Applier, Change};
@@ -122,7 +122,7 @@ impl<M: StateMachine> Server<M> {
     /// Sets the clocks and the budgets, and evicts applied entries from memory.
     fn begin_turn(&mut self, now: Time, wall: WallTime) {
         self.now = self.now.max(now);
-        self.raft.replica.shelve(self.applier.applied(), self.resident_bytes());
+        self.raft.replica.evict(self.applier.applied(), self.resident_bytes());
         if std::mem::take(&mut self.has_cut_tail) {
             self.raft.replica.begin_cut(self.now);
         }
@@ -223,18 +223,18 @@ impl<M: StateMachine> Server<M> {
         self.applier.has_more(self.applicable())
     }
 
-    /// Hands over if this node leads, since it is about to stop. Until then it serves on.
+    /// Transfers leadership if this node leads, since it is about to stop. Until then it serves on.
     pub fn retire(&mut self) {
         if !std::mem::replace(&mut self.admin.is_retiring, true)
             && self.state().role() == Role::Leader
         {
             self.health.handshake.exchange_kept(&self.raft); // while it knows what the others have
-            self.order(Order::HandOver(None));
+            self.administer(Order::HandOver(None));
         }
     }
 
-    /// Refuses all later batches as `Stopped`, and those that nobody has taken yet. A leader hands
-    /// over.
+    /// Refuses all later batches as `Stopped`, and those that nobody has taken yet. A leader
+    /// transfers leadership.
     pub fn stop(&mut self) {
         self.retire();
         if !std::mem::replace(&mut self.admin.is_stopping, true) {
@@ -252,7 +252,7 @@ impl<M: StateMachine> Server<M> {
     pub fn is_idle(&self) -> bool {
         self.requests.pending.count() == 0
             && self.requests.long_replies.count() == 0
-            && !(self.state().role() == Role::Leader && self.admin.requests.has_hand_over())
+            && !(self.state().role() == Role::Leader && self.admin.requests.has_transfer())
             && !self.health.handshake.has_more()
     }
 
@@ -270,7 +270,7 @@ impl<M: StateMachine> Server<M> {
         self.raft.step(input);
         self.note_divergence();
         if self.settings.rises
-            && let Some(record) = levels::founding(&self.raft)
+            && let Some(record) = levels::bootstrap_input(&self.raft)
         {
             self.raft.step(record);
         }
@@ -306,7 +306,7 @@ impl<M: StateMachine> Server<M> {
         for (id, answer) in answers {
             match id {
                 NO_OP => self.on_no_op(answer),
-                ORDER => self.admin.requests.on_answer(answer),
+                ADMIN_REQUEST => self.admin.requests.on_answer(answer),
                 _ => self.on_answer(id, answer),
             }
         }

@@ -33,7 +33,7 @@ pub struct ServerSettings {
     pub resident_bytes: usize,
     /// Size of a received snapshot from which the old state machine is dropped before the new one
     /// is restored, in bytes.
-    pub vacates_from: u64,
+    pub unloads_from: u64,
     /// Maximum rate at which a snapshot is sent, in bytes per second; 0 for none.
     pub snapshot_rate: u64,
     /// Size of one part of a snapshot, in bytes; at least one.
@@ -48,7 +48,7 @@ pub struct ServerSettings {
     pub is_wrong: bool,
     /// Limits that decide when sessions end. They must be the same on all nodes, for ever.
     pub sessions: Limits,
-    /// A cluster that such a node founds reaches the newest level by itself.
+    /// A cluster that such a node bootstraps reaches the newest level by itself.
     pub rises: bool,
     /// Of the voters that keep up, the one with the highest priority is to lead.
     pub priority: u64,
@@ -73,7 +73,7 @@ impl Default for ServerSettings {
             snapshot_bytes: 16 << 20,
             log_bytes: u64::MAX,
             resident_bytes: usize::MAX,
-            vacates_from: u64::MAX,
+            unloads_from: u64::MAX,
             snapshot_rate: 0,
             snapshot_part: 256 << 10,
             reply_part: 256 << 10,

@@ -59,7 +59,7 @@ pub(super) struct SnapshotTables<M> {
     /// The commit index when the leader's last snapshot could not be restored.
     pub unrestored_at: Option<LogIndex>,
     /// No entries are applied, since a copy of the state would take too much memory.
-    pub is_braked: bool,
+    pub has_backpressure: bool,
 }
 
 impl<M: StateMachine> SnapshotTables<M> {
@@ -73,7 +73,7 @@ impl<M: StateMachine> SnapshotTables<M> {
             sending: Sending::new(settings, &replica.config),
             receiving: Receiving::new(),
             unrestored_at: None,
-            is_braked: false,
+            has_backpressure: false,
         }
     }
 }
@@ -229,15 +229,15 @@ impl Snapshots {
         }
     }
 
-    pub fn reread_if_doubted(&mut self) -> Option<BackgroundTask> {
+    pub fn scrub_if_doubted(&mut self) -> Option<BackgroundTask> {
         (self.file == File::Doubted).then(|| {
             self.file = File::BeingRead;
-            BackgroundTask::Reread(Some(self.newest_position()))
+            BackgroundTask::Scrub(Some(self.newest_position()))
         })
     }
 
     /// Has the newest snapshot replaced if it is damaged, and older ones removed.
-    pub fn on_reread(
+    pub fn on_scrub(
         &mut self,
         only: Option<LogPosition>,
         damaged: Vec<(LogPosition, Damage)>,
@@ -302,7 +302,8 @@ impl Snapshots {
         if newest > position || (newest == position && !is_damaged) {
             return None;
         }
-        // A node that has joined does not know the founders, and others may install its snapshot.
+        // A node that has joined does not know the initial members, and others may install its
+        // snapshot.
         if meta.membership.voters.is_empty() && !is_damaged {
             return None;
         }

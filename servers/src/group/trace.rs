@@ -5,7 +5,7 @@
 use std::fmt::{self, Display, Formatter};
 
 use log::{Level, debug, log_enabled};
-use messages::{AppendOutcome, Forgetful, LentEntries, Message, NodeId, Round};
+use messages::{AppendOutcome, LentEntries, Message, NodeId, Recovering, Round};
 use states::{Input, Replica, State};
 
 /// Logs an input before the state handles it.
@@ -38,8 +38,8 @@ impl Display for InputLine<'_> {
             Input::NoOp(id) => write!(f, "no-op #{}", id.0),
             Input::Raise(id, level) => write!(f, "raise the level to {level} #{}", id.0),
             Input::Read(id) | Input::ReadFor(id, ..) => write!(f, "read #{}", id.0),
-            Input::HandOver(_, Some(to)) => write!(f, "hand over to n{to}"),
-            Input::HandOver(_, None) => write!(f, "hand over"),
+            Input::Transfer(_, Some(to)) => write!(f, "hand over to n{to}"),
+            Input::Transfer(_, None) => write!(f, "hand over"),
             Input::Change(_, wanted) => write!(f, "change the members to {wanted:?}"),
             Input::SlowDisk(is_slow) => write!(f, "slow disk: {is_slow}"),
             Input::Space(space) => write!(f, "space for the log: {space:?}"),
@@ -77,7 +77,7 @@ impl Display for MessageLine<'_> {
             }
             Message::RequestVote(ask) => {
                 write!(f, "RequestVote last={}", ask.last)?;
-                if ask.handed_over { write!(f, " handed over") } else { Ok(()) }
+                if ask.is_transfer { write!(f, " handed over") } else { Ok(()) }
             }
             Message::TimeoutNow => write!(f, "TimeoutNow"),
             Message::RequestVoteReply(reply) => {
@@ -111,7 +111,7 @@ impl Display for MessageLine<'_> {
                 if reply.full { write!(f, " full") } else { Ok(()) }
             }
             Message::SnapshotReply(reply) => write!(f, "SnapshotReply {}", reply.position),
-            Message::Forgetful(Forgetful { reply, .. }) => {
+            Message::Recovering(Recovering { reply, .. }) => {
                 write!(f, "{} forgetful", MessageLine(reply))
             }
             Message::Remind(position) => write!(f, "Remind {position}"),

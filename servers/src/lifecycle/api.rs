@@ -7,7 +7,7 @@ use states::{Micros, Time};
 
 pub use crate::group::health::report::{PeerReport, Report};
 use crate::group::health::vitals::SelfCheck;
-use crate::lifecycle::bootstrap::{Founder, Offer};
+use crate::lifecycle::bootstrap::{Bootstrapper, Offer};
 use crate::storage::{Identity, OpenError};
 
 /// A disk that is lost twice within an hour needs a person.
@@ -110,7 +110,7 @@ pub enum Fact {
 #[derive(Debug)]
 pub enum Directory {
     /// It holds nothing of a node. With [`Origin::Bootstrap`], it has a ticket.
-    Empty(Option<Founder>),
+    Empty(Option<Bootstrapper>),
     /// It belongs to this node. Damage to the log shows only when the node starts.
     Intact(Found),
     /// The node cannot start on it.
@@ -209,7 +209,7 @@ pub struct Creation {
 
 impl Creation {
     /// Returns whether the node votes at once, with the state with which its cluster begins.
-    pub fn is_founder(&self) -> bool {
+    pub fn is_initial_member(&self) -> bool {
         self.replaces.is_none() && !self.identity.joined
     }
 }

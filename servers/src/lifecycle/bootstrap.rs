@@ -1,18 +1,18 @@
-//! How nodes with empty directories and the same list of members found a cluster. Must never found one
-//! while a listed member has a directory of another, however late an answer comes.
+//! How nodes with empty directories and the same list of members bootstrap a cluster. Must never
+//! bootstrap one while a listed member has a directory of another, however late an answer comes.
 //!
 //! An empty directory gets a *ticket*, a random number that lasts until the directory is filled,
 //! and then is the node's id. The id of the cluster follows from the tickets of all members. In
 //! each round a node asks all others for their tickets, and for the cluster that they have *seen*:
-//! the one that follows from the answers of their own last round. It founds the cluster that all
+//! the one that follows from the answers of their own last round. It bootstraps the cluster that all
 //! have seen.
 //!
 //! Each member has then held its ticket after all were drawn, so there was a moment at which all
 //! directories were empty. And no two clusters come of that: a node that has seen the ticket of a
-//! replaced disk never sees the old one again, and one that has founded sees nothing any more.
+//! replaced disk never sees the old one again, and one that has bootstrapped sees nothing any more.
 //!
 //! A cluster may begin with the state of another. Its id then also follows from that state, so a
-//! node that lacks it is no founder, and gets it from the leader.
+//! node that lacks it is no initial member, and gets it from the leader.
 
 use std::collections::{BTreeMap, BTreeSet};
 
@@ -38,7 +38,7 @@ pub struct Offer {
     pub ticket: NodeId,
     /// The cluster that follows from its last round.
     pub seen: Option<ClusterId>,
-    /// Why it founds no cluster, and only joins one.
+    /// Why it bootstraps no cluster, and only joins one.
     pub objection: Option<String>,
     /// Describes the state with which it would begin, unless that is empty.
     pub restores: Option<String>,
@@ -58,8 +58,8 @@ pub enum Answer {
 /// What a node with an empty directory does after a round.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub enum Step {
-    /// It makes the directory of a founder, which has promised nothing yet.
-    Found(Identity),
+    /// It makes the directory of an initial member, which has promised nothing yet.
+    Bootstrap(Identity),
     /// It asks the leader of this cluster to be taken in.
     Join(ClusterId),
     /// It asks again, for this reason.
@@ -68,7 +68,7 @@ pub enum Step {
 
 /// A node whose directory is empty.
 #[derive(Debug)]
-pub struct Founder {
+pub struct Bootstrapper {
     offer: Offer,
     pinned: Option<ClusterId>,
     id_for_joining: NodeId,
@@ -76,7 +76,7 @@ pub struct Founder {
     only_restores: Option<String>,
 }
 
-/// Returns whether a directory holds nothing of a node, or only the beginnings of a founding.
+/// Returns whether a directory holds nothing of a node, or only the beginnings of a bootstrap.
 ///
 /// # Errors
 /// If the disk fails.
@@ -88,7 +88,7 @@ pub fn is_empty(disk: &impl Disk) -> Result<bool, OpenError> {
 }
 
 /// Removes the ticket of a directory that is filled. A node must not start before that: with its
-/// ticket it could begin as a founder again, and break what it has promised meanwhile.
+/// ticket it could begin as an initial member again, and break what it has promised meanwhile.
 ///
 /// # Errors
 /// If the disk fails.
@@ -109,7 +109,7 @@ fn ticket_in(name: &str) -> Option<NodeId> {
     u64::from_str_radix(name.strip_prefix(TICKET)?, 16).ok().map(NodeId)
 }
 
-/// Returns whether a file may hold data: those that healing has set aside, or those of a Redis.
+/// Returns whether a file may hold data: those that healing has quarantined, or those of a Redis.
 fn is_content(name: &str) -> bool {
     !(ticket_in(name).is_some()
         || storage::application::name_in(name).is_some()
@@ -128,7 +128,7 @@ pub fn began_empty(identity: &Identity) -> bool {
     cluster_of(&identity.members, None) == identity.cluster || has_hashed_ids(identity)
 }
 
-impl Founder {
+impl Bootstrapper {
     /// Takes the ticket of an [empty](is_empty) directory, or gives it `random` as one. A node with
     /// a `pinned` id only joins that cluster.
     ///
@@ -139,7 +139,7 @@ impl Founder {
         (name, members): (&str, BTreeSet<String>),
         pinned: Option<ClusterId>,
         random: u64,
-    ) -> Result<Founder, OpenError> {
+    ) -> Result<Bootstrapper, OpenError> {
         creation::clear_restored(disk)?;
         creation::clear_interrupted(disk)?;
         let names = list(disk)?;
@@ -166,18 +166,18 @@ impl Founder {
             objection,
             restores: None,
         };
-        Ok(Founder { offer, pinned, id_for_joining: NodeId(!random), only_restores: None })
+        Ok(Bootstrapper { offer, pinned, id_for_joining: NodeId(!random), only_restores: None })
     }
 
-    /// Founds only a cluster that begins with the state of another after this entry. Must be called
-    /// before the first offer is made.
+    /// Bootstraps only a cluster that begins with the state of another after this entry. Must be
+    /// called before the first offer is made.
     pub fn restore(&mut self, cluster: ClusterId, position: LogPosition) {
         self.offer.restores = Some(format!("cluster {:016x} up to {position}", cluster.0));
     }
 
-    /// Like [`restore`](Founder::restore), at an operator's command: other files in the directory
-    /// are no objection, and the node joins no other cluster. `state` must differ for different
-    /// states.
+    /// Like [`restore`](Bootstrapper::restore), at an operator's command: other files in the
+    /// directory are no objection, and the node joins no other cluster. `state` must differ for
+    /// different states.
     pub fn restore_only(&mut self, state: String, advice: String) {
         (self.offer.restores, self.offer.objection) = (Some(state), None);
         self.only_restores = Some(advice);
@@ -198,7 +198,7 @@ impl Founder {
     /// asked after the previous round had ended.
     pub fn decide(&mut self, answers: &BTreeMap<String, Answer>) -> Step {
         match (self.meet_cluster(answers), self.only_restores.clone()) {
-            (Some(step @ Step::Found(_)), _) | (Some(step), None) => step,
+            (Some(step @ Step::Bootstrap(_)), _) | (Some(step), None) => step,
             (_, advice) => match (self.agree(answers), advice) {
                 (Step::Wait(why), Some(advice)) => Step::Wait(format!("{why}. {advice}")),
                 (step, _) => step,
@@ -206,7 +206,7 @@ impl Founder {
         }
     }
 
-    /// Founds the cluster if all members are empty, and have seen it.
+    /// Bootstraps the cluster if all members are empty, and have seen it.
     fn agree(&mut self, answers: &BTreeMap<String, Answer>) -> Step {
         let (mut offers, mut reasons) = (Vec::new(), Vec::new());
         for name in &self.offer.members {
@@ -228,7 +228,7 @@ impl Founder {
         let is_agreed = offers.iter().all(|offer| offer.seen == Some(cluster));
         self.offer.seen = Some(cluster);
         match is_agreed {
-            true => Step::Found(self.identity(cluster, members)),
+            true => Step::Bootstrap(self.identity(cluster, members)),
             false => Step::Wait("not all members have reached each other yet".to_owned()),
         }
     }
@@ -252,15 +252,16 @@ impl Founder {
                 cluster.0, its.0
             )));
         }
-        let is_founder = members.contains_key(&self.offer.ticket)
+        let is_initial_member = members.contains_key(&self.offer.ticket)
             && cluster_of(members, self.offer.restores.as_deref()) == cluster;
-        Some(match is_founder {
-            true => Step::Found(self.identity(cluster, members.clone())),
+        Some(match is_initial_member {
+            true => Step::Bootstrap(self.identity(cluster, members.clone())),
             false => Step::Join(cluster),
         })
     }
 
-    /// Returns the offer of a member that would found a cluster with this node, or why it does not.
+    /// Returns the offer of a member that would bootstrap a cluster with this node, or why it does
+    /// not.
     fn offer_of<'a>(
         &'a self,
         name: &str,

@@ -118,8 +118,8 @@ pub fn create_cluster_from(
     Ok(identities)
 }
 
-/// Makes an empty directory that of a founder whose cluster begins with the state of another. All
-/// founders arrive at the same position.
+/// Makes an empty directory that of an initial member whose cluster begins with the state of
+/// another. All initial members arrive at the same position.
 #[doc(hidden)]
 pub fn create_restored(
     disk: &mut impl Disk,

@@ -11,7 +11,7 @@ use super::{
     Action, Creation, Directory, Exit, Fact, Found, Lifecycle, Origin, REPLACEMENT_INTERVAL,
     Settings, Start,
 };
-use crate::lifecycle::bootstrap::{self, Founder};
+use crate::lifecycle::bootstrap::{self, Bootstrapper};
 use crate::lifecycle::creation;
 use crate::os::clock;
 use crate::storage::application::{self, Application};
@@ -31,8 +31,8 @@ pub fn inspect(
     if let Origin::Bootstrap(pinned) = settings.origin {
         if bootstrap::is_empty(disk)? {
             let names = settings.names().into_iter().map(str::to_owned).collect();
-            let founder = Founder::open(disk, (&settings.name, names), pinned, random)?;
-            return Ok(Directory::Empty(Some(founder)));
+            let bootstrapper = Bootstrapper::open(disk, (&settings.name, names), pinned, random)?;
+            return Ok(Directory::Empty(Some(bootstrapper)));
         }
         bootstrap::void_ticket(disk)?;
     }

@@ -7,7 +7,7 @@ use states::Micros;
 
 use super::round::Round;
 use super::{Action, Answer, Context, Creation, Exit, Origin, Phase, Report};
-use crate::lifecycle::bootstrap::{self, Founder, Step};
+use crate::lifecycle::bootstrap::{self, Bootstrapper, Step};
 use crate::storage::{Identity, OpenError};
 
 /// How far a replacement's incarnations begin above all known ones: 1,024 starts. Peers listen to
@@ -21,8 +21,8 @@ enum Verdict {
     Refuse(String),
 }
 
-pub(super) fn enter(context: &mut Context, founder: Option<Founder>) -> Phase {
-    match (&context.settings.origin, &founder) {
+pub(super) fn enter(context: &mut Context, bootstrapper: Option<Bootstrapper>) -> Phase {
+    match (&context.settings.origin, &bootstrapper) {
         (Origin::Hashed(identity), _) => {
             let (identity, level) = (identity.clone(), Level::FIRST);
             let replaces = Some(context.clock_bound(level).max(Boot(HEAD_START)));
@@ -32,25 +32,25 @@ pub(super) fn enter(context: &mut Context, founder: Option<Founder>) -> Phase {
                 replaces,
             }));
         }
-        (_, Some(founder)) => {
+        (_, Some(bootstrapper)) => {
             let text = "this node has no cluster yet".to_owned();
-            context.actions.push(Action::Offer(founder.offer().clone(), text));
+            context.actions.push(Action::Offer(bootstrapper.offer().clone(), text));
         }
         (_, None) if !context.settings.readmits => {
             return context.exit(Exit::Storage(missing(context)));
         }
         (_, None) => {}
     }
-    Phase::Empty(founder)
+    Phase::Empty(bootstrapper)
 }
 
 pub(super) fn decide(
     context: &mut Context,
-    mut founder: Option<&mut Founder>,
+    mut bootstrapper: Option<&mut Bootstrapper>,
     round: Round,
 ) -> Option<Phase> {
-    let verdict = match &mut founder {
-        Some(founder) => bootstrap(context, founder, round),
+    let verdict = match &mut bootstrapper {
+        Some(bootstrapper) => bootstrap(context, bootstrapper, round),
         None => come_back(context, &round),
     };
     match verdict {
@@ -62,7 +62,8 @@ pub(super) fn decide(
         Verdict::Wait(why) => {
             let why =
                 format!("{} is empty, and this node waits: {why}", context.settings.directory);
-            let offer = founder.map(|founder| Action::Offer(founder.offer().clone(), why.clone()));
+            let offer = bootstrapper
+                .map(|bootstrapper| Action::Offer(bootstrapper.offer().clone(), why.clone()));
             context.actions.extend(offer);
             context.wait(why);
             None
@@ -70,7 +71,7 @@ pub(super) fn decide(
     }
 }
 
-fn bootstrap(context: &mut Context, founder: &mut Founder, mut round: Round) -> Verdict {
+fn bootstrap(context: &mut Context, bootstrapper: &mut Bootstrapper, mut round: Round) -> Verdict {
     let answers = context.settings.others.iter().filter_map(|host| {
         let silence = |why: &str| bootstrap::Answer::Silence(format!("{}: {why}", host.address));
         let answer = match round.answer(&host.address)? {
@@ -82,9 +83,9 @@ fn bootstrap(context: &mut Context, founder: &mut Founder, mut round: Round) -> 
         };
         Some((host.name.clone(), answer))
     });
-    let cluster = match founder.decide(&answers.collect()) {
+    let cluster = match bootstrapper.decide(&answers.collect()) {
         Step::Wait(why)
-            if context.settings.is_standalone && founder.offer().objection.is_some() =>
+            if context.settings.is_standalone && bootstrapper.offer().objection.is_some() =>
         {
             return Verdict::Refuse(format!("{}: {why}", context.settings.directory));
         }
@@ -95,7 +96,7 @@ fn bootstrap(context: &mut Context, founder: &mut Founder, mut round: Round) -> 
                 "it was a member of another cluster than the one that answers".to_owned(),
             );
         }
-        Step::Found(identity) => {
+        Step::Bootstrap(identity) => {
             let text = format!(
                 "all members were empty, and have bootstrapped a cluster: this is {identity}"
             );
@@ -113,7 +114,7 @@ fn bootstrap(context: &mut Context, founder: &mut Founder, mut round: Round) -> 
     };
     match leader.named(&context.settings.name) {
         Some(member) => replace(context, &round, leader, member.node),
-        None => join(context, leader, founder.id_for_joining()),
+        None => join(context, leader, bootstrapper.id_for_joining()),
     }
 }
 

@@ -40,7 +40,7 @@ pub use self::api::*;
 use self::intact::Intact;
 use self::round::Round;
 use self::running::Running;
-use crate::lifecycle::bootstrap::Founder;
+use crate::lifecycle::bootstrap::Bootstrapper;
 use crate::storage::OpenError;
 
 /// Time between two rounds of a node that cannot start yet.
@@ -62,7 +62,7 @@ pub struct Lifecycle {
 #[expect(clippy::large_enum_variant, reason = "a process has one phase")]
 enum Phase {
     Inspecting,
-    Empty(Option<Founder>),
+    Empty(Option<Bootstrapper>),
     Intact(Intact),
     Running(Running),
     Damaged(OpenError),
@@ -148,7 +148,7 @@ impl Lifecycle {
     fn on_directory(&mut self, directory: Directory) {
         let context = &mut self.context;
         let phase = match directory {
-            Directory::Empty(founder) => empty::enter(context, founder),
+            Directory::Empty(bootstrapper) => empty::enter(context, bootstrapper),
             Directory::Intact(found) => Phase::Intact(Intact::new(context, found)),
             Directory::Diverged(error) => context.exit(Exit::Storage(error)),
             Directory::Damaged { error, .. } if context.is_suspect => {
@@ -188,7 +188,7 @@ impl Lifecycle {
         let Some(round) = context.round.take_if(is_over) else { return };
         context.wake_in(RETRY_INTERVAL);
         let next = match &mut self.phase {
-            Phase::Empty(founder) => empty::decide(context, founder.as_mut(), round),
+            Phase::Empty(bootstrapper) => empty::decide(context, bootstrapper.as_mut(), round),
             Phase::Intact(intact) => intact.decide(context, &round),
             Phase::Running(running) => running.decide(context, &round),
             Phase::Damaged(error) => quarantine::decide(context, error, &round),

@@ -41,16 +41,16 @@ pub fn read<M: StateMachine>(
             found = storage::inspect_from(disk, Reach::Index(until))?;
         }
         found.drop_detached_entries();
-        found.shelf.forget_after(until);
+        found.evicted.forget_after(until);
         found.entries.retain(|entry| entry.position.index <= until);
     }
     let mut fetcher = found.fetcher();
-    let Inspection { snapshot, shelf, entries, verdict, .. } = found;
+    let Inspection { snapshot, evicted, entries, verdict, .. } = found;
     if let (Verdict::Damaged(damage), None) = (verdict, until) {
         return Err(damage.into());
     }
     let mut state = (machine, Sessions::default());
-    let log = Log::recovered_with(snapshot.as_ref(), shelf, entries);
+    let log = Log::recovered_with(snapshot.as_ref(), evicted, entries);
     if let Some(machine) = OnDisk::of(&mut state.0) {
         disk_machine::open_copy(machine, &mut state.1, disk, cluster, &log)?;
     } else {

@@ -30,12 +30,12 @@ pub struct Seen {
 
 /// Follows the members of one node.
 #[derive(Default)]
-pub(crate) struct Lookout {
+pub(crate) struct FailureDetector {
     connected: BTreeSet<NodeId>,
     published: Presence,
 }
 
-impl Lookout {
+impl FailureDetector {
     pub fn note(&mut self, change: Change) {
         match change {
             Change::Found(peer) => self.connected.insert(peer),

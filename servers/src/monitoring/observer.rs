@@ -40,7 +40,7 @@ pub struct Stand {
     /// The leader of that term, if known.
     pub leader: Option<NodeId>,
     /// It may have forgotten what it promised.
-    pub is_forgetful: bool,
+    pub is_recovering: bool,
     /// The last entry in its snapshot, the last applied, committed, on disk, and the last of all.
     pub marks: [LogIndex; 5],
     /// The first entry of each of the newest terms that is still in the log, oldest first.
@@ -180,7 +180,7 @@ impl Observer {
             term: hard.term,
             vote: hard.voted_for,
             leader,
-            is_forgetful: hard.forgetful,
+            is_recovering: hard.recovering,
             marks: [snapshot, server.applied(), replica.commit_index(), log.durable(), last],
             terms,
         };

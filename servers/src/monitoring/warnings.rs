@@ -123,7 +123,7 @@ pub struct Warnings {
 #[derive(Debug, Default)]
 struct Signs {
     /// Followers that no longer hold what they had acknowledged, with the ends of their logs.
-    forgetful: BTreeMap<NodeId, LogPosition>,
+    recovering: BTreeMap<NodeId, LogPosition>,
     /// Followers that took nothing of a snapshot that they need.
     given_up: BTreeSet<NodeId>,
     /// A leader, and the index up to which it counts on entries that this node does not hold.
@@ -196,7 +196,7 @@ impl Warnings {
     /// Notes a decision of the rules if it points to a problem.
     pub fn note(&mut self, decision: &Decision) {
         match decision {
-            Decision::Forgot(who, end) => drop(self.signs.forgetful.insert(*who, *end)),
+            Decision::Forgot(who, end) => drop(self.signs.recovering.insert(*who, *end)),
             Decision::SnapshotFailed(to) => drop(self.signs.given_up.insert(*to)),
             Decision::Mismatched(leader, at) => self.signs.lacking = Some((*leader, at.index)),
             Decision::Lacks(leader, index) => self.signs.lacking = Some((*leader, *index)),
@@ -228,7 +228,7 @@ impl Warnings {
             self.unreached.get(id).is_some_and(|before| frames > Some(*before))
         };
         let cannot = |id: &NodeId| {
-            self.signs.forgetful.contains_key(id)
+            self.signs.recovering.contains_key(id)
                 || facts.peers.get(id).is_some_and(|peer| peer.is_full)
                 || is_deaf(id)
         };

@@ -1,5 +1,5 @@
-//! What others ask of a node besides batches: snapshots, the end of the log, checks, and orders to
-//! the leader. The driver passes them to the server, and returns the results.
+//! What others ask of a node besides batches: snapshots, the end of the log, checks, and admin
+//! requests to the leader. The driver passes them to the server, and returns the results.
 
 use std::sync::Arc;
 
@@ -37,10 +37,10 @@ pub enum AdminRequest {
     Local(Vec<u8>, Sender<()>),
     /// A part of a snapshot's file.
     Part(PartRequest),
-    /// An order to the leader.
+    /// An admin request to the leader.
     Order(Order, Sender<Result<Done, NotDone>>),
     /// A wish for another leader, at any node.
-    HandOver,
+    Transfer,
     /// A deep check of all nodes.
     Verify(Sender<Result<Verified, NotVerified>>),
     /// A step of so many visits. The pass comes back unless it is complete.
@@ -53,8 +53,8 @@ pub struct OpenAdminRequests {
     /// Each with the index that its snapshot must cover.
     snapshots: Vec<(LogIndex, Sender<Result<Snapshot, SnapshotError>>)>,
     exports: Vec<(LogIndex, Sender<Result<Snapshot, SnapshotError>>)>,
-    /// Each with the number of its order, which several may share.
-    orders: Vec<(u64, Sender<Result<Done, NotDone>>)>,
+    /// Each with the number of its admin request, which several may share.
+    admin_requests: Vec<(u64, Sender<Result<Done, NotDone>>)>,
     /// Each with the time at which it was asked for.
     checks: Vec<(Time, Sender<Result<Verified, NotVerified>>)>,
     diskless: Vec<(ClusterId, Sender<HeldSnapshot>)>,
@@ -92,12 +92,14 @@ impl OpenAdminRequests {
                 server.hold_export(part.held.snapshot.position, part.held.holder());
                 worker.read(part);
             }
-            AdminRequest::Order(order, to) => self.orders.push((server.order(order), to)),
+            AdminRequest::Order(order, to) => {
+                self.admin_requests.push((server.administer(order), to))
+            }
             AdminRequest::Defragment(mut pass, visits, to) => {
                 let is_complete = pass.step(visits, |pass| server.defragment(pass));
                 send(to, (!is_complete).then_some(pass));
             }
-            AdminRequest::HandOver => server.ask_for_hand_over(),
+            AdminRequest::Transfer => server.ask_for_transfer(),
             AdminRequest::Verify(to) => match server.verify() {
                 Ok(asked) => self.checks.push((asked, to)),
                 Err(why) => send(to, Err(why)),
@@ -144,8 +146,8 @@ impl OpenAdminRequests {
                 None => self.checks.push((asked, to)),
             }
         }
-        for (number, result) in server.finished_orders() {
-            let done = self.orders.extract_if(.., |(awaited, _)| *awaited == number);
+        for (number, result) in server.finished_admin_requests() {
+            let done = self.admin_requests.extract_if(.., |(awaited, _)| *awaited == number);
             done.for_each(|(_, to)| send(to, result));
         }
     }

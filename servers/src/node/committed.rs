@@ -36,7 +36,7 @@ impl Committed {
         if after > commit {
             return Some(Committed::Ahead);
         }
-        if after < log.shelved().index.min(commit) {
+        if after < log.last_evicted().index.min(commit) {
             return position(commit.min(log.durable())).map(Committed::OnDisk);
         }
         let count = (commit.0 - after.0) as usize;

@@ -19,7 +19,7 @@ use crate::group::server::{Event, Server};
 use crate::group::status::Leadership;
 use crate::machine::StateMachine;
 use crate::machine::disposal::dispose;
-use crate::monitoring::failure_detector::Lookout;
+use crate::monitoring::failure_detector::FailureDetector;
 use crate::monitoring::notices::Notices;
 use crate::monitoring::warnings::Warnings;
 use crate::node::admin::OpenAdminRequests;
@@ -85,7 +85,7 @@ pub struct Driver<M> {
     notices: Notices,
     warnings: Warnings,
     polling: Polling,
-    lookout: Lookout,
+    failure_detector: FailureDetector,
     throttle: Throttle,
 }
 
@@ -108,7 +108,7 @@ impl<M: StateMachine + 'static> Driver<M> {
             notices: Notices::default(),
             warnings,
             polling: Polling::default(),
-            lookout: Lookout::default(),
+            failure_detector: FailureDetector::default(),
             throttle: Throttle::default(),
         }
     }
@@ -141,8 +141,8 @@ impl<M: StateMachine + 'static> Driver<M> {
         result.and(freed.map_err(WalError::from))
     }
 
-    /// Takes turns until a stop is complete. A leader hands over first, while clients' connections
-    /// still answer what they have read.
+    /// Takes turns until a stop is complete. A leader transfers leadership first, while clients'
+    /// connections still answer what they have read.
     async fn take_turns(&mut self) -> Result<(), WalError> {
         let mut ending: Option<Ending> = None;
         loop {
@@ -214,7 +214,7 @@ impl<M: StateMachine + 'static> Driver<M> {
     fn turn(&mut self) -> Result<(), WalError> {
         self.receive()?;
         self.free_replaced_machine()?;
-        self.throttle.brake(&mut self.parts.server, &self.parts.worker);
+        self.throttle.apply_backpressure(&mut self.parts.server, &self.parts.worker);
         self.follow_members();
         self.update_sign_of_life();
         self.deliver(); // messages leave before commands are applied
@@ -244,7 +244,7 @@ impl<M: StateMachine + 'static> Driver<M> {
             }
         }
         *server.changes() = Some(Vec::new());
-        let (waiting, lookout) = (&mut self.waiting, &mut self.lookout);
+        let (waiting, failure_detector) = (&mut self.waiting, &mut self.failure_detector);
         let incarnation = server.incarnation();
         let mut edges = RealEdges {
             transport,
@@ -253,7 +253,7 @@ impl<M: StateMachine + 'static> Driver<M> {
             writer,
             mailbox,
             waiting,
-            lookout,
+            failure_detector,
             drained: false,
         };
         turn::take(server, &mut edges, &mut self.events)?;
@@ -268,7 +268,7 @@ impl<M: StateMachine + 'static> Driver<M> {
     fn free_replaced_machine(&mut self) -> Result<(), WalError> {
         let Parts { server, mailbox, worker, .. } = &mut self.parts;
         match server.take_replaced() {
-            Some(machine) if server.is_vacant() => worker.free(machine),
+            Some(machine) if server.is_unloaded() => worker.free(machine),
             Some(machine) if server.machine_directory().is_some() => {
                 mailbox.published().set_machine_directory(server.machine_directory());
                 worker.free(machine); // before its directory is removed

@@ -9,7 +9,7 @@ use crate::group::api::{Outcome, Token};
 use crate::group::background::BackgroundEvent;
 use crate::group::outbox::Parcel;
 use crate::group::server::Event;
-use crate::monitoring::failure_detector::Lookout;
+use crate::monitoring::failure_detector::FailureDetector;
 use crate::node::keep_alive::SharedTransport;
 use crate::node::mailbox::Mailbox;
 use crate::node::sharing::Recipient;
@@ -33,7 +33,7 @@ pub struct RealEdges<'a> {
     pub writer: &'a Writer,
     pub mailbox: &'a Mailbox,
     pub waiting: &'a mut Waiting,
-    pub lookout: &'a mut Lookout,
+    pub failure_detector: &'a mut FailureDetector,
     /// No more frames wait.
     pub drained: bool,
 }
@@ -78,7 +78,7 @@ impl Edges for RealEdges<'_> {
     fn change(&mut self) -> Option<Change> {
         let mut transport = self.transport.lock();
         let change = if self.drained { transport.change() } else { None };
-        change.inspect(|change| self.lookout.note(*change));
+        change.inspect(|change| self.failure_detector.note(*change));
         if let Some(Change::Lost(peer)) = change {
             self.mailbox.published().observer().on_lost(peer);
         }

@@ -72,11 +72,12 @@ pub fn load_server<M: StateMachine, D: Disk>(
     } = opened;
     let config = Config { first_level, ..config };
     let mut replicated = (machine, Sessions::new(settings.sessions));
-    let log = Log::recovered_with(recovered.snapshot.as_ref(), recovered.shelf, recovered.entries);
+    let log =
+        Log::recovered_with(recovered.snapshot.as_ref(), recovered.evicted, recovered.entries);
     let size = load_machine(&mut replicated, &mut wal, &log, recovered.snapshot.as_ref())?;
     let (mut fetcher, resident) =
-        (Fetcher::default(), log.slice(log.shelved().index.next(), usize::MAX));
-    fetcher.visit::<OpenError>(wal.disk(), log.shelf(), resident, |entry| {
+        (Fetcher::default(), log.slice(log.last_evicted().index.next(), usize::MAX));
+    fetcher.visit::<OpenError>(wal.disk(), log.evicted(), resident, |entry| {
         if let Payload::Batch(items) = &entry.payload {
             items.iter().filter_map(Item::command).for_each(|each| replicated.0.on_recovered(each));
         }
@@ -92,8 +93,8 @@ pub fn load_server<M: StateMachine, D: Disk>(
         recovered.snapshot,
         log,
     );
-    if is_older || (is_remade && is_unused) || replica.is_forgetful() {
-        replica.begin_forgetful(!is_older && has_hashed_ids(&identity));
+    if is_older || (is_remade && is_unused) || replica.is_recovering() {
+        replica.begin_recovering(!is_older && has_hashed_ids(&identity));
     }
     known_incarnations.committed().for_each(|position| replica.begin_committed(position));
     if let Some(disk) = OnDisk::of(&mut replicated.0) {

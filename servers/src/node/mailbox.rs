@@ -215,22 +215,22 @@ impl Mailbox {
     /// If this node does not lead, or a member is not heard or runs an older program; see
     /// [`NotRaised`] for the others.
     pub async fn raise_level(&self) -> Result<Level, NotRaised> {
-        self.order(Order::RaiseLevel).await.map(|_| Level::NEWEST).map_err(NotRaised::of)
+        self.administer(Order::RaiseLevel).await.map(|_| Level::NEWEST).map_err(NotRaised::of)
     }
 
-    /// Gives an order to the leader, which this node must be, and waits for the result.
+    /// Submits an admin request to the leader, which this node must be, and waits for the result.
     ///
     /// # Errors
-    /// If the order was not carried out, or it is not known whether it will be.
-    pub async fn order(&self, order: Order) -> Result<Done, NotDone> {
+    /// If the admin request was not carried out, or it is not known whether it will be.
+    pub async fn administer(&self, order: Order) -> Result<Done, NotDone> {
         self.ask(|answer| AdminRequest::Order(order, answer)).await.unwrap_or(Err(NotDone::Stopped))
     }
 
-    /// Asks the leader to hand over, be it this node or another. Only
+    /// Asks the leader to transfer leadership, be it this node or another. Only
     /// [`leadership`](Published::leadership) tells what comes of that.
     #[doc(hidden)]
-    pub fn ask_for_hand_over(&self) {
-        lock(&self.shared.queue).admin_requests.push(AdminRequest::HandOver);
+    pub fn ask_for_transfer(&self) {
+        lock(&self.shared.queue).admin_requests.push(AdminRequest::Transfer);
         self.wake();
     }
 

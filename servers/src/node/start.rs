@@ -270,7 +270,7 @@ where
         warn!("{cut}");
     }
     let term = opened.recovered.hard_state.term;
-    let entries = opened.recovered.shelf.count() + opened.recovered.entries.len();
+    let entries = opened.recovered.evicted.count() + opened.recovered.entries.len();
     let seed = rand::rng().next_u64();
     let moment = (now(), wall());
     let lost = opened.recovered.lost.clone();

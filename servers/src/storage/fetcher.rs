@@ -1,11 +1,11 @@
-//! Finds shelved entries in the files of a log, to replay them or for followers that are far behind.
+//! Finds evicted entries in the files of a log, to replay them or for followers that are far behind.
 //! The files also hold entries that were replaced later, which have other terms.
 
 use std::collections::VecDeque;
 use std::io;
 
 use messages::{Entry, LogIndex};
-use states::{Piece, Shelf};
+use states::{EvictedEntries, Piece};
 
 use crate::storage::batches::{Batches, Place};
 use crate::storage::format::segment::SegmentId;
@@ -15,7 +15,7 @@ use crate::storage::{Disk, WalError};
 /// Number of places that are remembered: enough for several followers, each of which may go back.
 const MARKS: usize = 64;
 
-/// A reader of shelved entries.
+/// A reader of evicted entries.
 #[derive(Default)]
 pub struct Fetcher {
     /// Number of the last segment that counts, in a log that may be damaged after it.
@@ -29,19 +29,19 @@ impl Fetcher {
         Fetcher { last_segment, marks: VecDeque::new() }
     }
 
-    /// Shows all entries of a shelf in order, and then those `after` it.
+    /// Shows all evicted entries in order, and then those `after` it.
     ///
     /// # Errors
     /// If an entry cannot be read, or `show` fails.
     pub fn visit<'a, E: From<WalError>>(
         &mut self,
         disk: &impl Disk,
-        shelf: &Shelf,
+        evicted: &EvictedEntries,
         after: impl IntoIterator<Item = &'a Entry>,
         mut show: impl FnMut(&Entry) -> Result<(), E>,
     ) -> Result<(), E> {
-        let mut next = shelf.first().map(|first| first.index);
-        while let Some(piece) = next.and_then(|index| shelf.piece_from(index)) {
+        let mut next = evicted.first().map(|first| first.index);
+        while let Some(piece) = next.and_then(|index| evicted.piece_from(index)) {
             let entries = self.read(disk, piece)?;
             entries.iter().try_for_each(&mut show)?;
             next = entries.last().map(|entry| entry.position.index.next());

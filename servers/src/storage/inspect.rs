@@ -1,7 +1,7 @@
 //! Reads the directory of a stopped node, and changes nothing.
 
 use messages::{ClusterId, Entry, LogPosition, Membership, Payload, SnapshotMeta};
-use states::{HardState, Shelf, WallTime};
+use states::{EvictedEntries, HardState, WallTime};
 
 use crate::storage::format::segment::{HEAD, Head, SegmentId};
 use crate::storage::format::snapshot;
@@ -21,7 +21,7 @@ pub struct Inspection {
     /// The snapshot from which the log was read.
     pub snapshot: Option<SnapshotMeta>,
     /// The entries after that snapshot that did not fit into memory.
-    pub shelf: Shelf,
+    pub evicted: EvictedEntries,
     /// The entries after those; if the log is damaged, those before the damage.
     pub entries: Vec<Entry>,
     /// The log's files, in order.
@@ -44,19 +44,19 @@ impl Inspection {
     pub fn drop_detached_entries(&mut self) {
         let covered = self.snapshot.as_ref().map_or(LogPosition::ZERO, |meta| meta.position);
         if self.span().is_some_and(|[first, _]| first.index != covered.index.next()) {
-            (self.shelf, self.entries) = Default::default();
+            (self.evicted, self.entries) = Default::default();
         }
     }
 
     /// Returns the positions of the first and the last entry.
     pub fn span(&self) -> Option<[LogPosition; 2]> {
-        let first = self.shelf.first().or(self.entries.first().map(|entry| entry.position))?;
-        Some([first, self.entries.last().map(|entry| entry.position).or(self.shelf.last())?])
+        let first = self.evicted.first().or(self.entries.first().map(|entry| entry.position))?;
+        Some([first, self.entries.last().map(|entry| entry.position).or(self.evicted.last())?])
     }
 
     /// Returns the members that the log states last.
     pub(crate) fn logged_members(&self) -> Option<&Membership> {
-        self.shelf.facts().iter().chain(&self.entries).rev().find_map(|entry| {
+        self.evicted.facts().iter().chain(&self.entries).rev().find_map(|entry| {
             match &entry.payload {
                 Payload::Members(members) => Some(&**members),
                 _ => None,
@@ -84,7 +84,7 @@ impl Inspection {
         mut show: impl FnMut(&Entry, WallTime) -> Result<(), E>,
     ) -> Result<(), E> {
         let mut ahead = self.snapshot.as_ref().map_or(0, SnapshotMeta::wall_ahead);
-        self.fetcher().visit(&WithRetained::new(disk), &self.shelf, &self.entries, |entry| {
+        self.fetcher().visit(&WithRetained::new(disk), &self.evicted, &self.entries, |entry| {
             if let Payload::Clock(wall) = entry.payload {
                 ahead = entry.time.to_wall(wall);
             }
@@ -142,12 +142,12 @@ pub fn inspect_from(disk: &impl Disk, reach: Reach) -> Result<Inspection, OpenEr
     let examined = with_history(disk, &examined, reach, &mut lost_history).unwrap_or(examined);
     let segments = segment_reports(&WithRetained::new(disk), &examined);
     let Examined { hard_state, snapshot, entries, .. } = examined;
-    let (shelf, entries) = entries.into_parts();
+    let (evicted, entries) = entries.into_parts();
     Ok(Inspection {
         superblock,
         hard_state,
         snapshot,
-        shelf,
+        evicted,
         entries,
         segments,
         verdict,

@@ -1,7 +1,7 @@
 //! The incarnations that a data directory knows: those of its own node, and the newest one of each
 //! other node. By them an older copy of a directory is recognized, even if the whole cluster was
-//! stopped meanwhile. Also whether the cluster was founded to reach the newest level by itself,
-//! which level it has reached, and whether the node's data is suspect.
+//! stopped meanwhile. Also whether the cluster was bootstrapped to reach the newest level by
+//! itself, which level it has reached, and whether the node's data is suspect.
 
 use std::collections::BTreeMap;
 
@@ -75,7 +75,7 @@ impl KnownIncarnations {
     }
 
     /// Returns whether the present incarnation takes for forgotten what earlier ones have promised.
-    pub fn is_forgetful(&self) -> bool {
+    pub fn is_recovering(&self) -> bool {
         self.own.last() == Some(&self.forgotten)
     }
 

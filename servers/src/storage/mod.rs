@@ -13,7 +13,7 @@
 //! - [`application`]: whose state machine the directory holds;
 //! - `inspect`: reads the directory of a stopped node; [`scrub`]: that of a running one, which
 //!   must hold what the `manifest` lists;
-//! - `fetcher`: finds shelved entries; `batches`: reads a segment for it and for `scrub`;
+//! - `fetcher`: finds evicted entries; `batches`: reads a segment for it and for `scrub`;
 //! - [`committed`]: finds committed entries, for archives;
 //! - [`retention`]: obsolete files that stay for point-in-time recovery;
 //! - [`backup`]: snapshots outside of any data directory.
@@ -42,15 +42,15 @@ pub mod writer;
 
 pub use error::{Cut, Damage, OpenError, WalError};
 pub use fetcher::Fetcher;
-#[doc(hidden)]
-pub use files::aside::set_aside_locked;
-pub use files::aside::{is_half_aside, set_aside};
 pub use files::directory::sync as sync_directory;
 #[doc(hidden)]
 pub use files::directory::{LOCK, make as create_directory, private_directory, private_file};
 pub use files::directory_disk::DirectoryDisk;
 pub use files::disk::Disk;
 pub use files::in_place::needs_room_to_overwrite;
+#[doc(hidden)]
+pub use files::quarantine::quarantine_locked;
+pub use files::quarantine::{is_half_quarantined, quarantine};
 pub use identity::{Expected, Identity, Owner};
 pub use inspect::{
     Inspection, SegmentReport, Verdict, cluster_of, inspect, inspect_from, snapshot,

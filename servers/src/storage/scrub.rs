@@ -27,14 +27,14 @@ pub struct Found {
 }
 
 /// A reader of a running node's directory. `P` pauses, and returns whether to go on.
-pub struct Rereader<D, P> {
+pub struct Scrubber<D, P> {
     pub(super) disk: D,
     pub(super) cluster: ClusterId,
     pub(super) manifest: SharedManifest,
     pub(super) pause: P,
 }
 
-impl<D: Disk, P: FnMut() -> bool> Rereader<D, P> {
+impl<D: Disk, P: FnMut() -> bool> Scrubber<D, P> {
     /// Reads the snapshot that covers the log up to a position, or else all files.
     pub fn read(mut self, only: Option<LogPosition>) -> Found {
         let all = || snapshot::all(&self.disk).unwrap_or_default();

@@ -19,7 +19,7 @@ use crate::storage::files::disk::UNFINISHED;
 use crate::storage::format::snapshot::{self, Encoder, Reader};
 use crate::storage::manifest::SharedManifest;
 use crate::storage::retention::{DiskUsage, Outlook, Retention};
-use crate::storage::scrub::Rereader;
+use crate::storage::scrub::Scrubber;
 use crate::storage::{Disk, OpenError, Options, WRONG_DATA, WalError};
 
 /// Maximum number of bytes that are written before a sync, so that the log's own syncs never wait
@@ -184,9 +184,9 @@ impl<D: Disk> SnapshotFiles<D> {
 
     /// Returns a reader of the whole directory, for any thread. It calls `pause` between two reads,
     /// and gives up if that returns false.
-    pub fn rereader<P>(&self, pause: P) -> Rereader<D, P> {
+    pub fn scrubber<P>(&self, pause: P) -> Scrubber<D, P> {
         let (cluster, manifest) = (self.cluster, self.manifest.clone());
-        Rereader { disk: self.disk.another(), cluster, manifest, pause }
+        Scrubber { disk: self.disk.another(), cluster, manifest, pause }
     }
 
     /// Reads a piece of the log. Returns no entries if its first is gone or damaged.

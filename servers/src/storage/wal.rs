@@ -14,7 +14,7 @@ mod settling;
 use std::collections::VecDeque;
 
 use messages::{Entry, LogIndex, LogPosition, SnapshotMeta};
-use states::{HardState, Shelf, Space, Write, WriteId};
+use states::{EvictedEntries, HardState, Space, Write, WriteId};
 
 pub use self::options::Options;
 use crate::storage::files::disk::{Blank, is_no_space};
@@ -35,7 +35,7 @@ pub struct Recovered {
     /// The snapshot before the log.
     pub snapshot: Option<SnapshotMeta>,
     /// The entries after the snapshot that did not fit into memory.
-    pub shelf: Shelf,
+    pub evicted: EvictedEntries,
     /// The entries after those.
     pub entries: Vec<Entry>,
     /// Descriptions of damaged snapshots, which an older one and the log replace.
@@ -186,8 +186,8 @@ impl<D: Disk> Wal<D> {
             wal.sync()?;
         }
         wal.manifest.lock().snapshot = snapshot.as_ref().map(|meta| meta.position);
-        let (shelf, entries) = entries.into_parts();
-        Ok((wal, Recovered { hard_state, snapshot, shelf, entries, lost, cut }))
+        let (evicted, entries) = entries.into_parts();
+        Ok((wal, Recovered { hard_state, snapshot, evicted, entries, lost, cut }))
     }
 
     /// Returns the offset at which the log ends, including what is staged.

@@ -39,7 +39,7 @@ pub(crate) fn lend(replica: &mut Replica, to: NodeId, after: LogPosition) {
     if replica.log.level() < Level::NINTH
         || !replica.membership().is_member(to)
         || previous.index > after.index
-        || previous < replica.log.shelved()
+        || previous < replica.log.last_evicted()
     {
         return;
     }

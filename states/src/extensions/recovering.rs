@@ -20,7 +20,7 @@
 //! blank node. Such a node therefore stands only after pre-votes that name its present start.
 
 use messages::{
-    AppendEntriesReply, AppendOutcome, Forgetful, LogIndex, LogPosition, Message, NodeId, Round,
+    AppendEntriesReply, AppendOutcome, LogIndex, LogPosition, Message, NodeId, Recovering, Round,
     Term, Trust,
 };
 
@@ -29,8 +29,8 @@ use crate::{Decision, Replica};
 
 impl Replica {
     /// Returns whether this node may have forgotten votes and entries.
-    pub fn is_forgetful(&self) -> bool {
-        self.hard_state().forgetful
+    pub fn is_recovering(&self) -> bool {
+        self.hard_state().recovering
     }
 
     /// Returns whether this node may stand for election.
@@ -41,18 +41,18 @@ impl Replica {
     /// Returns whether this node may have no other role than that of a follower. A blank one may, as
     /// it can only win among others like it.
     pub(crate) fn must_follow(&self) -> bool {
-        self.is_halted() || (self.is_forgetful() && !self.is_blank())
+        self.is_halted() || (self.is_recovering() && !self.is_blank())
     }
 
-    /// Returns whether this node may stand on a hint, or because its leader hands over.
+    /// Returns whether this node may stand on a hint, or because its leader transfers leadership.
     pub(crate) fn may_stand_early(&self) -> bool {
-        self.may_stand() && !self.is_forgetful() && !self.may_have_promised_more(self.log.last())
+        self.may_stand() && !self.is_recovering() && !self.may_have_promised_more(self.log.last())
     }
 
-    /// Returns the round of pre-votes after an election timeout. That of a forgetful node names its
-    /// start, is never 0, and fits a signed integer in other languages.
+    /// Returns the round of pre-votes after an election timeout. That of a recovering node names
+    /// its start, is never 0, and fits a signed integer in other languages.
     pub(crate) fn usual_round(&self) -> Round {
-        Round(if self.is_forgetful() { (self.run >> 1) | 1 } else { 0 })
+        Round(if self.is_recovering() { (self.run >> 1) | 1 } else { 0 })
     }
 
     /// Returns whether a vote for a candidate with this last entry might contradict what this node
@@ -60,7 +60,7 @@ impl Replica {
     pub(crate) fn may_have_promised_more(&self, last: LogPosition) -> bool {
         let is_excluded = match last {
             LogPosition::ZERO => !self.is_blank(),
-            _ => self.is_forgetful(),
+            _ => self.is_recovering(),
         };
         is_excluded || self.may_lack_cut_tail(last)
     }
@@ -71,15 +71,15 @@ impl Replica {
 
     /// Begins as a node that may have forgotten something. Must be called before the first turn.
     /// `may_be_new` says that nothing outside of the log shows that the cluster has existed before.
-    pub fn begin_forgetful(&mut self, may_be_new: bool) {
-        self.hard_state.forgetful = true;
+    pub fn begin_recovering(&mut self, may_be_new: bool) {
+        self.hard_state.recovering = true;
         self.hard_state.established |= !may_be_new;
         self.was_empty = self.log.last() == LogPosition::ZERO;
     }
 
     /// Notes that the cluster has committed something.
     pub(crate) fn note_established(&mut self) {
-        self.hard_state.established |= self.is_forgetful() || self.log.last() == LogPosition::ZERO;
+        self.hard_state.established |= self.is_recovering() || self.log.last() == LogPosition::ZERO;
     }
 
     /// Begins as a node that knows this entry to be committed, if it has it. So it keeps the entry
@@ -105,8 +105,8 @@ impl Replica {
     /// Turns this node into one that may have forgotten what it promised.
     pub(crate) fn forget(&mut self) {
         self.hard_state.established = true;
-        if !self.is_forgetful() {
-            self.hard_state.forgetful = true;
+        if !self.is_recovering() {
+            self.hard_state.recovering = true;
             self.run = self.run.wrapping_add(1); // a late Trust for an earlier recovery is void
             self.decide(Decision::Forgetful);
         }
@@ -117,7 +117,7 @@ impl Replica {
     /// promises it again: the first promise may have been lost, and the leader ignores it until it
     /// has one.
     pub(crate) fn on_trust(&mut self, leader: NodeId, Trust { run, generation }: Trust) {
-        if self.is_forgetful() {
+        if self.is_recovering() {
             if run != self.run || generation != self.log.fence(self.id) {
                 return;
             }
@@ -137,21 +137,21 @@ impl Replica {
         self.promise(leader, Message::AppendEntriesReply(AppendEntriesReply { outcome }));
     }
 
-    /// Ends the forgetfulness of this node.
+    /// Ends the recovery of this node.
     pub(crate) fn remember(&mut self) {
-        self.hard_state.forgetful = false;
+        self.hard_state.recovering = false;
         self.was_empty = false;
     }
 
-    /// Marks a reply to a leader, so that it does not count, if this node is forgetful. Programs
+    /// Marks a reply to a leader, so that it does not count, if this node is recovering. Programs
     /// that do not know the mark cannot read the reply, and do not count it either. Other replies
     /// are stamped.
     pub(crate) fn marked(&self, message: Message) -> Message {
-        if !(self.is_forgetful() && fencing::is_for_leader(&message)) {
+        if !(self.is_recovering() && fencing::is_for_leader(&message)) {
             return self.stamped(message);
         }
         let (established, was_empty) = (self.hard_state.established, self.was_empty);
-        Message::Forgetful(Forgetful {
+        Message::Recovering(Recovering {
             run: self.run,
             reply: message.into(),
             established,

@@ -44,7 +44,7 @@ impl Leader {
 /// Returns the index up to which the log is committed and also durable on this node, or takes no
 /// memory anyway.
 pub(super) fn settled(replica: &Replica) -> LogIndex {
-    replica.commit_index.min(replica.log.durable()).max(replica.log.shelved().index)
+    replica.commit_index.min(replica.log.durable()).max(replica.log.last_evicted().index)
 }
 
 /// Returns the size of the entries after `index`, in bytes.

@@ -125,7 +125,7 @@ impl Leader {
         }
         if replica.log.membership_index() > replica.commit_index {
             if self.changes.open.as_ref().is_some_and(|joint| replica.now >= joint.until) {
-                self.take_back(replica);
+                self.roll_back(replica);
             }
             return;
         }
@@ -141,8 +141,8 @@ impl Leader {
     /// one of the next voters do that.
     fn end_change(&mut self, replica: &mut Replica) {
         if !replica.membership().next_voters.contains(&replica.id) {
-            if self.hand_over.is_none() {
-                self.on_hand_over(replica, None);
+            if self.transfer.is_none() {
+                self.on_transfer(replica, None);
             }
             return;
         }
@@ -183,7 +183,7 @@ impl Leader {
     /// States the members again as they were before a change that is not committed. Allowed only to
     /// the leader that has begun the change, in the same term, and only until it is committed: a
     /// later leader would go on with it.
-    pub(super) fn take_back(&mut self, replica: &mut Replica) {
+    pub(super) fn roll_back(&mut self, replica: &mut Replica) {
         let Some(joint) = self.changes.open.take() else { return };
         if joint.index <= replica.commit_index || joint.index != replica.log.membership_index() {
             return;

@@ -158,8 +158,8 @@ impl Progress {
                 Some(self.matched).filter(|at| *at >= replica.log.base().index)
             }
             Flow::Probe { .. } | Flow::Replicate { .. } => {
-                let shelf = replica.log.base().index..replica.log.shelved().index;
-                Some(self.matched).filter(|at| shelf.contains(at) && is_heard)
+                let evicted = replica.log.base().index..replica.log.last_evicted().index;
+                Some(self.matched).filter(|at| evicted.contains(at) && is_heard)
             }
             Flow::Snapshot { covers } => Some(*covers),
         }
@@ -356,7 +356,7 @@ impl Progress {
             return Next::Snapshot;
         };
         let previous = LogPosition { term: previous_term, index: previous_index };
-        let entries = if self.next > replica.log.shelved().index {
+        let entries = if self.next > replica.log.last_evicted().index {
             self.fetched = Fetched::Nothing;
             let entries = replica.log.slice(self.next, limit);
             entries.take_while(|entry| entry.position.index <= end).cloned().collect()

@@ -52,8 +52,9 @@ impl Leader {
                 }
                 Next::Fetch(index) => {
                     let term = replica.log.term_at(index).expect("a shelved entry");
-                    let last =
-                        replica.log.last_not_above(LogPosition { term, ..replica.log.shelved() });
+                    let last = replica
+                        .log
+                        .last_not_above(LogPosition { term, ..replica.log.last_evicted() });
                     let first = LogPosition { term, index };
                     replica.effects.fetches.push(Fetch { to: *peer, first, last: last.index });
                 }

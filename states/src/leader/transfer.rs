@@ -1,4 +1,4 @@
-//! Handing the leadership over (thesis, section 3.10): a voter that has the whole log is asked to
+//! Transferring leadership (thesis, section 3.10): a voter that has the whole log is asked to
 //! stand for election at once. Must never ask while a voter's program may not know that such a
 //! candidate is not to be refused: it would depose this leader, and nobody would lead. Nor may it
 //! ask before it has committed an entry of its own: an earlier leader might hold a lease until
@@ -10,9 +10,9 @@ use super::Leader;
 use super::progress::Progress;
 use crate::{Answer, Decision, Replica, Time};
 
-/// A leadership that is being handed over.
+/// A leadership that is being transferred.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Hash)]
-pub(super) struct HandOver {
+pub(super) struct Transfer {
     to: NodeId,
     /// When the successor was last asked to stand.
     asked: Option<Time>,
@@ -23,16 +23,16 @@ pub(super) struct HandOver {
 impl Leader {
     /// Returns the node that is to lead next.
     pub(crate) fn successor(&self) -> Option<NodeId> {
-        self.hand_over.as_ref().map(|hand_over| hand_over.to)
+        self.transfer.as_ref().map(|transfer| transfer.to)
     }
 
     /// Returns whether another voter was asked to lead. It must have the whole log then.
     pub(super) fn has_asked_successor(&self) -> bool {
-        self.hand_over.as_ref().is_some_and(|hand_over| hand_over.asked.is_some())
+        self.transfer.as_ref().is_some_and(|transfer| transfer.asked.is_some())
     }
 
-    /// Begins to hand over to `to`, or to the voter that has most of the log.
-    pub(crate) fn on_hand_over(&mut self, replica: &mut Replica, to: Option<NodeId>) -> Answer {
+    /// Begins to transfer leadership to `to`, or to the voter that has most of the log.
+    pub(crate) fn on_transfer(&mut self, replica: &mut Replica, to: Option<NodeId>) -> Answer {
         if let Some(refusal) = self.ignorant_voter(replica) {
             return refusal;
         }
@@ -43,12 +43,12 @@ impl Leader {
         };
         let Some(to) = best else { return Answer::NoSuccessor };
         let until = replica.now + replica.config.election;
-        self.hand_over = Some(Box::new(HandOver { to, asked: None, until }));
-        Answer::HandsOver(to)
+        self.transfer = Some(Box::new(Transfer { to, asked: None, until }));
+        Answer::Transferring(to)
     }
 
-    /// Returns the refusal that names a voter whose program may not know what a hand-over is. From
-    /// level 9 on, no such program takes part.
+    /// Returns the refusal that names a voter whose program may not know what a leadership transfer
+    /// is. From level 9 on, no such program takes part.
     fn ignorant_voter(&self, replica: &Replica) -> Option<Answer> {
         if replica.log.level() >= Level::NINTH {
             return None;
@@ -69,11 +69,11 @@ impl Leader {
     }
 
     /// Asks the successor to stand as soon as it has the whole log, or gives up.
-    pub(super) fn advance_hand_over(&mut self, replica: &mut Replica) {
-        let Some(hand_over) = &mut self.hand_over else { return };
-        let (to, asked) = (hand_over.to, hand_over.asked);
-        if replica.now >= hand_over.until {
-            self.hand_over = None;
+    pub(super) fn advance_transfer(&mut self, replica: &mut Replica) {
+        let Some(transfer) = &mut self.transfer else { return };
+        let (to, asked) = (transfer.to, transfer.asked);
+        if replica.now >= transfer.until {
+            self.transfer = None;
             replica.decide(Decision::LeadsOn(to));
             return;
         }
@@ -81,7 +81,7 @@ impl Leader {
         let has_all =
             matched == Some(replica.log.last().index) && replica.commit_index >= self.no_op;
         if has_all && asked.is_none_or(|asked| replica.now >= asked + replica.config.heartbeat) {
-            hand_over.asked = Some(replica.now);
+            transfer.asked = Some(replica.now);
             self.leases.end();
             replica.decide(Decision::HandsOver(to));
             replica.send(to, Message::TimeoutNow);

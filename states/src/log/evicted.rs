@@ -20,7 +20,7 @@ pub(super) struct Run {
     bytes: usize,
 }
 
-/// Shelved entries that are read together: the first, and some more of its term.
+/// Evicted entries that are read together: the first, and some more of its term.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub struct Piece {
     /// The first entry.
@@ -38,14 +38,14 @@ impl Piece {
 
 /// What stays in memory of entries that lie only on disk.
 #[derive(Clone, Debug, Default, PartialEq, Eq, Hash)]
-pub struct Shelf {
+pub struct EvictedEntries {
     runs: VecDeque<Run>,
     bytes: usize,
     /// A log takes these when it is recovered.
     pub(super) facts: Vec<Entry>,
 }
 
-impl Shelf {
+impl EvictedEntries {
     pub(super) fn bytes(&self) -> usize {
         self.bytes
     }

@@ -5,7 +5,7 @@ use messages::{Level, LogIndex, LogTime, NodeId};
 use crate::{Leader, Replica, State};
 
 impl State {
-    /// Returns the node to which this one hands its leadership over at present.
+    /// Returns the node to which this one transfers its leadership at present.
     pub fn successor(&self) -> Option<NodeId> {
         self.leading()?.successor()
     }

@@ -16,7 +16,7 @@ const LARGEST_TERM_JUMP: u64 = 1 << 40;
 pub(super) fn protects_leader(message: &Message) -> bool {
     match message {
         Message::PreVote(_) => true,
-        Message::RequestVote(request) => !request.handed_over,
+        Message::RequestVote(request) => !request.is_transfer,
         Message::AppendEntries(_)
         | Message::Heartbeat(_)
         | Message::TimeoutNow
@@ -29,7 +29,7 @@ pub(super) fn protects_leader(message: &Message) -> bool {
         | Message::HeartbeatReply(_)
         | Message::SnapshotReply(_)
         | Message::Stamped(_)
-        | Message::Forgetful(_)
+        | Message::Recovering(_)
         | Message::AskForEntries(_)
         | Message::LentEntries(_) => false,
     }
@@ -76,7 +76,7 @@ pub(super) fn answer_older_term(replica: &mut Replica, from: NodeId, term: Term,
         | Message::HeartbeatReply(_)
         | Message::SnapshotReply(_)
         | Message::Stamped(_)
-        | Message::Forgetful(_)
+        | Message::Recovering(_)
         | Message::AskForEntries(_)
         | Message::LentEntries(_) => {}
     }

@@ -158,19 +158,19 @@ impl<W: Workload> World<W> {
         self.note(|| format!("n{} pauses, clock too: {stands}, deaf: {deaf}", self.nodes[node].id));
         self.schedule(ends, Event::Resume { node });
         if !stands && !deaf {
-            self.schedule(self.now + 1, Event::StandIn { node });
+            self.schedule(self.now + 1, Event::KeepAlive { node });
         }
     }
 
     /// Sends the signs of life of a paused node, as if it were busy, until its pause ends.
-    pub(crate) fn stand_in(&mut self, node: usize) -> Result<(), Violation> {
+    pub(crate) fn keep_alive(&mut self, node: usize) -> Result<(), Violation> {
         let server = self.nodes[node].server().filter(|_| !self.nodes[node].is_awake());
         let Some(server) = server else { return Ok(()) };
         let (sign, heartbeat) = (server.sign_of_life(), server.replica().config.heartbeat);
         for (to, sign) in server.watchers().into_iter().zip(sign.iter().cycle()) {
             self.send(node, (to, Lane::Control, vec![sign.clone()]))?;
         }
-        self.schedule(self.now + heartbeat.0, Event::StandIn { node });
+        self.schedule(self.now + heartbeat.0, Event::KeepAlive { node });
         Ok(())
     }
 

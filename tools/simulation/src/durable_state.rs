@@ -141,10 +141,10 @@ impl Promises {
     }
 
     fn take(&mut self, batch: Batch, change: &mut Change) {
-        self.forgets &= batch.hard_state.forgetful || !self.durable.hard_state.forgetful;
+        self.forgets &= batch.hard_state.recovering || !self.durable.hard_state.recovering;
         // It may find out only later that its twin has displaced it.
         let has_reason = self.twin_held > LogIndex(0) || self.looks_stale;
-        self.forgets |= batch.hard_state.forgetful && has_reason;
+        self.forgets |= batch.hard_state.recovering && has_reason;
         self.durable.take(batch, change);
     }
 
@@ -173,13 +173,13 @@ impl Promises {
         let state = twin.durable.hard_state;
         let own = self.durable.hard_state;
         self.twin_held = twin.twin_held.max(twin.durable.end().1.index);
-        self.forgets |= own.forgetful || own.generation < fenced;
+        self.forgets |= own.recovering || own.generation < fenced;
         self.lost.extend(twin.lost.into_iter().chain([state]));
     }
 
     /// Whether the node has forgotten something, and its disk does not say so.
     pub fn is_unaware(&self) -> bool {
-        self.forgets && !self.durable.hard_state.forgetful
+        self.forgets && !self.durable.hard_state.recovering
     }
 
     /// The node gets another disk: an empty one, or an older copy of its own.
@@ -308,7 +308,7 @@ impl Promises {
             | Message::Fenced(_)
             | Message::Trust(_) => self.keeps_vote(term, from),
             Message::Stamped(stamped) => self.keeps(from, to, term, &stamped.reply),
-            Message::Forgetful(forgetful) => self.keeps(from, to, term, &forgetful.reply),
+            Message::Recovering(recovering) => self.keeps(from, to, term, &recovering.reply),
             Message::RequestVoteReply(_)
             | Message::AppendEntriesReply(_)
             | Message::HeartbeatReply(_)

@@ -42,7 +42,7 @@ impl<W: Workload> World<W> {
             Kind::WallJump => self.nodes[node].set_wall(&mut self.random),
             Kind::Raise => {
                 if let Some(leader) = self.nodes.iter().position(Node::leads) {
-                    self.nodes[leader].order(Order::RaiseLevel);
+                    self.nodes[leader].administer(Order::RaiseLevel);
                     self.wake(leader);
                 }
             }
@@ -157,7 +157,7 @@ impl<W: Workload> World<W> {
 
     /// Ends all partitions, and delivers the frames of stuck links.
     #[doc(hidden)]
-    pub fn mend_links(&mut self) {
+    pub fn repair_links(&mut self) {
         self.network.heal_all();
         for link in self.network.all() {
             for (lane, frame) in self.network.release(link, u64::MAX) {

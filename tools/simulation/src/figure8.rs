@@ -26,7 +26,7 @@ impl<W: Workload> World<W> {
         let played = self.play();
         self.clients.padding = 0;
         self.asked = (0..self.nodes.len()).collect();
-        self.mend_links();
+        self.repair_links();
         played
     }
 

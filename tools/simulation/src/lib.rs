@@ -20,8 +20,10 @@
 //! - state machines on disk: `mount`, `databases`, and `journal`, which is one
 //! - situations that a batch of seeds must reach: [`coverage`]
 //! - the last events before a failure: [`trace`]
-//! - a world of its own, for the time before there is a cluster: `founding`
+//! - a world of its own, for the time before there is a cluster: `bootstrap`
 
+#[doc(hidden)]
+pub mod bootstrap;
 mod chance;
 pub mod checks;
 mod client_sessions;
@@ -38,8 +40,6 @@ pub mod durable_state;
 mod faults;
 mod figure8;
 mod flips;
-#[doc(hidden)]
-pub mod founding;
 mod guards;
 mod inside;
 #[doc(hidden)]

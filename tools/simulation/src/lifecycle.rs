@@ -118,7 +118,7 @@ impl<W: Workload> World<W> {
         let (id, evidence) = (self.nodes[node].id, &mut process.evidence);
         match action {
             Action::Inspect => {
-                // The first ticket of a founder is the id that the seed has drawn for it.
+                // The first ticket of an initial member is the id that the seed has drawn for it.
                 let is_later = matches!(process.lifecycle.settings().origin, Origin::Bootstrap(_))
                     && !self.is_unformed();
                 let ticket = if is_later { self.thief.random() } else { id.0 };
@@ -173,7 +173,9 @@ impl<W: Workload> World<W> {
                 }
             }
             Action::Offer(offer, _) => process.offer = Some(offer),
-            Action::Join if evidence.was_member || self.cluster.founders.contains_key(&id) => {
+            Action::Join
+                if evidence.was_member || self.cluster.initial_members.contains_key(&id) =>
+            {
                 return Err(format!("lifecycle: {id} has been a member, and asks to join"));
             }
             Action::Join => {
@@ -265,7 +267,7 @@ impl<W: Workload> World<W> {
             }
         };
         let answer = Box::new(answer.unwrap_or(Answer::Down));
-        let is_sound = own.replica().is_some_and(|it| !it.is_forgetful()) && !own.is_unwell();
+        let is_sound = own.replica().is_some_and(|it| !it.is_recovering()) && !own.is_unwell();
         self.schedule(at, Event::Answer { question, answer, is_sound });
     }
 

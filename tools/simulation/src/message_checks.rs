@@ -4,7 +4,7 @@
 use std::collections::{BTreeMap, VecDeque};
 
 use messages::{
-    AppendEntries, AppendOutcome, Boot, Forgetful, LogIndex, LogPosition, Message, Round, Term,
+    AppendEntries, AppendOutcome, Boot, LogIndex, LogPosition, Message, Recovering, Round, Term,
 };
 
 use crate::checks::Violation;
@@ -106,13 +106,13 @@ impl Lines {
         };
         // The leader may begin anew with a recovering node, and when its old directory returns.
         let follower = &mut office.followers[from];
-        let is_recovering = matches!(message, Message::Forgetful(_));
+        let is_recovering = matches!(message, Message::Recovering(_));
         if std::mem::replace(&mut follower.is_recovering, is_recovering) || is_recovering {
             (follower.matched, follower.news) = (LogIndex(0), true);
         }
         let message = match message {
             // Its echo of a heartbeat confirms nothing.
-            Message::Forgetful(Forgetful { reply, .. }) => match &**reply {
+            Message::Recovering(Recovering { reply, .. }) => match &**reply {
                 Message::HeartbeatReply(_) => return,
                 reply => reply,
             },
@@ -140,7 +140,7 @@ impl Lines {
             | Message::Heartbeat(_)
             | Message::TimeoutNow
             | Message::Stamped(_)
-            | Message::Forgetful(_)
+            | Message::Recovering(_)
             | Message::Remind(_)
             | Message::Fenced(_)
             | Message::Trust(_)
@@ -399,7 +399,7 @@ impl Said {
             | Message::AppendEntriesReply(_)
             | Message::HeartbeatReply(_) => self.replies += 1,
             Message::Stamped(stamped) => self.add(&stamped.reply),
-            Message::Forgetful(forgetful) => self.add(&forgetful.reply),
+            Message::Recovering(recovering) => self.add(&recovering.reply),
             // These answer replies, or go with a heartbeat.
             Message::Remind(_)
             | Message::Fenced(_)

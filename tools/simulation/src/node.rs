@@ -172,10 +172,10 @@ impl<M: StateMachine> Node<M> {
         self.up.as_mut().map(|up| std::mem::take(&mut up.undone)).unwrap_or_default()
     }
 
-    /// Gives its server an order. Nobody waits for the result.
-    pub fn order(&mut self, order: Order) {
+    /// Submits an admin request to its server. Nobody waits for the result.
+    pub fn administer(&mut self, order: Order) {
         if let Some(up) = &mut self.up {
-            up.server.order(order);
+            up.server.administer(order);
         }
     }
 
@@ -307,7 +307,7 @@ impl<M: StateMachine> Node<M> {
         turn::take(&mut up.server, &mut edges, &mut Vec::new())?;
         let read = edges.read.unwrap_or(0);
         up.server.apply();
-        drop(up.server.finished_orders());
+        drop(up.server.finished_admin_requests());
         if read < up.newest {
             return Err(format!(
                 "clock: {id} takes what came at {} as if it came at {read}",

@@ -94,7 +94,7 @@ impl Seat {
             self.office = None;
             return Ok(());
         }
-        let settled = view.commit.min(view.log.durable()).max(view.log.shelved().index);
+        let settled = view.commit.min(view.log.durable()).max(view.log.last_evicted().index);
         if !self.has_led(view) {
             let unsettled: VecDeque<_> =
                 view.log.slice(settled.next(), usize::MAX).map(sized).collect();

@@ -335,7 +335,7 @@ impl<W: Workload> World<W> {
         let entries = written().flat_map(|write| &write.entries);
         seen.seat.on_leader(&view, entries, &replica.config)?;
         let list = server.machine().seen();
-        if seen.progress != (view.applied, list.length) && !server.is_vacant() {
+        if seen.progress != (view.applied, list.length) && !server.is_unloaded() {
             seen.progress = (view.applied, list.length);
             let between = !server.is_within_entry();
             let digest = between.then(|| server.machine().machine().digest());
@@ -442,7 +442,7 @@ impl<W: Workload> World<W> {
                         let mut commands = forward.operations.iter().filter_map(Operation::command);
                         let first = commands.next().map(|command| number_of(command));
                         let again = first.is_some_and(|first| !seen.forwarded.insert(first));
-                        if forward.operations.is_empty() && replica.is_forgetful() {
+                        if forward.operations.is_empty() && replica.is_recovering() {
                             return Err(format!(
                                 "read: {id} confirms a leader while it is forgetful"
                             ));

@@ -25,42 +25,44 @@ const NEXT_TURN: u64 = 1_000;
 const LEASES: [u64; 4] = [0, 25_000, LONGEST_LEASE, LONGEST_LEASE];
 
 impl<W: Workload> World<W> {
-    pub(crate) fn schedule_order(&mut self) {
-        if self.conditions.order_every > 0
-            && (self.conditions.changes || self.conditions.hand_overs)
+    pub(crate) fn schedule_admin_request(&mut self) {
+        if self.conditions.admin_request_every > 0
+            && (self.conditions.changes || self.conditions.transfers)
         {
-            let at = self.now + self.operator.random_range(1..2 * self.conditions.order_every);
-            self.schedule(at, Event::Order);
+            let at =
+                self.now + self.operator.random_range(1..2 * self.conditions.admin_request_every);
+            self.schedule(at, Event::AdminRequest);
         }
     }
 
-    pub(crate) fn on_order(&mut self) {
-        self.schedule_order();
-        if self.conditions.order_every == 0 {
+    pub(crate) fn on_admin_request(&mut self) {
+        self.schedule_admin_request();
+        if self.conditions.admin_request_every == 0 {
             return; // the time with faults is over
         }
         let changes = self.conditions.changes
-            && (!self.conditions.hand_overs || self.operator.random_bool(0.7));
+            && (!self.conditions.transfers || self.operator.random_bool(0.7));
         if changes {
             self.report.faults.add(Kind::Change);
             self.change_members();
         } else {
             self.report.faults.add(Kind::HandOver);
-            self.hand_over();
+            self.transfer_leadership();
         }
         if self.conditions.leases && self.operator.random_bool(0.7) {
             let at = self.now + self.operator.random_range(0..5_000);
-            // If the others heard a leader that hands over, they would still elect the next one.
+            // If the others heard a leader that transfers leadership, they would still elect the
+            // next one.
             self.schedule(at, Event::CutOff { is_deaf: !changes });
         }
     }
 
-    /// Asks a leader to hand over to a random node, or to any.
-    pub(crate) fn hand_over(&mut self) {
+    /// Asks a leader to transfer leadership to a random node, or to any.
+    pub(crate) fn transfer_leadership(&mut self) {
         let named = self.operator.random_bool(0.5);
         let place = self.operator.random_range(0..self.nodes.len());
         let to = named.then_some(self.nodes[place].id);
-        self.order(Order::HandOver(to));
+        self.administer(Order::HandOver(to));
     }
 
     /// Asks a leader for a random change of the members.
@@ -72,7 +74,7 @@ impl<W: Workload> World<W> {
         let Some(members) = self.members() else { return };
         let wanted = self.draw_members(&members);
         self.note(|| format!("change the members to {wanted:?}"));
-        self.order(Order::Change(Arc::new(wanted)));
+        self.administer(Order::Change(Arc::new(wanted)));
     }
 
     /// Asks a leader to remove the member that has a host's name.
@@ -80,7 +82,7 @@ impl<W: Workload> World<W> {
         let Some(mut members) = self.members() else { return };
         members.voters.retain(|id| self.cluster.host(*id) != Some(host));
         members.learners.retain(|it| self.cluster.host(it.node) != Some(host));
-        self.order(Order::Change(Arc::new(members)));
+        self.administer(Order::Change(Arc::new(members)));
     }
 
     fn draw_members(&mut self, members: &Membership) -> Membership {
@@ -134,9 +136,9 @@ impl<W: Workload> World<W> {
     }
 
     #[doc(hidden)]
-    pub fn order(&mut self, order: Order) {
+    pub fn administer(&mut self, order: Order) {
         if let Some(leader) = self.nodes.iter().position(Node::leads) {
-            self.nodes[leader].order(order);
+            self.nodes[leader].administer(order);
             self.wake(leader);
         }
     }
@@ -144,7 +146,7 @@ impl<W: Workload> World<W> {
     /// Lets all nodes vote again, since the checks at the end of a run expect the same of each.
     #[doc(hidden)]
     pub fn call_all_back(&mut self) -> Result<(), Violation> {
-        self.happen_until(NEXT_TURN, |_| false)?; // a node that was paused may still have an order
+        self.happen_until(NEXT_TURN, |_| false)?; // a node that was paused may still have an admin request
         if self.all_vote() {
             return Ok(());
         }
@@ -166,7 +168,7 @@ impl<W: Workload> World<W> {
                 if let Some(host) = gone.and_then(|id| self.cluster.host(id)) {
                     self.remove_member(host);
                 } else if learners != members.learners {
-                    self.order(Order::Change(Arc::new(Membership { learners, ..members })));
+                    self.administer(Order::Change(Arc::new(Membership { learners, ..members })));
                 }
             }
             self.happen_until(4 * self.conditions.election, World::all_vote)?;
@@ -204,7 +206,7 @@ impl<W: Workload> World<W> {
         let votes = |node: &Node<_>| {
             node.replica().is_some_and(|replica| {
                 let members = replica.membership();
-                !replica.is_forgetful()
+                !replica.is_recovering()
                     && members.voters.len() == self.nodes.len()
                     && !members.is_joint()
                     && replica.log().membership_index() <= replica.commit_index()

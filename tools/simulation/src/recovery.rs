@@ -167,13 +167,13 @@ impl<W: Workload> World<W> {
         while self.events.values().any(is_planned) {
             self.happen()?;
         }
-        self.mend_links();
+        self.repair_links();
         for node in 0..self.nodes.len() {
             if self.nodes[node].witnesses() == Some(0) {
                 self.empty_disk(node, self.now)?;
             }
             self.restart_if_rejected(node)?;
-            self.nodes[node].mend_disk();
+            self.nodes[node].repair_disk();
             self.resume(node)?;
             self.begin_sync(node)?; // checks for disk space
             if !self.nodes[node].is_up() {
@@ -256,7 +256,7 @@ impl<W: Workload> World<W> {
             return Err(format!("liveness: {}: terms rose from {first} to {last}", mark.name()));
         }
         self.report.coverage.add(mark);
-        self.mend_links();
+        self.repair_links();
         Ok(())
     }
 
@@ -266,7 +266,7 @@ impl<W: Workload> World<W> {
     pub fn await_all_counting(&mut self) -> Result<(), Violation> {
         self.happen_until(self.under_way_for(), |_| false)?;
         let end = LogIndex(self.longest_log());
-        let is_through = |it: &Server<_>| it.applied() >= end && !it.replica().is_forgetful();
+        let is_through = |it: &Server<_>| it.applied() >= end && !it.replica().is_recovering();
         let counts = |node: &Node<_>| match node.promises() {
             it if it.forgets() => false,
             it => !it.looks_stale || node.server().is_some_and(is_through),

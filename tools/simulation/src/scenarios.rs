@@ -6,8 +6,8 @@ use rand::RngExt;
 use servers::group::admin::requests::Order;
 use states::{Decision, Role};
 
+use crate::bootstrap;
 use crate::checks::Violation;
-use crate::founding;
 use crate::node::TurnEnd;
 use crate::profiles::{Fault, Profile, Trigger};
 use crate::settings::Kind;
@@ -17,8 +17,8 @@ use crate::world::{Event, World};
 
 /// The time at which a late node starts at the earliest.
 pub(crate) const LATE_START: u64 = 4_000_000;
-/// Number of runs of [`founding`] in a seed of [`Profile::Bootstrap`].
-const FOUNDINGS: usize = 20;
+/// Number of runs of [`bootstrap`] in a seed of [`Profile::Bootstrap`].
+const BOOTSTRAPS: usize = 20;
 /// Time for a bootstrap under faults, and then without them.
 const LONGEST_BOOTSTRAP: u64 = 15_000_000;
 /// Time for which a leader tries to tell a node of its removal.
@@ -33,7 +33,7 @@ impl<W: Workload> World<W> {
     /// ids than the seed has drawn, so those meet in worlds of their own.
     pub(crate) fn bootstrap(&mut self) -> Result<(), Violation> {
         if self.conditions.scenario.profile == Some(Profile::Bootstrap) {
-            (0..FOUNDINGS).try_for_each(|_| founding::run(self.thief.random()).map(drop))?;
+            (0..BOOTSTRAPS).try_for_each(|_| bootstrap::run(self.thief.random()).map(drop))?;
         }
         let is_formed = |world: &World<W>| !world.is_unformed();
         if is_formed(self) || self.happen_until(LONGEST_BOOTSTRAP, is_formed)? {
@@ -162,7 +162,7 @@ impl<W: Workload> World<W> {
                 self.throttle(node, true);
                 self.schedule(ends, Event::Unthrottle { node });
             }
-            Fault::Transfer => self.hand_over(),
+            Fault::Transfer => self.transfer_leadership(),
             Fault::Change => self.change_members(),
             Fault::Remove => {
                 if self.thief.random_bool(0.3) {
@@ -186,7 +186,7 @@ impl<W: Workload> World<W> {
                 self.nodes[node].fail_disk(self.thief.random_range(0..8))
             }
             Fault::FailDisk => {}
-            Fault::Raise => self.order(Order::RaiseLevel),
+            Fault::Raise => self.administer(Order::RaiseLevel),
         }
         Ok(())
     }
@@ -201,7 +201,7 @@ impl<W: Workload> World<W> {
 
     pub(crate) fn throttle(&mut self, node: usize, is_throttled: bool) {
         if let Some(server) = self.nodes[node].server_mut() {
-            server.brake(is_throttled);
+            server.apply_backpressure(is_throttled);
             self.wake(node);
         }
     }

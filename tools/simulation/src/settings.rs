@@ -220,12 +220,12 @@ pub struct Conditions {
     pub damage: u32,
     /// How often each of [`DAMAGES`] is picked, relative to the others.
     pub damages: [u32; DAMAGES.len()],
-    /// Average time between two orders of people to a leader; zero: none.
-    pub order_every: u64,
+    /// Average time between two admin requests to a leader; zero: none.
+    pub admin_request_every: u64,
     /// Whether people change the members.
     pub changes: bool,
     /// Whether people let another node lead.
-    pub hand_overs: bool,
+    pub transfers: bool,
     /// Whether people set leases. Only if clocks run at nearly the same rate, and never stand
     /// still.
     pub leases: bool,
@@ -264,7 +264,7 @@ pub struct Conditions {
     /// Size of the log in memory above which applied entries are left to the disk, in bytes.
     pub resident_bytes: usize,
     /// Size of a received snapshot from which the old state goes before it is restored, in bytes.
-    pub vacates_from: u64,
+    pub unloads_from: u64,
     /// How nodes are deployed, and what a profile adds.
     pub scenario: Scenario,
 }
@@ -326,9 +326,9 @@ impl Conditions {
             pause_in_turn,
             damage,
             damages,
-            order_every: 0,
+            admin_request_every: 0,
             changes: false,
-            hand_overs: false,
+            transfers: false,
             leases: false,
             empty_every: 0,
             older_disks: false,
@@ -348,16 +348,16 @@ impl Conditions {
             kept_bytes: 0,
             pinned_bytes: 0,
             resident_bytes: usize::MAX,
-            vacates_from: u64::MAX,
+            unloads_from: u64::MAX,
             scenario: Scenario::default(),
         }
     }
 
-    /// Draws which orders people give.
-    pub fn draw_orders(&mut self, random: &mut SplitMix64) {
+    /// Draws which admin requests are made.
+    pub fn draw_admin_requests(&mut self, random: &mut SplitMix64) {
         self.changes = random.random_bool(0.6);
-        self.hand_overs = random.random_bool(0.4);
-        self.order_every = random.random_range(100_000..2_000_000);
+        self.transfers = random.random_bool(0.4);
+        self.admin_request_every = random.random_range(100_000..2_000_000);
     }
 
     /// Draws whether people set leases.
@@ -400,7 +400,7 @@ impl Conditions {
         // From a copy, so that a seed keeps its other settings.
         let mut random = SplitMix64::new(random.clone().random());
         self.resident_bytes = [0, 1_000, usize::MAX][random.random_range(0..3)];
-        self.vacates_from = [0, u64::MAX][random.random_range(0..2)];
+        self.unloads_from = [0, u64::MAX][random.random_range(0..2)];
     }
 
     /// Draws how processes ask each other. Where no data is lost, they start at once, as with the
@@ -431,7 +431,7 @@ impl Conditions {
             Kind::UnevenLinks => self.uneven = false,
             Kind::Closed => self.told = 0,
             Kind::Change => self.changes = false,
-            Kind::HandOver => self.hand_overs = false,
+            Kind::HandOver => self.transfers = false,
             Kind::CutOff => self.leases = false,
             Kind::EmptiedDisk => self.empty_every = 0,
             Kind::BitFlip => self.flip_every = 0,
@@ -478,7 +478,7 @@ impl Conditions {
             jitter: self.jitter.min(QUICK_FRAME),
             sync: self.sync.min(QUICK_SYNC),
             fault_every: 0,
-            order_every: 0,
+            admin_request_every: 0,
             empty_every: 0,
             older_disks: false,
             think: if self.scenario.profile.is_some() { self.think } else { 20_000 },

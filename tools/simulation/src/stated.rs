@@ -21,7 +21,7 @@ pub struct Voters {
 /// All statements of members that any node has written.
 pub struct Stated {
     places: BTreeMap<NodeId, usize>,
-    founders: Membership,
+    initial_members: Membership,
     entries: BTreeMap<(LogIndex, Term), Arc<Membership>>,
 }
 
@@ -39,10 +39,14 @@ impl Voters {
 }
 
 impl Stated {
-    /// Begins with the founders of the cluster, in the order of their places.
+    /// Begins with the initial members of the cluster, in the order of their places.
     pub fn new(ids: Vec<NodeId>) -> Stated {
-        let founders = Membership::of(ids.iter().copied());
-        Stated { places: ids.into_iter().zip(0..).collect(), founders, entries: BTreeMap::new() }
+        let initial_members = Membership::of(ids.iter().copied());
+        Stated {
+            places: ids.into_iter().zip(0..).collect(),
+            initial_members,
+            entries: BTreeMap::new(),
+        }
     }
 
     /// Notes the place of a node that joins. No statement may have two nodes of one place.
@@ -52,7 +56,8 @@ impl Stated {
 
     /// Returns whether a node has ever been stated as a member.
     pub fn knows(&self, id: NodeId) -> bool {
-        self.founders.is_member(id) || self.entries.values().any(|members| members.is_member(id))
+        self.initial_members.is_member(id)
+            || self.entries.values().any(|members| members.is_member(id))
     }
 
     /// Notes entries that a node writes.
@@ -65,8 +70,8 @@ impl Stated {
         }
     }
 
-    /// Returns the last statements of a log, newest first, the founders' last. `committed` returns
-    /// the term of the committed entry at an index, for entries that the log no longer has.
+    /// Returns the last statements of a log, newest first, the initial members' last. `committed`
+    /// returns the term of the committed entry at an index, for entries that the log no longer has.
     fn of<'a>(
         &'a self,
         log: &'a Log,
@@ -77,7 +82,7 @@ impl Stated {
             false => log.term_at(index) == Some(term),
         };
         let stated = self.entries.iter().rev().filter(move |(position, _)| is_in(**position));
-        stated.map(|(_, members)| &**members).chain([&self.founders])
+        stated.map(|(_, members)| &**members).chain([&self.initial_members])
     }
 
     /// Returns the voters by the newest statements of a log: the last one, and the one before,
@@ -122,7 +127,7 @@ impl Stated {
         let covered = self.entries.range(..=(meta.position.index, Term(u64::MAX)));
         let mut stated =
             covered.rev().filter(|((index, term), _)| committed(*index) == Some(*term));
-        let members = stated.next().map_or(&self.founders, |(_, members)| &**members);
+        let members = stated.next().map_or(&self.initial_members, |(_, members)| &**members);
         if (&members.voters, &members.next_voters)
             != (&meta.membership.voters, &meta.membership.next_voters)
         {

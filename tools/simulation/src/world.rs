@@ -41,7 +41,7 @@ pub(crate) enum Event {
     Sync { node: usize, run: u32 },
     Ask { client: usize },
     Fault,
-    Order,
+    AdminRequest,
     CutOff { is_deaf: bool },
     EmptyDisk,
     Flip,
@@ -50,7 +50,7 @@ pub(crate) enum Event {
     Unstick { link: LinkId },
     Restart { node: usize },
     Resume { node: usize },
-    StandIn { node: usize },
+    KeepAlive { node: usize },
     Free { node: usize },
     Keep { node: usize, run: u32 },
     Inject { near: Option<usize> },
@@ -74,7 +74,7 @@ impl Event {
             | Event::Sync { node, .. }
             | Event::Restart { node }
             | Event::Resume { node }
-            | Event::StandIn { node }
+            | Event::KeepAlive { node }
             | Event::Free { node }
             | Event::Keep { node, .. }
             | Event::Question { node, .. }
@@ -186,7 +186,7 @@ impl<W: Workload> World<W> {
         let mut drawn = Conditions::draw(&mut random);
         // Generators of their own, so that these draws change nothing else that a seed draws.
         let mut operator = SplitMix64::new(plan.seed.rotate_left(32));
-        drawn.draw_orders(&mut operator);
+        drawn.draw_admin_requests(&mut operator);
         let mut thief = SplitMix64::new(plan.seed.rotate_left(16));
         drawn.draw_lost_disks(&mut thief);
         drawn.draw_leases(&mut SplitMix64::new(plan.seed.rotate_left(48)));
@@ -204,7 +204,7 @@ impl<W: Workload> World<W> {
         let nodes = cluster
             .ids()
             .map(|id| {
-                Node::found(
+                Node::bootstrap(
                     &cluster,
                     &conditions,
                     id,
@@ -257,7 +257,7 @@ impl<W: Workload> World<W> {
         }
         world.asked = (0..world.nodes.len()).collect();
         world.schedule_fault();
-        world.schedule_order();
+        world.schedule_admin_request();
         world.schedule_lost_disk();
         world.schedule_flip();
         world.schedule_injection();
@@ -358,7 +358,7 @@ impl<W: Workload> World<W> {
             Event::Sync { node, run } => self.on_sync(node, run)?,
             Event::Ask { client } => self.on_ask(client),
             Event::Fault => self.on_fault()?,
-            Event::Order => self.on_order(),
+            Event::AdminRequest => self.on_admin_request(),
             Event::CutOff { is_deaf } => self.cut_leader_off(is_deaf),
             Event::EmptyDisk => self.on_lost_disk()?,
             Event::Flip => self.on_flip(),
@@ -367,7 +367,7 @@ impl<W: Workload> World<W> {
             Event::Unstick { link } => self.on_unstick(link),
             Event::Restart { node } => self.restart(node)?,
             Event::Resume { node } => self.resume(node)?,
-            Event::StandIn { node } => self.stand_in(node)?,
+            Event::KeepAlive { node } => self.keep_alive(node)?,
             Event::Free { node } => {
                 self.nodes[node].free_disk();
                 self.begin_sync(node)?;

@@ -120,7 +120,7 @@ pub fn guard(within: Option<PathBuf>) -> anyhow::Result<()> {
     };
     let mut watched = Vec::new();
     let input = io::stdin().lock();
-    let _ = take_orders(directory.path(), input, &mut watched); // a broken pipe also means the end
+    let _ = take_requests(directory.path(), input, &mut watched); // a broken pipe also means the end
     kill_all(&watched);
     directory.close().context("cannot remove the temporary directory")
 }
@@ -139,7 +139,7 @@ fn refuse(within: &Path, error: &io::Error) -> anyhow::Result<()> {
     io::stdout().write_all(&[REFUSAL, text.as_bytes()].concat()).context("nobody listens")
 }
 
-fn take_orders(
+fn take_requests(
     directory: &Path,
     input: impl BufRead,
     watched: &mut Vec<ProcessHandle>,

@@ -158,18 +158,18 @@ impl Cluster {
 
     /// Creates one more node with an empty disk, which is no member.
     pub fn add(&mut self, id: u64) {
-        let founders = self.nodes.values().next().map_or(0, |node| {
+        let initial_members = self.nodes.values().next().map_or(0, |node| {
             node.raft.replica.log().membership_at(LogIndex(0)).voters.len() as u64
         });
         let config = self.node(1).raft.replica.config.clone();
-        let (node, _) = Node::start(id, founders, config, self.now);
+        let (node, _) = Node::start(id, initial_members, config, self.now);
         self.nodes.insert(NodeId(id), node);
     }
 
-    /// Asks the node to hand its leadership over.
-    pub fn hand_over(&mut self, id: u64, to: Option<u64>) -> Effects {
+    /// Asks the node to transfer its leadership.
+    pub fn transfer_leadership(&mut self, id: u64, to: Option<u64>) -> Effects {
         let request = self.next_request();
-        self.input(id, Input::HandOver(request, to.map(NodeId)))
+        self.input(id, Input::Transfer(request, to.map(NodeId)))
     }
 
     /// Asks the node to change the members.

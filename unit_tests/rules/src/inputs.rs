@@ -57,8 +57,8 @@ pub fn request_vote(from: u64, term: u64, last: LogPosition) -> Input {
 }
 
 /// A request for a vote, perhaps of a candidate that the leader has asked to stand.
-pub fn request_vote_at(from: u64, term: u64, last: LogPosition, handed_over: bool) -> Input {
-    message(from, term, Message::RequestVote(RequestVote { last, handed_over }))
+pub fn request_vote_at(from: u64, term: u64, last: LogPosition, is_transfer: bool) -> Input {
+    message(from, term, Message::RequestVote(RequestVote { last, is_transfer }))
 }
 
 /// A leader's request to stand for election at once.

@@ -78,17 +78,17 @@ impl Node {
     /// Starts a node with an empty disk among the voters n1 to n`voters`; also returns the effects
     /// of its first turn.
     pub fn start(id: u64, voters: u64, config: Config, now: Time) -> (Node, Effects) {
-        let founders = Membership::of((1..=voters).map(NodeId));
-        Node::launch(NodeId(id), founders, config, Disk::default(), 0, now)
+        let initial_members = Membership::of((1..=voters).map(NodeId));
+        Node::launch(NodeId(id), initial_members, config, Disk::default(), 0, now)
     }
 
     /// Restarts the node with an empty disk, as one that may have forgotten what it promised.
     pub fn restart_empty(self, now: Time) -> (Node, Effects) {
-        let founders = Membership::clone(self.raft.replica.log().membership_at(LogIndex(0)));
+        let initial_members = Membership::clone(self.raft.replica.log().membership_at(LogIndex(0)));
         let Replica { id, config, .. } = self.raft.replica;
-        let hard_state = HardState { forgetful: true, ..HardState::default() };
+        let hard_state = HardState { recovering: true, ..HardState::default() };
         let disk = Disk { hard_state, ..Disk::default() };
-        Node::launch(id, founders, config, disk, self.incarnations + 1, now)
+        Node::launch(id, initial_members, config, disk, self.incarnations + 1, now)
     }
 
     /// Restarts the node with a copy of its disk from when its log ended at `last`.
@@ -99,7 +99,7 @@ impl Node {
 
     fn launch(
         id: NodeId,
-        founders: Membership,
+        initial_members: Membership,
         config: Config,
         disk: Disk,
         incarnations: u64,
@@ -107,7 +107,8 @@ impl Node {
     ) -> (Node, Effects) {
         let seed = id.0 * 1000 + incarnations;
         let (hard_state, snapshot, log) = (disk.hard_state, disk.snapshot.clone(), disk.log());
-        let replica = Replica::recovered(id, founders, config, seed, hard_state, snapshot, log);
+        let replica =
+            Replica::recovered(id, initial_members, config, seed, hard_state, snapshot, log);
         let mut raft = Raft::new(replica, now, wall(now));
         let effects = raft.finish();
         (Node { raft, disk, jobs: VecDeque::new(), incarnations, taken: Vec::new() }, effects)
@@ -115,9 +116,9 @@ impl Node {
 
     /// Crashes and restarts the node: everything that was not durable is lost, promises included.
     pub fn restart(self, now: Time) -> (Node, Effects) {
-        let founders = Membership::clone(self.raft.replica.log().membership_at(LogIndex(0)));
+        let initial_members = Membership::clone(self.raft.replica.log().membership_at(LogIndex(0)));
         let Replica { id, config, .. } = self.raft.replica;
-        Node::launch(id, founders, config, self.disk, self.incarnations + 1, now)
+        Node::launch(id, initial_members, config, self.disk, self.incarnations + 1, now)
     }
 
     /// Executes one turn: feeds all inputs, then finishes the state. Promises wait in the node

@@ -31,8 +31,8 @@ pub fn message(message: &Message) -> String {
             format!("PreVoteReply proposed={} {}{}", m.proposed, yes(m.granted), round(m.round))
         }
         Message::RequestVote(m) => {
-            let handed_over = if m.handed_over { " handed over" } else { "" };
-            format!("RequestVote last={}{handed_over}", m.last)
+            let is_transfer = if m.is_transfer { " transfer" } else { "" };
+            format!("RequestVote last={}{is_transfer}", m.last)
         }
         Message::RequestVoteReply(m) => {
             format!("RequestVoteReply answers={} {}", m.request_term, yes(m.granted))
@@ -54,7 +54,7 @@ pub fn message(message: &Message) -> String {
         }
         Message::SnapshotReply(m) => format!("SnapshotReply {}", m.position),
         Message::TimeoutNow => "TimeoutNow".to_owned(),
-        Message::Forgetful(m) => format!("{} forgetful", self::message(&m.reply)),
+        Message::Recovering(m) => format!("{} recovering", self::message(&m.reply)),
         Message::Remind(m) => format!("Remind {m}"),
         Message::Stamped(m) => format!("{} generation={}", self::message(&m.reply), m.generation),
         Message::Fenced(fence) => format!("Fenced below {fence}"),
@@ -104,8 +104,8 @@ pub fn input(input: &Input) -> String {
         Input::NoOp(id) => format!("no-op #{}", id.0),
         Input::Raise(id, level) => format!("raise the level to {level} #{}", id.0),
         Input::Read(id) | Input::ReadFor(id, ..) => format!("read #{}", id.0),
-        Input::HandOver(_, Some(to)) => format!("hand over to {}", node(*to)),
-        Input::HandOver(_, None) => "hand over".to_owned(),
+        Input::Transfer(_, Some(to)) => format!("transfer leadership to {}", node(*to)),
+        Input::Transfer(_, None) => "transfer leadership".to_owned(),
         Input::Change(_, wanted) => format!("change the members to {}", members(wanted)),
         Input::SlowDisk(is_slow) => format!("slow disk: {is_slow}"),
         Input::Space(Space::Enough) => "space".to_owned(),
@@ -136,7 +136,7 @@ pub fn answer(answer: &Answer) -> String {
         Answer::Full => "full".to_owned(),
         Answer::Unheard(peer) => format!("{} is not heard", node(*peer)),
         Answer::Outdated(peer, known) => format!("{} knows level {known} at most", node(*peer)),
-        Answer::HandsOver(to) => format!("hands over to {}", node(*to)),
+        Answer::Transferring(to) => format!("transfers leadership to {}", node(*to)),
         Answer::NoSuccessor => "no successor".to_owned(),
         Answer::Changing => "another change is under way".to_owned(),
         Answer::OtherVersion(version) => format!("the members have version {version}"),
@@ -170,7 +170,7 @@ pub fn decision(decision: &Decision) -> String {
         Decision::Installed(at) => format!("replaces its log by a snapshot up to {at}"),
         Decision::NoSpace => "has no space".to_owned(),
         Decision::Raises(level) => format!("raises the level to {level}"),
-        Decision::HandsOver(to) => format!("hands over to {}", node(*to)),
+        Decision::HandsOver(to) => format!("transfers leadership to {}", node(*to)),
         Decision::LeadsOn(to) => format!("leads on, as {} did not take over", node(*to)),
         Decision::SlowDisk(is_slow) => format!("leaves the lead to others: {is_slow}"),
         Decision::Defers(wait) => format!("commits nothing for {} ms", wait.0 / 1_000),

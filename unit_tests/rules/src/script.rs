@@ -11,7 +11,7 @@
 //! | `advance 50` | advances the time by 50 ms; nothing else happens |
 //! | `append n2 from=n1 term=3 previous=2@1 commit=2 3@3 4@3` | n2 receives this message; n1 need not have sent it |
 //! | `heartbeat n2 from=n1 term=3 round=1 commit=0` | n2 receives this message, as with the next seven commands |
-//! | `request_vote n2 from=n1 term=3 last=5@2 [handed_over=yes]`, `vote n1 from=n2 term=3 granted=yes` | |
+//! | `request_vote n2 from=n1 term=3 last=5@2 [transfer=yes]`, `vote n1 from=n2 term=3 granted=yes` | |
 //! | `pre_vote n2 from=n1 term=2 last=5@2`, `pre_vote_reply n1 from=n2 term=2 granted=yes` | |
 //! | `matched n1 from=n2 term=3 at=4`, `mismatched n1 from=n2 term=3 rejected=4 try=3@2` | |
 //! | `echo n1 from=n2 term=3 round=1 [level=1]` | `level` is the highest that the sender's program knows, here and in `vote` |
@@ -24,7 +24,7 @@
 //! | `disk n1 full`, `disk n1 exhausted`, `disk n1 free` | reports the free space for n1's log |
 //! | `lost n1 peer=n2` | n1 loses its connection to the peer |
 //! | `propose n1 [bytes=1] [leader_term=3]`, `no-op n1`, `read n1`, `raise n1 [level=9]` | a request to n1 |
-//! | `hand_over n1 [to=n2]` | n1 is to let another voter lead |
+//! | `transfer_leadership n1 [to=n2]` | n1 is to let another voter lead |
 //! | `change n1 [voters="n1 n2"] [learners=n3] [joins=n4] [replaces=n2] [version=0]` | n1 is to change the members; what is not given stays |
 //! | `add n4` | creates a node that is no member |
 //! | `write n1 [jobs=1]` | n1's disk finishes all its jobs, or this number of them |
@@ -137,7 +137,9 @@ impl Runner {
             "raise" => drop(cluster.raise(node, level(arguments)?)),
             "read" => drop(cluster.read(node)),
             "add" => cluster.add(node),
-            "hand_over" => drop(cluster.hand_over(node, peer(arguments, "to")?)),
+            "transfer_leadership" => {
+                drop(cluster.transfer_leadership(node, peer(arguments, "to")?))
+            }
             "change" => {
                 let members = cluster.node(node).raft.replica.membership();
                 let wanted = changed(members, arguments)?;
@@ -223,8 +225,8 @@ impl Runner {
                 inputs::heartbeat(from, term, round, commit)
             }
             "request_vote" => {
-                let handed_over = arguments.take_key("handed_over") == Some("yes");
-                inputs::request_vote_at(from, term, position(arguments, "last")?, handed_over)
+                let is_transfer = arguments.take_key("transfer") == Some("yes");
+                inputs::request_vote_at(from, term, position(arguments, "last")?, is_transfer)
             }
             "timeout_now" => inputs::timeout_now(from, term),
             "pre_vote" => {

@@ -6,10 +6,10 @@ use std::sync::Arc;
 use bytes::Bytes;
 use messages::{
     AppendEntries, AppendEntriesReply, AppendOutcome, Boot, CommandNumber, Content, Entry,
-    Envelope, Forgetful, Forward, ForwardOutcome, ForwardReply, ForwardReplyAck, ForwardReplyPart,
-    GroupId, Heartbeat, HeartbeatReply, Introduction, Item, LentEntries, Level, LogIndex,
-    LogPosition, LogTime, Membership, Message, NodeId, NotAppended, Operation, Origin, Payload,
-    PreVote, PreVoteReply, Recognition, RequestVote, RequestVoteReply, Round, SessionId,
+    Envelope, Forward, ForwardOutcome, ForwardReply, ForwardReplyAck, ForwardReplyPart, GroupId,
+    Heartbeat, HeartbeatReply, Introduction, Item, LentEntries, Level, LogIndex, LogPosition,
+    LogTime, Membership, Message, NodeId, NotAppended, Operation, Origin, Payload, PreVote,
+    PreVoteReply, Recognition, Recovering, RequestVote, RequestVoteReply, Round, SessionId,
     SnapshotMeta, SnapshotPart, SnapshotPartReply, SnapshotReply, Stamped, Term, TermStart, Trust,
     WrongClock, wire,
 };
@@ -136,7 +136,7 @@ pub fn message(choices: &mut Choices, near: &Near, term: Term) -> Message {
         }
         5 => Message::RequestVote(RequestVote {
             last: position(choices, near.last),
-            handed_over: choices.below(4) == 0,
+            is_transfer: choices.below(4) == 0,
         }),
         6 => {
             let proposed = Term(number(choices, near.term.saturating_add(1)));
@@ -151,7 +151,7 @@ pub fn message(choices: &mut Choices, near: &Near, term: Term) -> Message {
         }
         12 => {
             let (run, reply) = (choices.below(3) as u64, message(choices, near, term).into());
-            Message::Forgetful(Forgetful { run, reply, established: run > 0, was_empty: run > 1 })
+            Message::Recovering(Recovering { run, reply, established: run > 0, was_empty: run > 1 })
         }
         13 => Message::AskForEntries(position(choices, near.last)),
         14 => {

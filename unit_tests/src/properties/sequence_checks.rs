@@ -268,7 +268,7 @@ impl Checks {
                 | Message::PreVoteReply(_)
                 | Message::HeartbeatReply(_)
                 | Message::Stamped(_)
-                | Message::Forgetful(_)
+                | Message::Recovering(_)
                 | Message::AskForEntries(_)
                 | Message::LentEntries(_) => {}
             }

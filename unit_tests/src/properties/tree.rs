@@ -281,7 +281,7 @@ fn message(message: &Message) -> Tree {
         Message::PreVoteReply(m) => {
             kind(2, [Number(m.proposed.0), Bool(m.granted), Number(m.round.0)])
         }
-        Message::RequestVote(m) => kind(if m.handed_over { 11 } else { 3 }, [position(m.last)]),
+        Message::RequestVote(m) => kind(if m.is_transfer { 11 } else { 3 }, [position(m.last)]),
         Message::RequestVoteReply(m) => {
             let (answers, level) = (Number(m.request_term.0), Number(m.level.0));
             let short = kind(4, [answers, Bool(m.granted), Number(m.wall), level]);
@@ -316,7 +316,7 @@ fn message(message: &Message) -> Tree {
         }
         Message::SnapshotReply(m) => kind(9, [position(m.position)]),
         Message::TimeoutNow => kind(10, []),
-        Message::Forgetful(m) => {
+        Message::Recovering(m) => {
             let short = kind(12, [Number(m.run), self::message(&m.reply)]);
             extended(short, m.established || m.was_empty, [Bool(m.established), Bool(m.was_empty)])
         }

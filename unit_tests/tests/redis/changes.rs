@@ -40,7 +40,7 @@ fn with_feed(size: &str) -> (Open, Client<TcpStream>, String) {
 }
 
 #[test]
-fn it_has_every_change_of_all_databases_and_nothing_that_was_taken_back() {
+fn it_has_every_change_of_all_databases_and_nothing_that_was_rolled_back() {
     let (_server, mut client, cursor) = with_feed("1mb");
     run(
         &mut client,

@@ -74,7 +74,7 @@ fn in_resp3_messages_come_only_between_whole_replies() {
 }
 
 #[test]
-fn a_script_that_is_taken_back_has_published_nothing() {
+fn a_script_that_is_rolled_back_has_published_nothing() {
     let server = open(|_| {});
     let (mut listener, mut client) = (subscriber(&server, "subscribe c", 1), server.connect());
     assert!(
@@ -100,7 +100,7 @@ fn a_subscriber_that_never_reads_is_closed_and_the_others_get_all() {
 }
 
 #[test]
-fn channels_need_rights_and_a_subscriber_that_loses_them_gets_no_more() {
+fn channels_need_permissions_and_a_subscriber_that_loses_them_gets_no_more() {
     let server = open(|_| {});
     let mut admin = server.connect();
     admin.call("acl setuser u on nopass +@all &news.*");

@@ -180,7 +180,7 @@ fn a_key_that_expires_or_is_evicted_is_told_once() {
 }
 
 #[test]
-fn a_script_that_is_taken_back_has_told_nothing() {
+fn a_script_that_is_rolled_back_has_told_nothing() {
     let server = open_upgraded();
     let mut pair = Pair::new([server.connect(), server.connect()], "EA");
     let script = "eval redis.call('set','lost',1)redis.call('publish','c',1)redis.call('del','a')string.rep('x',2^31-1) 0";

@@ -57,7 +57,7 @@ fn unnoticed(server: &Open, admin: &mut Client<TcpStream>, change: &str) {
 }
 
 #[test]
-fn a_script_has_the_rights_of_its_user() {
+fn a_script_has_the_permissions_of_its_user() {
     let server = open(|_| {});
     let [_, mut ann] = with_ann(&server, "~a +@scripting +incr");
     talk(
@@ -147,7 +147,7 @@ fn protected_mode_refuses_other_hosts_until_there_is_a_password() {
 }
 
 #[test]
-fn rights_are_checked_at_the_place_in_the_log() {
+fn permissions_are_checked_at_the_place_in_the_log() {
     let server = open(|_| {});
     let [mut admin, mut ann] = with_ann(&server, "~* +@all");
     unnoticed(&server, &mut admin, "acl setuser ann resetkeys ~b");
@@ -170,7 +170,7 @@ fn rights_are_checked_at_the_place_in_the_log() {
 }
 
 #[test]
-fn a_node_that_lags_knows_new_passwords_and_rights() {
+fn a_node_that_lags_knows_new_passwords_and_permissions() {
     let server = open(|_| {});
     let [mut admin, mut ann] = with_ann(&server, "~*");
     unnoticed(&server, &mut admin, "acl setuser ann +get");

@@ -124,12 +124,12 @@ fn while_memory_is_short_nothing_is_applied_and_clients_wait() {
     let mut bench = Bench::newest(3);
     let write = bench.submit(1, vec![command("a")]);
     for _ in 0..40 {
-        bench.server_mut(1).brake(true);
+        bench.server_mut(1).apply_backpressure(true);
         bench.run_for(100);
     }
     assert!(bench.machine(1).commands.is_empty() && bench.machine(2).commands == ["a"]);
     assert_eq!(bench.outcome(write), None);
-    bench.server_mut(1).brake(false);
+    bench.server_mut(1).apply_backpressure(false);
     bench.run_for(10);
     assert!(matches!(bench.outcome(write), Some(Outcome::Done { .. })));
 }

@@ -22,7 +22,7 @@ fn answers_after_turn(node: &mut Driver<Counter>) -> bool {
 #[test]
 fn no_local_read_sees_the_empty_state() {
     let mut node =
-        Driver::with_snapshot(5, ServerSettings { vacates_from: 0, ..ServerSettings::default() });
+        Driver::with_snapshot(5, ServerSettings { unloads_from: 0, ..ServerSettings::default() });
     let (part, stored) = receive_snapshot(LEADER, at(9, 3));
     node.deliver(LEADER, Boot(1), vec![Content::SnapshotPart(part.clone())]);
     assert!(answers_after_turn(&mut node));
@@ -30,5 +30,5 @@ fn no_local_read_sees_the_empty_state() {
     let whole = BackgroundEvent::Stored { from: LEADER, term: part.term, meta: part.meta, stored };
     node.inbox.push(Event::Background(whole));
     assert!(!answers_after_turn(&mut node));
-    assert!(node.server.is_vacant());
+    assert!(node.server.is_unloaded());
 }

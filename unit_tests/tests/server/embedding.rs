@@ -36,7 +36,7 @@ fn a_deposed_leaders_decision_never_reaches_its_successor() {
 #[test]
 fn a_barrier_waits_for_its_own_node() {
     let mut bench = Bench::newest(3);
-    bench.server_mut(3).brake(true);
+    bench.server_mut(3).apply_backpressure(true);
     bench.submit(1, vec![command("a")]);
     bench.run_for(10);
     let expired = submit(&mut bench, 3, Placement::Here, Vec::new());
@@ -45,7 +45,7 @@ fn a_barrier_waits_for_its_own_node() {
     let barrier = submit(&mut bench, 3, Placement::Here, Vec::new());
     bench.run_for(1_000);
     assert_eq!((bench.machine(3).commands.len(), bench.outcome(barrier)), (0, None));
-    bench.server_mut(3).brake(false);
+    bench.server_mut(3).apply_backpressure(false);
     bench.run_for(100);
     assert!(matches!(bench.outcome(barrier), Some(Outcome::Done { .. })));
     assert_eq!(bench.machine(3).commands, ["a"]);

@@ -85,5 +85,5 @@ fn who_replaces_what_a_leader_was_told_leaves_its_term() {
     say(&mut bench, 1, 9, append(LogIndex(previous.index.0 + 1)));
     let replica = bench.server(2).replica();
     assert_eq!((replica.log().last(), replica.commit_index()), (entry(8).position, previous.index));
-    assert!(!replica.is_forgetful(), "it has lost nothing that counts");
+    assert!(!replica.is_recovering(), "it has lost nothing that counts");
 }

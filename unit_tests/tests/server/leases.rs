@@ -14,16 +14,16 @@ fn is_done(bench: &Bench, token: Token) -> bool {
 }
 
 /// Orders leases of this length. Returns once the order is on its way to the others.
-fn order_lease(bench: &mut Bench, lease: u64) {
+fn request_lease(bench: &mut Bench, lease: u64) {
     let present = Membership::clone(bench.server(1).replica().membership());
-    bench.server_mut(1).order(Order::Change(Arc::new(Membership { lease, ..present })));
+    bench.server_mut(1).administer(Order::Change(Arc::new(Membership { lease, ..present })));
     bench.turn(1);
 }
 
 /// A cluster with leases of 100 ms, whose leader is node 1.
 fn leased() -> Bench {
     let mut bench = Bench::newest(3);
-    order_lease(&mut bench, 100_000);
+    request_lease(&mut bench, 100_000);
     bench.run_for(100);
     bench
 }
@@ -59,11 +59,11 @@ fn a_lease_runs_from_the_heartbeat_and_not_from_its_reply() {
 
 /// Node 2 leads and has committed a write. Nothing tells the old leader.
 #[test]
-fn a_leader_that_hands_over_has_no_lease_left() {
+fn a_leader_that_transfers_leadership_has_no_lease_left() {
     let mut bench = leased();
     bench.cut(2, 1);
     bench.cut(3, 1);
-    bench.server_mut(1).order(Order::HandOver(Some(NodeId(2))));
+    bench.server_mut(1).administer(Order::HandOver(Some(NodeId(2))));
     bench.run_for(15);
     let write = bench.submit(2, vec![command("a")]);
     bench.run_for(10);
@@ -79,7 +79,7 @@ fn a_new_leader_waits_for_the_longest_lease_that_may_be_in_force() {
     let mut bench = leased();
     bench.cut(2, 1);
     bench.cut(3, 1);
-    order_lease(&mut bench, 0);
+    request_lease(&mut bench, 0);
     bench.run_for(5);
     bench.stop(1);
     bench.close_connections(1);
@@ -131,7 +131,7 @@ fn a_read_by_lease_waits_until_all_that_is_committed_is_applied() {
 #[test]
 fn steady_reads_renew_a_lease_before_it_ends() {
     let mut bench = Bench::newest(3);
-    order_lease(&mut bench, 10_000);
+    request_lease(&mut bench, 10_000);
     bench.run_for(100);
     bench.submit(1, vec![query("")]);
     for _ in 0..100 {
@@ -210,10 +210,10 @@ fn a_new_leader_waits_from_its_election_on_and_allows_for_a_quick_clock() {
 
 /// The successor's first election fails. A leader of that term might hold a lease.
 #[test]
-fn a_hand_over_spares_only_the_next_term_the_wait() {
+fn a_transfer_spares_only_the_next_term_the_wait() {
     let mut bench = leased();
     let term = bench.server(1).replica().term();
-    bench.server_mut(1).order(Order::HandOver(Some(NodeId(2))));
+    bench.server_mut(1).administer(Order::HandOver(Some(NodeId(2))));
     bench.turn(1);
     bench.stop(1);
     bench.isolate(2);

@@ -2,15 +2,16 @@
 //! a whole node.
 
 mod addresses;
+mod admin_requests;
 mod alarm;
 mod bench;
+mod bootstrap;
 mod busy;
 mod digests;
 mod disk_lag;
 mod dropped_state;
 mod due;
 mod embedding;
-mod founding;
 mod half_networks;
 mod handed_on;
 mod handshake;
@@ -22,7 +23,6 @@ mod local_reads;
 mod long_replies;
 mod node;
 mod notices;
-mod orders;
 mod origins;
 mod own_snapshots;
 mod pace;

@@ -43,15 +43,15 @@ struct Cluster {
 }
 
 impl Cluster {
-    fn found(count: usize) -> Cluster {
+    fn bootstrap(count: usize) -> Cluster {
         let directory = TempDir::new().unwrap();
-        let founders: Vec<NewNode> = (1..=count)
+        let initial_members: Vec<NewNode> = (1..=count)
             .map(|number| NewNode {
                 name: number.to_string(),
                 directory: directory.path().join(number.to_string()),
             })
             .collect();
-        let identities = create_cluster(&founders, &storage::Options::default()).unwrap();
+        let identities = create_cluster(&initial_members, &storage::Options::default()).unwrap();
         Cluster { directory, identities, hub: Hub::new() }
     }
 
@@ -121,7 +121,7 @@ fn leader(node: &Node) -> NodeId {
 
 #[test]
 fn a_node_alone_elects_itself_and_answers() {
-    let cluster = Cluster::found(1);
+    let cluster = Cluster::bootstrap(1);
     let node = cluster.start(1);
     assert_eq!(submit(node.mailbox(), vec![count(), add(), count()]), ["0", "1", "1"]);
     let status = node.status();
@@ -133,7 +133,7 @@ fn a_node_alone_elects_itself_and_answers() {
 
 #[test]
 fn three_nodes_answer_at_any_of_them() {
-    let cluster = Cluster::found(3);
+    let cluster = Cluster::bootstrap(3);
     let nodes = cluster.start_all();
     for (place, node) in nodes.iter().enumerate() {
         let expected = (place + 1).to_string();
@@ -147,7 +147,7 @@ fn three_nodes_answer_at_any_of_them() {
 
 #[test]
 fn many_clients_at_once_lose_and_double_nothing() {
-    let cluster = Cluster::found(3);
+    let cluster = Cluster::bootstrap(3);
     let nodes = cluster.start_all();
     let clients: Vec<_> = (0..24)
         .map(|client| {
@@ -167,7 +167,7 @@ fn many_clients_at_once_lose_and_double_nothing() {
 
 #[test]
 fn another_node_takes_over_and_nothing_is_lost() {
-    let cluster = Cluster::found(3);
+    let cluster = Cluster::bootstrap(3);
     let mut nodes = cluster.start_all();
     submit(nodes[0].mailbox(), vec![add(), add()]);
     let first = leader(&nodes[0]);
@@ -180,7 +180,7 @@ fn another_node_takes_over_and_nothing_is_lost() {
 
 #[test]
 fn a_node_goes_on_from_its_disk_in_a_later_incarnation() {
-    let cluster = Cluster::found(1);
+    let cluster = Cluster::bootstrap(1);
     let node = cluster.start(1);
     submit(node.mailbox(), vec![add(), add()]);
     let (incarnation, term) = (node.incarnation(), node.status().term);
@@ -193,7 +193,7 @@ fn a_node_goes_on_from_its_disk_in_a_later_incarnation() {
 
 #[test]
 fn a_stopped_node_answers_so_and_frees_its_directory() {
-    let cluster = Cluster::found(1);
+    let cluster = Cluster::bootstrap(1);
     let node = cluster.start(1);
     submit(node.mailbox(), vec![add()]);
     let mailbox = node.mailbox().clone();
@@ -208,7 +208,7 @@ fn a_stopped_node_answers_so_and_frees_its_directory() {
 /// A stop finishes the batches that the node has accepted: no client gets an uncertain outcome.
 #[test]
 fn a_stop_finishes_what_is_under_way() {
-    let cluster = Cluster::found(1);
+    let cluster = Cluster::bootstrap(1);
     let node = cluster.start(1);
     submit(node.mailbox(), vec![add()]);
     let (say, said) = mpsc::channel();
@@ -237,7 +237,7 @@ fn a_stop_finishes_what_is_under_way() {
 /// Once a client has its reply, the status includes the client's change.
 #[test]
 fn the_status_is_never_older_than_a_reply() {
-    let cluster = Cluster::found(1);
+    let cluster = Cluster::bootstrap(1);
     let node = cluster.start(1);
     for number in 1..=100 {
         submit(node.mailbox(), vec![add()]);
@@ -249,7 +249,7 @@ fn the_status_is_never_older_than_a_reply() {
 #[test]
 #[ignore = "slow"]
 fn a_stop_answers_what_it_cannot_finish() {
-    let cluster = Cluster::found(3);
+    let cluster = Cluster::bootstrap(3);
     let mut nodes = cluster.start_all();
     submit(nodes[0].mailbox(), vec![add()]);
     let first = leader(&nodes[0]);
@@ -273,7 +273,7 @@ fn a_stop_answers_what_it_cannot_finish() {
 
 #[test]
 fn clients_are_served_on_the_nodes_thread_until_the_end() {
-    let cluster = Cluster::found(1);
+    let cluster = Cluster::bootstrap(1);
     let settings = cluster.settings(1, cluster.hub.network());
     let (say, said) = mpsc::channel();
     let node = Node::start(settings, Counter::default(), move |mailbox| async move {
@@ -291,7 +291,7 @@ fn clients_are_served_on_the_nodes_thread_until_the_end() {
 
 #[test]
 fn changes_of_leadership_are_told() {
-    let cluster = Cluster::found(1);
+    let cluster = Cluster::bootstrap(1);
     let (say, said) = mpsc::channel();
     let mut settings = cluster.settings(1, cluster.hub.network());
     settings.on_leadership = Box::new(move |leadership| say.send(leadership.role).unwrap());
@@ -303,7 +303,7 @@ fn changes_of_leadership_are_told() {
 
 #[test]
 fn a_directory_of_another_node_is_refused() {
-    let cluster = Cluster::found(2);
+    let cluster = Cluster::bootstrap(2);
     let mut settings = cluster.settings(1, cluster.hub.network());
     settings.expected.name = "2".to_owned();
     let refused = Node::start(settings, Counter::default(), |_| async {}).unwrap_err();
@@ -315,7 +315,7 @@ fn a_directory_of_another_node_is_refused() {
 
 #[test]
 fn a_member_without_an_address_is_named() {
-    let cluster = Cluster::found(2);
+    let cluster = Cluster::bootstrap(2);
     let ports = Ports::claim();
     let listen = format!("127.0.0.1:{}", ports.port(0));
     let settings = cluster.settings(1, zeromq::network(listen, BTreeMap::new()));
@@ -334,7 +334,7 @@ fn three_nodes_over_tcp() {
 }
 
 fn three_nodes_over(network: fn(String, BTreeMap<String, String>) -> Network) {
-    let cluster = Cluster::found(3);
+    let cluster = Cluster::bootstrap(3);
     let ports = Ports::claim();
     let address = |number: usize| format!("127.0.0.1:{}", ports.port(number as u16 - 1));
     let peers: BTreeMap<String, String> =
@@ -358,7 +358,7 @@ fn three_nodes_over(network: fn(String, BTreeMap<String, String>) -> Network) {
 #[test]
 #[ignore = "slow"]
 fn clients_that_hold_up_the_thread_cause_no_election() {
-    let (cluster, ports) = (Cluster::found(3), Ports::claim());
+    let (cluster, ports) = (Cluster::bootstrap(3), Ports::claim());
     let address = |number: usize| format!("127.0.0.1:{}", ports.port(number as u16 - 1));
     let peers = BTreeMap::from_iter((1..=3).map(|number| (number.to_string(), address(number))));
     let ((begin, begun), (end, ended)) = (tokio::sync::watch::channel(()), mpsc::channel());
@@ -393,7 +393,7 @@ fn clients_that_hold_up_the_thread_cause_no_election() {
 /// it.
 #[test]
 fn a_snapshot_that_is_wanted_is_in_place_and_started_from() {
-    let cluster = Cluster::found(1);
+    let cluster = Cluster::bootstrap(1);
     let node = cluster.start(1);
     for number in 1..=3 {
         assert_eq!(submit(node.mailbox(), vec![add()]), [number.to_string()]);
@@ -503,7 +503,7 @@ fn the_clock_is_read_after_what_waits_was_gathered() {
     let mailbox = Mailbox::new(server.status(), server.self_check(), server.leadership());
     let content = Content::Raft {
         term: Term(1),
-        message: Message::RequestVote(RequestVote { last: LogPosition::ZERO, handed_over: false }),
+        message: Message::RequestVote(RequestVote { last: LogPosition::ZERO, is_transfer: false }),
     };
     let envelopes = [Envelope { group: GroupId(0), content }];
     let frame = Gate::new(cluster, peer).seal(Boot(1), own, Lane::Control, &envelopes);

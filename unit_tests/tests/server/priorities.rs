@@ -39,7 +39,7 @@ fn leaders_under_load(bench: &mut Bench, seconds: u64, slow: &[u64]) -> Vec<u64>
 }
 
 #[test]
-fn the_highest_priority_leads_after_one_hand_over() {
+fn the_highest_priority_leads_after_one_transfer() {
     for (second, third, leaders) in [(1, 2, &[1, 3][..]), (2, 1, &[1, 2]), (0, 0, &[1])] {
         assert_eq!(leaders_under_load(&mut with_priorities(second, third), 20, &[]), leaders);
     }
@@ -73,7 +73,7 @@ fn a_node_that_loses_the_lead_again_and_again_waits_longer_each_time() {
     bench.run_for(5_000);
     for (leads_for, rest) in [(0, 10_000), (0, 20_000), (0, 40_000), (640_000, 10_000)] {
         bench.run_for(leads_for);
-        bench.server_mut(3).order(Order::HandOver(Some(NodeId(1))));
+        bench.server_mut(3).administer(Order::HandOver(Some(NodeId(1))));
         bench.run_for(rest);
         assert_eq!(bench.leader_among(&ALL), Some(1), "for {rest} ms");
         bench.run_for(3_000);
@@ -87,6 +87,6 @@ fn nothing_is_offered_below_level_10() {
     let mut bench = Bench::elected(3);
     restart_with_priority(&mut bench, 3, 1);
     assert_eq!(leaders_under_load(&mut bench, 10, &[]), [1]);
-    bench.server_mut(1).order(Order::RaiseLevel);
+    bench.server_mut(1).administer(Order::RaiseLevel);
     assert_eq!(leaders_under_load(&mut bench, 5, &[]), [1, 3]);
 }

@@ -531,7 +531,7 @@ fn a_read_that_fills_a_followers_limit_is_answered() {
         3,
         ServerSettings { waiting_bytes: 1_000, ..ServerSettings::default() },
     );
-    bench.server_mut(1).order(servers::group::admin::requests::Order::RaiseLevel);
+    bench.server_mut(1).administer(servers::group::admin::requests::Order::RaiseLevel);
     bench.run_for(500);
     let token = bench.submit(2, vec![query(&"a".repeat(1_000))]);
     bench.run_for(1);
@@ -578,7 +578,7 @@ fn a_stopping_server_finishes_what_is_under_way_and_takes_nothing_new() {
 }
 
 #[test]
-fn a_leader_that_will_stop_hands_over_and_serves_on() {
+fn a_leader_that_will_stop_transfers_leadership_and_serves_on() {
     let mut bench = Bench::newest(3);
     let leader = bench.leader_among(&[1, 2, 3]).expect("elected");
     bench.server_mut(leader).retire();

@@ -80,7 +80,7 @@ impl Alone {
     /// Begins to write it.
     pub fn taken(&mut self) -> Option<LogPosition> {
         let is_routine = |task: &BackgroundTask| {
-            matches!(task, BackgroundTask::Reread(_) | BackgroundTask::Retire(_))
+            matches!(task, BackgroundTask::Scrub(_) | BackgroundTask::Retire(_))
         };
         let task = self.driver.tasks.drain(..).find(|task| !is_routine(task))?;
         let BackgroundTask::Take { meta, .. } = &task else { panic!("nothing else is to be done") };

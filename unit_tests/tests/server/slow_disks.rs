@@ -16,7 +16,7 @@ fn lagged(node: u64) -> Bench {
 }
 
 #[test]
-fn a_leader_with_a_slow_disk_hands_over() {
+fn a_leader_with_a_slow_disk_transfers_leadership() {
     assert!(lagged(1).leader_among(&[2, 3]).is_some());
 }
 

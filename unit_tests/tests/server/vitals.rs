@@ -30,7 +30,7 @@ fn with_a_lagging_node() -> Bench {
 fn a_new_leader_counts_no_member_before_that_has_its_log() {
     let mut bench = with_a_lagging_node();
     assert_eq!(survived(&bench, 1), Some(0));
-    bench.server_mut(1).order(Order::HandOver(Some(NodeId(2))));
+    bench.server_mut(1).administer(Order::HandOver(Some(NodeId(2))));
     bench.run_for(100);
     assert_eq!(survived(&bench, 2), Some(0));
     bench.slow_disks(&[]);
@@ -75,7 +75,7 @@ fn a_learner_is_promoted_only_when_it_is_healthy() {
     wanted.learners.insert(learner);
     for _ in ["removes the voter", "adds the learner"] {
         wanted.version = bench.server(1).status().membership.version;
-        bench.server_mut(1).order(Order::Change(wanted.clone().into()));
+        bench.server_mut(1).administer(Order::Change(wanted.clone().into()));
         bench.run_for(1_000);
     }
     let voters = |bench: &Bench| bench.server(1).status().membership.voters.len();
@@ -97,9 +97,12 @@ fn a_node_whose_requests_wait_for_the_listed_hosts_is_not_ready() {
 fn a_membership_change_must_leave_a_healthy_majority() {
     let mut bench = with_a_lagging_node();
     let number =
-        bench.server_mut(1).order(Order::Change(Membership::of([1, 3].map(NodeId)).into()));
+        bench.server_mut(1).administer(Order::Change(Membership::of([1, 3].map(NodeId)).into()));
     bench.run_for(1);
-    assert_eq!(bench.server_mut(1).finished_orders(), [(number, Err(NotDone::Lags(NodeId(3))))]);
+    assert_eq!(
+        bench.server_mut(1).finished_admin_requests(),
+        [(number, Err(NotDone::Lags(NodeId(3))))]
+    );
 }
 
 #[test]

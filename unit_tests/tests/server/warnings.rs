@@ -15,7 +15,7 @@ use states::{Decision, Micros, Role, Space, Time};
 const OWN: NodeId = NodeId(1);
 const SECOND: NodeId = NodeId(2);
 const THIRD: NodeId = NodeId(3);
-/// The time between two looks, in microseconds.
+/// The time between two checks, in microseconds.
 const STEP: u64 = 500_000;
 
 /// A node in a cluster of three, and the state that it observes.

@@ -98,7 +98,7 @@ fn a_cluster_that_begins_with_a_state_has_ids_and_positions_of_its_own() {
     let directory = tempfile::tempdir().expect("a folder");
     let mut before = None;
     for restored in ["one", "other"] {
-        let founders = ["1", "2"].map(|name| NewNode {
+        let initial_members = ["1", "2"].map(|name| NewNode {
             name: name.to_owned(),
             directory: directory.path().join(restored).join(name),
         });
@@ -110,10 +110,11 @@ fn a_cluster_that_begins_with_a_state_has_ids_and_positions_of_its_own() {
             chunks: &mut chunks,
         };
         let options = Options::default();
-        let identities = create_cluster_from(Some(origin), &founders, &options).expect("room");
+        let identities =
+            create_cluster_from(Some(origin), &initial_members, &options).expect("room");
         let mut positions = Vec::new();
-        for (founder, identity) in founders.iter().zip(&identities) {
-            let disk = DirectoryDisk::open(&founder.directory).expect("a folder");
+        for (initial_member, identity) in initial_members.iter().zip(&identities) {
+            let disk = DirectoryDisk::open(&initial_member.directory).expect("a folder");
             let opened = storage::open(disk, &identity.expected(), &options, 5).expect("whole");
             assert_eq!(opened.first_level, Level::NINTH);
             let Recovered { hard_state, snapshot, entries, lost, cut, .. } = opened.recovered;

@@ -117,7 +117,7 @@ fn found_after(prefix: &str, harm: fn(&Path)) -> [Found; 2] {
     writer.mark().unwrap();
     writer.stage(Job { known_incarnations: Some(known_incarnations), ..Job::default() }).unwrap();
     writer.sync().unwrap();
-    [files.rereader(|| true).probe(), files.rereader(|| true).read(None)]
+    [files.scrubber(|| true).probe(), files.scrubber(|| true).read(None)]
 }
 
 fn delete(path: &Path) {
@@ -171,7 +171,7 @@ fn files_that_become_obsolete_during_a_scrub_are_not_missed() {
     let mut wal = filled(disk.clone()).wal;
     snapshot(&mut wal, 1);
     let mut indexes = 8..=10;
-    let scrub = wal.snapshot_files().rereader(|| {
+    let scrub = wal.snapshot_files().scrubber(|| {
         indexes.by_ref().for_each(|index| snapshot(&mut wal, index));
         true
     });

@@ -368,24 +368,25 @@ fn a_log_without_its_superblock_is_not_overwritten() {
 }
 
 #[test]
-fn founding_a_cluster_gives_each_node_its_directory() {
+fn creating_a_cluster_gives_each_node_its_directory() {
     let directory = tempfile::tempdir().unwrap();
-    let founders: Vec<NewNode> = ["1", "2", "3"]
+    let initial_members: Vec<NewNode> = ["1", "2", "3"]
         .map(|name| NewNode { name: name.to_owned(), directory: directory.path().join(name) })
         .into();
-    let identities = create_cluster(&founders, &SMALL).unwrap();
+    let identities = create_cluster(&initial_members, &SMALL).unwrap();
     assert_eq!(identities.len(), 3);
-    for (founder, identity) in founders.iter().zip(&identities) {
-        assert_eq!(identity.name(), founder.name);
+    for (initial_member, identity) in initial_members.iter().zip(&identities) {
+        assert_eq!(identity.name(), initial_member.name);
         assert_eq!(identity.members, identities[0].members);
         assert_eq!(identity.membership().voters.len(), 3);
-        let expected = Expected { cluster: identities[0].cluster, name: founder.name.clone() };
-        let disk = DirectoryDisk::open(&founder.directory).unwrap();
+        let expected =
+            Expected { cluster: identities[0].cluster, name: initial_member.name.clone() };
+        let disk = DirectoryDisk::open(&initial_member.directory).unwrap();
         let opened = storage::open(disk, &expected, &SMALL, 5).unwrap();
         assert_eq!(opened.identity, *identity);
         assert_eq!(opened.recovered.entries, []);
     }
-    let again = create_cluster(&founders, &SMALL).expect_err("nothing is written over");
+    let again = create_cluster(&initial_members, &SMALL).expect_err("nothing is written over");
     assert!(matches!(again, OpenError::CannotCreate { .. }), "{again}");
 }
 

@@ -129,7 +129,7 @@ fn a_key_that_has_expired_is_removed_before_a_command_meets_it() {
 }
 
 #[test]
-fn a_request_that_is_taken_back_has_no_effects() {
+fn a_request_that_is_rolled_back_has_no_effects() {
     let mut node = Node::limited(8 * MIB, "noeviction");
     let replica = Replica::of(&mut node, Target::Redis70, false);
     let changes = ["set|a|1", "hsetex|h|ex|9|fields|1|f|v", "flushall", "setrange|b|60000000|x"];

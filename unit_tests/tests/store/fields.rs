@@ -174,7 +174,7 @@ fn deadlines_go_where_their_hash_goes() {
 }
 
 #[test]
-fn a_transaction_that_is_taken_back_leaves_the_deadlines_as_they_were() {
+fn a_transaction_that_is_rolled_back_leaves_the_deadlines_as_they_were() {
     let mut node = Node::limited(8 * MIB, "noeviction");
     node.run("hset|h|a|1|b|2");
     node.run("hpexpire|h|100|fields|1|a");

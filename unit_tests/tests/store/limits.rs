@@ -169,7 +169,7 @@ fn a_script_that_meets_a_limit_has_no_effect_and_cannot_catch_that() {
 }
 
 #[test]
-fn users_and_libraries_are_taken_back_too() {
+fn users_and_libraries_are_rolled_back_too() {
     let mut node = filled();
     let library = "function|load|#!lua name=lib\nredis.register_function('f', function() end)";
     let reply = node.exec(&["acl|setuser|ann|on", library, "setrange|huge|40000000|x"]);

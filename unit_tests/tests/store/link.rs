@@ -47,7 +47,7 @@ fn begins(reply: String, beginning: &str) {
 const LIBRARY: &str = "#!lua name=l\nredis.register_function('f', function() return 1 end)";
 
 #[test]
-fn a_link_needs_an_empty_store_or_an_order_to_replace() {
+fn a_link_needs_an_empty_store_or_a_request_to_replace() {
     for filling in ["set|a|1".to_owned(), format!("function|load|{LIBRARY}")] {
         let mut node = Node::new();
         node.run(&filling);
@@ -224,7 +224,7 @@ fn the_digests_show_the_link() {
 }
 
 #[test]
-fn fed_writes_are_told_and_need_no_rights() {
+fn fed_writes_are_told_and_need_no_permissions() {
     let mut node = Node::new();
     node.apply(&Telling { notified: None, feed_bytes: Some(MIB) }.command());
     node.run("acl|setuser|default|-@write|+raft.link|-@scripting|resetkeys|%R~*");

@@ -4,7 +4,7 @@ use config::tls::{Mode, Tls};
 use messages::NodeId;
 use servers::transport::zeromq::ZeroMq;
 use servers::transport::{Lane, Sent, Transport};
-use tls::testing::Authority;
+use tls::testing::CertificateAuthority;
 
 use crate::{A, B, PACE, Place, meet, next_within, run};
 
@@ -30,7 +30,7 @@ pub fn open(place: &Place, id: NodeId, own: &str, settings: &Tls) -> Box<dyn Tra
 }
 
 /// Waits until A has refused B's connections and says `why` it has none to B. No frame may pass.
-async fn stays_out(authority: &Authority, own: &str, settings: &Tls, why: &str) {
+async fn stays_out(authority: &CertificateAuthority, own: &str, settings: &Tls, why: &str) {
     let place = Place::zeromq();
     let mut a = open(&place, A, "a", &authority.settings(authority.member("a")));
     let mut b = open(&place, B, own, settings);
@@ -46,13 +46,13 @@ async fn stays_out(authority: &Authority, own: &str, settings: &Tls, why: &str) 
 
 #[test]
 fn the_certificate_of_another_member_is_refused() {
-    let ours = Authority::default();
+    let ours = CertificateAuthority::default();
     run(stays_out(&ours, "c", &ours.settings(ours.member("c")), "does not name b.raft.internal"));
 }
 
 #[test]
 fn a_certificate_of_another_authority_is_refused() {
-    let (ours, theirs) = (Authority::default(), Authority::default());
+    let (ours, theirs) = (CertificateAuthority::default(), CertificateAuthority::default());
     let both = [&ours, &theirs].map(|authority| std::fs::read(authority.file()).unwrap());
     std::fs::write(theirs.file(), both.concat()).unwrap(); // so that it is A that refuses
     run(stays_out(&ours, "b", &theirs.settings(theirs.member("b")), "signed by an unknown CA"));
@@ -60,12 +60,12 @@ fn a_certificate_of_another_authority_is_refused() {
 
 #[test]
 fn a_node_without_tls_is_refused() {
-    run(stays_out(&Authority::default(), "b", &Tls::default(), "closes the connection"));
+    run(stays_out(&CertificateAuthority::default(), "b", &Tls::default(), "closes the connection"));
 }
 
 #[test]
 fn nodes_in_neighbouring_modes_understand_each_other() {
-    let ours = Authority::default();
+    let ours = CertificateAuthority::default();
     for modes in [Mode::Off, Mode::Allowed, Mode::Preferred, Mode::Required].windows(2) {
         run(async {
             let place = Place::zeromq();

@@ -31,7 +31,7 @@ use servers::transport::memory::Hub;
 use servers::transport::tcp::Tcp;
 use servers::transport::zeromq::ZeroMq;
 use servers::transport::{Lane, MAX_FRAME, OpenError, Sent, Transport, readable};
-use tls::testing::Authority;
+use tls::testing::CertificateAuthority;
 use tokio::time::timeout;
 use unit_tests::ports::Ports;
 
@@ -54,7 +54,7 @@ enum Place {
     /// Sockets: the ports, and the transports of A and B.
     Sockets(Ports, [Kind; 2]),
     /// ZeroMQ within the TLS of certificates, and perhaps also within that of a secret.
-    Tls(Ports, Box<Authority>, Option<config::Password>),
+    Tls(Ports, Box<CertificateAuthority>, Option<config::Password>),
 }
 
 /// A transport over sockets.

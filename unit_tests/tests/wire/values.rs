@@ -9,11 +9,11 @@ use messages::health::{Check, Condition, Depth, Digest, Health};
 use messages::wire::{self, Decode, Encode};
 use messages::{
     AppendEntries, AppendEntriesReply, AppendOutcome, Boot, ClusterId, CommandNumber, Contact,
-    Content, DecodeError, Entry, Envelope, Fence, Forgetful, Forward, ForwardOutcome, ForwardReply,
+    Content, DecodeError, Entry, Envelope, Fence, Forward, ForwardOutcome, ForwardReply,
     ForwardReplyAck, ForwardReplyPart, GroupId, Heartbeat, HeartbeatReply, Introduction, Item,
     Learner, LentEntries, Level, LogIndex, LogPosition, LogTime, Membership, Message, NodeId,
-    NotAppended, Operation, Origin, Payload, PreVote, PreVoteReply, Recognition, RequestVote,
-    RequestVoteReply, Round, SessionId, SnapshotMeta, SnapshotPart, SnapshotPartReply,
+    NotAppended, Operation, Origin, Payload, PreVote, PreVoteReply, Recognition, Recovering,
+    RequestVote, RequestVoteReply, Round, SessionId, SnapshotMeta, SnapshotPart, SnapshotPartReply,
     SnapshotReply, Stamped, Term, TermStart, Trust, WrongClock,
 };
 
@@ -265,17 +265,17 @@ fn message_cases() -> Vec<Case> {
         case("message/pre_vote_reply", pre_vote_reply(99)),
         case(
             "message/request_vote",
-            Message::RequestVote(RequestVote { last, handed_over: false }),
+            Message::RequestVote(RequestVote { last, is_transfer: false }),
         ),
         case(
             "message/request_vote/handed_over",
-            Message::RequestVote(RequestVote { last, handed_over: true }),
+            Message::RequestVote(RequestVote { last, is_transfer: true }),
         ),
         case("message/timeout_now", Message::TimeoutNow),
         case("message/forgetful", {
             let reply = HeartbeatReply { round: Round(5), full: false, level: Level(3), wall: 0 };
             let reply = Message::HeartbeatReply(reply).into();
-            Message::Forgetful(Forgetful { run: 99, reply, established: false, was_empty: false })
+            Message::Recovering(Recovering { run: 99, reply, established: false, was_empty: false })
         }),
         case("message/remind", Message::Remind(LogPosition::new(5, 3))),
         case("message/trust", Message::Trust(Trust { run: 99, generation: LogIndex(0) })),
@@ -369,7 +369,7 @@ fn fencing_cases() -> Vec<Case> {
     let reply = || Message::AppendEntriesReply(AppendEntriesReply { outcome: matched() }).into();
     let fences = vec![Fence { node: NodeId(2), index, emptied_at: time }];
     let meta = SnapshotMeta { fences, ..snapshot_meta(Level(2), 1_700_000_000_500_000) };
-    let marked = Forgetful { run: 99, reply: reply(), established: true, was_empty: false };
+    let marked = Recovering { run: 99, reply: reply(), established: true, was_empty: false };
     let (request_term, request_last, level) = (Term(8), LogPosition::new(5, 3), Level::ELEVENTH);
     let vote = RequestVoteReply { request_term, granted: true, wall: 0, level, request_last };
     let start = TermStart { index, time, is_committed: true };
@@ -384,7 +384,7 @@ fn fencing_cases() -> Vec<Case> {
         case("content/introduction/generation", introduction(300)),
         case("content/recognition/generation", recognition(5, 300)),
         case("message/trust/generation", Message::Trust(Trust { run: 99, generation: index })),
-        case("message/forgetful/established", Message::Forgetful(marked)),
+        case("message/forgetful/established", Message::Recovering(marked)),
         case("message/request_vote_reply/last", Message::RequestVoteReply(vote)),
         case("message/heartbeat/start", Message::Heartbeat(heartbeat)),
         case(

@@ -94,7 +94,7 @@ impl Cluster {
         let mut replacements =
             self.processes[scenario.voters as usize..].iter().map(|it| it.replica());
         let second = self.leaders.keys().nth(1);
-        replacements.any(|it| !it.is_forgetful() && Some(&it.term()) == second)
+        replacements.any(|it| !it.is_recovering() && Some(&it.term()) == second)
     }
 
     pub fn possible(&self, scenario: &Scenario, actions: &mut Vec<Action>) {

@@ -31,11 +31,11 @@ impl Process {
         let (heartbeat, election) = (Micros(1_000), Micros(0));
         let config =
             Config { heartbeat, election, first_level: scenario.level, ..Config::default() };
-        let (founders, seed) =
+        let (initial_members, seed) =
             (Membership::of((1..=scenario.voters).map(NodeId)), (place as u64) << 8);
         let mut replica = Replica::recovered(
             NodeId(id),
-            founders,
+            initial_members,
             config,
             seed,
             HardState::NEW,
@@ -43,17 +43,17 @@ impl Process {
             Log::default(),
         );
         if scenario.is_replacement(place) {
-            replica.begin_forgetful(scenario.hashed_ids);
+            replica.begin_recovering(scenario.hashed_ids);
         }
         Process::launch(replica, seed)
     }
 
     pub fn restarted(&self) -> Process {
         let (old, seed) = (self.replica(), self.seed + 1);
-        let founders = Membership::clone(old.log().membership_at(LogIndex(0)));
+        let initial_members = Membership::clone(old.log().membership_at(LogIndex(0)));
         let (config, log) = (old.config.clone(), Log::recovered(self.entries().cloned().collect()));
         let replica =
-            Replica::recovered(old.id, founders, config, seed, old.hard_state(), None, log);
+            Replica::recovered(old.id, initial_members, config, seed, old.hard_state(), None, log);
         Process::launch(replica, seed)
     }
 

@@ -1,8 +1,8 @@
-//! The small worlds in which voters change or the leadership is handed over. Changes of one voter
+//! The small worlds in which voters change or the leadership is transferred. Changes of one voter
 //! are safe even without joint consensus, so in most of them a majority of the old voters and one
 //! of the new voters need not share a node.
 
-use super::Operation::{Change, HandOver, Teach, Write};
+use super::Operation::{Change, Teach, Transfer, Write};
 use super::{Bounds, DiskPace, PLAIN, Setting, refusals};
 use crate::marks::Mark;
 use crate::prelude::Prelude;
@@ -28,7 +28,7 @@ pub(super) const C1: Setting = Setting {
         Mark::ChangeCommitted,
         Mark::ChangeEnded,
         Mark::ChangeEndedByAnother,
-        Mark::ChangeTakenBack,
+        Mark::ChangeRolledBack,
     ],
     ..CHANGING
 };
@@ -43,7 +43,7 @@ pub(super) const C2: Setting = Setting {
         play.others_are_alike();
     }),
     bounds: Bounds { clocks: &[2], ..PLAIN.bounds },
-    marks: &[Mark::ChangeCommitted, Mark::ChangeEnded, Mark::ChangeTakenBack, Mark::ChangeLost],
+    marks: &[Mark::ChangeCommitted, Mark::ChangeEnded, Mark::ChangeRolledBack, Mark::ChangeLost],
     ..CHANGING
 };
 
@@ -58,7 +58,7 @@ pub(super) const C3: Setting = Setting {
         Mark::ChangeCommitted,
         Mark::ChangeEnded,
         Mark::ChangeEndedByAnother,
-        Mark::ChangeTakenBack,
+        Mark::ChangeRolledBack,
         Mark::ChangeLost,
     ],
     ..CHANGING
@@ -108,13 +108,13 @@ pub(super) const C5: Setting = Setting {
 pub(super) const H1: Setting = Setting {
     name: "H1",
     about: "n1 hands over while an entry is under way, and may lead on",
-    clients: &[&[HandOver], &[Write(1)]],
+    clients: &[&[Transfer], &[Write(1)]],
     prelude: Some(|play| {
         play.campaign(1);
         play.settle();
     }),
     bounds: Bounds { clocks: &[2], ..PLAIN.bounds },
-    marks: &[Mark::HandedOver, Mark::LedOn, Mark::TwoLeaders, Mark::Committed],
+    marks: &[Mark::LeadershipTransferred, Mark::LedOn, Mark::TwoLeaders, Mark::Committed],
     ..CHANGING
 };
 

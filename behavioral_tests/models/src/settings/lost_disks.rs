@@ -17,8 +17,8 @@ pub(super) const E1: Setting = Setting {
     marks: &[
         Mark::Committed,
         Mark::TwoLeaders,
-        Mark::ForgetfulRefused,
-        Mark::ElectedBesideForgetful,
+        Mark::RecoveringRefused,
+        Mark::ElectedWithRecoveringNode,
         Mark::Trusted,
     ],
     ..PLAIN

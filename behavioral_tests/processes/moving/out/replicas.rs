@@ -7,7 +7,7 @@ use std::thread;
 use std::time::Instant;
 
 use client::{Client, Reply};
-use tls::testing::Authority;
+use tls::testing::CertificateAuthority;
 
 use super::load::{self, Load};
 use crate::common::TIMEOUT;
@@ -198,8 +198,8 @@ fn a_replica_is_shown_but_is_no_node_and_keeps_its_data_when_it_is_refused() {
 #[test]
 #[ignore = "needs redis-server"]
 fn a_replica_logs_in_over_tls_and_is_closed_when_it_loses_its_right() {
-    let authority = Authority::default();
-    let (mut cluster, trusted) = (encryption::found(1, &authority), authority.file());
+    let authority = CertificateAuthority::default();
+    let (mut cluster, trusted) = (encryption::bootstrap(1, &authority), authority.file());
     cluster.start(1);
     let cli = |cluster: &Cluster, line: &str| {
         let mut command = encryption::tool(cluster, 1, &trusted, &format!("cli {line}"));

@@ -5,7 +5,7 @@ use std::fs;
 use std::process::Command;
 
 use client::{Client, Reply};
-use tls::testing::Authority;
+use tls::testing::CertificateAuthority;
 
 use super::{Site, logs};
 use crate::common::cluster::{CALM, await_some};
@@ -47,8 +47,8 @@ impl Site {
 #[test]
 #[ignore = "slow"]
 fn hosts_serve_only_when_all_have_restored_the_same() {
-    let site = Site { authority: Some(Authority::default()), ..Site::new() };
-    let ([a, b, c], old) = site.found();
+    let site = Site { authority: Some(CertificateAuthority::default()), ..Site::new() };
+    let ([a, b, c], old) = site.bootstrap();
     let pin = [("RAFT_CLUSTER_ID", &*old)];
     let restore = |node, running: Process, line| {
         drop(running);
@@ -227,7 +227,7 @@ fn selected_keys_return_to_a_serving_cluster() {
 #[ignore = "slow"]
 fn an_import_of_keys_outlives_its_node() {
     let site = Site::new();
-    let ([mut a, _b, _c], _) = site.found();
+    let ([mut a, _b, _c], _) = site.bootstrap();
     let commands =
         (10_000..22_000).map(|key| format!("*3\r\n$3\r\nSET\r\n$5\r\n{key}\r\n$1\r\nv\r\n"));
     fs::write(site.directory.path().join("aof"), String::from_iter(commands)).expect("room");

@@ -125,14 +125,14 @@ impl FaultyCluster {
         let (name, version) = (node.to_string(), status.members_version.unwrap_or(0).to_string());
         let row = |name: &str| status.members.iter().find(|member| member.name == name);
         match (&stage, row(&name)) {
-            (Stage::Leaving, Some(_)) => self.order(leader, &["REMOVE", &version, &name]),
+            (Stage::Leaving, Some(_)) => self.administer(leader, &["REMOVE", &version, &name]),
             (Stage::Leaving, None) if self.commits(leader) => {
                 return self.recreate(node, leader).map(Some);
             }
             (Stage::Joining(id), None) => {
                 let peer = self.links().address(leader, node).to_string();
                 let address = &self.cluster.nodes[node - 1].address;
-                self.order(leader, &["ADD", &version, id, &name, &peer, address, "votes"]);
+                self.administer(leader, &["ADD", &version, id, &name, &peer, address, "votes"]);
             }
             (Stage::Joining(id), Some(member)) if member.id == *id && member.voter => {
                 return Ok(Some(Stage::Refilling));
@@ -179,7 +179,7 @@ impl FaultyCluster {
     }
 
     /// The next status shows the outcome, and the version in the request makes it safe to repeat.
-    fn order(&self, leader: usize, words: &[&str]) {
+    fn administer(&self, leader: usize, words: &[&str]) {
         if let Some(mut client) = self.client(leader) {
             let _ = client.call(&[&["RAFT.MEMBER"], words].concat());
         }

@@ -19,7 +19,7 @@ fn found(hard_state: HardState, entries: &[Entry]) -> Recovered {
     Recovered {
         hard_state,
         snapshot: None,
-        shelf: states::Shelf::default(),
+        evicted: states::EvictedEntries::default(),
         entries: entries.to_vec(),
         lost: Vec::new(),
         cut: None,
@@ -54,7 +54,7 @@ fn a_vote_leaves_when_it_is_durable() {
     assert_eq!(promises.on_sent(A, B, &vote(2)), Ok(()), "late, and over");
     refuses(promises.on_sent(A, NodeId(3), &vote(3)), "promise");
     refuses(promises.on_sent(A, B, &vote(4)), "promise");
-    let message = Message::RequestVote(RequestVote { last: LogPosition::ZERO, handed_over: false });
+    let message = Message::RequestVote(RequestVote { last: LogPosition::ZERO, is_transfer: false });
     let own = Content::Raft { term: Term(3), message };
     refuses(promises.on_sent(A, B, &own), "promise");
 }

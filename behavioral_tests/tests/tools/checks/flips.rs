@@ -18,7 +18,7 @@ fn after_a_copy_of_wrong_data(verify_every: u64) -> World<impl Workload> {
     // An even number shows only in deep digests.
     world.nodes[leader].flip(2).expect("the leader runs");
     world.happen_until(3 * SECOND, |_| false).expect("no violation");
-    world.mend_links();
+    world.repair_links();
     let is_copied = world.happen_until(3 * SECOND, |world| !world.nodes[lagging].has_right_data());
     assert_eq!(is_copied, Ok(true));
     world.warning.think = SECOND;
@@ -100,7 +100,7 @@ fn a_node_that_is_far_behind_catches_up_before_the_last_flip() {
     assert_eq!(is_behind, Ok(true));
     // After a restart a node must be confirmed again.
     world.kill((leader + 2) % 3).expect("no violation");
-    world.mend_links();
+    world.repair_links();
     world.happen_until(2 * SECOND, |_| false).expect("no violation");
     world.warning.think = SECOND;
 

@@ -53,7 +53,7 @@ fn cut_off(drift: u32) -> Result<(), Violation> {
         ..world.warning.calm()
     };
     for (node, drift) in world.nodes.iter_mut().zip([0, drift, drift]) {
-        *node = Node::found(&world.cluster, &world.warning, node.id, drift);
+        *node = Node::bootstrap(&world.cluster, &world.warning, node.id, drift);
     }
     pass(&mut world, 1_000_000)?;
     let members = Membership::clone(&world.members().expect("a leader"));

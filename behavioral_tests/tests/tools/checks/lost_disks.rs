@@ -33,7 +33,7 @@ fn reach<W: Workload>(world: &mut World<W>, state: impl Fn(&World<W>) -> bool) {
 }
 
 fn is_recovering(node: &Node<impl StateMachine>) -> bool {
-    node.replica().is_some_and(|replica| replica.is_forgetful())
+    node.replica().is_some_and(|replica| replica.is_recovering())
 }
 
 /// Like [`serving`], but the first follower has lost its disk and has just started with an
@@ -49,7 +49,7 @@ fn with_rejected_follower() -> (World<impl Workload>, [usize; 3]) {
     world.empty_disk(emptied, world.now + 4 * SECOND).expect("no violation");
     pass(&mut world, SECOND);
     world.kill(leader).expect("no violation");
-    world.mend_links();
+    world.repair_links();
     world.network.cut(vec![(emptied, peer), (peer, emptied)]);
     reach(&mut world, |world| world.nodes[emptied].is_up());
     assert!(world.nodes[peer].rejects(&world.nodes[emptied]));
@@ -60,7 +60,7 @@ fn with_rejected_follower() -> (World<impl Workload>, [usize; 3]) {
 fn a_rejected_node_that_crashes_is_no_part_of_an_intact_majority() {
     let (mut world, [leader, emptied, _]) = with_rejected_follower();
     reach(&mut world, |world| world.nodes[emptied].is_intact());
-    world.mend_links();
+    world.repair_links();
     world.kill(emptied).expect("no violation");
     world.empty_disk(leader, world.now).expect("no violation");
     reach(&mut world, |world| is_recovering(&world.nodes[emptied]));
@@ -76,7 +76,7 @@ fn a_node_that_the_leader_rejects_after_the_faults_is_restarted() {
     pass(&mut world, SECOND);
     world.kill(leader).expect("no violation");
     reach(&mut world, |world| world.nodes[peer].leads());
-    world.mend_links();
+    world.repair_links();
     let begun = world.now;
     assert_eq!(world.call_all_back(), Ok(()));
     assert!(world.now > begun + 60 * SECOND, "it has come back by itself");

@@ -41,7 +41,7 @@ fn voters_change_in_two_steps() {
 
 #[test]
 fn a_snapshot_has_the_members_at_its_position() {
-    let founders = Membership::of([A, B]);
+    let initial_members = Membership::of([A, B]);
     let alone = Membership::of([A]);
     let mut stated = Stated::new(vec![A, B]);
     stated.on_written(&[states(2, 1, &Membership::of([B])), states(2, 2, &alone)]);
@@ -56,10 +56,10 @@ fn a_snapshot_has_the_members_at_its_position() {
         };
         stated.on_snapshot(&meta, |_| Some(Term(2)))
     };
-    assert_eq!(snapshot(1, &founders), Ok(()));
+    assert_eq!(snapshot(1, &initial_members), Ok(()));
     refuses(snapshot(1, &alone), "a snapshot up to");
     assert_eq!(snapshot(2, &alone), Ok(()));
     assert_eq!(snapshot(3, &alone), Ok(()));
-    refuses(snapshot(3, &founders), "a snapshot up to");
+    refuses(snapshot(3, &initial_members), "a snapshot up to");
     refuses(snapshot(2, &Membership::of([B])), "a snapshot up to");
 }

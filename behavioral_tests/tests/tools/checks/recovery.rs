@@ -33,7 +33,7 @@ fn await_answers_with_a_follower_that(catches_up: CatchesUp) -> (bool, u64) {
     let far = last(&world) + 400;
     assert_eq!(world.happen_until(100 * SECOND, |world| last(world) > far), Ok(true));
     if catches_up != CatchesUp::Never {
-        world.mend_links();
+        world.repair_links();
     }
     isolate(&mut world, (leader + 2) % 3);
     (world.warning.delay, world.warning.stale) = (15_000, 0);

@@ -28,7 +28,7 @@ pub trait AdministeredNode {
     fn raise_level(&self) -> impl Future<Output = Result<Level, NotRaised>>;
 
     /// Executes a leadership transfer or a membership change.
-    fn order(&self, order: Order) -> impl Future<Output = Result<Done, NotDone>>;
+    fn administer(&self, order: Order) -> impl Future<Output = Result<Done, NotDone>>;
 }
 
 /// Membership changes that Raft allows, but that would become unsafe if a node lost its disk.
@@ -63,7 +63,7 @@ pub async fn dispatch<'a>(
         }
         _ => match admit(node, name, arguments.into_iter()) {
             Ok(order) => {
-                let result = node.order(order).await;
+                let result = node.administer(order).await;
                 node.view().carried_out(result)
             }
             Err(refusal) => refusal,
@@ -81,7 +81,7 @@ fn admit<'a>(
     if let ("raft.member|add", Some(how)) = (name, standalone) {
         return Err(Reply::Error(format!("ERR this node runs alone; restart it {how} first")));
     }
-    match (node.view().order(name, arguments)?, frozen) {
+    match (node.view().parse_admin_request(name, arguments)?, frozen) {
         (Order::Change(_), Some(why)) => Err(Reply::Error(format!("TRYAGAIN {why}"))),
         (order, _) => Ok(order),
     }

@@ -1,4 +1,4 @@
-//! The replies to orders to the leader: `RAFT.TRANSFER`, `RAFT.MEMBER` and `RAFT.SET`.
+//! The replies to admin requests to the leader: `RAFT.TRANSFER`, `RAFT.MEMBER` and `RAFT.SET`.
 
 use servers::group::admin::requests::{Done, NotDone};
 
@@ -6,8 +6,8 @@ use super::View;
 use crate::resp::Reply;
 
 impl View {
-    /// Replies with the result of an order: the new leader's name, or the position of the entry
-    /// that states the members.
+    /// Replies with the result of an admin request: the new leader's name, or the position of the
+    /// entry that states the members.
     pub(super) fn carried_out(&self, result: Result<Done, NotDone>) -> Reply {
         match result {
             Ok(Done::LedBy(leader)) => Reply::text(self.name(leader)),

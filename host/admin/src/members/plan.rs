@@ -14,7 +14,7 @@ pub struct Plan {
     /// Voters that the leader does not know to be healthy.
     silent: Vec<String>,
     version: u64,
-    order: Vec<String>,
+    command: Vec<String>,
 }
 
 impl Plan {
@@ -44,13 +44,13 @@ impl Plan {
         }
         let version = status.members_version.unwrap_or(0);
         let head = ["RAFT.MEMBER", subcommand, &version.to_string()];
-        let order = head.iter().chain(arguments).map(|word| (*word).to_owned()).collect();
-        Ok(Plan { before, after, silent, version, order })
+        let command = head.iter().chain(arguments).map(|word| (*word).to_owned()).collect();
+        Ok(Plan { before, after, silent, version, command })
     }
 
     /// Returns the command for the leader.
-    pub fn order(&self) -> &[String] {
-        &self.order
+    pub fn command(&self) -> &[String] {
+        &self.command
     }
 
     /// Describes the plan in a few lines.
@@ -100,7 +100,7 @@ impl Plan {
         };
         let is_done =
             is_newer && !status.changing && self.before.iter().chain(&self.after).all(has_moved);
-        if !is_done && self.was_taken_back(status) {
+        if !is_done && self.was_rolled_back(status) {
             let text = "most of the new voters did not answer, so the change was rolled back";
             return Err(Failure::new(exit::UNAVAILABLE, text));
         }
@@ -114,7 +114,7 @@ impl Plan {
 
     /// Whether the leader has given the change up: at least two entries later, the voters are those
     /// before it, and none is to join.
-    fn was_taken_back(&self, status: &ClusterStatus) -> bool {
+    fn was_rolled_back(&self, status: &ClusterStatus) -> bool {
         let is_over = status.members_version.is_some_and(|version| version >= self.version + 2);
         let rests = !status.changing && status.members.iter().all(|member| member.change.is_none());
         is_over && rests && names(status, |member| member.voter) == self.before

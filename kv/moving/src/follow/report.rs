@@ -18,7 +18,7 @@ use super::position::Position;
 use super::spool::Spool;
 use crate::server::Server;
 
-/// Time between two looks at the state.
+/// Time between two checks of the state.
 const POLL_INTERVAL: Duration = Duration::from_millis(200);
 /// Time between two lines of a log, and the same when there is nothing to wait for.
 const LOG: [Duration; 2] = [Duration::from_secs(5), Duration::from_secs(60)];

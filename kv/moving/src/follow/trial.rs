@@ -8,18 +8,18 @@ use messages::Level;
 use super::master::Master;
 use super::report::Report;
 use super::spool::SpoolDirectory;
-use super::{BUFFER, Order};
+use super::{BUFFER, FollowRequest};
 use crate::files::{self, Summary};
 use crate::rehearsal::Rehearsal;
 
 /// Fails unless a copy can be kept where the order says.
-pub fn spool(order: Order) -> Result<(), Failure> {
-    SpoolDirectory::new(order.spool, order.spool_limit).map(drop)
+pub fn spool(request: FollowRequest) -> Result<(), Failure> {
+    SpoolDirectory::new(request.spool, request.spool_limit).map(drop)
 }
 
 /// Receives a full copy, and checks it for a cluster at this level.
-pub fn copy(order: Order, level: Level) -> anyhow::Result<Summary> {
-    let Order { server, spool, spool_limit, drops, .. } = order;
+pub fn copy(request: FollowRequest, level: Level) -> anyhow::Result<Summary> {
+    let FollowRequest { server, spool, spool_limit, drops, .. } = request;
     let file = Master::ask(server, None)?
         .0
         .copy(&SpoolDirectory::new(spool, spool_limit)?, &Report::default())?;

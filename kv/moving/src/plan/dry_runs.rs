@@ -41,7 +41,7 @@ impl Plan<'_> {
     }
 
     pub(super) fn users(&mut self, ours: &Ours) -> anyhow::Result<()> {
-        let (from, to) = (Guard::of_old(self.order.server)?, Guard::of_ours(ours)?);
+        let (from, to) = (Guard::of_old(self.request.server)?, Guard::of_ours(ours)?);
         if from.asks_password && !to.asks_password {
             self.warnings.push(format!("Until the switch, {}.", survey::EXPOSED));
         }
@@ -93,9 +93,9 @@ impl Plan<'_> {
 
     /// Checks a full copy if nothing else can tell whether it loads. That costs the server a fork.
     pub(super) fn copy(&mut self) -> anyhow::Result<()> {
-        self.obstacles.extend(trial::spool(self.order).err().map(|why| format!("It {why}.")));
+        self.obstacles.extend(trial::spool(self.request).err().map(|why| format!("It {why}.")));
         // `Info` keeps only one of the lines, which all have the same name.
-        let lines = self.order.server.call(&mut self.old, &["INFO", "modules"])?;
+        let lines = self.request.server.call(&mut self.old, &["INFO", "modules"])?;
         let lines = String::from_utf8_lossy(bytes(&lines));
         let names =
             lines.lines().filter_map(|it| it.strip_prefix("module:name=")?.split(',').next());
@@ -111,7 +111,7 @@ impl Plan<'_> {
         let Some(doubt) = self.doubt.filter(|_| self.obstacles.is_empty()) else { return Ok(()) };
         let mut progress = Progress::default();
         progress.begin("checking a full copy");
-        match trial::copy(self.order, self.level) {
+        match trial::copy(self.request, self.level) {
             Ok(summary) => {
                 self.facts.push(format!("A full copy was checked, because {doubt}."));
                 let summary = summary.to_string();

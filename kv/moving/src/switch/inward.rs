@@ -18,7 +18,7 @@ use crate::talk::{self, request};
 
 /// With 0 here, the old server ignores how many replicas it has.
 const LAG: (&str, &str) = ("min-replicas-max-lag", "10");
-/// Time between two looks at a replica that is behind.
+/// Time between two checks of a replica that is behind.
 pub const POLL_INTERVAL: Duration = Duration::from_millis(2);
 /// Time after which a replica that is behind and does not move counts as stopped.
 pub const STOPPED: Duration = Duration::from_secs(10);

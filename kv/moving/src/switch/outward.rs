@@ -26,7 +26,7 @@ use crate::server::{Info, Server};
 use crate::survey::{self, FENCE, Ours, count_keys};
 use crate::talk::{self, request};
 
-/// Time between two looks at a replica that takes its full copy.
+/// Time between two checks of a replica that takes its full copy.
 const SLOW_POLL_INTERVAL: Duration = Duration::from_millis(50);
 
 pub struct Outward {

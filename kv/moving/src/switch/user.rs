@@ -9,7 +9,7 @@ use anyhow::{Context, bail};
 use console::exit::{self, Failure};
 use console::signals::{self, Hangup, Stop};
 
-/// Time between two looks for a signal.
+/// Time between two checks for a signal.
 const POLL_INTERVAL: Duration = Duration::from_millis(10);
 
 pub struct User {

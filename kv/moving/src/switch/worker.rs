@@ -24,7 +24,7 @@ pub struct Sides {
     pub catch_up: CatchUp,
 }
 
-pub enum Order {
+pub enum Job {
     /// The fence comes next.
     Prepare,
     /// The master is fenced. Large keys get the time until then.
@@ -33,13 +33,13 @@ pub enum Order {
 
 /// Reports once when it has compared all keys, and once for each order.
 pub struct Worker {
-    orders: Sender<Order>,
+    jobs: Sender<Job>,
     reports: Receiver<anyhow::Result<Tally>>,
 }
 
 impl Worker {
     pub fn start(sides: Sides, cluster: Cluster, options: Options) -> anyhow::Result<Worker> {
-        let ((orders, ordered), (report, reports)) = (mpsc::channel(), mpsc::channel());
+        let ((jobs, ordered), (report, reports)) = (mpsc::channel(), mpsc::channel());
         thread::Builder::new().name("compare".into()).spawn(move || {
             // Nobody listens once the switch is over.
             let tell = |result| drop(report.send(result));
@@ -47,12 +47,12 @@ impl Worker {
                 tell(Err(error));
             }
         })?;
-        Ok(Worker { orders, reports })
+        Ok(Worker { jobs, reports })
     }
 
-    pub fn order(&self, order: Order) {
+    pub fn submit(&self, job: Job) {
         // If the thread has ended, its next report says why.
-        let _ = self.orders.send(order);
+        let _ = self.jobs.send(job);
     }
 
     /// Waits for the next report; `None` if there is none in time.
@@ -65,21 +65,21 @@ fn work(
     Sides { mut clients, catch_up }: Sides,
     cluster: Cluster,
     options: Options,
-    orders: &Receiver<Order>,
+    jobs: &Receiver<Job>,
     tell: impl Fn(Tally),
 ) -> anyhow::Result<()> {
     let pair = Pair::new(clients.each_mut(), Kinship::Replica)?;
     let (changes, tally) = (Changes::from_now(cluster)?, Tally::default());
     let mut tracker =
         Tracker { pair, catch_up, changes, options, tally, progress: Progress::default() };
-    let mut order = Ok(Order::Prepare);
+    let mut job = Ok(Job::Prepare);
     loop {
-        match order {
-            Ok(Order::Prepare) => tracker.prepare().map(|()| tell(tracker.tally.clone()))?,
-            Ok(Order::Finish(until)) => return tracker.finish(until).map(|()| tell(tracker.tally)),
+        match job {
+            Ok(Job::Prepare) => tracker.prepare().map(|()| tell(tracker.tally.clone()))?,
+            Ok(Job::Finish(until)) => return tracker.finish(until).map(|()| tell(tracker.tally)),
             Err(RecvTimeoutError::Timeout) => tracker.keep_up()?,
             Err(RecvTimeoutError::Disconnected) => return Ok(()),
         }
-        order = orders.recv_timeout(REST);
+        job = jobs.recv_timeout(REST);
     }
 }

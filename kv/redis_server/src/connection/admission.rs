@@ -165,7 +165,7 @@ impl Admission {
                     Some(Ask::Always)
                 }
                 Kind::Fetch(Fetch::Order | Fetch::Level) => {
-                    guard.is_mirrored.then_some(Ask::BeforeOrder)
+                    guard.is_mirrored.then_some(Ask::BeforeAdminRequest)
                 }
                 Kind::Fetch(Fetch::Snapshot | Fetch::Verified)
                 | Kind::Others

@@ -102,7 +102,11 @@ impl<B: Backend> Connection<B> {
         let count = self.requests.slots().count();
         self.state.client.traffic.borrow_mut().note_batch(count, took);
         if let Some(outcome) = outcome {
-            server.felt.borrow_mut().note(count, took, matches!(outcome, Outcome::Done { .. }));
+            server.client_latency.borrow_mut().note(
+                count,
+                took,
+                matches!(outcome, Outcome::Done { .. }),
+            );
         }
         if let Some(scope) = unselected {
             self.requests.transactions.scope = scope;

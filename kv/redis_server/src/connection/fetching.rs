@@ -39,7 +39,7 @@ impl<B: Backend> Connection<B> {
             Fetched { holders, ..Fetched::new(&needs, backend, server, backup).await };
         let Some((command, request)) = self.requests.last_own() else { return Ok(fetched) };
         let arguments = command.arguments(Arguments::again(request));
-        if command.is_order() {
+        if command.is_admin_request() {
             let node = StoreNode { server, backend };
             fetched.order = Some(dispatch(&node, command.name, arguments).await);
         } else if let Kind::Fetch(Fetch::Excerpt) = command.kind {

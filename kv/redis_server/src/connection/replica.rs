@@ -36,7 +36,7 @@ const TIMEOUT: Duration = Duration::from_secs(10);
 const BEAT: Duration = Duration::from_secs(1);
 const PING: &[u8] = b"*1\r\n$4\r\nPING\r\n";
 
-/// Time between two looks at the memory while a copy is sent.
+/// Time between two checks of the memory while a copy is sent.
 const POLL_INTERVAL: Duration = Duration::from_millis(5);
 
 /// Number of parts of a copy that are made ahead.

@@ -10,7 +10,7 @@ use crate::backend::Backend;
 use crate::server::RedisServer;
 use crate::server::adjustable::TIMEOUT;
 
-/// Time between two looks. Redis counts both in seconds.
+/// Time between two checks. Redis counts both in seconds.
 const POLL_INTERVAL: Duration = Duration::from_secs(1);
 
 /// Closes the connections that were idle for longer than `timeout`. Never returns.

@@ -16,7 +16,7 @@ use store::upkeep::{self, Gauge};
 use crate::backend::Backend;
 use crate::server::RedisServer;
 
-/// Time between two looks at the store: usually, and while there is something to tell.
+/// Time between two checks of the store: usually, and while there is something to tell.
 const CALM: Duration = Duration::from_millis(250);
 const EAGER: Duration = Duration::from_millis(25);
 

@@ -1,8 +1,8 @@
 //! The subcommands of `ACL` that change no user. The store executes the others, and
-//! `catalog::rights` those that ask about commands.
+//! `catalog::permissions` those that ask about commands.
 
 use store::reply::{self, NOT_AN_INTEGER};
-use store::users::{Denial, Rights};
+use store::users::{Denial, Permissions};
 
 use crate::replies;
 use crate::server::access;
@@ -68,21 +68,21 @@ pub fn getuser(state: &mut ConnectionState, mut call: Call) {
     user.flags().iter().for_each(|flag| reply::bulk(out, flag));
     reply::bulk(out, b"passwords");
     put_all(&user.passwords, out);
-    let mut all = user.rights();
-    all.next().inspect(|own| put_rights(own, out));
+    let mut all = user.permissions();
+    all.next().inspect(|own| put_permissions(own, out));
     reply::bulk(out, b"selectors");
-    reply::array(out, user.rights().count() - 1);
+    reply::array(out, user.permissions().count() - 1);
     for selector in all {
         state.protocol.put_map(3, out);
-        put_rights(selector, out);
+        put_permissions(selector, out);
     }
 }
 
-fn put_rights(rights: &Rights, out: &mut Vec<u8>) {
+fn put_permissions(permissions: &Permissions, out: &mut Vec<u8>) {
     for (name, rules) in [
-        ("commands", rights.command_rules()),
-        ("keys", rights.key_rules()),
-        ("channels", rights.channel_rules()),
+        ("commands", permissions.command_rules()),
+        ("keys", permissions.key_rules()),
+        ("channels", permissions.channel_rules()),
     ] {
         reply::bulk(out, name.as_bytes());
         reply::bulk(out, &rules.join(&b' '));

@@ -53,7 +53,7 @@ impl Shard {
         }
         let status = (call.node.status)();
         let topology = call.node.server.topology(&status);
-        let Some(master) = topology.master().or_else(|| stand_in(&topology)).cloned() else {
+        let Some(master) = topology.master().or_else(|| keep_alive(&topology)).cloned() else {
             reply::error(call.out, "CLUSTERDOWN this node does not know the members yet");
             return None;
         };
@@ -86,7 +86,7 @@ impl Shard {
 
 /// Returns the node that is named while no leader is known. That is another one if possible, since
 /// this one may be cut off; and then the majority is among those that it takes for down.
-fn stand_in(topology: &Topology) -> Option<&Host> {
+fn keep_alive(topology: &Topology) -> Option<&Host> {
     let rank = |host: &&Host| (host.id == topology.own, host.is_down == topology.has_majority);
     topology.hosts.iter().min_by_key(rank)
 }

@@ -19,7 +19,7 @@ use crate::server::access::PROTECTED;
 use crate::server::login::Login;
 use crate::slot;
 
-/// Time that a hand-over may take besides an election.
+/// Time that a leadership transfer may take besides an election.
 const TIMEOUT: Duration = Duration::from_secs(2);
 
 /// What a client has given in `AUTH`. It is checked only when it is needed.
@@ -42,7 +42,7 @@ impl Credentials {
 }
 
 /// Checks that a client may let another node lead. The error is the reply.
-pub async fn check_rights(
+pub async fn check_permissions(
     server: &RedisServer,
     backend: &impl Backend,
     client: Option<SocketAddr>,
@@ -72,7 +72,7 @@ pub async fn check_rights(
     })
 }
 
-/// Asks the leader to hand over, and appends the reply when another node leads.
+/// Asks the leader to transfer leadership, and appends the reply when another node leads.
 pub async fn carry_out(
     server: &RedisServer,
     backend: &impl Backend,
@@ -88,7 +88,7 @@ pub async fn carry_out(
     }
     let topology = server.topology(&status);
     if topology.others(status.leader).any(|host| host.votes && !host.is_down) {
-        backend.ask_for_hand_over();
+        backend.ask_for_transfer();
         let is_over =
             leadership.wait_for(|now| now.leader.is_some() && now.leader != status.leader);
         let timeout = server.settings.silent_after + TIMEOUT;

@@ -46,8 +46,8 @@ pub enum Ask {
     Always,
     /// Like `Always`, unless no leader is known and nothing suggests that the users have changed.
     UnlessAlone,
-    /// Like `Always`, if this node could carry out an order before it has applied its log.
-    BeforeOrder,
+    /// Like `Always`, if this node could carry out an admin request before it has applied its log.
+    BeforeAdminRequest,
 }
 
 /// This node's knowledge of who gets in.
@@ -139,7 +139,7 @@ impl Guard {
             Ask::UnlessAlone => {
                 status.leader.is_some() || status.forgetful || self.mirror.is_presumed()
             }
-            Ask::BeforeOrder => {
+            Ask::BeforeAdminRequest => {
                 matches!(status.role, Role::Leader | Role::Candidate)
                     && status.applied_index < status.last.index
             }

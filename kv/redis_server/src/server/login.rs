@@ -1,5 +1,5 @@
-//! The user of a connection, and whether it has the rights for a request. The store checks its own
-//! commands again. A password that only this node's old knowledge accepts must never reach new
+//! The user of a connection, and whether it has the permissions for a request. The store checks its
+//! own commands again. A password that only this node's old knowledge accepts must never reach new
 //! data.
 
 use std::cell::{Cell, RefCell};

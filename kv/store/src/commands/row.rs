@@ -407,7 +407,7 @@ impl<'a> Call<'a> {
                 view.counting(&self.row.keys, self.arguments.clone(), || handler(view, self))
             }),
             Handler::Write(_) => {
-                self.check_rights(view).and(Err("ERR a query must not write".into()))
+                self.check_permissions(view).and(Err("ERR a query must not write".into()))
             }
         };
         self.answer(view, begin, handled);
@@ -424,11 +424,11 @@ impl<'a> Call<'a> {
         }
     }
 
-    /// Checks the rights, and from level 10 on takes the price and checks that there is memory for
-    /// as much as the arguments can add. A handler that adds more checks that itself.
+    /// Checks the permissions, and from level 10 on takes the price and checks that there is memory
+    /// for as much as the arguments can add. A handler that adds more checks that itself.
     #[inline]
     fn admit(&self, view: View) -> Result {
-        self.check_rights(view)?;
+        self.check_permissions(view)?;
         let (store, row) = (view.store, self.row);
         if !store.is_metered() {
             return Ok(());
@@ -458,7 +458,7 @@ impl<'a> Call<'a> {
     }
 
     #[inline]
-    fn check_rights(&self, View { store, scope, .. }: View) -> Result {
+    fn check_permissions(&self, View { store, scope, .. }: View) -> Result {
         if store.state.users.are_initial() || store.is_fed() {
             return Ok(());
         }

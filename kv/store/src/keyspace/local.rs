@@ -1,4 +1,4 @@
-//! How the floors above reach the node-local part of a store. What an entry does must never depend
+//! How the layers above reach the node-local part of a store. What an entry does must never depend
 //! on anything that is returned here.
 
 use std::sync::Arc;

@@ -36,7 +36,7 @@ pub fn numbers<const N: usize>(value: &[u8]) -> [u64; N] {
 
 impl Drop for Sorted {
     fn drop(&mut self) {
-        if self.tree.is_dear_to_free() {
+        if self.tree.is_expensive_to_free() {
             dispose(std::mem::take(&mut self.tree), self.size);
         }
     }

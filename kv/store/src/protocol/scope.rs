@@ -18,7 +18,7 @@ const NAME: &[u8] = b"raft.in";
 pub struct Scope {
     /// Number of the selected database, below [`DATABASES`].
     pub database: u8,
-    /// The user whose rights the request has.
+    /// The user whose permissions the request has.
     pub user: UserId,
     /// Whether a session keeps the reply. Only stated together with a user.
     pub in_session: bool,

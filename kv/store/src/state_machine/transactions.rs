@@ -116,14 +116,15 @@ impl<'a> Transaction<'a> {
         }
     }
 
-    /// Checks all rights beforehand, so that a user who has lost one gets no part of the
+    /// Checks all permissions beforehand, so that a user who has lost one gets no part of the
     /// transaction.
     fn check(&self, view: View) -> Result<(), Refusal<'a>> {
         if view.store.state.users.are_initial() {
             return Ok(());
         }
         let user = view.store.state.users.get(view.scope.user).ok_or(Refusal::Stranger)?;
-        let may_watch = |key| user.rights().any(|rights| rights.may_access(key, Access::NONE));
+        let may_watch =
+            |key| user.permissions().any(|permissions| permissions.may_access(key, Access::NONE));
         if let Some(key) = self.watched().find(|key| !may_watch(key)) {
             return Err(Refusal::Key(key));
         }

@@ -8,10 +8,10 @@ use crate::protocol::keys::Keys;
 use crate::protocol::reply;
 use crate::protocol::user_id::UserId;
 use crate::users::all::Users;
-use crate::users::rights::Rights;
+use crate::users::permissions::Permissions;
 use crate::users::rule::Access;
 
-/// A request, as far as rights depend on it.
+/// A request, as far as permissions depend on it.
 #[derive(Clone, Debug)]
 pub struct Attempt<'a> {
     /// The name of the command or subcommand.
@@ -70,11 +70,15 @@ impl<'a> Claim<'a> {
         Claim { also_writes: true, ..self }
     }
 
-    /// Checks the request against one set of rights. The error also says how far it got.
-    fn check(&self, rights: &Rights, is_granted: bool) -> Result<(), (usize, Refusal<'a>)> {
+    /// Checks the request against one set of permissions. The error also says how far it got.
+    fn check(
+        &self,
+        permissions: &Permissions,
+        is_granted: bool,
+    ) -> Result<(), (usize, Refusal<'a>)> {
         let Claim { name, categories, keys, needed, .. } = *self;
         let arguments = self.arguments.clone();
-        let may_run = |categories| rights.may_run(name, categories, arguments.clone().shift());
+        let may_run = |categories| permissions.may_run(name, categories, arguments.clone().shift());
         if !(is_granted || (may_run(categories) && (!self.also_writes || may_run(WRITE)))) {
             return Err((0, Refusal::Command(name)));
         }
@@ -85,11 +89,13 @@ impl<'a> Claim<'a> {
                 _ => 0,
             };
             let mut channels = (1..).zip(arguments.take(count));
-            let lacking = channels.find(|(_, each)| !rights.may_use(each, name == "psubscribe"));
+            let lacking =
+                channels.find(|(_, each)| !permissions.may_use(each, name == "psubscribe"));
             return lacking.map_or(Ok(()), |(at, channel)| Err((at, Refusal::Channel(channel))));
         }
         let mut keys = (1..).zip(keys.named(arguments));
-        let lacking = keys.find(|(at, key)| !rights.may_access(key, needed[usize::from(*at > 1)]));
+        let lacking =
+            keys.find(|(at, key)| !permissions.may_access(key, needed[usize::from(*at > 1)]));
         lacking.map_or(Ok(()), |(at, key)| Err((at, Refusal::Key(key))))
     }
 }
@@ -161,14 +167,18 @@ impl Users {
     }
 
     fn may_access(&self, id: UserId, key: &[u8], needed: Access) -> bool {
-        let allow = |rights: &Rights| rights.may_access(key, needed);
-        self.are_initial() || self.get(id).is_some_and(|user| user.rights().any(allow))
+        let allow = |permissions: &Permissions| permissions.may_access(key, needed);
+        self.are_initial() || self.get(id).is_some_and(|user| user.permissions().any(allow))
     }
 
     /// Returns the rules that decide which keys a user may read.
     #[doc(hidden)]
     pub fn key_rules(&self, id: UserId) -> Vec<Vec<u8>> {
-        self.get(id).iter().flat_map(|user| user.rights()).flat_map(Rights::key_rules).collect()
+        self.get(id)
+            .iter()
+            .flat_map(|user| user.permissions())
+            .flat_map(Permissions::key_rules)
+            .collect()
     }
 
     /// Returns the number of changes so far.
@@ -205,8 +215,8 @@ impl Users {
         let user = self.get(id).ok_or(Refusal::Stranger)?;
         let operates = id == UserId::OPERATOR && claim.categories.meets(ADMIN);
         let mut furthest = (0, Refusal::Command(claim.name));
-        for rights in user.rights() {
-            match claim.check(rights, operates) {
+        for permissions in user.permissions() {
+            match claim.check(permissions, operates) {
                 Ok(()) => return Ok(()),
                 Err(refused) if refused.0 > furthest.0 => furthest = refused,
                 Err(_) => {}
@@ -215,10 +225,11 @@ impl Users {
         Err(furthest.1)
     }
 
-    /// Returns whether rights that allow a request also allow it to read any key.
+    /// Returns whether permissions that allow a request also allow it to read any key.
     pub(crate) fn let_read_any_key(&self, id: UserId, claim: &Claim) -> bool {
-        let allow =
-            |rights: &Rights| rights.may_read_any_key() && claim.check(rights, false).is_ok();
-        self.are_initial() || self.get(id).is_some_and(|user| user.rights().any(allow))
+        let allow = |permissions: &Permissions| {
+            permissions.may_read_any_key() && claim.check(permissions, false).is_ok()
+        };
+        self.are_initial() || self.get(id).is_some_and(|user| user.permissions().any(allow))
     }
 }

@@ -119,7 +119,7 @@ impl Change {
                 if words.clone().nth(MOST_WORDS).is_some() {
                     return Err("The selector has too many rules");
                 }
-                let of_rights = |word| match Rule::parse(word)? {
+                let of_permissions = |word| match Rule::parse(word)? {
                     rule @ (Rule::Keys(_)
                     | Rule::NoKeys
                     | Rule::Channels(_)
@@ -128,7 +128,7 @@ impl Change {
                     | Rule::Commands(_)) => Ok(rule),
                     _ => Err(SYNTAX),
                 };
-                words.map(of_rights).collect::<Result<_, _>>().map(Change::Selector)
+                words.map(of_permissions).collect::<Result<_, _>>().map(Change::Selector)
             }
             _ if word.eq_ignore_ascii_case(b"clearselectors") => Ok(Change::NoSelectors),
             // Sessions keep replies, so those of level 9 stay as its program gives them.

@@ -1,6 +1,6 @@
-//! One user: passwords, and rights to commands, keys and channels.
+//! One user: passwords, and permissions for commands, keys and channels.
 
-use crate::users::rights::Rights;
+use crate::users::permissions::Permissions;
 use crate::users::rule::{Change, PasswordHash, Rule};
 
 /// Maximum number of passwords, patterns, rules for commands and selectors of one user.
@@ -17,8 +17,8 @@ pub struct User {
     pub takes_any_password: bool,
     /// The passwords.
     pub passwords: Vec<PasswordHash>,
-    own: Rights,
-    selectors: Vec<Rights>,
+    own: Permissions,
+    selectors: Vec<Permissions>,
 }
 
 impl User {
@@ -28,7 +28,7 @@ impl User {
     }
 
     pub(crate) fn unrestricted(name: &[u8]) -> User {
-        let own = Rights::unrestricted();
+        let own = Permissions::unrestricted();
         User { is_on: true, takes_any_password: true, own, ..User::new(name) }
     }
 
@@ -37,14 +37,14 @@ impl User {
         match change {
             Change::Rule(rule) => self.apply(rule)?,
             Change::Selector(rules) => {
-                let mut selector = Rights::default();
+                let mut selector = Permissions::default();
                 rules.into_iter().try_for_each(|rule| selector.apply(rule))?;
                 self.selectors.push(selector);
             }
             Change::NoSelectors => self.selectors.clear(),
         }
-        let rights: usize = self.rights().map(Rights::count).sum();
-        let count = self.passwords.len() + self.selectors.len() + rights;
+        let permissions: usize = self.permissions().map(Permissions::count).sum();
+        let count = self.passwords.len() + self.selectors.len() + permissions;
         if count > MOST_RULES { Err("A user has at most 1000 rules") } else { Ok(()) }
     }
 
@@ -64,21 +64,22 @@ impl User {
                 let missing = "The password you are trying to remove from the user does not exist";
                 self.passwords.remove(place.ok_or(missing)?);
             }
-            of_rights => self.own.apply(of_rights)?,
+            of_permissions => self.own.apply(of_permissions)?,
         }
         Ok(())
     }
 
-    /// Returns the user's own rights, and then its selectors. One of them must allow a whole request.
+    /// Returns the user's own permissions, and then its selectors. One of them must allow a whole
+    /// request.
     #[doc(hidden)]
-    pub fn rights(&self) -> impl Iterator<Item = &Rights> {
+    pub fn permissions(&self) -> impl Iterator<Item = &Permissions> {
         std::iter::once(&self.own).chain(&self.selectors)
     }
 
     /// Returns whether the user may use a channel. A pattern must be one of the user's own.
     #[doc(hidden)]
     pub fn may_use(&self, name: &[u8], is_pattern: bool) -> bool {
-        self.rights().any(|rights| rights.may_use(name, is_pattern))
+        self.permissions().any(|permissions| permissions.may_use(name, is_pattern))
     }
 
     /// Returns the rules that make this user of a new one.
@@ -87,7 +88,7 @@ impl User {
         rules.extend(self.passwords.iter().map(|hash| [&b"#"[..], hash].concat()));
         rules.extend(self.own.rules());
         let in_parentheses =
-            |rights: &Rights| [b"(", &rights.rules().join(&b' ')[..], b")"].concat();
+            |permissions: &Permissions| [b"(", &permissions.rules().join(&b' ')[..], b")"].concat();
         rules.extend(self.selectors.iter().map(in_parentheses));
         rules
     }

@@ -12,7 +12,7 @@ use servers::node::mailbox::Mailbox;
 use tokio::sync::Semaphore;
 
 use super::Error;
-use crate::node::aside;
+use crate::node::run_blocking;
 use crate::route::Route;
 use crate::{Handle, Node, Outcome, ProposeError, Session, Untyped};
 
@@ -179,5 +179,7 @@ impl Batteries {
 
 /// Waits between two attempts; on a thread, since the caller's runtime may have no timer.
 async fn pause() -> Result<(), Error> {
-    aside(|| std::thread::sleep(PAUSE)).await.map_err(|error| Error::Unavailable(error.to_string()))
+    run_blocking(|| std::thread::sleep(PAUSE))
+        .await
+        .map_err(|error| Error::Unavailable(error.to_string()))
 }

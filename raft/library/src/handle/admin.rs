@@ -1,5 +1,5 @@
-//! Administration through a handle. Like the tools, it sends orders to the leader's administrative
-//! port, so it works on any node.
+//! Administration through a handle. Like the tools, it sends admin requests to the leader's
+//! administrative port, so it works on any node.
 
 use std::path::Path;
 use std::sync::Arc;
@@ -9,7 +9,7 @@ use admin::members::{Newcomer, Plan, named};
 
 use super::Handle;
 use crate::Error;
-use crate::node::aside;
+use crate::node::run_blocking;
 
 /// A member of the cluster, from [`Handle::members`].
 #[derive(Clone, Debug, PartialEq, Eq)]
@@ -107,7 +107,7 @@ impl<A> Handle<A> {
     pub async fn raise_level(&self) -> Result<(), Error> {
         self.blocking(|admin| {
             admin.at_leader(|status| {
-                admin.settings.dialer.order(status, &["RAFT.UPGRADE"]).map(drop)
+                admin.settings.dialer.administer(status, &["RAFT.UPGRADE"]).map(drop)
             })
         })
         .await
@@ -142,7 +142,7 @@ impl<A> Handle<A> {
         work: impl FnOnce(&Admin) -> Result<(), E> + Send + 'static,
     ) -> Result<(), Error> {
         let admin = self.admin().await?;
-        aside(move || work(&admin)).await.map_err(Error::new)?.map_err(Error::new)
+        run_blocking(move || work(&admin)).await.map_err(Error::new)?.map_err(Error::new)
     }
 }
 

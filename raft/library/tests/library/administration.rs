@@ -49,7 +49,7 @@ async fn a_follower_adds_promotes_and_removes_members() {
 }
 
 #[tokio::test]
-async fn impossible_orders_name_their_cause() {
+async fn impossible_admin_requests_name_their_cause() {
     let (site, elsewhere) = (Site::new(1), Site::new(1));
     let node = site.start_all(|_| counter()).await.remove(0);
     let _stranger = elsewhere.start_all(|_| counter()).await;
@@ -64,7 +64,7 @@ async fn impossible_orders_name_their_cause() {
 
 #[tokio::test]
 #[ignore = "slow"]
-async fn without_a_majority_orders_and_backups_give_up() {
+async fn without_a_majority_admin_requests_and_backups_give_up() {
     let site = Site::new(2);
     let nodes = site.start_all(|_| counter()).await;
     nodes[1].shutdown().await.unwrap();

@@ -8,7 +8,7 @@ use admin::Dialer;
 use library::batteries::{Batteries, Objects};
 use library::{Application, Builder, Config, Node};
 use messages::{ClusterId, LogPosition};
-use servers::lifecycle::bootstrap::{Answer, Founder, Step};
+use servers::lifecycle::bootstrap::{Answer, Bootstrapper, Step};
 use servers::storage::{DirectoryDisk, WRONG_DATA};
 
 use crate::cluster::{Counter, Site, assert_has, counter, in_time, read, ready, until, write};
@@ -111,7 +111,7 @@ async fn a_node_that_loses_its_disk_does_not_restore_again() {
 }
 
 #[tokio::test]
-async fn founders_wait_until_all_have_the_same_state() {
+async fn initial_members_wait_until_all_have_the_same_state() {
     let ((_old, file), site) = (old_cluster(counter()).await, Site::new(2));
     let restoring = site.start(0, counter().restore(&file)).await;
     let empty = site.start(1, counter()).await;
@@ -187,17 +187,18 @@ async fn a_directory_of_node_start_is_recovered_by_its_own_machine() {
 
 /// Two such nodes could otherwise elect a leader that has nothing.
 #[test]
-fn a_node_that_restarts_without_the_state_during_the_bootstrap_is_no_founder() {
+fn a_node_that_restarts_without_the_state_during_the_bootstrap_is_no_initial_member() {
     let directory = tempfile::tempdir().unwrap();
     let mut disk = DirectoryDisk::create(directory.path()).unwrap();
-    let mut start = || Founder::open(&mut disk, ("a", ["a".to_owned()].into()), None, 1).unwrap();
-    let mut founder = start();
-    founder.restore(ClusterId(1), LogPosition::ZERO);
-    let [_, Step::Found(identity)] = [(); 2].map(|()| founder.decide(&[].into())) else {
+    let mut start =
+        || Bootstrapper::open(&mut disk, ("a", ["a".to_owned()].into()), None, 1).unwrap();
+    let mut bootstrapper = start();
+    bootstrapper.restore(ClusterId(1), LogPosition::ZERO);
+    let [_, Step::Bootstrap(identity)] = [(); 2].map(|()| bootstrapper.decide(&[].into())) else {
         panic!("no cluster after two rounds")
     };
     let running =
         [("b".to_owned(), Answer::Member(identity.cluster, identity.members.clone()))].into();
     assert_eq!(start().decide(&running), Step::Join(identity.cluster));
-    assert_eq!(founder.decide(&running), Step::Found(identity));
+    assert_eq!(bootstrapper.decide(&running), Step::Bootstrap(identity));
 }

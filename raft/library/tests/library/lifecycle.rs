@@ -156,7 +156,7 @@ async fn different_applications_neither_bootstrap_nor_join_one_cluster() {
 async fn groups_with_different_credentials_bootstrap_and_heal_in_one_process() {
     use std::io::Write;
 
-    let authority = tls::testing::Authority::default();
+    let authority = tls::testing::CertificateAuthority::default();
     let sites = [3, 3, 3].map(Site::new);
     let mut groups = Vec::new();
     for (group, site) in sites.iter().enumerate() {

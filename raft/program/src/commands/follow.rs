@@ -3,7 +3,7 @@
 use std::path::PathBuf;
 
 use console::print;
-use moving::follow::Order;
+use moving::follow::FollowRequest;
 
 use crate::options::Follow;
 
@@ -15,7 +15,7 @@ pub fn follow(options: Follow) -> anyhow::Result<()> {
     let named = || std::env::var_os("TMPDIR").filter(|path| !path.is_empty()).map(PathBuf::from);
     let spool = options.spool.or_else(named).unwrap_or_else(|| ON_DISK.into());
     let (at, drops, replace) = (options.at.as_deref(), &options.drops, options.replace);
-    let order = Order {
+    let request = FollowRequest {
         server: &server,
         at,
         drops,
@@ -24,9 +24,9 @@ pub fn follow(options: Follow) -> anyhow::Result<()> {
         replace,
     };
     if options.plan {
-        return moving::plan::plan(order);
+        return moving::plan::plan(request);
     }
-    moving::follow::follow(order)?;
+    moving::follow::follow(request)?;
     Ok(print::line(format_args!(
         "The link was ended, so the cluster follows {server} no longer. A new migration needs \
          --replace."

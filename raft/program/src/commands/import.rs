@@ -193,7 +193,8 @@ fn count_keys(cluster: &mut Cluster) -> Option<u64> {
     Some(str::from_utf8(&lines).ok()?.lines().filter_map(count).sum())
 }
 
-/// Adds all users in one transaction, since any of them may take away the rights of this client.
+/// Adds all users in one transaction, since any of them may take away the permissions of this
+/// client.
 fn add(cluster: &mut Cluster, users: &Users) -> Result<(), String> {
     let each = users.requests.iter().map(|request| Vec::from_iter(Arguments::again(request)));
     for words in [vec![&b"MULTI"[..]]].into_iter().chain(each).chain([vec![&b"EXEC"[..]]]) {

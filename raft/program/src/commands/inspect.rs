@@ -189,7 +189,7 @@ fn heading(inspection: &Inspection) -> String {
     text.push_str(&format!("term {}, {vote}\n", state.term));
     match inspection.span() {
         Some([first, last]) => {
-            let count = inspection.shelf.count() + inspection.entries.len();
+            let count = inspection.evicted.count() + inspection.entries.len();
             text.push_str(&format!("{count} entries, {first} to {last}\n"));
         }
         None => text.push_str("no entries\n"),

@@ -97,21 +97,21 @@ fn begin(change: &Change) -> Result<ClusterStatus, Failure> {
     status::ask_leader(&mut Cluster::new(change.at.as_deref())?)
 }
 
-/// Shows the plan, gives the order, and waits until the members are as planned.
+/// Shows the plan, submits the admin request, and waits until the members are as planned.
 fn carry_out(change: &Change, status: &ClusterStatus, plan: &Plan) -> anyhow::Result<()> {
     print::text(plan.text())?;
     if change.plan || !(change.yes || confirm()?) {
         return Ok(print::line("nothing was changed")?);
     }
-    order(change, status, plan)?;
+    administer(change, status, plan)?;
     watch::until_it_ends(status, plan)
 }
 
-/// Gives the order, and repeats it while it is refused for a transient reason. It names the version
-/// of the members that was shown, so no leader applies it to any other.
-fn order(change: &Change, shown: &ClusterStatus, plan: &Plan) -> anyhow::Result<()> {
+/// Submits the admin request, and repeats it while it is refused for a transient reason. It names
+/// the version of the members that was shown, so no leader applies it to any other.
+fn administer(change: &Change, shown: &ClusterStatus, plan: &Plan) -> anyhow::Result<()> {
     let (begun, mut leader, mut is_waiting) = (Instant::now(), shown.clone(), false);
-    while let Err(refusal) = login::dialer().order(&leader, plan.order()) {
+    while let Err(refusal) = login::dialer().administer(&leader, plan.command()) {
         let is_outdated = leader.members_version > shown.members_version;
         if refusal.code() != exit::UNAVAILABLE || is_outdated || begun.elapsed() >= RETRY_TIMEOUT {
             return Err(refusal.into());

@@ -101,8 +101,8 @@ impl Service for Store {
         settings: &Settings,
         found: &mut Directory,
     ) -> Result<Option<Restore>, Failure> {
-        let Directory::Empty(Some(founder)) = found else { return Ok(None) };
-        Ok(self.pending.take().map(|pending| pending.offer(founder, &settings.config.data)))
+        let Directory::Empty(Some(bootstrapper)) = found else { return Ok(None) };
+        Ok(self.pending.take().map(|pending| pending.offer(bootstrapper, &settings.config.data)))
     }
 
     fn on_stage(&mut self, stage: Stage) {

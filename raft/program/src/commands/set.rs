@@ -17,7 +17,7 @@ pub fn set(options: options::Set) -> anyhow::Result<()> {
         return Err(Failure::new(exit::USAGE, text).into());
     }
     let status = status::ask_leader(&mut Cluster::new(options.at.as_deref())?)?;
-    login::dialer().order(&status, &["RAFT.SET", &options.setting, &millis.to_string()])?;
+    login::dialer().administer(&status, &["RAFT.SET", &options.setting, &millis.to_string()])?;
     Ok(print::line(match millis {
         0 => "for each read, the leader asks a majority again".to_owned(),
         _ => format!(

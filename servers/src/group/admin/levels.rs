@@ -1,6 +1,6 @@
-//! How a cluster that was founded at the first level leaves it by itself, and why a level was not
-//! raised, as users of the library are told. Must never raise the level of a cluster that an older
-//! program has founded: its owner may want to go back to that.
+//! How a cluster that was bootstrapped at the first level leaves it by itself, and why a level was
+//! not raised, as users of the library are told. Must never raise the level of a cluster that an
+//! older program has bootstrapped: its owner may want to go back to that.
 
 use std::fmt;
 
@@ -15,10 +15,10 @@ use crate::group::requests::no_ops::NO_OP;
 const RECORD: LogIndex = LogIndex(2);
 
 /// Returns the proposal of that record, if this node has just become the cluster's first leader.
-pub(crate) fn founding(raft: &Raft) -> Option<Input> {
+pub(crate) fn bootstrap_input(raft: &Raft) -> Option<Input> {
     let (last, term) = (raft.replica.log().last(), raft.replica.term());
-    let founds = last.index.next() == RECORD && last.term == term;
-    (founds && raft.state().role() == Role::Leader).then(|| Input::Propose {
+    let bootstraps = last.index.next() == RECORD && last.term == term;
+    (bootstraps && raft.state().role() == Role::Leader).then(|| Input::Propose {
         id: NO_OP,
         leader_term: None,
         items: Vec::new(),
@@ -71,7 +71,7 @@ impl fmt::Display for NotRaised {
 impl std::error::Error for NotRaised {}
 
 impl NotRaised {
-    /// Returns the reason why an order to raise the level was not carried out.
+    /// Returns the reason why an admin request to raise the level was not carried out.
     pub(crate) fn of(reason: NotDone) -> NotRaised {
         match reason {
             NotDone::Unheard(peer) => NotRaised::Unheard(peer),
@@ -80,7 +80,7 @@ impl NotRaised {
             NotDone::Full => NotRaised::Full,
             NotDone::Uncertain => NotRaised::Uncertain,
             NotDone::Stopped => NotRaised::Stopped,
-            // All but the first are reasons of other orders.
+            // All but the first are reasons of other admin requests.
             NotDone::NotLeader
             | NotDone::NoSuccessor
             | NotDone::LeadsOn(_)

@@ -13,12 +13,12 @@ pub mod slow_disk;
 use states::Time;
 
 use self::preference::Preference;
-use self::requests::Orders;
+use self::requests::AdminRequests;
 use self::slow_disk::SlowDisk;
 
 /// What a server remembers about admin requests, and about its own reasons to make one.
 pub(super) struct AdminTables {
-    pub requests: Orders,
+    pub requests: AdminRequests,
     pub preference: Preference,
     pub slow_disk: SlowDisk,
     /// When a leader with wrong data or failing snapshots next tries to transfer the leadership.
@@ -34,7 +34,7 @@ pub(super) struct AdminTables {
 impl AdminTables {
     pub fn new(priority: u64, now: Time) -> AdminTables {
         AdminTables {
-            requests: Orders::default(),
+            requests: AdminRequests::default(),
             preference: Preference::new(priority),
             slow_disk: SlowDisk::default(),
             resigns_at: now,

@@ -1,5 +1,5 @@
 //! Lets the voter with the highest priority lead. A follower that is fit to lead offers that to its
-//! leader, which hands over when the offers have come steadily and their sender keeps up.
+//! leader, which transfers leadership when the offers have come steadily and their sender keeps up.
 //!
 //! Must never make the leadership go to and fro: a node whose disk is in doubt offers nothing, and
 //! one that has lost the lead, for whatever reason, waits longer each time.
@@ -31,7 +31,7 @@ pub(crate) struct Preference {
     /// The length of the last rest, and its end.
     rest: Option<(Micros, Time)>,
     offers: BTreeMap<NodeId, Offer>,
-    /// The term in which this node last began to hand over, and when.
+    /// The term in which this node last began to transfer leadership, and when.
     tried: Option<(Term, Time)>,
 }
 
@@ -61,7 +61,7 @@ impl Preference {
         if std::mem::replace(&mut self.stood, stands) && !stands {
             self.begin_rest(now);
         }
-        let is_able = is_fit && !replica.is_forgetful() && replica.log().level() >= Level::TENTH;
+        let is_able = is_fit && !replica.is_recovering() && replica.log().level() >= Level::TENTH;
         if stands || !is_able || now < self.next_offer {
             return None;
         }
@@ -78,7 +78,7 @@ impl Preference {
         self.rest = Some((length, self.next_offer));
     }
 
-    /// Notes an offer. Returns whether this node is to hand over to its sender now.
+    /// Notes an offer. Returns whether this node is to transfer leadership to its sender now.
     pub fn accepts(&mut self, from: NodeId, priority: u64, now: Time, raft: &Raft) -> bool {
         let (state, replica) = (raft.state(), &raft.replica);
         let Some(matched) = state.matched(from) else { return false };

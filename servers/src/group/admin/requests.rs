@@ -1,5 +1,5 @@
-//! Orders of people to a leader: to hand over, to change the members, and to raise the log's level.
-//! Must never decide whether an order is allowed: the rules do.
+//! Admin requests to a leader: to transfer leadership, to change the members, and to raise the
+//! log's level. Must never decide whether an admin request is allowed: the rules do.
 
 use std::collections::VecDeque;
 use std::fmt;
@@ -8,10 +8,10 @@ use std::sync::Arc;
 use messages::{Level, LogIndex, LogPosition, Membership, NodeId};
 use states::{Answer, Input, Raft, RequestId, Time};
 
-/// Identifies what an order asks of the rules. No request has this id.
-pub(crate) const ORDER: RequestId = RequestId(u64::MAX);
+/// Identifies what an admin request asks of the rules. No request has this id.
+pub(crate) const ADMIN_REQUEST: RequestId = RequestId(u64::MAX);
 
-/// An order to a leader.
+/// An admin request to a leader.
 #[derive(Clone, Debug, PartialEq, Eq)]
 #[doc(alias = "admin_request")]
 pub enum Order {
@@ -24,7 +24,7 @@ pub enum Order {
     RaiseLevel,
 }
 
-/// Result of an order that was carried out.
+/// Result of an admin request that was carried out.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub enum Done {
     /// This node leads now.
@@ -36,7 +36,7 @@ pub enum Done {
     Raised,
 }
 
-/// Reason why an order was not carried out.
+/// Reason why an admin request was not carried out.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub enum NotDone {
     /// This node does not lead.
@@ -52,7 +52,7 @@ pub enum NotDone {
     LeadsOn(NodeId),
     /// Another change is under way, or the leader is new.
     Changing,
-    /// The present members have this version, and the order was made for another.
+    /// The present members have this version, and the admin request was made for another.
     OtherVersion(u64),
     /// No majority of the next voters has the log and answers. This one does not.
     Lags(NodeId),
@@ -62,7 +62,7 @@ pub enum NotDone {
     Busy,
     /// The disk is full.
     Full,
-    /// The order may still be carried out.
+    /// The admin request may still be carried out.
     Uncertain,
     /// The node is stopping.
     Stopped,
@@ -90,9 +90,9 @@ impl fmt::Display for NotDone {
 
 impl std::error::Error for NotDone {}
 
-/// The orders of one server.
+/// The admin requests of one server.
 #[derive(Debug, Default)]
-pub(crate) struct Orders {
+pub(crate) struct AdminRequests {
     /// Number of the next order.
     next: u64,
     open: VecDeque<Open>,
@@ -104,7 +104,7 @@ struct Open {
     number: u64,
     order: Order,
     stage: Stage,
-    /// When the order ends, whatever came of it.
+    /// When the admin request ends, whatever came of it.
     until: Time,
 }
 
@@ -117,12 +117,12 @@ enum Stage {
     /// The entry is in the log at this position.
     Appended(LogPosition),
     /// This node is to lead.
-    HandsOver(NodeId),
+    Transferring(NodeId),
 }
 
-impl Orders {
-    /// Adds an order that ends at `until`. Returns its number. An order to raise the level joins
-    /// one that is under way.
+impl AdminRequests {
+    /// Adds an admin request that ends at `until`. Returns its number. An admin request to raise
+    /// the level joins one that is under way.
     pub fn add(&mut self, order: Order, until: Time) -> u64 {
         if order == Order::RaiseLevel
             && let Some(open) = self.open.iter().find(|open| open.order == order)
@@ -135,20 +135,20 @@ impl Orders {
         number
     }
 
-    /// Refuses an order without asking the rules. Returns its number.
+    /// Refuses an admin request without asking the rules. Returns its number.
     pub fn refuse(&mut self, why: NotDone) -> u64 {
         self.done.push((self.next, Err(why)));
         self.next += 1;
         self.next - 1
     }
 
-    /// Returns the results since the last call, each with the number of its order.
+    /// Returns the results since the last call, each with the number of its admin request.
     pub fn take_results(&mut self) -> Vec<(u64, Result<Done, NotDone>)> {
         std::mem::take(&mut self.done)
     }
 
-    /// Returns whether an order to hand over is open.
-    pub fn has_hand_over(&self) -> bool {
+    /// Returns whether a request for a leadership transfer is open.
+    pub fn has_transfer(&self) -> bool {
         self.open.iter().any(|open| matches!(open.order, Order::HandOver(_)))
     }
 
@@ -158,9 +158,9 @@ impl Orders {
         let open = self.open.iter_mut().find(is_new)?;
         open.stage = Stage::Asked;
         Some(match &open.order {
-            Order::HandOver(to) => Input::HandOver(ORDER, *to),
-            Order::Change(wanted) => Input::Change(ORDER, Arc::clone(wanted)),
-            Order::RaiseLevel => Input::Raise(ORDER, Level::NEWEST),
+            Order::HandOver(to) => Input::Transfer(ADMIN_REQUEST, *to),
+            Order::Change(wanted) => Input::Change(ADMIN_REQUEST, Arc::clone(wanted)),
+            Order::RaiseLevel => Input::Raise(ADMIN_REQUEST, Level::NEWEST),
         })
     }
 
@@ -170,7 +170,7 @@ impl Orders {
         let Some(open) = asked else { return };
         let refusal = match answer {
             Answer::Appended(position) => return open.stage = Stage::Appended(position),
-            Answer::HandsOver(to) => return open.stage = Stage::HandsOver(to),
+            Answer::Transferring(to) => return open.stage = Stage::Transferring(to),
             Answer::NotLeader | Answer::ReadAt(_) => NotDone::NotLeader,
             Answer::Busy => NotDone::Busy,
             Answer::Full => NotDone::Full,
@@ -187,7 +187,7 @@ impl Orders {
         self.done.push((number, Err(refusal)));
     }
 
-    /// Ends the orders of which something has come, or whose time is over.
+    /// Ends the admin requests of which something has come, or whose time is over.
     pub fn settle(&mut self, now: Time, applied: LogIndex, level: Level, raft: &Raft) {
         self.open.retain(|open| {
             let late = (open.until <= now).then_some(Err(NotDone::Uncertain));
@@ -227,7 +227,7 @@ impl Open {
                     _ => Err(NotDone::NotLeader), // another entry took its place
                 })
             }
-            Stage::HandsOver(to) => match state.leader(replica)? {
+            Stage::Transferring(to) => match state.leader(replica)? {
                 leader if leader != replica.id => Some(Ok(Done::LedBy(leader))),
                 _ => state.successor().is_none().then_some(Err(NotDone::LeadsOn(to))),
             },

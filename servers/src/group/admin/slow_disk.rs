@@ -15,7 +15,7 @@ const SLOW: Micros = Micros(100_000);
 const HEALTHY: Micros = Micros(500_000);
 /// Time for which the disk must be slow before another node is to lead.
 const TIMEOUT: Micros = Micros(1_000_000);
-/// Time after a hand-over in which there is no other.
+/// Time after a leadership transfer in which there is no other.
 const REST: Micros = Micros(60_000_000);
 /// Number of entries that a disk which has lagged must store in time. An idle disk shows nothing.
 const PROOF: u64 = 20;
@@ -58,7 +58,7 @@ impl SlowDisk {
     }
 
     /// Returns whether the disk has lagged, and has not shown since that it keeps up. That takes so
-    /// long that this node could hand over again.
+    /// long that this node could transfer leadership again.
     pub fn is_in_doubt(&self) -> bool {
         self.doubt.is_some()
     }
@@ -68,7 +68,7 @@ impl SlowDisk {
     }
 
     /// Returns whether another node is to lead now.
-    pub fn hands_over(&mut self, now: Time) -> bool {
+    pub fn should_transfer(&mut self, now: Time) -> bool {
         if self.lags() && now >= self.rests_until {
             self.rests_until = now + REST;
             return true;

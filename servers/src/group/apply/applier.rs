@@ -96,12 +96,12 @@ pub struct Applier<M> {
     pub(in crate::group) replaced: Option<M>,
     /// The machine was dropped for a snapshot that is being restored. An empty one stands in its
     /// place, and must get neither commands nor queries.
-    is_vacant: bool,
+    is_unloaded: bool,
     sessions: Sessions,
     /// Level of the log up to `applied`, or of the entry after it once that was begun.
     level: Level,
     applied: LogIndex,
-    /// Log time at `applied`, which the log does not know of a shelved entry.
+    /// Log time at `applied`, which the log does not know of an evicted entry.
     pub(in crate::group) time: LogTime,
     /// Committed entries right after `applied` that were read from the disk.
     loaded: VecDeque<Entry>,
@@ -147,7 +147,7 @@ impl<M: StateMachine> Applier<M> {
             own: None,
             machine,
             replaced: None,
-            is_vacant: false,
+            is_unloaded: false,
             sessions,
             level: snapshot.map_or(Level::FIRST, |meta| meta.level),
             applied: snapshot.map_or(LogIndex(0), |meta| meta.position.index),
@@ -194,14 +194,15 @@ impl<M: StateMachine> Applier<M> {
     }
 
     /// Returns whether there is no state until the next `install`.
-    pub fn is_vacant(&self) -> bool {
-        self.is_vacant
+    pub fn is_unloaded(&self) -> bool {
+        self.is_unloaded
     }
 
     /// Gives up the state machine, to make room for the one that `install` will bring.
-    pub fn vacate(&mut self) {
+    pub fn unload(&mut self) {
         let empty = self.machine.fresh();
-        (self.replaced, self.is_vacant) = (Some(std::mem::replace(&mut self.machine, empty)), true);
+        (self.replaced, self.is_unloaded) =
+            (Some(std::mem::replace(&mut self.machine, empty)), true);
     }
 
     /// Returns the state machine, to compare replicas.
@@ -241,9 +242,9 @@ impl<M: StateMachine> Applier<M> {
     }
 
     /// Returns a copy of state machine and sessions as they are after `applied`, or `None` in the
-    /// middle of an entry, or while it is vacant.
+    /// middle of an entry, or while it is unloaded.
     pub fn snapshot(&mut self) -> Option<Box<dyn Chunks>> {
-        if self.progress.is_some() || self.is_vacant {
+        if self.progress.is_some() || self.is_unloaded {
             return None;
         }
         (self.logged, self.worked) = (0, Micros(0));
@@ -269,7 +270,7 @@ impl<M: StateMachine> Applier<M> {
         (self.applied, self.level) = (applied, meta.level);
         (self.time, self.loaded) = (meta.time, VecDeque::new());
         (self.logged, self.worked) = (0, Micros(0));
-        (self.progress, self.is_vacant) = (None, false);
+        (self.progress, self.is_unloaded) = (None, false);
         self.prefetched = 0;
         self.changes.iter_mut().for_each(|changes| changes.push(Change::Reset));
         self.replies.clear();

@@ -345,13 +345,13 @@ impl Digests {
         id: NodeId,
         members: &Membership,
         condition: Condition,
-        rereads: bool,
+        scrubs: bool,
         now: Time,
     ) -> Option<Health> {
         self.own.is_confirmed = self.own.is_confirmed || self.is_confirmed(id, members);
         self.own.condition = condition;
         self.own.wants_check = !self.is_up_to_date && self.interval > Micros(0);
-        self.own.is_checking = rereads || self.computing.is_some();
+        self.own.is_checking = scrubs || self.computing.is_some();
         if now >= self.next_tick {
             self.next_tick = now + TICK;
             self.peers.retain(|node, _| members.is_member(*node));

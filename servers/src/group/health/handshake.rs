@@ -60,7 +60,7 @@ impl Handshake {
         replica: &Replica,
     ) -> Handshake {
         let is_strict = known_incarnations.introduction().is_some() && are_understood(replica);
-        let is_changed = replica.is_forgetful() && known_incarnations.forget();
+        let is_changed = replica.is_recovering() && known_incarnations.forget();
         Handshake { incarnation, known_incarnations, is_strict, is_changed, ..Handshake::default() }
     }
 
@@ -144,7 +144,7 @@ impl Handshake {
     /// Returns the known incarnations if they must be written, after what else is to be written
     /// now.
     pub fn take_changed(&mut self, replica: &Replica) -> Option<KnownIncarnations> {
-        self.is_changed |= replica.is_forgetful() && self.known_incarnations.forget();
+        self.is_changed |= replica.is_recovering() && self.known_incarnations.forget();
         std::mem::take(&mut self.is_changed).then(|| self.known_incarnations.clone())
     }
 
@@ -211,8 +211,8 @@ impl Handshake {
         self.promises.push((from, Content::Recognition(recognition)));
     }
 
-    /// Learns what another node remembers of this one. The node is forgetful if its directory lacks
-    /// something.
+    /// Learns what another node remembers of this one. The node is recovering if its directory
+    /// lacks something.
     pub fn on_recognition(
         &mut self,
         from: NodeId,
@@ -228,8 +228,8 @@ impl Handshake {
             self.known_to.insert(from, its);
             self.repeat_kept(from); // it may have been down
         }
-        // A node that was forgetful in this incarnation has told that, or will.
-        let is_news = !self.known_incarnations.is_forgetful();
+        // A node that was recovering in this incarnation has told that, or will.
+        let is_news = !self.known_incarnations.is_recovering();
         is_news.then_some(Input::Recognized { by: from, is_older, kept })
     }
 

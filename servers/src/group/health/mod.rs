@@ -21,7 +21,7 @@ use states::{Replica, Time};
 use self::digests::{Comparison, Digests};
 use self::handshake::Handshake;
 use self::own::OwnHealth;
-use self::scrub::Rereading;
+use self::scrub::ScrubSchedule;
 use self::vitals::Watermark;
 use crate::group::settings::ServerSettings;
 
@@ -31,7 +31,7 @@ pub(super) struct HealthTables {
     pub digests: Digests,
     /// How the nodes compare their data, if they do.
     pub comparison: Option<Comparison>,
-    pub scrub: Rereading,
+    pub scrub: ScrubSchedule,
     pub handshake: Handshake,
     pub watermark: Watermark,
 }
@@ -42,7 +42,7 @@ impl HealthTables {
             own: OwnHealth::new(settings.is_wrong, settings.known_incarnations.is_suspect()),
             digests: Digests::new(settings.verify_every),
             comparison: None,
-            scrub: Rereading::new(settings.verify_every, now),
+            scrub: ScrubSchedule::new(settings.verify_every, now),
             handshake: Handshake::new(
                 settings.incarnation,
                 settings.known_incarnations.clone(),

@@ -10,7 +10,7 @@ const PROBE_INTERVAL: Micros = Micros(1_000_000);
 
 /// The readings of all files.
 #[derive(Debug)]
-pub(crate) struct Rereading {
+pub(crate) struct ScrubSchedule {
     /// Time from the end of one reading to the next; zero if there are none unless asked for.
     interval: Micros,
     next: Option<Time>,
@@ -20,18 +20,18 @@ pub(crate) struct Rereading {
     next_probe: Time,
 }
 
-impl Rereading {
+impl ScrubSchedule {
     /// A start has just read the files.
-    pub fn new(interval: Micros, now: Time) -> Rereading {
-        let mut rereading = Rereading {
+    pub fn new(interval: Micros, now: Time) -> ScrubSchedule {
+        let mut scrub = ScrubSchedule {
             interval,
             next: None,
             is_under_way: true,
             is_wanted: false,
             next_probe: now + PROBE_INTERVAL,
         };
-        rereading.on_read(None, now);
-        rereading
+        scrub.on_read(None, now);
+        scrub
     }
 
     pub fn want(&mut self) {
@@ -47,7 +47,7 @@ impl Rereading {
             return self.probe(now);
         }
         (self.is_under_way, self.is_wanted) = (true, false);
-        Some(BackgroundTask::Reread(None))
+        Some(BackgroundTask::Scrub(None))
     }
 
     fn probe(&mut self, now: Time) -> Option<BackgroundTask> {

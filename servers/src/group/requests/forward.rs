@@ -215,7 +215,7 @@ impl Copies {
             ForwardOutcome::NotAppended(NotAppended::Busy) => refused(request, Outcome::Busy),
             ForwardOutcome::NotAppended(NotAppended::Full) => refused(request, Outcome::Full),
             ForwardOutcome::NotAppended(NotAppended::NotLeader) => {
-                self.take_back(requests, copy.number, from, now);
+                self.withdraw(requests, copy.number, from, now);
                 return None;
             }
         };
@@ -263,9 +263,9 @@ impl Copies {
         }
     }
 
-    /// Takes back a copy that certainly has no effect. Its request can be placed again, but not at
+    /// Withdraws a copy that certainly has no effect. Its request can be placed again, but not at
     /// once with the same leader.
-    pub fn take_back(&mut self, requests: &mut Requests, number: u64, leader: NodeId, now: Time) {
+    pub fn withdraw(&mut self, requests: &mut Requests, number: u64, leader: NodeId, now: Time) {
         let Some((id, copy)) = self.awaited(requests, number, leader) else { return };
         if copy.number != number {
             return; // only a poll

@@ -103,8 +103,8 @@ pub fn may_run_here(request: &Request, replica: &Replica, applied: Level) -> boo
 
 /// Returns whether this node may send its leader a batch without operations.
 pub fn may_ask(replica: &Replica, applied: Level) -> bool {
-    // The leader takes a question for an echo, and that of a forgetful node must not count.
-    !replica.is_forgetful()
+    // The leader takes a question for an echo, and that of a recovering node must not count.
+    !replica.is_recovering()
         // What is applied is committed, so every leader from now on knows such questions.
         && applied >= Level::NINTH
 }

@@ -14,8 +14,9 @@ use crate::machine::StateMachine;
 const ASKED_FOR: u64 = u64::MAX;
 
 impl<M: StateMachine> Server<M> {
-    /// Gives an order. Returns its number, under which [`Server::finished_orders`] has the result.
-    pub fn order(&mut self, order: Order) -> u64 {
+    /// Submits an admin request. Returns its number, under which
+    /// [`Server::finished_admin_requests`] has the result.
+    pub fn administer(&mut self, order: Order) -> u64 {
         if let Order::Change(wanted) = &order
             && let Some(voter) = self.obstacle_to(wanted)
         {
@@ -24,8 +25,8 @@ impl<M: StateMachine> Server<M> {
         self.admin.requests.add(order, self.now + self.settings.client_timeout)
     }
 
-    /// Returns the results since the last call, each with the number of its order.
-    pub fn finished_orders(&mut self) -> Vec<(u64, Result<Done, NotDone>)> {
+    /// Returns the results since the last call, each with the number of its admin request.
+    pub fn finished_admin_requests(&mut self) -> Vec<(u64, Result<Done, NotDone>)> {
         self.admin.requests.take_results()
     }
 
@@ -33,10 +34,10 @@ impl<M: StateMachine> Server<M> {
     pub(super) fn advance_admin(&mut self) {
         let disk = self.admin.slow_disk.input(self.now, &self.raft.replica);
         self.step(disk);
-        if self.state().role() == Role::Leader && self.admin.slow_disk.hands_over(self.now) {
-            self.order(Order::HandOver(None));
+        if self.state().role() == Role::Leader && self.admin.slow_disk.should_transfer(self.now) {
+            self.administer(Order::HandOver(None));
         }
-        self.step_orders();
+        self.step_admin_requests();
         let is_fit = !self.admin.is_retiring
             && self.integrity() == Integrity::Intact
             && !self.admin.slow_disk.is_in_doubt();
@@ -56,38 +57,38 @@ impl<M: StateMachine> Server<M> {
         let is_committed = record.is_some_and(|index| index <= replica.commit_index());
         let rises = self.health.handshake.remembers_rising(is_committed) || record.is_some();
         if rises && self.state().role() == Role::Leader {
-            self.order(Order::RaiseLevel);
-            self.step_orders();
+            self.administer(Order::RaiseLevel);
+            self.step_admin_requests();
         }
     }
 
-    fn step_orders(&mut self) {
+    fn step_admin_requests(&mut self) {
         while let Some(order) = self.admin.requests.next_input(self.applier.level()) {
             self.step(order);
         }
     }
 
-    /// Asks the leader to hand over, be it this node or another. Nothing answers that. Another node
-    /// is only asked from [`Level::TENTH`] on.
-    pub fn ask_for_hand_over(&mut self) {
+    /// Asks the leader to transfer leadership, be it this node or another. Nothing answers that.
+    /// Another node is only asked from [`Level::TENTH`] on.
+    pub fn ask_for_transfer(&mut self) {
         let Some(leader) = self.leadership().leader else { return };
         if leader != self.replica().id {
             if self.replica().log().level() >= Level::TENTH {
                 self.send(leader, Content::Offer(ASKED_FOR));
             }
-        } else if !self.admin.requests.has_hand_over() {
-            self.order(Order::HandOver(None));
+        } else if !self.admin.requests.has_transfer() {
+            self.administer(Order::HandOver(None));
         }
     }
 
     pub(super) fn on_offer(&mut self, from: NodeId, priority: u64) {
         if priority != ASKED_FOR {
             if self.admin.preference.accepts(from, priority, self.now, &self.raft) {
-                self.order(Order::HandOver(Some(from)));
+                self.administer(Order::HandOver(Some(from)));
             }
         } else if self.state().role() == Role::Leader && self.replica().membership().is_member(from)
         {
-            self.ask_for_hand_over();
+            self.ask_for_transfer();
         }
     }
 }

@@ -39,11 +39,11 @@ impl<M: StateMachine> Server<M> {
             BackgroundEvent::Restored => self.on_restored(),
             BackgroundEvent::Digested(digest) => self.on_digested(digest),
             BackgroundEvent::NotDigested(check, why) => self.health.digests.on_failure(check, why),
-            BackgroundEvent::Reread(only, found) => {
+            BackgroundEvent::Scrub(only, found) => {
                 self.health.scrub.on_read(only, self.now);
-                self.on_reread(only, found);
+                self.on_scrub(only, found);
             }
-            BackgroundEvent::Probed(found) => self.on_reread(None, found),
+            BackgroundEvent::Probed(found) => self.on_scrub(None, found),
         }
     }
 

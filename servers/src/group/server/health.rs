@@ -19,7 +19,7 @@ use crate::group::health::vitals::Integrity;
 use crate::machine::StateMachine;
 use crate::storage::scrub::Found;
 
-/// Time between two attempts of a wrong leader to hand over.
+/// Time between two attempts of a wrong leader to transfer leadership.
 const RETRY: Micros = Micros(250_000);
 /// The same if it refuses writes because its snapshots fail. Those of the next leader may fail too.
 const RETRY_WITHOUT_SNAPSHOTS: Micros = Micros(10_000_000);
@@ -156,18 +156,18 @@ impl<M: StateMachine> Server<M> {
             self.report();
         }
         self.outbox.tasks.extend(self.health.scrub.task(self.now));
-        self.outbox.tasks.extend(self.snapshots.own.reread_if_doubted());
+        self.outbox.tasks.extend(self.snapshots.own.scrub_if_doubted());
         let leads = self.state().role() == Role::Leader;
         let is_stuck = self.snapshots.own.failure().is_some()
             && self.snapshots.own.is_overdue(self.applier.logged());
         if leads
             && (self.health.own.withholds_data() || is_stuck)
-            && !self.admin.requests.has_hand_over()
+            && !self.admin.requests.has_transfer()
             && self.now >= self.admin.resigns_at
         {
             self.admin.resigns_at = self.now
                 + if self.health.own.withholds_data() { RETRY } else { RETRY_WITHOUT_SNAPSHOTS };
-            self.order(Order::HandOver(None));
+            self.administer(Order::HandOver(None));
         }
     }
 
@@ -175,7 +175,7 @@ impl<M: StateMachine> Server<M> {
         let (replica, leads) = (&self.raft.replica, self.state().role() == Role::Leader);
         let last = leads.then(|| replica.log().last().index);
         self.health.digests.ask(self.now, replica.term(), last, is_quick);
-        let has_no_state = self.is_within_entry() || self.is_vacant();
+        let has_no_state = self.is_within_entry() || self.is_unloaded();
         while let Some(check) = self.health.digests.take(self.applied(), has_no_state, self.now) {
             self.take_digest(check);
         }
@@ -189,8 +189,8 @@ impl<M: StateMachine> Server<M> {
 
     fn report(&mut self) {
         let (id, members) = (self.raft.replica.id, self.raft.replica.membership());
-        let (condition, rereads) = (self.health.own.condition(), self.health.scrub.is_busy());
-        let Some(report) = self.health.digests.report(id, members, condition, rereads, self.now)
+        let (condition, scrubs) = (self.health.own.condition(), self.health.scrub.is_busy());
+        let Some(report) = self.health.digests.report(id, members, condition, scrubs, self.now)
         else {
             return;
         };
@@ -229,8 +229,8 @@ impl<M: StateMachine> Server<M> {
         self.step(Input::Written(id));
     }
 
-    pub(super) fn on_reread(&mut self, only: Option<LogPosition>, found: Found) {
-        self.outbox.tasks.extend(self.snapshots.own.on_reread(only, found.snapshots));
+    pub(super) fn on_scrub(&mut self, only: Option<LogPosition>, found: Found) {
+        self.outbox.tasks.extend(self.snapshots.own.on_scrub(only, found.snapshots));
         if let Some(damage) = found.log {
             self.find(Finding::Damaged(damage));
         }

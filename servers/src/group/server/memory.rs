@@ -14,13 +14,13 @@ use crate::storage::WalError;
 
 impl<M: StateMachine> Server<M> {
     /// Returns whether the state machine was dropped for a snapshot that is being restored.
-    pub fn is_vacant(&self) -> bool {
-        self.applier.is_vacant()
+    pub fn is_unloaded(&self) -> bool {
+        self.applier.is_unloaded()
     }
 
     /// Returns whether that snapshot could not be restored. The old state is still on disk.
     pub(crate) fn is_stranded(&self) -> bool {
-        self.is_vacant() && !self.snapshots.receiving.has_file()
+        self.is_unloaded() && !self.snapshots.receiving.has_file()
     }
 
     pub(crate) fn defragment(&mut self, pass: &mut Pass) {
@@ -28,9 +28,9 @@ impl<M: StateMachine> Server<M> {
     }
 
     /// Lets no entries be applied while changes would take too much memory. Requests wait meanwhile.
-    pub fn brake(&mut self, is_braked: bool) {
-        self.snapshots.is_braked = is_braked;
-        if is_braked {
+    pub fn apply_backpressure(&mut self, has_backpressure: bool) {
+        self.snapshots.has_backpressure = has_backpressure;
+        if has_backpressure {
             self.note_busy(self.now);
         }
     }
@@ -43,7 +43,7 @@ impl<M: StateMachine> Server<M> {
 
     /// Returns the index up to which entries may be applied now.
     pub(super) fn applicable(&self) -> LogIndex {
-        let waits = self.snapshots.is_braked || self.is_vacant();
+        let waits = self.snapshots.has_backpressure || self.is_unloaded();
         let commit = self.applier.at_hand(self.replica().log(), self.replica().commit_index());
         // A database must not get ahead of the log, from which a start rebuilds the sessions.
         let durable =
@@ -71,13 +71,13 @@ impl<M: StateMachine> Server<M> {
 
     /// Returns whether new entries have piled up behind those that a start has left on disk.
     pub(super) fn outruns_replay(&self) -> bool {
-        self.applied() < self.replica().log().shelved().index && self.is_flooded()
+        self.applied() < self.replica().log().last_evicted().index && self.is_flooded()
     }
 
-    /// Fills a vacant server with the restored state if the rules do not install its snapshot, since
-    /// the log has come as far meanwhile. They must know by then that it is committed.
+    /// Fills an unloaded server with the restored state if the rules do not install its snapshot,
+    /// since the log has come as far meanwhile. They must know by then that it is committed.
     pub(super) fn install_if_unloaded(&mut self) {
-        let is_left = |_: &_| self.is_vacant() && self.raft.effects().install.is_none();
+        let is_left = |_: &_| self.is_unloaded() && self.raft.effects().install.is_none();
         let restored = self
             .snapshots
             .receiving

@@ -43,14 +43,14 @@ impl<M: StateMachine> Server<M> {
         if (stale.is_some() || !is_led) && !replica.membership().is_member(replica.id) {
             return self.outbox.replies.push((token, NO_MEMBER));
         }
-        if stale == Some(WHILE_LED) && (!self.state().hears_leader(replica) || self.is_vacant()) {
+        if stale == Some(WHILE_LED) && (!self.state().hears_leader(replica) || self.is_unloaded()) {
             return self.outbox.replies.push((token, BEHIND));
         }
         let expires = arrived + self.settings.client_timeout;
         let mut request = Request::new(Requester::Client(token), operations, arrived, expires);
         request.placement = placement;
         let is_fresh = |age| self.requests.questions.is_fresh(age, self.now, self.applied());
-        let local = !request.writes && stale.is_some_and(is_fresh) && !self.is_vacant();
+        let local = !request.writes && stale.is_some_and(is_fresh) && !self.is_unloaded();
         match self.requests.pending.add(request) {
             Some(id) if local => self.read_at(id, self.applied(), AsOf::Heard, NEVER),
             Some(_) => {}
@@ -152,13 +152,13 @@ impl<M: StateMachine> Server<M> {
         let mut reads = Vec::new();
         for id in self.requests.pending.unplaced() {
             let (request, replica) = (&self.requests.pending[id], &self.raft.replica);
-            if request.requester == Requester::Reads && (leads || replica.is_forgetful()) {
+            if request.requester == Requester::Reads && (leads || replica.is_recovering()) {
                 self.release(id);
             } else if self.is_deposed(request.placement) {
                 self.reply(id, refused(request, DEPOSED));
             } else if leads {
                 self.pass_to_rules(id);
-            } else if may_run_here(request, replica, self.applier.level()) && !self.is_vacant() {
+            } else if may_run_here(request, replica, self.applier.level()) && !self.is_unloaded() {
                 reads.push(id);
             } else if request.placement != Placement::Here {
                 self.forward(id, leader, term);
@@ -223,10 +223,10 @@ impl<M: StateMachine> Server<M> {
             Answer::NotLeader => self.not_appended(id),
             Answer::Busy => self.reply(id, refused(request, Outcome::Busy)),
             Answer::Full => self.reply(id, refused(request, Outcome::Full)),
-            // Only to orders.
+            // Only to admin requests.
             Answer::Unheard(_)
             | Answer::Outdated(..)
-            | Answer::HandsOver(_)
+            | Answer::Transferring(_)
             | Answer::NoSuccessor
             | Answer::Changing
             | Answer::OtherVersion(_)
@@ -333,7 +333,7 @@ impl<M: StateMachine> Server<M> {
         for envelope in envelopes {
             match &envelope.content {
                 Content::Forward(forward) => {
-                    self.requests.forwarded.take_back(
+                    self.requests.forwarded.withdraw(
                         &mut self.requests.pending,
                         forward.number,
                         to,

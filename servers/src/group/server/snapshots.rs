@@ -86,7 +86,7 @@ impl<M: StateMachine> Server<M> {
     }
 
     pub(super) fn remove_obsolete(&mut self) {
-        let is_pinned = self.replica().pins_shelved() && self.replica().space() == Space::Enough;
+        let is_pinned = self.replica().pins_evicted() && self.replica().space() == Space::Enough;
         self.outbox
             .tasks
             .extend(self.snapshots.obsolete.release(is_pinned, self.snapshots.sending.position()));
@@ -113,7 +113,7 @@ impl<M: StateMachine> Server<M> {
                 || self.snapshots.sending.position().is_some()
                 || self.snapshots.receiving.has_begun()
         });
-        if is_late || is_refilling || self.snapshots.is_braked {
+        if is_late || is_refilling || self.snapshots.has_backpressure {
             u64::MAX
         } else {
             self.snapshots.own.owed(self.applier.logged())
@@ -155,7 +155,7 @@ impl<M: StateMachine> Server<M> {
             if self.snapshots.receiving.file(&part.meta).is_some() {
                 let reply = SnapshotPartReply { position: part.meta.position, wanted: part.size };
                 self.send(from, Content::SnapshotPartReply(reply));
-            } else if !self.is_vacant() {
+            } else if !self.is_unloaded() {
                 self.outbox.tasks.push(BackgroundTask::Store { from, part });
             }
         }
@@ -182,7 +182,7 @@ impl<M: StateMachine> Server<M> {
     /// Asks the rules whether a snapshot that was received completely is to be restored.
     fn on_received(&mut self, from: NodeId, term: Term, whole: Whole) {
         let meta = whole.meta.clone();
-        let needs_the_last = self.is_vacant() || self.raft.effects().install.is_some();
+        let needs_the_last = self.is_unloaded() || self.raft.effects().install.is_some();
         if needs_the_last || self.snapshots.receiving.file(&meta).is_some() {
             return self.outbox.tasks.push(BackgroundTask::Discard(whole));
         }
@@ -199,9 +199,9 @@ impl<M: StateMachine> Server<M> {
         self.outbox.tasks.push(BackgroundTask::Restore(whole.clone()));
         // An append of the same turn may have made the snapshot useless.
         let is_ahead = whole.meta.position.index > self.raft.replica.commit_index();
-        if is_ahead && whole.size >= self.settings.vacates_from && self.snapshots.exports.is_none()
+        if is_ahead && whole.size >= self.settings.unloads_from && self.snapshots.exports.is_none()
         {
-            self.applier.vacate();
+            self.applier.unload();
         }
     }
 
@@ -213,7 +213,7 @@ impl<M: StateMachine> Server<M> {
             return self.outbox.tasks.extend(self.snapshots.receiving.keep_restored(None));
         }
         self.snapshots.unrestored_at = restored.is_none().then(|| self.raft.replica.commit_index());
-        let is_needed = restored.is_some() && self.is_vacant();
+        let is_needed = restored.is_some() && self.is_unloaded();
         self.step(restored.cloned().map(Input::SnapshotRestored));
         if self.raft.effects().install.is_none() && !is_needed {
             self.outbox.tasks.extend(self.snapshots.receiving.keep_restored(None));

@@ -31,7 +31,7 @@ impl<M: StateMachine> Server<M> {
 
     fn own_vitals(&self) -> Vitals {
         let replica = self.replica();
-        let counts = !replica.is_forgetful() && replica.membership().is_member(replica.id);
+        let counts = !replica.is_recovering() && replica.membership().is_member(replica.id);
         self.health.own.vitals(counts, self.state().leader(replica).is_some())
     }
 
@@ -85,7 +85,7 @@ impl<M: StateMachine> Server<M> {
             let unhealthy = learners.filter(|node| self.is_healthy(*node) != Some(true)).collect();
             self.raft.defer_promotion(unhealthy);
         }
-        if self.replica().is_forgetful() || self.is_vacant() {
+        if self.replica().is_recovering() || self.is_unloaded() {
             self.find(Finding::LacksState);
         } else if self.health.own.is_warming_up() && self.has_caught_up() {
             self.find(Finding::CaughtUp);

@@ -1,6 +1,6 @@
 //! The steps of the protocol that people are shown, by the names that `docs/page.md` lists.
 
-use messages::{AppendOutcome, Forgetful, Message, NodeId, Term};
+use messages::{AppendOutcome, Message, NodeId, Recovering, Term};
 use states::{Decision, Refusal, Time};
 
 use super::Stand;
@@ -81,7 +81,7 @@ pub(super) fn kind_of(message: &Message) -> Option<(&'static str, bool)> {
             (verdict(is_matched, "append-yes", "append-no"), true)
         }
         Message::Stamped(stamped) => return kind_of(&stamped.reply),
-        Message::Forgetful(Forgetful { reply, .. }) => return kind_of(reply),
+        Message::Recovering(Recovering { reply, .. }) => return kind_of(reply),
         _ => return None,
     })
 }

@@ -65,7 +65,7 @@ const CHECKS: [Check; 18] = [
     silent,
     unreached,
     behind,
-    forgetful,
+    recovering,
     lacking,
     refused,
     wrong_clocks,
@@ -280,7 +280,7 @@ fn unreached(view: &View<'_>) -> Vec<Finding> {
 fn behind(view: &View<'_>) -> Vec<Finding> {
     let is_behind = |peer: &&PeerStatus| {
         view.pace.keeps_up(peer.id) == Some(false)
-            && !view.signs.forgetful.contains_key(&peer.id)
+            && !view.signs.recovering.contains_key(&peer.id)
             && view.unreachable(peer.id).is_none()
     };
     let finding = |peer: &PeerStatus| {
@@ -319,7 +319,7 @@ fn behind(view: &View<'_>) -> Vec<Finding> {
 }
 
 /// Finds followers whose logs end before what they had acknowledged.
-fn forgetful(view: &View<'_>) -> Vec<Finding> {
+fn recovering(view: &View<'_>) -> Vec<Finding> {
     let finding = |(id, end): (&NodeId, &messages::LogPosition)| {
         let node = view.node(*id);
         Finding {
@@ -334,7 +334,7 @@ fn forgetful(view: &View<'_>) -> Vec<Finding> {
             ..Finding::new("older-folder", Some(*id), AT_ONCE)
         }
     };
-    view.signs.forgetful.iter().map(finding).collect()
+    view.signs.recovering.iter().map(finding).collect()
 }
 
 /// Finds a leader that builds on entries which are missing here, and nodes that send what no

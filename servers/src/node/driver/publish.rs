@@ -24,7 +24,7 @@ impl<M: StateMachine + 'static> Driver<M> {
         self.parts.gate.directory.addresses.correct(&mut status.membership, status.id);
         self.throttle.tell(&self.parts.server, &self.parts.worker);
         let leadership = self.parts.server.leadership();
-        if let Some(presence) = self.lookout.look(&self.parts.server, &status) {
+        if let Some(presence) = self.failure_detector.look(&self.parts.server, &status) {
             self.parts.mailbox.published().set_presence(presence);
         }
         self.parts.mailbox.published().observer().after_turn(&self.parts.server, applied_at);

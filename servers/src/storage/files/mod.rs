@@ -3,12 +3,11 @@
 //!
 //! In reading order: [`disk`], the operations that the log needs, which the simulator provides,
 //! too; `directory_disk`, the real implementation, and its parts `directory`, `in_place`,
-//! `direct_io` and `spare_files`; [`loose`], a file outside of the directory; `aside`, emptying the
-//! directory; [`machine`], the directories of a state machine on disk.
+//! `direct_io` and `spare_files`; [`loose`], a file outside of the directory; `quarantine`,
+//! emptying the directory; [`machine`], the directories of a state machine on disk.
 
 #![allow(clippy::disallowed_methods, clippy::disallowed_types, reason = "files are touched here")]
 
-pub(super) mod aside;
 pub(crate) mod direct_io;
 pub(crate) mod directory;
 pub(crate) mod directory_disk;
@@ -16,4 +15,5 @@ pub mod disk;
 pub(crate) mod in_place;
 pub mod loose;
 pub mod machine;
+pub(super) mod quarantine;
 pub(crate) mod spare_files;

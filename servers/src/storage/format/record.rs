@@ -34,7 +34,7 @@ const MAGIC: [u8; 4] = *b"RBCH";
 const RECORD_HEAD: usize = 8;
 const HAS_VOTE: u32 = 1;
 const HAS_RESET: u32 = 2;
-const IS_FORGETFUL: u32 = 4;
+const IS_RECOVERING: u32 = 4;
 const IS_ESTABLISHED: u32 = 8;
 const IS_HALTED: u32 = 16;
 const HAS_GENERATION: u32 = 32;
@@ -235,7 +235,7 @@ fn chain_after(header: &[u8; HEADER]) -> u64 {
 /// others, which have bits 1 and 5.
 pub(crate) fn encode_vote(state: HardState) -> (u64, u32) {
     let (vote, has_vote) = state.voted_for.map_or((0, 0), |node| (node.0, HAS_VOTE));
-    let flags = flag(state.forgetful, IS_FORGETFUL)
+    let flags = flag(state.recovering, IS_RECOVERING)
         | flag(state.established, IS_ESTABLISHED)
         | flag(state.halted, IS_HALTED);
     (vote, has_vote | flags)
@@ -251,7 +251,7 @@ pub(crate) fn read_hard_state(term: Term, vote: u64, flags: u32) -> HardState {
     HardState {
         term,
         voted_for,
-        forgetful: flags & IS_FORGETFUL != 0,
+        recovering: flags & IS_RECOVERING != 0,
         established: flags & IS_ESTABLISHED != 0,
         generation: LogIndex(0),
         halted: flags & IS_HALTED != 0,

@@ -3,12 +3,12 @@
 use std::collections::VecDeque;
 
 use messages::{Entry, LogIndex, LogPosition};
-use states::{Log, Shelf};
+use states::{EvictedEntries, Log};
 
 /// Entries without a gap. Only the newest are in memory.
 #[derive(Clone, Debug)]
 pub(crate) struct Entries {
-    shelf: Shelf,
+    evicted: EvictedEntries,
     newest: VecDeque<Entry>,
     /// Memory that `newest` takes, in bytes.
     memory: usize,
@@ -18,7 +18,7 @@ pub(crate) struct Entries {
 
 impl Entries {
     pub fn new(resident: usize) -> Entries {
-        Entries { shelf: Shelf::default(), newest: VecDeque::new(), memory: 0, resident }
+        Entries { evicted: EvictedEntries::default(), newest: VecDeque::new(), memory: 0, resident }
     }
 
     pub fn push(&mut self, entry: Entry) {
@@ -26,22 +26,22 @@ impl Entries {
         self.newest.push_back(entry);
         while let Some(oldest) = self.newest.pop_front_if(|_| self.memory > self.resident) {
             self.memory -= Log::memory_of(&oldest);
-            self.shelf.add_recovered(oldest);
+            self.evicted.add_recovered(oldest);
         }
     }
 
     pub fn last(&self) -> Option<LogPosition> {
-        self.newest.back().map(|entry| entry.position).or(self.shelf.last())
+        self.newest.back().map(|entry| entry.position).or(self.evicted.last())
     }
 
     pub fn holds(&self, position: LogPosition) -> bool {
-        self.shelf.term_at(position.index) == Some(position.term)
+        self.evicted.term_at(position.index) == Some(position.term)
             || self.newest.binary_search_by_key(&position, |entry| entry.position).is_ok()
     }
 
     /// Returns the entries in memory, which include all but batches and no-ops.
     pub fn in_memory(&self) -> impl Iterator<Item = &Entry> {
-        self.shelf.facts().iter().chain(&self.newest)
+        self.evicted.facts().iter().chain(&self.newest)
     }
 
     pub fn clear(&mut self) {
@@ -52,17 +52,17 @@ impl Entries {
         while let Some(entry) = self.newest.pop_back_if(|entry| entry.position.index > index) {
             self.memory -= Log::memory_of(&entry);
         }
-        self.shelf.forget_after(index);
+        self.evicted.forget_after(index);
     }
 
     pub fn forget_up_to(&mut self, index: LogIndex) {
         while let Some(entry) = self.newest.pop_front_if(|entry| entry.position.index <= index) {
             self.memory -= Log::memory_of(&entry);
         }
-        self.shelf.forget_up_to(index);
+        self.evicted.forget_up_to(index);
     }
 
-    pub fn into_parts(self) -> (Shelf, Vec<Entry>) {
-        (self.shelf, self.newest.into())
+    pub fn into_parts(self) -> (EvictedEntries, Vec<Entry>) {
+        (self.evicted, self.newest.into())
     }
 }

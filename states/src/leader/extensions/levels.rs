@@ -28,8 +28,8 @@ impl Leader {
     /// Appends an entry that raises the level, if every member's program knows the new one.
     pub(crate) fn on_raise(&mut self, replica: &mut Replica, id: RequestId, level: Level) {
         let payload = Payload::Level(level);
-        let hindrance = self.hindrance(replica, level);
-        let answer = match hindrance.or_else(|| self.refusal(replica, &payload)) {
+        let blocker = self.blocker(replica, level);
+        let answer = match blocker.or_else(|| self.refusal(replica, &payload)) {
             Some(refusal) => refusal,
             None => {
                 replica.decide(Decision::Raises(level));
@@ -41,7 +41,7 @@ impl Leader {
 
     /// Returns the refusal that names a member because of which the level cannot be raised; `None`
     /// if there is no such member.
-    fn hindrance(&self, replica: &Replica, level: Level) -> Option<Answer> {
+    fn blocker(&self, replica: &Replica, level: Level) -> Option<Answer> {
         self.progress.iter().find_map(|(peer, progress)| match progress.level() {
             Some((known, heard)) if replica.now < heard + replica.config.election => {
                 (known < level).then_some(Answer::Outdated(*peer, known))

@@ -1,8 +1,8 @@
 //! Followers that may have forgotten votes and entries ([`crate::extensions::recovering`] has the rule, and why
 //! it is safe). Must never count one before it has an entry that was appended after this leader
-//! heard of its forgetfulness, and that a quorum without it has committed.
+//! heard that it is recovering, and that a quorum without it has committed.
 
-use messages::{Forgetful, Level, LogIndex, LogPosition, Message, NodeId, Payload, Round};
+use messages::{Level, LogIndex, LogPosition, Message, NodeId, Payload, Recovering, Round};
 
 use super::readmission::{Barrier, Readmission, uses_fences};
 use crate::leader::Leader;
@@ -10,14 +10,14 @@ use crate::leader::progress::Progress;
 use crate::{Decision, Replica, quorum};
 
 impl Leader {
-    /// Notes that a follower was forgetful when it sent a reply. Returns whether the reply says
+    /// Notes that a follower was recovering when it sent a reply. Returns whether the reply says
     /// anything: if the follower counts by now, it is a late one, and what it promised does not
     /// count.
-    pub(in crate::leader) fn on_forgetful(
+    pub(in crate::leader) fn on_recovering(
         &mut self,
         replica: &mut Replica,
         from: NodeId,
-        marked: &Forgetful,
+        marked: &Recovering,
     ) -> bool {
         let Some(progress) = self.progress.get(&from) else { return true };
         if let Some(present) = progress.readmission.filter(|it| it.run == marked.run) {
@@ -32,7 +32,7 @@ impl Leader {
         true
     }
 
-    /// Returns whether a reply counts that is neither marked as forgetful nor fenced.
+    /// Returns whether a reply counts that is neither marked as recovering nor fenced.
     pub(in crate::leader) fn believes(
         &mut self,
         replica: &Replica,
@@ -64,7 +64,7 @@ impl Leader {
         }
     }
 
-    fn distrust(&mut self, replica: &mut Replica, follower: NodeId, marked: &Forgetful) {
+    fn distrust(&mut self, replica: &mut Replica, follower: NodeId, marked: &Recovering) {
         let Some(progress) = self.progress.get_mut(&follower) else { return };
         let is_first = self.no_op == LogIndex(1) && replica.log.fence(follower) == LogIndex(0);
         // In a new cluster nobody has acknowledged anything yet. A follower may know better than a
@@ -155,7 +155,7 @@ impl Leader {
             | Message::Heartbeat(_)
             | Message::TimeoutNow
             | Message::Stamped(_)
-            | Message::Forgetful(_)
+            | Message::Recovering(_)
             | Message::Remind(_)
             | Message::Fenced(_)
             | Message::Trust(_)

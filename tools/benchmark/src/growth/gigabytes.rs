@@ -27,7 +27,7 @@ use crate::{fill, requests, samples};
 const SIZE: usize = 1 << 10;
 /// Maximum time for one piece of work.
 const TIMEOUT: Duration = Duration::from_secs(900);
-/// Pause between two looks at a server.
+/// Pause between two checks of a server.
 const POLL_INTERVAL: Duration = Duration::from_millis(10);
 
 /// A piece of work that grows with the data.

@@ -42,7 +42,7 @@ pub fn restart(bed: &mut Bed<'_>, entries: u64) -> anyhow::Result<()> {
     bed.hosted.cluster.node(bed.follower).kill()?;
     let disk = DirectoryDisk::open_read_only(&bed.hosted.cluster.data(bed.follower))?;
     let log = storage::inspect(&disk)?;
-    let (mut writes, count) = (0, log.shelf.count() + log.entries.len());
+    let (mut writes, count) = (0, log.evicted.count() + log.entries.len());
     log.visit(&disk, |entry, _| {
         if let Payload::Batch(items) = &entry.payload {
             writes += split_origin(items).1.len();

@@ -1,4 +1,5 @@
-//! How a host gets its identity: as a founder, under a new id, or in the place of a lost directory.
+//! How a host gets its identity: as an initial member, under a new id, or in the place of a lost
+//! directory.
 
 use std::collections::BTreeSet;
 use std::sync::Arc;
@@ -37,7 +38,7 @@ impl<W: Workload> World<W> {
                 return fail("replaces a member that no leader misses");
             }
             self.check_interval(id, &evidence.round)?;
-            if !self.cluster.founders.contains_key(&id) {
+            if !self.cluster.initial_members.contains_key(&id) {
                 self.report.coverage.add_extra(JOINED_REPLACED);
             }
         } else if evidence.was_member {
@@ -97,7 +98,7 @@ impl<W: Workload> World<W> {
             return Err("its name is taken");
         }
         members.learners.insert(Learner { node: id, joins: true, replaces: BTreeSet::new() });
-        self.order(Order::Change(Arc::new(members)));
+        self.administer(Order::Change(Arc::new(members)));
         self.report.coverage.add_extra(JOINED);
         Err("the result is uncertain")
     }

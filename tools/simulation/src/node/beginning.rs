@@ -13,7 +13,7 @@ use servers::storage::{
     self, Disk, Expected, Fetcher, Identity, OpenError, Opened, Options, Recovered,
 };
 use states::random::SplitMix64;
-use states::{Config, Micros, Shelf};
+use states::{Config, EvictedEntries, Micros};
 
 use super::health::Flips;
 use super::{Cluster, Node, Up};
@@ -56,7 +56,7 @@ fn config(conditions: &Conditions) -> Config {
 }
 
 fn identity(cluster: &Cluster, node: NodeId) -> Identity {
-    Identity { cluster: cluster.id, node, members: cluster.founders.clone(), joined: false }
+    Identity { cluster: cluster.id, node, members: cluster.initial_members.clone(), joined: false }
 }
 
 /// The disk that a node is deployed with. It is empty if the node creates its own directory.
@@ -81,7 +81,12 @@ pub(super) fn initial_disk(
 
 impl<M: StateMachine> Node<M> {
     /// Creates a node, with its initial files and not yet started.
-    pub fn found(cluster: &Cluster, conditions: &Conditions, id: NodeId, drift: u32) -> Node<M> {
+    pub fn bootstrap(
+        cluster: &Cluster,
+        conditions: &Conditions,
+        id: NodeId,
+        drift: u32,
+    ) -> Node<M> {
         let disk = initial_disk(cluster, conditions, id);
         if conditions.damage > 0 || conditions.scenario.faults.contains(&Fault::Corrupt) {
             disk.watch();
@@ -236,7 +241,7 @@ impl<M: StateMachine> Node<M> {
             waiting_bytes: conditions.waiting_bytes,
             snapshot_bytes: conditions.snapshot_bytes,
             resident_bytes: conditions.resident_bytes,
-            vacates_from: conditions.vacates_from,
+            unloads_from: conditions.unloads_from,
             snapshot_rate: conditions.snapshot_rate,
             snapshot_part: conditions.snapshot_part,
             reply_part: conditions.snapshot_part as usize,
@@ -294,9 +299,9 @@ impl<M: StateMachine> Node<M> {
             Ok::<_, OpenError>(())
         };
         Fetcher::default()
-            .visit(&self.disk.fork(), &recovered.shelf, &recovered.entries, keep)
+            .visit(&self.disk.fork(), &recovered.evicted, &recovered.entries, keep)
             .map_err(|error| format!("storage: the log of {}: {error}", self.id))?;
-        Ok(Recovered { shelf: Shelf::default(), entries, ..recovered.clone() })
+        Ok(Recovered { evicted: EvictedEntries::default(), entries, ..recovered.clone() })
     }
 
     /// A start may fail only by a fault that the simulator has planned.

@@ -11,7 +11,7 @@ use states::random::SplitMix64;
 /// A cluster's id and members.
 pub struct Cluster {
     pub id: ClusterId,
-    pub founders: BTreeMap<NodeId, String>,
+    pub initial_members: BTreeMap<NodeId, String>,
     /// The present id of each host.
     ids: Vec<NodeId>,
     /// The host of every id so far.
@@ -19,9 +19,9 @@ pub struct Cluster {
 }
 
 impl Cluster {
-    fn new(id: ClusterId, founders: BTreeMap<NodeId, String>) -> Cluster {
-        let ids = Vec::from_iter(founders.keys().copied());
-        Cluster { id, founders, hosts: ids.iter().copied().zip(0..).collect(), ids }
+    fn new(id: ClusterId, initial_members: BTreeMap<NodeId, String>) -> Cluster {
+        let ids = Vec::from_iter(initial_members.keys().copied());
+        Cluster { id, initial_members, hosts: ids.iter().copied().zip(0..).collect(), ids }
     }
 
     /// Draws the ids of the cluster and of its nodes.
@@ -36,7 +36,7 @@ impl Cluster {
 
     /// The cluster whose ids are hashes of these names.
     pub fn hashed(self) -> Cluster {
-        let names = Vec::from_iter(self.founders.into_values());
+        let names = Vec::from_iter(self.initial_members.into_values());
         let identity = by_names(&names, &names[0]);
         Cluster::new(identity.cluster, identity.members)
     }
@@ -48,7 +48,11 @@ impl Cluster {
 
     /// The address of a listed host. Those of another cluster follow this one's.
     pub fn address(&self, host: usize) -> String {
-        self.founders.values().nth(host).cloned().unwrap_or_else(|| format!("foreign-{host}"))
+        self.initial_members
+            .values()
+            .nth(host)
+            .cloned()
+            .unwrap_or_else(|| format!("foreign-{host}"))
     }
 
     pub fn contacts(&self) -> Vec<Contact> {

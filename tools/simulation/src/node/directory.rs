@@ -179,7 +179,7 @@ impl<M: StateMachine> Node<M> {
                 ));
             }
         };
-        if cluster.founders.len() == 1 {
+        if cluster.initial_members.len() == 1 {
             return Ok(Some(verdict)); // nobody could refill it, so it goes on with the original
         }
         self.disk = disk;

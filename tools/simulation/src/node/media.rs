@@ -86,7 +86,7 @@ impl<M: StateMachine> Node<M> {
     }
 
     /// Ends all faults of its disk.
-    pub fn mend_disk(&mut self) {
+    pub fn repair_disk(&mut self) {
         self.disk.free();
         self.disk.heal();
         self.disk_fails = false;

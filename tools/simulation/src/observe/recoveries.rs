@@ -58,7 +58,7 @@ impl<W: Workload> World<W> {
         let Some(server) = own.server() else { return };
         let log = server.replica().log();
         let mut seen = std::mem::take(&mut self.observed.nodes[node].received);
-        (seen.was_recovering, seen.trusted_in) = (server.replica().is_forgetful(), None);
+        (seen.was_recovering, seen.trusted_in) = (server.replica().is_recovering(), None);
         for event in own.coming() {
             let Event::Envelopes { from, envelopes, .. } = event else { continue };
             seen.heard.insert(*from, own.clock(self.now));
@@ -121,7 +121,7 @@ impl<W: Workload> World<W> {
         if self.cluster.ids().any(|id| log.fence(id) != self.fence_in(log, id)) {
             return Err("uses other fences than its log has");
         }
-        if replica.generation() < log.fence(replica.id) && !replica.is_forgetful() {
+        if replica.generation() < log.fence(replica.id) && !replica.is_recovering() {
             return Err("counts although its own log fences it");
         }
         for (to, message) in messages(turn) {
@@ -151,7 +151,7 @@ impl<W: Workload> World<W> {
     ) -> Result<(), &'static str> {
         let knows_cluster = !self.conditions.scenario.has_hashed_ids
             || replica.commit_index() > turn.committed_before;
-        if replica.is_forgetful() && knows_cluster && !replica.hard_state().established {
+        if replica.is_recovering() && knows_cluster && !replica.hard_state().established {
             return Err("has lost its data, and takes the cluster for new");
         }
         let timeout = CUT_TAIL_TIMEOUTS * self.conditions.election;
@@ -193,7 +193,7 @@ impl Received {
     ) -> Result<(), &'static str> {
         let sends = |is_it: fn(&Message) -> bool| messages(turn).any(|(_, it)| is_it(it));
         if self.was_recovering
-            && replica.is_forgetful()
+            && replica.is_recovering()
             && sends(|it| matches!(it, Message::PreVote(it) if it.round == Round(0)))
         {
             return Err("cannot tell its pre-votes from those of its lost directory");
@@ -201,7 +201,7 @@ impl Received {
         if self.trusted_in == Some(replica.term())
             && turn.role == Role::Follower
             && turn.decisions.is_empty()
-            && !replica.is_forgetful()
+            && !replica.is_recovering()
             && !sends(|it| matches!(it, Message::AppendEntriesReply(_)))
         {
             return Err("does not confirm its readmission");
@@ -216,7 +216,7 @@ impl Received {
             |peer| self.heard.get(&peer).is_some_and(|at| clock < at + config.election.0);
         let mut due = self.introduced.extract_if(.., |_, at| *at + config.heartbeat.0 <= clock);
         let is_member = |peer| replica.membership().is_member(peer);
-        match due.any(|(peer, _)| is_heard(peer) && is_member(peer)) && !replica.is_forgetful() {
+        match due.any(|(peer, _)| is_heard(peer) && is_member(peer)) && !replica.is_recovering() {
             true => Err("does not repeat its introduction"),
             false => Ok(()),
         }

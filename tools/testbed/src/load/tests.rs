@@ -191,7 +191,7 @@ fn keys_that_clients_are_done_with_are_checked_and_forgotten() {
 
 #[test]
 fn a_write_that_was_lost_is_missed_before_its_key_is_forgotten() {
-    let forgetful = Fake::start(|words| match &*words[0] {
+    let recovering = Fake::start(|words| match &*words[0] {
         "INCR" => Some(":1\r\n".to_owned()),
         _ => Some("$-1\r\n".to_owned()),
     })
@@ -199,7 +199,7 @@ fn a_write_that_was_lost_is_missed_before_its_key_is_forgotten() {
     let history = History::new();
     let keys = Keys { fresh_after: 1, ..plan(Mix::Counts).keys };
     let plan = Plan { clients: 1, pipeline: 1, keys, ..plan(Mix::Counts) };
-    let load = Load::start(&history, vec![forgetful], plan);
+    let load = Load::start(&history, vec![recovering], plan);
     wait_for(&load, |_| history.is_unexplained());
     load.stop();
     let kept = history.events();

@@ -1,4 +1,5 @@
-//! Leases (LeaseGuard: Davis, Demirbas and Deng, SIGMOD 2026), and what they owe to a hand-over.
+//! Leases (LeaseGuard: Davis, Demirbas and Deng, SIGMOD 2026), and what they owe to a leadership
+//! transfer.
 
 use messages::{Level, LogIndex, Membership, NodeId};
 use rules::Cluster;
@@ -15,6 +16,6 @@ fn a_leader_that_has_asked_another_to_lead_answers_no_read_by_itself() {
     cluster.settle();
     let answers: Vec<Answer> = cluster.read(1).answers.into_iter().map(|(_, one)| one).collect();
     assert_eq!(answers, [Answer::ReadAt(LogIndex(2))]);
-    cluster.hand_over(1, Some(2));
+    cluster.transfer_leadership(1, Some(2));
     assert_eq!(cluster.read(1).answers, []);
 }

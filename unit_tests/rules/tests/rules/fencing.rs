@@ -31,7 +31,7 @@ fn replaced() -> (Cluster, Node) {
 #[track_caller]
 fn assert_counts_as(cluster: &Cluster, generation: u64) {
     let (leader, state) = (&cluster.node(1).raft, cluster.node(3).durable_hard_state());
-    assert_eq!((state.forgetful, state.generation), (false, LogIndex(generation)));
+    assert_eq!((state.recovering, state.generation), (false, LogIndex(generation)));
     assert_eq!(leader.replica.log().fence(N3), LogIndex(generation));
     assert_eq!(leader.state().counts(N3), Some(true));
 }
@@ -143,7 +143,7 @@ fn a_snapshot_keeps_fences_even_of_removed_members() {
     cluster.take_snapshot(1, None);
     cluster.nodes.insert(N3, old);
     cluster.transfer(3, 1, None);
-    assert!(replica(&mut cluster, 3).is_forgetful());
+    assert!(replica(&mut cluster, 3).is_recovering());
     cluster.restart(1);
     let log = replica(&mut cluster, 1).log();
     assert!(!log.membership().is_member(N3) && log.emptied_at(N3).is_some());

@@ -1,7 +1,7 @@
 //! What the log promises to the rules.
 
 use messages::{Entry, Item, LogIndex, LogPosition, LogTime, Payload};
-use states::{Log, Shelf, WriteId};
+use states::{EvictedEntries, Log, WriteId};
 
 fn at(index: u64, term: u64) -> LogPosition {
     LogPosition::new(index, term)
@@ -133,14 +133,17 @@ fn only_what_stands_as_it_was_written_is_durable() {
 #[test]
 fn entries_that_have_left_the_memory_keep_their_terms() {
     let whole = a_log(&[1, 1, 2, 2, 4, 4]);
-    for (base, shelved) in (0..=6).flat_map(|last| (0..=last).map(move |base| (base, last))) {
+    for (base, last_evicted) in (0..=6).flat_map(|last| (0..=last).map(move |base| (base, last))) {
         let mut plain = whole.clone();
         plain.compact(LogIndex(base), usize::MAX);
         let mut log = plain.clone();
-        log.shelve(LogIndex(shelved), 0);
+        log.evict(LogIndex(last_evicted), 0);
         assert_eq!((log.last(), log.all_bytes()), (plain.last(), plain.bytes()));
         for (index, term) in (0..8).flat_map(|index| (0..6).map(move |term| (index, term))) {
-            assert_eq!(log.entry(LogIndex(index)).is_some(), (shelved + 1..=6).contains(&index));
+            assert_eq!(
+                log.entry(LogIndex(index)).is_some(),
+                (last_evicted + 1..=6).contains(&index)
+            );
             assert_eq!(log.holds(at(index, term)), plain.holds(at(index, term)));
             assert_eq!(log.last_not_above(at(index, term)), plain.last_not_above(at(index, term)));
         }
@@ -154,10 +157,11 @@ fn entries_that_a_start_has_left_on_disk_can_be_replaced() {
     let timed = |(index, term)| Entry { time: LogTime(index), ..entry(at(index, term)) };
     let all = Vec::from_iter((1..).zip([1, 1, 2, 2, 2, 4]).map(timed));
     let whole = Log::recovered(all.clone());
-    for (shelved, first) in (0..=6).flat_map(|count| (1..=6).map(move |first| (count, first))) {
-        let (mut shelf, mut entries) = (Shelf::default(), all.clone());
-        entries.drain(..shelved).for_each(|entry| shelf.add_recovered(entry));
-        let (mut log, mut plain) = (Log::recovered_with(None, shelf, entries), whole.clone());
+    for (last_evicted, first) in (0..=6).flat_map(|count| (1..=6).map(move |first| (count, first)))
+    {
+        let (mut evicted, mut entries) = (EvictedEntries::default(), all.clone());
+        entries.drain(..last_evicted).for_each(|entry| evicted.add_recovered(entry));
+        let (mut log, mut plain) = (Log::recovered_with(None, evicted, entries), whole.clone());
         for log in [&mut log, &mut plain] {
             log.truncate(LogIndex(first));
             log.append(timed((first, 5)));

@@ -114,10 +114,10 @@ fn an_answer_to_a_heartbeat_of_an_older_term_confirms_no_read() {
     assert_eq!(read_answers(&effects), [], "nobody has echoed round 2 of term 2");
 }
 
-/// What a node said while it was forgetful never counts, not even if that arrives when the node
+/// What a node said while it was recovering never counts, not even if that arrives when the node
 /// counts again.
 #[test]
-fn a_late_echo_of_a_forgetful_node_confirms_no_read() {
+fn a_late_echo_of_a_recovering_node_confirms_no_read() {
     let mut cluster = Cluster::new(3);
     cluster.elect(1);
     cluster.propose(1, 1, None);
@@ -128,7 +128,7 @@ fn a_late_echo_of_a_forgetful_node_confirms_no_read() {
         cluster.deliver(Some(1), Some(3));
         cluster.lose(None, Some(2));
         let echo = cluster.queue.pop().expect("an echo");
-        assert!(matches!(echo.message, Message::Forgetful(_)), "{:?}", echo.message);
+        assert!(matches!(echo.message, Message::Recovering(_)), "{:?}", echo.message);
         Input::Message { from: echo.from, term: echo.term, message: echo.message }
     };
     let early = echo_of_n3(&mut cluster);
@@ -140,7 +140,7 @@ fn a_late_echo_of_a_forgetful_node_confirms_no_read() {
         cluster.deliver(None, None);
         (1..=3).for_each(|node| cluster.write_all(node));
     }
-    assert!(!cluster.node(3).durable_hard_state().forgetful, "it has everything again");
+    assert!(!cluster.node(3).durable_hard_state().recovering, "it has everything again");
     assert_eq!(read_answers(&cluster.input(1, late)), []);
 }
 

@@ -1,6 +1,6 @@
 //! Runs commands as a replica must, whether a master has sent them or an append-only file holds
-//! them: no deadline counts as passed, and no rights are asked for. Must never skip one that may
-//! have changed something there.
+//! them: no deadline counts as passed, and no permissions are asked for. Must never skip one that
+//! may have changed something there.
 
 use messages::Level;
 

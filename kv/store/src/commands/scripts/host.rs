@@ -129,7 +129,7 @@ impl<'s> Caller<'s> {
         }
     }
 
-    /// Checks the rights of the script's user; `None` if scripts have no such command.
+    /// Checks the permissions of the script's user; `None` if scripts have no such command.
     fn check<'a>(&self, mut request: Arguments<'a>) -> Option<Result<(), Refusal<'a>>> {
         let View { store, scope, .. } = self.view();
         let claim = if let Some(name) = listed(EMULATED, &request) {

@@ -43,7 +43,7 @@ pub fn score_tag(score: f64) -> u64 {
 
 impl Drop for Large {
     fn drop(&mut self) {
-        if self.shown().is_dear_to_free() {
+        if self.shown().is_expensive_to_free() {
             dispose([&mut self.by_cursor, &mut self.in_order].map(std::mem::take), self.size);
         }
     }

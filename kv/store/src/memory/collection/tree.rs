@@ -77,7 +77,7 @@ impl Tree {
 
     /// Returns whether dropping the tree would free so many elements that another thread should do
     /// it. Looks at the top two levels only.
-    pub fn is_dear_to_free(&self) -> bool {
+    pub fn is_expensive_to_free(&self) -> bool {
         const FREED_IN_PLACE: usize = 2048;
         let is_own = |tree: &&Tree| match &tree.node {
             Node::Leaf(leaf) => Arc::strong_count(leaf) == 1,

@@ -51,7 +51,9 @@ impl Clients {
     }
 
     pub async fn record_frames(self: Rc<Self>) {
-        self.admin.record_frames(|| self.status_and_limits(None), || self.server.take_felt()).await;
+        self.admin
+            .record_frames(|| self.status_and_limits(None), || self.server.take_client_latency())
+            .await;
     }
 }
 
@@ -133,8 +135,8 @@ impl Backend for Clients {
         self.admin.mailbox.verify().await
     }
 
-    fn ask_for_hand_over(&self) {
-        self.admin.mailbox.ask_for_hand_over();
+    fn ask_for_transfer(&self) {
+        self.admin.mailbox.ask_for_transfer();
     }
 
     async fn raise_level(&self) -> Result<Level, NotRaised> {
@@ -146,6 +148,6 @@ impl Backend for Clients {
     }
 
     async fn order(&self, order: Order) -> Result<Done, NotDone> {
-        self.admin.mailbox.order(order).await
+        self.admin.mailbox.administer(order).await
     }
 }

@@ -9,7 +9,7 @@ use client::status::{self, ClusterStatus, MemberStatus};
 use console::print;
 use console::units::rounded_size;
 
-/// Interval between two looks.
+/// Interval between two checks.
 const POLL_INTERVAL: Duration = Duration::from_millis(100);
 /// Time between two lines about a change that takes longer.
 const TOLD: Duration = Duration::from_secs(2);

@@ -4,7 +4,7 @@
 //!
 //! | files | step |
 //! |---|---|
-//! | [`PENDING`] | set the old data aside, and rename the file |
+//! | [`PENDING`] | quarantine the old data, and rename the file |
 //! | [`UNDER_WAY`] | bootstrap with all listed members, which must have the same state |
 //! | that, and a superblock | remove the file |
 
@@ -17,7 +17,7 @@ use anyhow::Context;
 use config::extended::Extended;
 use messages::ClusterId;
 use runtime::Restore;
-use servers::lifecycle::bootstrap::{self, Founder};
+use servers::lifecycle::bootstrap::{self, Bootstrapper};
 use servers::lifecycle::creation;
 use servers::storage::{self, DirectoryDisk, Disk, Options, WalError};
 
@@ -70,12 +70,13 @@ impl Pending {
         let content = Checked::read(file.try_clone()?, &shown, Keys::InFile)?.of_store(&shown)?;
         let under_way = data.join(UNDER_WAY);
         if name == PENDING {
-            if storage::is_half_aside(data) || names.iter().any(|name| storage::is_ours(name)) {
+            if storage::is_half_quarantined(data) || names.iter().any(|name| storage::is_ours(name))
+            {
                 bootstrap::void_ticket(&mut disk)?;
-                let aside = storage::set_aside_locked(data)?;
+                let quarantined = storage::quarantine_locked(data)?;
                 log::warn!(
                     "the data from before the restore is in {}; delete it when you no longer need it",
-                    aside.display()
+                    quarantined.display()
                 );
             }
             let renamed = fs::rename(&path, &under_way);
@@ -85,7 +86,7 @@ impl Pending {
     }
 
     /// Puts the state into the node's offer. Returns what fills the directory once all agree.
-    pub fn offer(self, founder: &mut Founder, data: &Path) -> Restore {
+    pub fn offer(self, bootstrapper: &mut Bootstrapper, data: &Path) -> Restore {
         let (Pending { mut content, file, path, pinned }, data) = (self, data.to_owned());
         let rest = content.replicated.1.digest() ^ content.meta.time.0;
         let state =
@@ -94,7 +95,7 @@ impl Pending {
             "Every member needs the same `raft restore`. To join a running cluster instead, delete \
              {path} and restart this node"
         );
-        founder.restore_only(state.clone(), advice);
+        bootstrapper.restore_only(state.clone(), advice);
         Box::new(move |disk, identity| {
             let failed = |error| WalError::new(path.clone(), "restore", error);
             note_successor(disk, pinned, identity.cluster).map_err(failed)?;

@@ -95,9 +95,9 @@ pub fn why_no_leader(
     let answers = names().filter(|name| answering.contains(name)).count();
     let newest = events(accounts).map(|(_, past)| past.term).max().unwrap_or_default();
     let late = || events(accounts).filter(|(_, past)| past.term + 1 >= newest);
-    let forgetful: BTreeSet<&str> = names().filter(|name| recovering.contains(*name)).collect();
+    let is_recovering: BTreeSet<&str> = names().filter(|name| recovering.contains(*name)).collect();
     let mut lines = Vec::new();
-    if answers < majority + forgetful.len() {
+    if answers < majority + is_recovering.len() {
         lines.push(format!(
             "{answers} of {voters} voters answer, and a leader needs the votes of {majority}"
         ));
@@ -107,7 +107,7 @@ pub fn why_no_leader(
         ));
     }
     lines.extend(silent(accounts, status));
-    lines.extend(forgetful.iter().map(|node| {
+    lines.extend(is_recovering.iter().map(|node| {
         format!(
             "node {node} does not vote: it may have lost votes and entries, as \
              its directory was empty or is an older copy"
@@ -115,7 +115,7 @@ pub fn why_no_leader(
     }));
     lines.extend(status.troubles.iter().map(survey::line));
     // Before the first term, empty nodes may still elect each other, and nothing can be recovered.
-    let lost = if status.term > 0 { forgetful.clone() } else { BTreeSet::new() };
+    let lost = if status.term > 0 { is_recovering.clone() } else { BTreeSet::new() };
     if voters - lost.len() < majority && !lost.is_empty() {
         lines.push(
             "too few voters have intact data, so waiting will not help: put their current data \
@@ -137,7 +137,7 @@ pub fn why_no_leader(
         ));
         return lines; // votes were refused before that
     }
-    if status.troubles.is_empty() && answers >= majority + forgetful.len() {
+    if status.troubles.is_empty() && answers >= majority + is_recovering.len() {
         lines.push(
             "no node has been without a leader for long: try again in a few seconds".to_owned(),
         );
@@ -252,7 +252,7 @@ mod tests {
     }
 
     #[test]
-    fn a_leader_that_handed_over_is_no_failure() {
+    fn a_leadership_transfer_is_no_failure() {
         let accounts = [
             account("1", &[(1, What::Leads, None), (1, What::HandsOver, Some("2"))]),
             account("2", &[(2, What::Leads, None)]),

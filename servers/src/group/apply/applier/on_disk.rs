@@ -50,7 +50,7 @@ impl<M: StateMachine> Applier<M> {
     }
 
     pub(crate) fn is_between_entries(&self) -> bool {
-        self.progress.is_none() && !self.is_vacant
+        self.progress.is_none() && !self.is_unloaded
     }
 
     /// Returns the machine's data and the sessions as they are after `applied`.

@@ -18,12 +18,12 @@ impl<M: StateMachine> Applier<M> {
     /// Returns how far towards `commit` entries can be applied without another piece.
     pub(crate) fn at_hand(&self, log: &Log, commit: LogIndex) -> LogIndex {
         let loaded = self.loaded_up_to();
-        if loaded < log.shelved().index { commit.min(loaded) } else { commit }
+        if loaded < log.last_evicted().index { commit.min(loaded) } else { commit }
     }
 
     /// Returns the next piece to load, if one is needed to get to `commit`.
     pub(crate) fn next_piece(&self, log: &Log, commit: LogIndex) -> Option<Piece> {
-        let piece = log.shelf().piece_from(self.loaded_up_to().next())?;
+        let piece = log.evicted().piece_from(self.loaded_up_to().next())?;
         (piece.first.index <= commit).then(|| Piece { last: piece.last.min(commit), ..piece })
     }
 

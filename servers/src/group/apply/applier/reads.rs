@@ -12,7 +12,7 @@ impl<M: StateMachine> Applier<M> {
     /// Returns the next read that may run.
     pub(super) fn next_read(&self) -> Option<(LogIndex, RequestId)> {
         let (key, _) = self.reads.first_key_value()?;
-        (self.is_readable_at(key.0) && !self.is_vacant).then_some(*key)
+        (self.is_readable_at(key.0) && !self.is_unloaded).then_some(*key)
     }
 
     /// Returns whether a read at this index may run.
@@ -63,7 +63,7 @@ impl<M: StateMachine> Applier<M> {
         queries: &[Operation],
         now: LogTime,
     ) -> Option<Vec<Bytes>> {
-        let may_run = self.is_readable_at(index) && !self.is_vacant && !self.has_done_enough();
+        let may_run = self.is_readable_at(index) && !self.is_unloaded && !self.has_done_enough();
         may_run.then(|| self.read(queries, AsOf::Now, Some(now)))?
     }
 

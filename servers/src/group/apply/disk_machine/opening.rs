@@ -153,11 +153,11 @@ impl OnDisk {
             .map_err(|_| failed(io::Error::other(lost)).into())
     }
 
-    /// Completes the checks of `load` if the database ends at a shelved entry, whose time is only
+    /// Completes the checks of `load` if the database ends at an evicted entry, whose time is only
     /// on disk.
     fn check_time(&self, disk: &impl Disk, name: &str, log: &Log) -> Result<(), OpenError> {
         let last = self.record.position.index;
-        let Some(piece) = log.shelf().piece_from(last) else { return Ok(()) };
+        let Some(piece) = log.evicted().piece_from(last) else { return Ok(()) };
         match Fetcher::default().read(disk, Piece { last, ..piece })?[0].time == self.record.time {
             true => Ok(()),
             false => Err(notes::AHEAD.at(disk.describe(name))),

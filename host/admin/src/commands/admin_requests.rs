@@ -1,4 +1,4 @@
-//! Orders of people to the leader: `RAFT.TRANSFER` lets another node lead, `RAFT.MEMBER` changes
+//! Admin requests to the leader: `RAFT.TRANSFER` lets another node lead, `RAFT.MEMBER` changes
 //! the members, `RAFT.SET` what is stated with them. Must never decide whether a change is safe:
 //! the rules do.
 
@@ -82,8 +82,8 @@ fn lease(words: &[&str]) -> Result<u64, String> {
 }
 
 impl View {
-    /// Returns the order that a command such as `raft.member|add` gives, or its error.
-    pub(super) fn order<'a>(
+    /// Returns the admin request that a command such as `raft.member|add` gives, or its error.
+    pub(super) fn parse_admin_request<'a>(
         &self,
         name: &str,
         arguments: impl Iterator<Item = &'a [u8]>,

@@ -1,4 +1,5 @@
-//! Rights to commands, keys and channels that hold together: a user's own, or one of its selectors.
+//! Permissions for commands, keys and channels that hold together: a user's own, or one of its
+//! selectors.
 
 use crate::protocol::categories::Categories;
 use crate::protocol::glob;
@@ -6,7 +7,7 @@ use crate::users::rule::{Access, Grant, KeyPattern, Rule, SYNTAX};
 
 /// What a user, or one of its selectors, may do.
 #[derive(Clone, Debug, Default)]
-pub struct Rights {
+pub struct Permissions {
     keys: Vec<KeyPattern>,
     channels: Vec<Vec<u8>>,
     /// Whether a command is allowed that no grant names.
@@ -15,9 +16,9 @@ pub struct Rights {
     grants: Vec<Grant>,
 }
 
-impl Rights {
-    pub(super) fn unrestricted() -> Rights {
-        Rights {
+impl Permissions {
+    pub(super) fn unrestricted() -> Permissions {
+        Permissions {
             keys: vec![KeyPattern { pattern: b"*".into(), access: Access::BOTH }],
             channels: vec![b"*".into()],
             all_commands: true,
@@ -117,7 +118,7 @@ impl Rights {
         self.channels == [b"*"] || self.channels.iter().any(allows)
     }
 
-    /// Returns the rules that give these rights.
+    /// Returns the rules that give these permissions.
     pub(super) fn rules(&self) -> Vec<Vec<u8>> {
         let reset = Vec::from_iter((self.channels != [b"*"]).then(|| b"resetchannels".into()));
         [self.key_rules(), reset, self.channel_rules(), self.command_rules()].concat()

@@ -1,6 +1,7 @@
-//! Empty nodes found a cluster while processes and disks fail, answers are late or come from the
-//! wrong node, and lists differ. Lifecycles and directories are those of production. A cluster that
-//! runs is a stand-in, which takes nodes in while most of its founders' places are filled.
+//! Empty nodes bootstrap a cluster while processes and disks fail, answers are late or come from
+//! the wrong node, and lists differ. Lifecycles and directories are those of production. A cluster
+//! that runs is a stand-in, which takes nodes in while most of its initial members' places are
+//! filled.
 
 use std::collections::{BTreeMap, BTreeSet, VecDeque};
 use std::io::ErrorKind;
@@ -28,11 +29,11 @@ const OPTIONS: Options = Options { first_segment: 16 << 10, segment: 16 << 10, .
 /// What has happened in a run.
 #[derive(Clone, Copy, Debug, Default)]
 pub struct Report {
-    /// Number of clusters that were founded, each when no directory had the one before.
+    /// Number of clusters that were bootstrapped, each when no directory had the one before.
     pub clusters: usize,
     /// Number of nodes that a running cluster has taken in.
     pub joined: usize,
-    /// Number of disks that were lost, or whose files were set aside.
+    /// Number of disks that were lost, or whose files were quarantined.
     pub emptied: usize,
 }
 
@@ -59,7 +60,7 @@ struct Node {
     disk: SimulatedDisk,
     process: Process,
     pinned: Option<ClusterId>,
-    /// The cluster whose data the disk has, perhaps set aside.
+    /// The cluster whose data the disk has, perhaps quarantined.
     holds: Option<ClusterId>,
 }
 
@@ -74,7 +75,7 @@ struct World {
     report: Report,
 }
 
-/// Runs the founding that a seed draws.
+/// Runs the bootstrap that a seed draws.
 ///
 /// # Errors
 /// The property that did not hold.
@@ -276,7 +277,7 @@ impl World {
             22..30
                 if loses_disks && holds.and_then(|it| self.leader(it, Some(number))).is_some() =>
             {
-                self.set_aside(number);
+                self.quarantine(number);
             }
             23.. if loses_disks => {
                 self.nodes[number] = Node { pinned: self.nodes[number].pinned, ..Node::default() };
@@ -293,7 +294,7 @@ impl World {
     }
 
     /// Does to the directory of a running node what healing does.
-    fn set_aside(&mut self, number: usize) {
+    fn quarantine(&mut self, number: usize) {
         let node = &mut self.nodes[number];
         if matches!(node.process, Process::Member(_)) {
             node.disk.heal();

@@ -1,4 +1,4 @@
-//! What a leader reports of an order.
+//! What a leader reports of an admin request.
 
 use std::sync::Arc;
 
@@ -11,10 +11,10 @@ use unit_tests::snapshot_files::receive_snapshot;
 use crate::bench::Bench;
 
 /// Orders node 1 to change the lease, and lets it append that. Returns the order's number.
-fn order_change(bench: &mut Bench) -> u64 {
+fn request_change(bench: &mut Bench) -> u64 {
     let present = Membership::clone(bench.server(1).replica().membership());
     let wanted = Arc::new(Membership { lease: 1_000, ..present });
-    let number = bench.server_mut(1).order(Order::Change(wanted));
+    let number = bench.server_mut(1).administer(Order::Change(wanted));
     bench.turn(1);
     number
 }
@@ -40,20 +40,23 @@ fn install_snapshot_of_next_leader(bench: &mut Bench, level: Level) {
 #[test]
 fn a_change_is_done_when_its_entry_is_applied() {
     let mut bench = Bench::newest(3);
-    let number = order_change(&mut bench);
+    let number = request_change(&mut bench);
     let position = bench.server(1).replica().log().last();
-    assert_eq!(bench.server_mut(1).finished_orders(), []);
+    assert_eq!(bench.server_mut(1).finished_admin_requests(), []);
     bench.run_for(10);
-    assert_eq!(bench.server_mut(1).finished_orders(), [(number, Ok(Done::Stated(position)))]);
+    assert_eq!(
+        bench.server_mut(1).finished_admin_requests(),
+        [(number, Ok(Done::Stated(position)))]
+    );
 }
 
 #[test]
 fn a_change_whose_place_an_installed_snapshot_covers_is_uncertain() {
     let mut bench = Bench::newest(3);
     bench.isolate(1);
-    let number = order_change(&mut bench);
+    let number = request_change(&mut bench);
     install_snapshot_of_next_leader(&mut bench, Level::NEWEST);
-    assert_eq!(bench.server_mut(1).finished_orders(), [(number, Err(NotDone::Uncertain))]);
+    assert_eq!(bench.server_mut(1).finished_admin_requests(), [(number, Err(NotDone::Uncertain))]);
 }
 
 #[test]
@@ -73,18 +76,18 @@ fn at_first_level() -> Bench {
 }
 
 #[test]
-fn orders_to_raise_the_level_share_one_entry() {
+fn requests_to_raise_the_level_share_one_entry() {
     let mut bench = at_first_level();
     let before = bench.server(1).replica().log().last().index;
-    let first = bench.server_mut(1).order(Order::RaiseLevel);
+    let first = bench.server_mut(1).administer(Order::RaiseLevel);
     bench.turn(1);
-    assert_eq!(bench.server_mut(1).order(Order::RaiseLevel), first);
+    assert_eq!(bench.server_mut(1).administer(Order::RaiseLevel), first);
     bench.run_for(100);
-    assert_eq!(bench.server_mut(1).finished_orders(), [(first, Ok(Done::Raised))]);
+    assert_eq!(bench.server_mut(1).finished_admin_requests(), [(first, Ok(Done::Raised))]);
     for node in [1, 2] {
-        let again = bench.server_mut(node).order(Order::RaiseLevel);
+        let again = bench.server_mut(node).administer(Order::RaiseLevel);
         bench.turn(node);
-        assert_eq!(bench.server_mut(node).finished_orders(), [(again, Ok(Done::Raised))]);
+        assert_eq!(bench.server_mut(node).finished_admin_requests(), [(again, Ok(Done::Raised))]);
     }
     assert_eq!(bench.server(1).replica().log().last().index, before.next());
 }
@@ -95,10 +98,10 @@ fn an_installed_snapshot_tells_whether_the_level_was_raised() {
     for (level, expected) in [(Level::FIRST, lost), (Level::NEWEST, Ok(Done::Raised))] {
         let mut bench = at_first_level();
         bench.isolate(1);
-        let number = bench.server_mut(1).order(Order::RaiseLevel);
+        let number = bench.server_mut(1).administer(Order::RaiseLevel);
         bench.turn(1);
-        assert_eq!(bench.server_mut(1).finished_orders(), []);
+        assert_eq!(bench.server_mut(1).finished_admin_requests(), []);
         install_snapshot_of_next_leader(&mut bench, level);
-        assert_eq!(bench.server_mut(1).finished_orders(), [(number, expected)]);
+        assert_eq!(bench.server_mut(1).finished_admin_requests(), [(number, expected)]);
     }
 }

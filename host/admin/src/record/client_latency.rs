@@ -9,7 +9,7 @@ const BUCKETS: usize = 27 * FINE as usize;
 
 /// Counts of requests by their times.
 #[derive(Debug)]
-pub struct Felt {
+pub struct ClientLatency {
     buckets: [u32; BUCKETS],
     /// Number of requests that were refused, or whose outcome is unknown.
     pub failed: u64,
@@ -17,13 +17,13 @@ pub struct Felt {
     pub longest: Micros,
 }
 
-impl Default for Felt {
-    fn default() -> Felt {
-        Felt { buckets: [0; BUCKETS], failed: 0, longest: Micros(0) }
+impl Default for ClientLatency {
+    fn default() -> ClientLatency {
+        ClientLatency { buckets: [0; BUCKETS], failed: 0, longest: Micros(0) }
     }
 }
 
-impl Felt {
+impl ClientLatency {
     /// Counts the requests of a batch.
     #[inline]
     pub fn note(&mut self, requests: usize, took: Micros, is_done: bool) {
@@ -51,9 +51,11 @@ mod tests {
     #[test]
     fn a_time_is_at_most_a_quarter_below_its_bound() {
         for took in [4, 5, 7, 8, 999, 1_024, 6_000, 350_000, 30_000_000] {
-            let mut felt = Felt::default();
-            felt.note(16, Micros(took), true);
-            let [(bound, 16)] = Vec::from_iter(felt.histogram())[..] else { panic!("{took}") };
+            let mut client_latency = ClientLatency::default();
+            client_latency.note(16, Micros(took), true);
+            let [(bound, 16)] = Vec::from_iter(client_latency.histogram())[..] else {
+                panic!("{took}")
+            };
             assert!(took < bound && bound <= took + took / 4, "{took} below {bound}");
         }
     }

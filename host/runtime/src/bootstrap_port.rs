@@ -115,7 +115,7 @@ impl Replies {
 }
 
 /// Answers at the port until it is dropped.
-pub struct Lobby {
+pub struct BootstrapPort {
     application: Application,
     replies: watch::Sender<Replies>,
     /// After `replies`, whose end ends it.
@@ -130,9 +130,9 @@ impl Drop for Joined {
     }
 }
 
-impl Lobby {
+impl BootstrapPort {
     /// Begins to answer, on a thread of its own.
-    pub fn open(settings: &Settings, offer: &Offer, why: &str) -> Result<Lobby, Failure> {
+    pub fn open(settings: &Settings, offer: &Offer, why: &str) -> Result<BootstrapPort, Failure> {
         let claimed = ports::for_clients(&settings.config, |_| Ok(()))?;
         let (encryption, application) =
             (settings.security.clients.clone(), settings.application.clone());
@@ -145,7 +145,7 @@ impl Lobby {
                 log::error!("cannot answer the other members: {error}");
             }
         });
-        Ok(Lobby { application, replies, _thread: Joined(Some(thread.map_err(failed)?)) })
+        Ok(BootstrapPort { application, replies, _thread: Joined(Some(thread.map_err(failed)?)) })
     }
 
     /// Sets the offer, and the reason why this node waits.

@@ -1,4 +1,4 @@
-//! `ACL CAT` and `ACL DRYRUN`: the rights that commands need.
+//! `ACL CAT` and `ACL DRYRUN`: the permissions that commands need.
 
 use store::categories::{self, Categories};
 use store::reply;

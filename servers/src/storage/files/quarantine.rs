@@ -12,22 +12,22 @@ use crate::storage::{OpenError, WRONG_DATA, WalError, application, is_identity, 
 /// Name of the directory until all files are in it.
 const UNDER_WAY: &str = "aside-under-way";
 
-/// Returns whether a crash has interrupted [`set_aside`].
-pub fn is_half_aside(data: &Path) -> bool {
+/// Returns whether a crash has interrupted [`quarantine`].
+pub fn is_half_quarantined(data: &Path) -> bool {
     data.join(UNDER_WAY).exists()
 }
 
-/// Sets the files aside, or goes on with that. Returns the directory that has them.
+/// Quarantines the files, or goes on with that. Returns the directory that has them.
 ///
 /// # Errors
 /// If a process has the data directory open, or the disk fails.
-pub fn set_aside(data: &Path) -> Result<PathBuf, OpenError> {
+pub fn quarantine(data: &Path) -> Result<PathBuf, OpenError> {
     let _lock = directory::lock(data)?;
-    set_aside_locked(data)
+    quarantine_locked(data)
 }
 
-/// Like [`set_aside`], for a caller that holds the lock.
-pub fn set_aside_locked(data: &Path) -> Result<PathBuf, OpenError> {
+/// Like [`quarantine`], for a caller that holds the lock.
+pub fn quarantine_locked(data: &Path) -> Result<PathBuf, OpenError> {
     let failed =
         |error| WalError::new(data.display().to_string(), "quarantine the files of", error);
     let under_way = data.join(UNDER_WAY);
@@ -38,9 +38,9 @@ pub fn set_aside_locked(data: &Path) -> Result<PathBuf, OpenError> {
     move_files(data, &under_way, |name| is_ours(name) || name == WRONG_DATA).map_err(failed)?;
     move_files(data, &under_way, |name| name.ends_with(RETAINED)).map_err(failed)?;
     let mut names = (1..u32::MAX).map(|number| data.join(format!("aside-{number}")));
-    let aside = names.find(|name| !name.exists()).expect("fewer folders than numbers");
-    fs::rename(&under_way, &aside).and_then(|()| directory::sync(data)).map_err(failed)?;
-    Ok(aside)
+    let quarantined = names.find(|name| !name.exists()).expect("fewer folders than numbers");
+    fs::rename(&under_way, &quarantined).and_then(|()| directory::sync(data)).map_err(failed)?;
+    Ok(quarantined)
 }
 
 /// Both directories must name the application, or the old files would pass for the store's.
