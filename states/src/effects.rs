@@ -177,6 +177,7 @@ pub enum Decision {
     /// This node leads and raises the log's level.
     Raises(Level),
     /// This node asks that voter to stand for election at once, and to lead in its place.
+    #[doc(alias = "leadership_transfer")]
     HandsOver(NodeId),
     /// The chosen voter did not take the leadership over in time, so this node leads on.
     LeadsOn(NodeId),

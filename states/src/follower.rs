@@ -100,7 +100,8 @@ impl Follower {
             Message::AskForEntries(_) if self.hears_leader(replica) => {} // the leader sends them
             Message::AskForEntries(after) => lending::lend(replica, from, after),
             Message::LentEntries(lent) => {
-                let is_complete = self.leader.is_none() && lending::borrow(replica, from, lent);
+                let is_complete =
+                    self.leader.is_none() && lending::accept_lent_entries(replica, from, lent);
                 // A node that has just started waits for its timeout: a third one may have more.
                 if is_complete && replica.heard_time.is_some() {
                     return PreCandidate::probe(replica);

@@ -60,7 +60,7 @@ impl PreCandidate {
                 State::PreCandidate(self)
             }
             Message::LentEntries(lent) => {
-                if self.hinted.is_none() && lending::borrow(replica, from, lent) {
+                if self.hinted.is_none() && lending::accept_lent_entries(replica, from, lent) {
                     return PreCandidate::probe(replica);
                 }
                 State::PreCandidate(self)

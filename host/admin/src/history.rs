@@ -56,6 +56,7 @@ pub enum What {
     /// The node lost the connection to its leader.
     LostLeader,
     /// The node let another one lead.
+    #[doc(alias = "leadership_transfer")]
     HandsOver,
     /// The node's disk was full.
     NoSpace,

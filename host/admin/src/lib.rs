@@ -35,5 +35,5 @@ mod unattended;
 pub mod web;
 
 pub use dialer::{Dialer, Unanswered};
-pub use node::{Admin, Certificates, Settings};
+pub use node::{Admin, AdminSettings, Certificates};
 pub use resp::Reply;

@@ -36,7 +36,7 @@ const FILES_LIMIT: Duration = Duration::from_millis(100);
 const PART: usize = 512 << 10;
 
 /// What administration needs of a node's configuration.
-pub struct Settings {
+pub struct AdminSettings {
     /// The application's name; `None` for the store.
     pub application: Option<String>,
     /// The cluster and its members.
@@ -71,7 +71,7 @@ pub struct Certificates {
 /// The administration of one incarnation of a node.
 pub struct Admin {
     /// Its configuration.
-    pub settings: Settings,
+    pub settings: AdminSettings,
     /// The node.
     pub mailbox: Mailbox,
     /// What its lifecycle has found.
@@ -94,7 +94,7 @@ pub(crate) struct Counters {
 impl Admin {
     /// Begins with an empty record.
     pub fn new(
-        settings: Settings,
+        settings: AdminSettings,
         mailbox: Mailbox,
         standing: watch::Receiver<Standing>,
     ) -> Arc<Admin> {

@@ -20,11 +20,11 @@ const REST: Duration = Duration::from_secs(1);
 /// A queue of lines to be written. Clones share the same queue.
 #[derive(Clone, Debug)]
 pub struct Outlet {
-    shared: Arc<Shared>,
+    shared: Arc<SharedQueue>,
 }
 
 #[derive(Debug, Default)]
-struct Shared {
+struct SharedQueue {
     queue: Mutex<Queue>,
     changed: Condvar,
 }
@@ -91,7 +91,7 @@ impl Outlet {
     }
 }
 
-impl Shared {
+impl SharedQueue {
     /// Locks the queue, even after a panic: it is consistent between any two statements.
     fn lock(&self) -> MutexGuard<'_, Queue> {
         self.queue.lock().unwrap_or_else(PoisonError::into_inner)

@@ -79,9 +79,9 @@ pub fn admin_settings(
     identity: &Identity,
     security: &Security,
     application: &Application,
-) -> admin::Settings {
+) -> admin::AdminSettings {
     let certificates = Arc::clone(&security.certificates);
-    admin::Settings {
+    admin::AdminSettings {
         application: application.name().map(str::to_owned),
         names: names(config, identity),
         data: config.data.clone(),

@@ -14,7 +14,7 @@ use console::exit::Failure;
 use console::text;
 use messages::{ClusterId, Level, NodeId};
 use serde::{Deserialize, Serialize};
-use servers::lifecycle::Answer;
+use servers::lifecycle::HostAnswer;
 use servers::lifecycle::bootstrap::Offer;
 use servers::net::listen::Claimed;
 use servers::net::socket::Encryption;
@@ -23,7 +23,7 @@ use tokio::runtime;
 use tokio::sync::watch;
 
 use crate::error::failed;
-use crate::{Settings, ports};
+use crate::{DriverSettings, ports};
 
 /// Without a secret, only this command tells a node from a client.
 const OFFER: &str = "RAFT.OFFER";
@@ -45,7 +45,7 @@ struct Written {
 }
 
 /// Asks a host for its report or offer. Those of another application never reach the lifecycle.
-pub fn ask(dialer: &Dialer, own: &Application, address: &str, timeout: Duration) -> Answer {
+pub fn ask(dialer: &Dialer, own: &Application, address: &str, timeout: Duration) -> HostAnswer {
     let reply = match dialer.status(address, timeout) {
         Err(Unanswered::Silent(why)) if why.starts_with(LOADING) => {
             dialer.json(address, timeout, OFFER)
@@ -56,23 +56,23 @@ pub fn ask(dialer: &Dialer, own: &Application, address: &str, timeout: Duration)
         Ok(json) => {
             let its = report::application(&json).map_or(Application::Store, Application::Named);
             match report::read(&json)
-                .map(Answer::Report)
-                .or_else(|| offer_in(&json).map(Answer::Empty))
+                .map(HostAnswer::Report)
+                .or_else(|| offer_in(&json).map(HostAnswer::Empty))
             {
-                None => Answer::Silent("that is not a Raft node".to_owned()),
-                Some(_) if its != *own => Answer::Denied(format!("it runs {its}, not {own}")),
+                None => HostAnswer::Silent("that is not a Raft node".to_owned()),
+                Some(_) if its != *own => HostAnswer::Denied(format!("it runs {its}, not {own}")),
                 Some(answer) => answer,
             }
         }
-        Err(Unanswered::Down) => Answer::Down,
-        Err(Unanswered::Busy) => Answer::Busy,
-        Err(Unanswered::Silent(why)) => Answer::Silent(why),
+        Err(Unanswered::Down) => HostAnswer::Down,
+        Err(Unanswered::Busy) => HostAnswer::Busy,
+        Err(Unanswered::Silent(why)) => HostAnswer::Silent(why),
         Err(Unanswered::Denied { why, is_about_password })
             if !is_about_password || *own != Application::Store =>
         {
-            Answer::Denied(why)
+            HostAnswer::Denied(why)
         }
-        Err(Unanswered::Denied { why, .. }) => Answer::Denied(format!(
+        Err(Unanswered::Denied { why, .. }) => HostAnswer::Denied(format!(
             "{why} for this node, or give all nodes a cluster.secret: they need no password then"
         )),
     }
@@ -132,7 +132,11 @@ impl Drop for Joined {
 
 impl BootstrapPort {
     /// Begins to answer, on a thread of its own.
-    pub fn open(settings: &Settings, offer: &Offer, why: &str) -> Result<BootstrapPort, Failure> {
+    pub fn open(
+        settings: &DriverSettings,
+        offer: &Offer,
+        why: &str,
+    ) -> Result<BootstrapPort, Failure> {
         let claimed = ports::for_clients(&settings.config, |_| Ok(()))?;
         let (encryption, application) =
             (settings.security.clients.clone(), settings.application.clone());

@@ -12,10 +12,10 @@ use console::text;
 use messages::Contact;
 use servers::lifecycle::bootstrap::Offer;
 use servers::lifecycle::{
-    self, Action, Directory, Exit, Fact, Host, Lifecycle, Origin, REPLACEMENT_INTERVAL, Report,
-    Standing, Start, creation, directory,
+    self, Action, Directory, Exit, Fact, Lifecycle, ListedHost, Origin, REPLACEMENT_INTERVAL,
+    Report, Standing, Start, creation, directory,
 };
-use servers::node::start::Node;
+use servers::node::start::RunningNode;
 use servers::os::clock;
 use servers::storage::application::{self, Application};
 use servers::storage::{self, DirectoryDisk, Disk, OpenError, Options};
@@ -25,14 +25,14 @@ use crate::bootstrap_port::{self, BootstrapPort};
 use crate::{NotStarted, Restore, Security, assembly};
 
 /// What a driver needs to know.
-pub struct Settings {
+pub struct DriverSettings {
     /// The node's configuration.
     pub config: Extended,
     /// Its secret and certificates.
     pub security: Security,
     /// Whose node it is.
     pub application: Application,
-    /// It may take over a directory of `Node::start`.
+    /// It may take over a directory of `RunningNode::start`.
     pub migrates: bool,
     /// The operator has told it to ask the cluster at these addresses for membership.
     pub join: Option<Vec<String>>,
@@ -50,27 +50,31 @@ pub trait Service {
     /// If the node does not start.
     fn start_node(
         &mut self,
-        settings: &Settings,
+        settings: &DriverSettings,
         start: &Start,
         standing: watch::Receiver<Standing>,
-    ) -> Result<Node, NotStarted>;
+    ) -> Result<RunningNode, NotStarted>;
 
     /// Returns the state with which a node that has found this would bootstrap a cluster, unless
     /// that is empty.
     ///
     /// # Errors
     /// If that state is unusable, or contradicts the directory.
-    fn restore(&mut self, _: &Settings, _: &mut Directory) -> Result<Option<Restore>, Failure> {
+    fn restore(
+        &mut self,
+        _: &DriverSettings,
+        _: &mut Directory,
+    ) -> Result<Option<Restore>, Failure> {
         Ok(None)
     }
 
     /// Learns what the driver does while no incarnation runs.
-    fn on_stage(&mut self, stage: Stage);
+    fn on_stage(&mut self, stage: DriverStage);
 }
 
 /// What a driver does while no incarnation runs.
 #[derive(Clone, Copy, Debug)]
-pub enum Stage<'a> {
+pub enum DriverStage<'a> {
     /// It answers at its port without a cluster, and has this to say.
     Bootstrap(&'a str),
     /// Its directory is empty or damaged, so it cannot start before others answer.
@@ -81,7 +85,7 @@ pub enum Stage<'a> {
 
 /// Runs one node, through all its incarnations.
 pub struct Driver<S> {
-    settings: Settings,
+    settings: DriverSettings,
     service: S,
     lifecycle: Lifecycle,
     facts: (mpsc::UnboundedSender<Fact>, mpsc::UnboundedReceiver<Fact>),
@@ -91,16 +95,17 @@ pub struct Driver<S> {
     is_intact: bool,
     restore: Option<Restore>,
     bootstrap_port: Option<BootstrapPort>,
-    node: Option<Node>,
+    node: Option<RunningNode>,
 }
 
 impl<S: Service> Driver<S> {
     /// Creates a driver that has not looked at its directory yet.
-    pub fn new(settings: Settings, service: S) -> Driver<S> {
+    pub fn new(settings: DriverSettings, service: S) -> Driver<S> {
         let config = &settings.config;
         let others = config.members.iter().filter(|member| member.name != config.name);
-        let host = |it: &config::Member| Host { name: it.name.clone(), address: it.client.clone() };
-        let lifecycle = Lifecycle::new(lifecycle::Settings {
+        let host =
+            |it: &config::Member| ListedHost { name: it.name.clone(), address: it.client.clone() };
+        let lifecycle = Lifecycle::new(lifecycle::LifecycleSettings {
             name: config.name.clone(),
             directory: config.data.display().to_string(),
             others: others.map(host).collect(),
@@ -165,7 +170,7 @@ impl<S: Service> Driver<S> {
             }
             Action::Ask { round, address, timeout } => {
                 if !self.is_intact {
-                    self.service.on_stage(Stage::NeedsOthers);
+                    self.service.on_stage(DriverStage::NeedsOthers);
                 }
                 let (dialer, own) =
                     (self.settings.security.dialer.clone(), self.settings.application.clone());
@@ -222,7 +227,7 @@ impl<S: Service> Driver<S> {
             Action::Log(level, line) => {
                 log::log!(level, "{line}");
                 if self.bootstrap_port.is_some() {
-                    self.service.on_stage(Stage::Bootstrap(&text::plain(&line)));
+                    self.service.on_stage(DriverStage::Bootstrap(&text::plain(&line)));
                 }
             }
             Action::Exit(Exit::Storage(error)) => return Err(error.into()),
@@ -255,7 +260,7 @@ impl<S: Service> Driver<S> {
     }
 
     fn refuse_foreign(&self, found: Option<Application>) -> Result<(), Failure> {
-        let Settings { config, application, migrates, .. } = &self.settings;
+        let DriverSettings { config, application, migrates, .. } = &self.settings;
         match found.and_then(|found| application.refusal(&found, *migrates)) {
             Some(why) => Err(Failure::new(exit::DATA, format!("{} {why}", config.data.display()))),
             None => Ok(()),
@@ -275,7 +280,7 @@ impl<S: Service> Driver<S> {
             bootstrap_port.show(offer, why);
         } else {
             self.bootstrap_port = Some(BootstrapPort::open(&self.settings, offer, why)?);
-            self.service.on_stage(Stage::Bootstrap("asks the other members"));
+            self.service.on_stage(DriverStage::Bootstrap("asks the other members"));
         }
         Ok(())
     }
@@ -286,7 +291,8 @@ impl<S: Service> Driver<S> {
         self.settings.config.cluster = cluster;
         match self.service.start_node(&self.settings, start, self.standing.subscribe()) {
             Ok(node) => {
-                // Only now, so that `Node::start` still opens a directory whose migration has failed.
+                // Only now, so that `RunningNode::start` still opens a directory whose migration
+                // has failed.
                 self.mark(&mut unlocked)?;
                 self.node = Some(node);
             }
@@ -302,7 +308,7 @@ impl<S: Service> Driver<S> {
         let Some(mut node) = self.node.take() else { return Ok(()) };
         node.stop();
         node.ended().await.map_err(|error| Failure::new(exit::STORAGE, error.to_string()))?;
-        self.service.on_stage(Stage::Stopped);
+        self.service.on_stage(DriverStage::Stopped);
         log::info!("stopped");
         Ok(())
     }
@@ -318,7 +324,7 @@ impl<S: Service> Driver<S> {
 }
 
 /// Resolves when the node stops by itself, as after a failure of its disk.
-async fn stopping(node: Option<&Node>) {
+async fn stopping(node: Option<&RunningNode>) {
     match node {
         Some(node) => node.mailbox().stopping().await,
         None => pending().await,

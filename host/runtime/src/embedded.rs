@@ -12,7 +12,7 @@ use servers::lifecycle::{Directory, Standing, Start};
 use servers::machine::StateMachine;
 use servers::net::listen::Claimed;
 use servers::node::mailbox::Mailbox;
-use servers::node::start::Node;
+use servers::node::start::RunningNode;
 use servers::storage::application::Application;
 use states::Role;
 use tokio::sync::watch;
@@ -20,8 +20,8 @@ use tokio::task::spawn_local;
 
 use crate::error::failed;
 use crate::{
-    Driver, NotStarted, Restore, Security, Service, Settings, Source, Stage, assembly, memory,
-    ports,
+    Driver, DriverSettings, DriverStage, NotStarted, Restore, Security, Service, Source, assembly,
+    memory, ports,
 };
 
 /// The RAM that is assumed where the system does not tell it.
@@ -35,11 +35,11 @@ pub struct Embedded {
     pub application: String,
     /// The version of this program.
     pub version: u32,
-    /// Its machine takes commands as bytes, like those of `Node::start`.
+    /// Its machine takes commands as bytes, like those of `RunningNode::start`.
     pub is_untyped: bool,
     /// The lease that the node sets for the cluster while it leads.
     pub lease: Option<Duration>,
-    /// The cluster was created by `Node::start`.
+    /// The cluster was created by `RunningNode::start`.
     pub migrates: bool,
     /// A new node does not ask for membership.
     pub waits_to_be_added: bool,
@@ -57,7 +57,7 @@ pub(crate) struct Published {
     pub needs_others: watch::Sender<bool>,
 }
 
-struct Host<'a, F> {
+struct EmbeddedService<'a, F> {
     embedded: &'a Embedded,
     factory: F,
     published: &'a Published,
@@ -77,7 +77,7 @@ impl Embedded {
         let security = Security::from_config(&config)?;
         // A new node needs most of them only once it has a cluster, which is too late to tell.
         drop((claim_ports(&config)?, claim(&config.peer_listen, "peers", "Builder::peer_listen")?));
-        let settings = Settings {
+        let settings = DriverSettings {
             config,
             security,
             application: Application::Named(self.application.clone()),
@@ -86,18 +86,20 @@ impl Embedded {
             waits_to_be_added: self.waits_to_be_added,
             capacity: u64::MAX,
         };
-        Driver::new(settings, Host { embedded: self, factory, published }).run(stop).await
+        Driver::new(settings, EmbeddedService { embedded: self, factory, published })
+            .run(stop)
+            .await
     }
 }
 
-impl<M: StateMachine + 'static, F: FnMut() -> M> Service for Host<'_, F> {
+impl<M: StateMachine + 'static, F: FnMut() -> M> Service for EmbeddedService<'_, F> {
     fn start_node(
         &mut self,
-        settings: &Settings,
+        settings: &DriverSettings,
         start: &Start,
         standing: watch::Receiver<Standing>,
-    ) -> Result<Node, NotStarted> {
-        let Settings { config, security, application, .. } = settings;
+    ) -> Result<RunningNode, NotStarted> {
+        let DriverSettings { config, security, application, .. } = settings;
         let (port, http) = claim_ports(config)?;
         let of_admin = assembly::admin_settings(config, &start.identity, security, application);
         let (published, encryption) = (self.published.admin.clone(), security.clients.clone());
@@ -120,7 +122,7 @@ impl<M: StateMachine + 'static, F: FnMut() -> M> Service for Host<'_, F> {
         let network = assembly::network(config, start, security);
         let mut node = assembly::node_settings(config, start, network);
         (node.server.version, node.server.sentinel) = (self.embedded.version, Some(OFF.to_owned()));
-        let node = Node::start(node, (self.factory)(), serve)?;
+        let node = RunningNode::start(node, (self.factory)(), serve)?;
         log::info!(
             "ready: {application}, administration at {}, peers at {}, data in {}",
             config.client_listen,
@@ -132,18 +134,18 @@ impl<M: StateMachine + 'static, F: FnMut() -> M> Service for Host<'_, F> {
 
     fn restore(
         &mut self,
-        settings: &Settings,
+        settings: &DriverSettings,
         found: &mut Directory,
     ) -> Result<Option<Restore>, Failure> {
         let Some(source) = &self.embedded.source else { return Ok(None) };
         source.prepare(settings, found, self.embedded, &mut self.factory)
     }
 
-    fn on_stage(&mut self, stage: Stage) {
+    fn on_stage(&mut self, stage: DriverStage) {
         match stage {
-            Stage::NeedsOthers => drop(self.published.needs_others.send_replace(true)),
-            Stage::Stopped => drop(self.published.admin.send_replace(None)),
-            Stage::Bootstrap(_) => {}
+            DriverStage::NeedsOthers => drop(self.published.needs_others.send_replace(true)),
+            DriverStage::Stopped => drop(self.published.admin.send_replace(None)),
+            DriverStage::Bootstrap(_) => {}
         }
     }
 }

@@ -19,7 +19,7 @@ mod restore;
 mod running;
 mod security;
 
-pub use driver::{Driver, Service, Settings, Stage};
+pub use driver::{Driver, DriverSettings, DriverStage, Service};
 pub use embedded::Embedded;
 pub use error::{Error, NotStarted};
 pub use restore::{Restore, Source};

@@ -16,7 +16,7 @@ use servers::storage::backup::{self, LooseFile};
 use servers::storage::format::snapshot::Reader;
 use servers::storage::{self, DirectoryDisk, Identity, OpenError, Options, Superblock};
 
-use crate::{Embedded, Settings};
+use crate::{DriverSettings, Embedded};
 
 /// Where a new cluster gets its state.
 #[derive(Clone, Debug)]
@@ -34,7 +34,7 @@ impl Source {
     /// Reads the source if the node may bootstrap a cluster, and names it in the node's offer.
     pub(crate) fn prepare<M: StateMachine + 'static>(
         &self,
-        Settings { config, application, .. }: &Settings,
+        DriverSettings { config, application, .. }: &DriverSettings,
         found: &mut Directory,
         embedded: &Embedded,
         machine: impl FnOnce() -> M,

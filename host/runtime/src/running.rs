@@ -28,9 +28,9 @@ const POLL_INTERVAL: Duration = Duration::from_millis(10);
 
 /// An embedded node. Dropping the last clone stops it, and waits for that.
 #[derive(Clone)]
-pub struct Running(Arc<Shared>);
+pub struct Running(Arc<RunningState>);
 
-struct Shared {
+struct RunningState {
     embedded: Arc<Embedded>,
     /// `None` between incarnations. It closes at the end.
     admin: watch::Receiver<Option<Arc<Admin>>>,
@@ -52,7 +52,7 @@ impl Running {
     ) -> Result<Running, Error> {
         let published = Published::default();
         let mut needs_others = published.needs_others.subscribe();
-        let spawned = Shared::spawn(Arc::new(embedded), factory, published);
+        let spawned = RunningState::spawn(Arc::new(embedded), factory, published);
         let shared =
             spawned.map_err(|error| Error::new(format!("cannot start the node: {error}")))?;
         let running = Running(Arc::new(shared));
@@ -183,17 +183,17 @@ impl fmt::Debug for Running {
     }
 }
 
-impl Shared {
+impl RunningState {
     /// The driver blocks while a log is read, so it has another thread than the callers' timers.
     fn spawn<M: StateMachine + 'static>(
         embedded: Arc<Embedded>,
         factory: impl FnMut() -> M + Send + 'static,
         published: Published,
-    ) -> std::io::Result<Shared> {
+    ) -> std::io::Result<RunningState> {
         let runtime =
             runtime::Builder::new_current_thread().thread_name("lifecycle").enable_all().build()?;
         let (ended, end) = watch::channel(None);
-        let mut shared = Shared {
+        let mut shared = RunningState {
             embedded: Arc::clone(&embedded),
             admin: published.admin.subscribe(),
             end,
@@ -226,7 +226,7 @@ impl Shared {
     }
 }
 
-impl Drop for Shared {
+impl Drop for RunningState {
     fn drop(&mut self) {
         self.stop.notify_one();
         // A future of `run` may have held the last clone.

@@ -29,7 +29,7 @@ impl Security {
 
     #[cfg(feature = "tls")]
     pub(crate) fn from_config(config: &Extended) -> Result<Security, Failure> {
-        let tls = tls::Node::watch_credentials(config)
+        let tls = tls::NodeTls::watch_credentials(config)
             .map_err(|why| Failure::new(exit::CONFIGURATION, why))?;
         Ok(tls.map_or_else(Security::plain, Security::from))
     }
@@ -45,8 +45,8 @@ impl Security {
 }
 
 #[cfg(feature = "tls")]
-impl From<tls::Node> for Security {
-    fn from(tls: tls::Node) -> Security {
+impl From<tls::NodeTls> for Security {
+    fn from(tls: tls::NodeTls) -> Security {
         let caller = tls.clone();
         Security {
             clients: tls.for_clients(),

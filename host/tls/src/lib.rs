@@ -3,7 +3,7 @@
 //!
 //! - `pem`: reads the files; `credentials`: checks them, and makes the settings of rustls;
 //! - `secret`: the same for the secret of a cluster; [`expiry`]: when certificates end;
-//! - [`Node`]: the TLS of a node, and the renewal of its files; `port`: its connections;
+//! - [`NodeTls`]: the TLS of a node, and the renewal of its files; `port`: its connections;
 //! - [`Connector`], [`Stream`]: connections of subcommands, without a runtime;
 //! - `words`: errors for people.
 
@@ -23,7 +23,7 @@ use std::io;
 use rustls::pki_types::ServerName;
 
 pub use credentials::check;
-pub use node::Node;
+pub use node::NodeTls;
 pub use secret::draw;
 pub use stream::{Connector, NO_TLS, Stream};
 #[doc(hidden)]

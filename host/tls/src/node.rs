@@ -23,15 +23,15 @@ const RENEWAL: Duration = Duration::from_secs(1);
 
 /// The TLS of a running node. Its thread ends when it and its ports are dropped.
 #[derive(Clone)]
-pub struct Node {
+pub struct NodeTls {
     clients: Port,
     peers: Port,
 }
 
-impl Node {
+impl NodeTls {
     /// Reads the files of a node, now and whenever they change. Returns `None` if the node has
     /// neither a certificate nor a secret. The error names the file and the cause.
-    pub fn watch_credentials(config: &Extended) -> Result<Option<Node>, String> {
+    pub fn watch_credentials(config: &Extended) -> Result<Option<NodeTls>, String> {
         let keys = [&config.secret, &config.second_secret].map(|secret| secret.get().map(Key::of));
         let files = config.tls.is_on().then(|| Files::read(config)).transpose()?;
         if files.is_none() && keys.iter().all(Option::is_none) {
@@ -72,7 +72,7 @@ impl Node {
             needs_secret: config.needs_secret(),
             ..clients.clone()
         };
-        Ok(Some(Node { clients, peers }))
+        Ok(Some(NodeTls { clients, peers }))
     }
 
     /// Returns the encryption of the ports for clients, if they have any.

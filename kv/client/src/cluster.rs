@@ -10,7 +10,7 @@ use config::local::LocalNode;
 use console::exit::{self, Failure};
 
 use crate::choices::Choices;
-use crate::url::Place;
+use crate::url::ClusterAddress;
 use crate::{CallError, Client, Holds, Lost, Reply, login};
 
 /// Address of the cluster if none is given.
@@ -54,8 +54,8 @@ impl Cluster {
             (None, Some(text)) => ("environment RAFT_AT", text.as_str()),
             (None, None) => ("default", &*local_addresses()?),
         };
-        let Place { addresses, user, password, database, needs_tls } =
-            Place::read(text, Address::DEFAULT_PORT)
+        let ClusterAddress { addresses, user, password, database, needs_tls } =
+            ClusterAddress::read(text, Address::DEFAULT_PORT)
                 .map_err(|wrong| Failure::new(exit::USAGE, format!("{source}: {wrong}")))?;
         login::prefer(user, password);
         if needs_tls {

@@ -8,7 +8,7 @@ const FORM: &str = "redis://[[USER]:PASSWORD@]HOST[:PORT][/DATABASE]";
 
 /// Where a cluster is, and what URLs say beyond that.
 #[derive(Default)]
-pub struct Place {
+pub struct ClusterAddress {
     /// Each as `HOST:PORT`.
     pub addresses: Vec<String>,
     /// The user to log in as.
@@ -21,11 +21,11 @@ pub struct Place {
     pub needs_tls: bool,
 }
 
-impl Place {
+impl ClusterAddress {
     /// Parses a list of addresses and URLs, with this port for a host alone. The error says what
     /// was expected.
-    pub fn read(text: &str, port: u16) -> Result<Place, String> {
-        let mut place = Place::default();
+    pub fn read(text: &str, port: u16) -> Result<ClusterAddress, String> {
+        let mut place = ClusterAddress::default();
         let mut addresses = Vec::new();
         // People do not encode the commas and blanks of a password.
         let login = if text.matches("://").count() == 1 { text.rfind('@') } else { None };

@@ -18,7 +18,7 @@ pub struct Waiter {
     pub wait: Wait,
     pub since: Time,
     pub deadline: Option<Time>,
-    pub stage: Stage,
+    pub stage: WaiterStage,
     /// Whether a look or an attempt has found all its keys empty.
     pub has_found_nothing: bool,
     /// The outcome with which it ends as soon as it may.
@@ -28,7 +28,7 @@ pub struct Waiter {
 }
 
 #[derive(Clone, Copy, PartialEq, Eq)]
-pub enum Stage {
+pub enum WaiterStage {
     /// Waits for its first look.
     New,
     Asleep,
@@ -45,7 +45,7 @@ impl Waiter {
             wait,
             since,
             deadline,
-            stage: Stage::New,
+            stage: WaiterStage::New,
             has_found_nothing: false,
             ending: None,
             by_key,

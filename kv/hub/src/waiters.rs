@@ -19,7 +19,7 @@ use store::waits::{Sight, Wait, size_in_look};
 use crate::errands::{self, Look, MOST_BYTES, Outbox, Reason, said};
 use crate::inbox::Inbox;
 use crate::turns::Turns;
-use crate::waiter::{Stage, Waiter};
+use crate::waiter::{Waiter, WaiterStage};
 
 /// Time for which the turns are still followed after the last waiter, which may soon be back.
 const AFTERWARDS: Micros = Micros(10_000_000);
@@ -196,10 +196,10 @@ impl Waiters {
         let Some(ending) = waiter.ending.as_deref().cloned() else { return };
         let lacks_proof = ending == said(NIL) && !waiter.has_found_nothing;
         match waiter.stage {
-            Stage::Trying(_) => {}
-            Stage::New if lacks_proof => {}
-            Stage::Asleep if lacks_proof => self.begin(number, None),
-            Stage::New | Stage::Asleep => self.finish(number, ending),
+            WaiterStage::Trying(_) => {}
+            WaiterStage::New if lacks_proof => {}
+            WaiterStage::Asleep if lacks_proof => self.begin(number, None),
+            WaiterStage::New | WaiterStage::Asleep => self.finish(number, ending),
         }
     }
 
@@ -267,7 +267,7 @@ impl Waiters {
             return;
         };
         let sake = waiter.wait.lines.iter().position(|line| Some(line) == sake).unwrap_or(0);
-        waiter.stage = Stage::Trying(sake);
+        waiter.stage = WaiterStage::Trying(sake);
         for (at, line) in waiter.wait.lines.iter().enumerate() {
             let Some(queue) = self.lines.get_mut(line) else { continue };
             queue.idle.remove(&number);
@@ -284,8 +284,8 @@ impl Waiters {
     /// so those who wait with it need a look.
     fn rest(&mut self, number: u64) {
         let Some(waiter) = self.all.get_mut(&number) else { return };
-        let Stage::Trying(sake) = waiter.stage else { return };
-        waiter.stage = Stage::Asleep;
+        let WaiterStage::Trying(sake) = waiter.stage else { return };
+        waiter.stage = WaiterStage::Asleep;
         self.trying.remove(&number);
         for (at, line) in waiter.wait.lines.iter().enumerate() {
             let Some(queue) = self.lines.get_mut(line) else { continue };
@@ -312,7 +312,7 @@ impl Waiters {
                 .first()
                 .copied()
                 .filter(|_| queue.trying == 0 && !self.turns.has(line, self.node));
-            match overtaken.filter(|first| self.all[first].stage == Stage::Asleep) {
+            match overtaken.filter(|first| self.all[first].stage == WaiterStage::Asleep) {
                 Some(first) => self.begin(first, Some(line)),
                 None => self.serve(line, now),
             }
@@ -418,7 +418,7 @@ impl Waiters {
         self.looked_at.clear();
         self.doubted.extend(look.lines.into_iter().filter(|line| self.lines.contains_key(line)));
         for number in look.newcomers {
-            if self.all.get(&number).is_some_and(|waiter| waiter.stage == Stage::New) {
+            if self.all.get(&number).is_some_and(|waiter| waiter.stage == WaiterStage::New) {
                 self.finish(number, outcome.clone());
             }
         }
@@ -443,7 +443,7 @@ impl Waiters {
                     .idle
                     .iter()
                     .copied()
-                    .filter(|number| self.all[number].stage == Stage::Asleep);
+                    .filter(|number| self.all[number].stage == WaiterStage::Asleep);
                 Vec::from_iter(ready.filter(is_ready))
                     .into_iter()
                     .for_each(|number| self.begin(number, Some(line)));
@@ -453,7 +453,7 @@ impl Waiters {
         for &number in &look.newcomers {
             self.all
                 .get(&number)
-                .filter(|waiter| waiter.stage == Stage::Asleep)
+                .filter(|waiter| waiter.stage == WaiterStage::Asleep)
                 .inspect(|it| it.inbox.is_asleep.set(true));
             self.settle(number);
         }
@@ -461,7 +461,8 @@ impl Waiters {
 
     /// Tells a waiter what its first look has found. That is also when `$` becomes an id.
     fn welcome(&mut self, number: u64, seen: &BTreeMap<&Line, Sight>) {
-        let Some(waiter) = self.all.get_mut(&number).filter(|waiter| waiter.stage == Stage::New)
+        let Some(waiter) =
+            self.all.get_mut(&number).filter(|waiter| waiter.stage == WaiterStage::New)
         else {
             return;
         };
@@ -471,7 +472,7 @@ impl Waiters {
             is_wrong |= sight.is_wrong;
             is_empty &= sight.count == 0 && after.is_none_or(|id| id >= sight.newest);
         }
-        (waiter.stage, waiter.has_found_nothing) = (Stage::Asleep, is_empty && !is_wrong);
+        (waiter.stage, waiter.has_found_nothing) = (WaiterStage::Asleep, is_empty && !is_wrong);
         if is_wrong || (is_empty && waiter.is_unseen()) {
             self.begin(number, None); // for the store's error, or for its list of consumers
         }

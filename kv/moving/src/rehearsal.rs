@@ -46,7 +46,7 @@ impl Rehearsal {
         self.store.replay(at, 0, Arguments::again(&request)).map_err(|why| {
             let header = shown(source.split(|byte| *byte == b'\n').next().unwrap_or_default());
             let text = format!("the Lua code that begins with {header} does not load: {why}");
-            crate::files::Unfit(text).into()
+            crate::files::RejectedItem(text).into()
         })
     }
 

@@ -7,7 +7,7 @@ use std::time::Duration;
 use std::{env, fmt, io};
 
 pub use client::info::Info;
-use client::url::Place;
+use client::url::ClusterAddress;
 use client::{CallError, Client, Reply};
 use console::exit::{self, Failure};
 use console::text;
@@ -62,8 +62,9 @@ impl Options {
     /// Reads the URL and the files.
     pub fn server(&self) -> Result<Server, Failure> {
         let wrong = |why: &str| Failure::new(exit::USAGE, format!("the old server's URL: {why}"));
-        let Place { addresses, user, password, database, needs_tls } =
-            Place::read(&self.url, config::Address::REDIS_PORT).map_err(|why| wrong(&why))?;
+        let ClusterAddress { addresses, user, password, database, needs_tls } =
+            ClusterAddress::read(&self.url, config::Address::REDIS_PORT)
+                .map_err(|why| wrong(&why))?;
         let Ok([address]) = <[String; 1]>::try_from(addresses) else {
             return Err(wrong("expected one server"));
         };

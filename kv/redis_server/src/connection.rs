@@ -12,7 +12,6 @@ mod large;
 mod listening;
 mod monitors;
 mod order;
-mod part;
 mod replica;
 mod requests;
 mod routing;
@@ -22,6 +21,7 @@ mod size_limit;
 mod slow;
 pub mod spares;
 mod staleness;
+mod store_part;
 mod submission;
 mod traces;
 mod tracking;
@@ -47,7 +47,7 @@ use tokio::io::{AsyncRead, ReadBuf};
 
 use crate::backend::Backend;
 use crate::fetch::NOTHING_FETCHED;
-use crate::place::Place;
+use crate::place::ClientPermit;
 use crate::prefetch;
 use crate::protocol::{Protocol, ProtocolError};
 use crate::server::RedisServer;
@@ -80,7 +80,7 @@ const STRANGERS_READ: usize = 1 << 10;
 
 pub struct Connection<B> {
     stream: Socket,
-    place: Place,
+    place: ClientPermit,
     backend: Rc<B>,
     state: ConnectionState,
     requests: Pipeline,
@@ -118,7 +118,12 @@ impl Drop for Counted<'_> {
 }
 
 impl<B: Backend> Connection<B> {
-    pub(crate) fn new(stream: Socket, place: Place, client: Rc<Client>, backend: Rc<B>) -> Self {
+    pub(crate) fn new(
+        stream: Socket,
+        place: ClientPermit,
+        client: Rc<Client>,
+        backend: Rc<B>,
+    ) -> Self {
         let login = Rc::clone(&client.login);
         Connection {
             stream,

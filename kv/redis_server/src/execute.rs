@@ -11,13 +11,13 @@ use crate::commands::{Command, Handler, Lookup};
 use crate::server::RedisServer;
 use crate::server::roster::Client;
 use crate::slot::Slot;
-use crate::state::{Call, ConnectionState, Node};
+use crate::state::{Call, ConnectionState, NodeAccess};
 
 /// Executes a request that was accepted, and appends the reply.
 pub fn run(
     command: &'static Command,
     state: &mut ConnectionState,
-    node: &Node,
+    node: &NodeAccess,
     request: &[u8],
     out: &mut Vec<u8>,
 ) {
@@ -73,7 +73,7 @@ fn look_up(lookup: Lookup, state: &ConnectionState, call: Call) {
 
 /// Counts a request of the batch that got this reply.
 #[inline]
-pub fn count(node: &Node, slot: Slot, request: &[u8], reply: &[u8]) {
+pub fn count(node: &NodeAccess, slot: Slot, request: &[u8], reply: &[u8]) {
     let rejected = || match slot {
         Slot::Denied { name, .. } => name,
         Slot::Invalid | Slot::Said(_) => catalog::name_of(request),

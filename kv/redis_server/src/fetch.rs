@@ -5,7 +5,7 @@ pub mod backup;
 pub mod chores;
 pub mod errands;
 pub mod memory;
-pub mod users;
+pub mod user_sync;
 
 use std::sync::LazyLock;
 

@@ -13,7 +13,7 @@ use servers::net::listen::Listeners;
 use tokio::sync::watch;
 
 use crate::backend::Backend;
-use crate::fetch::{Fetch, Fetched, users};
+use crate::fetch::{Fetch, Fetched, user_sync};
 use crate::server::RedisServer;
 
 /// The server for monitoring.
@@ -49,7 +49,8 @@ impl<B: Backend> Monitored for Http<B> {
 
     /// The question for the users is the one linearizable read that needs no permissions.
     async fn read(&self) -> bool {
-        users::ask_if_led(&self.server.guard, &*self.backend, (self.server.settings.clock)()).await
+        user_sync::ask_if_led(&self.server.guard, &*self.backend, (self.server.settings.clock)())
+            .await
     }
 
     fn is_stopping(&self) -> bool {

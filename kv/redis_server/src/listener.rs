@@ -8,8 +8,8 @@ use tokio::time::timeout;
 
 use crate::backend::Backend;
 use crate::connection::{Connection, spares};
-use crate::fetch::{chores, errands, users};
-use crate::place::Place;
+use crate::fetch::{chores, errands, user_sync};
+use crate::place::ClientPermit;
 use crate::prefetch::Prefetching;
 use crate::server::pressure::Measured;
 use crate::server::roster::Client;
@@ -27,7 +27,7 @@ pub async fn serve<B: Backend>(
     tokio::task::spawn_local(async move {
         let all = async {
             tokio::join!(
-                users::make_sure(&asking, &*asked),
+                user_sync::make_sure(&asking, &*asked),
                 chores::close_idle(&asking),
                 chores::sample_rates(&asking),
                 chores::save_in_background(&asking, &*asked),
@@ -93,7 +93,12 @@ fn welcome<B: Backend>(stream: TcpStream, server: &Rc<RedisServer>, backend: &Rc
     server.roster.add(listed, task.abort_handle());
 }
 
-async fn talk<B: Backend>(stream: TcpStream, place: Place, client: Rc<Client>, backend: Rc<B>) {
+async fn talk<B: Backend>(
+    stream: TcpStream,
+    place: ClientPermit,
+    client: Rc<Client>,
+    backend: Rc<B>,
+) {
     if let Some(socket) = place.server.secure(stream).await {
         // An error on the socket concerns only this client, which is gone.
         let _ = Connection::new(socket, place, client, backend).serve().await;

@@ -4,7 +4,7 @@
 
 use bytes::Bytes;
 use messages::{CommandNumber, Level, LogPosition, Operation, SessionId};
-use servers::group::apply::sessions::{Answer, WINDOW};
+use servers::group::apply::sessions::{SessionAnswer, WINDOW};
 use store::arguments::Arguments;
 use store::reply::{self, NOT_AN_INTEGER};
 use store::rows::Row;
@@ -105,8 +105,8 @@ impl Once {
     }
 
     fn put(self, answer: &[u8], user: UserId, protocol: Protocol, out: &mut Vec<u8>) {
-        let mut answer = Answer::read(answer);
-        if let Some(Answer::Reply(kept)) = &mut answer {
+        let mut answer = SessionAnswer::read(answer);
+        if let Some(SessionAnswer::Reply(kept)) = &mut answer {
             let Some(own) = owner::reply_for(user, kept) else {
                 return reply::error(
                     out,
@@ -116,14 +116,16 @@ impl Once {
             *kept = own;
         }
         match (self, answer) {
-            (Once::Open, Some(Answer::Opened(SessionId(id)))) => reply::integer(out, id as i64),
+            (Once::Open, Some(SessionAnswer::Opened(SessionId(id)))) => {
+                reply::integer(out, id as i64)
+            }
             (Once::Do { session, number, .. }, Some(answer)) => {
                 put_done(session, number, answer, protocol, out);
             }
             (Once::Outcome { session, number }, Some(answer)) => {
                 put_outcome(session, number, answer, protocol, out);
             }
-            (Once::Close(_), Some(Answer::Ended)) => reply::ok(out),
+            (Once::Close(_), Some(SessionAnswer::Ended)) => reply::ok(out),
             (Once::Open | Once::Close(_), _) | (_, None) => self.put_uncertain(None, out),
         }
     }
@@ -188,26 +190,26 @@ fn inner_command(request: Arguments) -> Result<&'static Row, Vec<u8>> {
 fn put_done(
     session: SessionId,
     number: CommandNumber,
-    answer: Answer,
+    answer: SessionAnswer,
     protocol: Protocol,
     out: &mut Vec<u8>,
 ) {
     let text = match answer {
-        Answer::Reply(reply) => return replies::put(reply, protocol, out),
-        Answer::NotKept => format!(
+        SessionAnswer::Reply(reply) => return replies::put(reply, protocol, out),
+        SessionAnswer::NotKept => format!(
             "APPLIED number {number} of session {session} was applied, once; its answer was too \
              long to be kept"
         ),
-        Answer::Closed => format!(
+        SessionAnswer::Closed => format!(
             "ERR number {number} of session {session} is closed: RAFT.OUTCOME said that it is not \
              applied, and it never will be"
         ),
-        Answer::TooHigh { highest } => too_high(session, number, highest),
-        Answer::Forgotten => format!(
+        SessionAnswer::TooHigh { highest } => too_high(session, number, highest),
+        SessionAnswer::Forgotten => format!(
             "UNCERTAIN number {number} of session {session} may have been applied before: it is \
              {WINDOW} or more below the highest; it was not applied now"
         ),
-        Answer::NoSession | Answer::Opened(_) | Answer::Ended => format!(
+        SessionAnswer::NoSession | SessionAnswer::Opened(_) | SessionAnswer::Ended => format!(
             "UNCERTAIN number {number} of session {session} may have been applied before: the \
              session has ended or never was; it was not applied now"
         ),
@@ -218,18 +220,19 @@ fn put_done(
 fn put_outcome(
     session: SessionId,
     number: CommandNumber,
-    answer: Answer,
+    answer: SessionAnswer,
     protocol: Protocol,
     out: &mut Vec<u8>,
 ) {
     let (word, reply) = match answer {
-        Answer::Reply(reply) => ("applied", Some(reply)),
-        Answer::NotKept => ("applied", None),
-        Answer::Closed => ("not-applied", None),
-        Answer::Forgotten | Answer::NoSession | Answer::Opened(_) | Answer::Ended => {
-            ("unknown", None)
-        }
-        Answer::TooHigh { highest } => {
+        SessionAnswer::Reply(reply) => ("applied", Some(reply)),
+        SessionAnswer::NotKept => ("applied", None),
+        SessionAnswer::Closed => ("not-applied", None),
+        SessionAnswer::Forgotten
+        | SessionAnswer::NoSession
+        | SessionAnswer::Opened(_)
+        | SessionAnswer::Ended => ("unknown", None),
+        SessionAnswer::TooHigh { highest } => {
             return reply::error(out, &too_high(session, number, highest));
         }
     };

@@ -63,7 +63,7 @@ impl RedisServer {
     }
 
     /// Returns a place for one more client, or `None` if there are too many.
-    pub(crate) fn admit(self: &Rc<Self>) -> Option<Place> {
+    pub(crate) fn admit(self: &Rc<Self>) -> Option<ClientPermit> {
         if self.connected.get() >= self.settings.max_clients.min(self.memory.pressure.max_clients())
         {
             self.statistics.borrow_mut().rejected_connections += 1;
@@ -75,19 +75,24 @@ impl RedisServer {
     }
 
     /// Returns a place for a client that was not admitted, and may be a member.
-    pub(crate) fn admit_to_reserve(self: &Rc<Self>) -> Option<Place> {
+    pub(crate) fn admit_to_reserve(self: &Rc<Self>) -> Option<ClientPermit> {
         self.count_refused();
         Some(self.place(Some(self.reserve.take()?)))
     }
 
-    fn place(self: &Rc<Self>, reserved: Option<Reserved>) -> Place {
+    fn place(self: &Rc<Self>, reserved: Option<Reserved>) -> ClientPermit {
         self.last_id.set(self.last_id.get() + 1);
-        Place { server: Rc::clone(self), id: self.last_id.get(), held: Cell::default(), reserved }
+        ClientPermit {
+            server: Rc::clone(self),
+            id: self.last_id.get(),
+            held: Cell::default(),
+            reserved,
+        }
     }
 }
 
 /// One connection's place among `max_clients`, or in the reserve. Free again when dropped.
-pub struct Place {
+pub struct ClientPermit {
     pub server: Rc<RedisServer>,
     pub id: u64,
     /// Its bytes, and those of them that count as a stranger's.
@@ -95,7 +100,7 @@ pub struct Place {
     reserved: Option<Reserved>,
 }
 
-impl Place {
+impl ClientPermit {
     pub fn is_reserved(&self) -> bool {
         self.reserved.is_some()
     }
@@ -122,7 +127,7 @@ impl Place {
     }
 }
 
-impl Drop for Place {
+impl Drop for ClientPermit {
     fn drop(&mut self) {
         _ = self.hold(0, || false);
         self.server.leave_hub(self.id);

@@ -25,7 +25,7 @@ use tokio::time::Instant;
 
 use crate::backend::Backend;
 use crate::parser::{Parser, Progress};
-use crate::place::Place;
+use crate::place::ClientPermit;
 use crate::protocol::{Protocol, redis_version};
 use crate::server::topology::{Topology, redis_id};
 use crate::server::{ACCEPT_PAUSE, RedisServer};
@@ -178,13 +178,13 @@ impl<B: Backend> Sentinel<B> {
 }
 
 impl<B: Backend> Talk<B> {
-    async fn run(mut self, stream: TcpStream, place: Place) {
+    async fn run(mut self, stream: TcpStream, place: ClientPermit) {
         let Some(stream) = place.server.secure(stream).await else { return };
         // An error on the socket concerns only this client, which is gone.
         let _ = self.talk(stream, &place).await;
     }
 
-    async fn talk(&mut self, mut stream: Socket, place: &Place) -> io::Result<()> {
+    async fn talk(&mut self, mut stream: Socket, place: &ClientPermit) -> io::Result<()> {
         let (server, mut parser) = (&place.server, Parser::new(MOST));
         let (mut request, mut buffer) = (Vec::new(), [0; 1 << 10]);
         let mut presence = server.presence.clone();

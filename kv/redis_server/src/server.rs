@@ -38,7 +38,7 @@ use servers::monitoring::failure_detector::Presence;
 use servers::net::socket::Socket;
 use states::{Micros, Time, WallTime};
 use store::arguments::Arguments;
-use store::capacity::Host;
+use store::capacity::VoterReport;
 use store::categories::Categories;
 use store::events::Events;
 use store::rows::NO_KEYS;
@@ -191,7 +191,7 @@ impl RedisServer {
     /// Tells the server its node's memory, and what the configuration says of the limit.
     #[doc(hidden)]
     #[must_use]
-    pub fn on_host(self, host: Host) -> RedisServer {
+    pub fn on_host(self, host: VoterReport) -> RedisServer {
         self.memory.host.set(Some(host));
         self
     }
@@ -199,7 +199,7 @@ impl RedisServer {
     /// Tells it that the memory may have changed.
     #[doc(hidden)]
     pub fn set_host_memory(&self, memory: u64) {
-        self.memory.host.update(|host| host.map(|host| Host { memory, ..host }));
+        self.memory.host.update(|host| host.map(|host| VoterReport { memory, ..host }));
     }
 
     /// Returns `used_memory` at the last look.

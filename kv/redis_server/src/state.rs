@@ -82,7 +82,7 @@ impl Replying {
 }
 
 /// Access to the node, for commands that the server answers itself.
-pub struct Node<'a> {
+pub struct NodeAccess<'a> {
     /// State that all connections share.
     pub server: &'a RedisServer,
     /// Returns the node's status at this moment.
@@ -103,7 +103,7 @@ pub struct Node<'a> {
 
 /// A request that the server answers itself.
 pub struct Call<'a> {
-    pub node: &'a Node<'a>,
+    pub node: &'a NodeAccess<'a>,
     /// Arguments after the command's name.
     pub arguments: Arguments<'a>,
     pub out: &'a mut Vec<u8>,

@@ -13,11 +13,11 @@ use mlua::{
 
 use super::budget::{BYTES_A_STEP, Budget, Rules};
 use super::collisions::LONG;
-use super::native::{Call, Context, FEW, Failure, Library, Outcome, Settings};
+use super::native::{Call, Context, FEW, Failure, Library, Outcome, RunSettings};
 use super::shortcuts::Calls;
 use super::{
-    Definitions, Ended, Host, Program, Run, Sha, compiler, header, json, msgpack, numbers, redis,
-    registration, replies, strings, structs,
+    Definitions, Ended, Program, Run, ScriptHost, Sha, compiler, header, json, msgpack, numbers,
+    redis, registration, replies, strings, structs,
 };
 
 const SANDBOX: &str = concat!(
@@ -207,7 +207,7 @@ impl Interpreter {
         let paid = self.budget().spend(compiler::price(library.source));
         paid.or(Err("ERR Error compiling function: the source is too large"))?;
         let chunk = self.compile(library, true)?;
-        *self.context.settings() = Settings::default();
+        *self.context.settings() = RunSettings::default();
         let text = match self.enter((&*chunk, library.source.len(), true)) {
             Ok((true, _)) => return Ok(std::mem::take(&mut self.context.settings().definitions)),
             Ok((false, report)) => String::from_utf8_lossy(&read_report(&report).0).into_owned(),
@@ -217,7 +217,12 @@ impl Interpreter {
     }
 
     /// Appends the reply, or else a part of it and returns why the rest is missing.
-    pub fn run(&mut self, run: Run, host: &mut dyn Host, reply: &mut Vec<u8>) -> Result<(), Ended> {
+    pub fn run(
+        &mut self,
+        run: Run,
+        host: &mut dyn ScriptHost,
+        reply: &mut Vec<u8>,
+    ) -> Result<(), Ended> {
         let chunk = self.compile(run.program, run.function.is_some()).map_err(Ended::Invalid)?;
         self.answer(&chunk, run, host, reply).map_err(|failure| match failure {
             _ if self.budget().lacks_memory() => Ended::Memory,
@@ -231,10 +236,10 @@ impl Interpreter {
         &mut self,
         chunk: &RegistryKey,
         run: Run,
-        host: &mut dyn Host,
+        host: &mut dyn ScriptHost,
         reply: &mut Vec<u8>,
     ) -> Outcome {
-        *self.context.settings() = Settings { random: run.seed, ..Settings::default() };
+        *self.context.settings() = RunSettings { random: run.seed, ..RunSettings::default() };
         let context @ Context { budget, .. } = &*self.context;
         let mut calls = Calls { context, commands: redis::Commands::new(host) };
         let (size, name) = (run.program.source.len(), run.function);

@@ -1,5 +1,5 @@
 //! Runs the Lua scripts of Redis. The result of a run depends only on the program, its input and
-//! the replies of its [`Host`]: not on earlier runs, addresses, garbage or clocks
+//! the replies of its [`ScriptHost`]: not on earlier runs, addresses, garbage or clocks
 //! (docs/scripts.md).
 //!
 //! Where a script runs out of steps is replicated state. So a change of any price, or of the code
@@ -41,7 +41,7 @@ pub use compiler::price as price_of_compiling;
 pub use header::{Flags, library_name, script_flags};
 use interpreter::Interpreter;
 pub use numbers::print_exactly;
-pub use words::Words;
+pub use words::CommandBuffer;
 
 /// A SHA-1 in lower-case hexadecimal digits.
 pub type Sha = [u8; 40];
@@ -54,7 +54,7 @@ pub fn sha(source: &[u8]) -> Sha {
 }
 
 /// What executes the commands of a script.
-pub trait Host {
+pub trait ScriptHost {
     /// Executes a command, and appends its reply: RESP3, with the two nils of RESP2. The bytes of
     /// both are paid for; other work that grows with the data must be taken from `budget`.
     ///
@@ -62,13 +62,13 @@ pub trait Host {
     /// If the budget does not suffice.
     fn call(
         &mut self,
-        words: &Words,
+        words: &CommandBuffer,
         budget: &Budget,
         reply: &mut Vec<u8>,
     ) -> Result<(), Exhausted>;
 
     /// Returns whether the script's user may execute a command; `None` if there is no such command.
-    fn permits(&self, words: &Words) -> Option<bool>;
+    fn permits(&self, words: &CommandBuffer) -> Option<bool>;
 }
 
 /// A script, or a library of functions.
@@ -153,7 +153,7 @@ impl Engine {
     pub fn run(
         &self,
         run: Run,
-        host: &mut dyn Host,
+        host: &mut dyn ScriptHost,
         budget: &Budget,
         reply: &mut Vec<u8>,
     ) -> Result<(), Ended> {

@@ -73,7 +73,7 @@ impl From<mlua::Error> for Failure {
 
 /// All that a script can change outside of Lua. Each run gets a new one.
 #[derive(Debug, Default)]
-pub struct Settings {
+pub struct RunSettings {
     pub is_resp3: bool,
     /// The state of `math.random`.
     pub random: u64,
@@ -84,7 +84,7 @@ pub struct Settings {
     pub collisions: RefCell<Collisions>,
 }
 
-impl Settings {
+impl RunSettings {
     /// Makes a string, and pays for Lua's search for an equal one.
     pub fn intern(&self, lua: &Lua, budget: &Budget, bytes: &[u8]) -> Outcome<Value> {
         let string = lua.create_string(bytes)?;
@@ -99,11 +99,11 @@ impl Settings {
 #[derive(Debug, Default)]
 pub struct Context {
     pub budget: Budget,
-    settings: RefCell<Settings>,
+    settings: RefCell<RunSettings>,
 }
 
 impl Context {
-    pub fn settings(&self) -> RefMut<'_, Settings> {
+    pub fn settings(&self) -> RefMut<'_, RunSettings> {
         self.settings.borrow_mut()
     }
 
@@ -161,7 +161,7 @@ impl Context {
 pub struct Call<'a> {
     pub lua: &'a Lua,
     pub budget: &'a Budget,
-    pub settings: &'a mut Settings,
+    pub settings: &'a mut RunSettings,
     /// Number of arguments.
     pub count: usize,
     arguments: MultiValue,

@@ -4,7 +4,7 @@ use lua::{Scalar, Stack};
 use mlua::Value;
 
 use super::native::{Call, Failure, Library, Outcome, number_of};
-use super::{Budget, Host, Words, numbers, replies, sha};
+use super::{Budget, CommandBuffer, ScriptHost, numbers, replies, sha};
 
 pub const REDIS: Library = &[
     ("sha1hex", sha1hex),
@@ -27,18 +27,18 @@ const USUAL: usize = 256;
 
 /// The host of a run, and the memory of its last command and reply.
 pub struct Commands<'a> {
-    host: &'a mut dyn Host,
-    words: Words,
+    host: &'a mut dyn ScriptHost,
+    words: CommandBuffer,
     reply: Vec<u8>,
     /// Whether the shortcut has executed the command, so that only the reply is left to convert.
     is_executed: bool,
 }
 
 impl<'a> Commands<'a> {
-    pub fn new(host: &'a mut dyn Host) -> Commands<'a> {
+    pub fn new(host: &'a mut dyn ScriptHost) -> Commands<'a> {
         Commands {
             host,
-            words: Words::with_capacity(USUAL),
+            words: CommandBuffer::with_capacity(USUAL),
             reply: Vec::with_capacity(USUAL),
             is_executed: false,
         }

@@ -2,14 +2,14 @@
 
 /// A command's name and arguments, in memory that serves the next command, too.
 #[derive(Debug)]
-pub struct Words {
+pub struct CommandBuffer {
     pub(crate) bytes: Vec<u8>,
     ends: Vec<usize>,
 }
 
-impl Words {
-    pub(crate) fn with_capacity(bytes: usize) -> Words {
-        Words { bytes: Vec::with_capacity(bytes), ends: Vec::new() }
+impl CommandBuffer {
+    pub(crate) fn with_capacity(bytes: usize) -> CommandBuffer {
+        CommandBuffer { bytes: Vec::with_capacity(bytes), ends: Vec::new() }
     }
 
     /// Iterates over the words. There is at least one.

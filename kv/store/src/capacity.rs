@@ -140,20 +140,20 @@ impl Setting {
 
 /// What a voter has told of itself.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
-pub struct Host {
+pub struct VoterReport {
     /// The memory that its process may take, in bytes.
     pub memory: u64,
     /// What its configuration states.
     pub configured: Setting,
 }
 
-impl Host {
+impl VoterReport {
     pub(crate) fn words(self) -> impl Iterator<Item = Vec<u8>> {
         [word(self.memory)].into_iter().chain(self.configured.words())
     }
 
-    pub(crate) fn take(words: &mut Arguments) -> Option<Host> {
-        Some(Host { memory: number(words.next()?)?, configured: Setting::take(words)? })
+    pub(crate) fn take(words: &mut Arguments) -> Option<VoterReport> {
+        Some(VoterReport { memory: number(words.next()?)?, configured: Setting::take(words)? })
     }
 
     /// Returns how many bytes of data this node can hold whatever clients do.
@@ -169,7 +169,7 @@ pub struct Capacity {
     /// What was set last, by `CONFIG SET` or in a configuration.
     pub setting: Setting,
     /// The voters that have told their memory.
-    pub hosts: BTreeMap<NodeId, Host>,
+    pub hosts: BTreeMap<NodeId, VoterReport>,
     /// The least limit that the voters' memory leads to: somewhat more than the store held when the
     /// first one told it. So an upgrade stops no writes.
     floor: u64,
@@ -204,7 +204,7 @@ impl Capacity {
     }
 
     /// Returns the voter with the least memory.
-    pub fn smallest(&self) -> Option<(NodeId, Host)> {
+    pub fn smallest(&self) -> Option<(NodeId, VoterReport)> {
         self.hosts.iter().map(|(node, host)| (*node, *host)).min_by_key(|(_, host)| host.memory)
     }
 
@@ -232,7 +232,7 @@ impl Capacity {
 
     /// Records what a voter tells. Its configuration counts where that has changed, so that a mere
     /// restart undoes no `CONFIG SET`. That of a new node counts where nothing is set.
-    pub(crate) fn learn(&mut self, node: NodeId, host: Host, used: usize) {
+    pub(crate) fn learn(&mut self, node: NodeId, host: VoterReport, used: usize) {
         if self.hosts.is_empty() {
             self.floor = (used + used / 4) as u64;
         }
@@ -255,8 +255,9 @@ impl Capacity {
 
     /// Returns the [`lowered_limit`](Self::lowered_limit), unless that is intended: a voter's
     /// `maxmemory` was edited, and it has not lost memory.
-    pub fn shortfall(&self, node: NodeId, host: Host, used: u64) -> Option<u64> {
-        let is_edited = |old: &Host| old.memory <= host.memory && host.configured.bytes.is_some();
+    pub fn shortfall(&self, node: NodeId, host: VoterReport, used: u64) -> Option<u64> {
+        let is_edited =
+            |old: &VoterReport| old.memory <= host.memory && host.configured.bytes.is_some();
         if self.hosts.get(&node).is_some_and(is_edited) {
             return None;
         }
@@ -265,7 +266,7 @@ impl Capacity {
 
     /// Returns the limit to which a node would lower the present one by telling of its host, if that
     /// is less than the `used` bytes.
-    pub fn lowered_limit(&self, node: NodeId, host: Host, used: u64) -> Option<u64> {
+    pub fn lowered_limit(&self, node: NodeId, host: VoterReport, used: u64) -> Option<u64> {
         let (needed, mut after) = (self.limit()?.min(used), self.clone());
         after.learn(node, host, used as usize);
         after.limit().filter(|limit| *limit < needed)
@@ -301,7 +302,7 @@ impl Capacity {
             } else if first == UNCOUNTED {
                 uncounted.insert(node(words.next()?)?, number(words.next()?)?);
             } else {
-                hosts.insert(node(first)?, Host::take(words)?);
+                hosts.insert(node(first)?, VoterReport::take(words)?);
             }
         }
         Some(Capacity { setting, hosts, floor, evicted, pressed, uncounted })

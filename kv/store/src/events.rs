@@ -20,7 +20,7 @@ use crate::events::counts::Counts;
 use crate::events::hot_keys::HotKeys;
 pub use crate::events::keys::Key;
 use crate::events::keys::{Classes, Note, Notes};
-use crate::events::outlet::{Closed, Outlet, Terms};
+use crate::events::outlet::{CloseReason, Outlet, Terms};
 pub use crate::events::readers::Reader;
 use crate::events::readers::Readers;
 use crate::events::stopwatch::Stopwatch;
@@ -129,10 +129,10 @@ pub(crate) struct Position {
 
 /// A handle to the events of a store, and of those that replace it.
 #[derive(Clone, Debug, Default)]
-pub struct Events(Arc<Shared>);
+pub struct Events(Arc<SharedEvents>);
 
 #[derive(Debug, Default)]
-struct Shared {
+struct SharedEvents {
     is_read: AtomicBool,
     has_waiters: AtomicBool,
     has_subscribers: AtomicBool,
@@ -322,7 +322,7 @@ impl Events {
         queue.outlets.iter().filter_map(Weak::upgrade).find(|it| it.terms.ticket == ticket)
     }
 
-    pub(crate) fn close_outlets(&self, why: &Closed) {
+    pub(crate) fn close_outlets(&self, why: &CloseReason) {
         let queue = self.queue();
         queue.outlets.iter().filter_map(Weak::upgrade).for_each(|it| it.close(why.clone()));
     }

@@ -16,10 +16,10 @@ const REMEMBERED: usize = 16;
 
 /// The digests of all nodes. Clones share them.
 #[derive(Clone, Default)]
-pub struct Digests(Arc<Shared>);
+pub struct Digests(Arc<SharedDigests>);
 
 #[derive(Default)]
-struct Shared {
+struct SharedDigests {
     /// This node's digest after the last command.
     latest: AtomicU64,
     state: Mutex<State>,

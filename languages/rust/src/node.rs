@@ -13,7 +13,7 @@ use runtime::assembly::node_settings;
 use servers::group::status::Leadership;
 use servers::lifecycle::{Start, creation};
 use servers::node::mailbox::Mailbox;
-use servers::node::start::Node;
+use servers::node::start::RunningNode;
 use servers::storage::Options;
 use servers::storage::identity::by_names;
 use tokio::sync::mpsc::{UnboundedReceiver, unbounded_channel};
@@ -38,7 +38,7 @@ const CLIENT_TIMEOUT: Duration = Duration::from_secs(2);
 
 /// What a node needs to know.
 #[derive(Clone, Debug)]
-pub struct Settings {
+pub struct GrpcSettings {
     /// The node's address, `HOST:PORT`.
     pub own: String,
     /// The addresses of the other members.
@@ -49,7 +49,7 @@ pub struct Settings {
 
 /// A running node. Stops when dropped.
 pub struct Running {
-    node: Node,
+    node: RunningNode,
     fatal: UnboundedReceiver<String>,
 }
 
@@ -59,10 +59,10 @@ pub struct Running {
 /// # Errors
 /// If the directory belongs to another node or cannot be read, or the port is taken.
 pub fn start(
-    settings: &Settings,
+    settings: &GrpcSettings,
     on_leadership: impl Fn(Leadership, Option<&str>) + Send + 'static,
 ) -> anyhow::Result<Running> {
-    let Settings { own, peers, data } = settings;
+    let GrpcSettings { own, peers, data } = settings;
     let names: Vec<String> = [own].into_iter().chain(peers).cloned().collect();
     let identity = by_names(&names, own);
     creation::create_if_new(data, &identity, &Options::default(), creation::seed())?;
@@ -89,7 +89,7 @@ pub fn start(
         on_leadership(now, now.leader.and_then(&address).as_deref());
     });
     let serve = move |mailbox| serve(listener, peers, mailbox);
-    let node = Node::start(node, Strings::new(digests), serve)?;
+    let node = RunningNode::start(node, Strings::new(digests), serve)?;
     Ok(Running { node, fatal })
 }
 
@@ -124,7 +124,7 @@ async fn serve(listener: TcpListener, peers: Peers, mailbox: Mailbox) {
 
 impl Running {
     /// Returns the node.
-    pub fn node(&self) -> &Node {
+    pub fn node(&self) -> &RunningNode {
         &self.node
     }
 

@@ -41,9 +41,9 @@ const WINDOW: u32 = 4 << 20;
 
 /// The other nodes. Clones share their streams.
 #[derive(Clone)]
-pub struct Peers(Arc<Shared>);
+pub struct Peers(Arc<SharedPeers>);
 
-struct Shared {
+struct SharedPeers {
     identity: Identity,
     digests: Digests,
     /// Gets the reason why this node must end.
@@ -77,7 +77,7 @@ struct Link {
 impl Peers {
     /// Creates the state of a node without streams.
     pub fn new(identity: Identity, digests: Digests, fatal: UnboundedSender<String>) -> Peers {
-        Peers(Arc::new(Shared { identity, digests, fatal, state: Mutex::default() }))
+        Peers(Arc::new(SharedPeers { identity, digests, fatal, state: Mutex::default() }))
     }
 
     /// Returns the transport over these streams.

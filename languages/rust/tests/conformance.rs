@@ -9,12 +9,12 @@ use std::thread::{self, JoinHandle};
 
 use grpc::conformance::kit::Process;
 use grpc::conformance::{self, Outcome};
-use grpc::node::{self, Settings};
+use grpc::node::{self, GrpcSettings};
 use tokio::sync::oneshot;
 
 /// A node in this process. To kill it is to stop it: the rest would need a program.
 struct Node {
-    settings: Settings,
+    settings: GrpcSettings,
     running: Option<(oneshot::Sender<()>, JoinHandle<()>)>,
 }
 
@@ -58,7 +58,7 @@ fn node() -> Node {
     members.sort_unstable();
     let [first, own, second] = members; // it calls one, and is called by the other
     let data = std::env::temp_dir().join(format!("conformance-{own}"));
-    Node { settings: Settings { own, peers: vec![first, second], data }, running: None }
+    Node { settings: GrpcSettings { own, peers: vec![first, second], data }, running: None }
 }
 
 /// Checks a node. Returns the rules that it breaks, with what was said, and those that were not
@@ -83,7 +83,7 @@ fn check(own: &str, process: Option<Box<dyn Process>>) -> (Vec<String>, Vec<&'st
 #[test]
 fn a_node_of_this_program_keeps_the_rules() {
     let node = node();
-    let Settings { own, data, .. } = node.settings.clone();
+    let GrpcSettings { own, data, .. } = node.settings.clone();
     let found = check(&own, Some(Box::new(node)));
     std::fs::remove_dir_all(&data).expect("the node's folder");
     assert_eq!(found, (vec![], vec![]));

@@ -148,7 +148,7 @@ impl std::error::Error for ProposeError {}
 /// A running node. Stops when dropped.
 #[derive(Debug)]
 pub struct Node {
-    inner: servers::node::start::Node,
+    inner: servers::node::start::RunningNode,
 }
 
 impl Node {
@@ -322,7 +322,7 @@ fn open<M>(
     identity: &Identity,
     machine: M,
     network: Network,
-) -> Result<servers::node::start::Node, StartError>
+) -> Result<servers::node::start::RunningNode, StartError>
 where
     M: StateMachine + 'static,
 {
@@ -338,7 +338,7 @@ where
     });
     config.rises = true;
     let settings = runtime::assembly::node_settings(&config, &start, network);
-    servers::node::start::Node::start(settings, machine, |mailbox: Mailbox| async move {
+    servers::node::start::RunningNode::start(settings, machine, |mailbox: Mailbox| async move {
         mailbox.stopping().await;
     })
 }

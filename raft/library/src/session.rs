@@ -3,7 +3,7 @@
 
 use bytes::Bytes;
 use messages::{CommandNumber, LogPosition, Operation, SessionId};
-use servers::group::apply::sessions::Answer;
+use servers::group::apply::sessions::SessionAnswer;
 
 use crate::node::{Applied, ProposeError};
 use crate::route::Route;
@@ -53,8 +53,8 @@ impl Session {
     /// Opens a session.
     pub(crate) async fn open(route: Route) -> Result<Session, ProposeError> {
         let (answer, _) = route.submit(Operation::OpenSession, false).await?;
-        match Answer::read(&answer) {
-            Some(Answer::Opened(id)) => Ok(Session { route, id, last: 0 }),
+        match SessionAnswer::read(&answer) {
+            Some(SessionAnswer::Opened(id)) => Ok(Session { route, id, last: 0 }),
             _ => Err(ProposeError::Unknown(None)), // no correct node replies so
         }
     }
@@ -95,16 +95,23 @@ impl Session {
             self.last = number - 1;
         }
         let (answer, position) = submitted?;
-        match Answer::read(&answer) {
-            Some(Answer::Reply(reply)) => Ok(Applied { reply: answer.slice_ref(reply), position }),
-            Some(Answer::NotKept) => Err(ProposeError::AnswerNotKept),
-            Some(Answer::Closed) => {
+        match SessionAnswer::read(&answer) {
+            Some(SessionAnswer::Reply(reply)) => {
+                Ok(Applied { reply: answer.slice_ref(reply), position })
+            }
+            Some(SessionAnswer::NotKept) => Err(ProposeError::AnswerNotKept),
+            Some(SessionAnswer::Closed) => {
                 Err(ProposeError::NotApplied("its outcome was queried before it arrived".into()))
             }
-            Some(Answer::TooHigh { .. }) => {
+            Some(SessionAnswer::TooHigh { .. }) => {
                 Err(ProposeError::NotApplied("its number is too far above the last one".into()))
             }
-            Some(Answer::Forgotten | Answer::NoSession | Answer::Opened(_) | Answer::Ended)
+            Some(
+                SessionAnswer::Forgotten
+                | SessionAnswer::NoSession
+                | SessionAnswer::Opened(_)
+                | SessionAnswer::Ended,
+            )
             | None => Err(self.unresolved(number)),
         }
     }
@@ -118,16 +125,21 @@ impl Session {
         self.last = self.last.max(number);
         let asked = Operation::Outcome { session: self.id, number: CommandNumber(number) };
         let (answer, _) = self.submit(asked, number).await?;
-        match Answer::read(&answer) {
-            Some(Answer::Reply(reply)) => Ok(Outcome::Applied(Some(answer.slice_ref(reply)))),
-            Some(Answer::NotKept) => Ok(Outcome::Applied(None)),
-            Some(Answer::Closed) => Ok(Outcome::NotApplied),
-            Some(Answer::TooHigh { .. }) => {
+        match SessionAnswer::read(&answer) {
+            Some(SessionAnswer::Reply(reply)) => {
+                Ok(Outcome::Applied(Some(answer.slice_ref(reply))))
+            }
+            Some(SessionAnswer::NotKept) => Ok(Outcome::Applied(None)),
+            Some(SessionAnswer::Closed) => Ok(Outcome::NotApplied),
+            Some(SessionAnswer::TooHigh { .. }) => {
                 Err(ProposeError::NotApplied("this number was never used".into()))
             }
-            Some(Answer::Forgotten | Answer::NoSession | Answer::Opened(_) | Answer::Ended) => {
-                Ok(Outcome::Unknown)
-            }
+            Some(
+                SessionAnswer::Forgotten
+                | SessionAnswer::NoSession
+                | SessionAnswer::Opened(_)
+                | SessionAnswer::Ended,
+            ) => Ok(Outcome::Unknown),
             None => Err(self.unresolved(number)),
         }
     }
@@ -139,8 +151,8 @@ impl Session {
     /// See [`ProposeError`]; it is safe to try again after any of them.
     pub async fn close(&mut self) -> Result<(), ProposeError> {
         let (answer, _) = self.route.submit(Operation::CloseSession(self.id), false).await?;
-        match Answer::read(&answer) {
-            Some(Answer::Ended) => Ok(()),
+        match SessionAnswer::read(&answer) {
+            Some(SessionAnswer::Ended) => Ok(()),
             _ => Err(ProposeError::Unknown(None)), // no correct node replies so
         }
     }

@@ -34,7 +34,7 @@ use crate::group::outbox::{Job, Outbox, Parcels};
 use crate::group::peers::Peers;
 use crate::group::requests::RequestTables;
 use crate::group::requests::no_ops::NO_OP;
-use crate::group::requests::pending::Stage;
+use crate::group::requests::pending::RequestStage;
 use crate::group::requests::proposals::refused;
 pub use crate::group::settings::ServerSettings;
 use crate::group::snapshots::{Replicated, SnapshotTables};
@@ -241,7 +241,7 @@ impl<M: StateMachine> Server<M> {
             self.health.handshake.exchange_kept(&self.raft);
         }
         for id in self.requests.pending.of_clients() {
-            if let Stage::Unplaced { .. } = self.requests.pending[id].stage {
+            if let RequestStage::Unplaced { .. } = self.requests.pending[id].stage {
                 self.reply(id, refused(&self.requests.pending[id], Outcome::Stopped));
             }
         }

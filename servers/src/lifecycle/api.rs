@@ -15,13 +15,13 @@ pub const REPLACEMENT_INTERVAL: Micros = Micros(3_600_000_000);
 
 /// The configuration of a node, as far as its lifecycle depends on it.
 #[derive(Clone, Debug)]
-pub struct Settings {
+pub struct LifecycleSettings {
     /// The node's name.
     pub name: String,
     /// The path of its data directory, for messages.
     pub directory: String,
     /// The other hosts in its list of members.
-    pub others: Vec<Host>,
+    pub others: Vec<ListedHost>,
     /// The operator wants a node that runs alone.
     pub is_standalone: bool,
     /// Where its identity comes from.
@@ -40,7 +40,7 @@ pub struct Settings {
     pub election: Micros,
 }
 
-impl Settings {
+impl LifecycleSettings {
     /// Returns the names of all listed hosts.
     pub(super) fn names(&self) -> BTreeSet<&str> {
         self.others.iter().map(|host| &*host.name).chain([&*self.name]).collect()
@@ -49,14 +49,14 @@ impl Settings {
 
 /// An entry in the list of members.
 #[derive(Clone, Debug)]
-pub struct Host {
+pub struct ListedHost {
     /// The name of its node.
     pub name: String,
     /// Where it answers [`Action::Ask`]; in a [`Contact`], that is `client`.
     pub address: String,
 }
 
-impl Host {
+impl ListedHost {
     /// Returns the member in a report that has this host's name or address.
     pub(super) fn member_in(&self, report: &Report) -> Option<NodeId> {
         let is_it = |member: &&Contact| member.name == self.name || member.client == self.address;
@@ -98,7 +98,7 @@ pub enum Fact {
         /// The address that was asked.
         address: String,
         /// The result.
-        answer: Answer,
+        answer: HostAnswer,
     },
     /// The result of [`Action::Join`].
     Joined(Result<(), String>),
@@ -146,7 +146,7 @@ pub struct Found {
 
 /// What has come of asking a host.
 #[derive(Clone, Debug)]
-pub enum Answer {
+pub enum HostAnswer {
     /// A node runs there, of any cluster.
     Report(Report),
     /// A node with an empty directory waits there.
@@ -166,7 +166,7 @@ pub enum Answer {
 pub enum Action {
     /// Report the state of the directory, by [`inspect`](super::directory::inspect).
     Inspect,
-    /// Ask a host for its [`Answer`], without waiting for it.
+    /// Ask a host for its [`HostAnswer`], without waiting for it.
     Ask {
         /// The round, for [`Fact::Answer`].
         round: u64,

@@ -46,7 +46,7 @@ pub struct Offer {
 
 /// What has come of asking a member.
 #[derive(Clone, Debug, PartialEq, Eq)]
-pub enum Answer {
+pub enum MemberAnswer {
     /// Its directory is empty.
     Empty(Offer),
     /// It runs as a node of this cluster, and knows these members.
@@ -196,7 +196,7 @@ impl Bootstrapper {
 
     /// Ends a round. The answers are by the names of the other members, each of which must have been
     /// asked after the previous round had ended.
-    pub fn decide(&mut self, answers: &BTreeMap<String, Answer>) -> Step {
+    pub fn decide(&mut self, answers: &BTreeMap<String, MemberAnswer>) -> Step {
         match (self.meet_cluster(answers), self.only_restores.clone()) {
             (Some(step @ Step::Bootstrap(_)), _) | (Some(step), None) => step,
             (_, advice) => match (self.agree(answers), advice) {
@@ -207,7 +207,7 @@ impl Bootstrapper {
     }
 
     /// Bootstraps the cluster if all members are empty, and have seen it.
-    fn agree(&mut self, answers: &BTreeMap<String, Answer>) -> Step {
+    fn agree(&mut self, answers: &BTreeMap<String, MemberAnswer>) -> Step {
         let (mut offers, mut reasons) = (Vec::new(), Vec::new());
         for name in &self.offer.members {
             match self.offer_of(name, answers) {
@@ -234,10 +234,10 @@ impl Bootstrapper {
     }
 
     /// Returns what to do if a member runs already.
-    fn meet_cluster(&self, answers: &BTreeMap<String, Answer>) -> Option<Step> {
+    fn meet_cluster(&self, answers: &BTreeMap<String, MemberAnswer>) -> Option<Step> {
         let mut running = answers.iter().filter_map(|(name, answer)| match answer {
-            Answer::Member(cluster, members) => Some((name, *cluster, members)),
-            Answer::Empty(_) | Answer::Silence(_) => None,
+            MemberAnswer::Member(cluster, members) => Some((name, *cluster, members)),
+            MemberAnswer::Empty(_) | MemberAnswer::Silence(_) => None,
         });
         let (name, cluster, members) = match self.pinned {
             Some(pinned) => running.find(|(_, cluster, _)| *cluster == pinned)?,
@@ -265,16 +265,16 @@ impl Bootstrapper {
     fn offer_of<'a>(
         &'a self,
         name: &str,
-        answers: &'a BTreeMap<String, Answer>,
+        answers: &'a BTreeMap<String, MemberAnswer>,
     ) -> Result<&'a Offer, String> {
         let own = &self.offer;
         let offer = match answers.get(name) {
             _ if name == own.name => own,
-            Some(Answer::Empty(offer)) => offer,
-            Some(Answer::Member(its, _)) => {
+            Some(MemberAnswer::Empty(offer)) => offer,
+            Some(MemberAnswer::Member(its, _)) => {
                 return Err(format!("belongs to cluster {:016x}", its.0));
             }
-            Some(Answer::Silence(why)) => return Err(format!("does not answer ({why})")),
+            Some(MemberAnswer::Silence(why)) => return Err(format!("does not answer ({why})")),
             None => return Err("does not answer".to_owned()),
         };
         let listed = |offer: &Offer| Vec::from_iter(offer.members.iter().cloned()).join(", ");

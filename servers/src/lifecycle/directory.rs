@@ -8,8 +8,8 @@ use messages::Boot;
 use states::Config;
 
 use super::{
-    Action, Creation, Directory, Exit, Fact, Found, Lifecycle, Origin, REPLACEMENT_INTERVAL,
-    Settings, Start,
+    Action, Creation, Directory, Exit, Fact, Found, Lifecycle, LifecycleSettings, Origin,
+    REPLACEMENT_INTERVAL, Start,
 };
 use crate::lifecycle::bootstrap::{self, Bootstrapper};
 use crate::lifecycle::creation;
@@ -25,7 +25,7 @@ use crate::storage::{
 /// If the disk fails, or the directory belongs to another node or a newer program.
 pub fn inspect(
     disk: &mut impl Disk,
-    settings: &Settings,
+    settings: &LifecycleSettings,
     random: u64,
 ) -> Result<Directory, OpenError> {
     if let Origin::Bootstrap(pinned) = settings.origin {
@@ -133,7 +133,7 @@ pub fn prepare_hashed(
     options: &Options,
 ) -> Result<Start, OpenError> {
     let Config { heartbeat, election, .. } = Config::default();
-    let mut lifecycle = Lifecycle::new(Settings {
+    let mut lifecycle = Lifecycle::new(LifecycleSettings {
         name: identity.name().to_owned(),
         directory: path.display().to_string(),
         others: Vec::new(),

@@ -6,7 +6,7 @@ use messages::{Boot, Contact, Level, NodeId};
 use states::Micros;
 
 use super::round::Round;
-use super::{Action, Answer, Context, Creation, Exit, Origin, Phase, Report};
+use super::{Action, Context, Creation, Exit, HostAnswer, Origin, Phase, Report};
 use crate::lifecycle::bootstrap::{self, Bootstrapper, Step};
 use crate::storage::{Identity, OpenError};
 
@@ -73,13 +73,16 @@ pub(super) fn decide(
 
 fn bootstrap(context: &mut Context, bootstrapper: &mut Bootstrapper, mut round: Round) -> Verdict {
     let answers = context.settings.others.iter().filter_map(|host| {
-        let silence = |why: &str| bootstrap::Answer::Silence(format!("{}: {why}", host.address));
+        let silence =
+            |why: &str| bootstrap::MemberAnswer::Silence(format!("{}: {why}", host.address));
         let answer = match round.answer(&host.address)? {
-            Answer::Report(report) => bootstrap::Answer::Member(report.cluster, report.names()),
-            Answer::Empty(offer) => bootstrap::Answer::Empty(offer.clone()),
-            Answer::Busy => silence("it has no free connection"),
-            Answer::Down => silence("connection refused"),
-            Answer::Denied(why) | Answer::Silent(why) => silence(why),
+            HostAnswer::Report(report) => {
+                bootstrap::MemberAnswer::Member(report.cluster, report.names())
+            }
+            HostAnswer::Empty(offer) => bootstrap::MemberAnswer::Empty(offer.clone()),
+            HostAnswer::Busy => silence("it has no free connection"),
+            HostAnswer::Down => silence("connection refused"),
+            HostAnswer::Denied(why) | HostAnswer::Silent(why) => silence(why),
         };
         Some((host.name.clone(), answer))
     });

@@ -72,7 +72,7 @@ enum Phase {
 /// What all phases share.
 #[derive(Debug)]
 struct Context {
-    settings: Settings,
+    settings: LifecycleSettings,
     /// The node's cluster, once the configuration or the directory has named it.
     cluster: Option<ClusterId>,
     /// This process has seen itself as a member, and so never joins as a new one.
@@ -95,7 +95,7 @@ struct Context {
 
 impl Lifecycle {
     /// Creates the lifecycle of a process that has not looked at its directory yet.
-    pub fn new(settings: Settings) -> Lifecycle {
+    pub fn new(settings: LifecycleSettings) -> Lifecycle {
         let context = Context {
             cluster: settings.origin.pinned(),
             settings,
@@ -115,7 +115,7 @@ impl Lifecycle {
     }
 
     /// Returns the settings.
-    pub fn settings(&self) -> &Settings {
+    pub fn settings(&self) -> &LifecycleSettings {
         &self.context.settings
     }
 

@@ -7,7 +7,7 @@ use log::Level::Warn;
 use messages::{Boot, ClusterId, Contact, Level, NodeId};
 use states::{Micros, Time};
 
-use super::{Action, Answer, Context, Report};
+use super::{Action, Context, HostAnswer, Report};
 
 /// Bounds of the time for an answer. With TLS and the secret, one takes five round trips.
 const TIMEOUTS: (Micros, Micros) = (Micros(1_500_000), Micros(10_000_000));
@@ -19,7 +19,7 @@ pub(super) struct Round {
     pub cluster: Option<ClusterId>,
     /// The report of this node, if it runs, from before the questions were sent.
     pub own: Option<Report>,
-    answers: BTreeMap<String, Option<Answer>>,
+    answers: BTreeMap<String, Option<HostAnswer>>,
     /// Members that are not listed are asked, too.
     asks_members: bool,
     timeout: Micros,
@@ -35,18 +35,18 @@ impl Round {
         now >= self.deadline || self.answers.values().all(Option::is_some)
     }
 
-    pub fn answer(&self, address: &str) -> Option<&Answer> {
+    pub fn answer(&self, address: &str) -> Option<&HostAnswer> {
         self.answers.get(address)?.as_ref()
     }
 
-    pub fn answers(&self) -> impl Iterator<Item = &Answer> {
+    pub fn answers(&self) -> impl Iterator<Item = &HostAnswer> {
         self.answers.values().flatten()
     }
 
     /// Returns the reports of this node's cluster.
     pub fn reports(&self) -> impl Iterator<Item = &Report> {
         let reports = self.answers().filter_map(|answer| match answer {
-            Answer::Report(report) if self.is_ours(report) => Some(report),
+            HostAnswer::Report(report) if self.is_ours(report) => Some(report),
             _ => None,
         });
         reports.chain(&self.own)
@@ -55,7 +55,7 @@ impl Round {
     /// Returns the cluster of a host, if that is another one.
     pub fn foreign(&self, address: &str) -> Option<ClusterId> {
         match self.answer(address)? {
-            Answer::Report(report) if !self.is_ours(report) => Some(report.cluster),
+            HostAnswer::Report(report) if !self.is_ours(report) => Some(report.cluster),
             _ => None,
         }
     }
@@ -72,7 +72,7 @@ impl Round {
 
     /// Returns why no leader has answered.
     pub fn why_no_leader(&self) -> &'static str {
-        if self.answers().any(|answer| matches!(answer, Answer::Busy)) {
+        if self.answers().any(|answer| matches!(answer, HostAnswer::Busy)) {
             "a member has no free connection; see client.max_clients"
         } else if self.denial().is_some() {
             "a member denies it access; see the warning above"
@@ -87,7 +87,7 @@ impl Round {
 
     pub fn denial(&self) -> Option<&str> {
         self.answers().find_map(|answer| match answer {
-            Answer::Denied(why) => Some(why.as_str()),
+            HostAnswer::Denied(why) => Some(why.as_str()),
             _ => None,
         })
     }
@@ -160,15 +160,15 @@ impl Context {
         }
     }
 
-    pub(super) fn on_answer(&mut self, address: String, answer: Answer) {
+    pub(super) fn on_answer(&mut self, address: String, answer: HostAnswer) {
         let Some(round) = &self.round else { return };
         match &answer {
-            Answer::Report(report) if round.is_ours(report) => {
+            HostAnswer::Report(report) if round.is_ours(report) => {
                 self.answered = self.now;
                 self.ask_members(report);
             }
-            Answer::Busy => self.answered = self.now,
-            Answer::Denied(why) if !std::mem::replace(&mut self.has_logged_denial, true) => {
+            HostAnswer::Busy => self.answered = self.now,
+            HostAnswer::Denied(why) if !std::mem::replace(&mut self.has_logged_denial, true) => {
                 let text = format!("cannot ask another member about this node: {why}");
                 self.actions.push(Action::Log(Warn, text));
             }

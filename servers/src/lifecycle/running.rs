@@ -10,7 +10,8 @@ use states::{Micros, Time};
 
 use super::round::Round;
 use super::{
-    Action, Answer, Context, Host, Origin, Phase, Report, Service, Standing, Warning, quarantine,
+    Action, Context, HostAnswer, ListedHost, Origin, Phase, Report, Service, Standing, Warning,
+    quarantine,
 };
 use crate::storage::Identity;
 use crate::storage::identity::has_hashed_ids;
@@ -145,19 +146,22 @@ impl Running {
             self.unmigrated.retain(|node, _| *node != report.node && report.members_version == 0);
         }
         self.leader = round.leader().cloned().or(self.leader.take());
-        for Host { name, address } in &context.settings.others {
+        for ListedHost { name, address } in &context.settings.others {
             let is_new = !self.neighbours.contains_key(name);
             let neighbour = match (round.foreign(address), round.answer(address)) {
                 (Some(cluster), _) => Neighbour::Foreign(cluster),
-                (_, Some(Answer::Report(_) | Answer::Empty(_) | Answer::Down)) => {
+                (_, Some(HostAnswer::Report(_) | HostAnswer::Empty(_) | HostAnswer::Down)) => {
                     Neighbour::Harmless
                 }
-                (_, Some(Answer::Busy)) if is_new => {
+                (_, Some(HostAnswer::Busy)) if is_new => {
                     Neighbour::Unknown("it has no free connection".to_owned())
                 }
-                (_, Some(Answer::Denied(why))) if is_new => Neighbour::Unknown(why.clone()),
+                (_, Some(HostAnswer::Denied(why))) if is_new => Neighbour::Unknown(why.clone()),
                 // A partition ends no conflict, or both sides would serve.
-                (_, Some(Answer::Busy | Answer::Denied(_) | Answer::Silent(_)) | None) => continue,
+                (
+                    _,
+                    Some(HostAnswer::Busy | HostAnswer::Denied(_) | HostAnswer::Silent(_)) | None,
+                ) => continue,
             };
             self.neighbours.insert(name.clone(), neighbour);
         }
@@ -224,7 +228,7 @@ impl Running {
     }
 
     /// Describes why a listed host may serve the same clients for another cluster, if it may.
-    fn conflict(&self, host: &Host, own: &Report, serves: bool) -> Option<String> {
+    fn conflict(&self, host: &ListedHost, own: &Report, serves: bool) -> Option<String> {
         let (name, is_member) = (&host.name, host.member_in(own).is_some());
         match self.neighbours.get(name)? {
             Neighbour::Foreign(cluster) if !(serves && is_member) => Some(format!(

@@ -118,7 +118,7 @@ impl OpenAdminRequests {
         }
         while Arc::weak_count(&self.backups) < diskless::MAX_BACKUPS
             && let Some((cluster, to)) = self.diskless.pop()
-            && let Some(copies) = server.copies()
+            && let Some(copies) = server.state_copies()
         {
             diskless::start(cluster, copies, Arc::downgrade(&self.backups), to);
         }

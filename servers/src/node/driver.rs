@@ -24,7 +24,7 @@ use crate::monitoring::notices::Notices;
 use crate::monitoring::warnings::Warnings;
 use crate::node::admin::OpenAdminRequests;
 use crate::node::alarm::Alarm;
-use crate::node::edges::{RealEdges, Waiting, release, send_all};
+use crate::node::edges::{OutcomeChannels, RealEdges, release, send_all};
 use crate::node::ending::Ending;
 use crate::node::keep_alive::{KeepAlive, SharedTransport};
 use crate::node::mailbox::Mailbox;
@@ -74,7 +74,7 @@ pub struct Driver<M> {
     alarm: Alarm,
     /// A time after which the runtime has certainly looked at the sockets.
     refreshed: Time,
-    waiting: Waiting,
+    waiting: OutcomeChannels,
     events: Vec<Event>,
     leadership: Leadership,
     admin_requests: OpenAdminRequests,
@@ -99,7 +99,7 @@ impl<M: StateMachine + 'static> Driver<M> {
             parts,
             alarm: Alarm::default(),
             refreshed: Time(0),
-            waiting: Waiting::default(),
+            waiting: OutcomeChannels::default(),
             events: Vec::new(),
             leadership,
             admin_requests: OpenAdminRequests::default(),

@@ -32,7 +32,7 @@ pub struct RealEdges<'a> {
     pub incarnation: Boot,
     pub writer: &'a Writer,
     pub mailbox: &'a Mailbox,
-    pub waiting: &'a mut Waiting,
+    pub waiting: &'a mut OutcomeChannels,
     pub failure_detector: &'a mut FailureDetector,
     /// No more frames wait.
     pub drained: bool,
@@ -149,12 +149,12 @@ pub fn send_all<'a>(
 
 /// Channels for outcomes, by token. A token is reused after its batch was answered.
 #[derive(Default)]
-pub struct Waiting {
+pub struct OutcomeChannels {
     senders: Vec<Option<Recipient>>,
     free: Vec<usize>,
 }
 
-impl Waiting {
+impl OutcomeChannels {
     fn add(&mut self, sender: Recipient) -> Token {
         let place = self.free.pop().unwrap_or(self.senders.len());
         if place == self.senders.len() {

@@ -66,7 +66,7 @@ pub struct NodeSettings {
 
 /// A running node. Stops when dropped.
 #[derive(Debug)]
-pub struct Node {
+pub struct RunningNode {
     mailbox: Mailbox,
     identity: Identity,
     incarnation: Boot,
@@ -114,7 +114,7 @@ impl From<transport::OpenError> for StartError {
     }
 }
 
-impl Node {
+impl RunningNode {
     /// Opens directory and transport and starts the node. Blocks while the log is read. `serve` is
     /// called on the node's thread, in a `LocalRuntime`, and serves the clients: the future that it
     /// returns runs there beside the server, and should end soon after [`Mailbox::stopping`]
@@ -122,7 +122,11 @@ impl Node {
     ///
     /// # Errors
     /// If the directory, the transport or the thread is not available. Then nothing runs.
-    pub fn start<M, D, F>(settings: NodeSettings, machine: M, serve: D) -> Result<Node, StartError>
+    pub fn start<M, D, F>(
+        settings: NodeSettings,
+        machine: M,
+        serve: D,
+    ) -> Result<RunningNode, StartError>
     where
         M: StateMachine + 'static,
         D: FnOnce(Mailbox) -> F + Send + 'static,
@@ -155,7 +159,7 @@ impl Node {
             .map_err(StartError::System)?;
         let lost = || StartError::System(io::Error::other("the node's thread has panicked"));
         let (mailbox, identity, incarnation) = start.recv().unwrap_or_else(|_| Err(lost()))?;
-        Ok(Node { mailbox, identity, incarnation, thread: Some(thread) })
+        Ok(RunningNode { mailbox, identity, incarnation, thread: Some(thread) })
     }
 
     /// Returns the queue for requests.
@@ -204,7 +208,7 @@ impl Node {
     }
 }
 
-impl Drop for Node {
+impl Drop for RunningNode {
     fn drop(&mut self) {
         self.stop();
         self.join_thread();

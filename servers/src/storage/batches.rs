@@ -12,7 +12,7 @@ use crate::storage::{Damage, Disk, OpenError, WalError};
 pub(super) const READ: usize = 256 << 10;
 
 /// Where a batch begins: its offset in the file, and the chain before it.
-pub(super) type Place = (u64, u64);
+pub(super) type BatchStart = (u64, u64);
 
 /// A reader of one segment. `P` is called before each read, and returns whether to go on.
 pub(super) struct Batches<'a, D, P> {
@@ -20,7 +20,7 @@ pub(super) struct Batches<'a, D, P> {
     id: SegmentId,
     pause: P,
     pub head: Head,
-    pub next: Place,
+    pub next: BatchStart,
     /// What was read last, with its offset.
     ahead: (u64, Vec<u8>),
 }

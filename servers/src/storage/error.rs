@@ -53,6 +53,7 @@ pub enum OpenError {
     /// Another process has the directory open (exit 73).
     Locked {
         /// The directory.
+        #[doc(alias = "directory")]
         folder: String,
     },
     /// The directory or its lock file cannot be created (exit 73).

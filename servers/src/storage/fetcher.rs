@@ -7,7 +7,7 @@ use std::io;
 use messages::{Entry, LogIndex};
 use states::{EvictedEntries, Piece};
 
-use crate::storage::batches::{Batches, Place};
+use crate::storage::batches::{BatchStart, Batches};
 use crate::storage::format::segment::SegmentId;
 use crate::storage::recovery::segment_ids;
 use crate::storage::{Disk, WalError};
@@ -21,7 +21,7 @@ pub struct Fetcher {
     /// Number of the last segment that counts, in a log that may be damaged after it.
     last_segment: Option<u64>,
     /// Where earlier reads have ended, each with an index that is not before that place.
-    marks: VecDeque<(LogIndex, SegmentId, Place)>,
+    marks: VecDeque<(LogIndex, SegmentId, BatchStart)>,
 }
 
 impl Fetcher {

@@ -174,12 +174,12 @@ const POLL_INTERVAL: Duration = Duration::from_millis(200);
 /// A handle to the writer thread, for the node's thread.
 #[derive(Debug)]
 pub struct Writer {
-    shared: Arc<Shared>,
+    shared: Arc<WriterState>,
     thread: Option<JoinHandle<()>>,
 }
 
 #[derive(Debug, Default)]
-struct Shared {
+struct WriterState {
     queues: Mutex<Queues>,
     work: Condvar,
 }
@@ -202,7 +202,7 @@ struct Queues {
     ended: bool,
 }
 
-impl Shared {
+impl WriterState {
     /// Locks the queues even if a panic elsewhere has poisoned the lock: their content is
     /// consistent between any two statements.
     fn lock(&self) -> MutexGuard<'_, Queues> {
@@ -221,7 +221,7 @@ impl Writer {
         D: Disk + 'static,
         W: Fn() + Send + 'static,
     {
-        let shared = Arc::new(Shared::default());
+        let shared = Arc::new(WriterState::default());
         let rounds = GroupCommit::new(wal);
         let side = Side { shared: Arc::clone(&shared), wake };
         let thread = std::thread::Builder::new()
@@ -294,7 +294,7 @@ impl Drop for Writer {
 
 /// The state of the thread itself. When it is dropped, the node learns that the thread has ended.
 struct Side<W: Fn()> {
-    shared: Arc<Shared>,
+    shared: Arc<WriterState>,
     wake: W,
 }
 

@@ -58,7 +58,7 @@ use tokio::time::{Interval, MissedTickBehavior, interval};
 use self::bell::Bell;
 use self::inbound::Inbound;
 use self::outbound::Link;
-use self::place::Place;
+use self::place::PeerAddress;
 use self::preamble::Preamble;
 use self::protocol::Protocol;
 use self::security::Security;
@@ -254,7 +254,7 @@ impl<P: Protocol> Transport for Lanes<P> {
         }
         self.addresses.insert(peer, address.to_owned());
         self.bell.ring();
-        let place = Arc::new(Mutex::new(Place::new(address.to_owned())));
+        let place = Arc::new(Mutex::new(PeerAddress::new(address.to_owned())));
         for lane in LANES {
             let number = self.links.get(&(lane, peer)).map_or(0, Link::next_number);
             let preamble = Preamble { lane, from: self.node, to: peer, start: self.start, number };

@@ -49,7 +49,7 @@ pub(crate) fn lend(replica: &mut Replica, to: NodeId, after: LogPosition) {
 }
 
 /// Takes entries from a node that does not lead. Returns whether this log is complete now.
-pub(crate) fn borrow(replica: &mut Replica, from: NodeId, lent: LentEntries) -> bool {
+pub(crate) fn accept_lent_entries(replica: &mut Replica, from: NodeId, lent: LentEntries) -> bool {
     let LentEntries { last, previous, entries } = lent;
     let before = replica.log.last();
     if last <= before {

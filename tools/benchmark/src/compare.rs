@@ -10,7 +10,7 @@ use console::exit::{self, Failure};
 use console::{print, signals};
 use serde::Serialize;
 
-use crate::directory::Place;
+use crate::directory::BenchDirectory;
 use crate::fill;
 use crate::growth::{Case, PLAIN, drawn};
 use crate::hosted::{self, Hosted, Server};
@@ -63,7 +63,7 @@ struct Row {
 /// Runs the subcommand.
 pub fn compare(options: Compare) -> anyhow::Result<()> {
     signals::end_at_first().context("cannot wait for signals")?;
-    let place = Place::new(options.data.as_deref())?;
+    let place = BenchDirectory::new(options.data.as_deref())?;
     let mut rows = Vec::new();
     let measured = measure(&options, &place, &mut rows);
     if !rows.is_empty() {
@@ -89,7 +89,7 @@ fn transports(options: &Compare) -> Vec<Transport> {
     }
 }
 
-fn start(options: &Compare, place: &Place) -> anyhow::Result<Servers> {
+fn start(options: &Compare, place: &BenchDirectory) -> anyhow::Result<Servers> {
     let mut servers = Servers::new();
     for transport in transports(options) {
         let setup = hosted::usual(3, Some(transport));
@@ -115,7 +115,7 @@ fn sample(servers: &mut Servers, number: usize, load: Load) -> anyhow::Result<Sa
 
 /// Measures all rounds. Each has new servers, so that they hold the same in memory in every round.
 /// After an error, `rows` contains the results so far.
-fn measure(options: &Compare, place: &Place, rows: &mut Vec<Row>) -> anyhow::Result<()> {
+fn measure(options: &Compare, place: &BenchDirectory, rows: &mut Vec<Row>) -> anyhow::Result<()> {
     let (mut rounds, mut enough, time, warm_up) = if options.quick { QUICK } else { FULL };
     if let Some(asked) = options.rounds {
         (rounds, enough) = (asked, asked.div_ceil(2));
@@ -211,7 +211,7 @@ fn text(rows: &[Row]) -> String {
 
 /// Plots throughput and p99 over the number of clients, and over the number of requests in flight.
 /// Each plot has new servers.
-fn draw(options: &Compare, place: &Place, directory: &Path) -> anyhow::Result<()> {
+fn draw(options: &Compare, place: &BenchDirectory, directory: &Path) -> anyhow::Result<()> {
     fs::create_dir_all(directory)
         .with_context(|| format!("cannot create {}", directory.display()))?;
     let clients: fn(usize) -> Load = |clients| Load { clients, ..Load::default() };

@@ -32,29 +32,29 @@ const KNOWN: [(u32, &str); 10] = [
 /// A directory on a real disk, in which servers get temporary directories. If it was created for
 /// this, it is removed on drop.
 #[derive(Debug)]
-pub struct Place {
+pub struct BenchDirectory {
     pub directory: PathBuf,
     file_system: String,
     made: bool,
 }
 
-impl Place {
+impl BenchDirectory {
     /// Returns the requested directory, or else the system's directory for temporary files, or
     /// [`LASTING`] if that is in memory.
-    pub fn new(asked: Option<&Path>) -> Result<Place, Failure> {
+    pub fn new(asked: Option<&Path>) -> Result<BenchDirectory, Failure> {
         if let Some(directory) = asked {
-            return Place::at(directory);
+            return BenchDirectory::at(directory);
         }
         let temporary = std::env::temp_dir();
-        match Place::at(&temporary) {
+        match BenchDirectory::at(&temporary) {
             Err(failure) if failure.code() == exit::USAGE => {
-                Place::at(Path::new(LASTING)).map_err(|_| failure)
+                BenchDirectory::at(Path::new(LASTING)).map_err(|_| failure)
             }
             place => place,
         }
     }
 
-    fn at(directory: &Path) -> Result<Place, Failure> {
+    fn at(directory: &Path) -> Result<BenchDirectory, Failure> {
         let shown = directory.display();
         // A directory that does not exist yet will be on the file system of its parent.
         let existing = directory.ancestors().find(|ancestor| ancestor.exists());
@@ -76,17 +76,17 @@ impl Place {
         fs::create_dir_all(directory).map_err(|error| {
             Failure::new(exit::CANNOT_CREATE, format!("cannot create --data {shown}: {error}"))
         })?;
-        Ok(Place { directory: directory.to_owned(), file_system, made })
+        Ok(BenchDirectory { directory: directory.to_owned(), file_system, made })
     }
 }
 
-impl fmt::Display for Place {
+impl fmt::Display for BenchDirectory {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
         write!(f, "{} in {}", self.file_system, self.directory.display())
     }
 }
 
-impl Drop for Place {
+impl Drop for BenchDirectory {
     fn drop(&mut self) {
         if self.made {
             // This fails if the directory contains other files by now, which must stay.
@@ -107,7 +107,8 @@ mod tests {
     #[test]
     #[cfg_attr(not(target_os = "linux"), ignore = "needs /dev/shm")]
     fn a_directory_in_memory_is_refused_even_before_it_is_made() {
-        let failure = Place::at(Path::new("/dev/shm/is not there/at all")).expect_err("in memory");
+        let failure =
+            BenchDirectory::at(Path::new("/dev/shm/is not there/at all")).expect_err("in memory");
         assert_eq!(failure.code(), exit::USAGE);
         assert!(!Path::new("/dev/shm/is not there").exists());
     }
@@ -116,11 +117,11 @@ mod tests {
     fn a_directory_is_removed_only_if_it_was_made_for_the_measurement() {
         let outer = tempfile::tempdir_in(LASTING).expect("a folder");
         let directory = outer.path().join("made");
-        let place = Place::at(&directory).expect("on a disk");
+        let place = BenchDirectory::at(&directory).expect("on a disk");
         assert!(directory.is_dir());
         drop(place);
         assert!(!directory.exists());
-        drop(Place::at(outer.path()).expect("on a disk"));
+        drop(BenchDirectory::at(outer.path()).expect("on a disk"));
         assert!(outer.path().exists(), "it was there before");
     }
 }

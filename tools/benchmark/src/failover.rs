@@ -11,7 +11,7 @@ use console::signals;
 use rustix::process::Signal;
 use serde_json::json;
 
-use crate::directory::Place;
+use crate::directory::BenchDirectory;
 use crate::generator::Generator;
 use crate::hosted::{self, Hosted, Server};
 use crate::options::{Failover, Fault, Load};
@@ -40,7 +40,7 @@ pub fn failover(options: Failover) -> anyhow::Result<()> {
         let text = "--cluster: fewer than 3 nodes have no majority without their leader";
         return Err(Failure::new(exit::USAGE, text).into());
     }
-    let place = Place::new(options.hosting.data.as_deref())?;
+    let place = BenchDirectory::new(options.hosting.data.as_deref())?;
     let setup = hosted::usual(options.cluster, options.hosting.transport);
     let mut hosted = Hosted::start(&place, setup, false)?;
     hosted.set_lease(options.lease)?;

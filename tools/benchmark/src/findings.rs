@@ -85,6 +85,7 @@ impl Findings {
     }
 
     /// Returns what went wrong, if it makes these findings unrepresentative of the servers.
+    #[doc(alias = "problem")]
     pub fn trouble(&self) -> Option<String> {
         if let Some((reason, _)) = self.lost.iter().max_by_key(|(_, count)| **count) {
             let all: u64 = self.lost.values().sum();

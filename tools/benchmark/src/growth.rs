@@ -18,7 +18,7 @@ use console::{print, signals};
 pub use self::cases::{Case, NAMES, PLAIN, drawn};
 
 use self::cases::CASES;
-use crate::directory::Place;
+use crate::directory::BenchDirectory;
 use crate::hosted::{Hosted, Server};
 use crate::machine;
 use crate::options::{Growth, Load};
@@ -31,7 +31,7 @@ const DEPTH: usize = 16;
 /// The cluster for one value of a cause, and the series that is measured.
 pub struct Bed<'a> {
     hosted: Hosted,
-    place: &'a Place,
+    place: &'a BenchDirectory,
     leader: usize,
     follower: usize,
     quick: bool,
@@ -48,7 +48,7 @@ pub fn growth(options: Growth) -> anyhow::Result<()> {
             Failure::new(exit::CANNOT_CREATE, text)
         })?;
     }
-    let place = Place::new(options.hosting.data.as_deref())?;
+    let place = BenchDirectory::new(options.hosting.data.as_deref())?;
     let is_wanted = |case: &&Case| match &options.only[..] {
         [] => !case.is_long,
         named => named.iter().any(|name| name == case.name),
@@ -88,7 +88,7 @@ pub fn growth(options: Growth) -> anyhow::Result<()> {
 /// the points so far.
 fn measure(
     options: &Growth,
-    place: &Place,
+    place: &BenchDirectory,
     case: &Case,
     series: &mut Series,
 ) -> anyhow::Result<()> {

@@ -13,7 +13,7 @@ use testbed::cluster::Cluster;
 use testbed::node::Node;
 use testbed::view::View;
 
-use crate::directory::Place;
+use crate::directory::BenchDirectory;
 use crate::machine::Processes;
 
 /// Maximum time to wait for a server.
@@ -57,7 +57,7 @@ pub fn usual(nodes: u16, transport: Option<Transport>) -> Setup {
 
 impl Hosted {
     /// Creates and starts a cluster.
-    pub fn start(place: &Place, setup: Setup, spread: bool) -> anyhow::Result<Hosted> {
+    pub fn start(place: &BenchDirectory, setup: Setup, spread: bool) -> anyhow::Result<Hosted> {
         let cluster = Cluster::start(setup, Some(&place.directory))?;
         let Setup { nodes, transport, .. } = setup;
         let plural = if nodes == 1 { "node" } else { "nodes" };

@@ -48,7 +48,7 @@ pub use self::growth::loads::{disk_rate, idle_connections};
 pub use self::options::{Bench, Load};
 pub use self::samples::Sample;
 
-use self::directory::Place;
+use self::directory::BenchDirectory;
 use self::hosted::{Hosted, Server};
 use self::machine::Processes;
 use self::options::Kind;
@@ -102,7 +102,7 @@ fn others(options: &Bench) -> anyhow::Result<()> {
 /// Measures a cluster that is created for this and removed afterwards.
 fn own_cluster(options: &Bench, nodes: u16) -> anyhow::Result<()> {
     signals::end_at_first().context("cannot wait for signals")?;
-    let place = Place::new(options.hosting.data.as_deref())?;
+    let place = BenchDirectory::new(options.hosting.data.as_deref())?;
     let setup = hosted::usual(nodes, options.hosting.transport);
     let mut hosted = Hosted::start(&place, setup, options.spread)?;
     let addresses = hosted.addresses()?;

@@ -13,7 +13,7 @@ use client::{Client, Reply};
 use testbed::guard::Guard;
 use testbed::ports::Ports;
 
-use crate::directory::Place;
+use crate::directory::BenchDirectory;
 use crate::hosted::{Server, TIMEOUT};
 
 /// A running Redis server. It is killed on drop.
@@ -28,7 +28,7 @@ pub struct Redis {
 
 impl Redis {
     /// Starts a server on a free port. Returns `None` if redis-server is not installed.
-    pub fn start(place: &Place) -> anyhow::Result<Option<Redis>> {
+    pub fn start(place: &BenchDirectory) -> anyhow::Result<Option<Redis>> {
         let port = Ports::claim(1).context("no port is free")?;
         let program = env::current_exe().context("cannot find the running program")?;
         let mut guard = Guard::start(&program, Some(&place.directory))?;

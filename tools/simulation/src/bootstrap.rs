@@ -11,7 +11,7 @@ use rand::RngExt;
 use servers::group::health::vitals::Integrity;
 use servers::lifecycle::bootstrap::Offer;
 use servers::lifecycle::{
-    self, Action, Answer, Fact, Host, Lifecycle, Origin, Settings, directory,
+    self, Action, Fact, HostAnswer, Lifecycle, LifecycleSettings, ListedHost, Origin, directory,
 };
 use servers::storage::{self, Disk, Identity, OpenError, Options, Superblock};
 use states::random::SplitMix64;
@@ -150,10 +150,12 @@ impl World {
     fn launch(&mut self, node: usize) {
         let others = self.list(node).into_iter().filter(|other| *other != node);
         let Config { heartbeat, election, .. } = Config::default();
-        let lifecycle = Lifecycle::new(Settings {
+        let lifecycle = Lifecycle::new(LifecycleSettings {
             name: name(node),
             directory: name(node),
-            others: others.map(|other| Host { name: name(other), address: name(other) }).collect(),
+            others: others
+                .map(|other| ListedHost { name: name(other), address: name(other) })
+                .collect(),
             origin: Origin::Bootstrap(self.nodes[node].pinned),
             readmits: true,
             joins: false,
@@ -206,16 +208,18 @@ impl World {
     }
 
     /// The answer from an address, unless it is lost.
-    fn answer(&mut self, address: &str, has_faults: bool) -> Option<Answer> {
+    fn answer(&mut self, address: &str, has_faults: bool) -> Option<HostAnswer> {
         let reached = match has_faults && self.random.random_bool(0.03) {
             true => self.random.random_range(0..self.nodes.len()),
             false => (0..self.nodes.len()).find(|node| name(*node) == address)?,
         };
         match &self.nodes[reached].process {
             _ if has_faults && self.random.random_bool(0.05) => None,
-            Process::Down => Some(Answer::Down),
-            Process::Asking(it) => Some(it.offer.clone().map_or(Answer::Down, Answer::Empty)),
-            Process::Member(it) => Some(Answer::Report(self.report_of(it))),
+            Process::Down => Some(HostAnswer::Down),
+            Process::Asking(it) => {
+                Some(it.offer.clone().map_or(HostAnswer::Down, HostAnswer::Empty))
+            }
+            Process::Member(it) => Some(HostAnswer::Report(self.report_of(it))),
         }
     }
 

@@ -6,7 +6,7 @@ use bytes::Bytes;
 use messages::{CommandNumber, Operation, SessionId};
 use rand::RngExt;
 use servers::group::api::Outcome;
-use servers::group::apply::sessions::Answer;
+use servers::group::apply::sessions::SessionAnswer;
 use servers::machine::StateMachine;
 use states::random::SplitMix64;
 
@@ -125,7 +125,7 @@ impl Numbered {
                 let [reply] = &replies[..] else {
                     return Err(format!("session: {} replies for one operation", replies.len()));
                 };
-                let answer = Answer::read(reply).ok_or("session: no answer of a session")?;
+                let answer = SessionAnswer::read(reply).ok_or("session: no answer of a session")?;
                 self.on_answer(asked, reply, answer, checks)
             }
             Outcome::Uncertain { .. } => {
@@ -159,11 +159,11 @@ impl Numbered {
         &mut self,
         asked: &Operation,
         reply: &Bytes,
-        answer: Answer,
+        answer: SessionAnswer,
         checks: &mut Checks<M>,
     ) -> Result<Option<Known>, Violation> {
         if let Operation::OpenSession = asked {
-            let Answer::Opened(id) = answer else {
+            let SessionAnswer::Opened(id) = answer else {
                 return Err(format!("session: opening was answered {answer:?}"));
             };
             (self.id, self.last) = (Some(id), 0);
@@ -171,7 +171,7 @@ impl Numbered {
         }
         if let Operation::CloseSession(_) = asked {
             self.late = self.command(); // as if a copy had been delayed
-            let is_over = answer == Answer::Ended && self.has_ended(checks);
+            let is_over = answer == SessionAnswer::Ended && self.has_ended(checks);
             let wrong = || format!("session: closing was answered {answer:?}");
             return is_over.then_some(Some(Known::Unknown)).ok_or_else(wrong);
         }
@@ -180,25 +180,25 @@ impl Numbered {
                 matches!(asked, Operation::Session { session, .. } if !checks.is_open(*session));
             self.has_ended(checks);
             return match answer {
-                Answer::Closed => Ok(None),
-                Answer::NoSession if has_ended => Ok(None),
+                SessionAnswer::Closed => Ok(None),
+                SessionAnswer::NoSession if has_ended => Ok(None),
                 other => Err(format!("session: a closed number was answered {other:?}")),
             };
         };
         match answer {
-            Answer::Reply(own) => {
+            SessionAnswer::Reply(own) => {
                 let own = reply.slice_ref(own);
                 let shown = Shown::decode(&own).ok_or("session: a reply that no machine gave")?;
                 checks.on_answer(&command, &shown, pending.floor)?;
                 Ok(Some(Known::Done(shown.own, shown.seen.length)))
             }
-            Answer::NotKept => Ok(Some(Known::Unknown)),
-            Answer::Closed => {
+            SessionAnswer::NotKept => Ok(Some(Known::Unknown)),
+            SessionAnswer::Closed => {
                 checks.on_refused(number_of(&pending.command))?;
                 self.late = Some(command);
                 Ok(Some(Known::Refused))
             }
-            Answer::NoSession if self.has_ended(checks) => Ok(Some(Known::Unknown)),
+            SessionAnswer::NoSession if self.has_ended(checks) => Ok(Some(Known::Unknown)),
             other => Err(format!("session: its newest number was answered {other:?}")),
         }
     }

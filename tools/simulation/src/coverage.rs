@@ -47,6 +47,7 @@ named! {
         OldTail = "leader elected with an uncommitted tail of older terms",
         /// A leader asked a follower to stand, and that one won the next term (thesis, section
         /// 3.10).
+        #[doc(alias = "leadership_transfer")]
         HandedOver = "leadership handed over",
         /// A new leader committed nothing while an earlier one could hold a lease.
         Deferred = "commits deferred for an earlier lease",

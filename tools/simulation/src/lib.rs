@@ -109,6 +109,7 @@ pub struct Failure {
     /// Number of inputs that the servers had taken.
     pub steps: u64,
     /// The settings that the seed drew.
+    #[doc(alias = "settings")]
     pub trouble: String,
     /// The last events.
     pub trace: Vec<String>,

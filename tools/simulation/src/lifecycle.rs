@@ -9,7 +9,7 @@ use std::collections::VecDeque;
 use messages::{ClusterId, Term};
 use rand::RngExt;
 use servers::lifecycle::bootstrap::Offer;
-use servers::lifecycle::{Action, Answer, Directory, Fact, Lifecycle, Origin, Report, Service};
+use servers::lifecycle::{Action, Directory, Fact, HostAnswer, Lifecycle, Origin, Report, Service};
 use states::Micros;
 
 use self::evidence::{Evidence, Round, lists};
@@ -257,16 +257,16 @@ impl<W: Workload> World<W> {
         let own = &self.nodes[node];
         let report = own.report(&self.cluster);
         let answer = if question.member < self.conditions.nodes {
-            let offer = || own.process.as_ref()?.offer.clone().map(Answer::Empty);
-            report.map(Answer::Report).or_else(offer)
+            let offer = || own.process.as_ref()?.offer.clone().map(HostAnswer::Empty);
+            report.map(HostAnswer::Report).or_else(offer)
         } else {
             match self.foreign >> (2 * question.member) & 3 {
                 0 => None,
-                1 => Some(Answer::Busy),
+                1 => Some(HostAnswer::Busy),
                 _ => report.map(foreign),
             }
         };
-        let answer = Box::new(answer.unwrap_or(Answer::Down));
+        let answer = Box::new(answer.unwrap_or(HostAnswer::Down));
         let is_sound = own.replica().is_some_and(|it| !it.is_recovering()) && !own.is_unwell();
         self.schedule(at, Event::Answer { question, answer, is_sound });
     }
@@ -274,7 +274,7 @@ impl<W: Workload> World<W> {
     pub(crate) fn on_answer(
         &mut self,
         question: Question,
-        answer: Answer,
+        answer: HostAnswer,
         is_sound: bool,
     ) -> Result<(), Violation> {
         let Question { process, round, member } = question;
@@ -286,7 +286,7 @@ impl<W: Workload> World<W> {
         {
             if member >= self.conditions.nodes {
                 evidence.on_foreign(member, &answer, clock);
-            } else if let Answer::Report(report) = &answer {
+            } else if let HostAnswer::Report(report) = &answer {
                 evidence.on_report(id, report, is_sound);
             }
         }
@@ -306,8 +306,8 @@ impl<W: Workload> World<W> {
 
 /// The answer of another cluster that is as misleading as can be: it has the same names and ids, a
 /// later term, and no problem.
-fn foreign(report: Report) -> Answer {
-    Answer::Report(Report {
+fn foreign(report: Report) -> HostAnswer {
+    HostAnswer::Report(Report {
         cluster: ClusterId(!report.cluster.0),
         term: Term(report.term.0 + 100),
         is_recovering: false,

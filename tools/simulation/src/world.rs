@@ -7,7 +7,7 @@ use messages::Content;
 use rand::RngExt;
 use servers::group::api::Batch;
 use servers::group::outbox::Parcel;
-use servers::lifecycle::Answer;
+use servers::lifecycle::HostAnswer;
 use servers::transport::{Change, Lane};
 use states::Time;
 use states::random::SplitMix64;
@@ -61,7 +61,7 @@ pub(crate) enum Event {
     Join { process: u64 },
     Repair,
     Question { node: usize, question: Question },
-    Answer { question: Question, answer: Box<Answer>, is_sound: bool },
+    Answer { question: Question, answer: Box<HostAnswer>, is_sound: bool },
 }
 
 impl Event {

@@ -102,7 +102,7 @@ impl Plan {
 /// Clients that run until [`stop`](Load::stop) is called, or this is dropped.
 #[derive(Debug)]
 pub struct Load {
-    shared: Arc<Shared>,
+    shared: Arc<LoadState>,
     threads: Vec<JoinHandle<()>>,
 }
 
@@ -125,7 +125,7 @@ pub struct Report {
 }
 
 #[derive(Debug)]
-struct Shared {
+struct LoadState {
     history: Arc<History>,
     addresses: Vec<String>,
     plan: Plan,
@@ -176,7 +176,7 @@ impl Load {
         let plan: Plan = plan.into();
         assert!(!addresses.is_empty() && plan.clients > 0 && plan.pipeline > 0, "{plan:?}");
         assert!(plan.keys.groups > 0 && plan.keys.fresh_after > 0, "{plan:?}");
-        let shared = Arc::new(Shared::new(history, addresses, plan));
+        let shared = Arc::new(LoadState::new(history, addresses, plan));
         let threads = (0..shared.plan.clients).map(|number| {
             let shared = Arc::clone(&shared);
             thread::spawn(move || Worker::new(&shared, number).work())
@@ -255,8 +255,8 @@ impl Drop for Load {
     }
 }
 
-impl Shared {
-    fn new(history: &Arc<History>, addresses: Vec<String>, plan: Plan) -> Shared {
+impl LoadState {
+    fn new(history: &Arc<History>, addresses: Vec<String>, plan: Plan) -> LoadState {
         let start = Instant::now();
         let tally = Tally {
             outcomes: BTreeMap::new(),
@@ -265,7 +265,7 @@ impl Shared {
             last_acknowledged: start,
             longest_gap: Duration::ZERO,
         };
-        Shared {
+        LoadState {
             history: Arc::clone(history),
             addresses,
             start,
@@ -373,7 +373,7 @@ fn word(text: &str) -> &str {
 
 /// A client of the load.
 struct Worker<'a> {
-    shared: &'a Shared,
+    shared: &'a LoadState,
     number: usize,
     random: StdRng,
     /// Index of the next node, modulo the number of nodes.
@@ -383,7 +383,7 @@ struct Worker<'a> {
 }
 
 impl Worker<'_> {
-    fn new(shared: &Shared, number: usize) -> Worker<'_> {
+    fn new(shared: &LoadState, number: usize) -> Worker<'_> {
         let seed = shared.plan.seed.wrapping_add(number as u64);
         Worker {
             shared,
@@ -420,7 +420,7 @@ impl Worker<'_> {
     }
 
     fn work_in_session(mut self) {
-        let Shared { history, addresses, plan, stopping, .. } = self.shared;
+        let LoadState { history, addresses, plan, stopping, .. } = self.shared;
         let mut session = Session::new(history, addresses, plan.patience, stopping);
         while !self.shared.stopping() {
             if !self.shared.begin(1) {
@@ -477,7 +477,7 @@ impl Worker<'_> {
     }
 
     fn connect(&mut self) -> Option<Connection> {
-        let Shared { history, addresses, plan, .. } = self.shared;
+        let LoadState { history, addresses, plan, .. } = self.shared;
         let address = &addresses[self.turn % addresses.len()];
         let connection = Connection::open(history, address, plan.patience);
         let connection = connection.inspect_err(|_| self.turn += 1).ok()?;

@@ -4,7 +4,7 @@
 use std::collections::BTreeSet;
 
 use messages::ClusterId;
-use servers::lifecycle::bootstrap::{Answer, Bootstrapper, Step};
+use servers::lifecycle::bootstrap::{Bootstrapper, MemberAnswer, Step};
 use simulation::SimulatedDisk;
 use simulation::bootstrap::{self, Report};
 
@@ -27,7 +27,7 @@ fn copies_of_one_waiting_directory_are_not_two_members() {
         |disk: &mut _, name| Bootstrapper::open(disk, (name, members.clone()), None, 7).unwrap();
     let mut disk = SimulatedDisk::new();
     let (mut a, b) = (open(&mut disk, "a"), open(&mut disk.fork(), "b"));
-    let step = a.decide(&[("b".to_owned(), Answer::Empty(b.offer().clone()))].into());
+    let step = a.decide(&[("b".to_owned(), MemberAnswer::Empty(b.offer().clone()))].into());
     assert!(matches!(&step, Step::Wait(why) if why.contains("copies of one")), "{step:?}");
 }
 
@@ -44,22 +44,22 @@ fn bootstrapped_by(hosts: [&str; 3], order: impl Iterator<Item = usize>) -> [Opt
         bootstrapper
     });
     let mut answers = [0, 1, 2].map(|node| match hosts[node] {
-        "old" => Answer::Member(ClusterId(1), Default::default()),
-        "silent" => Answer::Silence(String::new()),
-        _ => Answer::Empty(initial_members[node].offer().clone()),
+        "old" => MemberAnswer::Member(ClusterId(1), Default::default()),
+        "silent" => MemberAnswer::Silence(String::new()),
+        _ => MemberAnswer::Empty(initial_members[node].offer().clone()),
     });
     let mut bootstrapped = [None; 3];
     for node in order {
-        let Answer::Empty(_) = answers[node] else { continue };
+        let MemberAnswer::Empty(_) = answers[node] else { continue };
         let round = names.clone().into_iter().zip(answers.clone()).collect();
         answers[node] = match initial_members[node].decide(&round) {
-            Step::Wait(_) => Answer::Empty(initial_members[node].offer().clone()),
+            Step::Wait(_) => MemberAnswer::Empty(initial_members[node].offer().clone()),
             Step::Join(cluster) => {
                 assert_eq!(hosts[node], "empty", "{hosts:?}: a restore has vanished");
-                Answer::Member(cluster, Default::default())
+                MemberAnswer::Member(cluster, Default::default())
             }
             Step::Bootstrap(new) => {
-                Answer::Member(*bootstrapped[node].insert(new.cluster), new.members)
+                MemberAnswer::Member(*bootstrapped[node].insert(new.cluster), new.members)
             }
         };
     }

@@ -21,7 +21,7 @@ const WALL: u64 = 1_800_000_000_000_000;
 struct Scene {
     lifecycle: Lifecycle,
     now: Time,
-    answers: BTreeMap<&'static str, Answer>,
+    answers: BTreeMap<&'static str, HostAnswer>,
     own: Report,
     actions: Vec<Action>,
 }
@@ -67,10 +67,10 @@ fn remove(report: &mut Report, node: NodeId) {
 
 impl Scene {
     fn new(origin: Origin) -> Scene {
-        let lifecycle = Lifecycle::new(Settings {
+        let lifecycle = Lifecycle::new(LifecycleSettings {
             name: "c".into(),
             directory: "data".into(),
-            others: ["a", "b"].map(|it| Host { name: it.into(), address: it.into() }).into(),
+            others: ["a", "b"].map(|it| ListedHost { name: it.into(), address: it.into() }).into(),
             origin,
             readmits: true,
             is_standalone: false,
@@ -80,7 +80,8 @@ impl Scene {
             heartbeat: Micros(50_000),
             election: Micros(1_500_000),
         });
-        let answers = [("a", Answer::Report(report(A))), ("b", Answer::Report(report(B)))].into();
+        let answers =
+            [("a", HostAnswer::Report(report(A))), ("b", HostAnswer::Report(report(B)))].into();
         Scene { lifecycle, now: Time(0), answers, own: report(C), actions: Vec::new() }
     }
 
@@ -89,7 +90,7 @@ impl Scene {
     }
 
     fn at(&mut self, host: &str) -> &mut Report {
-        let Some(Answer::Report(report)) = self.answers.get_mut(host) else { panic!("{host}") };
+        let Some(HostAnswer::Report(report)) = self.answers.get_mut(host) else { panic!("{host}") };
         report
     }
 
@@ -185,7 +186,7 @@ fn standing(scene: &Scene) -> (Service, Option<&str>) {
 fn files_are_quarantined_only_beside_a_quorum_that_is_known_to_be_healthy() {
     let blockers: [fn(&mut Scene); 9] = [
         |scene| drop(scene.answers.remove("b")),
-        |scene| drop(scene.answers.insert("b", Answer::Busy)),
+        |scene| drop(scene.answers.insert("b", HostAnswer::Busy)),
         |scene| scene.at("b").integrity = Integrity::DamagedLog,
         |scene| scene.at("b").is_recovering = true,
         |scene| scene.at("b").term = Term(1),
@@ -322,7 +323,7 @@ fn slow_answers_count_within_their_round_and_not_after_it() {
 #[test]
 fn a_node_waits_for_busy_members() {
     let mut scene = Scene::created();
-    scene.answers.values_mut().for_each(|answer| *answer = Answer::Busy);
+    scene.answers.values_mut().for_each(|answer| *answer = HostAnswer::Busy);
     scene.finds_empty();
     scene.pass(60);
     assert!(!has_exited(&scene) && scene.has_logged("client.max_clients"));
@@ -387,13 +388,13 @@ fn restored(pinned: Option<ClusterId>) -> Scene {
     let mut scene = Scene::new(Origin::Bootstrap(pinned));
     [A, B].into_iter().for_each(|node| remove(&mut scene.own, node));
     scene.own.leader = Some(C);
-    scene.answers.values_mut().for_each(|answer| *answer = Answer::Down);
+    scene.answers.values_mut().for_each(|answer| *answer = HostAnswer::Down);
     scene.finds_intact();
     scene
 }
 
-fn foreign() -> Answer {
-    Answer::Report(Report { cluster: ClusterId(8), ..report(A) })
+fn foreign() -> HostAnswer {
+    HostAnswer::Report(Report { cluster: ClusterId(8), ..report(A) })
 }
 
 #[test]
@@ -405,7 +406,7 @@ fn a_minority_of_the_list_never_serves_beside_another_cluster() {
     scene.pass(30);
     assert_eq!(standing(&scene), (Service::OtherCluster, Some("other-cluster")));
     assert_eq!(last!(scene, Action::Publish(Standing { service: Service::Open, .. }) => ()), None);
-    scene.answers.insert("a", Answer::Down);
+    scene.answers.insert("a", HostAnswer::Down);
     scene.pass(5);
     assert_eq!(standing(&scene), (Service::Open, Some("listed-no-member")));
     scene.own = report(C);
@@ -415,12 +416,12 @@ fn a_minority_of_the_list_never_serves_beside_another_cluster() {
 
 #[test]
 fn a_minority_of_the_list_waits_for_a_running_host_to_tell_its_cluster() {
-    for answer in [Answer::Busy, Answer::Denied("wrong password".into())] {
+    for answer in [HostAnswer::Busy, HostAnswer::Denied("wrong password".into())] {
         let mut scene = restored(None);
         scene.answers.insert("a", answer.clone());
         scene.pass(5);
         assert_eq!(standing(&scene), (Service::OtherCluster, Some("other-cluster")));
-        for later in [Answer::Report(report(A)), answer] {
+        for later in [HostAnswer::Report(report(A)), answer] {
             scene.answers.insert("a", later);
             scene.pass(1);
             assert_eq!(standing(&scene), (Service::Open, None));

@@ -20,7 +20,7 @@ use servers::lifecycle::creation::{NewNode, create, create_cluster};
 use servers::node::driver::{Driver, Parts};
 use servers::node::keep_alive::{KeepAlive, Pulse, SharedTransport};
 use servers::node::mailbox::Mailbox;
-use servers::node::start::{Node, NodeSettings, StartError};
+use servers::node::start::{NodeSettings, RunningNode, StartError};
 use servers::os::clock::{now, wall};
 use servers::peers::gate::Gate;
 use servers::storage::{self, Expected, Identity, Writer};
@@ -76,12 +76,12 @@ impl Cluster {
         }
     }
 
-    fn start(&self, number: usize) -> Node {
+    fn start(&self, number: usize) -> RunningNode {
         let settings = self.settings(number, self.hub.network());
-        Node::start(settings, Counter::default(), |_| async {}).unwrap()
+        RunningNode::start(settings, Counter::default(), |_| async {}).unwrap()
     }
 
-    fn start_all(&self) -> Vec<Node> {
+    fn start_all(&self) -> Vec<RunningNode> {
         (1..=self.identities.len()).map(|number| self.start(number)).collect()
     }
 }
@@ -113,7 +113,7 @@ fn submit(mailbox: &Mailbox, operations: Vec<Operation>) -> Vec<String> {
     }
 }
 
-fn leader(node: &Node) -> NodeId {
+fn leader(node: &RunningNode) -> NodeId {
     let mut leadership = node.mailbox().published().leadership();
     let known = block_on(leadership.wait_for(|leadership| leadership.leader.is_some()));
     known.unwrap().leader.unwrap()
@@ -276,7 +276,7 @@ fn clients_are_served_on_the_nodes_thread_until_the_end() {
     let cluster = Cluster::bootstrap(1);
     let settings = cluster.settings(1, cluster.hub.network());
     let (say, said) = mpsc::channel();
-    let node = Node::start(settings, Counter::default(), move |mailbox| async move {
+    let node = RunningNode::start(settings, Counter::default(), move |mailbox| async move {
         let name = std::thread::current().name().map(str::to_owned);
         let outcome = mailbox.submit(batch(vec![add()])).await;
         say.send((name, matches!(outcome, Outcome::Done { .. }))).unwrap();
@@ -295,7 +295,7 @@ fn changes_of_leadership_are_told() {
     let (say, said) = mpsc::channel();
     let mut settings = cluster.settings(1, cluster.hub.network());
     settings.on_leadership = Box::new(move |leadership| say.send(leadership.role).unwrap());
-    let node = Node::start(settings, Counter::default(), |_| async {}).unwrap();
+    let node = RunningNode::start(settings, Counter::default(), |_| async {}).unwrap();
     let roles = std::iter::from_fn(|| said.recv_timeout(TIMEOUT).ok());
     assert!(roles.into_iter().any(|role| role == Role::Leader));
     node.shutdown().unwrap();
@@ -306,7 +306,7 @@ fn a_directory_of_another_node_is_refused() {
     let cluster = Cluster::bootstrap(2);
     let mut settings = cluster.settings(1, cluster.hub.network());
     settings.expected.name = "2".to_owned();
-    let refused = Node::start(settings, Counter::default(), |_| async {}).unwrap_err();
+    let refused = RunningNode::start(settings, Counter::default(), |_| async {}).unwrap_err();
     assert!(
         matches!(refused, StartError::Storage(storage::OpenError::Foreign { .. })),
         "{refused}"
@@ -319,7 +319,7 @@ fn a_member_without_an_address_is_named() {
     let ports = Ports::claim();
     let listen = format!("127.0.0.1:{}", ports.port(0));
     let settings = cluster.settings(1, zeromq::network(listen, BTreeMap::new()));
-    let refused = Node::start(settings, Counter::default(), |_| async {}).unwrap_err();
+    let refused = RunningNode::start(settings, Counter::default(), |_| async {}).unwrap_err();
     assert!(refused.to_string().contains("member 2"), "{refused}");
 }
 
@@ -339,10 +339,10 @@ fn three_nodes_over(network: fn(String, BTreeMap<String, String>) -> Network) {
     let address = |number: usize| format!("127.0.0.1:{}", ports.port(number as u16 - 1));
     let peers: BTreeMap<String, String> =
         (1..=3).map(|number| (number.to_string(), address(number))).collect();
-    let nodes: Vec<Node> = (1..=3)
+    let nodes: Vec<RunningNode> = (1..=3)
         .map(|number| {
             let settings = cluster.settings(number, network(address(number), peers.clone()));
-            Node::start(settings, Counter::default(), |_| async {}).unwrap()
+            RunningNode::start(settings, Counter::default(), |_| async {}).unwrap()
         })
         .collect();
     for (place, node) in nodes.iter().enumerate() {
@@ -375,7 +375,7 @@ fn clients_that_hold_up_the_thread_cause_no_election() {
             }
             end.send(()).unwrap();
         };
-        Node::start(settings, Counter::default(), serve).unwrap()
+        RunningNode::start(settings, Counter::default(), serve).unwrap()
     });
     let terms = || {
         nodes.each_ref().map(|node| {

@@ -5,7 +5,7 @@
 use bytes::Bytes;
 use messages::{CommandNumber, ForwardOutcome, NotAppended, Operation, SessionId};
 use servers::group::api::{Outcome, Token};
-use servers::group::apply::sessions::Answer;
+use servers::group::apply::sessions::SessionAnswer;
 
 use crate::bench::{
     Bench, command, every_forward, forward, forward_replies, forwards, last_forward, next_forward,
@@ -30,9 +30,9 @@ fn answers(bench: &Bench, token: Token) -> Vec<String> {
 }
 
 fn show(reply: &[u8]) -> String {
-    match Answer::read(reply) {
-        Some(Answer::Opened(SessionId(id))) => id.to_string(),
-        Some(Answer::Reply(reply)) => String::from_utf8_lossy(reply).into_owned(),
+    match SessionAnswer::read(reply) {
+        Some(SessionAnswer::Opened(SessionId(id))) => id.to_string(),
+        Some(SessionAnswer::Reply(reply)) => String::from_utf8_lossy(reply).into_owned(),
         Some(other) => format!("{other:?}"),
         None => String::from_utf8_lossy(reply).into_owned(),
     }

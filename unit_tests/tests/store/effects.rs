@@ -5,7 +5,7 @@ use std::sync::Arc;
 use std::task::{Context, Poll, Waker};
 
 use servers::machine::StateMachine;
-use store::export::{self, Closed, Outlet, Target, Terms, Unsupported};
+use store::export::{self, CloseReason, Outlet, Target, Terms, Unsupported};
 use store::rows;
 
 use crate::keyspace::at;
@@ -39,7 +39,7 @@ impl Replica {
         words.join(" ").replace(" ;", ";").trim_matches([';', ' ']).to_owned()
     }
 
-    fn closed(&self) -> Option<Closed> {
+    fn closed(&self) -> Option<CloseReason> {
         ready(|cx| self.0.poll_closed(cx))
     }
 }
@@ -150,7 +150,7 @@ fn what_the_target_cannot_hold_closes_the_outlet_unless_it_may_be_dropped() {
         let [strict, lax] = [false, true].map(|it| Replica::of(&mut node, Target::Redis62, it));
         node.run(line);
         let late = Replica::of(&mut node, Target::Redis62, false);
-        let closed = Some(Closed::Unsupported(what));
+        let closed = Some(CloseReason::Unsupported(what));
         assert_eq!((strict.closed(), strict.effects()), (closed.clone(), String::new()));
         assert_eq!(ready(|cx| late.0.poll_copies(cx)).unwrap().err(), closed);
         assert_eq!((lax.closed(), lax.effects()), (None, left.to_owned()));
@@ -166,20 +166,23 @@ fn an_outlet_closes_when_it_is_full_after_a_gap_and_when_the_clocks_are_set() {
         node.run(&format!("set|a|{}|ex|1000", "x".repeat(100_000)));
         quick.effects();
     }
-    assert_eq!((slow.closed(), slow.0.waiting(), quick.closed()), (Some(Closed::Full), 0, None));
+    assert_eq!(
+        (slow.closed(), slow.0.waiting(), quick.closed()),
+        (Some(CloseReason::Full), 0, None)
+    );
 
     let now = at(node.index);
     node.store.on_wall_time(now, now.time.0 + 900_000);
     assert_eq!(quick.closed(), None);
     node.store.on_wall_time(now, now.time.0 + 5_000_000);
-    assert_eq!(quick.closed(), Some(Closed::ClocksMoved));
+    assert_eq!(quick.closed(), Some(CloseReason::ClocksMoved));
 
     let replica = Replica::of(&mut node, Target::Redis70, false);
     node.run("pexpire|a|7000");
     let until = at(node.index).time.0 / 1000 + 7_000 + 5_000;
     assert_eq!(replica.effects(), format!("SELECT 0; PEXPIREAT a {until}"));
     node.store.fresh().on_installed();
-    assert_eq!(replica.closed(), Some(Closed::Gap));
+    assert_eq!(replica.closed(), Some(CloseReason::Gap));
 }
 
 #[test]
@@ -191,9 +194,9 @@ fn what_a_link_brings_goes_on_to_a_replica_unless_it_is_half_loaded() {
     assert_eq!(link::feed(&mut node, &["persist|hidden", "2:rpush|l|1"]), "+OK");
     assert_eq!(replica.effects(), "MULTI; SELECT 0; PERSIST hidden; SELECT 2; RPUSH l 1; EXEC");
     node.run("raft.link|again|1");
-    assert_eq!((replica.effects(), replica.closed()), (String::new(), Some(Closed::Loading)));
+    assert_eq!((replica.effects(), replica.closed()), (String::new(), Some(CloseReason::Loading)));
     let late = Replica::of(&mut node, Target::Redis70, false);
-    assert_eq!(ready(|cx| late.0.poll_copies(cx)).unwrap().err(), Some(Closed::Loading));
+    assert_eq!(ready(|cx| late.0.poll_copies(cx)).unwrap().err(), Some(CloseReason::Loading));
 }
 
 #[test]

@@ -2,7 +2,7 @@
 
 use messages::{Level, NodeId};
 use servers::machine::StateMachine;
-use store::capacity::{Host, Policy, Setting};
+use store::capacity::{Policy, Setting, VoterReport};
 use store::upkeep::{self, Gauge};
 use store::{Store, arguments, transactions};
 
@@ -68,7 +68,7 @@ impl Node {
     }
 
     pub fn tell(&mut self, node: u64, memory: u64, configured: Setting) {
-        let told = upkeep::tell(NodeId(node), Some(Host { memory, configured }));
+        let told = upkeep::tell(NodeId(node), Some(VoterReport { memory, configured }));
         assert_eq!(self.apply(&told), "+OK");
     }
 

@@ -4,7 +4,7 @@ use messages::NodeId;
 use rand::RngExt;
 use servers::machine::StateMachine;
 use states::random::SplitMix64;
-use store::capacity::{Host, Policy, Setting};
+use store::capacity::{Policy, Setting, VoterReport};
 use store::scope::Scope;
 use store::upkeep;
 
@@ -137,7 +137,7 @@ fn only_an_edited_configuration_may_take_the_limit_below_the_data() {
         (voter, 2048, Some(10), 49, None),
     ] {
         let configured = Setting { bytes: maxmemory.map(|size| size * MIB), policy: None };
-        let host = Host { memory: memory * MIB, configured };
+        let host = VoterReport { memory: memory * MIB, configured };
         let found = node.gauge().capacity.shortfall(id, host, used * MIB);
         assert_eq!(found.map(|size| size / MIB), shortfall, "{id} {host:?} {used}");
     }
@@ -262,7 +262,8 @@ fn a_lowered_limit_is_reached_in_steps_while_writes_go_on() {
 
 #[test]
 fn the_data_get_half_of_a_large_node() {
-    let limit = |mib| Host { memory: mib * MIB, configured: Setting::default() }.safe_limit() / MIB;
+    let limit =
+        |mib| VoterReport { memory: mib * MIB, configured: Setting::default() }.safe_limit() / MIB;
     assert_eq!([256, 1024, 1536, 2048, 65_536].map(limit), [48, 240, 512, 1024, 32_768]);
 }
 

@@ -8,14 +8,19 @@ use scripting::*;
 /// Answers each command with its last word, and counts them.
 struct Echo(usize);
 
-impl Host for Echo {
-    fn call(&mut self, words: &Words, _: &Budget, reply: &mut Vec<u8>) -> Result<(), Exhausted> {
+impl ScriptHost for Echo {
+    fn call(
+        &mut self,
+        words: &CommandBuffer,
+        _: &Budget,
+        reply: &mut Vec<u8>,
+    ) -> Result<(), Exhausted> {
         self.0 += 1;
         reply.extend(words.iter().last().unwrap());
         Ok(())
     }
 
-    fn permits(&self, _: &Words) -> Option<bool> {
+    fn permits(&self, _: &CommandBuffer) -> Option<bool> {
         None
     }
 }

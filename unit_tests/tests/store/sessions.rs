@@ -5,20 +5,20 @@ use std::collections::BTreeMap;
 
 use messages::{Boot, CommandNumber, LogPosition, LogTime, NodeId, Origin, SessionId};
 use proptest::prelude::*;
-use servers::group::apply::sessions::{Answer, LONGEST_ANSWER, Limits, Sessions, WINDOW};
+use servers::group::apply::sessions::{LONGEST_ANSWER, Limits, SessionAnswer, Sessions, WINDOW};
 use states::Micros;
 
 /// An answer as text.
 fn show(answer: &[u8]) -> String {
-    match Answer::read(answer).expect("an answer") {
-        Answer::Opened(id) => format!("opened {id}"),
-        Answer::Reply(reply) => format!("reply {}", String::from_utf8_lossy(reply)),
-        Answer::NotKept => "not kept".into(),
-        Answer::Closed => "closed".into(),
-        Answer::TooHigh { highest } => format!("too high above {highest}"),
-        Answer::Forgotten => "forgotten".into(),
-        Answer::NoSession => "no session".into(),
-        Answer::Ended => "ended".into(),
+    match SessionAnswer::read(answer).expect("an answer") {
+        SessionAnswer::Opened(id) => format!("opened {id}"),
+        SessionAnswer::Reply(reply) => format!("reply {}", String::from_utf8_lossy(reply)),
+        SessionAnswer::NotKept => "not kept".into(),
+        SessionAnswer::Closed => "closed".into(),
+        SessionAnswer::TooHigh { highest } => format!("too high above {highest}"),
+        SessionAnswer::Forgotten => "forgotten".into(),
+        SessionAnswer::NoSession => "no session".into(),
+        SessionAnswer::Ended => "ended".into(),
     }
 }
 
@@ -468,33 +468,33 @@ fn damaged_chunks_are_refused() {
 #[test]
 fn answers_are_read_as_they_are_encoded() {
     let all = [
-        Answer::Opened(SessionId(1 << 40)),
-        Answer::Reply(b"+OK\r\n"),
-        Answer::Reply(b""),
-        Answer::NotKept,
-        Answer::Closed,
-        Answer::TooHigh { highest: CommandNumber(7) },
-        Answer::Forgotten,
-        Answer::NoSession,
-        Answer::Ended,
+        SessionAnswer::Opened(SessionId(1 << 40)),
+        SessionAnswer::Reply(b"+OK\r\n"),
+        SessionAnswer::Reply(b""),
+        SessionAnswer::NotKept,
+        SessionAnswer::Closed,
+        SessionAnswer::TooHigh { highest: CommandNumber(7) },
+        SessionAnswer::Forgotten,
+        SessionAnswer::NoSession,
+        SessionAnswer::Ended,
     ];
     for answer in all {
         let mut bytes = Vec::new();
         answer.write(&mut bytes);
-        assert_eq!(Answer::read(&bytes), Some(answer));
+        assert_eq!(SessionAnswer::read(&bytes), Some(answer));
     }
-    let frozen: [(&[u8], Answer); 3] = [
-        (&[1, 0, 4, 0, 0, 0, 0, 0, 0], Answer::Opened(SessionId(1024))),
-        (b"\x02:1\r\n", Answer::Reply(b":1\r\n")),
-        (&[5, 7, 0, 0, 0, 0, 0, 0, 0], Answer::TooHigh { highest: CommandNumber(7) }),
+    let frozen: [(&[u8], SessionAnswer); 3] = [
+        (&[1, 0, 4, 0, 0, 0, 0, 0, 0], SessionAnswer::Opened(SessionId(1024))),
+        (b"\x02:1\r\n", SessionAnswer::Reply(b":1\r\n")),
+        (&[5, 7, 0, 0, 0, 0, 0, 0, 0], SessionAnswer::TooHigh { highest: CommandNumber(7) }),
     ];
     for (bytes, answer) in frozen {
-        assert_eq!(Answer::read(bytes), Some(answer));
+        assert_eq!(SessionAnswer::read(bytes), Some(answer));
     }
     for bytes in
         [&[][..], &[0], &[9], &[8, 0], &[1], &[1, 0], &[3, 0], &[4, 1], &[5], &[6, 0], &[7, 7]]
     {
-        assert_eq!(Answer::read(bytes), None, "{bytes:?}");
+        assert_eq!(SessionAnswer::read(bytes), None, "{bytes:?}");
     }
 }
 

@@ -9,7 +9,7 @@ use messages::{
 use servers::background::worker;
 use servers::group::api::Token;
 use servers::group::apply::applier::{Applier, Finished};
-use servers::group::apply::sessions::{Answer, Limits, Sessions};
+use servers::group::apply::sessions::{Limits, SessionAnswer, Sessions};
 use servers::group::requests::pending::{Request, Requester, Requests};
 use servers::group::snapshots::Replicated;
 use servers::machine::StateMachine;
@@ -55,8 +55,8 @@ fn asked(item: &Item) -> Operation {
 }
 
 fn shown(reply: &[u8]) -> String {
-    match Answer::read(reply) {
-        Some(Answer::Reply(reply)) => String::from_utf8_lossy(reply).trim_end().to_owned(),
+    match SessionAnswer::read(reply) {
+        Some(SessionAnswer::Reply(reply)) => String::from_utf8_lossy(reply).trim_end().to_owned(),
         Some(answer) => format!("{answer:?}"),
         None => panic!("no answer of a session: {reply:?}"),
     }

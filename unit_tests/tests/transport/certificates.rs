@@ -21,7 +21,7 @@ pub fn open(place: &Place, id: NodeId, own: &str, settings: &Tls) -> Box<dyn Tra
         config.secret = secret.clone().into();
     }
     let encryption =
-        tls::Node::watch_credentials(&config).expect("valid").and_then(|tls| tls.for_peers());
+        tls::NodeTls::watch_credentials(&config).expect("valid").and_then(|tls| tls.for_peers());
     let (listen, peers) =
         (place.address(id).to_string(), [(other, place.address(other).to_string())]);
     let mut transport = ZeroMq::open_with(id, &listen, peers, encryption).expect("opened");

@@ -5,14 +5,14 @@ use states::Time;
 use store::events::{Key, Line, Want};
 
 use super::{Queue, Waiters};
-use crate::waiter::{Stage, Waiter};
+use crate::waiter::{Waiter, WaiterStage};
 
 impl Waiters {
     /// Iterates over the readers of a stream that have not had their first look.
     fn new_readers(&self, key: &Key, before: Time) -> impl Iterator<Item = &Waiter> {
         let idle = self.lines.get(&(key.clone(), Want::Entry)).into_iter().flat_map(|it| &it.idle);
         let newest = idle.rev().map(|number| &self.all[number]);
-        newest.take_while(|it| it.stage == Stage::New).filter(move |it| it.since <= before)
+        newest.take_while(|it| it.stage == WaiterStage::New).filter(move |it| it.since <= before)
     }
 
     fn lines_before(&self, key: &Key, before: Time) -> impl Iterator<Item = (&Line, &Queue)> {

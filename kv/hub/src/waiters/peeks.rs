@@ -8,7 +8,7 @@ use store::waits::{Sight, size_in_look};
 
 use super::Waiters;
 use crate::errands;
-use crate::waiter::Stage;
+use crate::waiter::WaiterStage;
 
 impl Waiters {
     /// Returns the lines to peek at. Those that do not fit are left to their look.
@@ -34,7 +34,8 @@ impl Waiters {
                 self.doubted.remove(line);
             }
         }
-        let is_new = |number: &u64| self.all.get(number).is_some_and(|it| it.stage == Stage::New);
+        let is_new =
+            |number: &u64| self.all.get(number).is_some_and(|it| it.stage == WaiterStage::New);
         while self.newcomers.pop_back_if(|number| !is_new(number)).is_some() {}
     }
 }

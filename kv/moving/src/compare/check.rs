@@ -59,7 +59,7 @@ enum Kind {
     Stream,
 }
 
-enum Stage {
+enum CheckStage {
     /// Type and deadline.
     Outline,
     /// The bytes of a string from this one on.
@@ -73,7 +73,7 @@ enum Stage {
 
 pub struct Check<'a> {
     pub key: &'a [u8],
-    stage: Stage,
+    stage: CheckStage,
     /// The number of elements in a part, and their estimated size.
     count: usize,
     weight: usize,
@@ -138,7 +138,7 @@ impl Rules {
 
 impl<'a> Check<'a> {
     pub fn new(key: &'a [u8]) -> Check<'a> {
-        Check { key, stage: Stage::Outline, count: 1, weight: 0 }
+        Check { key, stage: CheckStage::Outline, count: 1, weight: 0 }
     }
 
     /// Adds the requests of the next step. Returns the estimated size of one server's replies.
@@ -147,28 +147,28 @@ impl<'a> Check<'a> {
         let ends = |from: usize, count: usize| [from, from + count - 1].map(|end| end.to_string());
         let mut weight = self.weight;
         let of_both = match &self.stage {
-            Stage::Outline => {
+            CheckStage::Outline => {
                 let deadline = if rules.has_deadlines { "PEXPIRETIME" } else { "PTTL" };
                 vec![request!["TYPE", key], request![deadline, key]]
             }
-            &Stage::Text(from) => {
+            &CheckStage::Text(from) => {
                 weight = text_part(from);
                 let [from, to] = ends(from, weight);
                 let length = (weight == PART_BYTES).then(|| request!["STRLEN", key]);
                 Vec::from_iter([request!["GETRANGE", key, from, to]].into_iter().chain(length))
             }
-            Stage::Length(kind) => {
+            CheckStage::Length(kind) => {
                 vec![request![kind.length(), key], request!["MEMORY", "USAGE", key]]
             }
-            &Stage::Range(kind, from) => match (kind, ends(from, self.count)) {
+            &CheckStage::Range(kind, from) => match (kind, ends(from, self.count)) {
                 (Kind::List, [from, to]) => vec![request!["LRANGE", key, from, to]],
                 (_, [from, to]) => vec![request!["ZRANGE", key, from, to, "WITHSCORES"]],
             },
-            Stage::Members(members) => {
+            CheckStage::Members(members) => {
                 members.ask(key, &count, rules, requests);
                 Vec::new()
             }
-            Stage::Stream(stream) => stream.ask(key, &count),
+            CheckStage::Stream(stream) => stream.ask(key, &count),
         };
         requests[0].extend_from_slice(&of_both);
         requests[1].extend(of_both);
@@ -178,26 +178,26 @@ impl<'a> Check<'a> {
     /// Takes the replies to the requests of [`ask`](Check::ask).
     pub fn take(&mut self, rules: &Rules, replies: Replies) -> Verdict {
         match &mut self.stage {
-            Stage::Outline => self.take_outline(rules, replies),
-            Stage::Text(from) => take_text(from, rules, replies),
-            &mut Stage::Length(kind) => self.take_length(kind, rules, replies),
-            Stage::Range(kind, from) => take_range(*kind, from, self.count, replies),
-            Stage::Members(members) => members.take(rules, replies),
-            Stage::Stream(stream) => stream.take(rules, self.count, replies),
+            CheckStage::Outline => self.take_outline(rules, replies),
+            CheckStage::Text(from) => take_text(from, rules, replies),
+            &mut CheckStage::Length(kind) => self.take_length(kind, rules, replies),
+            CheckStage::Range(kind, from) => take_range(*kind, from, self.count, replies),
+            CheckStage::Members(members) => members.take(rules, replies),
+            CheckStage::Stream(stream) => stream.take(rules, self.count, replies),
         }
     }
 
     /// Ends before the last part. Fails unless type, deadline and length are equal.
     pub fn break_off(&self, rules: &Rules) -> Verdict<()> {
         match &self.stage {
-            Stage::Members(members) => members.same_lengths(rules),
+            CheckStage::Members(members) => members.same_lengths(rules),
             _ => Ok(()),
         }
     }
 
     /// Lets the next step ask for fewer elements. Returns false if it cannot.
     pub fn shorten(&mut self) -> bool {
-        if let Stage::Members(members) = &mut self.stage {
+        if let CheckStage::Members(members) = &mut self.stage {
             members.forget_part();
         }
         let count = self.count;
@@ -214,19 +214,19 @@ impl<'a> Check<'a> {
                 _ if rules.is_due(deadlines[1 - side]) => Ok(Step::Equal),
                 // All its fields may have expired.
                 "hash" => {
-                    self.stage = Stage::Length(Kind::Hash);
+                    self.stage = CheckStage::Length(Kind::Hash);
                     Ok(Step::Next)
                 }
                 _ => Err(rules.missing_at("it", side)),
             };
         }
         self.stage = match &*rules.same("its type", types)? {
-            "string" => Stage::Text(0),
-            "list" => Stage::Length(Kind::List),
-            "zset" => Stage::Length(Kind::SortedSet),
-            "set" => Stage::Length(Kind::Set),
-            "hash" => Stage::Length(Kind::Hash),
-            "stream" => Stage::Length(Kind::Stream),
+            "string" => CheckStage::Text(0),
+            "list" => CheckStage::Length(Kind::List),
+            "zset" => CheckStage::Length(Kind::SortedSet),
+            "set" => CheckStage::Length(Kind::Set),
+            "hash" => CheckStage::Length(Kind::Hash),
+            "stream" => CheckStage::Length(Kind::Stream),
             other => return Err(format!("its type {other} cannot be compared")),
         };
         rules.same_deadline(|| "its deadline".to_owned(), deadlines)?;
@@ -244,9 +244,11 @@ impl<'a> Check<'a> {
         self.count = (PART_BYTES / each).clamp(1, PART_ELEMENTS);
         self.weight = self.count.min(length) * each;
         self.stage = match kind {
-            Kind::List | Kind::SortedSet => Stage::Range(kind, 0),
-            Kind::Set | Kind::Hash => Stage::Members(Members::new(kind == Kind::Hash, lengths)),
-            Kind::Stream => Stage::Stream(Stream::Outline),
+            Kind::List | Kind::SortedSet => CheckStage::Range(kind, 0),
+            Kind::Set | Kind::Hash => {
+                CheckStage::Members(Members::new(kind == Kind::Hash, lengths))
+            }
+            Kind::Stream => CheckStage::Stream(Stream::Outline),
         };
         Ok(Step::Next)
     }

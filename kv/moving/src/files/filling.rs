@@ -8,7 +8,7 @@ use store::loading::Loaded;
 
 use super::Files;
 use super::losses::Drops;
-use super::reading::{Item, Summary, Unfit, shown_key};
+use super::reading::{Item, RejectedItem, Summary, shown_key};
 use super::users::Users;
 
 impl Files {
@@ -32,7 +32,8 @@ impl Files {
         if let Some(users) = users {
             users.put_into(&mut store, at)?;
         }
-        let mut keys = Waiting { file: self.name().to_owned(), at, database: 0, keys: Vec::new() };
+        let mut keys =
+            PendingKeys { file: self.name().to_owned(), at, database: 0, keys: Vec::new() };
         let summary = self.read(drops, &mut |database, item| {
             progress();
             let is_key = matches!(item, Item::Key(_));
@@ -42,7 +43,9 @@ impl Files {
             }
             match item {
                 Item::Key(key) => keys.keys.push(key),
-                Item::Request(request) => store.replay(at, database, request).map_err(Unfit)?,
+                Item::Request(request) => {
+                    store.replay(at, database, request).map_err(RejectedItem)?
+                }
             }
             Ok(())
         })?;
@@ -52,14 +55,14 @@ impl Files {
 }
 
 /// Keys that go into the store together, which then waits for memory once for all of them.
-struct Waiting {
+struct PendingKeys {
     file: String,
     at: Applied,
     database: u8,
     keys: Vec<Loaded>,
 }
 
-impl Waiting {
+impl PendingKeys {
     fn put_into(&mut self, store: &mut Store) -> Result<(), Failure> {
         if !self.keys.is_empty() {
             store.adopt(self.at, self.database, &self.keys).map_err(|key| {

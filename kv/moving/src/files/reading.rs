@@ -22,15 +22,15 @@ pub type Sink<'a> = &'a mut dyn FnMut(u8, Item) -> anyhow::Result<()>;
 
 /// The error of a sink that is about the item. The reader adds where that is.
 #[derive(Debug)]
-pub struct Unfit(pub String);
+pub struct RejectedItem(pub String);
 
-impl fmt::Display for Unfit {
+impl fmt::Display for RejectedItem {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
         f.write_str(&self.0)
     }
 }
 
-impl std::error::Error for Unfit {}
+impl std::error::Error for RejectedItem {}
 
 /// What was read. As text, it has a line for each thing that people should know.
 #[derive(Debug, Default)]
@@ -88,7 +88,7 @@ impl<'a> Reading<'a> {
     }
 
     pub fn put(&mut self, database: u8, item: Item) -> anyhow::Result<()> {
-        (self.sink)(database, item).map_err(|error| match error.downcast::<Unfit>() {
+        (self.sink)(database, item).map_err(|error| match error.downcast::<RejectedItem>() {
             Ok(unfit) => self.fault(unfit),
             Err(other) => other,
         })

@@ -36,7 +36,7 @@ pub struct Master<'a> {
 }
 
 /// The answer to `PSYNC`.
-pub enum Answer {
+pub enum PsyncReply {
     /// The stream goes on, perhaps under a new id.
     Stream(Option<String>),
     /// A full copy comes, and then the stream from here.
@@ -48,7 +48,7 @@ impl Master<'_> {
     pub fn ask<'a>(
         server: &'a Server,
         known: Option<&Reach>,
-    ) -> Result<(Master<'a>, Answer), Failure> {
+    ) -> Result<(Master<'a>, PsyncReply), Failure> {
         let mut client = server.connect()?;
         let info = Info::of(&server.call(&mut client, &["INFO", "server"])?);
         let major =
@@ -67,9 +67,11 @@ impl Master<'_> {
         let line = master.line()?;
         let is_id = |id: &str| id.bytes().all(|byte| byte.is_ascii_alphanumeric());
         let answer = match Vec::from_iter(line.split(' '))[..] {
-            ["+CONTINUE"] if known.is_some() => Answer::Stream(None),
-            ["+CONTINUE", id] if known.is_some() && is_id(id) => Answer::Stream(Some(id.into())),
-            ["+FULLRESYNC", id, offset] if is_id(id) => Answer::Copy {
+            ["+CONTINUE"] if known.is_some() => PsyncReply::Stream(None),
+            ["+CONTINUE", id] if known.is_some() && is_id(id) => {
+                PsyncReply::Stream(Some(id.into()))
+            }
+            ["+FULLRESYNC", id, offset] if is_id(id) => PsyncReply::Copy {
                 id: id.into(),
                 offset: offset.parse().map_err(|_| master.strange(&line))?,
             },

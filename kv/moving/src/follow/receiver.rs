@@ -10,7 +10,7 @@ use std::time::{Duration, Instant};
 
 use console::exit::{self, Failure};
 
-use super::master::{Answer, Master};
+use super::master::{Master, PsyncReply};
 use super::report::Report;
 use super::spool::{Reach, Spool, SpoolDirectory};
 use crate::server::Server;
@@ -57,13 +57,13 @@ impl Receiver {
         let (mut master, answer) = Master::ask(&server, known.as_ref())?;
         self.report.note_problem(None);
         match (answer, &self.spool) {
-            (Answer::Stream(id), Some(spool)) => {
+            (PsyncReply::Stream(id), Some(spool)) => {
                 id.into_iter().for_each(|id| spool.rename(id));
                 self.report.say(format!("{server} resumes at offset {}", spool.reach().received));
                 master.stream(spool, &self.report)
             }
-            (Answer::Stream(_), None) => unreachable!("`ask` takes that only with a position"),
-            (Answer::Copy { id, offset }, _) => {
+            (PsyncReply::Stream(_), None) => unreachable!("`ask` takes that only with a position"),
+            (PsyncReply::Copy { id, offset }, _) => {
                 self.report.say(match known {
                     None => format!("{server} sends a full copy"),
                     Some(known) => format!(

@@ -8,7 +8,7 @@ use store::link::{self, Item, Status};
 
 /// A place in the commands and marks, counted from the feeder's beginning.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
-pub struct Place {
+pub struct BacklogPosition {
     bytes: usize,
     marks: usize,
     /// The link's serial when it is here.
@@ -16,8 +16,8 @@ pub struct Place {
     is_partial: bool,
 }
 
-impl Place {
-    fn is_behind(self, other: Place) -> bool {
+impl BacklogPosition {
+    fn is_behind(self, other: BacklogPosition) -> bool {
         (self.bytes, self.marks) > (other.bytes, other.marks)
     }
 }
@@ -29,20 +29,24 @@ pub struct Backlog {
     forgotten: usize,
     /// Where the marks behind `committed` stand, each with its position.
     marks: VecDeque<(usize, String)>,
-    committed: Place,
+    committed: BacklogPosition,
     position: String,
     /// Where the next item begins.
-    next: Place,
+    next: BacklogPosition,
     /// The ends of all items behind `committed` that were ever sent. Any of them may still take
     /// effect, even after the commands were cut anew.
-    sent: Vec<Place>,
+    sent: Vec<BacklogPosition>,
     /// Maximum size of an item, in bytes.
     most: usize,
 }
 
 impl Backlog {
     pub fn new(from: &Status, most: usize) -> Backlog {
-        let start = Place { serial: from.serial, is_partial: from.is_partial, ..Place::default() };
+        let start = BacklogPosition {
+            serial: from.serial,
+            is_partial: from.is_partial,
+            ..BacklogPosition::default()
+        };
         Backlog {
             commands: Vec::new(),
             forgotten: 0,
@@ -78,7 +82,7 @@ impl Backlog {
 
     /// Returns the next item, of about `size` bytes, and the place behind it. Unless `is_urgent`,
     /// there is none until it would be full.
-    pub fn cut(&mut self, size: usize, is_urgent: bool) -> Option<(Item<'_>, Place)> {
+    pub fn cut(&mut self, size: usize, is_urgent: bool) -> Option<(Item<'_>, BacklogPosition)> {
         let (from, unsent) = (self.next, self.end() - self.next.bytes);
         let first = from.marks - self.committed.marks;
         let to_mark = self.marks.get(first).map(|(at, _)| at - from.bytes);
@@ -101,12 +105,12 @@ impl Backlog {
             commands: &self.commands[from.bytes - self.forgotten..bytes - self.forgotten],
         };
         let (marks, serial) = (self.committed.marks + marks, item.next_serial());
-        self.next = Place { bytes, marks, serial, is_partial: !is_whole };
+        self.next = BacklogPosition { bytes, marks, serial, is_partial: !is_whole };
         self.sent.push(self.next);
         Some((item, self.next))
     }
 
-    pub fn commit(&mut self, place: Place) {
+    pub fn commit(&mut self, place: BacklogPosition) {
         if let Some((_, last)) = self.marks.drain(..place.marks - self.committed.marks).next_back()
         {
             self.position = last;

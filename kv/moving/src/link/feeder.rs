@@ -9,7 +9,7 @@ use std::time::Instant;
 use client::{Client, Reply};
 use store::link::{MAX_COMMAND, MOVED_ON};
 
-use super::backlog::{Backlog, Place};
+use super::backlog::{Backlog, BacklogPosition};
 use super::{Error, Link, PAUSE, Phase, Status, TIMEOUT, is_passing, refusal};
 use crate::quoting::shown;
 
@@ -35,7 +35,7 @@ pub struct Feeder {
     usual_size: usize,
     /// There is none while it is unknown where the link stands.
     client: Option<Client>,
-    under_way: VecDeque<Place>,
+    under_way: VecDeque<BacklogPosition>,
     /// Since when items fail, and why the last one did.
     problem: Option<(Instant, String)>,
 }

@@ -8,13 +8,13 @@ use super::rows::Row;
 
 /// Some keys of a command, and what it does with them.
 pub struct KeySpec {
-    place: Place,
+    place: KeyPositions,
     pub used: Use,
 }
 
 /// Where keys are. The command's name is word 0.
 #[derive(Clone, Copy)]
-enum Place {
+enum KeyPositions {
     /// Every `step`th word from `first` to `last`, which counts from the end if it is negative.
     Range { first: i64, last: i64, step: i64 },
     /// Behind this word, which is their number.
@@ -29,12 +29,12 @@ enum Place {
     Unknown,
 }
 
-use Place::{Behind, Counted, CountedPairs, Range, Streams, Unknown};
+use KeyPositions::{Behind, Counted, CountedPairs, Range, Streams, Unknown};
 
 const END: i64 = -1;
 
 /// Returns the places of the keys that no option introduces. `at` is the word after the name.
-fn places(keys: Keys, at: i64) -> Vec<Place> {
+fn places(keys: Keys, at: i64) -> Vec<KeyPositions> {
     let range = |first, last| Range { first, last, step: 1 };
     match keys {
         Keys::None | Keys::Unnamed => vec![],
@@ -64,7 +64,7 @@ pub fn of(row: &Row) -> Vec<KeySpec> {
         places = vec![Range { first, last: first, step }, Range { first: first + 1, last, step }];
     }
     let targets = |from| ["STORE", "STOREDIST"].map(|option| (Behind(option, from), of_others));
-    let optional: &[(Place, Use)] = match keys {
+    let optional: &[(KeyPositions, Use)] = match keys {
         // Options begin behind the arguments that the command cannot do without.
         Keys::Radius => &targets(row.arity.abs().into()),
         Keys::Sort if row.is_write => &[(Unknown, READS), (Unknown, of_others)],

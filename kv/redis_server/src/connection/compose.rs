@@ -13,7 +13,7 @@ use crate::fetch::Fetched;
 use crate::handlers::cluster::share_of_subscribers;
 use crate::replies::{self, Asked, Replies};
 use crate::slot::{self, Slot};
-use crate::state::Node;
+use crate::state::NodeAccess;
 
 impl<B: Backend> Connection<B> {
     /// Appends the replies to all requests of the batch to `out`, in order.
@@ -25,8 +25,16 @@ impl<B: Backend> Connection<B> {
         let record = |from| self.backend.record(from);
         let took = (server.settings.clock)() - self.state.client.active.get();
         let (status, describe, history, record) = (&status, &describe, &history, &record);
-        let node =
-            Node { server, status, describe, history, record, fetched, took, replied: 0.into() };
+        let node = NodeAccess {
+            server,
+            status,
+            describe,
+            history,
+            record,
+            fetched,
+            took,
+            replied: 0.into(),
+        };
         let mut replies = Replies::with(outcome, server.settings.unavailable);
         let mut executed = self.requests.executed();
         let (mut watched, mut unselected) = (None, None);

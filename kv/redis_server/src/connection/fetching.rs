@@ -10,7 +10,7 @@ use super::Connection;
 use crate::backend::Backend;
 use crate::commands::Kind;
 use crate::fetch::administration::StoreNode;
-use crate::fetch::{Fetch, Fetched, backup, memory, users};
+use crate::fetch::{Fetch, Fetched, backup, memory, user_sync};
 use crate::handlers::parameters;
 
 impl<B: Backend> Connection<B> {
@@ -32,7 +32,7 @@ impl<B: Backend> Connection<B> {
         let (server, backend) = (&self.place.server, &*self.backend);
         if self.requests.changes_users() {
             // The leader may have replied before this node has applied the change.
-            users::ask_if_led(&server.guard, backend, (server.settings.clock)()).await;
+            user_sync::ask_if_led(&server.guard, backend, (server.settings.clock)()).await;
         }
         let backup = self.state.backup.as_ref();
         let mut fetched =

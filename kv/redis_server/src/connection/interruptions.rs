@@ -9,7 +9,7 @@ use states::Time;
 use super::Connection;
 use super::admission::Told;
 use crate::backend::Backend;
-use crate::fetch::users;
+use crate::fetch::user_sync;
 use crate::replies::{Asked, Replies};
 use crate::server::access::Ask;
 
@@ -57,7 +57,7 @@ impl<B: Backend> Connection<B> {
         let guard = Rc::clone(&self.place.server.guard);
         if !guard.needs_answer(ask, &self.backend.status()) {
             let is_told =
-                ask == Ask::IfLed && users::ask_if_led(&guard, &*self.backend, arrived).await;
+                ask == Ask::IfLed && user_sync::ask_if_led(&guard, &*self.backend, arrived).await;
             return Ok(if is_told { Told::Users } else { Told::Nothing(ask) });
         }
         let Err(outcome) = guard.learn(self.submit(guard.question(arrived)).await?) else {

@@ -13,7 +13,7 @@ use servers::group::api::{Batch, Outcome};
 use servers::machine::headroom::Ceiling;
 use store::arguments::Arguments;
 use store::categories::ADMIN;
-use store::export::{self, Closed, Parts, Target, Terms};
+use store::export::{self, CloseReason, Parts, Target, Terms};
 use store::reply;
 use tokio::io::{AsyncRead, AsyncReadExt, AsyncWrite, AsyncWriteExt};
 use tokio::sync::mpsc;
@@ -25,7 +25,7 @@ use crate::fetch::backup::catch_up;
 use crate::parser::{Parser, Progress};
 use crate::server::RedisServer;
 use crate::server::adjustable::{REPLICA_DROPS, REPLICA_TARGET};
-use crate::server::replicas::{MOST_REPLICAS, Replica, Stage};
+use crate::server::replicas::{MOST_REPLICAS, Replica, ReplicaStage};
 use crate::server::roster::Client;
 use crate::state::Handshake;
 
@@ -65,7 +65,7 @@ impl<B: Backend> Connection<B> {
             self.write().await?;
         }
         if handshake.wants_only_copy {
-            replica.outlet.close(Closed::Left);
+            replica.outlet.close(CloseReason::Left);
             send_copy(&mut self.stream, copy, &server, &client).await?;
             drop(replica);
             return self.linger().await;
@@ -73,7 +73,7 @@ impl<B: Backend> Connection<B> {
         let (reading, mut writing) = tokio::io::split(&mut self.stream);
         let sending = async {
             send_copy(&mut writing, copy, &server, &client).await?;
-            replica.stage.set(Stage::Loading);
+            replica.stage.set(ReplicaStage::Loading);
             // A replica reads nothing while it loads, so here the outlet's size is the only limit.
             loop {
                 let effects = poll_fn(|cx| replica.outlet.poll_effects(cx)).await;
@@ -119,7 +119,7 @@ impl<B: Backend> Connection<B> {
             outlet: listeners.events.open_outlet(terms),
             id: crate::server::random_id(),
             address: (host.unwrap_or_default(), handshake.port),
-            stage: Cell::new(Stage::Copying),
+            stage: Cell::new(ReplicaStage::Copying),
             acknowledged: Cell::new(0),
             heard: Cell::new(now),
         });
@@ -160,15 +160,15 @@ fn is_permitted(server: &RedisServer, client: &Client) -> bool {
     client.inbox.is_open()
 }
 
-fn reason(closed: &Closed, replica: &Replica) -> String {
+fn reason(closed: &CloseReason, replica: &Replica) -> String {
     let Terms { target, most, .. } = replica.outlet.terms;
     match closed {
-        Closed::Left => "it has disconnected".into(),
-        Closed::Full => format!("more than {} MiB of changes wait for it", most >> 20),
-        Closed::Gap => "this node has skipped changes, since it got a snapshot".into(),
-        Closed::ClocksMoved => "the clocks have moved, so its times to live are off".into(),
-        Closed::Loading => "the cluster is loading another server's data".into(),
-        Closed::Unsupported(what) => format!(
+        CloseReason::Left => "it has disconnected".into(),
+        CloseReason::Full => format!("more than {} MiB of changes wait for it", most >> 20),
+        CloseReason::Gap => "this node has skipped changes, since it got a snapshot".into(),
+        CloseReason::ClocksMoved => "the clocks have moved, so its times to live are off".into(),
+        CloseReason::Loading => "the cluster is loading another server's data".into(),
+        CloseReason::Unsupported(what) => format!(
             "{target} cannot hold {what}; at this node, name a later version with CONFIG SET \
              replica-target, or allow the loss with CONFIG SET replica-drop-unsupported yes"
         ),
@@ -277,7 +277,7 @@ async fn take_acknowledgements(
             {
                 replica.acknowledged.set(offset.unsigned_abs());
                 replica.heard.set((server.settings.clock)());
-                if replica.stage.replace(Stage::Online) != Stage::Online {
+                if replica.stage.replace(ReplicaStage::Online) != ReplicaStage::Online {
                     server.replicas.problem.take();
                 }
             }

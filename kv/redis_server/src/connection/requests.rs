@@ -15,9 +15,9 @@ use store::scope::Scope;
 use store::waits::Wait;
 
 use super::admission::{Admission, Told};
-use super::part::Part;
 use super::sharing::{Holds, Kind};
 use super::size_limit::SizeLimit;
+use super::store_part::Part;
 use super::transactions::{Transaction, Transactions};
 use crate::commands::{self, Command};
 use crate::fetch::Fetch;

@@ -25,11 +25,11 @@ pub fn note(server: &RedisServer, client: &Client, requests: &Pipeline, took: Mi
     if threshold == 0 || server.listeners.is_none() {
         requests.slots().for_each(|request| execute::log_slow(server, client, request, took));
     } else {
-        claim(server, client, requests);
+        attribute_to_client(server, client, requests);
     }
 }
 
-fn claim(server: &RedisServer, client: &Client, requests: &Pipeline) {
+fn attribute_to_client(server: &RedisServer, client: &Client, requests: &Pipeline) {
     let (mut log, follows) = (server.slowlog(), server.is_replica.get());
     let Micros(age) = (server.settings.clock)() - client.active.get();
     let mut unclaimed = log.unclaimed(Duration::from_micros(age));

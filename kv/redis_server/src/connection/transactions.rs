@@ -15,7 +15,7 @@ use store::{reply, transactions};
 use crate::execute;
 use crate::replies::{self, Asked, Replies};
 use crate::slot::Slot;
-use crate::state::{ConnectionState, Node};
+use crate::state::{ConnectionState, NodeAccess};
 
 /// Bytes counted for each queued request and each watched key, in addition to its own size.
 const OVERHEAD: usize = 32;
@@ -351,7 +351,7 @@ impl Transaction {
         &self,
         replies: &mut Replies,
         state: &mut ConnectionState,
-        node: &Node,
+        node: &NodeAccess,
         out: &mut Vec<u8>,
     ) -> bool {
         let asked = Asked { name: "exec", writes: self.is_write() };
@@ -380,7 +380,7 @@ impl Transaction {
         &self,
         parts: &[&[u8]],
         state: &mut ConnectionState,
-        node: &Node,
+        node: &NodeAccess,
         out: &mut Vec<u8>,
     ) {
         let mut parts = parts.iter();

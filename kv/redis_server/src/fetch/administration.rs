@@ -37,7 +37,7 @@ impl<B: Backend> AdministeredNode for StoreNode<'_, B> {
         self.backend.raise_level().await
     }
 
-    async fn order(&self, order: Order) -> Result<Done, NotDone> {
+    async fn administer(&self, order: Order) -> Result<Done, NotDone> {
         self.backend.order(order).await
     }
 }

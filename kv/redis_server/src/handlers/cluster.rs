@@ -12,8 +12,8 @@ use store::reply;
 
 use crate::protocol::Protocol;
 use crate::replies;
-use crate::server::topology::{Host, Topology, redis_id};
-use crate::state::{Call, ConnectionState, Node};
+use crate::server::topology::{Topology, TopologyMember, redis_id};
+use crate::state::{Call, ConnectionState, NodeAccess};
 
 const SLOTS: u16 = 16_384;
 static CHECKSUM: Crc<u16> = Crc::<u16>::new(&CRC_16_XMODEM);
@@ -32,7 +32,7 @@ const HELP: &[&str] = &[
 /// The one shard.
 struct Shard {
     topology: Topology,
-    master: Host,
+    master: TopologyMember,
     epoch: Term,
 }
 
@@ -60,17 +60,17 @@ impl Shard {
         Some(Shard { topology, master, epoch: status.term })
     }
 
-    fn replicas(&self) -> impl Iterator<Item = &Host> + Clone {
+    fn replicas(&self) -> impl Iterator<Item = &TopologyMember> + Clone {
         self.topology.others(Some(self.master.id))
     }
 
-    fn all(&self) -> impl Iterator<Item = &Host> {
+    fn all(&self) -> impl Iterator<Item = &TopologyMember> {
         [&self.master].into_iter().chain(self.replicas())
     }
 
     /// Returns a node's line of `CLUSTER NODES`, without its end.
-    fn line(&self, host: &Host) -> String {
-        let Host { address: (ip, port), peer_port, .. } = host;
+    fn line(&self, host: &TopologyMember) -> String {
+        let TopologyMember { address: (ip, port), peer_port, .. } = host;
         let myself = if host.id == self.topology.own { "myself," } else { "" };
         let (role, master, slots) = match host.id == self.master.id {
             true => ("master", "-".to_owned(), format!(" 0-{}", SLOTS - 1)),
@@ -86,8 +86,9 @@ impl Shard {
 
 /// Returns the node that is named while no leader is known. That is another one if possible, since
 /// this one may be cut off; and then the majority is among those that it takes for down.
-fn keep_alive(topology: &Topology) -> Option<&Host> {
-    let rank = |host: &&Host| (host.id == topology.own, host.is_down == topology.has_majority);
+fn keep_alive(topology: &Topology) -> Option<&TopologyMember> {
+    let rank =
+        |host: &&TopologyMember| (host.id == topology.own, host.is_down == topology.has_majority);
     topology.hosts.iter().min_by_key(rank)
 }
 
@@ -103,7 +104,9 @@ pub fn slots(state: &mut ConnectionState, mut call: Call) {
     reply::array(out, 1);
     reply::array(out, 3 + replicas.clone().count());
     put_range(out);
-    for Host { id, address: (ip, port), .. } in [&shard.master].into_iter().chain(replicas) {
+    for TopologyMember { id, address: (ip, port), .. } in
+        [&shard.master].into_iter().chain(replicas)
+    {
         reply::array(out, 4);
         reply::bulk(out, ip.as_bytes());
         reply::integer(out, (*port).into());
@@ -128,7 +131,13 @@ pub fn shards(state: &mut ConnectionState, mut call: Call) {
     }
 }
 
-fn put_of_shard(host: &Host, is_master: bool, tls: bool, protocol: Protocol, out: &mut Vec<u8>) {
+fn put_of_shard(
+    host: &TopologyMember,
+    is_master: bool,
+    tls: bool,
+    protocol: Protocol,
+    out: &mut Vec<u8>,
+) {
     let text = |out: &mut Vec<u8>, name: &str, value: &str| {
         reply::bulk(out, name.as_bytes());
         reply::bulk(out, value.as_bytes());
@@ -230,7 +239,7 @@ pub fn share_of_subscribers(
     command: &str,
     whole: &[u8],
     state: &ConnectionState,
-    node: &Node,
+    node: &NodeAccess,
 ) -> Option<Vec<u8>> {
     let subcommand =
         command.strip_prefix("pubsub|").filter(|_| node.server.mode == ClientMode::Cluster)?;

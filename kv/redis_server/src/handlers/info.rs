@@ -17,11 +17,11 @@ use crate::protocol::redis_version;
 use crate::server::denials::REASONS;
 use crate::server::roster::Client;
 use crate::server::statistics::Calls;
-use crate::server::topology::Host;
-use crate::state::{Call, ConnectionState, Node};
+use crate::server::topology::TopologyMember;
+use crate::state::{Call, ConnectionState, NodeAccess};
 
 /// Function that appends the lines of one section.
-type Section = fn(&Node, &Status, &mut String) -> std::fmt::Result;
+type Section = fn(&NodeAccess, &Status, &mut String) -> std::fmt::Result;
 
 const SECTIONS: [(&str, Section); 12] = [
     ("Server", server),
@@ -45,7 +45,7 @@ pub fn info(state: &mut ConnectionState, call: Call) {
 
 /// Returns the requested sections, each once and in the order of `SECTIONS`. As in Redis, the
 /// default is all but `Commandstats`.
-fn report(node: &Node, asked: Arguments) -> String {
+fn report(node: &NodeAccess, asked: Arguments) -> String {
     let status = (node.status)();
     let names = |name: &str| asked.clone().any(|asked| asked.eq_ignore_ascii_case(name.as_bytes()));
     let every = names("all") || names("everything");
@@ -62,7 +62,7 @@ fn report(node: &Node, asked: Arguments) -> String {
     text
 }
 
-fn server(node: &Node, status: &Status, text: &mut String) -> std::fmt::Result {
+fn server(node: &NodeAccess, status: &Status, text: &mut String) -> std::fmt::Result {
     let settings = &node.server.settings;
     let Micros(uptime) = (settings.clock)() - node.server.started;
     write!(text, "redis_version:{}\r\n", redis_version(status.level))?;
@@ -78,7 +78,7 @@ fn server(node: &Node, status: &Status, text: &mut String) -> std::fmt::Result {
     write!(text, "uptime_in_days:{}\r\n", uptime / 86_400_000_000)
 }
 
-fn clients(node: &Node, _: &Status, text: &mut String) -> std::fmt::Result {
+fn clients(node: &NodeAccess, _: &Status, text: &mut String) -> std::fmt::Result {
     write!(text, "connected_clients:{}\r\n", node.server.connected())?;
     write!(text, "blocked_clients:{}\r\n", node.server.blocked())?;
     let all = node.server.roster.all();
@@ -90,7 +90,7 @@ fn clients(node: &Node, _: &Status, text: &mut String) -> std::fmt::Result {
     write!(text, "maxclients:{}\r\n", node.server.settings.max_clients)
 }
 
-fn memory(node: &Node, status: &Status, text: &mut String) -> std::fmt::Result {
+fn memory(node: &NodeAccess, status: &Status, text: &mut String) -> std::fmt::Result {
     let (resident, peak) = process::memory().unwrap_or_default();
     let Gauge { used, capacity, .. } = node.server.memory.gauge();
     let sizes = [
@@ -129,7 +129,7 @@ fn human(bytes: u64) -> String {
 
 /// The log is always loaded on a node that answers, so only a link loads. It stands for the
 /// append-only file, and is never rewritten: snapshots replace its beginning.
-fn persistence(node: &Node, status: &Status, text: &mut String) -> std::fmt::Result {
+fn persistence(node: &NodeAccess, status: &Status, text: &mut String) -> std::fmt::Result {
     let saves = &node.server.saves;
     let link = node.server.memory.gauge().link;
     write!(text, "loading:{}\r\n", u8::from(link.is_partial))?;
@@ -153,7 +153,7 @@ fn persistence(node: &Node, status: &Status, text: &mut String) -> std::fmt::Res
     write!(text, "aof_base_size:{base}\r\n")
 }
 
-fn stats(node: &Node, _: &Status, text: &mut String) -> std::fmt::Result {
+fn stats(node: &NodeAccess, _: &Status, text: &mut String) -> std::fmt::Result {
     let statistics = node.server.statistics.borrow();
     write!(text, "total_connections_received:{}\r\n", statistics.connections)?;
     write!(text, "total_commands_processed:{}\r\n", statistics.total().count)?;
@@ -184,7 +184,7 @@ fn stats(node: &Node, _: &Status, text: &mut String) -> std::fmt::Result {
 }
 
 /// A Redis that replicates this node has no line `slave`, by which clients look for nodes.
-fn replication(node: &Node, status: &Status, text: &mut String) -> std::fmt::Result {
+fn replication(node: &NodeAccess, status: &Status, text: &mut String) -> std::fmt::Result {
     among_nodes(node, status, text)?;
     let (replicas, now) = (&node.server.replicas, (node.server.settings.clock)());
     write!(text, "redis_replicas:{}\r\n", replicas.all().len())?;
@@ -194,20 +194,20 @@ fn replication(node: &Node, status: &Status, text: &mut String) -> std::fmt::Res
     write!(text, "redis_replica_trouble:{}\r\n", replicas.problem.borrow())
 }
 
-fn among_nodes(node: &Node, status: &Status, text: &mut String) -> std::fmt::Result {
+fn among_nodes(node: &NodeAccess, status: &Status, text: &mut String) -> std::fmt::Result {
     let topology = node.server.topology(status);
     if role::is_master(node.server, status) {
         let followers = role::followers(node.server, status, &topology);
         write!(text, "role:master\r\nconnected_slaves:{}\r\n", followers.len())?;
         for (number, follower) in followers.iter().enumerate() {
-            let Host { address: (ip, port), offset, silence, .. } = follower;
+            let TopologyMember { address: (ip, port), offset, silence, .. } = follower;
             write!(text, "slave{number}:ip={ip},port={port},state=online,")?;
             write!(text, "offset={offset},lag={}\r\n", silence.as_secs())?;
         }
         return write!(text, "master_repl_offset:{}\r\n", status.last.index);
     }
     write!(text, "role:slave\r\n")?;
-    if let Some(Host { address: (host, port), .. }) = topology.leader() {
+    if let Some(TopologyMember { address: (host, port), .. }) = topology.leader() {
         write!(text, "master_host:{host}\r\n")?;
         write!(text, "master_port:{port}\r\n")?;
     }
@@ -225,13 +225,13 @@ fn among_nodes(node: &Node, status: &Status, text: &mut String) -> std::fmt::Res
     write!(text, "connected_slaves:0\r\nmaster_repl_offset:{}\r\n", status.last.index)
 }
 
-fn cpu(_: &Node, _: &Status, text: &mut String) -> std::fmt::Result {
+fn cpu(_: &NodeAccess, _: &Status, text: &mut String) -> std::fmt::Result {
     let Some((user, system)) = process::processor_time() else { return Ok(()) };
     write!(text, "used_cpu_sys:{system:.6}\r\n")?;
     write!(text, "used_cpu_user:{user:.6}\r\n")
 }
 
-fn commandstats(node: &Node, _: &Status, text: &mut String) -> std::fmt::Result {
+fn commandstats(node: &NodeAccess, _: &Status, text: &mut String) -> std::fmt::Result {
     for (name, calls) in node.server.statistics.borrow().commands() {
         let Calls { count, times, rejected, failed } = calls;
         let micros = times.sum;
@@ -242,24 +242,24 @@ fn commandstats(node: &Node, _: &Status, text: &mut String) -> std::fmt::Result 
     Ok(())
 }
 
-fn errorstats(node: &Node, _: &Status, text: &mut String) -> std::fmt::Result {
+fn errorstats(node: &NodeAccess, _: &Status, text: &mut String) -> std::fmt::Result {
     for (code, count) in &node.server.statistics.borrow().errors_by_code {
         write!(text, "errorstat_{code}:count={count}\r\n")?;
     }
     Ok(())
 }
 
-fn cluster(node: &Node, _: &Status, text: &mut String) -> std::fmt::Result {
+fn cluster(node: &NodeAccess, _: &Status, text: &mut String) -> std::fmt::Result {
     write!(text, "cluster_enabled:{}\r\n", u8::from(node.server.mode == ClientMode::Cluster))
 }
 
-fn keyspace(node: &Node, _: &Status, text: &mut String) -> std::fmt::Result {
+fn keyspace(node: &NodeAccess, _: &Status, text: &mut String) -> std::fmt::Result {
     text.write_str(node.fetched.keyspace.as_deref().unwrap_or_default())
 }
 
 /// Appends this node's view of its cluster. Nodes are given by name. The name and address of an
 /// unknown node are empty.
-fn raft(node: &Node, status: &Status, text: &mut String) -> std::fmt::Result {
+fn raft(node: &NodeAccess, status: &Status, text: &mut String) -> std::fmt::Result {
     let settings = &node.server.settings;
     let own = node.server.member(status, settings.node);
     let leader = status.leader.and_then(|leader| node.server.member(status, leader));

@@ -7,8 +7,8 @@ use states::Role;
 use store::reply;
 
 use crate::server::RedisServer;
-use crate::server::replicas::Stage;
-use crate::server::topology::{Host, Topology};
+use crate::server::replicas::ReplicaStage;
+use crate::server::topology::{Topology, TopologyMember};
 use crate::state::{Call, ConnectionState};
 
 /// Executes `ROLE` as Redis does: a leader replies with the followers that it hears, a follower
@@ -21,7 +21,8 @@ pub fn role(_: &mut ConnectionState, call: Call) {
     if is_master(server, &status) {
         let followers = followers(server, &status, &topology).into_iter();
         let mut all = Vec::from_iter(followers.map(|host| (host.address.clone(), 0)));
-        let online = server.replicas.all().into_iter().filter(|it| it.stage.get() == Stage::Online);
+        let online =
+            server.replicas.all().into_iter().filter(|it| it.stage.get() == ReplicaStage::Online);
         all.extend(online.map(|it| (it.address.clone(), it.acknowledged.get())));
         reply::array(out, 3);
         reply::bulk(out, b"master");
@@ -61,7 +62,7 @@ pub(super) fn followers<'a>(
     server: &RedisServer,
     status: &Status,
     topology: &'a Topology,
-) -> Vec<&'a Host> {
+) -> Vec<&'a TopologyMember> {
     let heard = server.heard(&status.peers).filter(|_| status.role == Role::Leader);
     heard.filter_map(|peer| topology.replicas().find(|host| host.id == peer.id)).collect()
 }

@@ -7,7 +7,7 @@ use std::net::IpAddr;
 
 use servers::net::names;
 
-use crate::server::topology::{Endpoint, Host, Topology};
+use crate::server::topology::{Endpoint, Topology, TopologyMember};
 
 #[derive(Default)]
 pub struct Addresses(RefCell<BTreeMap<String, IpAddr>>);
@@ -29,7 +29,7 @@ impl Addresses {
     }
 
     /// Returns what clients are told for an endpoint of a member; `None` if it has to be left out.
-    pub fn of(&self, host: &Host, (name, port): &Endpoint) -> Option<Endpoint> {
+    pub fn of(&self, host: &TopologyMember, (name, port): &Endpoint) -> Option<Endpoint> {
         if !host.is_down || name.parse::<IpAddr>().is_ok() {
             return Some((name.clone(), *port));
         }

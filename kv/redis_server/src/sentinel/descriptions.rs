@@ -9,7 +9,7 @@ use store::reply;
 
 use super::addresses::Addresses;
 use crate::protocol::{Protocol, redis_version};
-use crate::server::topology::{Endpoint, Host, Topology, redis_id};
+use crate::server::topology::{Endpoint, Topology, TopologyMember, redis_id};
 
 type Fields = Vec<(&'static str, String)>;
 
@@ -32,23 +32,29 @@ pub fn joined((host, port): &Endpoint) -> String {
 }
 
 impl Description<'_> {
-    fn replicas(&self) -> impl Iterator<Item = (&Host, Endpoint)> {
+    fn replicas(&self) -> impl Iterator<Item = (&TopologyMember, Endpoint)> {
         self.topology
             .replicas()
             .filter_map(|host| Some((host, self.addresses.of(host, &host.address)?)))
     }
 
-    fn sentinels(&self) -> impl Iterator<Item = (&Host, Endpoint)> {
+    fn sentinels(&self) -> impl Iterator<Item = (&TopologyMember, Endpoint)> {
         let others = self.topology.others(Some(self.topology.own));
         others.filter_map(|host| Some((host, self.addresses.of(host, host.sentinel.as_ref()?)?)))
     }
 
-    fn voters(&self) -> impl Iterator<Item = &Host> {
+    fn voters(&self) -> impl Iterator<Item = &TopologyMember> {
         self.topology.hosts.iter().filter(|host| host.votes)
     }
 
     /// Returns the fields that all kinds of node begin with.
-    fn common(&self, kind: &str, name: String, (ip, port): &Endpoint, host: &Host) -> Fields {
+    fn common(
+        &self,
+        kind: &str,
+        name: String,
+        (ip, port): &Endpoint,
+        host: &TopologyMember,
+    ) -> Fields {
         let silence = host.silence.as_millis().to_string();
         let flags = if host.is_down { format!("s_down,{kind},disconnected") } else { kind.into() };
         let mut fields = vec![
@@ -81,7 +87,7 @@ impl Description<'_> {
         }
     }
 
-    pub fn put_master(&self, master: &Host, out: &mut Vec<u8>) {
+    pub fn put_master(&self, master: &TopologyMember, out: &mut Vec<u8>) {
         let mut fields = self.common("master", self.name.to_owned(), &master.address, master);
         fields.extend([
             ("config-epoch", self.epoch.to_string()),
@@ -142,7 +148,7 @@ impl Description<'_> {
     /// Appends the reply to `INFO`.
     pub fn put_info(&self, out: &mut Vec<u8>) {
         let (status, address) = match self.topology.master() {
-            Some(Host { address: (ip, port), .. }) => ("ok", format!("{ip}:{port}")),
+            Some(TopologyMember { address: (ip, port), .. }) => ("ok", format!("{ip}:{port}")),
             None => ("odown", "?:0".to_owned()),
         };
         let (name, id) = (self.name, redis_id(self.topology.own));

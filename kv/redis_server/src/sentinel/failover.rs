@@ -13,7 +13,7 @@ use store::users::DEFAULT_NAME;
 use tokio::sync::watch;
 
 use crate::backend::Backend;
-use crate::fetch::users;
+use crate::fetch::user_sync;
 use crate::server::RedisServer;
 use crate::server::access::PROTECTED;
 use crate::server::login::Login;
@@ -49,7 +49,7 @@ pub async fn check_permissions(
     credentials: Option<&Credentials>,
 ) -> Result<(), Vec<u8>> {
     let (guard, now) = (&server.guard, (server.settings.clock)());
-    if !users::ask_if_led(guard, backend, now).await {
+    if !user_sync::ask_if_led(guard, backend, now).await {
         return Err(b"-TRYAGAIN the leader does not answer\r\n".into());
     }
     if guard.shuts_out(client) {

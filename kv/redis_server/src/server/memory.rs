@@ -10,7 +10,7 @@ use messages::{NodeId, Operation};
 use servers::group::api::{Batch, Trouble};
 use states::Time;
 use store::arguments::Arguments;
-use store::capacity::{Capacity, Host};
+use store::capacity::{Capacity, VoterReport};
 use store::scope::Scope;
 use store::upkeep::{self, Gauge};
 
@@ -31,7 +31,7 @@ const PART_UNDER_PRESSURE: u64 = 8;
 #[derive(Default)]
 pub struct Memory {
     /// `None` if nobody has told the server.
-    pub host: Cell<Option<Host>>,
+    pub host: Cell<Option<VoterReport>>,
     pub pressure: Rc<Pressure>,
     seen: RefCell<Gauge>,
     /// Since when the store is nearly full.

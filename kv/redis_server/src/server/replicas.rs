@@ -6,14 +6,14 @@ use std::rc::{Rc, Weak};
 use std::sync::Arc;
 
 use states::Time;
-use store::export::{Closed, Outlet};
+use store::export::{CloseReason, Outlet};
 
 /// Maximum number of replicas and copies at one node. Each holds data that has changed meanwhile.
 pub const MOST_REPLICAS: usize = 4;
 
 /// How far a replica is.
 #[derive(Clone, Copy, PartialEq, Eq)]
-pub enum Stage {
+pub enum ReplicaStage {
     Copying,
     /// It was sent the copy, and has not acknowledged that.
     Loading,
@@ -27,7 +27,7 @@ pub struct Replica {
     pub id: String,
     /// Where the replica takes its clients, as it says.
     pub address: (String, u16),
-    pub stage: Cell<Stage>,
+    pub stage: Cell<ReplicaStage>,
     pub acknowledged: Cell<u64>,
     /// When it acknowledged last, or else when the link began.
     pub heard: Cell<Time>,
@@ -50,7 +50,7 @@ impl Replica {
 
 impl Drop for Replica {
     fn drop(&mut self) {
-        self.outlet.close(Closed::Left);
+        self.outlet.close(CloseReason::Left);
     }
 }
 

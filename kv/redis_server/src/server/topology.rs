@@ -16,7 +16,7 @@ pub type Endpoint = (String, u16);
 
 /// One member.
 #[derive(Clone, Debug)]
-pub struct Host {
+pub struct TopologyMember {
     pub id: NodeId,
     /// Its address for clients.
     pub address: Endpoint,
@@ -37,7 +37,7 @@ pub struct Host {
 /// All members whose addresses are known, at one moment.
 #[derive(Clone, Debug)]
 pub struct Topology {
-    pub hosts: Vec<Host>,
+    pub hosts: Vec<TopologyMember>,
     /// This node, which may be no member.
     pub own: NodeId,
     leader: Option<NodeId>,
@@ -79,7 +79,7 @@ impl Topology {
             };
             let other = status.peers.iter().find(|peer| peer.id == id);
             let offset = other.map(|other| other.matched.unwrap_or(status.commit_index));
-            Some(Host {
+            Some(TopologyMember {
                 id,
                 address,
                 peer_port: endpoint(&peer).map_or(0, |(_, port)| port),
@@ -102,29 +102,29 @@ impl Topology {
         }
     }
 
-    pub fn host(&self, id: NodeId) -> Option<&Host> {
+    pub fn host(&self, id: NodeId) -> Option<&TopologyMember> {
         self.hosts.iter().find(|host| host.id == id)
     }
 
     /// Returns the leader that this node follows, or is.
-    pub fn leader(&self) -> Option<&Host> {
+    pub fn leader(&self) -> Option<&TopologyMember> {
         self.host(self.leader?)
     }
 
     /// Returns the leader to which clients are sent. A node sees that its leader has ended some
     /// milliseconds before it gives it up.
-    pub fn master(&self) -> Option<&Host> {
+    pub fn master(&self) -> Option<&TopologyMember> {
         self.leader().filter(|leader| !leader.is_down)
     }
 
     /// Returns the members that call themselves replicas. Clients check that.
-    pub fn replicas(&self) -> impl Iterator<Item = &Host> + Clone {
+    pub fn replicas(&self) -> impl Iterator<Item = &TopologyMember> + Clone {
         self.others(self.master().map(|master| master.id))
             .filter(|_| self.mode != ClientMode::Master)
     }
 
     /// Returns all members but one.
-    pub fn others(&self, but: Option<NodeId>) -> impl Iterator<Item = &Host> + Clone {
+    pub fn others(&self, but: Option<NodeId>) -> impl Iterator<Item = &TopologyMember> + Clone {
         self.hosts.iter().filter(move |host| Some(host.id) != but)
     }
 }

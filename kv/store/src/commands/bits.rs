@@ -45,7 +45,7 @@ pub fn offset(argument: &[u8], width: u32) -> Result<u64> {
 /// Returns the length in bytes that a string needs for this number of bits, if it may be so long.
 pub fn length_for(bits: u64) -> Result<usize> {
     let length = Some(bits.div_ceil(8) as usize).filter(|length| *length <= MAX_VALUE);
-    length.ok_or_else(|| Error::limit(BAD_OFFSET))
+    length.ok_or_else(|| Error::over_limit(BAD_OFFSET))
 }
 
 /// Returns a bit; those behind the string are zero.
@@ -177,7 +177,7 @@ fn bitop(store: &mut Store, call: &mut Call) -> Result {
         call.arguments.clone().map(|key| store.get(key).unwrap_or_default()).collect();
     let longest = strings.iter().map(|string| string.len()).max().unwrap_or(0);
     if longest as u64 * strings.len() as u64 > MAX_OPERANDS {
-        return Err(Error::limit(
+        return Err(Error::over_limit(
             "ERR BITOP would read more than 1 GiB: combine fewer keys at a time",
         ));
     }

@@ -36,7 +36,7 @@ pub fn random_elements(view: View, call: &mut Call, kind: Kind) -> Result {
             view.check_scratch(repeated as usize * size_of::<u64>())?;
             (0..repeated).map(|_| view.draw_below(len)).collect()
         }
-        _ => return Err(Error::limit(TOO_MANY)),
+        _ => return Err(Error::over_limit(TOO_MANY)),
     };
     view.spend(places.len());
     elements::put_all(view, call.reply, shape, places.len(), places.iter().copied().map(get))

@@ -47,7 +47,7 @@ fn lcs(view: View, call: &mut Call) -> Result {
     }
     if one.len().saturating_mul(other.len()) > MAX_CELLS {
         let text = "ERR strings too long for LCS: the product of their lengths exceeds 16777216";
-        return Err(Error::limit(text));
+        return Err(Error::over_limit(text));
     }
     view.check_scratch((one.len() + 1) * (other.len() + 1) * size_of::<u16>())?;
     let common = common_places(one, other);

@@ -229,16 +229,20 @@ fn run_complete(store: &mut Store, bytes: &[u8], is_whole: bool, find: Find) -> 
     let mut behind = rest;
     while let Some(command) = take_argument(&mut behind) {
         let [database @ 0..DATABASES, request @ ..] = command else {
-            return Err(Error::limit(DAMAGED));
+            return Err(Error::over_limit(DAMAGED));
         };
-        runner.run(store, *database, Arguments::decode(request).ok_or(Error::limit(DAMAGED))?)?;
+        runner.run(
+            store,
+            *database,
+            Arguments::decode(request).ok_or(Error::over_limit(DAMAGED))?,
+        )?;
         rest = behind;
     }
     let most = store.state.limits.reply + BESIDES_VALUE;
     if is_whole && !rest.is_empty() {
-        Err(Error::limit(DAMAGED))
+        Err(Error::over_limit(DAMAGED))
     } else if rest.len() > most {
-        Err(Error::limit(format!("ERR a command exceeds {} MiB; not applied", most >> 20)))
+        Err(Error::over_limit(format!("ERR a command exceeds {} MiB; not applied", most >> 20)))
     } else {
         Ok(bytes.len() - rest.len())
     }

@@ -53,7 +53,7 @@ fn setrange(store: &mut Store, call: &mut Call) -> Result {
     store.string(key)?;
     if !bytes.is_empty() {
         if offset + bytes.len() as u64 > MAX_VALUE as u64 {
-            return Err(Error::limit(TOO_LONG));
+            return Err(Error::over_limit(TOO_LONG));
         }
         check_growth(store, key, offset as usize + bytes.len())?;
         store.write_at(key, offset as usize, bytes);

@@ -65,7 +65,7 @@ fn restore(store: &mut Store, call: &mut Call) -> Result {
     let value = decode(store, key, payload)?;
     store.check_room(value.as_type().memory())?;
     if value.as_type().size() > MAX_VALUE {
-        return Err(Error::limit(TOO_LONG));
+        return Err(Error::over_limit(TOO_LONG));
     }
     store.view().charge(value.as_type().size() / WRITTEN);
     store.set(key, b"", lasting.lifetime(store.state.now, "restore")?);
@@ -92,9 +92,9 @@ fn decode(store: &Store, key: &[u8], payload: &[u8]) -> Result<Value> {
     }
     view.spend(decoder.work().min(work));
     value.map_err(|flaw| match flaw {
-        Flaw::NoRoom => Error::limit(NO_ROOM),
+        Flaw::NoRoom => Error::over_limit(NO_ROOM),
         Flaw::TooMuchWork => view.out_of_steps(),
-        Flaw::TooLong => Error::limit(TOO_LONG),
+        Flaw::TooLong => Error::over_limit(TOO_LONG),
         Flaw::Producers => format!("{INVALID}: streams keep no ids of XADD IDMP here").into(),
         Flaw::UnknownType(form) => {
             format!("{INVALID}: there is no type {form} here, and no module").into()

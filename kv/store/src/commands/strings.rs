@@ -152,7 +152,11 @@ impl SetOptions<'_> {
 /// Refuses a string of this length if it is too long for the store's level, or for a reply.
 fn check_length(store: &Store, length: usize) -> Result {
     let most = if store.state.level >= Level::NINTH { MAX_VALUE } else { FIRST_MAX_VALUE };
-    if length > most.min(store.state.limits.reply) { Err(Error::limit(TOO_LONG)) } else { Ok(()) }
+    if length > most.min(store.state.limits.reply) {
+        Err(Error::over_limit(TOO_LONG))
+    } else {
+        Ok(())
+    }
 }
 
 /// Refuses to make the string of a key this long if there is no room for that.

@@ -48,7 +48,7 @@ fn setuser(store: &mut Store, call: &mut Call) -> Result {
     let size = users.encode().map_or(0, |bytes| bytes.len());
     store.view().charge(size);
     if size > MOST_BYTES {
-        return Err(Error::limit("ERR the rules of all users would exceed 1 MiB"));
+        return Err(Error::over_limit("ERR the rules of all users would exceed 1 MiB"));
     }
     store.set_users(users);
     reply::ok(call.reply);

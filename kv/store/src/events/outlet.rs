@@ -16,7 +16,7 @@ pub type Parts = Box<dyn Iterator<Item = Vec<u8>> + Send>;
 
 /// Why an outlet takes no more.
 #[derive(Clone, Debug, PartialEq, Eq)]
-pub enum Closed {
+pub enum CloseReason {
     /// Nobody reads it any more.
     Left,
     /// More effects wait than it may hold.
@@ -58,7 +58,7 @@ struct Content {
     effects: VecDeque<Vec<u8>>,
     waiting: usize,
     produced: u64,
-    closed: Option<Closed>,
+    closed: Option<CloseReason>,
     reader: Option<Waker>,
 }
 
@@ -67,7 +67,7 @@ impl Content {
         self.reader.take().into_iter().for_each(Waker::wake);
     }
 
-    fn close(&mut self, why: Closed) {
+    fn close(&mut self, why: CloseReason) {
         (self.effects, self.waiting) = (VecDeque::new(), 0);
         self.closed.get_or_insert(why);
         self.wake();
@@ -96,7 +96,7 @@ impl Outlet {
     }
 
     /// Takes the copy. It comes twice, since its size must be known before it is sent.
-    pub fn poll_copies(&self, cx: &mut Context) -> Poll<Result<[Parts; 2], Closed>> {
+    pub fn poll_copies(&self, cx: &mut Context) -> Poll<Result<[Parts; 2], CloseReason>> {
         self.poll(cx, |it| it.copies.take().map(Ok).or_else(|| it.closed.clone().map(Err)))
     }
 
@@ -106,7 +106,7 @@ impl Outlet {
     }
 
     /// Is ready once the outlet is closed.
-    pub fn poll_closed(&self, cx: &mut Context) -> Poll<Closed> {
+    pub fn poll_closed(&self, cx: &mut Context) -> Poll<CloseReason> {
         self.poll(cx, |it| it.closed.clone())
     }
 
@@ -121,7 +121,7 @@ impl Outlet {
     }
 
     /// Drops the effects that wait, and takes no more. The first reason stays.
-    pub fn close(&self, why: Closed) {
+    pub fn close(&self, why: CloseReason) {
         self.content().close(why);
     }
 
@@ -129,7 +129,7 @@ impl Outlet {
     pub fn push(&self, pieces: &[&[u8]]) -> bool {
         let (mut content, size) = (self.content(), pieces.iter().map(|it| it.len()).sum::<usize>());
         if content.waiting + size > self.terms.most {
-            content.close(Closed::Full);
+            content.close(CloseReason::Full);
         }
         if content.closed.is_none() && size > 0 {
             let mut part = content.effects.pop_back_if(|it| it.len() < PART).unwrap_or_default();

@@ -4,7 +4,7 @@
 //! Nothing here is replicated state, so it must never touch the meter or count as a read. While
 //! there is no replica, a change pays for no more than a flag.
 
-use crate::events::outlet::{Closed, Outlet};
+use crate::events::outlet::{CloseReason, Outlet};
 use crate::keyspace::database::Database;
 use crate::keyspace::pair::Pair;
 use crate::keyspace::store::Store;
@@ -27,7 +27,7 @@ pub enum Statement<'a> {
 }
 
 /// Words for replicas. Opaque, since they are there only if this node has any.
-pub struct Words(Vec<Box<[u8]>>);
+pub struct ReplicatedWords(Vec<Box<[u8]>>);
 
 impl Store {
     #[inline]
@@ -94,12 +94,20 @@ impl Store {
     }
 
     /// Prepares words that a handler needs only to state its change.
-    pub(crate) fn for_replicas<'a>(&self, words: impl Iterator<Item = &'a [u8]>) -> Words {
-        Words(words.take_while(|_| self.has_replicas()).map(Box::from).collect())
+    pub(crate) fn for_replicas<'a>(
+        &self,
+        words: impl Iterator<Item = &'a [u8]>,
+    ) -> ReplicatedWords {
+        ReplicatedWords(words.take_while(|_| self.has_replicas()).map(Box::from).collect())
     }
 
     /// States the change of a key by a command that takes it and these words.
-    pub(crate) fn state_words(&mut self, name: &[u8], key: &[u8], Words(words): &Words) {
+    pub(crate) fn state_words(
+        &mut self,
+        name: &[u8],
+        key: &[u8],
+        ReplicatedWords(words): &ReplicatedWords,
+    ) {
         self.state_change(key, |tap, _| tap.put_list(&[name, key], words.iter().map(|it| &**it)));
     }
 
@@ -185,14 +193,14 @@ impl Store {
         self.send_unstated();
         self.send_out(|tap, store| {
             if store.state.link.status.is_partial {
-                tap.close(Closed::Loading);
+                tap.close(CloseReason::Loading);
             }
             tap.put_libraries(&store.state.scripts.libraries);
             let expires = |it: &Database| it.deadlines.count() + it.field_deadlines.count() > 0;
             if tap.lead.abs_diff(store.state.now.lead()) > MOST_DRIFT {
                 tap.lead = store.state.now.lead();
                 if store.state.databases.iter().any(expires) {
-                    tap.close(Closed::ClocksMoved);
+                    tap.close(CloseReason::ClocksMoved);
                 }
             }
         });

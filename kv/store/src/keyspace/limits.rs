@@ -60,7 +60,7 @@ impl Store {
     #[inline]
     pub(crate) fn check_room(&self, bytes: usize) -> Result {
         self.request.journal.note_written(bytes);
-        if bytes > self.room() { Err(Error::limit(NO_ROOM)) } else { Ok(()) }
+        if bytes > self.room() { Err(Error::over_limit(NO_ROOM)) } else { Ok(()) }
     }
 
     /// Likewise for what it takes to empty a queue. From level 11 on, the part that is `present`
@@ -137,7 +137,7 @@ impl View<'_> {
     #[cold]
     pub fn out_of_steps(self) -> Error {
         let steps = self.store.state.limits.steps;
-        Error::limit(format!(
+        Error::over_limit(format!(
             "ERR the request exceeds its limit of {steps} steps of work; not applied"
         ))
     }
@@ -158,7 +158,7 @@ impl View<'_> {
     #[cold]
     pub fn out_of_scratch(self) -> Error {
         let most = self.store.state.limits.scratch >> 20;
-        Error::limit(format!(
+        Error::over_limit(format!(
             "ERR the request exceeds its limit of {most} MiB of memory; not applied"
         ))
     }
@@ -168,7 +168,10 @@ impl View<'_> {
     pub fn check_reply(self, bytes: usize, advice: &str) -> Result {
         let most = self.store.state.limits.reply;
         if bytes > most {
-            return Err(Error::limit(format!("ERR reply exceeds {} MiB: {advice}", most >> 20)));
+            return Err(Error::over_limit(format!(
+                "ERR reply exceeds {} MiB: {advice}",
+                most >> 20
+            )));
         }
         Ok(())
     }

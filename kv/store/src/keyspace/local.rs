@@ -8,7 +8,7 @@ use machine::Applied;
 use messages::Level;
 
 use crate::events::hot_keys::HotKeys;
-use crate::events::outlet::Closed;
+use crate::events::outlet::CloseReason;
 use crate::events::stopwatch::Stopwatch;
 use crate::events::{Event, Events};
 use crate::keyspace::state::Local;
@@ -58,7 +58,7 @@ impl Store {
             self.local.events.set_revision(self.state.revision);
             self.local.events.set_notified(self.state.notified);
             self.local.events.tell(Event::Gap);
-            self.local.events.close_outlets(&Closed::Gap);
+            self.local.events.close_outlets(&CloseReason::Gap);
             self.tell_epochs();
             self.tell_subscribers(|| Event::Users(Arc::clone(&self.state.users)));
         }

@@ -3,7 +3,7 @@
 
 use std::sync::Arc;
 
-use crate::events::outlet::{Closed, Outlet};
+use crate::events::outlet::{CloseReason, Outlet};
 use crate::keyspace::pair::Pair;
 use crate::memory::deadline::{Clock, Deadline};
 use crate::protocol::reply;
@@ -45,7 +45,7 @@ pub(super) struct Position(usize, Written);
 struct Written {
     commands: usize,
     selected: Option<u8>,
-    closes: Option<Closed>,
+    closes: Option<CloseReason>,
 }
 
 /// The time of day of a deadline, in milliseconds. To `RESTORE`, 0 would mean none.
@@ -75,7 +75,7 @@ impl Tap {
     pub fn put(&mut self, words: &[&[u8]]) {
         let size = self.bytes.len() + words.iter().map(|word| word.len()).sum::<usize>();
         if size > self.outlet.terms.most {
-            return self.close(Closed::Full);
+            return self.close(CloseReason::Full);
         }
         if self.written.selected.replace(self.database) != Some(self.database) {
             reply::request(&mut self.bytes, &[b"SELECT", self.database.to_string().as_bytes()]);
@@ -164,12 +164,12 @@ impl Tap {
 
     fn lacks(&mut self, what: Unsupported) {
         if !self.outlet.terms.drops {
-            self.close(Closed::Unsupported(what));
+            self.close(CloseReason::Unsupported(what));
         }
     }
 
     /// Closes the outlet, unless the request is taken back.
-    pub(super) fn close(&mut self, why: Closed) {
+    pub(super) fn close(&mut self, why: CloseReason) {
         self.written.closes.get_or_insert(why);
     }
 

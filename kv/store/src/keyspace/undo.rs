@@ -156,7 +156,7 @@ impl Store {
         let pairs =
             self.request.journal.of_pairs + self.unrecorded(key).flatten().map_or(0, Pair::memory);
         let fits = written.min(pairs).saturating_sub(OLD_VALUES) <= self.room();
-        if fits { Ok(()) } else { Err(Error::limit(NO_ROOM)) }
+        if fits { Ok(()) } else { Err(Error::over_limit(NO_ROOM)) }
     }
 
     /// Records a key of which at most these bytes, the length and the deadline are about to change.

@@ -25,7 +25,7 @@ pub fn of(value: &dyn Type) -> usize {
 /// Refuses too much work for one command.
 pub fn check(work: usize) -> Result {
     if work > MOST {
-        Err(Error::limit("ERR the command would visit more than 33554432 elements or 2 GiB"))
+        Err(Error::over_limit("ERR the command would visit more than 33554432 elements or 2 GiB"))
     } else {
         Ok(())
     }

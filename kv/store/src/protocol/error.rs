@@ -15,7 +15,7 @@ pub type Result<T = ()> = std::result::Result<T, Error>;
 impl Error {
     /// An error for a limit that Redis does not have. Applications count on their transactions and
     /// scripts running to the end, so from level 10 on it takes back the whole request.
-    pub fn limit(text: impl Into<Error>) -> Error {
+    pub fn over_limit(text: impl Into<Error>) -> Error {
         Error { is_limit: true, ..text.into() }
     }
 

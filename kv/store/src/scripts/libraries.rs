@@ -77,7 +77,7 @@ impl Libraries {
             return Err(format!("ERR Function {} already exists", taken.name).into());
         }
         if self.all().map(|other| other.size).sum::<usize>() + library.size > MAX_SIZE {
-            return Err(Error::limit("ERR too many or too large libraries: delete one first"));
+            return Err(Error::over_limit("ERR too many or too large libraries: delete one first"));
         }
         self.0.insert(library.name.clone(), Arc::new(library));
         Ok(())

@@ -4,7 +4,7 @@
 use crc::{Digest, Table};
 
 use crate::capacity::{number, word};
-pub use crate::events::outlet::{Closed, Outlet, Parts, Terms};
+pub use crate::events::outlet::{CloseReason, Outlet, Parts, Terms};
 use crate::keyspace::pair::Pair;
 use crate::keyspace::store::Store;
 use crate::keyspace::tap;
@@ -44,8 +44,8 @@ pub(super) fn apply(store: &mut Store, request: &Arguments) -> Option<()> {
 fn fill(store: &mut Store, outlet: &Outlet) -> bool {
     let Terms { target, drops, .. } = outlet.terms;
     match unsupported(store, target).into_iter().next().filter(|_| !drops) {
-        _ if store.state.link.status.is_partial => outlet.close(Closed::Loading),
-        Some((first, _)) => outlet.close(Closed::Unsupported(first)),
+        _ if store.state.link.status.is_partial => outlet.close(CloseReason::Loading),
+        Some((first, _)) => outlet.close(CloseReason::Unsupported(first)),
         None => {
             outlet.begin([file(store, target), file(store, target)]);
             return true;

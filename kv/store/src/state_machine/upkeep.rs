@@ -3,7 +3,7 @@
 
 use messages::{Level, NodeId};
 
-use crate::capacity::{self, Capacity, Host, Setting};
+use crate::capacity::{self, Capacity, Setting, VoterReport};
 use crate::events::keys::Classes;
 use crate::keyspace::store::Store;
 use crate::link::Status;
@@ -36,9 +36,9 @@ pub fn set(setting: Setting) -> Vec<u8> {
 }
 
 /// Returns the command that records what a voter tells of itself, or that a node is no voter.
-pub fn tell(node: NodeId, host: Option<Host>) -> Vec<u8> {
+pub fn tell(node: NodeId, host: Option<VoterReport>) -> Vec<u8> {
     let id = capacity::word(node.0);
-    encode(HOST, [id].into_iter().chain(host.into_iter().flat_map(Host::words)))
+    encode(HOST, [id].into_iter().chain(host.into_iter().flat_map(VoterReport::words)))
 }
 
 /// Returns the command that records or forgets the memory of a member, without effect on the limit.
@@ -70,7 +70,7 @@ pub(super) fn apply(store: &mut Store, mut request: Arguments) -> Option<()> {
         }
         (HOST, 4) => {
             let (node, used) = (capacity::node(request.shift())?, store.used());
-            let host = Host::take(&mut request)?;
+            let host = VoterReport::take(&mut request)?;
             store.change_capacity(|capacity| capacity.learn(node, host, used));
         }
         (MEMORY, 1 | 2) if store.state.level >= Level::ELEVENTH => {

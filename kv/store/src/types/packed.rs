@@ -37,7 +37,7 @@ impl<'a> Word<'a> {
 }
 
 /// The entries that are left of a packed string.
-pub struct Words<'a> {
+pub struct PackedEntries<'a> {
     packing: Packing,
     rest: &'a [u8],
     /// The size of each integer in a set of them, in bytes.
@@ -51,11 +51,12 @@ pub struct Words<'a> {
 pub fn read(
     decoder: &mut Decoder,
     packing: Packing,
-    mut read: impl FnMut(&mut Decoder, &mut Words) -> Option<Decoded<()>>,
+    mut read: impl FnMut(&mut Decoder, &mut PackedEntries) -> Option<Decoded<()>>,
 ) -> Decoded<()> {
     const INVALID: &str = "its packed elements are invalid";
     let string = decoder.string()?;
-    let words = Words::of(packing, &string).filter(|it| !(it.is_empty() && decoder.is_ninth()));
+    let words =
+        PackedEntries::of(packing, &string).filter(|it| !(it.is_empty() && decoder.is_ninth()));
     let Some(mut words) = words else { return decoder.check(None, INVALID) };
     while !words.is_empty() {
         let Some(read) = read(decoder, &mut words) else { return decoder.check(None, INVALID) };
@@ -64,9 +65,9 @@ pub fn read(
     Ok(())
 }
 
-impl<'a> Words<'a> {
-    fn of(packing: Packing, string: &'a [u8]) -> Option<Words<'a>> {
-        let mut words = Words { packing, rest: string, width: 0, is_value: false };
+impl<'a> PackedEntries<'a> {
+    fn of(packing: Packing, string: &'a [u8]) -> Option<PackedEntries<'a>> {
+        let mut words = PackedEntries { packing, rest: string, width: 0, is_value: false };
         let head = match packing {
             Packing::Integers => {
                 let [width @ (2 | 4 | 8), 0, 0, 0] = words.take()? else { return None };

@@ -16,10 +16,10 @@ const QUESTION: &[u8] = b"raft.users";
 
 /// A handle to the newest users that a node knows of. Clones share them.
 #[derive(Clone, Debug, Default)]
-pub struct Mirror(Arc<Shared>);
+pub struct Mirror(Arc<MirrorState>);
 
 #[derive(Debug, Default)]
-struct Shared {
+struct MirrorState {
     has_level: AtomicBool,
     /// Spares the lock where there are no users.
     has_users: AtomicBool,

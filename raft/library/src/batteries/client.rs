@@ -28,12 +28,12 @@ const PAUSE: Duration = Duration::from_millis(50);
 /// clones and their handles share sessions. Works on any async runtime.
 #[derive(Clone, Debug)]
 pub struct Batteries {
-    shared: Arc<Shared>,
+    shared: Arc<ClientState>,
     timeout: Duration,
 }
 
 #[derive(Debug)]
-struct Shared {
+struct ClientState {
     route: Route,
     writes: Semaphore,
     /// Sessions and the times of their last use, oldest first.
@@ -54,7 +54,7 @@ impl Batteries {
     }
 
     fn over(route: Route) -> Batteries {
-        let shared = Shared {
+        let shared = ClientState {
             route,
             writes: Semaphore::new(MAX_WRITES),
             idle: Mutex::default(),

@@ -8,7 +8,7 @@ use serde::Serialize;
 use servers::os::clock::now;
 use states::{Micros, Time};
 
-use super::wire::{self, Place, Read, Refusal, Taken, Write};
+use super::wire::{self, ItemPosition, Read, Refusal, Taken, Write};
 use super::{Batteries, Error, Kind, MAX_NAME, Value};
 
 /// A call that waits reads at least this often, so that the leader tells its node of each commit.
@@ -42,13 +42,13 @@ impl Handle {
         Ok(self.read::<u64>(Read::Length).await? == 0)
     }
 
-    pub async fn item(&self, place: Place) -> Result<Option<Bytes>, Error> {
+    pub async fn item(&self, place: ItemPosition) -> Result<Option<Bytes>, Error> {
         self.read(Read::Item(place)).await
     }
 
     /// Removes and returns an item. One that is too long for a session to remember is read first,
     /// and then removed if it is still there.
-    pub async fn take(&self, place: Place) -> Result<Option<Bytes>, Error> {
+    pub async fn take(&self, place: ItemPosition) -> Result<Option<Bytes>, Error> {
         match self.write(Write::Take(place)).await? {
             Taken::Nothing => return Ok(None),
             Taken::Value(value) => return Ok(Some(value)),

@@ -6,7 +6,7 @@ use bytes::Bytes;
 
 use super::handle::Handle;
 use super::value::{decode, encode};
-use super::wire::{Place, Read, Write};
+use super::wire::{ItemPosition, Read, Write};
 use super::{Batteries, EncodesAs, Error, Kind, Value};
 
 /// A replicated list, with indexes from zero.
@@ -48,17 +48,17 @@ impl<T: Value> List<T> {
 
     /// Removes and returns the item at an index.
     pub async fn remove(&self, index: u64) -> Result<Option<T>, Error> {
-        self.0.take(Place::Index(index)).await?.map(decode).transpose()
+        self.0.take(ItemPosition::Index(index)).await?.map(decode).transpose()
     }
 
     /// Removes and returns the last item.
     pub async fn pop(&self) -> Result<Option<T>, Error> {
-        self.0.take(Place::Last).await?.map(decode).transpose()
+        self.0.take(ItemPosition::Last).await?.map(decode).transpose()
     }
 
     /// Returns the item at an index.
     pub async fn get(&self, index: u64) -> Result<Option<T>, Error> {
-        self.0.item(Place::Index(index)).await?.map(decode).transpose()
+        self.0.item(ItemPosition::Index(index)).await?.map(decode).transpose()
     }
 
     /// Returns items from an index on. A page ends with 1,000 items or when it has 1 MiB; it is

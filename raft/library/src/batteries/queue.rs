@@ -7,7 +7,7 @@ use bytes::Bytes;
 
 use super::handle::{Handle, micros};
 use super::value::{decode, encode};
-use super::wire::{Place, Read, Receipt, Write};
+use super::wire::{ItemPosition, Read, Receipt, Write};
 use super::{Batteries, EncodesAs, Error, Kind, Value};
 
 /// A replicated queue: first in, first out. Each item goes to one caller of [`pop`](Queue::pop).
@@ -46,7 +46,7 @@ impl<T: Value> Queue<T> {
     /// Removes and returns the oldest item; does not wait for one. The item may be lost if this
     /// call is cancelled.
     pub async fn pop(&self) -> Result<Option<T>, Error> {
-        self.0.take(Place::Index(0)).await?.map(decode).transpose()
+        self.0.take(ItemPosition::Index(0)).await?.map(decode).transpose()
     }
 
     /// Like [`pop`](Queue::pop), and waits up to `timeout` for an item.
@@ -86,7 +86,7 @@ impl<T: Value> Queue<T> {
 
     /// Returns the oldest item.
     pub async fn peek(&self) -> Result<Option<T>, Error> {
-        self.0.item(Place::Index(0)).await?.map(decode).transpose()
+        self.0.item(ItemPosition::Index(0)).await?.map(decode).transpose()
     }
 
     /// Returns the number of items, without those that are taken.

@@ -47,7 +47,7 @@ pub type Pair = (Bytes, Bytes);
 
 /// A place in a list or queue.
 #[derive(Clone, Copy, Debug, Serialize, Deserialize)]
-pub enum Place {
+pub enum ItemPosition {
     Index(u64),
     Last,
 }
@@ -66,9 +66,9 @@ pub enum Write {
     Insert(u64, Bytes),
     Replace(u64, Bytes),
     /// Removes and returns a value of at most [`MAX_TAKEN`] bytes.
-    Take(Place),
+    Take(ItemPosition),
     /// Removes a value if it is this one.
-    TakeIf(Place, Bytes),
+    TakeIf(ItemPosition, Bytes),
     /// The lease in microseconds.
     Acquire(u64),
     /// The token, and the lease in microseconds.
@@ -102,7 +102,7 @@ pub enum Read {
     Get(Bytes),
     Contains(Bytes),
     PairsAfter(Option<Bytes>),
-    Item(Place),
+    Item(ItemPosition),
     ItemsFrom(u64),
     Holder,
     Lent(Receipt),

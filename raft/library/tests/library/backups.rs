@@ -8,7 +8,7 @@ use admin::Dialer;
 use library::batteries::{Batteries, Objects};
 use library::{Application, Builder, Config, Node};
 use messages::{ClusterId, LogPosition};
-use servers::lifecycle::bootstrap::{Answer, Bootstrapper, Step};
+use servers::lifecycle::bootstrap::{Bootstrapper, MemberAnswer, Step};
 use servers::storage::{DirectoryDisk, WRONG_DATA};
 
 use crate::cluster::{Counter, Site, assert_has, counter, in_time, read, ready, until, write};
@@ -198,7 +198,7 @@ fn a_node_that_restarts_without_the_state_during_the_bootstrap_is_no_initial_mem
         panic!("no cluster after two rounds")
     };
     let running =
-        [("b".to_owned(), Answer::Member(identity.cluster, identity.members.clone()))].into();
+        [("b".to_owned(), MemberAnswer::Member(identity.cluster, identity.members.clone()))].into();
     assert_eq!(start().decide(&running), Step::Join(identity.cluster));
     assert_eq!(bootstrapper.decide(&running), Step::Bootstrap(identity));
 }

@@ -29,7 +29,7 @@ use self::catalog::{Catalog, Kind, PREFIX, Piece};
 use self::full::FullBackups;
 use self::metrics::Metrics;
 use self::nodes::{Nodes, Unread};
-use self::place::Place;
+use self::place::ArchiveDirectory;
 pub use self::reading::Archive;
 use self::writer::{Job, Stopped, Writer};
 use super::ownership;
@@ -48,7 +48,8 @@ const STOP_TIMEOUT: Duration = Duration::from_secs(4);
 
 /// Runs the subcommand.
 pub fn archive(options: options::Archive) -> anyhow::Result<()> {
-    let (root, cluster) = (Place::new(&options.place)?, Cluster::new(options.at.as_deref())?);
+    let (root, cluster) =
+        (ArchiveDirectory::new(&options.place)?, Cluster::new(options.at.as_deref())?);
     let claim = |address| runtime::ports::claim(address, |_| Ok(()), "HTTP", "--metrics");
     let port = options.metrics.as_deref().map(claim).transpose()?;
     ownership::require_cluster(&cluster, "an archive")?;
@@ -100,7 +101,7 @@ struct Archiver {
 /// How far a cluster's log has been read.
 struct Progress {
     cluster: ClusterId,
-    place: Place,
+    place: ArchiveDirectory,
     /// The newest full backup.
     full: Option<Piece>,
     /// The last entry that was read. `None` until there is a full backup.
@@ -112,7 +113,7 @@ struct Progress {
 }
 
 impl Archiver {
-    fn run(mut self, root: &Place) -> Result<(), Failure> {
+    fn run(mut self, root: &ArchiveDirectory) -> Result<(), Failure> {
         while !self.stop.is_requested() {
             let result = match self.nodes.read(None) {
                 Ok((excerpt, _)) => self.archive(root, excerpt.cluster),
@@ -137,7 +138,7 @@ impl Archiver {
     }
 
     /// Archives until a stop, an error of the target, or until another cluster has replaced this one.
-    fn archive(&mut self, root: &Place, cluster: ClusterId) -> Result<(), Stopped> {
+    fn archive(&mut self, root: &ArchiveDirectory, cluster: ClusterId) -> Result<(), Stopped> {
         let directory = format!("{PREFIX}{:016x}", cluster.0);
         let is_named = self.options.place.ends_with(&directory);
         let place = if is_named { root.clone() } else { root.join(&directory) };
@@ -166,7 +167,7 @@ impl Archiver {
                 let _ = jobs.send(Job { piece: Some(gap), ..Job::default() });
                 log::info!("the gap ends with the full backup at {}", gap.last);
             }
-            let pause = self.read(&mut progress)?;
+            let pause = self.poll_log(&mut progress)?;
             if progress.job.excerpts.len() >= BUFFERED {
                 let Ok(()) = jobs.send(mem::take(&mut progress.job)) else { break };
                 sent = Instant::now();
@@ -184,7 +185,7 @@ impl Archiver {
     }
 
     /// Reads once, and begins a full backup if one is needed. Returns the pause until the next read.
-    fn read(&mut self, progress: &mut Progress) -> Result<Duration, Stopped> {
+    fn poll_log(&mut self, progress: &mut Progress) -> Result<Duration, Stopped> {
         let read = self.nodes.read(progress.last.map(|last| last.index));
         if read.is_ok() && self.warned.take().is_some() {
             log::info!("reading the log from {}", self.nodes.serving);

@@ -24,7 +24,7 @@ use testbed::Builder;
 use testbed::builder::Pace;
 
 use self::prompt::Prompt;
-use self::session::{Answer, Session};
+use self::session::{LineResult, Session};
 use super::typing::Typed;
 use crate::options;
 
@@ -143,10 +143,10 @@ fn play_script(
 /// demonstration. Fails only if the answer cannot be printed, which ends the demonstration, too.
 fn run(session: &Mutex<Session>, line: &str) -> anyhow::Result<ControlFlow<(), bool>> {
     match lock(session).run(line) {
-        Ok(Answer::Quit) => return Ok(ControlFlow::Break(())),
-        Ok(Answer::Text(text)) if text.is_empty() => {}
-        Ok(Answer::Text(text)) => print::line(text)?,
-        Ok(Answer::Refused(text)) => {
+        Ok(LineResult::Quit) => return Ok(ControlFlow::Break(())),
+        Ok(LineResult::Text(text)) if text.is_empty() => {}
+        Ok(LineResult::Text(text)) => print::line(text)?,
+        Ok(LineResult::Refused(text)) => {
             print::line(text)?;
             return Ok(ControlFlow::Continue(false));
         }

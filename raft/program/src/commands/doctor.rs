@@ -18,7 +18,7 @@ use console::{print, text};
 use serde::Deserialize;
 use serde_json::Value;
 
-use self::evidence::{Evidence, Frame, Measurements, Node};
+use self::evidence::{Evidence, ExaminedNode, Frame, Measurements};
 use super::survey::{self, NoAnswer, Survey};
 use super::{screen, why};
 use crate::options;
@@ -55,7 +55,8 @@ fn gather(options: &options::Doctor) -> anyhow::Result<Evidence> {
         Some(_) => None,
         None => why::explain_no_leader(cluster.address())?,
     };
-    let nodes = answers.into_iter().map(|(status, measured)| Node { status, measured }).collect();
+    let nodes =
+        answers.into_iter().map(|(status, measured)| ExaminedNode { status, measured }).collect();
     Ok(Evidence { period, status, nodes, failures, why_no_leader })
 }
 

@@ -24,13 +24,13 @@ use servers::lifecycle::{Standing, Start};
 use servers::machine::StateMachine;
 use servers::net::listen::Claimed;
 use servers::node::mailbox::Mailbox;
-use servers::node::start::Node;
+use servers::node::start::RunningNode;
 use servers::os::clock;
 use servers::storage::application::Application;
 use servers::storage::{self, Identity};
 use states::Role;
 use store::Store;
-use store::capacity::{Host, Policy, Setting};
+use store::capacity::{Policy, Setting, VoterReport};
 use store::users::mirror::Mirror;
 use tokio::sync::watch;
 
@@ -57,7 +57,7 @@ pub fn start_store<M: StateMachine + 'static>(
     standing: watch::Receiver<Standing>,
     security: &Security,
     machine: impl FnOnce(Store) -> M,
-) -> Result<Node, NotStarted> {
+) -> Result<RunningNode, NotStarted> {
     let allowance = Allowance::of(&config);
     let (config, identity) = (&config.fitted(allowance.memory(ram())), &start.identity);
     let users = Mirror::default();
@@ -94,19 +94,19 @@ pub fn start_store<M: StateMachine + 'static>(
         period: config.retention.into(),
         bytes: config.retention_size,
     };
-    Ok(Node::start(settings, machine, serve)?)
+    Ok(RunningNode::start(settings, machine, serve)?)
 }
 
 /// Returns how many bytes of data the node's memory allows.
 pub fn capacity(config: &Extended) -> u64 {
-    Host { memory: Allowance::of(config).memory(ram()), ..host(config) }.safe_limit()
+    VoterReport { memory: Allowance::of(config).memory(ram()), ..host(config) }.safe_limit()
 }
 
 /// Returns what the node tells the cluster of its memory. A default states nothing.
-fn host(config: &Extended) -> Host {
+fn host(config: &Extended) -> VoterReport {
     let bytes = Some(config.maxmemory).filter(|bytes| *bytes > 0);
     let policy = Policy::named(config.maxmemory_policy.as_bytes()).filter(|policy| policy.evicts());
-    Host { memory: config.memory, configured: Setting { bytes, policy } }
+    VoterReport { memory: config.memory, configured: Setting { bytes, policy } }
 }
 
 fn server_settings(

@@ -39,7 +39,7 @@ pub fn member(options: Member) -> anyhow::Result<()> {
             let status = begin(&options.change)?;
             to.node.clone_from(&named(&status, &options.node)?.name);
             let plan = Plan::relocate(&status, &to.node, &to.peer, &to.client)?;
-            print::line(to.check(&status)?)?;
+            print::line(to.check_addresses(&status)?)?;
             carry_out(&options.change, &status, &plan)
         }
         Member::Remove(options) => {

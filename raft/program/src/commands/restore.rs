@@ -49,7 +49,7 @@ pub fn restore(options: options::Restore) -> anyhow::Result<()> {
     if let Some(path) = &options.save {
         return save(path, || read(open(file)?, &options));
     }
-    let node = staging::Node::stopped(&options)?;
+    let node = staging::RestoreTarget::stopped(&options)?;
     let source = open(file)?;
     if matches!(source, Source::Redis(_)) && node.members.len() > 1 {
         let text = "each member would read a Redis file at another time, and get other data: convert \

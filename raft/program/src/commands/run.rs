@@ -29,7 +29,7 @@ use servers::group::api::Status;
 use servers::lifecycle::directory::prepare_hashed;
 use servers::lifecycle::{Standing, creation};
 use servers::node::mailbox::Mailbox;
-use servers::node::start::Node;
+use servers::node::start::RunningNode;
 use servers::storage::Identity;
 use tokio::sync::mpsc::{UnboundedReceiver, unbounded_channel};
 use tokio::sync::oneshot;
@@ -171,7 +171,7 @@ fn others(options: &options::Run) -> String {
 /// Runs until a signal requests the stop, the disk fails, or nobody can read stdout any more.
 async fn live(
     options: &options::Run,
-    mut node: Node,
+    mut node: RunningNode,
     mut stop: Stop,
     changes: UnboundedReceiver<Change>,
     (outlet, closed): (&Outlet, oneshot::Receiver<()>),

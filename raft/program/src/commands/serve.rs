@@ -11,9 +11,9 @@ use config::{Address, Config, Loaded, PASSWORD_VARIABLE};
 use console::exit::{self, Failure};
 use console::logging;
 use console::signals::{self, Hangup};
-use runtime::{Driver, NotStarted, Restore, Security, Service, Settings, Stage};
+use runtime::{Driver, DriverSettings, DriverStage, NotStarted, Restore, Security, Service};
 use servers::lifecycle::{Directory, Standing, Start};
-use servers::node::start::Node;
+use servers::node::start::RunningNode;
 use servers::storage::application::Application;
 use testbed::guard;
 use tokio::sync::watch;
@@ -33,9 +33,9 @@ pub fn serve(options: options::Serve) -> anyhow::Result<()> {
         listen::check_grpc(&config, address)?;
     }
     ownership::require_directory(&config.data)?;
-    let tls = tls::Node::watch_credentials(&config)
+    let tls = tls::NodeTls::watch_credentials(&config)
         .map_err(|why| Failure::new(exit::CONFIGURATION, why))?;
-    client::login::enable(config.password.as_ref(), tls.as_ref().map(tls::Node::connector));
+    client::login::enable(config.password.as_ref(), tls.as_ref().map(tls::NodeTls::connector));
     logging::start(&config.name, config.log_level, config.log_format);
     warnings.iter().for_each(|line| log::warn!("{line}"));
     warn_of_members(&config);
@@ -49,7 +49,7 @@ pub fn serve(options: options::Serve) -> anyhow::Result<()> {
     }
     let mut security = tls.map_or_else(Security::plain, Security::from);
     security.dialer = client::login::dialer(); // it also knows passwords
-    let settings = Settings {
+    let settings = DriverSettings {
         capacity: hosting::capacity(&config),
         config,
         security,
@@ -81,10 +81,10 @@ struct Store {
 impl Service for Store {
     fn start_node(
         &mut self,
-        Settings { config, security, .. }: &Settings,
+        DriverSettings { config, security, .. }: &DriverSettings,
         start: &Start,
         standing: watch::Receiver<Standing>,
-    ) -> Result<Node, NotStarted> {
+    ) -> Result<RunningNode, NotStarted> {
         let node =
             hosting::start_store(config.clone(), start, standing.clone(), security, |store| store)?;
         #[cfg(feature = "grpc")]
@@ -98,15 +98,15 @@ impl Service for Store {
 
     fn restore(
         &mut self,
-        settings: &Settings,
+        settings: &DriverSettings,
         found: &mut Directory,
     ) -> Result<Option<Restore>, Failure> {
         let Directory::Empty(Some(bootstrapper)) = found else { return Ok(None) };
         Ok(self.pending.take().map(|pending| pending.offer(bootstrapper, &settings.config.data)))
     }
 
-    fn on_stage(&mut self, stage: Stage) {
-        if let Stage::Bootstrap(status) = stage {
+    fn on_stage(&mut self, stage: DriverStage) {
+        if let DriverStage::Bootstrap(status) = stage {
             service::is_up(status);
         }
     }

@@ -46,6 +46,7 @@ impl Findings {
     }
 
     /// Returns what went wrong, if it makes these findings unrepresentative of the servers.
+    #[doc(alias = "problem")]
     pub fn trouble(&self) -> Option<String> {
         self.to_full().trouble()
     }

@@ -103,13 +103,13 @@ pub(crate) struct AdminRequests {
 struct Open {
     number: u64,
     order: Order,
-    stage: Stage,
+    stage: AdminStage,
     /// When the admin request ends, whatever came of it.
     until: Time,
 }
 
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
-enum Stage {
+enum AdminStage {
     /// The rules are to be asked.
     Wanted,
     /// The rules were asked in this turn.
@@ -131,7 +131,7 @@ impl AdminRequests {
         }
         let number = self.next;
         self.next += 1;
-        self.open.push_back(Open { number, order, stage: Stage::Wanted, until });
+        self.open.push_back(Open { number, order, stage: AdminStage::Wanted, until });
         number
     }
 
@@ -154,9 +154,9 @@ impl AdminRequests {
 
     /// Returns what the next new order asks of the rules. `level` is that of the applied log.
     pub fn next_input(&mut self, level: Level) -> Option<Input> {
-        let is_new = |open: &&mut Open| open.stage == Stage::Wanted && !open.is_met_by(level);
+        let is_new = |open: &&mut Open| open.stage == AdminStage::Wanted && !open.is_met_by(level);
         let open = self.open.iter_mut().find(is_new)?;
-        open.stage = Stage::Asked;
+        open.stage = AdminStage::Asked;
         Some(match &open.order {
             Order::HandOver(to) => Input::Transfer(ADMIN_REQUEST, *to),
             Order::Change(wanted) => Input::Change(ADMIN_REQUEST, Arc::clone(wanted)),
@@ -166,11 +166,11 @@ impl AdminRequests {
 
     /// Handles the answer to the oldest order of which the rules were asked.
     pub fn on_answer(&mut self, answer: Answer) {
-        let asked = self.open.iter_mut().find(|open| open.stage == Stage::Asked);
+        let asked = self.open.iter_mut().find(|open| open.stage == AdminStage::Asked);
         let Some(open) = asked else { return };
         let refusal = match answer {
-            Answer::Appended(position) => return open.stage = Stage::Appended(position),
-            Answer::Transferring(to) => return open.stage = Stage::Transferring(to),
+            Answer::Appended(position) => return open.stage = AdminStage::Appended(position),
+            Answer::Transferring(to) => return open.stage = AdminStage::Transferring(to),
             Answer::NotLeader | Answer::ReadAt(_) => NotDone::NotLeader,
             Answer::Busy => NotDone::Busy,
             Answer::Full => NotDone::Full,
@@ -200,7 +200,7 @@ impl AdminRequests {
     /// Returns when `settle` must be called at the latest; a time in the past while the rules
     /// are to be asked.
     pub fn deadline(&self) -> Option<Time> {
-        let due = |open: &Open| if open.stage == Stage::Wanted { Time(0) } else { open.until };
+        let due = |open: &Open| if open.stage == AdminStage::Wanted { Time(0) } else { open.until };
         self.open.iter().map(due).min()
     }
 }
@@ -219,7 +219,7 @@ impl Open {
         let (state, replica) = (raft.state(), &raft.replica);
         match self.stage {
             _ if self.is_met_by(level) => Some(Ok(Done::Raised)),
-            Stage::Appended(position) if applied >= position.index => {
+            AdminStage::Appended(position) if applied >= position.index => {
                 Some(match replica.log().term_at(position.index) {
                     Some(term) if term == position.term => Ok(Done::Stated(position)),
                     // An installed snapshot tells its level, but not which entries it covers.
@@ -227,11 +227,11 @@ impl Open {
                     _ => Err(NotDone::NotLeader), // another entry took its place
                 })
             }
-            Stage::Transferring(to) => match state.leader(replica)? {
+            AdminStage::Transferring(to) => match state.leader(replica)? {
                 leader if leader != replica.id => Some(Ok(Done::LedBy(leader))),
                 _ => state.successor().is_none().then_some(Err(NotDone::LeadsOn(to))),
             },
-            Stage::Wanted | Stage::Asked | Stage::Appended(_) => None,
+            AdminStage::Wanted | AdminStage::Asked | AdminStage::Appended(_) => None,
         }
     }
 }

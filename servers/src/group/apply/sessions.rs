@@ -34,7 +34,7 @@ use std::sync::Arc;
 use messages::{Boot, CommandNumber, LogPosition, LogTime, NodeId, Origin, SessionId, Term};
 use states::Micros;
 
-pub use self::answer::Answer;
+pub use self::answer::SessionAnswer;
 use self::origins::Origins;
 use self::slots::{Slot, Slots};
 
@@ -179,12 +179,12 @@ impl Sessions {
     /// Opens the session `id` and appends the answer.
     pub fn open(&mut self, id: SessionId, reply: &mut Vec<u8>) {
         // Two sessions with one id would be the same session, so nobody may use it.
-        let Err(place) = self.find(id) else { return Answer::NoSession.write(reply) };
+        let Err(place) = self.find(id) else { return SessionAnswer::NoSession.write(reply) };
         let used = self.clock.passed;
         self.table.insert(place, (id, Arc::new(Session { used, ..Session::default() })));
         self.by_use.insert((used, id));
         self.keep_limits();
-        Answer::Opened(id).write(reply);
+        SessionAnswer::Opened(id).write(reply);
     }
 
     /// Ends a session, whatever is under way in it, and appends the answer. Does nothing if the
@@ -194,7 +194,7 @@ impl Sessions {
             self.by_use.remove(&(self.table[place].1.used, id));
             self.end(place);
         }
-        Answer::Ended.write(reply);
+        SessionAnswer::Ended.write(reply);
     }
 
     /// Lets `apply` execute a command and append its reply, unless the command's number was seen
@@ -215,7 +215,7 @@ impl Sessions {
             return slot.answer().write(reply);
         }
         let begin = reply.len();
-        Answer::Reply(&[]).write(reply);
+        SessionAnswer::Reply(&[]).write(reply);
         let own = reply.len();
         if own > MOST_REPLIES / 2 {
             // A machine may refuse to add to long replies, and only the node that answers has
@@ -232,7 +232,7 @@ impl Sessions {
         self.keep_limits();
         if reply.len() > MOST_REPLIES {
             reply.truncate(begin);
-            Answer::NotKept.write(reply);
+            SessionAnswer::NotKept.write(reply);
         }
     }
 
@@ -260,20 +260,20 @@ impl Sessions {
         &mut self,
         id: SessionId,
         number: CommandNumber,
-    ) -> Result<(&mut Slots, usize), Answer<'static>> {
+    ) -> Result<(&mut Slots, usize), SessionAnswer<'static>> {
         let (now, idle) = (self.clock.passed, self.limits.idle.0);
-        let Ok(place) = self.find(id) else { return Err(Answer::NoSession) };
+        let Ok(place) = self.find(id) else { return Err(SessionAnswer::NoSession) };
         self.recent = place;
         let session = &mut self.table[place].1;
         let used = session.used;
         if now - used > idle {
-            return Err(Answer::NoSession);
+            return Err(SessionAnswer::NoSession);
         }
         if number.0 < session.floor() {
-            return Err(Answer::Forgotten);
+            return Err(SessionAnswer::Forgotten);
         }
         if number.0 > session.highest.saturating_add(WINDOW) {
-            return Err(Answer::TooHigh { highest: CommandNumber(session.highest) });
+            return Err(SessionAnswer::TooHigh { highest: CommandNumber(session.highest) });
         }
         let session = Arc::make_mut(session);
         if used != now {

@@ -23,7 +23,9 @@ use messages::{
 use states::{Micros, RequestId, Time};
 
 use crate::group::api::Outcome;
-use crate::group::requests::pending::{Avoid, ForwardedCopy, Request, Requester, Requests, Stage};
+use crate::group::requests::pending::{
+    Avoid, ForwardedCopy, Request, RequestStage, Requester, Requests,
+};
 use crate::group::requests::proposals::refused;
 use crate::storage::format::record::mix;
 
@@ -109,7 +111,7 @@ impl Copies {
         generation: LogIndex,
         now: Time,
     ) -> Option<Forward> {
-        if let Stage::Unplaced { avoid: Some(avoid) } = requests[id].stage
+        if let RequestStage::Unplaced { avoid: Some(avoid) } = requests[id].stage
             && (avoid.leader, avoid.term) == (to, term)
         {
             return None;
@@ -146,7 +148,8 @@ impl Copies {
         generation: LogIndex,
         now: Time,
     ) -> Option<(NodeId, Forward)> {
-        let Request { stage: Stage::Forwarded(copy), writes, requester, .. } = requests[id] else {
+        let Request { stage: RequestStage::Forwarded(copy), writes, requester, .. } = requests[id]
+        else {
             return None;
         };
         if !writes && requester != Requester::Reads {
@@ -258,7 +261,9 @@ impl Copies {
         let out = self.out.get(&number)?;
         let (id, number) = (out.request, out.follows.unwrap_or(number));
         match requests.get(id)?.stage {
-            Stage::Forwarded(copy) if copy.number == number && copy.to == to => Some((id, copy)),
+            RequestStage::Forwarded(copy) if copy.number == number && copy.to == to => {
+                Some((id, copy))
+            }
             _ => None,
         }
     }
@@ -272,7 +277,7 @@ impl Copies {
         }
         self.forget(number);
         let avoid = Avoid { leader, term: copy.term, until: now + self.heartbeat };
-        requests.set(id, Stage::Unplaced { avoid: Some(avoid) });
+        requests.set(id, RequestStage::Unplaced { avoid: Some(avoid) });
     }
 
     /// Returns the repeatable requests to take back after the leader has changed: the forwarded
@@ -286,7 +291,8 @@ impl Copies {
         let mut ids: Vec<_> = unanswered.map(|out| out.request).collect();
         ids.retain(|id| requests.get(*id).is_some_and(Request::may_repeat));
         if is_led {
-            let is_appended = |id: &RequestId| matches!(requests[*id].stage, Stage::Appended(_));
+            let is_appended =
+                |id: &RequestId| matches!(requests[*id].stage, RequestStage::Appended(_));
             let appended = requests.of_clients().into_iter().filter(is_appended);
             ids.extend(appended.filter(|id| requests[*id].may_repeat()));
         }

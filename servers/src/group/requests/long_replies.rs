@@ -43,7 +43,7 @@ pub struct Answers {
 /// The replies to one node, by the number of the batch's first copy.
 #[derive(Debug, Default)]
 struct ToNode {
-    answers: BTreeMap<u64, Answer>,
+    answers: BTreeMap<u64, OutgoingReply>,
     /// Replies whose next part can leave, in this order. Some may no longer exist.
     turns: VecDeque<u64>,
     /// Replies with a part under way, and the time when that part is sent again.
@@ -51,7 +51,7 @@ struct ToNode {
 }
 
 #[derive(Debug)]
-struct Answer {
+struct OutgoingReply {
     /// The number of the copy that is answered.
     number: u64,
     /// The encoded outcome.
@@ -113,7 +113,7 @@ impl Answers {
         let node = self.nodes.entry(copy.node).or_default();
         self.bytes -= node.forget(copy.first);
         self.bytes += bytes.len();
-        let answer = Answer {
+        let answer = OutgoingReply {
             number: copy.number,
             bytes: Bytes::from(bytes),
             taken: 0,
@@ -132,7 +132,7 @@ impl Answers {
         let (resend_interval, expires) = (self.resend_interval, now + self.timeout);
         node.insert(
             copy.first,
-            Answer { number: copy.number, taken: 0, resend_interval, expires, ..answer },
+            OutgoingReply { number: copy.number, taken: 0, resend_interval, expires, ..answer },
         );
         true
     }
@@ -199,7 +199,7 @@ impl Answers {
 }
 
 impl ToNode {
-    fn insert(&mut self, first: u64, answer: Answer) {
+    fn insert(&mut self, first: u64, answer: OutgoingReply) {
         self.answers.insert(first, answer);
         self.turns.push_back(first);
     }
@@ -227,7 +227,7 @@ impl ToNode {
     }
 }
 
-impl Answer {
+impl OutgoingReply {
     fn part(&self, part: usize) -> ForwardReplyPart {
         let end = self.bytes.len().min(self.taken + part.max(1));
         let bytes = self.bytes.slice(self.taken..end);

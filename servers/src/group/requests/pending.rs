@@ -47,7 +47,7 @@ pub struct Request {
     /// Time when a reply is due, whatever is known by then.
     pub expires: Time,
     /// The request's stage.
-    pub stage: Stage,
+    pub stage: RequestStage,
     /// Size of the batch, as it counts towards the limit.
     pub bytes: usize,
     wake: Time,
@@ -99,7 +99,7 @@ pub struct PeerCopy {
 /// Stage of a request. Only in stage `Unplaced` is it certain that the request had no effect, and
 /// only if it is not `may_still_apply`.
 #[derive(Clone, Debug, PartialEq, Eq)]
-pub enum Stage {
+pub enum RequestStage {
     /// Nobody has the request: it was never sent, or was certainly refused.
     Unplaced {
         /// A leader that should not be asked again for a while.
@@ -187,7 +187,7 @@ impl Request {
             first: None,
             arrived,
             expires,
-            stage: Stage::Unplaced { avoid: None },
+            stage: RequestStage::Unplaced { avoid: None },
             bytes,
             wake: expires,
         }
@@ -206,13 +206,13 @@ impl Request {
     /// Returns when the request needs attention next.
     fn next_wake(&self) -> Time {
         let sooner = match &self.stage {
-            Stage::Unplaced { avoid: Some(avoid) } => avoid.until,
-            Stage::Forwarded(copy) if self.may_repeat() => copy.repeat,
-            Stage::Unplaced { avoid: None }
-            | Stage::Forwarded(_)
-            | Stage::Asked
-            | Stage::Appended(_) => self.expires,
-            Stage::ReadAt(_, until) => *until,
+            RequestStage::Unplaced { avoid: Some(avoid) } => avoid.until,
+            RequestStage::Forwarded(copy) if self.may_repeat() => copy.repeat,
+            RequestStage::Unplaced { avoid: None }
+            | RequestStage::Forwarded(_)
+            | RequestStage::Asked
+            | RequestStage::Appended(_) => self.expires,
+            RequestStage::ReadAt(_, until) => *until,
         };
         sooner.min(self.expires)
     }
@@ -274,10 +274,10 @@ impl Requests {
     }
 
     /// Moves a request, which must still wait, to another stage.
-    pub fn set(&mut self, id: RequestId, stage: Stage) {
-        let unplaced = matches!(stage, Stage::Unplaced { .. });
+    pub fn set(&mut self, id: RequestId, stage: RequestStage) {
+        let unplaced = matches!(stage, RequestStage::Unplaced { .. });
         let request = self.waiting_mut(id);
-        let was_unplaced = matches!(request.stage, Stage::Unplaced { .. });
+        let was_unplaced = matches!(request.stage, RequestStage::Unplaced { .. });
         request.stage = stage;
         let (old, new) = (request.wake, request.next_wake());
         request.wake = new;
@@ -314,7 +314,7 @@ impl Requests {
     /// Notes that a copy was sent. Returns the number of the first copy for the same leader and
     /// term. For a read, returns the number of this copy, since each copy of a read is executed.
     pub fn set_forwarded(&mut self, id: RequestId, copy: ForwardedCopy) -> u64 {
-        self.set(id, Stage::Forwarded(copy));
+        self.set(id, RequestStage::Forwarded(copy));
         let request = self.waiting_mut(id);
         let is_same = |first: &ForwardedCopy| (first.to, first.term) == (copy.to, copy.term);
         request.first.take_if(|first| !is_same(first));
@@ -333,10 +333,10 @@ impl Requests {
     pub fn prolong(&mut self, id: RequestId, repeat: Time, expires: Time) {
         let request = self.waiting_mut(id);
         request.expires = request.expires.max(expires);
-        if let Stage::Forwarded(copy) = request.stage {
+        if let RequestStage::Forwarded(copy) = request.stage {
             self.set(
                 id,
-                Stage::Forwarded(ForwardedCopy { repeat: copy.repeat.max(repeat), ..copy }),
+                RequestStage::Forwarded(ForwardedCopy { repeat: copy.repeat.max(repeat), ..copy }),
             );
         }
     }
@@ -358,7 +358,7 @@ impl Requests {
     pub fn recall(&mut self, id: RequestId) {
         let request = self.waiting_mut(id);
         request.may_still_apply |= request.writes;
-        self.set(id, Stage::Unplaced { avoid: None });
+        self.set(id, RequestStage::Unplaced { avoid: None });
     }
 
     /// Removes a request.
@@ -393,7 +393,8 @@ impl Requests {
 
     fn forget_placed(&mut self) {
         let mut unplaced = std::mem::take(&mut self.unplaced);
-        let is_unplaced = |request: &Request| matches!(request.stage, Stage::Unplaced { .. });
+        let is_unplaced =
+            |request: &Request| matches!(request.stage, RequestStage::Unplaced { .. });
         unplaced.retain(|id| self.get(*id).is_some_and(is_unplaced));
         unplaced.sort_unstable();
         unplaced.dedup();

@@ -6,12 +6,12 @@ use states::{Input, Replica, RequestId, Time};
 
 use crate::group::api::Outcome;
 use crate::group::peers::Peers;
-use crate::group::requests::pending::{Request, Requester, Requests, Stage};
+use crate::group::requests::pending::{Request, RequestStage, Requester, Requests};
 
 /// Returns the input that passes a request to the rules of this node. They answer in this turn, or
 /// in a later one if it is a read.
 pub fn ask(requests: &mut Requests, id: RequestId, replica: &Replica, incarnation: Boot) -> Input {
-    requests.set(id, Stage::Asked);
+    requests.set(id, RequestStage::Asked);
     let request = &requests[id];
     let (leader_term, origin) = match request.requester {
         Requester::Peer { copy, leader_term, generation, .. } if request.operations.is_empty() => {
@@ -49,12 +49,13 @@ pub fn timed_out(request: &Request, now: Time, replica: &Replica, peers: &Peers)
         members: replica.membership().voters.len(),
     };
     match request.stage {
-        Stage::Unplaced { .. } if !request.may_still_apply => no_leader(),
+        RequestStage::Unplaced { .. } if !request.may_still_apply => no_leader(),
         _ if !request.writes => no_leader(),
-        Stage::Appended(position) => Outcome::Uncertain { position: Some(position) },
-        Stage::Unplaced { .. } | Stage::Asked | Stage::Forwarded(_) | Stage::ReadAt(..) => {
-            Outcome::Uncertain { position: None }
-        }
+        RequestStage::Appended(position) => Outcome::Uncertain { position: Some(position) },
+        RequestStage::Unplaced { .. }
+        | RequestStage::Asked
+        | RequestStage::Forwarded(_)
+        | RequestStage::ReadAt(..) => Outcome::Uncertain { position: None },
     }
 }
 

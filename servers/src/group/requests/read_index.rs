@@ -9,7 +9,7 @@ use states::extensions::pacing;
 use states::{Micros, Replica, RequestId, Time};
 
 use crate::group::api::{ANY_AGE, WHILE_LED};
-use crate::group::requests::pending::{Request, Requester, Requests, Stage};
+use crate::group::requests::pending::{Request, RequestStage, Requester, Requests};
 
 /// Number of heartbeat intervals after which the leader runs a read itself, if this node has not
 /// applied the log that far.
@@ -47,7 +47,7 @@ impl Questions {
         }
         let question = requests.add(Request::new(Requester::Reads, Vec::new(), now, expires))?;
         for read in &reads {
-            requests.set(*read, Stage::Asked);
+            requests.set(*read, RequestStage::Asked);
         }
         self.open.insert(question, reads);
         Some(question)
@@ -81,7 +81,7 @@ impl Questions {
     /// Ends a question. Returns the reads that still wait for it.
     pub fn close(&mut self, requests: &Requests, question: RequestId) -> Vec<RequestId> {
         let mut reads = self.open.remove(&question).unwrap_or_default();
-        reads.retain(|id| requests.get(*id).is_some_and(|read| read.stage == Stage::Asked));
+        reads.retain(|id| requests.get(*id).is_some_and(|read| read.stage == RequestStage::Asked));
         reads
     }
 

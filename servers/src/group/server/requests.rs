@@ -13,7 +13,7 @@ use crate::group::api::{BEHIND, Batch, DEPOSED, NO_MEMBER, Outcome, Token, WHILE
 use crate::group::apply::applier::{AsOf, Finished};
 use crate::group::requests::forward::Replied;
 use crate::group::requests::pending::{
-    ForwardedCopy, PeerCopy, Placement, Request, Requester, Stage,
+    ForwardedCopy, PeerCopy, Placement, Request, RequestStage, Requester,
 };
 use crate::group::requests::proposals::{ask, refused, timed_out};
 use crate::group::requests::read_index::{NEVER, end_of_timeout, may_ask, may_run_here};
@@ -210,7 +210,7 @@ impl<M: StateMachine> Server<M> {
         match answer {
             Answer::Appended(position) => {
                 self.applier.wait_for(position, id);
-                self.requests.pending.set(id, Stage::Appended(position));
+                self.requests.pending.set(id, RequestStage::Appended(position));
             }
             Answer::ReadAt(index) => match request.requester {
                 Requester::Peer { copy, .. } if request.operations.is_empty() => {
@@ -279,7 +279,7 @@ impl<M: StateMachine> Server<M> {
     /// it.
     fn read_at(&mut self, id: RequestId, index: LogIndex, as_of: AsOf, until: Time) {
         self.applier.read_at(index, id, as_of);
-        self.requests.pending.set(id, Stage::ReadAt(index, until));
+        self.requests.pending.set(id, RequestStage::ReadAt(index, until));
     }
 
     /// Handles what has become of a request that waited in the applier.
@@ -298,7 +298,7 @@ impl<M: StateMachine> Server<M> {
                 self.reply(id, Outcome::Uncertain { position: Some(position) });
             }
             Finished::Due { id } if self.log_time.is_some() => {
-                self.requests.pending.set(id, Stage::Asked);
+                self.requests.pending.set(id, RequestStage::Asked);
                 self.requests.no_ops.hold(id);
             }
             Finished::Due { id } => self.leave_to_leader(id),
@@ -312,17 +312,20 @@ impl<M: StateMachine> Server<M> {
             self.extend_timeout(id);
             let expired = self.requests.pending[id].expires <= self.now;
             match self.requests.pending[id].stage {
-                Stage::Unplaced { .. } if expired => self.time_out(id),
+                RequestStage::Unplaced { .. } if expired => self.time_out(id),
                 _ if expired => {} // may still be answered in this turn
-                Stage::Unplaced { .. } => {
-                    self.requests.pending.set(id, Stage::Unplaced { avoid: None })
+                RequestStage::Unplaced { .. } => {
+                    self.requests.pending.set(id, RequestStage::Unplaced { avoid: None })
                 }
-                Stage::Forwarded(_) if self.requests.pending[id].may_repeat() => {
+                RequestStage::Forwarded(_) if self.requests.pending[id].may_repeat() => {
                     self.on_overdue(id)
                 }
-                Stage::ReadAt(_, until) if until <= self.now => self.leave_to_leader(id),
+                RequestStage::ReadAt(_, until) if until <= self.now => self.leave_to_leader(id),
                 // It was only woken to get more time.
-                Stage::Forwarded(_) | Stage::ReadAt(..) | Stage::Asked | Stage::Appended(_) => {}
+                RequestStage::Forwarded(_)
+                | RequestStage::ReadAt(..)
+                | RequestStage::Asked
+                | RequestStage::Appended(_) => {}
             }
         }
     }
@@ -354,7 +357,7 @@ impl<M: StateMachine> Server<M> {
         let replica = &self.raft.replica;
         let is_of_term = |copy: ForwardedCopy| copy.term == replica.term();
         if may_ask(replica, self.applier.level())
-            && matches!(self.requests.pending[id].stage, Stage::Forwarded(copy) if is_of_term(copy))
+            && matches!(self.requests.pending[id].stage, RequestStage::Forwarded(copy) if is_of_term(copy))
             && let Some((leader, poll)) = self.requests.forwarded.poll(
                 &mut self.requests.pending,
                 id,
@@ -388,7 +391,7 @@ impl<M: StateMachine> Server<M> {
             self.requests.pending.remove(id);
             self.reply_to_peer(copy, ForwardOutcome::NotAppended(NotAppended::NotLeader));
         } else {
-            self.requests.pending.set(id, Stage::Unplaced { avoid: None });
+            self.requests.pending.set(id, RequestStage::Unplaced { avoid: None });
             self.requests.place_again = true;
         }
     }
@@ -398,12 +401,12 @@ impl<M: StateMachine> Server<M> {
         let request = self.release(id).expect("it waits");
         if let Requester::Client(token) = request.requester {
             let outcome = match request.stage {
-                Stage::ReadAt(..) | Stage::Unplaced { .. }
+                RequestStage::ReadAt(..) | RequestStage::Unplaced { .. }
                     if request.placement == Placement::Here && self.requests.led_by.is_some() =>
                 {
                     BEHIND
                 }
-                Stage::Unplaced { .. } if self.requests.forwarded.holds_back(&request) => {
+                RequestStage::Unplaced { .. } if self.requests.forwarded.holds_back(&request) => {
                     refused(&request, Outcome::Busy)
                 }
                 _ => timed_out(&request, self.now, self.replica(), &self.peers),
@@ -446,7 +449,7 @@ impl<M: StateMachine> Server<M> {
         let request = self.requests.pending.remove(id)?;
         if request.requester == Requester::Reads {
             for read in self.requests.questions.close(&self.requests.pending, id) {
-                self.requests.pending.set(read, Stage::Unplaced { avoid: None });
+                self.requests.pending.set(read, RequestStage::Unplaced { avoid: None });
             }
             self.requests.place_again = true; // other reads, too, may have waited for a question to end
         }
@@ -457,11 +460,11 @@ impl<M: StateMachine> Server<M> {
     fn leave_stage(&mut self, id: RequestId) {
         let Some(request) = self.requests.pending.get(id) else { return };
         match request.stage {
-            Stage::Forwarded(copy) => self.requests.forwarded.forget(copy.number),
-            Stage::Appended(position) => self.applier.forget_proposal(position),
-            Stage::ReadAt(index, _) => self.applier.forget_read(index, id),
-            Stage::Asked => self.requests.no_ops.forget(id),
-            Stage::Unplaced { .. } => {}
+            RequestStage::Forwarded(copy) => self.requests.forwarded.forget(copy.number),
+            RequestStage::Appended(position) => self.applier.forget_proposal(position),
+            RequestStage::ReadAt(index, _) => self.applier.forget_read(index, id),
+            RequestStage::Asked => self.requests.no_ops.forget(id),
+            RequestStage::Unplaced { .. } => {}
         }
     }
 }

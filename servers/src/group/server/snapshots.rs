@@ -55,7 +55,7 @@ impl<M: StateMachine> Server<M> {
     }
 
     /// Returns two equal copies of the state, which must be between entries.
-    pub(crate) fn copies(&mut self) -> Option<(SnapshotMeta, [Box<dyn Chunks>; 2])> {
+    pub(crate) fn state_copies(&mut self) -> Option<(SnapshotMeta, [Box<dyn Chunks>; 2])> {
         let meta = meta_at(self.raft.replica.log(), &self.applier)?;
         Some((meta, [self.applier.export(), self.applier.export()]))
     }

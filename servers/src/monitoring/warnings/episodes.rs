@@ -50,13 +50,13 @@ struct Episode {
     finding: Finding,
     first: Time,
     seen: Time,
-    stage: Stage,
+    stage: EpisodeStage,
     /// Number of times that the problem was logged.
     times: u32,
 }
 
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
-enum Stage {
+enum EpisodeStage {
     /// The problem was seen, but has not lasted long enough.
     Begun,
     Logged,
@@ -84,7 +84,7 @@ impl Episodes {
     /// Returns the problems that were logged and are still present.
     pub fn present(&self) -> Vec<Trouble> {
         let is_present = |episode: &&Episode| {
-            episode.stage == Stage::Logged && self.now - episode.seen < episode.finding.calm
+            episode.stage == EpisodeStage::Logged && self.now - episode.seen < episode.finding.calm
         };
         self.episodes.values().filter(is_present).map(Episode::warning).collect()
     }
@@ -93,19 +93,19 @@ impl Episodes {
 impl Episode {
     /// Creates the state of a problem before it is first seen.
     fn new(finding: &Finding) -> Episode {
-        let (finding, stage) = (finding.clone(), Stage::Over);
+        let (finding, stage) = (finding.clone(), EpisodeStage::Over);
         Episode { finding, first: Time(0), seen: Time(0), stage, times: 0 }
     }
 
     fn see(&mut self, now: Time, finding: Finding) -> Option<Notice> {
-        if self.stage == Stage::Over {
-            (self.stage, self.first) = (Stage::Begun, now);
+        if self.stage == EpisodeStage::Over {
+            (self.stage, self.first) = (EpisodeStage::Begun, now);
         }
         (self.seen, self.finding) = (now, finding);
-        if self.stage == Stage::Logged || now - self.first < self.finding.timeout {
+        if self.stage == EpisodeStage::Logged || now - self.first < self.finding.timeout {
             return None;
         }
-        self.stage = Stage::Logged;
+        self.stage = EpisodeStage::Logged;
         self.times += 1;
         Some(Notice::Wrong(self.text()))
     }
@@ -117,25 +117,25 @@ impl Episode {
         // This node can no longer see whether the problem is over; the next leader can.
         let is_out_of_sight = self.finding.office.is_some_and(|known| Some(known) != office);
         match self.stage {
-            Stage::Begun if gone >= self.finding.calm || is_out_of_sight => {
-                self.stage = Stage::Over
+            EpisodeStage::Begun if gone >= self.finding.calm || is_out_of_sight => {
+                self.stage = EpisodeStage::Over
             }
-            Stage::Logged if is_out_of_sight => self.stage = Stage::Over,
-            Stage::Logged if gone >= calm => {
-                self.stage = Stage::Over;
+            EpisodeStage::Logged if is_out_of_sight => self.stage = EpisodeStage::Over,
+            EpisodeStage::Logged if gone >= calm => {
+                self.stage = EpisodeStage::Over;
                 let lasted = span(self.lasts());
                 return Some(Notice::Over(plain(&format!(
                     "{}, after {lasted}",
                     self.finding.over
                 ))));
             }
-            Stage::Begun | Stage::Logged | Stage::Over => {}
+            EpisodeStage::Begun | EpisodeStage::Logged | EpisodeStage::Over => {}
         }
         None
     }
 
     fn is_forgotten(&self, now: Time) -> bool {
-        self.stage == Stage::Over && (self.times == 0 || now - self.seen >= FORGOTTEN)
+        self.stage == EpisodeStage::Over && (self.times == 0 || now - self.seen >= FORGOTTEN)
     }
 
     fn lasts(&self) -> Micros {

@@ -8,24 +8,24 @@ use std::task::{Context, Wake, Waker};
 
 /// A waker that notes that it was woken, and then wakes the task. A new one has rung.
 pub struct Bell {
-    shared: Arc<Shared>,
+    shared: Arc<BellState>,
     waker: Waker,
     /// The same task as in `shared`, to compare it without a lock.
     task: Waker,
 }
 
-struct Shared {
+struct BellState {
     has_rung: AtomicBool,
     task: Mutex<Waker>,
 }
 
-impl Shared {
+impl BellState {
     fn task(&self) -> MutexGuard<'_, Waker> {
         self.task.lock().unwrap_or_else(PoisonError::into_inner)
     }
 }
 
-impl Wake for Shared {
+impl Wake for BellState {
     fn wake(self: Arc<Self>) {
         self.has_rung.store(true, Ordering::SeqCst);
         self.task().wake_by_ref();
@@ -35,7 +35,7 @@ impl Wake for Shared {
 impl Default for Bell {
     fn default() -> Bell {
         let task = Waker::noop().clone();
-        let shared = Shared { has_rung: AtomicBool::new(true), task: Mutex::new(task.clone()) };
+        let shared = BellState { has_rung: AtomicBool::new(true), task: Mutex::new(task.clone()) };
         let shared = Arc::new(shared);
         Bell { waker: Arc::clone(&shared).into(), shared, task }
     }

@@ -18,7 +18,7 @@ use tokio::net::{TcpSocket, TcpStream};
 use tokio::sync::Mutex;
 use tokio::time::{Sleep, sleep, timeout};
 
-use super::place::{self, Place};
+use super::place::{self, PeerAddress};
 use super::preamble::Preamble;
 use super::protocol::{Aside, Next, Protocol, Said, Short};
 use super::security::Security;
@@ -55,7 +55,7 @@ const LONGEST_ASIDE: usize = 256;
 /// One lane to one peer.
 pub struct Link<P> {
     /// The peer's address.
-    place: Arc<Mutex<Place>>,
+    place: Arc<Mutex<PeerAddress>>,
     security: Security,
     /// The preamble of the present or next connection.
     preamble: Preamble,
@@ -89,7 +89,7 @@ struct Connection<P> {
     heard: Vec<u8>,
     /// Beats since the peer has sent anything.
     silent: u32,
-    backlog: VecDeque<Waiting>,
+    backlog: VecDeque<QueuedFrame>,
     /// Size of the backlog in bytes, overhead included.
     bytes: usize,
     /// Number of bytes of the first waiting frame, head included, that were written.
@@ -98,14 +98,14 @@ struct Connection<P> {
     stall: Option<Pin<Box<Sleep>>>,
 }
 
-struct Waiting {
+struct QueuedFrame {
     head: Short,
     frame: Vec<u8>,
 }
 
 impl<P: Protocol> Link<P> {
     /// Creates a link to the peer that the preamble names, at the address in `place`.
-    pub fn new(place: Arc<Mutex<Place>>, security: Security, preamble: Preamble) -> Link<P> {
+    pub fn new(place: Arc<Mutex<PeerAddress>>, security: Security, preamble: Preamble) -> Link<P> {
         let state = State::Connecting(Box::pin(attempt::<P>(
             Arc::clone(&place),
             security.clone(),
@@ -247,10 +247,10 @@ impl<P: Protocol> Connection<P> {
     /// saves.
     fn send(&mut self, frame: Vec<u8>) -> io::Result<Sent> {
         self.write_backlog()?;
-        self.write_or_keep(Waiting { head: P::head(frame.len()), frame })
+        self.write_or_keep(QueuedFrame { head: P::head(frame.len()), frame })
     }
 
-    fn write_or_keep(&mut self, waiting: Waiting) -> io::Result<Sent> {
+    fn write_or_keep(&mut self, waiting: QueuedFrame) -> io::Result<Sent> {
         if self.backlog.is_empty() {
             let written = write(
                 &mut self.stream,
@@ -314,7 +314,7 @@ impl<P: Protocol> Connection<P> {
     }
 
     fn say(&mut self, words: Short) -> io::Result<()> {
-        self.write_or_keep(Waiting { head: words, frame: Vec::new() }).map(|_| ())
+        self.write_or_keep(QueuedFrame { head: words, frame: Vec::new() }).map(|_| ())
     }
 
     /// Reads what the peer sends. It is little, since a peer only receives on this connection.
@@ -364,7 +364,7 @@ impl<P: Protocol> Connection<P> {
     }
 }
 
-impl Waiting {
+impl QueuedFrame {
     /// Returns the size on the wire, in bytes.
     fn length(&self) -> usize {
         self.head.len() + self.frame.len()
@@ -386,7 +386,7 @@ fn write(stream: &mut Socket, slices: &[IoSlice<'_>]) -> io::Result<usize> {
 
 /// Tries once to connect to the peer at any of its addresses.
 async fn attempt<P: Protocol>(
-    place: Arc<Mutex<Place>>,
+    place: Arc<Mutex<PeerAddress>>,
     security: Security,
     preamble: Preamble,
 ) -> Result<(Socket, String), LinkFailure> {

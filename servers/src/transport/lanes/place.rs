@@ -17,7 +17,7 @@ const SHORT: Duration = Duration::from_millis(200);
 const LONG: Duration = Duration::from_millis(1_000);
 
 /// A peer's address, `host:port`, and the result of looking it up.
-pub struct Place {
+pub struct PeerAddress {
     address: String,
     /// The last known addresses. The one at which the peer was reached comes first.
     known: Vec<SocketAddr>,
@@ -26,10 +26,10 @@ pub struct Place {
     failure: Option<LinkFailure>,
 }
 
-impl Place {
+impl PeerAddress {
     /// Creates a place that was not looked up yet.
-    pub fn new(address: String) -> Place {
-        Place { address, known: Vec::new(), asked: None, failure: None }
+    pub fn new(address: String) -> PeerAddress {
+        PeerAddress { address, known: Vec::new(), asked: None, failure: None }
     }
 
     /// Returns the addresses to try; there may be none. The control lane also looks them up for the

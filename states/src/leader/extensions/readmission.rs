@@ -11,7 +11,7 @@ pub(in crate::leader) struct Readmission {
     /// The follower has lost its data directory.
     pub emptied: bool,
     barrier: Barrier,
-    stage: Stage,
+    stage: ReadmissionStage,
 }
 
 /// What the follower must hold, and a quorum without it must have committed.
@@ -26,7 +26,7 @@ pub(in crate::leader) enum Barrier {
 }
 
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Hash)]
-enum Stage {
+enum ReadmissionStage {
     CatchingUp,
     /// The follower has passed the barrier, and was last told so at this time.
     Told(Time),
@@ -35,15 +35,15 @@ enum Stage {
 
 impl Readmission {
     pub fn new(run: u64, emptied: bool, barrier: Barrier) -> Readmission {
-        Readmission { run, emptied, barrier, stage: Stage::CatchingUp }
+        Readmission { run, emptied, barrier, stage: ReadmissionStage::CatchingUp }
     }
 
     pub fn is_catching_up(&self) -> bool {
-        self.stage == Stage::CatchingUp
+        self.stage == ReadmissionStage::CatchingUp
     }
 
     pub fn is_complete(&self) -> bool {
-        self.stage == Stage::Complete
+        self.stage == ReadmissionStage::Complete
     }
 
     /// Returns whether the readmission cannot go on until a fence is appended.
@@ -59,8 +59,8 @@ impl Readmission {
     /// Handles a promise without the mark of a recovering node. Only that proves that the follower
     /// will not be recovering again after a crash.
     pub fn on_promise(&mut self) {
-        if let Stage::Told(_) = self.stage {
-            self.stage = Stage::Complete;
+        if let ReadmissionStage::Told(_) = self.stage {
+            self.stage = ReadmissionStage::Complete;
         }
     }
 
@@ -73,12 +73,12 @@ impl Readmission {
             Barrier::Fence(index) => (index, index),
         };
         let is_due = match self.stage {
-            Stage::CatchingUp => index <= matched.min(replica.commit_index),
-            Stage::Told(at) => replica.now >= at + replica.config.heartbeat,
-            Stage::Complete => false,
+            ReadmissionStage::CatchingUp => index <= matched.min(replica.commit_index),
+            ReadmissionStage::Told(at) => replica.now >= at + replica.config.heartbeat,
+            ReadmissionStage::Complete => false,
         };
         is_due.then(|| {
-            self.stage = Stage::Told(replica.now);
+            self.stage = ReadmissionStage::Told(replica.now);
             Trust { run: self.run, generation }
         })
     }

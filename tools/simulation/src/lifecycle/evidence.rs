@@ -4,7 +4,7 @@
 use std::collections::{BTreeMap, BTreeSet};
 
 use messages::{NodeId, Term};
-use servers::lifecycle::{Answer, Report, Service, Settings};
+use servers::lifecycle::{HostAnswer, LifecycleSettings, Report, Service};
 use states::Micros;
 
 /// What a process has been told, and what it has published.
@@ -70,14 +70,14 @@ impl Evidence {
         }
     }
 
-    pub fn on_foreign(&mut self, host: usize, answer: &Answer, clock: u64) {
-        if let Answer::Down = answer {
+    pub fn on_foreign(&mut self, host: usize, answer: &HostAnswer, clock: u64) {
+        if let HostAnswer::Down = answer {
             self.rivals.insert(host, false);
             return;
         }
         self.has_met_foreign = true;
         if clock < self.round.deadline {
-            *self.rivals.entry(host).or_insert(true) |= matches!(answer, Answer::Report(_));
+            *self.rivals.entry(host).or_insert(true) |= matches!(answer, HostAnswer::Report(_));
         }
     }
 
@@ -91,7 +91,11 @@ impl Evidence {
     }
 
     /// Checks the service of a running node that has just begun a round.
-    pub fn on_round(&mut self, own: &Report, settings: &Settings) -> Result<(), &'static str> {
+    pub fn on_round(
+        &mut self,
+        own: &Report,
+        settings: &LifecycleSettings,
+    ) -> Result<(), &'static str> {
         self.was_member |= lists(own, own.node) && own.leader.is_some();
         let has_precedence =
             settings.origin.pinned().is_some() || 2 * own.voters.len() > settings.others.len() + 1;

@@ -5,7 +5,7 @@ use std::collections::{BTreeMap, VecDeque};
 use messages::{Boot, Entry, LogPosition, NodeId};
 use servers::group::server::ServerSettings;
 use servers::lifecycle::{
-    self, Creation, Directory, Host, Origin, Report, Start, creation, directory,
+    self, Creation, Directory, ListedHost, Origin, Report, Start, creation, directory,
 };
 use servers::machine::StateMachine;
 use servers::node::load::{LoadedServer, load_server};
@@ -126,13 +126,18 @@ impl<M: StateMachine> Node<M> {
     }
 
     /// The configuration of its processes.
-    pub fn configuration(&self, cluster: &Cluster, conditions: &Conditions) -> lifecycle::Settings {
+    pub fn configuration(
+        &self,
+        cluster: &Cluster,
+        conditions: &Conditions,
+    ) -> lifecycle::LifecycleSettings {
         let (scenario, name) = (&conditions.scenario, cluster.name(self.id));
         let asks = scenario.asks_peers;
-        let host = |host| Host { name: cluster.address(host), address: cluster.address(host) };
+        let host =
+            |host| ListedHost { name: cluster.address(host), address: cluster.address(host) };
         let listed = (0..conditions.nodes + scenario.foreign_hosts).map(host);
         let Config { heartbeat, election, .. } = config(conditions);
-        lifecycle::Settings {
+        lifecycle::LifecycleSettings {
             directory: "its directory".to_owned(),
             others: listed.filter(|host| asks && host.name != name).collect(),
             name,
@@ -162,7 +167,7 @@ impl<M: StateMachine> Node<M> {
     /// Looks at its directory, which may be called damaged only if it is.
     pub fn inspect(
         &mut self,
-        settings: &lifecycle::Settings,
+        settings: &lifecycle::LifecycleSettings,
         ticket: u64,
     ) -> Result<Directory, Violation> {
         match directory::inspect(&mut self.disk, settings, ticket) {

@@ -67,7 +67,7 @@ async fn forward(
     to: &TcpStream,
     mut conditions: Receiver<Condition>,
 ) -> io::Result<()> {
-    let mut waiting = Waiting::default();
+    let mut waiting = HeldBytes::default();
     let mut open = true;
     loop {
         let condition = *conditions.borrow_and_update();
@@ -110,7 +110,7 @@ async fn backward(
 
 /// Bytes that were read and have not passed yet.
 #[derive(Debug)]
-struct Waiting {
+struct HeldBytes {
     /// Chunks in order, each with the time when it was read.
     chunks: VecDeque<(Instant, Bytes)>,
     bytes: usize,
@@ -118,13 +118,13 @@ struct Waiting {
     free_at: Instant,
 }
 
-impl Default for Waiting {
-    fn default() -> Waiting {
-        Waiting { chunks: VecDeque::new(), bytes: 0, free_at: Instant::now() }
+impl Default for HeldBytes {
+    fn default() -> HeldBytes {
+        HeldBytes { chunks: VecDeque::new(), bytes: 0, free_at: Instant::now() }
     }
 }
 
-impl Waiting {
+impl HeldBytes {
     fn put(&mut self, chunk: Bytes) {
         self.bytes += chunk.len();
         self.chunks.push_back((Instant::now(), chunk));

@@ -115,7 +115,7 @@ fn clients_that_race_for_the_last_write_do_not_exceed_the_goal() {
     let plan = Plan { goal: Some(1), ..plan(Mix::Increments) };
     let (incr, done) = (Command::Incr(b"key".to_vec()), Outcome::Answered(Reply::Integer(1)));
     for _ in 0..500 {
-        let shared = Shared::new(&History::new(), Vec::new(), plan.clone());
+        let shared = LoadState::new(&History::new(), Vec::new(), plan.clone());
         assert!(shared.begin(1));
         let ready = Barrier::new(2);
         thread::scope(|scope| {

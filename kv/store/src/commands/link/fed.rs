@@ -55,7 +55,7 @@ impl Runner {
             // Such as `PFCOUNT`, which keeps its result there.
             Ok((row, _)) if !row.is_write() => {}
             Ok((row, _)) if self.is_full && row.needs_memory() => {
-                return Err(Error::limit(OUT_OF_MEMORY));
+                return Err(Error::over_limit(OUT_OF_MEMORY));
             }
             Ok((row, arguments)) => {
                 Call { row, arguments, reply: &mut self.reply, find: self.find }.apply(store);
@@ -88,7 +88,7 @@ impl Runner {
         let key = key.map_or_else(String::new, |key| format!(" \"{}\"", shown(key, QUOTED)));
         let (name, cause) = (name.to_ascii_uppercase(), shown(error.text(), 3 * QUOTED));
         match error.is_limit() {
-            true => Error::limit(format!("{cause} ({name}{key} in database {database})")),
+            true => Error::over_limit(format!("{cause} ({name}{key} in database {database})")),
             false => format!("{name}{key} in database {database}: {cause}").into(),
         }
     }

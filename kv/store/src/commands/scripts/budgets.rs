@@ -61,7 +61,7 @@ pub fn error(view: View, ended: Ended) -> Error {
             "ERR script exceeded its limit of {MAX_STEPS} steps of work and memory; {stays}"
         )
         .into(),
-        (Ended::Nesting(text), true) => Error::limit(text + " Not applied."),
+        (Ended::Nesting(text), true) => Error::over_limit(text + " Not applied."),
         (Ended::Memory, true) => view.out_of_scratch(),
         (Ended::Steps, true) => view.out_of_steps(),
     }

@@ -1,6 +1,6 @@
 //! Executes the commands that a script calls, in the scope of the script's request.
 
-use scripting::{Budget, Exhausted, Host, Words};
+use scripting::{Budget, CommandBuffer, Exhausted, ScriptHost};
 
 use crate::commands::databases;
 use crate::commands::row::{self, Bill, Call, Find, Invalid, Price, Row};
@@ -237,10 +237,10 @@ impl<'s> Caller<'s> {
     }
 }
 
-impl Host for Caller<'_> {
+impl ScriptHost for Caller<'_> {
     fn call(
         &mut self,
-        words: &Words,
+        words: &CommandBuffer,
         budget: &Budget,
         reply: &mut Vec<u8>,
     ) -> Result<(), Exhausted> {
@@ -252,7 +252,7 @@ impl Host for Caller<'_> {
         executed
     }
 
-    fn permits(&self, words: &Words) -> Option<bool> {
+    fn permits(&self, words: &CommandBuffer) -> Option<bool> {
         let encoded = arguments::encode(words.iter());
         let request = Arguments::again(&encoded);
         if self.is_forbidden(&request) {

@@ -18,11 +18,11 @@ use crate::memory::element::Element;
 pub struct Tree {
     len: usize,
     first_tag: u64,
-    node: Node,
+    node: TreeNode,
 }
 
 #[derive(Clone, Debug)]
-enum Node {
+enum TreeNode {
     Leaf(Arc<Leaf>),
     Branch(Arc<Vec<Tree>>),
 }
@@ -44,12 +44,12 @@ impl Default for Tree {
 
 impl Tree {
     fn of_leaf(leaf: Leaf) -> Tree {
-        Tree { len: leaf.len(), first_tag: leaf.tag(0), node: Node::Leaf(Arc::new(leaf)) }
+        Tree { len: leaf.len(), first_tag: leaf.tag(0), node: TreeNode::Leaf(Arc::new(leaf)) }
     }
 
     fn of_children(children: Vec<Tree>) -> Tree {
         let (len, first_tag) = (total(&children), children[0].first_tag);
-        Tree { len, first_tag, node: Node::Branch(Arc::new(children)) }
+        Tree { len, first_tag, node: TreeNode::Branch(Arc::new(children)) }
     }
 
     pub fn len(&self) -> usize {
@@ -59,8 +59,8 @@ impl Tree {
     /// Counts the leaves.
     pub fn leaves(&self) -> usize {
         match &self.node {
-            Node::Leaf(_) => 1,
-            Node::Branch(children) => children.iter().map(Tree::leaves).sum(),
+            TreeNode::Leaf(_) => 1,
+            TreeNode::Branch(children) => children.iter().map(Tree::leaves).sum(),
         }
     }
 
@@ -68,8 +68,8 @@ impl Tree {
     pub fn copied(&self) -> Tree {
         match &self.node {
             _ if self.len == 0 => Tree::default(),
-            Node::Leaf(leaf) => Tree::of_leaf(Leaf::clone(leaf)),
-            Node::Branch(children) => {
+            TreeNode::Leaf(leaf) => Tree::of_leaf(Leaf::clone(leaf)),
+            TreeNode::Branch(children) => {
                 Tree::of_children(children.iter().map(Tree::copied).collect())
             }
         }
@@ -80,10 +80,10 @@ impl Tree {
     pub fn is_expensive_to_free(&self) -> bool {
         const FREED_IN_PLACE: usize = 2048;
         let is_own = |tree: &&Tree| match &tree.node {
-            Node::Leaf(leaf) => Arc::strong_count(leaf) == 1,
-            Node::Branch(children) => Arc::strong_count(children) == 1,
+            TreeNode::Leaf(leaf) => Arc::strong_count(leaf) == 1,
+            TreeNode::Branch(children) => Arc::strong_count(children) == 1,
         };
-        let Node::Branch(children) = &self.node else { return false };
+        let TreeNode::Branch(children) = &self.node else { return false };
         let own = || children.iter().filter(is_own).map(Tree::len).sum::<usize>();
         self.len > FREED_IN_PLACE && is_own(&self) && own() > self.len / 2
     }
@@ -91,8 +91,8 @@ impl Tree {
     /// Returns whether no clone shares the leaf of a place.
     pub fn owns(&self, at: usize) -> bool {
         match &self.node {
-            Node::Leaf(leaf) => Arc::strong_count(leaf) == 1,
-            Node::Branch(children) => {
+            TreeNode::Leaf(leaf) => Arc::strong_count(leaf) == 1,
+            TreeNode::Branch(children) => {
                 let (child, within) = locate(children, at);
                 Arc::strong_count(children) == 1 && children[child].owns(within)
             }
@@ -125,8 +125,8 @@ impl Tree {
     /// Returns the leaf of a place, and the place within it.
     fn leaf(&self, at: usize) -> (&Leaf, usize) {
         match &self.node {
-            Node::Leaf(leaf) => (leaf, at),
-            Node::Branch(children) => {
+            TreeNode::Leaf(leaf) => (leaf, at),
+            TreeNode::Branch(children) => {
                 let (child, within) = locate(children, at);
                 children[child].leaf(within)
             }
@@ -140,11 +140,11 @@ impl Tree {
         let (mut tree, mut before) = (self, 0);
         loop {
             match &tree.node {
-                Node::Leaf(leaf) => {
+                TreeNode::Leaf(leaf) => {
                     let (at, value) = leaf.search(tag, member);
                     return (before + at, value);
                 }
-                Node::Branch(children) => {
+                TreeNode::Branch(children) => {
                     let child = child_of(children, tag, member);
                     (tree, before) = (&children[child], before + total(&children[..child]));
                 }
@@ -164,8 +164,8 @@ impl Tree {
             for (search, found) in searches.iter_mut().zip(&mut leaves) {
                 let Some((tree, tag)) = search.take() else { continue };
                 match &tree.node {
-                    Node::Leaf(leaf) => *found = Some((&**leaf, tag)),
-                    Node::Branch(children) => {
+                    TreeNode::Leaf(leaf) => *found = Some((&**leaf, tag)),
+                    TreeNode::Branch(children) => {
                         *search = Some((&children[last_not_above(children, tag)], tag));
                     }
                 }
@@ -226,8 +226,8 @@ impl Tree {
         change: impl FnOnce(&mut Leaf, usize, bool) -> Vec<Leaf>,
     ) -> Vec<Tree> {
         let children = match &mut self.node {
-            Node::Branch(children) => Arc::make_mut(children),
-            Node::Leaf(leaf) => {
+            TreeNode::Branch(children) => Arc::make_mut(children),
+            TreeNode::Leaf(leaf) => {
                 let leaf = Arc::make_mut(leaf);
                 let (at, value) = match way {
                     Way::Place(at) => (at, None),
@@ -282,7 +282,7 @@ impl Tree {
 
     /// Removes branches at the top that have one child or none.
     fn lower_root(&mut self) {
-        while let Node::Branch(children) = &self.node
+        while let TreeNode::Branch(children) = &self.node
             && children.len() <= 1
         {
             *self = children.first().cloned().unwrap_or_default();
@@ -293,11 +293,11 @@ impl Tree {
     fn shrink(&mut self, places: Range<usize>) {
         self.len -= places.len();
         match &mut self.node {
-            Node::Leaf(leaf) => {
+            TreeNode::Leaf(leaf) => {
                 Arc::make_mut(leaf).remove(places);
                 self.first_tag = leaf.tag(0);
             }
-            Node::Branch(children) => {
+            TreeNode::Branch(children) => {
                 let children = Arc::make_mut(children);
                 let (first, mut within) = locate(children, places.start);
                 let (mut child, mut left) = (first, places.len());
@@ -320,8 +320,8 @@ impl Tree {
     /// Returns a measure of the top node that falls whenever it may now fit with a neighbour.
     fn width(&self) -> usize {
         match &self.node {
-            Node::Leaf(leaf) => leaf.len() + leaf.size(),
-            Node::Branch(children) => children.len(),
+            TreeNode::Leaf(leaf) => leaf.len() + leaf.size(),
+            TreeNode::Branch(children) => children.len(),
         }
     }
 
@@ -329,12 +329,14 @@ impl Tree {
     fn merged(&self, right: &Tree) -> Option<Tree> {
         let both = self.len + right.len; // mostly decides without a fetch of the neighbour
         match (&self.node, &right.node) {
-            (Node::Leaf(left), Node::Leaf(right)) if both <= MERGED && left.fits_with(right) => {
+            (TreeNode::Leaf(left), TreeNode::Leaf(right))
+                if both <= MERGED && left.fits_with(right) =>
+            {
                 let mut both = Leaf::clone(left);
                 both.append(right, 0);
                 Some(Tree::of_leaf(both))
             }
-            (Node::Branch(left), Node::Branch(right))
+            (TreeNode::Branch(left), TreeNode::Branch(right))
                 if left.len() + right.len() <= WIDTH * 3 / 4 =>
             {
                 let mut both = [&left[..], right].concat();
@@ -394,8 +396,8 @@ fn merge_around(children: &mut Vec<Tree>, changed: Range<usize>) {
 impl Defragment for Tree {
     fn defragment(&mut self, pass: &mut Pass) {
         match &mut self.node {
-            Node::Leaf(leaf) => leaf.defragment(pass),
-            Node::Branch(children) => children.defragment(pass),
+            TreeNode::Leaf(leaf) => leaf.defragment(pass),
+            TreeNode::Branch(children) => children.defragment(pass),
         }
     }
 }

@@ -7,7 +7,7 @@ use crate::memory::element::{Element, Kind};
 use crate::protocol::scores;
 use crate::types::decoder::{Decoded, Decoder, Flaw};
 use crate::types::forms::Type;
-use crate::types::packed::{self, Packing, Word, Words};
+use crate::types::packed::{self, PackedEntries, Packing, Word};
 use crate::types::rdb::{put_length, put_string};
 
 const LIST: u8 = 1;
@@ -124,7 +124,11 @@ fn read_packed(all: &mut Builder, packing: Packing, decoder: &mut Decoder) -> De
     packed::read(decoder, packing, |decoder, words| add_packed(all, words, decoder))
 }
 
-fn add_packed(all: &mut Builder, words: &mut Words, decoder: &mut Decoder) -> Option<Decoded<()>> {
+fn add_packed(
+    all: &mut Builder,
+    words: &mut PackedEntries,
+    decoder: &mut Decoder,
+) -> Option<Decoded<()>> {
     let member = &*words.word()?.text();
     Some(match all.kind {
         Kind::Hash => add(all, Element { member, value: &words.word()?.text() }, decoder),

@@ -10,7 +10,7 @@ use crate::memory::stream::{Entry, Id, OpenBlock, Stream};
 use crate::protocol::arguments::{self, take_argument};
 use crate::types::decoder::{Decoded, Decoder, Flaw};
 use crate::types::listpack::Listpack;
-use crate::types::packed::{self, Packing, Words};
+use crate::types::packed::{self, PackedEntries, Packing};
 use crate::types::rdb::{put_length, put_number, put_string};
 
 // Each type has all that the one before it has.
@@ -127,7 +127,7 @@ pub fn read(key: &[u8], form: u8, decoder: &mut Decoder) -> Option<Decoded<Strea
 }
 
 /// Takes so many entries of a listpack, and encodes them as arguments.
-fn take_words(words: &mut Words, count: i64) -> Option<Vec<u8>> {
+fn take_words(words: &mut PackedEntries, count: i64) -> Option<Vec<u8>> {
     let mut encoded = Vec::with_capacity(128);
     for _ in 0..count {
         let word = words.word()?.text();
@@ -149,7 +149,7 @@ struct Head {
 }
 
 impl Head {
-    fn read(base: &[u8], words: &mut Words) -> Option<Head> {
+    fn read(base: &[u8], words: &mut PackedEntries) -> Option<Head> {
         let base = Id(u128::from_be_bytes(base.try_into().ok()?));
         let (_, _, count) = (words.number()?, words.number()?, words.number()?);
         let names = take_words(words, count)?;
@@ -159,7 +159,7 @@ impl Head {
     /// Takes an entry, and adds it unless it is deleted. Returns the size of its words.
     fn add(
         &self,
-        words: &mut Words,
+        words: &mut PackedEntries,
         stream: &mut Stream,
         open: &mut Option<OpenBlock>,
     ) -> Option<usize> {

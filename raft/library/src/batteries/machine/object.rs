@@ -7,7 +7,7 @@ use bytes::Bytes;
 use super::blocks::Blocks;
 use crate::At;
 use crate::batteries::wire::{
-    Kind, MAX_TAKEN, Pair, Place, Read, Receipt, Refusal, Taken, Write, answer,
+    ItemPosition, Kind, MAX_TAKEN, Pair, Read, Receipt, Refusal, Taken, Write, answer,
 };
 
 const PAGE_ITEMS: usize = 1000;
@@ -224,10 +224,10 @@ fn write_lock(held: &mut Option<Lease>, at: At, write: Write) -> Result<Vec<u8>,
     })
 }
 
-fn index_of(place: Place, items: &Blocks<Bytes>) -> u64 {
+fn index_of(place: ItemPosition, items: &Blocks<Bytes>) -> u64 {
     match place {
-        Place::Index(index) => index,
-        Place::Last => items.len().saturating_sub(1),
+        ItemPosition::Index(index) => index,
+        ItemPosition::Last => items.len().saturating_sub(1),
     }
 }
 

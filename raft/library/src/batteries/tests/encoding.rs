@@ -5,7 +5,7 @@ use bytes::Bytes;
 
 use super::machine::{at, chunks, restored};
 use crate::StateMachine;
-use crate::batteries::wire::{self, Place, Write};
+use crate::batteries::wire::{self, ItemPosition, Write};
 use crate::batteries::{Kind, Objects, value};
 
 /// A command, its bytes, and those of its reply.
@@ -28,8 +28,8 @@ pub fn log() -> Vec<Row> {
         (Queue, "q", Write::Push(v(), Some(2)), b"\x93\xa5Queue\xc4\x01q\x81\xa4Push\x92\xc4\x01v\x02", b"\x81\xa2Ok\x01"),
         (List, "l", Write::Insert(0, v()), b"\x93\xa4List\xc4\x01l\x81\xa6Insert\x92\0\xc4\x01v", b"\x81\xa2Ok\xc0"),
         (List, "l", Write::Replace(2, v()), b"\x93\xa4List\xc4\x01l\x81\xa7Replace\x92\x02\xc4\x01v", b"\x81\xa3Err\x81\xaaOutOfRange\x92\x02\x01"),
-        (List, "l", Write::TakeIf(Place::Index(0), k()), b"\x93\xa4List\xc4\x01l\x81\xa6TakeIf\x92\x81\xa5Index\0\xc4\x01k", b"\x81\xa2Ok\xc2"),
-        (List, "l", Write::Take(Place::Last), b"\x93\xa4List\xc4\x01l\x81\xa4Take\xa4Last", b"\x81\xa2Ok\x81\xa5Value\xc4\x01v"),
+        (List, "l", Write::TakeIf(ItemPosition::Index(0), k()), b"\x93\xa4List\xc4\x01l\x81\xa6TakeIf\x92\x81\xa5Index\0\xc4\x01k", b"\x81\xa2Ok\xc2"),
+        (List, "l", Write::Take(ItemPosition::Last), b"\x93\xa4List\xc4\x01l\x81\xa4Take\xa4Last", b"\x81\xa2Ok\x81\xa5Value\xc4\x01v"),
     ]
 }
 

@@ -5,7 +5,7 @@ use std::collections::BTreeMap;
 use bytes::Bytes;
 
 use super::encoding::{SNAPSHOT, log};
-use crate::batteries::wire::{self, Pair, Place, Read, Receipt, Refusal, Taken, Write};
+use crate::batteries::wire::{self, ItemPosition, Pair, Read, Receipt, Refusal, Taken, Write};
 use crate::batteries::{Kind, MAX_NAME, MAX_VALUE, Objects, Value};
 use crate::{At, Chunks, Level, LogIndex, LogTime, StateMachine};
 
@@ -64,7 +64,8 @@ fn a_list_grows_and_shrinks_like_a_vec() {
             write::<()>(&mut objects, 0, LIST, Write::Insert(index as u64, item));
         } else {
             let index = scattered(step, model.len());
-            let taken = write(&mut objects, 0, LIST, Write::Take(Place::Index(index as u64)));
+            let taken =
+                write(&mut objects, 0, LIST, Write::Take(ItemPosition::Index(index as u64)));
             assert!(matches!(taken, Taken::Value(item) if item == model.remove(index)));
         }
         if step % 100 == 0 {
@@ -119,7 +120,7 @@ fn a_snapshot_has_small_chunks_and_shows_no_later_write() {
     let copy = restored(&chunks);
     assert_eq!(copy.digest(), digest);
     assert_eq!(read::<u64>(&copy, MAP, Read::Length), 1500);
-    assert_eq!(read::<Bytes>(&copy, LIST, Read::Item(Place::Index(900))), value);
+    assert_eq!(read::<Bytes>(&copy, LIST, Read::Item(ItemPosition::Index(900))), value);
 }
 
 #[test]
@@ -163,7 +164,10 @@ fn an_item_is_never_removed_by_a_reply_that_a_session_would_forget() {
     let mut objects = Objects::default();
     let item = vec![0; servers::group::apply::sessions::LONGEST_ANSWER - 10];
     write::<u64>(&mut objects, 1, LIST, Write::Push(item.into(), None));
-    assert!(matches!(write(&mut objects, 2, LIST, Write::Take(Place::Last)), Taken::TooLong));
+    assert!(matches!(
+        write(&mut objects, 2, LIST, Write::Take(ItemPosition::Last)),
+        Taken::TooLong
+    ));
     assert_eq!(read::<u64>(&objects, LIST, Read::Length), 1);
 }
 
@@ -192,7 +196,7 @@ fn no_damaged_byte_or_extreme_number_causes_a_panic() {
     samples.extend([
         SNAPSHOT.to_vec(),
         request(LOCK, Write::Renew(3072, u64::MAX)),
-        request((Kind::Queue, "q"), Write::Take(Place::Index(u64::MAX))),
+        request((Kind::Queue, "q"), Write::Take(ItemPosition::Index(u64::MAX))),
         request((Kind::Queue, "q"), Read::ItemsFrom(u64::MAX)),
         request(MAP, Read::PairsAfter(Some("k".into()))),
     ]);

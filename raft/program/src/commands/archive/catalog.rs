@@ -7,7 +7,7 @@ use messages::{ClusterId, LogIndex, LogPosition, SnapshotMeta};
 use serde::{Deserialize, Serialize};
 use states::WallTime;
 
-use super::place::Place;
+use super::place::ArchiveDirectory;
 
 /// The beginning of the name of a cluster's directory. Its ID follows.
 pub const PREFIX: &str = "archive-";
@@ -69,7 +69,7 @@ pub struct Catalog(Vec<Piece>);
 
 impl Catalog {
     /// Lists a directory. All pieces must be of one cluster, and of this one if it is given.
-    pub fn list(place: &Place, cluster: Option<ClusterId>) -> Result<Catalog, Failure> {
+    pub fn list(place: &ArchiveDirectory, cluster: Option<ClusterId>) -> Result<Catalog, Failure> {
         let catalog = Catalog::of(place.list()?.iter().filter_map(|name| Piece::parse(name)));
         let own = cluster.or(catalog.0.first().map(|piece| piece.cluster)).unwrap_or_default();
         match catalog.0.iter().find(|piece| piece.cluster != own) {
@@ -131,7 +131,7 @@ impl Catalog {
 }
 
 /// The error for a file of another cluster.
-pub fn foreign(file: &Place, found: ClusterId, own: ClusterId) -> Failure {
+pub fn foreign(file: &ArchiveDirectory, found: ClusterId, own: ClusterId) -> Failure {
     let text = format!(
         "{file} belongs to cluster {:016x}, but the archive to {:016x}: move it away (a restored \
          or recovered cluster is a new one)",
@@ -159,7 +159,7 @@ impl Head {
     pub const NAME: &str = "head.json";
 
     /// Returns `None` if the file is missing or damaged.
-    pub fn read(place: &Place) -> Result<Option<Head>, Failure> {
+    pub fn read(place: &ArchiveDirectory) -> Result<Option<Head>, Failure> {
         Ok(serde_json::from_slice(&place.read(Head::NAME)?).ok())
     }
 

@@ -11,7 +11,7 @@ use messages::ClusterId;
 
 use super::catalog::{Kind, Piece};
 use super::metrics::Metrics;
-use super::place::Place;
+use super::place::ArchiveDirectory;
 use super::writer::prune;
 use crate::commands::backup::content::Keys;
 use crate::commands::backup::fetching;
@@ -36,7 +36,7 @@ impl FullBackups {
     }
 
     /// Begins a backup of a node, unless one is under way or has just ended.
-    pub fn request(&mut self, address: &str, cluster: ClusterId, place: &Place) {
+    pub fn request(&mut self, address: &str, cluster: ClusterId, place: &ArchiveDirectory) {
         if self.running.is_some() || self.ended.elapsed() < self.pause {
             return;
         }
@@ -63,7 +63,12 @@ impl FullBackups {
     }
 }
 
-fn take(address: &str, id: ClusterId, place: &Place, plan: Plan) -> Result<Piece, Failure> {
+fn take(
+    address: &str,
+    id: ClusterId,
+    place: &ArchiveDirectory,
+    plan: Plan,
+) -> Result<Piece, Failure> {
     let (staged, name) = (place.stage("full-backup")?, "the full backup");
     let checked = fetching::fetch(&mut Cluster::new(Some(address))?, &staged, name, Keys::InFile)?;
     let content = checked.of_store(name)?;

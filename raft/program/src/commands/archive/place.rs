@@ -26,14 +26,14 @@ const LONG_STREAM: u64 = 32 << 30;
 
 /// A directory, here or remote.
 #[derive(Clone)]
-pub struct Place {
+pub struct ArchiveDirectory {
     path: PathBuf,
     pub is_remote: bool,
 }
 
-impl Place {
+impl ArchiveDirectory {
     /// As for rclone, a colon before the first slash makes a path remote, unless it exists here.
-    pub fn new(path: &Path) -> Result<Place, Failure> {
+    pub fn new(path: &Path) -> Result<ArchiveDirectory, Failure> {
         let text = path.to_string_lossy();
         if text.contains("://") || ["", "-"].contains(&&*text) {
             let text =
@@ -41,16 +41,16 @@ impl Place {
             return Err(Failure::new(exit::USAGE, text));
         }
         let has_colon = text.split('/').next().is_some_and(|first| first.contains(':'));
-        Ok(Place { path: path.to_owned(), is_remote: has_colon && !path.exists() })
+        Ok(ArchiveDirectory { path: path.to_owned(), is_remote: has_colon && !path.exists() })
     }
 
     /// Returns a file or directory within this one.
-    pub fn join(&self, name: &str) -> Place {
+    pub fn join(&self, name: &str) -> ArchiveDirectory {
         let path = match self.path.to_str().filter(|path| self.is_remote && path.ends_with(':')) {
             Some(remote) => format!("{remote}{name}").into(),
             None => self.path.join(name),
         };
-        Place { path, ..*self }
+        ArchiveDirectory { path, ..*self }
     }
 
     /// Returns how often new entries are stored. Object stores charge for each request.
@@ -192,7 +192,7 @@ impl Place {
     }
 }
 
-impl fmt::Display for Place {
+impl fmt::Display for ArchiveDirectory {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
         self.path.display().fmt(f)
     }

@@ -14,7 +14,7 @@ use servers::storage::format::excerpt::Excerpt;
 use states::WallTime;
 
 use super::catalog::{Catalog, Head, Kind, PREFIX, Piece, foreign};
-use super::place::Place;
+use super::place::ArchiveDirectory;
 use crate::commands::backup::content::{Checked, Content, Keys};
 use crate::commands::inspect::time;
 use crate::options::Until;
@@ -27,7 +27,7 @@ type Take<'a> = &'a mut dyn FnMut(Vec<Entry>, &[WallTime]) -> Result<(), Failure
 
 /// One cluster's archive, as far as it went when it was opened.
 pub struct Archive {
-    place: Place,
+    place: ArchiveDirectory,
     catalog: Catalog,
     head: Option<Head>,
     end: LogIndex,
@@ -77,7 +77,7 @@ impl Cursor {
 impl Archive {
     /// Opens the archive at or directly below a path. Returns `None` if the path is something else.
     pub fn find(path: &Path) -> Result<Option<Archive>, Failure> {
-        let mut place = match Place::new(path) {
+        let mut place = match ArchiveDirectory::new(path) {
             Err(advice) if path.starts_with("s3:") => return Err(advice),
             Ok(place) if place.is_remote || path.is_dir() => place,
             _ => return Ok(None),
@@ -274,7 +274,7 @@ impl Archive {
 
 /// Passes on the entries of one piece that follow the cursor. Breaks at the first after `until`.
 fn pass(
-    file: &Place,
+    file: &ArchiveDirectory,
     excerpts: Vec<Excerpt>,
     cursor: &mut Cursor,
     until: Option<Until>,
@@ -308,7 +308,7 @@ fn pass(
     Ok(ControlFlow::Continue(()))
 }
 
-fn ambiguous(place: &Place, archives: &[Place]) -> Failure {
+fn ambiguous(place: &ArchiveDirectory, archives: &[ArchiveDirectory]) -> Failure {
     let described = archives.iter().map(|archive| match Head::read(archive) {
         Ok(Some(head)) => format!("{archive} (up to {})", time(WallTime(head.reach))),
         _ => archive.to_string(),

@@ -14,7 +14,7 @@ use states::WallTime;
 
 use super::catalog::{Catalog, Head, Kind, Piece};
 use super::metrics::Metrics;
-use super::place::{Place, UNFINISHED};
+use super::place::{ArchiveDirectory, UNFINISHED};
 use crate::options::Plan;
 
 /// Pieces are merged when there are this many small ones, or when they reach `LARGE` together.
@@ -50,7 +50,7 @@ impl From<Failure> for Stopped {
 }
 
 pub struct Writer {
-    place: Place,
+    place: ArchiveDirectory,
     head: Head,
     /// The newest pieces, which are to be merged, and their content.
     small: Vec<Piece>,
@@ -60,7 +60,12 @@ pub struct Writer {
 
 impl Writer {
     /// Takes an archive over, unless another archiver is alive.
-    pub fn open(place: &Place, id: ClusterId, own: &str, plan: Plan) -> Result<Self, Stopped> {
+    pub fn open(
+        place: &ArchiveDirectory,
+        id: ClusterId,
+        own: &str,
+        plan: Plan,
+    ) -> Result<Self, Stopped> {
         let found = || Head::read(place).map(Option::unwrap_or_default);
         let lock = place.lock(|| busy(place, &found().unwrap_or_default()))?;
         let mut head = found()?;
@@ -151,7 +156,12 @@ impl Writer {
 
 /// Deletes what no restore to the last `keep` before `reach` needs. A clock that has jumped
 /// ahead must not erase the archive, so this host's clock and the number of backups must agree.
-pub fn prune(place: &Place, id: ClusterId, reach: WallTime, plan: Plan) -> Result<(), Failure> {
+pub fn prune(
+    place: &ArchiveDirectory,
+    id: ClusterId,
+    reach: WallTime,
+    plan: Plan,
+) -> Result<(), Failure> {
     let horizon = WallTime(reach.min(clock::wall()).0.saturating_sub(plan.keep.as_micros() as u64));
     let count = plan.keep.div_duration_f64(plan.full_every) as usize;
     let [fulls, log] = Catalog::list(place, Some(id))?.obsolete(horizon, count);
@@ -161,7 +171,7 @@ pub fn prune(place: &Place, id: ClusterId, reach: WallTime, plan: Plan) -> Resul
     Ok(())
 }
 
-fn busy(place: &Place, head: &Head) -> Failure {
+fn busy(place: &ArchiveDirectory, head: &Head) -> Failure {
     let other = text::plain(&head.archiver);
     let text =
         format!("another archiver writes to {place}: {other}; stop it, or use another place");
@@ -177,7 +187,7 @@ mod tests {
     #[test]
     fn small_pieces_are_merged_without_loss() {
         let (directory, cluster) = (tempfile::tempdir().unwrap(), ClusterId(1));
-        let place = Place::new(directory.path()).unwrap();
+        let place = ArchiveDirectory::new(directory.path()).unwrap();
         let mut writer = Writer::open(&place, cluster, "a test", Plan::default()).ok().unwrap();
         for index in 1..=70 {
             let (last, kind) = (LogPosition::new(index, 1), Kind::Log(LogIndex(index)));

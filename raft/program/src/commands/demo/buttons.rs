@@ -9,7 +9,7 @@ use client::status;
 use page::Collector;
 
 use super::line::Line;
-use super::session::{Answer, Session};
+use super::session::{LineResult, Session};
 use crate::commands::web::{self, LOOPBACK};
 
 /// Maximum number of lines that wait while one runs.
@@ -50,11 +50,11 @@ fn run(session: &Weak<Mutex<Session>>, line: &str, collector: &Collector) {
     let Some(session) = session.upgrade() else { return };
     collector.say(line, None);
     let answer = match session.lock().unwrap_or_else(PoisonError::into_inner).run(line) {
-        Ok(Answer::Text(text)) => text,
+        Ok(LineResult::Text(text)) => text,
         // The further lines of a verdict have keys, and those of an error a node's log.
-        Ok(Answer::Refused(text)) => text.lines().take(1).collect(),
+        Ok(LineResult::Refused(text)) => text.lines().take(1).collect(),
         Err(error) => format!("{error:#}").lines().take(1).collect(),
-        Ok(Answer::Quit) => String::new(),
+        Ok(LineResult::Quit) => String::new(),
     };
     collector.say(line, Some(&answer));
 }

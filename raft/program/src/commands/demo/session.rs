@@ -24,7 +24,7 @@ pub const NO_NODE: &str = "no node is running; 'restart 1' starts one";
 
 /// Result of a line.
 #[derive(Debug)]
-pub enum Answer {
+pub enum LineResult {
     /// Text to print. Nothing is printed if it is empty.
     Text(String),
     /// Text to print for a failed line: the cluster replied with an error, or `verify` did not find
@@ -81,13 +81,13 @@ impl Session {
     }
 
     /// Executes a line. An error means that this line failed, not the session.
-    pub fn run(&mut self, line: &str) -> anyhow::Result<Answer> {
+    pub fn run(&mut self, line: &str) -> anyhow::Result<LineResult> {
         let line = Line::parse(line, self.cluster.nodes.len()).map_err(|error| anyhow!(error))?;
         self.cluster.interrupt.take(); // Ctrl-C was meant for an earlier line
         self.mourn()?;
         let text = match line {
             Line::Empty => String::new(),
-            Line::Quit => return Ok(Answer::Quit),
+            Line::Quit => return Ok(LineResult::Quit),
             Line::Client(words) if self.stays(&words) => return self.in_background(None, &words),
             Line::At(number, words) if self.stays(&words) => {
                 return self.in_background(Some(number), &words);
@@ -96,7 +96,7 @@ impl Session {
                 format!("waiters and subscribers closed: {}", self.background.end())
             }
             Line::Client(words) => return self.client(&words),
-            Line::At(number, words) => return self.at(number, &words).map(Answer::Text),
+            Line::At(number, words) => return self.at(number, &words).map(LineResult::Text),
             Line::Verify => return Ok(self.verify()),
             Line::Status => self.status(),
             Line::Why => self.why()?,
@@ -115,10 +115,10 @@ impl Session {
             Line::Load(true) => self.load_on()?,
             Line::Load(false) => self.load_off()?,
             Line::Chaos(time) => self.chaos(time)?,
-            Line::Web => return self.web().map(Answer::Text),
+            Line::Web => return self.web().map(LineResult::Text),
             Line::Help => HELP.to_owned(),
         };
-        Ok(Answer::Text(screen::wrapped(&text, screen::width())))
+        Ok(LineResult::Text(screen::wrapped(&text, screen::width())))
     }
 
     /// Handles Ctrl-C at an empty prompt: stops the load in the background if there is one.
@@ -142,18 +142,18 @@ impl Session {
         if obituaries.is_empty() { Ok(()) } else { bail!("{}", obituaries.join("\n")) }
     }
 
-    fn client(&mut self, words: &[Vec<u8>]) -> anyhow::Result<Answer> {
+    fn client(&mut self, words: &[Vec<u8>]) -> anyhow::Result<LineResult> {
         let called = self.call(words);
         self.choices.note(words, called.as_ref().ok().map(|(reply, _)| reply));
         let (reply, time) = called?;
         let mut text = render::reply(&reply);
         if let Reply::Error(_) = reply {
-            return Ok(Answer::Refused(text));
+            return Ok(LineResult::Refused(text));
         }
         if let Some(position) = self.position() {
             text.push_str(&format!("\n  {position}, {}", show::duration(time)));
         }
-        Ok(Answer::Text(text))
+        Ok(LineResult::Text(text))
     }
 
     /// Returns whether a command would keep its connection busy.
@@ -168,7 +168,7 @@ impl Session {
         &mut self,
         number: Option<usize>,
         words: &[Vec<u8>],
-    ) -> anyhow::Result<Answer> {
+    ) -> anyhow::Result<LineResult> {
         let (order, leader) = (self.order(), self.cluster.leader().map(|(number, _)| number));
         let follower = order.iter().find(|each| Some(**each) != leader).or(order.first());
         let number = number.or(follower.copied()).ok_or_else(|| anyhow!(NO_NODE))?;
@@ -179,12 +179,12 @@ impl Session {
             .repeat(words, |choice| client.call(choice))
             .map_err(|error| anyhow!("{error}"))?;
         Ok(match self.background.start(client, number, words, timeout)? {
-            Some(error @ Reply::Error(_)) => Answer::Refused(render::reply(&error)),
-            Some(reply) if !client::subscribes(words) => Answer::Text(render::reply(&reply)),
-            Some(_) => Answer::Text(format!("listens at node {number} until 'unsubscribe'")),
-            None => {
-                Answer::Text(format!("waits at node {number}; the reply is shown when it comes"))
-            }
+            Some(error @ Reply::Error(_)) => LineResult::Refused(render::reply(&error)),
+            Some(reply) if !client::subscribes(words) => LineResult::Text(render::reply(&reply)),
+            Some(_) => LineResult::Text(format!("listens at node {number} until 'unsubscribe'")),
+            None => LineResult::Text(format!(
+                "waits at node {number}; the reply is shown when it comes"
+            )),
         })
     }
 

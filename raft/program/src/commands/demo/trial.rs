@@ -12,7 +12,7 @@ use testbed::faults::{Faults, Pace, Victims};
 use testbed::history::Findings;
 use testbed::load::{Keys, Load, Mix, Plan, Report};
 
-use super::session::{Answer, Session};
+use super::session::{LineResult, Session};
 use super::show;
 
 /// Maximum number of operations in the history.
@@ -84,7 +84,7 @@ impl Session {
     }
 
     /// Checks whether all answers to lines, load and chaos so far were linearizable.
-    pub(super) fn verify(&mut self) -> Answer {
+    pub(super) fn verify(&mut self) -> LineResult {
         answer(&self.history.verify())
     }
 
@@ -123,7 +123,7 @@ fn outcomes(report: &Report) -> String {
 }
 
 /// Returns the verdict, with the number of operations and keys that it is based on.
-fn answer(findings: &Findings) -> Answer {
+fn answer(findings: &Findings) -> LineResult {
     let checked = &findings.checked;
     let (operations, keys) = (checked.operations, checked.keys);
     let plural = |count: usize| if count == 1 { "" } else { "s" };
@@ -137,16 +137,18 @@ fn answer(findings: &Findings) -> Answer {
     }
     match &checked.verdict {
         _ if operations == 0 => {
-            Answer::Refused(format!("nothing to check ({basis}); 'chaos 10s' gives some"))
+            LineResult::Refused(format!("nothing to check ({basis}); 'chaos 10s' gives some"))
         }
-        Verdict::Linearizable => Answer::Text(format!(
+        Verdict::Linearizable => LineResult::Text(format!(
             "linearizable: {basis}, checked in {}",
             show::duration(findings.took)
         )),
         Verdict::NotLinearizable(why) => {
-            Answer::Refused(format!("NOT linearizable: {basis}\n{why}"))
+            LineResult::Refused(format!("NOT linearizable: {basis}\n{why}"))
         }
-        Verdict::Unknown => Answer::Refused(format!("undecided: {basis}; the search was given up")),
+        Verdict::Unknown => {
+            LineResult::Refused(format!("undecided: {basis}; the search was given up"))
+        }
     }
 }
 
@@ -166,16 +168,16 @@ mod tests {
 
     use super::*;
 
-    fn verdict(verdict: Verdict, operations: usize, unchecked_keys: usize) -> Answer {
+    fn verdict(verdict: Verdict, operations: usize, unchecked_keys: usize) -> LineResult {
         let checked = Checked { verdict, operations, keys: 3, components: 2 };
         answer(&Findings { checked, unchecked_keys, took: Duration::from_millis(20) })
     }
 
     #[test]
     fn only_what_was_found_linearizable_is_called_so() {
-        let Answer::Text(text) = verdict(Verdict::Linearizable, 7, 0) else { panic!("it is") };
+        let LineResult::Text(text) = verdict(Verdict::Linearizable, 7, 0) else { panic!("it is") };
         assert_eq!(text, "linearizable: 7 operations over 3 keys, checked in 20 ms");
-        let Answer::Text(text) = verdict(Verdict::Linearizable, 7, 2) else { panic!("it is") };
+        let LineResult::Text(text) = verdict(Verdict::Linearizable, 7, 2) else { panic!("it is") };
         assert!(text.contains("2 keys left out"), "{text}");
         let why = || Verdict::NotLinearizable("GET a -> nil".to_owned());
         for (verdict, begin) in [
@@ -183,7 +185,7 @@ mod tests {
             (verdict(Verdict::Unknown, 7, 0), "undecided: 7 operations"),
             (verdict(Verdict::Linearizable, 0, 0), "nothing to check"),
         ] {
-            let Answer::Refused(text) = verdict else { panic!("not a failed line: {begin}") };
+            let LineResult::Refused(text) = verdict else { panic!("not a failed line: {begin}") };
             assert!(text.starts_with(begin), "{text}");
         }
     }

@@ -5,7 +5,7 @@ use std::collections::BTreeSet;
 use admin::traffic::{BusyClient, Second, SlowCommand};
 use console::units::rounded_size;
 
-use super::evidence::{Frame, MILLISECOND, Node, SECOND, time};
+use super::evidence::{ExaminedNode, Frame, MILLISECOND, SECOND, time};
 
 const FLOOD: &str = "flooding-client";
 const MORE_CPU: &str =
@@ -78,7 +78,7 @@ impl Finding {
 }
 
 /// Returns the causes. Later checks skip the seconds in which they would only see a symptom.
-pub fn all(nodes: &[Node]) -> Vec<Finding> {
+pub fn all(nodes: &[ExaminedNode]) -> Vec<Finding> {
     let mut found =
         Vec::from_iter(flood(nodes, |second, client| rate(client.received, second) >= FLOOD_BYTES));
     let has_flood = !found.is_empty();
@@ -134,7 +134,7 @@ fn lasting<T: Copy>(measured: impl Iterator<Item = (u64, Option<T>)>) -> Option<
 
 /// Likewise for a value that is bad from a limit on. Frames without it do not end a run.
 fn exceeds(
-    node: &Node,
+    node: &ExaminedNode,
     limit: u64,
     found: &[Finding],
     value: impl Fn(&Frame) -> Option<u64>,
@@ -146,7 +146,7 @@ fn exceeds(
 }
 
 /// Returns a finding for each name of a command.
-fn slow_commands(nodes: &[Node]) -> Vec<Finding> {
+fn slow_commands(nodes: &[ExaminedNode]) -> Vec<Finding> {
     let mut slow = Vec::from_iter(nodes.iter().flat_map(|node| {
         let seconds = node.measured.seconds.iter().filter(|it| it.slow_time >= SLOW_COMMANDS);
         seconds.filter_map(move |second| Some((node.name(), second, second.slowest.as_ref()?)))
@@ -177,7 +177,7 @@ fn slow_command(slow: &[(&str, &Second, &SlowCommand)]) -> Option<Finding> {
     Some(Finding::new("slow-command", cause, &advice).during(periods.reduce(Period::and)?, delayed))
 }
 
-fn slow_disks(nodes: &[Node], found: &[Finding]) -> Option<Finding> {
+fn slow_disks(nodes: &[ExaminedNode], found: &[Finding]) -> Option<Finding> {
     let slow = Vec::from_iter(nodes.iter().filter_map(|node| {
         let longest = |frame: &Frame| frame.stages.sync.mean().map(|_| frame.stages.sync.longest());
         let mut frames = node.measured.frames.iter().filter(|it| !explains(found, it.ago));
@@ -205,8 +205,8 @@ fn together(parts: &[(&str, Period, String)]) -> Option<(Period, String)> {
 }
 
 /// A heartbeat waits for no disk, but it does for a busy node at either end.
-fn slow_links(nodes: &[Node]) -> Option<Finding> {
-    let of_leader = |leader: &Node| {
+fn slow_links(nodes: &[ExaminedNode]) -> Option<Finding> {
+    let of_leader = |leader: &ExaminedNode| {
         let links = leader.measured.frames.iter().flat_map(|frame| &frame.links);
         let peers = BTreeSet::from_iter(links.map(|link| &*link.name));
         let slow = Vec::from_iter(peers.iter().filter_map(|&peer| {
@@ -242,11 +242,14 @@ fn slow_links(nodes: &[Node]) -> Option<Finding> {
     newest(nodes, of_leader)
 }
 
-fn newest(nodes: &[Node], check: impl Fn(&Node) -> Option<Finding>) -> Option<Finding> {
+fn newest(
+    nodes: &[ExaminedNode],
+    check: impl Fn(&ExaminedNode) -> Option<Finding>,
+) -> Option<Finding> {
     nodes.iter().filter_map(check).min_by_key(|it| it.period.ended)
 }
 
-fn flood(nodes: &[Node], floods: impl Fn(&Second, &BusyClient) -> bool) -> Option<Finding> {
+fn flood(nodes: &[ExaminedNode], floods: impl Fn(&Second, &BusyClient) -> bool) -> Option<Finding> {
     newest(nodes, |node| {
         let (period, (second, client)) = lasting(node.measured.seconds.iter().map(|second| {
             let client = second.client.as_ref().filter(|client| floods(second, client));
@@ -268,12 +271,15 @@ fn flood(nodes: &[Node], floods: impl Fn(&Second, &BusyClient) -> bool) -> Optio
             100 * client.commands / second.commands.max(1),
         );
         let advice = format!("Limit its rate, or shorten its pipelines. {remedy}.");
-        Some(Finding::new(FLOOD, cause, &advice).during(period, nodes.iter().map(Node::name)))
+        Some(
+            Finding::new(FLOOD, cause, &advice)
+                .during(period, nodes.iter().map(ExaminedNode::name)),
+        )
     })
 }
 
 /// A node without clients sees only writes, so a key is compared with the busiest node's accesses.
-fn hot_key(nodes: &[Node]) -> Option<Finding> {
+fn hot_key(nodes: &[ExaminedNode]) -> Option<Finding> {
     let seconds = nodes.iter().flat_map(|node| &node.measured.seconds);
     newest(nodes, |node| {
         let (period, (key, accesses, percent)) =
@@ -301,7 +307,7 @@ fn hot_key(nodes: &[Node]) -> Option<Finding> {
     })
 }
 
-fn overload(nodes: &[Node], found: &[Finding]) -> Option<Finding> {
+fn overload(nodes: &[ExaminedNode], found: &[Finding]) -> Option<Finding> {
     newest(nodes, |node| {
         let name = node.name();
         let (period, cause) = match exceeds(node, OVERLOADED, found, |it| Some(it.busy)) {
@@ -318,7 +324,7 @@ fn overload(nodes: &[Node], found: &[Finding]) -> Option<Finding> {
     })
 }
 
-fn slow_replication(nodes: &[Node], found: &[Finding]) -> Option<Finding> {
+fn slow_replication(nodes: &[ExaminedNode], found: &[Finding]) -> Option<Finding> {
     newest(nodes, |node| {
         let (period, took) = exceeds(node, SLOW_STAGE, found, |it| it.stages.replication.mean())?;
         let starved = nodes.iter().find_map(|node| {
@@ -329,7 +335,7 @@ fn slow_replication(nodes: &[Node], found: &[Finding]) -> Option<Finding> {
         if let Some(cause) = starved {
             return Some(
                 Finding::new("overload", cause, MORE_CPU)
-                    .during(period, nodes.iter().map(Node::name)),
+                    .during(period, nodes.iter().map(ExaminedNode::name)),
             );
         }
         let cause = format!(
@@ -340,7 +346,7 @@ fn slow_replication(nodes: &[Node], found: &[Finding]) -> Option<Finding> {
         let advice = "Check the bandwidth and the packet loss of the links between the nodes.";
         Some(
             Finding::new("slow-replication", cause, advice)
-                .during(period, nodes.iter().map(Node::name)),
+                .during(period, nodes.iter().map(ExaminedNode::name)),
         )
     })
 }

@@ -4,7 +4,7 @@ use client::status::{MemberStatus, TroubleStatus};
 use console::units::duration_text;
 
 use super::causes::{self, Finding};
-use super::evidence::{Evidence, Node, SECOND, Stage, Stages, time};
+use super::evidence::{Evidence, ExaminedNode, SECOND, StageHistogram, Stages, time};
 use crate::commands::{status, survey};
 
 pub struct Diagnosis {
@@ -118,8 +118,8 @@ fn election(Evidence { status, nodes, .. }: &Evidence) -> Option<String> {
     Some(format!("Node {leader} became the leader about {ago} s ago. `raft why-leader` says why."))
 }
 
-fn stages(nodes: &[Node]) -> Option<String> {
-    let mean = |name: &str, stage: fn(&Stages) -> &Stage| {
+fn stages(nodes: &[ExaminedNode]) -> Option<String> {
+    let mean = |name: &str, stage: fn(&Stages) -> &StageHistogram| {
         let all = nodes.iter().flat_map(|node| &node.measured.frames).map(|it| stage(&it.stages));
         let (sum, count) = all.fold((0, 0), |(sum, count), it| (sum + it.sum, count + it.count()));
         Some(format!("{name} {}", time(u64::checked_div(sum, count)?)))
@@ -134,7 +134,7 @@ fn stages(nodes: &[Node]) -> Option<String> {
     (!means.is_empty()).then(|| format!("Mean times: {means}."))
 }
 
-fn blind_spot(node: &Node) -> Option<String> {
+fn blind_spot(node: &ExaminedNode) -> Option<String> {
     let (name, measured) = (node.name(), &node.measured);
     match &measured.refusal {
         Some(error) => Some(format!("Node {name} was not fully examined: {error}")),

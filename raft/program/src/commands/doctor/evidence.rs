@@ -15,18 +15,18 @@ pub struct Evidence {
     /// The leader's status, or else the newest.
     pub status: ClusterStatus,
     /// The members that have answered.
-    pub nodes: Vec<Node>,
+    pub nodes: Vec<ExaminedNode>,
     /// Why others have not, unless they are silent.
     pub failures: Vec<TroubleStatus>,
     pub why_no_leader: Option<String>,
 }
 
-pub struct Node {
+pub struct ExaminedNode {
     pub status: ClusterStatus,
     pub measured: Measurements,
 }
 
-impl Node {
+impl ExaminedNode {
     pub fn name(&self) -> &str {
         &self.status.node
     }
@@ -69,20 +69,20 @@ pub struct Link {
 
 #[derive(Default, Deserialize)]
 pub struct Stages {
-    pub queue: Stage,
-    pub sync: Stage,
-    pub replication: Stage,
-    pub apply: Stage,
+    pub queue: StageHistogram,
+    pub sync: StageHistogram,
+    pub replication: StageHistogram,
+    pub apply: StageHistogram,
 }
 
 /// A histogram whose bounds are the powers of two.
 #[derive(Default, Deserialize)]
-pub struct Stage {
+pub struct StageHistogram {
     pub sum: u64,
     pub counts: Vec<u64>,
 }
 
-impl Stage {
+impl StageHistogram {
     pub fn count(&self) -> u64 {
         self.counts.iter().sum()
     }

@@ -7,7 +7,9 @@ use client::status::{ClusterStatus, TroubleStatus};
 use serde_json::json;
 
 use super::diagnosis;
-use super::evidence::{Evidence, Frame, Link, MILLISECOND, Measurements, Node, SECOND, Stage};
+use super::evidence::{
+    Evidence, ExaminedNode, Frame, Link, MILLISECOND, Measurements, SECOND, StageHistogram,
+};
 
 const NAMES: [&str; 3] = ["a", "b", "c"];
 
@@ -37,16 +39,19 @@ fn cluster(fill: impl Fn(&str, &mut Frame, &mut Second)) -> Evidence {
             (frame, second)
         });
         let (frames, seconds) = measured.unzip();
-        Node { status, measured: Measurements { frames, seconds, refusal: None } }
+        ExaminedNode { status, measured: Measurements { frames, seconds, refusal: None } }
     };
     let nodes = Vec::from(NAMES.map(node));
     let (status, period) = (nodes[0].status.clone(), Duration::from_secs(20));
     Evidence { period, status, nodes, failures: Vec::new(), why_no_leader: None }
 }
 
-fn stage(millis: u64) -> Stage {
+fn stage(millis: u64) -> StageHistogram {
     let sum = millis * MILLISECOND;
-    Stage { sum, counts: [vec![0; sum.next_power_of_two().ilog2() as usize], vec![1]].concat() }
+    StageHistogram {
+        sum,
+        counts: [vec![0; sum.next_power_of_two().ilog2() as usize], vec![1]].concat(),
+    }
 }
 
 fn link(name: &str, millis: u64) -> Link {

@@ -49,7 +49,7 @@ impl Move {
     }
 
     /// Checks the new addresses. Returns a line that shows them beside the present ones.
-    pub fn check(&self, status: &ClusterStatus) -> Result<String, Failure> {
+    pub fn check_addresses(&self, status: &ClusterStatus) -> Result<String, Failure> {
         let Move { node, client, peer } = self;
         let old = super::named(status, node)?;
         for other in status.members.iter().filter(|other| other.name != *node) {

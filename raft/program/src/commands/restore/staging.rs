@@ -22,15 +22,15 @@ use crate::options;
 const UNFINISHED: &str = "restore.unfinished";
 
 /// The node on this host.
-pub struct Node {
+pub struct RestoreTarget {
     data: PathBuf,
     /// The names in its list of members, if the settings have one.
     pub members: Vec<String>,
 }
 
-impl Node {
+impl RestoreTarget {
     /// Reads the node's settings. Fails if it runs, so that nobody waits for that answer.
-    pub fn stopped(options: &options::Restore) -> Result<Node, Failure> {
+    pub fn stopped(options: &options::Restore) -> Result<RestoreTarget, Failure> {
         let found = LocalNode::directory(options.config.as_deref(), options.data.as_deref());
         let (data, members) = found
             .map_err(|error| unchanged(Failure::new(exit::CONFIGURATION, error.to_string())))?;
@@ -43,7 +43,7 @@ impl Node {
             DirectoryDisk::open_read_only(&data).map_err(refusal)?;
         }
         ownership::require_directory(&data)?;
-        Ok(Node { data, members })
+        Ok(RestoreTarget { data, members })
     }
 
     /// Stages the content, in the place of an earlier one. Returns what the operator does next.

@@ -9,7 +9,7 @@ use console::exit::{self, Failure};
 use console::logging::{self, LogFormat};
 use console::print;
 use console::signals::{self, Hangup};
-use grpc::node::{self, Settings};
+use grpc::node::{self, GrpcSettings};
 
 use crate::options;
 
@@ -28,7 +28,7 @@ pub fn run(options: &options::Run) -> anyhow::Result<()> {
     logging::start(&options.port.to_string(), LevelFilter::Info, LogFormat::Text);
     let mut stop = signals::take_over(Hangup::Stop).context("cannot install signal handlers")?;
     let name = options.port;
-    let settings = Settings { own, peers, data };
+    let settings = GrpcSettings { own, peers, data };
     let running = node::start(&settings, move |now, leader| {
         logging::stands(now.term, now.role);
         let leader = leader.unwrap_or("unknown");

@@ -7,7 +7,7 @@ use messages::{CommandNumber, SessionId};
 /// An answer to an item of a session. A command and the question for its outcome have the same
 /// kinds of answers.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
-pub enum Answer<'a> {
+pub enum SessionAnswer<'a> {
     /// The session was opened.
     Opened(SessionId),
     /// The command was applied once. This is the state machine's reply, which may have been given
@@ -33,44 +33,44 @@ pub enum Answer<'a> {
     Ended,
 }
 
-impl<'a> Answer<'a> {
+impl<'a> SessionAnswer<'a> {
     /// Appends the encoded answer to `out`.
     pub fn write(self, out: &mut Vec<u8>) {
         match self {
-            Answer::Opened(SessionId(id)) => {
+            SessionAnswer::Opened(SessionId(id)) => {
                 out.push(1);
                 out.extend_from_slice(&id.to_le_bytes());
             }
-            Answer::Reply(reply) => {
+            SessionAnswer::Reply(reply) => {
                 out.push(2);
                 out.extend_from_slice(reply);
             }
-            Answer::NotKept => out.push(3),
-            Answer::Closed => out.push(4),
-            Answer::TooHigh { highest } => {
+            SessionAnswer::NotKept => out.push(3),
+            SessionAnswer::Closed => out.push(4),
+            SessionAnswer::TooHigh { highest } => {
                 out.push(5);
                 out.extend_from_slice(&highest.0.to_le_bytes());
             }
-            Answer::Forgotten => out.push(6),
-            Answer::NoSession => out.push(7),
-            Answer::Ended => out.push(8),
+            SessionAnswer::Forgotten => out.push(6),
+            SessionAnswer::NoSession => out.push(7),
+            SessionAnswer::Ended => out.push(8),
         }
     }
 
     /// Decodes an answer, which may come from another node. Returns `None` for anything else.
-    pub fn read(bytes: &'a [u8]) -> Option<Answer<'a>> {
+    pub fn read(bytes: &'a [u8]) -> Option<SessionAnswer<'a>> {
         let (kind, rest) = bytes.split_first()?;
         let number = || rest.try_into().ok().map(u64::from_le_bytes);
         let alone = |answer| rest.is_empty().then_some(answer);
         match kind {
-            1 => number().map(|id| Answer::Opened(SessionId(id))),
-            2 => Some(Answer::Reply(rest)),
-            3 => alone(Answer::NotKept),
-            4 => alone(Answer::Closed),
-            5 => number().map(|highest| Answer::TooHigh { highest: CommandNumber(highest) }),
-            6 => alone(Answer::Forgotten),
-            7 => alone(Answer::NoSession),
-            8 => alone(Answer::Ended),
+            1 => number().map(|id| SessionAnswer::Opened(SessionId(id))),
+            2 => Some(SessionAnswer::Reply(rest)),
+            3 => alone(SessionAnswer::NotKept),
+            4 => alone(SessionAnswer::Closed),
+            5 => number().map(|highest| SessionAnswer::TooHigh { highest: CommandNumber(highest) }),
+            6 => alone(SessionAnswer::Forgotten),
+            7 => alone(SessionAnswer::NoSession),
+            8 => alone(SessionAnswer::Ended),
             _ => None,
         }
     }

@@ -7,7 +7,7 @@
 //! Snapshots hold the same bytes.
 
 use super::LONGEST_ANSWER;
-use super::answer::Answer;
+use super::answer::SessionAnswer;
 
 /// Size above which a reply counts towards [`Limits::bytes`](super::Limits::bytes), in bytes.
 const SHORT: usize = 22;
@@ -46,12 +46,12 @@ impl<'a> Slot<'a> {
 
     /// Returns the answer to a command or question with this number. An unseen number must be
     /// closed before.
-    pub fn answer(self) -> Answer<'a> {
+    pub fn answer(self) -> SessionAnswer<'a> {
         match self {
             Slot::Unseen => unreachable!("what is unseen is applied or closed before it is told"),
-            Slot::Answered(bytes) => Answer::Reply(bytes),
-            Slot::NotKept => Answer::NotKept,
-            Slot::Closed => Answer::Closed,
+            Slot::Answered(bytes) => SessionAnswer::Reply(bytes),
+            Slot::NotKept => SessionAnswer::NotKept,
+            Slot::Closed => SessionAnswer::Closed,
         }
     }
 

@@ -10,7 +10,7 @@ use anyhow::{Context, ensure};
 use client::info::Info;
 
 use super::{POLL_INTERVAL, Subject, TIMEOUT, Work, ask, run, write};
-use crate::directory::Place;
+use crate::directory::BenchDirectory;
 use crate::machine;
 use crate::redis::Redis;
 
@@ -22,7 +22,7 @@ pub struct Pair {
 
 impl Pair {
     /// Returns `None` if redis-server is not installed.
-    pub fn start(place: &Place) -> anyhow::Result<Option<Pair>> {
+    pub fn start(place: &BenchDirectory) -> anyhow::Result<Option<Pair>> {
         let Some((master, replica)) = Redis::start(place)?.zip(Redis::start(place)?) else {
             return Ok(None);
         };
