@@ -7,7 +7,7 @@ use states::Log;
 
 use simulation::checks::{Checks, Violation};
 use simulation::node::Node;
-use simulation::settings::Trouble;
+use simulation::settings::Conditions;
 use simulation::witness::Witness;
 use simulation::workload::Workload;
 use simulation::{Plan, Simulation, World};
@@ -95,14 +95,14 @@ impl StateMachine for Count {
 }
 
 /// Three nodes that are yet to start, without faults. `adjust` sets what the test relies on.
-fn calm_world(adjust: impl FnOnce(&mut Trouble)) -> World<impl Workload> {
+fn calm_world(adjust: impl FnOnce(&mut Conditions)) -> World<impl Workload> {
     let plan = Plan { nodes: Some(3), ..Plan::new(1, 0) };
     let mut world = World::new(Simulation::of(Count::default), &plan, false);
-    world.warning = Trouble { election: 300_000, ..world.warning.calm() };
-    adjust(&mut world.warning);
+    world.conditions = Conditions { election: 300_000, ..world.conditions.calm() };
+    adjust(&mut world.conditions);
     world.flipping = false;
     for node in &mut world.nodes {
-        *node = Node::bootstrap(&world.cluster, &world.warning, node.id, 0);
+        *node = Node::bootstrap(&world.cluster, &world.conditions, node.id, 0);
     }
     world
 }

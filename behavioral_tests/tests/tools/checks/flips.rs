@@ -6,9 +6,9 @@ use super::*;
 
 /// Flips a bit of the leader of three nodes, whose snapshot then fills a lagging follower.
 fn after_a_copy_of_wrong_data(verify_every: u64) -> World<impl Workload> {
-    let mut world = calm_world(move |warning| {
-        (warning.first_level, warning.verify_every) = (Level::NEWEST, verify_every);
-        (warning.snapshot_bytes, warning.kept_bytes, warning.pinned_bytes) = (2_000, 0, 0);
+    let mut world = calm_world(move |conditions| {
+        (conditions.first_level, conditions.verify_every) = (Level::NEWEST, verify_every);
+        (conditions.snapshot_bytes, conditions.kept_bytes, conditions.pinned_bytes) = (2_000, 0, 0);
     });
     world.happen_until(3 * SECOND, |_| false).expect("a healthy start");
     let leader = world.nodes.iter().position(Node::leads).expect("a leader");
@@ -21,7 +21,7 @@ fn after_a_copy_of_wrong_data(verify_every: u64) -> World<impl Workload> {
     world.repair_links();
     let is_copied = world.happen_until(3 * SECOND, |world| !world.nodes[lagging].has_right_data());
     assert_eq!(is_copied, Ok(true));
-    world.warning.think = SECOND;
+    world.conditions.think = SECOND;
     world
 }
 
@@ -86,10 +86,10 @@ fn earlier_snapshots_excuse_no_flip() {
 #[test]
 #[ignore = "slow"]
 fn a_node_that_is_far_behind_catches_up_before_the_last_flip() {
-    let mut world = calm_world(|warning| {
-        (warning.first_level, warning.verify_every) = (Level::NEWEST, SECOND);
-        (warning.window, warning.append_bytes, warning.snapshot_bytes) = (1, 1, u64::MAX);
-        (warning.delay, warning.think) = (5_000, 1_000);
+    let mut world = calm_world(|conditions| {
+        (conditions.first_level, conditions.verify_every) = (Level::NEWEST, SECOND);
+        (conditions.window, conditions.append_bytes, conditions.snapshot_bytes) = (1, 1, u64::MAX);
+        (conditions.delay, conditions.think) = (5_000, 1_000);
     });
     world.happen_until(3 * SECOND, |_| false).expect("a healthy start");
     let leader = world.nodes.iter().position(Node::leads).expect("a leader");
@@ -102,7 +102,7 @@ fn a_node_that_is_far_behind_catches_up_before_the_last_flip() {
     world.kill((leader + 2) % 3).expect("no violation");
     world.repair_links();
     world.happen_until(2 * SECOND, |_| false).expect("no violation");
-    world.warning.think = SECOND;
+    world.conditions.think = SECOND;
 
     world.let_all_compare().expect("no violation");
     world.flip_at(lagging, false);

@@ -7,7 +7,7 @@ use servers::group::admin::requests::Order;
 use super::{Count, refuses};
 use simulation::checks::Violation;
 use simulation::node::Node;
-use simulation::settings::Trouble;
+use simulation::settings::Conditions;
 use simulation::{Chance, Plan, Workload, World};
 
 struct Counting;
@@ -40,7 +40,7 @@ fn pass(world: &mut World<Counting>, micros: u64) -> Result<(), Violation> {
 /// ten-thousandths.
 fn cut_off(drift: u32) -> Result<(), Violation> {
     let mut world = World::new(Counting, &Plan { nodes: Some(3), ..Plan::new(1, 0) }, false);
-    world.warning = Trouble {
+    world.conditions = Conditions {
         first_level: Level::NEWEST,
         leases: true,
         election: 300_000,
@@ -50,16 +50,16 @@ fn cut_off(drift: u32) -> Result<(), Violation> {
         delay: 100,
         jitter: 100,
         sync: 200,
-        ..world.warning.calm()
+        ..world.conditions.calm()
     };
     for (node, drift) in world.nodes.iter_mut().zip([0, drift, drift]) {
-        *node = Node::bootstrap(&world.cluster, &world.warning, node.id, drift);
+        *node = Node::bootstrap(&world.cluster, &world.conditions, node.id, drift);
     }
     pass(&mut world, 1_000_000)?;
     let members = Membership::clone(&world.members().expect("a leader"));
-    world.order(Order::Change(Membership { lease: LONGEST_LEASE, ..members }.into()));
+    world.administer(Order::Change(Membership { lease: LONGEST_LEASE, ..members }.into()));
     for _ in 0..30 {
-        world.order(Order::HandOver(Some(world.nodes[0].id)));
+        world.administer(Order::HandOver(Some(world.nodes[0].id)));
         pass(&mut world, 50_000)?;
         world.cut_leader_off(false);
         pass(&mut world, 450_000)?;

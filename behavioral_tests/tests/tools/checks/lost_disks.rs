@@ -13,10 +13,11 @@ const LONG_APPEND: usize = 1 << 20;
 
 /// Runs a new cluster for two seconds. Returns it with the places of its leader and its followers.
 fn serving(level: Level, append_bytes: usize) -> (World<impl Workload>, [usize; 3]) {
-    let mut world = calm_world(move |warning| {
-        (warning.first_level, warning.snapshot_bytes) = (level, u64::MAX);
-        (warning.window, warning.append_bytes, warning.apply_budget) = (1, append_bytes, 1);
-        (warning.scenario.asks_peers, warning.scenario.replacement_interval) = (true, 0);
+    let mut world = calm_world(move |conditions| {
+        (conditions.first_level, conditions.snapshot_bytes) = (level, u64::MAX);
+        (conditions.window, conditions.append_bytes, conditions.apply_budget) =
+            (1, append_bytes, 1);
+        (conditions.scenario.asks_peers, conditions.scenario.replacement_interval) = (true, 0);
     });
     world.happen_until(2 * SECOND, |_| false).expect("a healthy start");
     let leader = world.nodes.iter().position(Node::leads).expect("a leader");
@@ -101,7 +102,7 @@ fn a_node_counts_once_it_has_applied_the_writes_of_its_higher_incarnation() {
     let higher = world.nodes[emptied].incarnation();
     world.empty_disk(emptied, world.now + 4 * SECOND).expect("no violation");
     pass(&mut world, SECOND);
-    world.warning.append_bytes = LONG_APPEND; // so it is trusted before it has applied all
+    world.conditions.append_bytes = LONG_APPEND; // so it is trusted before it has applied all
     [leader, peer].into_iter().try_for_each(|node| world.kill(node)).expect("no violation");
     reach(&mut world, |world| world.nodes[emptied].is_intact());
     assert!(world.nodes[emptied].incarnation() < higher);
@@ -114,7 +115,7 @@ fn change_members(world: &mut World<impl Workload>, voters: &[usize], learner: u
     let mut members = Membership::of(voters.iter().map(|voter| world.nodes[*voter].id));
     let node = world.nodes[learner].id;
     members.learners.insert(Learner { node, joins: false, replaces: BTreeSet::new() });
-    world.order(Order::Change(Arc::new(members)));
+    world.administer(Order::Change(Arc::new(members)));
     pass(world, 2 * SECOND);
 }
 

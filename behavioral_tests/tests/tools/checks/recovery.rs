@@ -14,14 +14,14 @@ enum CatchesUp {
 fn await_answers_with_a_follower_that(catches_up: CatchesUp) -> (bool, u64) {
     let plan = Plan { nodes: Some(3), ..Plan::new(1, 0) };
     let mut world = World::new(Simulation::of(Count::default), &plan, false);
-    world.warning = world.warning.calm();
-    (world.warning.window, world.warning.append_bytes) = (1, 1);
-    (world.warning.snapshot_bytes, world.warning.election) = (u64::MAX, 300_000);
+    world.conditions = world.conditions.calm();
+    (world.conditions.window, world.conditions.append_bytes) = (1, 1);
+    (world.conditions.snapshot_bytes, world.conditions.election) = (u64::MAX, 300_000);
     if catches_up == CatchesUp::BySlowSnapshot {
-        let warning = &mut world.warning;
-        (warning.snapshot_bytes, warning.kept_bytes, warning.pinned_bytes) = (2_000, 0, 0);
+        let conditions = &mut world.conditions;
+        (conditions.snapshot_bytes, conditions.kept_bytes, conditions.pinned_bytes) = (2_000, 0, 0);
         // One snapshot of some 130 bytes must take longer than clients would otherwise get.
-        (warning.snapshot_rate, warning.snapshot_part) = (10, 2);
+        (conditions.snapshot_rate, conditions.snapshot_part) = (10, 2);
     }
     world.await_leader().expect("a healthy start");
     world.happen_until(SECOND, |_| false).expect("no violation");
@@ -36,7 +36,7 @@ fn await_answers_with_a_follower_that(catches_up: CatchesUp) -> (bool, u64) {
         world.repair_links();
     }
     isolate(&mut world, (leader + 2) % 3);
-    (world.warning.delay, world.warning.stale) = (15_000, 0);
+    (world.conditions.delay, world.conditions.stale) = (15_000, 0);
     let begun = world.now;
     let is_served = world.await_answers(4, SECOND, |_| {}).expect("no violation");
     (is_served, (world.now - begun) / SECOND)
