@@ -41,7 +41,7 @@ pub struct HotKey {
 /// The traffic of the connections with one host and name. Those that pipeline count separately.
 #[derive(Clone, Debug, Default, Serialize, Deserialize)]
 pub struct BusyClient {
-    /// Their number.
+    /// The number of the client's connections.
     pub connections: u64,
     /// The ID of the busiest.
     pub id: u64,
@@ -53,9 +53,9 @@ pub struct BusyClient {
     pub batches: u64,
     /// The total time of these batches.
     pub waited: u64,
-    /// The bytes from them.
+    /// The bytes received from the client's connections.
     pub received: u64,
-    /// The bytes to them.
+    /// The bytes sent to the client's connections.
     pub sent: u64,
 }
 

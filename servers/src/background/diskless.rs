@@ -1,5 +1,5 @@
-//! A backup straight from memory, for a disk that cannot hold a snapshot. Must never hold more than a
-//! part of the file, and never make a write wait: it gives up when memory is short.
+//! A backup straight from memory, for a disk that cannot hold a snapshot. Must never hold more than
+//! a part of the file, and never make a write wait: it gives up when memory is short.
 
 use std::sync::Weak;
 use std::sync::mpsc::{self, Receiver, RecvTimeoutError};
@@ -19,7 +19,7 @@ use crate::os::panics::catch;
 use crate::storage::WalError;
 use crate::storage::format::snapshot::Encoder;
 
-/// Maximum number of such backups at a time.
+/// Maximum number of backups from memory at a time.
 pub const MAX_BACKUPS: usize = 4;
 /// Interval at which memory is checked while the client does not read.
 const POLL_INTERVAL: Duration = Duration::from_millis(5);
@@ -28,7 +28,7 @@ const TIMEOUT: Micros = Micros(60_000_000);
 
 /// The file of a snapshot, encoded as it is read.
 struct Stream {
-    /// `None` after the last one.
+    /// `None` after the last chunk.
     chunks: Option<Box<dyn Chunks>>,
     encoder: Encoder,
     /// The bytes from `offset` on that are encoded.
@@ -80,7 +80,7 @@ impl Lease {
 }
 
 /// Starts a thread that measures one copy of the state, since a backup begins with its size, and
-/// then serves the other. It ends with its reader, or with `node`.
+/// then serves the other copy. The thread ends with its reader, or with `node`.
 pub fn start(
     cluster: ClusterId,
     (meta, copies): (SnapshotMeta, [Box<dyn Chunks>; 2]),

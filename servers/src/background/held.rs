@@ -12,7 +12,7 @@ pub struct HeldSnapshot {
     /// The snapshot.
     pub snapshot: Snapshot,
     holder: Arc<()>,
-    /// The thread that serves it from memory, if it has no file.
+    /// The thread that serves the snapshot from memory, if the snapshot has no file.
     pub(crate) source: Option<mpsc::Sender<PartRequest>>,
 }
 

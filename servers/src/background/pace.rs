@@ -1,5 +1,6 @@
-//! The pace of work on snapshots. It goes as fast as it can while nobody waits for the node, and
-//! rests in proportion to how much somebody does. So it yields more when it slows the log down.
+//! The pace of work on snapshots. The work goes as fast as it can while nobody waits for the node,
+//! and rests in proportion to how much somebody does. So the work yields more when it slows the log
+//! down.
 
 use std::sync::atomic::AtomicU64;
 use std::sync::atomic::Ordering::Relaxed;
@@ -21,13 +22,14 @@ const CALM: Micros = Micros(500_000);
 /// Bytes by which a snapshot is late when small steps without rests do not suffice.
 pub const FAR_BEHIND: u64 = 32 << 20;
 
-/// What the node's thread tells those who work beside it.
+/// What the node's thread tells the threads that work beside it.
 #[derive(Debug, Default)]
 pub struct Demand {
     /// For how long a request or a write of the log has been waiting, in all, in microseconds.
     waited: AtomicU64,
     owed: AtomicU64,
-    /// Bytes of the snapshot that is being taken; 0 without one. This goes the other way.
+    /// Bytes of the snapshot that is being taken; 0 without one. The worker tells this to the
+    /// node's thread.
     written: AtomicU64,
 }
 
@@ -48,7 +50,7 @@ impl Demand {
     }
 
     /// Returns whether the log must wait for a snapshot of which so many bytes are due, although
-    /// that is written at full speed.
+    /// the snapshot is written at full speed.
     #[doc(hidden)]
     pub fn is_outrun(&self, due: u64) -> bool {
         self.written.load(Relaxed) + FAR_BEHIND < due / 3 * 2

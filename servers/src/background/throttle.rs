@@ -1,5 +1,5 @@
-//! Balances a server against the work beside it: that yields to clients, and the server yields to a
-//! copy of its state that takes too much memory, or that the log would outrun.
+//! Balances a server against the work beside it: that work yields to clients, and the server yields
+//! to a copy of its state that takes too much memory, or that the log would outrun.
 
 use log::info;
 use states::{Micros, Time};

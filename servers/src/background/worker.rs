@@ -34,7 +34,8 @@ use crate::storage::{Disk, OpenError, WalError};
 const REST: Duration = Duration::from_millis(2);
 /// Pause after each 256 KiB that are read to find damage.
 const REST_OF_READS: Duration = Duration::from_millis(8);
-/// Idle time after which the thread trims its heap, in which others have freed the chunks that it read.
+/// Idle time after which the thread trims its heap, in which other threads have freed the chunks
+/// that it read.
 const UNTIL_TRIM: Micros = Micros(1_000_000);
 
 /// Result of the thread's work.
@@ -220,8 +221,9 @@ where
         }
     }
 
-    /// Takes assignments until the rest is over and there is work. Entries of the log are read at once,
-    /// since a follower must get them faster than the log grows. Returns false at the node's end.
+    /// Takes assignments until the rest is over and there is work. Entries of the log are read at
+    /// once, since a follower must get them faster than the log grows. Returns false at the node's
+    /// end.
     fn gather(&mut self, rests_until: Time) -> Result<bool, WalError> {
         let mut trim_at = Some(now() + UNTIL_TRIM);
         loop {
@@ -350,7 +352,8 @@ where
     }
 
     fn restore(&mut self, whole: &Whole, fresh: Replicated<M>) -> Result<(), WalError> {
-        // An allocator gives the memory of a thread to others only when that has ended.
+        // An allocator gives the memory of a thread to other threads only when that thread has
+        // ended.
         let files = &mut self.snapshot_files;
         let done = std::thread::scope(|scope| {
             let thread = std::thread::Builder::new().name("restore".to_owned());
@@ -425,7 +428,7 @@ pub fn perform<D: Disk>(
             Ok(Some(BackgroundEvent::Scrub(only, snapshot_files.scrubber(|| true).read(only))))
         }
         BackgroundTask::Probe => {
-            snapshot_files.disk().yield_spares(0); // others may have filled the disk
+            snapshot_files.disk().yield_spares(0); // other programs may have filled the disk
             let found = snapshot_files.scrubber(|| true).probe();
             Ok((found != Found::default()).then_some(BackgroundEvent::Probed(found)))
         }

@@ -4,8 +4,8 @@
 //! An empty directory gets a *ticket*, a random number that lasts until the directory is filled,
 //! and then is the node's id. The id of the cluster follows from the tickets of all members. In
 //! each round a node asks all others for their tickets, and for the cluster that they have *seen*:
-//! the one that follows from the answers of their own last round. It bootstraps the cluster that all
-//! have seen.
+//! the one that follows from the answers of their own last round. The node bootstraps the cluster
+//! that all have seen.
 //!
 //! Each member has then held its ticket after all were drawn, so there was a moment at which all
 //! directories were empty. And no two clusters come of that: a node that has seen the ticket of a
@@ -30,39 +30,39 @@ const TICKET: &str = "ticket-";
 pub struct Offer {
     /// The node's name.
     pub name: String,
-    /// The names of the members in its list.
+    /// The names of the members in the node's list.
     pub members: BTreeSet<String>,
-    /// The level at which its program would begin.
+    /// The level at which the node's program would begin.
     pub level: Level,
-    /// The ticket of its directory.
+    /// The ticket of the node's directory.
     pub ticket: NodeId,
-    /// The cluster that follows from its last round.
+    /// The cluster that follows from the node's last round.
     pub seen: Option<ClusterId>,
-    /// Why it bootstraps no cluster, and only joins one.
+    /// Why the node bootstraps no cluster, and only joins one.
     pub objection: Option<String>,
-    /// Describes the state with which it would begin, unless that is empty.
+    /// Describes the state with which the node would begin, unless that state is empty.
     pub restores: Option<String>,
 }
 
 /// What has come of asking a member.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub enum MemberAnswer {
-    /// Its directory is empty.
+    /// The member's directory is empty.
     Empty(Offer),
-    /// It runs as a node of this cluster, and knows these members.
+    /// The member runs as a node of this cluster, and knows these members.
     Member(ClusterId, BTreeMap<NodeId, String>),
-    /// It has not answered, for this reason.
+    /// The member has not answered, for this reason.
     Silence(String),
 }
 
 /// What a node with an empty directory does after a round.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub enum Step {
-    /// It makes the directory of an initial member, which has promised nothing yet.
+    /// The node makes the directory of an initial member, which has promised nothing yet.
     Bootstrap(Identity),
-    /// It asks the leader of this cluster to be taken in.
+    /// The node asks the leader of this cluster to be taken in.
     Join(ClusterId),
-    /// It asks again, for this reason.
+    /// The node asks again, for this reason.
     Wait(String),
 }
 
@@ -72,7 +72,7 @@ pub struct Bootstrapper {
     offer: Offer,
     pinned: Option<ClusterId>,
     id_for_joining: NodeId,
-    /// If it joins no cluster, the advice for its operator while it waits.
+    /// If the node joins no cluster, the advice for its operator while it waits.
     only_restores: Option<String>,
 }
 
@@ -194,8 +194,8 @@ impl Bootstrapper {
         self.id_for_joining
     }
 
-    /// Ends a round. The answers are by the names of the other members, each of which must have been
-    /// asked after the previous round had ended.
+    /// Ends a round. The answers are by the names of the other members, each of which must have
+    /// been asked after the previous round had ended.
     pub fn decide(&mut self, answers: &BTreeMap<String, MemberAnswer>) -> Step {
         match (self.meet_cluster(answers), self.only_restores.clone()) {
             (Some(step @ Step::Bootstrap(_)), _) | (Some(step), None) => step,

@@ -1,5 +1,6 @@
 //! Checks a node's settings before anything is written. The program and the builder refuse times
-//! outside these limits. `Node::start` has always accepted them, so it refuses only fatal flaws.
+//! outside these limits. `Node::start` has always accepted such times, so it refuses only fatal
+//! flaws.
 
 use std::fmt;
 use std::ops::RangeInclusive;
@@ -26,7 +27,7 @@ pub struct Flaw {
     pub setting: &'static str,
     /// What is wrong.
     pub text: String,
-    /// The node cannot work with it at all.
+    /// The node cannot work with the setting at all.
     pub is_fatal: bool,
 }
 

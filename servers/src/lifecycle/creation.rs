@@ -35,8 +35,8 @@ pub struct Origin<'a> {
     pub chunks: &'a mut dyn FnMut() -> Box<dyn Chunks>,
 }
 
-/// A [`messages::SnapshotMeta`] without the fences, which concern only the old members. Its name and
-/// fields are released API.
+/// A [`messages::SnapshotMeta`] without the fences, which concern only the old members. Its name
+/// and fields are released API.
 #[derive(Clone, Debug, PartialEq, Eq, Hash)]
 #[expect(missing_docs, reason = "as in the other type")]
 pub struct SnapshotMeta {
@@ -164,8 +164,8 @@ fn fill(
     Ok(())
 }
 
-/// Makes a directory for a node that is to join a cluster, under a random id. `members` are those
-/// at present. The node votes only when its log says so.
+/// Makes a directory for a node that is to join a cluster, under a random id. `members` are the
+/// present members. The node votes only when its log says so.
 ///
 /// # Panics
 /// If a member has the same name.
@@ -229,7 +229,7 @@ pub fn clear(disk: &mut impl Disk) -> io::Result<()> {
     Ok(())
 }
 
-/// Removes the files of an interrupted creation. Fails if there are others of a node.
+/// Removes the files of an interrupted creation. Fails if there are other files of a node.
 pub(crate) fn clear_interrupted(disk: &mut impl Disk) -> Result<(), OpenError> {
     let list = disk.list();
     let names = list.map_err(|error| WalError::new(disk.describe(""), "list", error))?;

@@ -22,8 +22,8 @@ pub struct Survivor<M> {
     pub state: Replicated<M>,
 }
 
-/// Reads the directory of a stopped node. `machine` must be new. Entries after `until` are left out;
-/// the directory must reach back to there. A machine on disk works on a temporary copy of its
+/// Reads the directory of a stopped node. `machine` must be new. Entries after `until` are left
+/// out; the directory must reach back to there. A machine on disk works on a temporary copy of its
 /// database.
 ///
 /// # Errors
@@ -83,7 +83,7 @@ fn apply_all<M: StateMachine>(
     log: &Log,
     read: impl FnMut(Piece) -> Result<Vec<Entry>, storage::WalError>,
 ) -> Result<Survivor<M>, OpenError> {
-    // In the usual steps, since each is a transaction of a machine on disk.
+    // In the usual steps, since each step is a transaction of a machine on disk.
     applier.apply_all(log, log.last().index, ServerSettings::default().apply_budget, read)?;
     storage::WalError::check(applier.machine())?;
     let meta = meta_at(log, &applier).expect("the log holds what was applied");

@@ -14,7 +14,7 @@ const MOST: usize = 1_000;
 pub struct Event {
     /// The node's wall clock.
     pub at: WallTime,
-    /// The node's term after it.
+    /// The node's term after the event.
     pub term: Term,
     /// The kind of event.
     pub what: Happened,

@@ -1,6 +1,6 @@
-//! Which members are down, as one node sees them, for clients that choose a node. It needs no
-//! leader: a node that has ended closes its connections, and one that hangs stops reporting. Must
-//! never be used for a decision of the cluster.
+//! Which members are down, as one node sees them, for clients that choose a node. The detector
+//! needs no leader: a node that has ended closes its connections, and one that hangs stops
+//! reporting. Must never be used for a decision of the cluster.
 
 use std::collections::{BTreeMap, BTreeSet};
 
@@ -24,7 +24,7 @@ pub type Presence = BTreeMap<NodeId, Seen>;
 pub struct Seen {
     /// The member is not reached, is silent, or has wrong data.
     pub is_down: bool,
-    /// Its [`Health::sentinel`](messages::health::Health::sentinel), if it has reported.
+    /// The member's [`Health::sentinel`](messages::health::Health::sentinel), if it has reported.
     pub sentinel: Option<String>,
 }
 

@@ -31,17 +31,18 @@ const MOST_TERMS: usize = 12;
 /// A node's part in the protocol after a turn.
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
 pub struct Stand {
-    /// The name of its role.
+    /// The name of the node's role.
     pub role: &'static str,
-    /// Its term.
+    /// The node's term.
     pub term: Term,
-    /// Whom it has voted for in that term.
+    /// Whom the node has voted for in its term.
     pub vote: Option<NodeId>,
-    /// The leader of that term, if known.
+    /// The leader of the node's term, if known.
     pub leader: Option<NodeId>,
-    /// It may have forgotten what it promised.
+    /// The node may have forgotten what it promised.
     pub is_recovering: bool,
-    /// The last entry in its snapshot, the last applied, committed, on disk, and the last of all.
+    /// The last entry in the node's snapshot, the last applied, committed, on disk, and the last of
+    /// all.
     pub marks: [LogIndex; 5],
     /// The first entry of each of the newest terms that is still in the log, oldest first.
     pub terms: Vec<LogPosition>,
@@ -50,11 +51,11 @@ pub struct Stand {
 /// What a node knows of its link to another one, besides its status.
 #[derive(Clone, Debug, Default)]
 pub struct Link {
-    /// The time from a heartbeat to its reply. Only a leader has one.
+    /// The time from a heartbeat to its reply. Only a leader measures this time.
     pub round_trip: Option<Micros>,
-    /// The shortest of these times since this was last taken.
+    /// The shortest round trip since this value was last taken.
     pub least_round_trip: Option<Micros>,
-    /// The reason why the other one is not reached.
+    /// The reason why the other node is not reached.
     pub failure: Option<LinkFailure>,
     stopwatch: Stopwatch,
 }
@@ -64,7 +65,7 @@ pub struct Link {
 pub struct Observer {
     /// How the node stood after its last turn.
     pub stand: Stand,
-    /// The time of that turn.
+    /// The time of the node's last turn.
     pub turn: Time,
     /// When a node that does not lead will try an election, and its shortest time-out.
     pub timer: Option<(Time, Micros)>,
@@ -88,7 +89,8 @@ pub struct Observer {
 }
 
 impl Observer {
-    /// Returns the steps of all ended turns since the last call, and how many were lost before them.
+    /// Returns the steps of all ended turns since the last call, and how many were lost before
+    /// them.
     pub fn take_steps(&mut self) -> (Vec<Step>, u64) {
         let ended = self.steps.len().saturating_sub(self.open);
         (self.steps.drain(..ended).collect(), std::mem::take(&mut self.dropped))

@@ -48,7 +48,7 @@ const POLL_INTERVAL: Micros = Micros(500_000);
 const SILENCE: Micros = Micros(1_000_000);
 /// Number of looks over which changes of role are counted.
 const REMEMBERED_LOOKS: usize = 20;
-/// Number of changes among these looks above which a node is restless.
+/// Number of changes of role in the remembered looks above which a node is restless.
 const MANY_CHANGES: usize = 12;
 
 /// A line for the log.
@@ -77,7 +77,7 @@ pub struct Facts {
     pub conditions: BTreeMap<NodeId, Condition>,
     /// The finer verdict of this node on itself.
     pub integrity: Integrity,
-    /// The nodes whose data differed from this one's when last compared, and at which index.
+    /// The nodes whose data differed from this node's when last compared, and at which index.
     pub differing: BTreeMap<NodeId, LogIndex>,
     /// What the state machine cannot do.
     pub machine: MachineWarnings,
@@ -88,11 +88,11 @@ pub struct Facts {
 pub struct Peer {
     /// Reason why the node cannot be reached, if that is known.
     pub unreachable: Option<transport::LinkFailure>,
-    /// The node is a follower of this one and waits for a snapshot.
+    /// The peer is a follower of this node and waits for a snapshot.
     pub needs_snapshot: bool,
-    /// The node is a follower of this one and its disk is full.
+    /// The peer is a follower of this node and its disk is full.
     pub is_full: bool,
-    /// The round trips to it since the last look.
+    /// The round trips to the peer since the last look.
     pub round_trips: Option<RoundTrips>,
 }
 

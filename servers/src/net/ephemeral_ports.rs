@@ -17,7 +17,8 @@ pub fn about(address: &str) -> String {
     })
 }
 
-/// Returns the range of ports for outgoing connections if this port is in it and not reserved.
+/// Returns the range of ports for outgoing connections if this port is in that range and not
+/// reserved.
 pub fn range_with(port: u16) -> Option<RangeInclusive<u16>> {
     let setting = |name| crate::os::kernel_file(format!("/proc/sys/net/ipv4/{name}"));
     let range = setting("ip_local_port_range")?;

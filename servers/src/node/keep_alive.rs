@@ -34,12 +34,12 @@ struct Beats {
 }
 
 impl Pulse {
-    /// Notes that the thread has nothing to do.
+    /// Notes that the node's thread has nothing to do.
     pub fn sleep(&self) {
         self.0.is_asleep.store(true, Relaxed);
     }
 
-    /// Notes that the thread wakes, or begins a turn.
+    /// Notes that the node's thread wakes, or begins a turn.
     pub fn beat(&self) {
         self.0.count.store(self.0.count.load(Relaxed) + 1, Relaxed);
         self.0.is_asleep.store(false, Relaxed);
@@ -127,7 +127,7 @@ impl KeepAlive {
         *lock(&self.frames) = frames;
     }
 
-    /// Notes that a turn begins. Returns whether signs of life were sent since the last one.
+    /// Notes that a turn begins. Returns whether signs of life were sent since the last turn.
     ///
     /// # Errors
     /// If the keep-alive thread has panicked.

@@ -61,7 +61,7 @@ pub(crate) fn clock_with_sleep() -> ClockId {
     if is_linux() {
         return ClockId::Boottime;
     }
-    ClockId::Monotonic // on macOS it does, unlike the clock of `Instant` (clock_gettime(3))
+    ClockId::Monotonic // on macOS it continues, unlike `Instant`'s clock (clock_gettime(3))
 }
 
 /// Makes a connection fail once data stays unacknowledged for this long. Other systems keep their

@@ -36,8 +36,8 @@ pub(crate) async fn catch_async<T>(work: impl Future<Output = T>) -> Result<T, P
     .await
 }
 
-/// Locks a mutex even if it is poisoned by a panic elsewhere: for content that is consistent between
-/// any two statements.
+/// Locks a mutex even if it is poisoned by a panic elsewhere: for content that is consistent
+/// between any two statements.
 pub(crate) fn lock<T>(mutex: &Mutex<T>) -> MutexGuard<'_, T> {
     mutex.lock().unwrap_or_else(PoisonError::into_inner)
 }

@@ -1,7 +1,7 @@
 //! Which address this node calls where the log and the configuration differ. Either may be out of
-//! date: a file after `raft member move`, the log after all hosts got new addresses. So the log's is
-//! called first, and the configured one when that fails. A connection proves who answers. Must never
-//! change the log.
+//! date: a file after `raft member move`, the log after all hosts got new addresses. So the log's
+//! address is called first, and the configured one when that fails. A connection proves who
+//! answers. Must never change the log.
 
 use std::collections::BTreeMap;
 use std::sync::Arc;
@@ -16,9 +16,9 @@ pub const TRUST: u32 = 20;
 /// The addresses of a member in the configuration.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct Configured {
-    /// Where other nodes reach it, `host:port`.
+    /// Where other nodes reach the member, `host:port`.
     pub peer: String,
-    /// Where clients reach it, `host:port`.
+    /// Where clients reach the member, `host:port`.
     pub client: String,
 }
 
@@ -97,7 +97,8 @@ impl Addresses {
     }
 
     /// Gives the members the addresses at which they were found, so that clients are sent there. A
-    /// node does not call itself: if its configuration is right about another, it is believed.
+    /// node does not call itself: if its configuration is right about another node, the
+    /// configuration is believed about the node itself.
     pub fn correct(&self, members: &mut Arc<Membership>, own: NodeId) {
         if !self.overrule(members) {
             return;

@@ -207,7 +207,7 @@ impl Gate {
     }
 }
 
-/// Returns the refusal of a frame whose header cannot be trusted. It names no sender.
+/// Returns the refusal of a frame whose header cannot be trusted. The refusal names no sender.
 fn shapeless(error: DecodeError) -> Refusal {
     match error {
         DecodeError::Version(_) => Refusal::Version,

@@ -1,6 +1,6 @@
 //! What this process knows of other nodes: name, addresses and newest incarnation. The gate checks
-//! frames against it, the transport is told its addresses, and log lines take its names. Must never
-//! decide who is a member.
+//! frames against this registry, the transport is told the addresses, and log lines take the names.
+//! Must never decide who is a member.
 
 use std::collections::BTreeMap;
 

@@ -32,11 +32,11 @@ pub struct KnownIncarnations {
 /// What is known of another node.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
 pub struct LastIncarnation {
-    /// Its newest incarnation that may have counted.
+    /// The other node's newest incarnation that may have counted.
     pub incarnation: Boot,
-    /// The generation of its directory when it introduced that incarnation.
+    /// The generation of the other node's directory when that node introduced `incarnation`.
     pub generation: LogIndex,
-    /// Its log reached at least up to here, and all of that was committed.
+    /// The other node's log reached at least up to here, and all of that was committed.
     pub kept: LogPosition,
 }
 
@@ -90,8 +90,8 @@ impl KnownIncarnations {
     }
 
     /// Returns whether an incarnation of another node may count, and so replaces the one that is
-    /// known. With fences, that of a recovering or replaced directory cannot before it has a new
-    /// generation.
+    /// known. With fences, an incarnation of a recovering or replaced directory cannot count before
+    /// the directory has a new generation.
     pub fn may_count(&self, node: NodeId, incarnation: Boot, told: &Introduction) -> bool {
         self.others.get(&node).filter(|_| self.has_fences()).is_none_or(|last| {
             told.generation > last.generation
@@ -168,7 +168,7 @@ impl KnownIncarnations {
         self.is_suspect
     }
 
-    /// Returns whether both agree in all that must survive the loss of a slot.
+    /// Returns whether `self` and `other` agree in all that must survive the loss of a slot.
     pub(in crate::storage) fn has_promises_of(&self, other: &KnownIncarnations) -> bool {
         let start = |(node, last): (&NodeId, &LastIncarnation)| (*node, last.incarnation);
         self.introduction() == other.introduction()

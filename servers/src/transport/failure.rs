@@ -38,7 +38,7 @@ pub enum LinkFailure {
         address: String,
     },
     /// The other end has closed the connection: the peer has ended, or refuses connections from
-    /// this node. Its own log says more.
+    /// this node. The peer's own log says more.
     Closed {
         /// The peer's address.
         address: String,

@@ -1,10 +1,10 @@
-//! A leader whose log contradicts what this node knows to be committed. Raft rules that out, so more
-//! was lost than it tolerates, and this node may hold the only true copy. Must never acknowledge
-//! anything to such a leader, nor accept its entries or snapshots.
+//! A leader whose log contradicts what this node knows to be committed. Raft rules that out, so
+//! more was lost than Raft tolerates, and this node may hold the only true copy. Must never
+//! acknowledge anything to such a leader, nor accept its entries or snapshots.
 //!
-//! The node halts, durably, if the leader has committed the contradicting entry. Otherwise it only
-//! rejects the leader of this term, which may just be deposed: a node can know of a commit without
-//! knowing the term in which it happened ([`Replica::begin_committed`]).
+//! The node halts, durably, if the leader has committed the contradicting entry. Otherwise the node
+//! only rejects the leader of this term, which may just be deposed: a node can know of a commit
+//! without knowing the term in which it happened ([`Replica::begin_committed`]).
 
 use messages::{Level, LogIndex, LogPosition, Message, NodeId, TermStart};
 

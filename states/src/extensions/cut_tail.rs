@@ -1,7 +1,8 @@
 //! A node that cut an unreadable tail off its log when it started. That is nearly always a torn
 //! write, on which nothing depends, but it may be damage to entries that the node had acknowledged.
-//! So it gives their other holders time to return before it helps to elect a leader. Must never wait
-//! without limit: one power cut tears several tails, and a voter may be gone for good.
+//! So the node gives the other holders of those entries time to return before it helps to elect a
+//! leader. Must never wait without limit: one power cut tears several tails, and a voter may be
+//! gone for good.
 
 use std::collections::BTreeMap;
 

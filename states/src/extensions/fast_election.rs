@@ -106,7 +106,7 @@ impl Follower {
         let usual_deadline = self.deadline;
         self.hints.suspicion = Some(Suspicion { usual_deadline, has_yielded: false });
         if replica.slow_disk {
-            return; // it votes for another node at once, but does not stand sooner
+            return; // this node votes for another node at once, but does not stand sooner
         }
         let soon = hinted_deadline(replica, peer);
         self.deadline = self.deadline.map(|usual| usual.min(soon));
@@ -181,8 +181,8 @@ impl Hinted {
     }
 
     /// Answers a pre-vote. If two nodes ask because of a hint at the same time, both could stand
-    /// for election, so the one with the higher id lets the other go first: then this returns it as
-    /// a follower.
+    /// for election, so the one with the higher id lets the other go first: then this returns the
+    /// pre-candidate as a follower.
     pub fn on_pre_vote(
         &mut self,
         replica: &mut Replica,

@@ -1,8 +1,9 @@
 //! A data directory that was replaced never counts again, even while its process runs.
 //!
-//! From level 11 on, the entry for which a recovering node waits ([`crate::extensions::recovering`]) is a *fence*
-//! that names it. The entry's index becomes the *generation* of the node's directory, and stamps its
-//! replies. A reply counts only if the receiver's log has no later fence for its sender.
+//! From level 11 on, the entry for which a recovering node waits
+//! ([`crate::extensions::recovering`]) is a *fence* that names the node. The entry's index becomes
+//! the *generation* of the node's directory, and stamps its replies. A reply counts only if the
+//! receiver's log has no later fence for its sender.
 //!
 //! A quorum without the node has the fence before the new directory counts. So a candidate without
 //! the fence cannot win, and one with it ignores the old directory. Must never wait for the fence's
@@ -25,8 +26,9 @@ impl Replica {
         generation < self.log.fence(node)
     }
 
-    /// Starts to recover if the fence at this index replaces this node's directory. Ignoring its own
-    /// vote would not do: the others cannot tell it from its replacement when they grant theirs.
+    /// Starts to recover if the fence at this index replaces this node's directory. Ignoring its
+    /// own vote would not do: the others cannot tell this node from its replacement when they grant
+    /// their votes.
     pub(crate) fn on_fence(&mut self, fence: LogIndex) {
         if self.generation() < fence {
             self.forget();

@@ -1,5 +1,5 @@
 //! A node that nobody elects only because its log lacks entries gets them from the nodes that
-//! refuse their votes for that reason. It may be the only one that reaches a majority. Must never
+//! refuse their votes for that reason. It may be the only node that reaches a majority. Must never
 //! replace an entry unless the other log is more up to date (paper, section 5.4.1).
 //!
 //! Then no entry is lost on which a quorum counts. Say that this node has acknowledged an entry,
@@ -21,7 +21,7 @@ use messages::{
 use crate::follower::splice;
 use crate::{Decision, Replica};
 
-/// Asks a node for the entries that this one lacks, if there are any.
+/// Asks a node for the entries that this node lacks, if there are any.
 pub(crate) fn ask(replica: &mut Replica, node: NodeId) {
     if replica.log.level() >= Level::NINTH && replica.may_stand() {
         replica.send(node, Message::AskForEntries(replica.log.last()));
@@ -29,8 +29,8 @@ pub(crate) fn ask(replica: &mut Replica, node: NodeId) {
 }
 
 /// Sends what follows this position, or the last one before it that this log may share, to a member
-/// that lacks it. If that has left the memory, the member has to wait for a leader. If the member
-/// has more, it is asked in turn.
+/// that lacks those entries. If they have left the memory, the member has to wait for a leader. If
+/// the member has more, it is asked in turn.
 pub(crate) fn lend(replica: &mut Replica, to: NodeId, after: LogPosition) {
     if after > replica.log.last() {
         return ask(replica, to);

@@ -3,17 +3,19 @@
 
 use crate::{Micros, Time};
 
-/// So many may begin at any time. With two, a read need not wait for the end of one that was sent
-/// before it arrived. With more, near nodes would exchange many messages for few reads each.
+/// So many confirmations may begin at any time. With two, a read need not wait for the end of one
+/// that was sent before the read arrived. With more, near nodes would exchange many messages for
+/// few reads each.
 const UNPACED: usize = 2;
-/// Least time between further ones.
+/// Least time between confirmations beyond the first `UNPACED`.
 const LEAST_GAP: u64 = 2_000;
-/// Number of them in a long round trip. A read then waits for this part of a round trip at most.
+/// Number of confirmations in a long round trip. A read then waits for this part of a round trip at
+/// most.
 const PER_ROUND_TRIP: u64 = 16;
 const MOST: usize = 64;
 
-/// Returns when the next one may begin, given when those under way did, oldest first. Returns
-/// `None` if one of them must end before.
+/// Returns when the next confirmation may begin, given when those under way did, oldest first.
+/// Returns `None` if one of them must end before.
 pub fn next_at(
     mut begun: impl DoubleEndedIterator<Item = Time> + ExactSizeIterator,
 ) -> Option<Time> {

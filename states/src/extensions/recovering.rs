@@ -2,8 +2,9 @@
 //! emptied, or holds an older copy. A quorum that counts on such a promise is not one any more, so
 //! the node gets the log and counts for nothing, and votes for nobody.
 //!
-//! That ends when it holds an entry which its leader appended *after* it had heard of this start of
-//! the node, and which a quorum without the node has stored. Whatever the node had promised before:
+//! Recovery ends when the node holds an entry which its leader appended *after* the leader had
+//! heard of this incarnation of the node, and which a quorum without the node has stored. Whatever
+//! the node had promised before:
 //!
 //! - An entry that was committed with its help, in this term or an earlier one, is in this leader's
 //!   log before that entry, so the node has it again.
@@ -17,7 +18,7 @@
 //! first leader as usual, which trusts them at once while it has committed nothing.
 //!
 //! An older program's vote does not say for which log it was given, so a late one could elect a
-//! blank node. Such a node therefore stands only after pre-votes that name its present start.
+//! blank node. Such a node therefore stands only after pre-votes that name its present incarnation.
 
 use messages::{
     AppendEntriesReply, AppendOutcome, LogIndex, LogPosition, Message, NodeId, Recovering, Round,
@@ -38,8 +39,8 @@ impl Replica {
         self.is_voter() && !self.stands_back && !self.must_follow()
     }
 
-    /// Returns whether this node may have no other role than that of a follower. A blank one may, as
-    /// it can only win among others like it.
+    /// Returns whether this node may have no other role than that of a follower. A blank node may
+    /// have other roles, as it can only win among others like it.
     pub(crate) fn must_follow(&self) -> bool {
         self.is_halted() || (self.is_recovering() && !self.is_blank())
     }
@@ -49,8 +50,8 @@ impl Replica {
         self.may_stand() && !self.is_recovering() && !self.may_have_promised_more(self.log.last())
     }
 
-    /// Returns the round of pre-votes after an election timeout. That of a recovering node names
-    /// its start, is never 0, and fits a signed integer in other languages.
+    /// Returns the round of pre-votes after an election timeout. The round of a recovering node
+    /// names its incarnation, is never 0, and fits a signed integer in other languages.
     pub(crate) fn usual_round(&self) -> Round {
         Round(if self.is_recovering() { (self.run >> 1) | 1 } else { 0 })
     }
@@ -82,8 +83,9 @@ impl Replica {
         self.hard_state.established |= self.is_recovering() || self.log.last() == LogPosition::ZERO;
     }
 
-    /// Begins as a node that knows this entry to be committed, if it has it. So it keeps the entry
-    /// even from a leader that an older copy has elected. Must be called before the first turn.
+    /// Begins as a node that knows this entry to be committed, if it has it. So the node keeps the
+    /// entry even from a leader that an older copy has elected. Must be called before the first
+    /// turn.
     pub fn begin_committed(&mut self, position: LogPosition) {
         if self.log.holds(position) {
             self.commit_index = self.commit_index.max(position.index);
@@ -91,7 +93,7 @@ impl Replica {
     }
 
     /// Handles the leader's claim that this node has acknowledged everything up to `promised`. If
-    /// that is not there, the disk holds an older copy.
+    /// that entry is not there, the disk holds an older copy.
     pub(crate) fn on_reminded(&mut self, promised: LogPosition) {
         let is_there = match self.log.term_at(promised.index) {
             Some(term) => promised.term == Term(0) || term == promised.term,
@@ -113,9 +115,9 @@ impl Replica {
     }
 
     /// Records that the leader of this term trusts this node, unless that is meant for another
-    /// start. Promises the leader to remember that. A node that remembers it from an earlier start
-    /// promises it again: the first promise may have been lost, and the leader ignores it until it
-    /// has one.
+    /// incarnation. Promises the leader to remember that. A node that remembers the trust from an
+    /// earlier incarnation promises again: the first promise may have been lost, and the leader
+    /// ignores the node until it has a promise.
     pub(crate) fn on_trust(&mut self, leader: NodeId, Trust { run, generation }: Trust) {
         if self.is_recovering() {
             if run != self.run || generation != self.log.fence(self.id) {
@@ -127,7 +129,7 @@ impl Replica {
             self.hard_state.generation = generation;
             self.remember();
             // The node may have voted in this term. If so, and not for this leader, that candidate
-            // has lost: another vote could not make it win, and this one makes a second leader
+            // has lost: another vote could not make it win, and this vote makes a second leader
             // impossible.
             if self.hard_state().voted_for.is_none() {
                 self.vote_for(leader);

@@ -1,8 +1,8 @@
-//! Transferring leadership (thesis, section 3.10): a voter that has the whole log is asked to
-//! stand for election at once. Must never ask while a voter's program may not know that such a
-//! candidate is not to be refused: it would depose this leader, and nobody would lead. Nor may it
-//! ask before it has committed an entry of its own: an earlier leader might hold a lease until
-//! then.
+//! Transferring leadership (thesis, section 3.10): a voter that has the whole log is asked to stand
+//! for election at once. Must never ask while a voter's program may not know that such a candidate
+//! is not to be refused: the candidate would depose this leader, and nobody would lead. Nor may the
+//! leader ask before it has committed an entry of its own: an earlier leader might hold a lease
+//! until then.
 
 use messages::{Level, Message, NodeId};
 
@@ -26,7 +26,7 @@ impl Leader {
         self.transfer.as_ref().map(|transfer| transfer.to)
     }
 
-    /// Returns whether another voter was asked to lead. It must have the whole log then.
+    /// Returns whether another voter was asked to lead. That voter must have the whole log then.
     pub(super) fn has_asked_successor(&self) -> bool {
         self.transfer.as_ref().is_some_and(|transfer| transfer.asked.is_some())
     }

@@ -14,7 +14,7 @@ const RUN: usize = 256 << 10;
 pub(super) struct Run {
     first: LogIndex,
     pub last: LogPosition,
-    /// Log time of the last one; `None` if the run was truncated.
+    /// Log time of the run's last entry; `None` if the run was truncated.
     pub time: Option<LogTime>,
     /// An upper bound if the run has lost entries.
     bytes: usize,
@@ -25,7 +25,7 @@ pub(super) struct Run {
 pub struct Piece {
     /// The first entry.
     pub first: LogPosition,
-    /// The last entry that may be among them.
+    /// The last entry that may be in the piece.
     pub last: LogIndex,
     /// Size of the entries after which no further batch is read, in bytes.
     pub bytes: usize,
@@ -41,7 +41,8 @@ impl Piece {
 pub struct EvictedEntries {
     runs: VecDeque<Run>,
     bytes: usize,
-    /// A log takes these when it is recovered.
+    /// A log takes these entries, which state members, levels, clocks or fences, when it is
+    /// recovered.
     pub(super) facts: Vec<Entry>,
 }
 

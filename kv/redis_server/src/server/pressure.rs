@@ -27,7 +27,7 @@ pub struct Measured {
 }
 
 impl Measured {
-    /// Returns whether pressure begins at this use.
+    /// Returns whether the measured memory use is high enough for memory pressure to begin.
     pub fn is_critical(self) -> bool {
         self.exceeds(BEGINS)
     }

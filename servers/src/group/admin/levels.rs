@@ -1,6 +1,6 @@
 //! How a cluster that was bootstrapped at the first level leaves it by itself, and why a level was
 //! not raised, as users of the library are told. Must never raise the level of a cluster that an
-//! older program has bootstrapped: its owner may want to go back to that.
+//! older program has bootstrapped: its owner may want to go back to that program.
 
 use std::fmt;
 
@@ -14,7 +14,8 @@ use crate::group::requests::no_ops::NO_OP;
 /// programs read such an entry, and never write one.
 const RECORD: LogIndex = LogIndex(2);
 
-/// Returns the proposal of that record, if this node has just become the cluster's first leader.
+/// Returns the proposal of the record that the level is to rise, if this node has just become the
+/// cluster's first leader.
 pub(crate) fn bootstrap_input(raft: &Raft) -> Option<Input> {
     let (last, term) = (raft.replica.log().last(), raft.replica.term());
     let bootstraps = last.index.next() == RECORD && last.term == term;
@@ -25,7 +26,7 @@ pub(crate) fn bootstrap_input(raft: &Raft) -> Option<Input> {
     })
 }
 
-/// Returns the index of that record, if the log holds it.
+/// Returns the index of the record that the level is to rise, if the log holds that record.
 pub(crate) fn record(log: &Log) -> Option<LogIndex> {
     let payload = &log.entry(RECORD)?.payload;
     matches!(payload, Payload::Batch(items) if items.is_empty()).then_some(RECORD)
@@ -38,7 +39,7 @@ pub enum NotRaised {
     NotLeader,
     /// This member was not heard lately.
     Unheard(NodeId),
-    /// The program of this member knows no level above this one.
+    /// The program of this member knows no level above the given level.
     Outdated(NodeId, Level),
     /// Too many writes wait.
     Busy,

@@ -16,7 +16,8 @@ const OFFER_EVERY: Micros = Micros(250_000);
 const STEADY: Micros = Micros(2_000_000);
 /// Time without offers after a node has led or tried to. It doubles each time, up to the longest.
 const FIRST_REST: Micros = Micros(10_000_000);
-/// The longest such time. After as long again without a rest, the next one is a first one.
+/// The longest rest, or time without offers. After as long again without a rest, the next rest
+/// counts as the first.
 const LONGEST_REST: Micros = Micros(640_000_000);
 /// Time before a leader tries again. Writes wait during an attempt that fails.
 const RETRY: Micros = Micros(60_000_000);
@@ -40,7 +41,7 @@ pub(crate) struct Preference {
 struct Offer {
     priority: u64,
     came: Time,
-    /// What was committed then. The follower must have that by its next offer.
+    /// What was committed when the offer came. The follower must have that by its next offer.
     commit: LogIndex,
     /// Since when the follower has offered and kept up.
     since: Time,

@@ -18,7 +18,7 @@ pub enum Order {
     /// Let this voter lead, or the one that is best prepared.
     #[doc(alias = "leadership_transfer")]
     HandOver(Option<NodeId>),
-    /// Change the members to these, which were made from the present ones.
+    /// Change the members to this membership, which was made from the present one.
     Change(Arc<Membership>),
     /// Raise the log's level to the newest that this program knows.
     RaiseLevel,
@@ -43,8 +43,8 @@ pub enum NotDone {
     NotLeader,
     /// This member was not heard lately.
     Unheard(NodeId),
-    /// The program of this member knows no level above this one, or the log has not been raised to
-    /// a higher one.
+    /// The program of this member knows no level above the given level, or the log has not been
+    /// raised to a higher one.
     Outdated(NodeId, Level),
     /// There is no other voter that could lead, or not the one that was named.
     NoSuccessor,
@@ -54,7 +54,7 @@ pub enum NotDone {
     Changing,
     /// The present members have this version, and the admin request was made for another.
     OtherVersion(u64),
-    /// No majority of the next voters has the log and answers. This one does not.
+    /// No majority of the next voters has the log and answers. The given voter does not.
     Lags(NodeId),
     /// There would be no voter.
     InvalidMembers,
@@ -93,7 +93,7 @@ impl std::error::Error for NotDone {}
 /// The admin requests of one server.
 #[derive(Debug, Default)]
 pub(crate) struct AdminRequests {
-    /// Number of the next order.
+    /// Number of the next admin request.
     next: u64,
     open: VecDeque<Open>,
     done: Vec<(u64, Result<Done, NotDone>)>,
@@ -152,7 +152,8 @@ impl AdminRequests {
         self.open.iter().any(|open| matches!(open.order, Order::HandOver(_)))
     }
 
-    /// Returns what the next new order asks of the rules. `level` is that of the applied log.
+    /// Returns what the next new admin request asks of the rules. `level` is that of the applied
+    /// log.
     pub fn next_input(&mut self, level: Level) -> Option<Input> {
         let is_new = |open: &&mut Open| open.stage == AdminStage::Wanted && !open.is_met_by(level);
         let open = self.open.iter_mut().find(is_new)?;
@@ -164,7 +165,7 @@ impl AdminRequests {
         })
     }
 
-    /// Handles the answer to the oldest order of which the rules were asked.
+    /// Handles the answer to the oldest admin request about which the rules were asked.
     pub fn on_answer(&mut self, answer: Answer) {
         let asked = self.open.iter_mut().find(|open| open.stage == AdminStage::Asked);
         let Some(open) = asked else { return };

@@ -1,7 +1,7 @@
 //! Notices that this node's disk lags behind those of a majority, so that a leader lets another
 //! node lead, and a follower stands for election later than others. A leader's own disk is not
-//! needed to commit, but all others wait for it when they lack entries, and its log fills the
-//! memory meanwhile.
+//! needed to commit, but all other nodes wait for that disk when they lack entries, and the
+//! leader's log fills the memory meanwhile.
 //!
 //! The disk is compared with the others only: if all are slow, as on a busy machine, nothing is
 //! gained by another leader. Must never make the leadership go to and fro.

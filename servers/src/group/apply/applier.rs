@@ -89,7 +89,8 @@ pub enum AsOf {
 /// The state machine and the clients' sessions, how far they are applied, and the requests that
 /// wait for them.
 pub struct Applier<M> {
-    /// The node and its start, by which it knows its clients' batches in the log.
+    /// The node and its incarnation, by which the applier knows the node's clients' batches in the
+    /// log.
     own: Option<(NodeId, Boot)>,
     pub(in crate::group) machine: M,
     /// The machine that a snapshot has replaced, until the driver takes it.
@@ -107,7 +108,8 @@ pub struct Applier<M> {
     loaded: VecDeque<Entry>,
     /// Size of the entries applied since the last snapshot, in bytes.
     logged: u64,
-    /// The time that they have taken, as far as the driver has told it.
+    /// The time that the entries applied since the last snapshot have taken, as far as the driver
+    /// has told it.
     worked: Micros,
     overtime: Overtime,
     progress: Option<Progress>,
@@ -119,7 +121,7 @@ pub struct Applier<M> {
     replies: Replies,
     /// Number of the next items that the state machine was already told of.
     prefetched: usize,
-    /// Likewise of the next batches of a single query.
+    /// Number of the next batches of a single query that the state machine was already told of.
     prefetched_reads: usize,
     /// The version of this program's application.
     pub(in crate::group) version: u32,
@@ -215,12 +217,12 @@ impl<M: StateMachine> Applier<M> {
         self.logged
     }
 
-    /// Returns the time that these entries have taken.
+    /// Returns the time that the entries applied since the last snapshot have taken.
     pub fn worked(&self) -> Micros {
         self.worked
     }
 
-    /// Adds to that time.
+    /// Adds to the time that the entries applied since the last snapshot have taken.
     pub fn note_work(&mut self, took: Micros) {
         self.worked.0 += took.0;
     }
@@ -242,7 +244,7 @@ impl<M: StateMachine> Applier<M> {
     }
 
     /// Returns a copy of state machine and sessions as they are after `applied`, or `None` in the
-    /// middle of an entry, or while it is unloaded.
+    /// middle of an entry, or while the machine is unloaded.
     pub fn snapshot(&mut self) -> Option<Box<dyn Chunks>> {
         if self.progress.is_some() || self.is_unloaded {
             return None;
@@ -374,7 +376,7 @@ impl<M: StateMachine> Applier<M> {
     /// Continues with the entry after `applied`. When it is finished, returns whether it had no
     /// effect as a repeated batch. The entry's items change the state machine. The batch that waits
     /// for the entry only adds its queries, each at its place ("Order within a connection" in
-    /// `docs/internals/design.md`). `later` are the entries after it.
+    /// `docs/internals/design.md`). `later` are the entries after this entry.
     fn apply_entry<'a>(
         &mut self,
         entry: &'a Entry,
@@ -451,7 +453,7 @@ impl<M: StateMachine> Applier<M> {
     }
 
     /// Notes that the entry at `position` is applied, and finishes all proposals that waited at its
-    /// index, and `own`, whose batch it holds.
+    /// index, and `own`, whose batch the entry holds.
     fn settle(
         &mut self,
         position: LogPosition,

@@ -1,4 +1,4 @@
-//! Tells a server that its turn has taken too long, since it reads no clock.
+//! Tells a server that its turn has taken too long, since the server reads no clock.
 
 use std::sync::Arc;
 use std::sync::atomic::AtomicBool;

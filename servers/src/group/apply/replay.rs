@@ -1,5 +1,5 @@
 //! Decides when the next piece is read of the log that a start has left on disk. Must never hold
-//! more than two: one is applied while the next is read.
+//! more than two pieces: one is applied while the next is read.
 
 use messages::{Entry, LogIndex, LogPosition};
 use states::{Log, Piece};
@@ -14,7 +14,8 @@ pub(crate) struct Replay {
     is_reading: bool,
     /// First entry of the piece that was loaded last.
     newest: LogIndex,
-    /// An entry that is needed and cannot be read. No snapshot can replace it, as it is not applied.
+    /// An entry that is needed and cannot be read. No snapshot can replace it, as the entry is not
+    /// applied.
     pub unreadable: Option<LogPosition>,
 }
 

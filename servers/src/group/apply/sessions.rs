@@ -171,14 +171,14 @@ impl Sessions {
         self.version.max(1)
     }
 
-    /// Raises that version, unless it is higher already.
+    /// Raises the version of the application, unless that version is higher already.
     pub fn raise_version(&mut self, version: u32) {
         self.version = self.version.max(version);
     }
 
     /// Opens the session `id` and appends the answer.
     pub fn open(&mut self, id: SessionId, reply: &mut Vec<u8>) {
-        // Two sessions with one id would be the same session, so nobody may use it.
+        // Two sessions with one id would be the same session, so nobody may use that id.
         let Err(place) = self.find(id) else { return SessionAnswer::NoSession.write(reply) };
         let used = self.clock.passed;
         self.table.insert(place, (id, Arc::new(Session { used, ..Session::default() })));
@@ -218,8 +218,8 @@ impl Sessions {
         SessionAnswer::Reply(&[]).write(reply);
         let own = reply.len();
         if own > MOST_REPLIES / 2 {
-            // A machine may refuse to add to long replies, and only the node that answers has
-            // those.
+            // A machine may refuse to add to long replies, and only the node that answers has those
+            // replies.
             let mut alone = Vec::new();
             apply(&mut alone);
             reply.append(&mut alone);

@@ -1,11 +1,11 @@
 //! Finds out whether this node holds the same data as the others ("Nodes that differ" in
-//! `docs/internals/design.md`). A leader names an entry; each node takes a digest when it has applied exactly
-//! that far, and tells all others. Each node judges only itself, and only by deep digests: a quick
-//! one that differs makes the leader ask for those. A machine without quick digests gets deep
-//! checks at a rate that their cost allows.
+//! `docs/internals/design.md`). A leader names an entry; each node takes a digest when it has
+//! applied exactly that far, and tells all others. Each node judges only itself, and only by deep
+//! digests: a quick digest that differs makes the leader ask for deep digests. A machine without
+//! quick digests gets deep checks at a rate that their cost allows.
 //!
-//! Must never find a node outvoted, which gives up its files, by nodes whose data may be the copy of
-//! a wrong one.
+//! Must never find a node outvoted, which gives up its files, by nodes whose data may be the copy
+//! of a wrong node's data.
 
 use std::collections::{BTreeMap, BTreeSet, VecDeque};
 
@@ -26,28 +26,28 @@ const TIMEOUT: Micros = Micros(3_500_000);
 /// one that a node wants, and before the next one that only new entries call for.
 const REST_IF_WANTED: u64 = 20;
 const REST_IF_CHANGED: u64 = 1_000;
-/// Minimum interval of the latter.
+/// Minimum interval of the deep checks that only new entries call for.
 const LEAST_REST_IF_CHANGED: Micros = Micros(10_000_000);
 
 /// What the digests of a state machine are good for.
 #[derive(Clone, Copy, Debug)]
 pub(crate) struct Comparison {
-    /// It has quick digests.
+    /// The state machine has quick digests.
     pub is_quick: bool,
-    /// A difference shows that a node is wrong. Otherwise it only causes a warning.
+    /// A difference shows that a node is wrong. Otherwise a difference only causes a warning.
     pub is_stable: bool,
 }
 
 /// What a state machine cannot do although its node goes on.
 #[derive(Clone, Debug, Default)]
 pub struct MachineWarnings {
-    /// Why its last snapshot has failed.
+    /// Why the state machine's last snapshot has failed.
     pub snapshot: Option<String>,
-    /// Why its last digest has failed.
+    /// Why the state machine's last digest has failed.
     pub digest: Option<String>,
-    /// The node needs its leader's snapshot, and could not restore it.
+    /// The node needs its leader's snapshot, and could not restore that snapshot.
     pub cannot_restore: bool,
-    /// Its digests may differ for equal states.
+    /// The state machine's digests may differ for equal states.
     pub has_unstable_digest: bool,
 }
 
@@ -86,7 +86,7 @@ pub struct Digests {
     interval: Micros,
     /// What this node tells the others.
     own: Health,
-    /// What it told them last.
+    /// What this node told the others last.
     told: Option<Health>,
     next_tick: Time,
     peers: BTreeMap<NodeId, Peer>,
@@ -94,7 +94,7 @@ pub struct Digests {
     term: Term,
     /// The newest checks that were heard, so that none is taken twice.
     heard: VecDeque<Check>,
-    /// Those whose entries are not applied yet.
+    /// The checks whose entries are not applied yet.
     awaited: Vec<Check>,
     /// The deep check whose digest is being computed.
     computing: Option<Check>,
@@ -102,9 +102,9 @@ pub struct Digests {
     is_up_to_date: bool,
     /// When a deep check was last taken.
     last_deep: Time,
-    /// How long it took, once that is known.
+    /// How long the last deep check took, once that is known.
     took: Option<Micros>,
-    /// Why it gave no digest.
+    /// Why the last deep check gave no digest.
     failure: Option<String>,
     /// The newest quick digests.
     quick: VecDeque<Digest>,
@@ -289,7 +289,8 @@ impl Digests {
     }
 
     /// Returns whether the last deep check shows that this node has not copied wrong data. Two
-    /// confirmed nodes do not go wrong in the same way; one may be where the copy came from.
+    /// confirmed nodes do not go wrong in the same way; a single node may be where the copy came
+    /// from.
     fn is_confirmed(&self, id: NodeId, members: &Membership) -> bool {
         let Some(own) = self.deep() else { return false };
         let equal = |node: NodeId| {
@@ -364,8 +365,8 @@ impl Digests {
         Some(self.own.clone())
     }
 
-    /// Returns the outcome of a check that was asked for at `asked`, once nobody is waited for. It
-    /// has no answers if this node has taken no digest since.
+    /// Returns the outcome of a check that was asked for at `asked`, once nobody is waited for. The
+    /// outcome has no answers if this node has taken no digest since.
     pub fn verified(
         &self,
         id: NodeId,

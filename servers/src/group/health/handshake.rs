@@ -1,7 +1,8 @@
 //! Nodes remember each other's incarnations, so that one whose data directory is an older copy is
 //! recognized, even if the whole cluster was stopped meanwhile. Must never let a message of the
-//! rules in whose sender does not remember the present incarnation of this node: with whom it votes
-//! and stores entries, that one must be able to say so later, when the directory was replaced.
+//! rules in whose sender does not remember the present incarnation of this node: a peer with which
+//! this node votes and stores entries must be able to say so later, when this node's directory was
+//! replaced.
 //!
 //! A copy that was made while its node ran knows the newest incarnation. So nodes also remember how
 //! far each other's logs reach.
@@ -36,7 +37,7 @@ pub(crate) struct Handshake {
     is_strict: bool,
     /// The incarnations of the nodes that remember this incarnation.
     known_to: BTreeMap<NodeId, Boot>,
-    /// The generation that they were told.
+    /// The generation that the nodes in `known_to` were told.
     generation: LogIndex,
     /// The incarnation that has introduced itself last for each other node, and its generation.
     introduced: BTreeMap<NodeId, (Boot, LogIndex)>,
@@ -47,7 +48,7 @@ pub(crate) struct Handshake {
 }
 
 /// Returns whether all members know the handshake. An empty log has no level yet, but its directory
-/// has a first one, or was created to join, which needs level 9 as well.
+/// has a first level, or was created to join, which needs level 9 as well.
 pub(crate) fn are_understood(replica: &Replica) -> bool {
     replica.log().level().max(replica.config.first_level) >= Level::NINTH
         || replica.membership().voters.is_empty()
@@ -74,7 +75,7 @@ impl Handshake {
         };
     }
 
-    /// Returns whether a node has answered this one's introduction, if it has any.
+    /// Returns whether a node has answered this node's introduction, if this node has any.
     pub fn is_known_to(&self, node: NodeId) -> bool {
         self.known_to.contains_key(&node) || self.known_incarnations.introduction().is_none()
     }
@@ -85,7 +86,8 @@ impl Handshake {
             .filter(|incarnation| *incarnation != Boot(0))
     }
 
-    /// Returns the generation of another node's incarnation, if that was the last to introduce itself.
+    /// Returns the generation of another node's incarnation, if that incarnation was the last to
+    /// introduce itself.
     pub fn generation_of(&self, node: NodeId, incarnation: Boot) -> Option<LogIndex> {
         self.introduced
             .get(&node)
@@ -94,7 +96,7 @@ impl Handshake {
     }
 
     /// Returns the newest incarnation of another node that may have counted. Returns `None` without
-    /// fences, where any may have.
+    /// fences, where any incarnation may have.
     pub fn last_counted(&self, node: NodeId) -> Option<LastIncarnation> {
         self.known_incarnations.has_fences().then(|| self.known_incarnations.of(node))
     }
@@ -114,8 +116,8 @@ impl Handshake {
         !self.is_strict || self.known_to.contains_key(&node)
     }
 
-    /// Notes how far the log of another node reaches, unless that is of an incarnation that does
-    /// not count.
+    /// Notes how far the log of another node reaches, unless the report is from an incarnation that
+    /// does not count.
     pub fn on_kept(&mut self, node: NodeId, kept: LogPosition) {
         let counts = self.introduced.get(&node).is_none_or(|(incarnation, _)| {
             *incarnation == self.known_incarnations.of(node).incarnation
@@ -129,8 +131,8 @@ impl Handshake {
         self.has_news = true;
     }
 
-    /// Returns whether the directory remembers that the level is to rise. It does from when the
-    /// record of that is committed, before a snapshot can replace it.
+    /// Returns whether the directory remembers that the level is to rise. The directory does from
+    /// when the record of the rise is committed, before a snapshot can replace that record.
     pub fn remembers_rising(&mut self, is_committed: bool) -> bool {
         self.is_changed |= is_committed && self.known_incarnations.note_rising();
         self.known_incarnations.rises()
@@ -153,10 +155,11 @@ impl Handshake {
         std::mem::take(&mut self.promises)
     }
 
-    /// Tells a node that was heard of this incarnation, until it remembers that.
+    /// Introduces this incarnation to a node that was heard, until that node remembers it.
     pub fn introduce(&mut self, to: NodeId, its_incarnation: Boot, now: Time, replica: &Replica) {
         if std::mem::replace(&mut self.generation, replica.generation()) != self.generation {
-            self.known_to.values_mut().for_each(|incarnation| *incarnation = Boot(0)); // all are told again
+            // All nodes are told again.
+            self.known_to.values_mut().for_each(|incarnation| *incarnation = Boot(0));
         }
         if self.known_to.get(&to) == Some(&its_incarnation)
             || !(self.is_strict || are_understood(replica))
@@ -176,9 +179,9 @@ impl Handshake {
         repeats.chain(self.has_news.then_some(self.next_exchange)).min()
     }
 
-    /// Repeats introductions to nodes that were heard lately. The first one often comes before the
-    /// connection, and without a leader no other frame follows until the election, which must find
-    /// the logs compared.
+    /// Repeats introductions to nodes that were heard lately. The first introduction often comes
+    /// before the connection, and without a leader no other frame follows until the election, which
+    /// must find the logs compared.
     pub fn repeat(&mut self, now: Time, replica: &Replica, peers: &Peers) {
         let Config { heartbeat, election, .. } = replica.config;
         let due = self.asked.extract_if(.., |_, at| *at + heartbeat <= now);
@@ -211,7 +214,7 @@ impl Handshake {
         self.promises.push((from, Content::Recognition(recognition)));
     }
 
-    /// Learns what another node remembers of this one. The node is recovering if its directory
+    /// Learns what another node remembers of this node. This node is recovering if its directory
     /// lacks something.
     pub fn on_recognition(
         &mut self,
@@ -226,14 +229,15 @@ impl Handshake {
         }
         if missing == Boot(0) {
             self.known_to.insert(from, its);
-            self.repeat_kept(from); // it may have been down
+            self.repeat_kept(from); // the other node may have been down
         }
         // A node that was recovering in this incarnation has told that, or will.
         let is_news = !self.known_incarnations.is_recovering();
         is_news.then_some(Input::Recognized { by: from, is_older, kept })
     }
 
-    /// Tells a node again how far this log reaches. An empty one must learn of commits before it votes.
+    /// Tells a node again how far this log reaches. A node with an empty log must learn of commits
+    /// before it votes.
     pub fn repeat_kept(&mut self, node: NodeId) {
         self.told.remove(&node);
         self.next_exchange = Time(0);
@@ -256,7 +260,7 @@ impl Handshake {
             if !self.known_to.contains_key(&node) {
                 continue;
             }
-            // A leader knows it sooner than the follower itself.
+            // A leader knows how far a follower's log reaches sooner than the follower itself.
             let matched = raft.state().matched(node);
             if let Some(kept) = matched.and_then(|matched| position(matched.min(commit))) {
                 self.on_kept(node, kept);

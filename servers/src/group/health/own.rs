@@ -1,6 +1,7 @@
 //! The states of a running node: corruption, divergence and readiness. The server steps them, since
-//! wrong data must stop being served in the turn that finds it. The node's
-//! [`Report`](super::report::Report) carries the state to the lifecycle's decision about quarantine.
+//! wrong data must stop being served in the turn that finds the data wrong. The node's
+//! [`Report`](super::report::Report) carries the state to the lifecycle's decision about
+//! quarantine.
 //!
 //! ```text
 //!            contradicted            outvoted
@@ -10,7 +11,7 @@
 //!    └───────────────────────────────────────▶ Diverged ──────▶ a person decides
 //! ```
 //!
-//! Must never take back wrong data or damage: another node could rely on this one while its
+//! Must never take back wrong data or damage: another node could rely on this node while its
 //! quarantine is under way.
 
 use messages::LogIndex;
@@ -22,19 +23,19 @@ use crate::storage::Damage;
 /// A fact about a running node.
 #[derive(Debug, PartialEq)]
 pub enum Finding {
-    /// A majority has its digest.
+    /// A majority has this node's digest.
     Agreed,
     /// A majority has another digest.
     Contradicted,
     /// A confirmed majority has another digest after this entry.
     Outvoted(LogIndex),
-    /// Its log on disk is damaged.
+    /// The node's log on disk is damaged.
     Damaged(Damage),
     /// A leader has committed another history.
     Diverged,
-    /// It is recovering, or has dropped its state for a snapshot.
+    /// The node is recovering, or has dropped its state for a snapshot.
     LacksState,
-    /// It has applied a commit index of its leader.
+    /// The node has applied a commit index of its leader.
     CaughtUp,
     /// Frames have gone both ways with each voter that the leader hears.
     Connected,
@@ -45,7 +46,7 @@ pub enum Finding {
 pub enum Reaction {
     /// Store whether the directory is [suspect](crate::lifecycle::Found::is_suspect).
     MarkSuspect(bool),
-    /// Store that it holds wrong data.
+    /// Store that the directory holds wrong data.
     MarkWrong,
     /// Log an error.
     Log(String),
@@ -104,14 +105,14 @@ impl OwnHealth {
         match self.condition {
             _ if self.is_diverged => Integrity::Diverged,
             Condition::WrongData => Integrity::WrongData,
-            // It may have the only right data, so it keeps even a damaged log.
+            // The node may have the only right data, so it keeps even a damaged log.
             _ if self.is_suspect => Integrity::Suspect,
             Condition::DamagedLog => Integrity::DamagedLog,
             Condition::Well => Integrity::Intact,
         }
     }
 
-    /// Returns the condition that others are told. Released programs know no finer ones.
+    /// Returns the condition that others are told. Released programs know no finer conditions.
     pub fn condition(&self) -> Condition {
         if self.is_suspect { Condition::WrongData } else { self.condition }
     }
@@ -126,7 +127,7 @@ impl OwnHealth {
         !(self.has_caught_up && self.is_connected)
     }
 
-    /// Returns the node's own view of its vitals, of which the rules know these two.
+    /// Returns the node's own view of its vitals, of which the rules know `counts` and `is_led`.
     pub(crate) fn vitals(&self, counts: bool, is_led: bool) -> Vitals {
         let is_intact = self.integrity() == Integrity::Intact;
         Vitals { is_intact, counts, is_led, is_current: self.has_caught_up }

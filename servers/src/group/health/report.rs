@@ -15,17 +15,17 @@ pub struct Report {
     pub cluster: ClusterId,
     /// The node.
     pub node: NodeId,
-    /// Its term.
+    /// The node's term.
     pub term: Term,
-    /// The leader of that term, if known.
+    /// The leader of the node's term, if known.
     pub leader: Option<NodeId>,
-    /// The level of the log that it has applied.
+    /// The level of the log that the node has applied.
     pub level: Level,
-    /// The highest level that its program supports.
+    /// The highest level that the node's program supports.
     pub supported: Level,
-    /// What it has found out about its data and files.
+    /// What the node has found out about its data and files.
     pub integrity: Integrity,
-    /// It counts for no quorum until it has caught up.
+    /// The node counts for no quorum until it has caught up.
     pub is_recovering: bool,
     /// Voters and learners.
     pub members: Vec<Contact>,
@@ -50,7 +50,7 @@ pub struct Report {
 pub struct PeerReport {
     /// The newest incarnation.
     pub incarnation: Option<Boot>,
-    /// The newest one that may have counted, if that is an earlier one.
+    /// The newest incarnation that may have counted, if that is earlier than `incarnation`.
     pub counted_incarnation: Option<Boot>,
     /// The time since the last frame.
     pub heard_ago: Option<Micros>,

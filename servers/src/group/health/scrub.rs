@@ -1,4 +1,4 @@
-//! Decides when the node's files are read again. Must never have two readings under way.
+//! Decides when the node's files are scrubbed. Must never have two scrubs under way.
 
 use messages::LogPosition;
 use states::{Micros, Time};
@@ -8,14 +8,14 @@ use crate::group::background::BackgroundTask;
 /// Interval at which the node checks that its files are still there.
 const PROBE_INTERVAL: Micros = Micros(1_000_000);
 
-/// The readings of all files.
+/// The schedule for scrubbing all files.
 #[derive(Debug)]
 pub(crate) struct ScrubSchedule {
-    /// Time from the end of one reading to the next; zero if there are none unless asked for.
+    /// Time from the end of one scrub to the next; zero if there are none unless asked for.
     interval: Micros,
     next: Option<Time>,
     is_under_way: bool,
-    /// A person has asked for one, which must begin after that.
+    /// A person has asked for a scrub, which must begin after the request.
     is_wanted: bool,
     next_probe: Time,
 }

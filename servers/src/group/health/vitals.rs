@@ -13,29 +13,29 @@ const GRACE: Micros = Micros(1_000_000);
 /// What is known of a member, by its leader or by itself.
 #[derive(Clone, Copy, Debug)]
 pub(crate) struct Vitals {
-    /// Its data and files have passed their checks.
+    /// The member's data and files have passed their checks.
     pub is_intact: bool,
-    /// It is a member, and not recovering.
+    /// The node is a member, and not recovering.
     pub counts: bool,
-    /// It is in contact with the leader.
+    /// The member is in contact with the leader.
     pub is_led: bool,
-    /// It has what the leader has committed.
+    /// The member has what the leader has committed.
     pub is_current: bool,
 }
 
 /// Reason why a member is not healthy, or not ready.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub enum Unhealthy {
-    /// Its data or files have failed a check.
+    /// The member's data or files have failed a check.
     NotIntact,
-    /// It is recovering, or no member.
+    /// The node is recovering, or no member.
     Uncounted,
-    /// It has no contact with a leader.
+    /// The member has no contact with a leader.
     Leaderless,
-    /// It lacks committed entries.
+    /// The member lacks committed entries.
     Behind,
-    /// It has not exchanged frames with a voter that the leader hears, so these two could not elect
-    /// the next leader.
+    /// The member has not exchanged frames with a voter that the leader hears, so these two could
+    /// not elect the next leader.
     Unconnected,
 }
 
@@ -66,16 +66,16 @@ impl fmt::Display for Unhealthy {
 /// What a node has found out about its data and files.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
 pub enum Integrity {
-    /// Nothing is known against them.
+    /// Nothing is known against the node's data and files.
     #[default]
     Intact,
     /// A majority holds other data, but may have copied it from one wrong node.
     Suspect,
-    /// Its log on disk is damaged, so it could not start again.
+    /// The log on disk is damaged, so the node could not start again.
     DamagedLog,
     /// A confirmed majority holds other data.
     WrongData,
-    /// It holds committed entries that its leader lacks, and may have the only true copy.
+    /// The node holds committed entries that its leader lacks, and may have the only true copy.
     Diverged,
 }
 
@@ -89,9 +89,9 @@ impl Integrity {
 /// What a node knows besides its [`Status`](crate::group::api::Status), whose fields are fixed.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct SelfCheck {
-    /// What it has found out about its data and files.
+    /// What the node has found out about its data and files.
     pub integrity: Integrity,
-    /// Whether the cluster can rely on it while another node restarts.
+    /// Whether the cluster can rely on this node while another node restarts.
     pub readiness: Result<(), Unhealthy>,
     /// From a leader at level 11, how long ago members have returned with an empty directory, in
     /// log time.
@@ -105,11 +105,12 @@ pub struct SelfCheck {
 /// The versions of an embedding application, as one node knows them.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub struct Versions {
-    /// That of this node's program; zero unless the library's builder has started it.
+    /// The version of this node's program; zero unless the library's builder has started the node.
     pub own: u32,
-    /// That of the applied log. Commands of a higher one must not be proposed.
+    /// The version of the applied log. Commands of a higher version must not be proposed.
     pub applied: u32,
-    /// While the log's is below this node's, the lowest among the members that it hears.
+    /// While the log's version is below this node's, the lowest version among the members that this
+    /// node hears.
     pub lowest: u32,
 }
 
@@ -123,8 +124,8 @@ pub(crate) struct Watermark {
 }
 
 impl Watermark {
-    /// Follows a leader's turn. Its first entry is due at once, since it does not know the commit
-    /// index of its predecessor.
+    /// Follows a leader's turn. The leader's first entry is due at once, since the leader does not
+    /// know the commit index of its predecessor.
     pub fn advance(&mut self, now: Time, replica: &Replica) {
         if std::mem::replace(&mut self.term, replica.term()) != self.term {
             self.due = replica.log().last().index;

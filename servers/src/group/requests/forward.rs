@@ -1,17 +1,17 @@
 //! The copies of batches that this node has forwarded to the leader ("Forwarding" in
-//! `docs/internals/design.md`). Must never let a batch take effect twice, although frames arrive twice and
-//! late, nodes restart, and leaders change.
+//! `docs/internals/design.md`). Must never let a batch take effect twice, although frames arrive
+//! twice and late, nodes restart, and leaders change.
 //!
-//! A batch can have several copies: the next leader gets one if the last is gone. In the log they
-//! say where they come from, so that only the first takes effect, and the client's node knows its
-//! result when it applies that entry. Logs of older levels do not say so. There only batches that
-//! may be executed again have several copies, and their client gets the reply to the newest, which
-//! is also the last in the log: each copy is for one leader in one term, terms in the log never
-//! decrease, and a leader accepts no copy after a later one for the same term.
+//! A batch can have several copies: the next leader gets a copy if the last leader is gone. In the
+//! log the copies say where they come from, so that only the first takes effect, and the client's
+//! node knows its result when it applies that entry. Logs of older levels do not say so. There only
+//! batches that may be executed again have several copies, and their client gets the reply to the
+//! newest, which is also the last in the log: each copy is for one leader in one term, terms in the
+//! log never decrease, and a leader accepts no copy after a later one for the same term.
 //!
 //! A copy without a reply may only be slow, so a *poll* follows it: a copy without the operations.
-//! A leader that has the batch sends its result to the poll. One that has not takes the poll for a
-//! question, and its read index tells this node to send the batch again.
+//! A leader that has the batch sends its result to the poll. A leader that lacks the batch takes
+//! the poll for a question, and its read index tells this node to send the batch again.
 
 use std::collections::BTreeMap;
 
@@ -58,7 +58,7 @@ pub struct Copies {
 struct Out {
     request: RequestId,
     bytes: usize,
-    /// The numbers of the polls behind it.
+    /// The numbers of the polls that follow this copy.
     polls: Vec<u64>,
     /// If this is a poll, the number of the copy that it follows.
     follows: Option<u64>,
@@ -83,8 +83,8 @@ pub enum Replied {
 }
 
 impl Copies {
-    /// Creates an empty collection. Replies name only the number of a copy, so the numbers begin at a
-    /// hash of the whole incarnation: two copies of a data directory count the same starts.
+    /// Creates an empty collection. Replies name only the number of a copy, so the numbers begin at
+    /// a hash of the whole incarnation: two copies of a data directory count the same incarnations.
     pub fn new(incarnation: Boot, heartbeat: Micros, client_timeout: Micros) -> Copies {
         Copies {
             next: (mix(incarnation.0) >> 2) + 1,
@@ -100,8 +100,8 @@ impl Copies {
         request.bytes >= LONG && self.bytes >= WINDOW
     }
 
-    /// Returns a new copy of a request for a leader, unless the request avoids that one or is held
-    /// back.
+    /// Returns a new copy of a request for a leader, unless the request avoids that leader or is
+    /// held back.
     pub fn hand_out(
         &mut self,
         requests: &mut Requests,
@@ -139,8 +139,9 @@ impl Copies {
         })
     }
 
-    /// Returns a poll for an overdue write or question, and its receiver. The answer to a question's
-    /// poll is as good as its own. The caller must be allowed to ask questions.
+    /// Returns a poll for an overdue write or question, and its receiver. The answer to a
+    /// question's poll is as good as the answer to the question itself. The caller must be allowed
+    /// to ask questions.
     pub fn poll(
         &mut self,
         requests: &mut Requests,
@@ -281,7 +282,7 @@ impl Copies {
     }
 
     /// Returns the repeatable requests to take back after the leader has changed: the forwarded
-    /// ones, unless a part of their reply has come. Those in this node's own log are among them
+    /// ones, unless a part of their reply has come. Requests in this node's own log are among them
     /// only if there is a new leader, since they may still be committed there.
     pub fn to_recall(&self, requests: &Requests, is_led: bool) -> Vec<RequestId> {
         let is_answered = |out: &Out| {

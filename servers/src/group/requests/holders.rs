@@ -1,5 +1,5 @@
 //! Counts the nodes that have an entry on their disks. Only the leader knows that, so a follower
-//! asks it. Must never count a node that lacks the entry.
+//! asks the leader. Must never count a node that lacks the entry.
 
 use messages::{Level, LogIndex, NodeId};
 use states::{Micros, Raft, Role, Time};

@@ -9,7 +9,7 @@ use crate::group::apply::applier::Applier;
 use crate::machine::StateMachine;
 
 /// Time that something due waits for an entry of a client before the leader adds a no-op entry. If
-/// a read asks for it, it does not wait.
+/// a read asks for what is due, there is no wait.
 const TIMEOUT: Micros = Micros(100_000);
 
 /// Time between two no-op entries while more is due than the last one could handle.
@@ -23,12 +23,13 @@ pub const NO_OP: RequestId = RequestId(0);
 pub struct NoOps {
     /// Reads that wait for a no-op entry.
     held: Vec<RequestId>,
-    /// Time when the last one was proposed.
+    /// Time when the last no-op entry was proposed.
     last: Time,
 }
 
 impl NoOps {
-    /// Returns a proposal if a read waits for one, or if the [`deadline`](Self::deadline) has come.
+    /// Returns a proposal if a read waits for a no-op entry, or if the [`deadline`](Self::deadline)
+    /// has come.
     pub fn input(&mut self, now: Time, deadline: Option<Time>) -> Option<Input> {
         if self.held.is_empty() && deadline.is_none_or(|deadline| now < deadline) {
             return None;

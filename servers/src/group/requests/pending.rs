@@ -28,8 +28,8 @@ pub struct Request {
     /// Whether the batch may be placed again wherever its copies are, even if they do not say where
     /// it comes from: it only reads, or sessions make sure that nothing takes effect twice.
     repeatable: bool,
-    /// A copy may be in a log that does not say where it comes from. Together with another one it
-    /// would take effect twice.
+    /// A copy may be in a log that does not say where the batch comes from. Together with another
+    /// copy, the batch would take effect twice.
     is_plain: bool,
     /// The leader runs this read, not this node.
     pub is_for_leader: bool,
@@ -107,10 +107,10 @@ pub enum RequestStage {
     },
     /// The rules of this node have the request.
     Asked,
-    /// The batch is at this position in this node's log; the applier has it.
+    /// The batch is at this position in this node's log; the applier has the request.
     Appended(LogPosition),
-    /// A read that runs when the log is applied up to this index; the applier has it. From this
-    /// time on, another node should run it instead.
+    /// A read that runs when the log is applied up to this index; the applier has the read. From
+    /// this time on, another node should run the read instead.
     ReadAt(LogIndex, Time),
     /// A copy was sent to the leader.
     Forwarded(ForwardedCopy),
@@ -157,7 +157,7 @@ pub struct Requests {
     timers: BTreeSet<(Time, RequestId)>,
     /// Requests of other nodes, by node and number of the first copy.
     of_peers: BTreeMap<(NodeId, u64), RequestId>,
-    /// Those of them that the rules were not asked yet.
+    /// The requests of other nodes about which the rules were not asked yet.
     new_of_peers: Vec<RequestId>,
     bytes: usize,
     limit: usize,
@@ -235,8 +235,8 @@ impl Requests {
     }
 
     /// Adds a request in stage `Unplaced`. Returns `None` if too many bytes wait. A request is
-    /// always accepted if no other waits. The few questions for a read index count for nothing, since
-    /// reads that fill the limit wait for one.
+    /// always accepted if no other waits. The few questions for a read index count for nothing,
+    /// since reads that fill the limit wait for such a question.
     pub fn add(&mut self, mut request: Request) -> Option<RequestId> {
         if request.requester == Requester::Reads {
             request.bytes = 0;
@@ -295,7 +295,8 @@ impl Requests {
         self.first.0
     }
 
-    /// Notes that a copy of the request may enter a log that does not say where it comes from.
+    /// Notes that a copy of the request may enter a log that does not say where the batch comes
+    /// from.
     pub fn set_plain(&mut self, id: RequestId) {
         self.waiting_mut(id).is_plain = true;
     }

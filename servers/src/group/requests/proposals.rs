@@ -8,8 +8,8 @@ use crate::group::api::Outcome;
 use crate::group::peers::Peers;
 use crate::group::requests::pending::{Request, RequestStage, Requester, Requests};
 
-/// Returns the input that passes a request to the rules of this node. They answer in this turn, or
-/// in a later one if it is a read.
+/// Returns the input that passes a request to the rules of this node. The rules answer in this
+/// turn, or in a later one if the request is a read.
 pub fn ask(requests: &mut Requests, id: RequestId, replica: &Replica, incarnation: Boot) -> Input {
     requests.set(id, RequestStage::Asked);
     let request = &requests[id];
@@ -35,7 +35,7 @@ pub fn ask(requests: &mut Requests, id: RequestId, replica: &Replica, incarnatio
 }
 
 /// Returns the outcome of a request that was not placed. `refusal` says that the request had no
-/// effect; it is the outcome unless a copy may still take effect.
+/// effect; `refusal` is the outcome unless a copy may still take effect.
 pub fn refused(request: &Request, refusal: Outcome) -> Outcome {
     if request.may_still_apply { Outcome::Uncertain { position: None } } else { refusal }
 }

@@ -1,6 +1,6 @@
 //! Reads of this node's clients that run here although another node leads: the leader only says up
 //! to which index the log must be applied, once for all that wait. Must never let a read join a
-//! question that was sent before it arrived.
+//! question that was sent before the read arrived.
 
 use std::collections::BTreeMap;
 
@@ -18,11 +18,11 @@ const TIMEOUT: u64 = 4;
 /// The questions to the leader.
 #[derive(Debug, Default)]
 pub(crate) struct Questions {
-    /// Those under way, each with the reads that wait for its answer.
+    /// The questions under way, each with the reads that wait for its answer.
     open: BTreeMap<RequestId, Vec<RequestId>>,
-    /// When reads that wait behind them may get their own question.
+    /// When reads that wait behind the open questions may get their own question.
     deadline: Option<Time>,
-    /// When the last answered one was asked, and its index: what is applied up to there is not
+    /// When the last answered question was asked, and its index: what is applied up to there is not
     /// older.
     answered: Option<(Time, LogIndex)>,
 }
@@ -58,7 +58,7 @@ impl Questions {
         self.deadline
     }
 
-    /// Forgets that time, since those reads are about to be placed again.
+    /// Forgets the deadline, since the reads that had to wait are about to be placed again.
     pub fn clear_deadline(&mut self) {
         self.deadline = None;
     }

@@ -1,5 +1,6 @@
 //! Times heartbeats and requests for votes. The latter count because nodes that are too far apart
-//! elect no leader. Must never forget a time at a change of role, since they have many.
+//! elect no leader. Must never forget a time at a change of role, since such nodes change roles
+//! often.
 
 use messages::{Message, Round, Term};
 use states::{Micros, Time};
@@ -9,20 +10,20 @@ use crate::os::clock::now;
 /// Time after which a request without a reply counts as lost.
 const LOST: Micros = Micros(5_000_000);
 
-/// Names a request. That for a vote has round 0, before the heartbeats of its term.
+/// Names a request. The request for a vote has round 0, before the heartbeats of its term.
 type Request = (Term, Round);
 
 /// Some round trips to one node.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub struct RoundTrips {
-    /// Their number.
+    /// The number of round trips.
     pub count: u32,
-    /// The shortest.
+    /// The shortest round trip.
     pub least: Micros,
 }
 
 impl RoundTrips {
-    /// Returns these and the others together.
+    /// Returns these round trips and `others` together.
     pub fn and(self, others: RoundTrips) -> RoundTrips {
         RoundTrips { count: self.count + others.count, least: self.least.min(others.least) }
     }
@@ -31,7 +32,7 @@ impl RoundTrips {
 /// Times one request to a node at a time.
 #[derive(Clone, Debug, Default)]
 pub(super) struct Stopwatch {
-    /// A repetition is not timed, since the reply may be that to the original.
+    /// A repetition is not timed, since the reply may answer the original request.
     newest: Request,
     timed: Option<(Request, Time)>,
     pub measured: Option<RoundTrips>,

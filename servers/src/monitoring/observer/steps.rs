@@ -15,7 +15,7 @@ pub struct Step {
     pub what: &'static str,
     /// The kind of message, the role or the reason; or empty.
     pub detail: &'static str,
-    /// The other node that it is about.
+    /// The other node that the step is about.
     pub about: Option<NodeId>,
     /// The term of the message.
     pub term: Option<Term>,

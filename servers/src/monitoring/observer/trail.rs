@@ -15,9 +15,9 @@ const PERIOD: Micros = Micros(1_000_000);
 pub struct Trail {
     /// The entry.
     pub index: LogIndex,
-    /// Until the leader knew that it was on the disks of these nodes.
+    /// Until the leader knew that the entry was on the disks of these nodes.
     pub synced: Vec<(NodeId, Micros)>,
-    /// Until it was committed, and thereby applied and answered if nothing waited before it.
+    /// Until the entry was committed, and thereby applied and answered if nothing waited before it.
     pub committed: Option<Micros>,
     begun: Time,
 }

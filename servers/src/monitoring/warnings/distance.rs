@@ -42,7 +42,8 @@ impl Distances {
     }
 }
 
-/// A follower leaves this to its leader: it has only timed votes, which also wait for a disk.
+/// A follower leaves this check to its leader: the follower has only timed votes, which also wait
+/// for a disk.
 pub(super) fn distant(view: &View<'_>) -> Vec<Finding> {
     let follows = view.status.leader.is_some_and(|leader| leader != view.status.id);
     let Some(Micros(time)) = view.excessive_round_trip.filter(|_| !follows) else {

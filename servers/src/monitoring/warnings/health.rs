@@ -55,7 +55,7 @@ pub(super) fn unwell(view: &View<'_>) -> Vec<Finding> {
     view.facts.conditions.iter().filter_map(finding).collect()
 }
 
-/// Finds the nodes that differ from this one while neither is shown to be wrong.
+/// Finds the nodes that differ from this node while neither is shown to be wrong.
 pub(super) fn undecided(view: &View<'_>) -> Vec<Finding> {
     let is_right =
         |node| view.facts.conditions.get(node).is_some_and(|it| *it != Condition::WrongData);

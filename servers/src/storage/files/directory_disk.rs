@@ -148,8 +148,8 @@ impl DirectoryDisk {
         })
     }
 
-    /// Frees some space if an error says that it is short, which a quota does not announce. Returns
-    /// whether there was any to free.
+    /// Frees some space if an error says that space is short, which a quota does not announce.
+    /// Returns whether there was any to free.
     fn makes_way(&self, error: &io::Error) -> bool {
         is_no_space(error) && self.reclaim()
     }

@@ -1,6 +1,6 @@
-//! Moves all files of a node into a directory inside its data directory, which is then empty. Must
-//! never remove one: a majority can be wrong. Must never leave half a log under the old identity,
-//! which would look like a short, healthy one.
+//! Moves all files of a node into a subdirectory of its data directory, which then counts as empty.
+//! Must never remove a file: a majority can be wrong. Must never leave half a log under the old
+//! identity, which would look like a short, healthy one.
 
 use std::path::{Path, PathBuf};
 use std::{fs, io};
@@ -9,7 +9,7 @@ use crate::storage::files::directory;
 use crate::storage::files::disk::RETAINED;
 use crate::storage::{OpenError, WRONG_DATA, WalError, application, is_identity, is_ours};
 
-/// Name of the directory until all files are in it.
+/// Name of the quarantine subdirectory until all files are in it.
 const UNDER_WAY: &str = "aside-under-way";
 
 /// Returns whether a crash has interrupted [`quarantine`].
@@ -17,7 +17,7 @@ pub fn is_half_quarantined(data: &Path) -> bool {
     data.join(UNDER_WAY).exists()
 }
 
-/// Quarantines the files, or goes on with that. Returns the directory that has them.
+/// Quarantines the files, or goes on with that. Returns the subdirectory that has the files.
 ///
 /// # Errors
 /// If a process has the data directory open, or the disk fails.
@@ -33,7 +33,7 @@ pub fn quarantine_locked(data: &Path) -> Result<PathBuf, OpenError> {
     let under_way = data.join(UNDER_WAY);
     directory::make(&under_way)?;
     copy_application(data, &under_way).map_err(failed)?;
-    // Without its identity, no version of the program takes the directory for that of a node.
+    // Without its identity, no version of the program takes the data directory for that of a node.
     move_files(data, &under_way, is_identity).map_err(failed)?;
     move_files(data, &under_way, |name| is_ours(name) || name == WRONG_DATA).map_err(failed)?;
     move_files(data, &under_way, |name| name.ends_with(RETAINED)).map_err(failed)?;

@@ -1,5 +1,5 @@
-//! Entries on their way from the leader's disk to a follower. Must never take one that the log does
-//! not hold: the disk also has those that were replaced.
+//! Entries on their way from the leader's disk to a follower. Must never take an entry that the log
+//! does not hold: the disk also has those that were replaced.
 
 use std::collections::VecDeque;
 

@@ -4,10 +4,10 @@
 //! not committed, nor count from the time at which an answer arrived.
 //!
 //! Why nobody reads what is out of date: a lease counts from when a round was sent that a quorum
-//! echoed. Each of them echoed it before it voted in a later term, and one of them has voted for
-//! the next leader. So the next leader is elected after that round was sent, and the lease ends at
-//! most its length after the election. Until then nothing is committed that the old leader does not
-//! know.
+//! echoed. Each member of that quorum echoed the round before voting in a later term, and one of
+//! them has voted for the next leader. So the next leader is elected after that round was sent, and
+//! the lease ends at most its length after the election. Until then nothing is committed that the
+//! old leader does not know.
 
 use messages::Membership;
 
@@ -22,7 +22,7 @@ const RATES: u64 = 100;
 pub(in crate::leader) struct Leases {
     /// While an earlier leader may hold a lease: the time from which entries are committed again.
     defers_until: Option<Time>,
-    /// This node has asked another one to lead, and holds no lease for the rest of its term.
+    /// This node has asked another node to lead, and holds no lease for the rest of its term.
     are_over: bool,
 }
 
@@ -45,7 +45,7 @@ impl Leases {
         self.defers_until.is_some()
     }
 
-    /// Returns when entries are committed again; `None` if they are.
+    /// Returns when entries are committed again; `None` if commits are not deferred.
     pub fn deferred_until(&self) -> Option<Time> {
         self.defers_until
     }
@@ -60,7 +60,7 @@ impl Leases {
 #[derive(Clone, Copy, PartialEq, Eq)]
 enum Lease {
     Fresh,
-    /// Half of it has passed, so the next one is to be asked for.
+    /// Half of the lease has passed, so the next lease is to be asked for.
     Aging,
 }
 

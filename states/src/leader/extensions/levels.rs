@@ -25,7 +25,7 @@ impl Leader {
         self.progress.get(&follower).and_then(Progress::level).map(|(level, _)| level)
     }
 
-    /// Appends an entry that raises the level, if every member's program knows the new one.
+    /// Appends an entry that raises the level, if every member's program knows the new level.
     pub(crate) fn on_raise(&mut self, replica: &mut Replica, id: RequestId, level: Level) {
         let payload = Payload::Level(level);
         let blocker = self.blocker(replica, level);

@@ -1,6 +1,7 @@
-//! Followers that may have forgotten votes and entries ([`crate::extensions::recovering`] has the rule, and why
-//! it is safe). Must never count one before it has an entry that was appended after this leader
-//! heard that it is recovering, and that a quorum without it has committed.
+//! Followers that may have forgotten votes and entries ([`crate::extensions::recovering`] has the
+//! rule, and why it is safe). Must never count such a follower before it has an entry that was
+//! appended after this leader heard that it is recovering, and that a quorum without it has
+//! committed.
 
 use messages::{Level, LogIndex, LogPosition, Message, NodeId, Payload, Recovering, Round};
 
@@ -11,8 +12,8 @@ use crate::{Decision, Replica, quorum};
 
 impl Leader {
     /// Notes that a follower was recovering when it sent a reply. Returns whether the reply says
-    /// anything: if the follower counts by now, it is a late one, and what it promised does not
-    /// count.
+    /// anything: if the follower counts by now, the reply is late, and what the reply promised does
+    /// not count.
     pub(in crate::leader) fn on_recovering(
         &mut self,
         replica: &mut Replica,
@@ -54,8 +55,8 @@ impl Leader {
         progress.counts()
     }
 
-    /// Reminds a follower, which seems to lack them, of the entries that it has acknowledged in
-    /// this term. A late reply may be the reason, so only the follower knows whether that is so.
+    /// Reminds a follower of the entries that it has acknowledged in this term, and seems to lack.
+    /// A late reply may be the reason, so only the follower knows whether that is so.
     pub(in crate::leader) fn remind(&mut self, replica: &mut Replica, follower: NodeId) {
         if self.level_of(follower).is_some_and(|level| level >= Level::NINTH) {
             let index = self.matched(follower).unwrap_or_default();

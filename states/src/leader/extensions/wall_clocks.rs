@@ -1,6 +1,6 @@
 //! The nodes' wall clocks, as the leader hears of them: their median, and which of them are wrong.
 //! Must never change log time: an entry of its own records what wall clocks show, and only times of
-//! day depend on it.
+//! day depend on that entry.
 
 use std::collections::BTreeMap;
 
@@ -11,8 +11,8 @@ use crate::{Micros, Replica, Time, WallTime, quorum};
 
 /// Difference from the median above which a clock is reported as wrong, in microseconds.
 const WRONG: u64 = 1_000_000;
-/// Difference between the median and what the log recorded, in microseconds, above which it is
-/// recorded anew.
+/// Difference between the median and what the log recorded, in microseconds, above which the median
+/// is recorded anew.
 const TOLERATED: u64 = 250_000;
 /// Minimum time between two entries that record the wall clocks.
 const PACE: Micros = Micros(1_000_000);

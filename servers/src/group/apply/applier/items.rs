@@ -21,7 +21,8 @@ pub enum Change {
     Reset,
 }
 
-/// Executes an item and appends its reply. Records it in `changes` if the machine gets it.
+/// Executes an item and appends its reply. Records the item's command in `changes` if the machine
+/// gets that command.
 pub(super) fn apply_item<M: StateMachine>(
     (machine, sessions): (&mut M, &mut Sessions),
     at: Applied,

@@ -27,12 +27,13 @@ impl<M: StateMachine> Applier<M> {
         (piece.first.index <= commit).then(|| Piece { last: piece.last.min(commit), ..piece })
     }
 
-    /// Takes the entries of that piece.
+    /// Takes the entries of the piece that `next_piece` has returned.
     pub(crate) fn load(&mut self, entries: Vec<Entry>) {
         self.loaded.extend(entries);
     }
 
-    /// Applies all entries up to `last` in steps of `budget`, for a caller that may wait for a disk.
+    /// Applies all entries up to `last` in steps of `budget`, for a caller that may wait for a
+    /// disk.
     pub(crate) fn apply_all(
         &mut self,
         log: &Log,

@@ -41,8 +41,8 @@ impl<M: StateMachine> Applier<M> {
         true
     }
 
-    /// Tells the machine of the next reads that may run and have a single query, unless it knows
-    /// them.
+    /// Tells the machine of the next reads that may run and have a single query, unless the machine
+    /// knows them already.
     fn prefetch_reads(&mut self, requests: &Requests) {
         if self.prefetched_reads == 0 {
             let ready = self.reads.keys().take_while(|(index, _)| *index <= self.applied);

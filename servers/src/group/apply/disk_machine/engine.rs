@@ -25,7 +25,7 @@ pub enum Content {
 
 /// Creates and opens databases of one type.
 pub trait Engine: Send + Sync {
-    /// Creates a directory, imports an export into it if there is one, and opens it.
+    /// Creates a directory, imports an export into it if there is one, and opens the database.
     fn create(
         &self,
         directory: &Path,
@@ -87,7 +87,7 @@ impl<D: DiskStateMachine> Engine for EngineOf<D> {
             return Ok(None);
         }
         let database = D::open(directory)?;
-        directory::sync(directory)?; // it may have created a journal
+        directory::sync(directory)?; // the database may have created a journal
         Ok(Some(Box::new(Erased(database))))
     }
 

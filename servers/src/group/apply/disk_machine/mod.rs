@@ -1,6 +1,6 @@
-//! State machines on disk (`docs/internals/disk-machines.md`). Such a machine
-//! keeps a database in a subdirectory of the data directory, and stores a note with each commit. In
-//! place of snapshots the node writes checkpoints, which hold the sessions and name that directory.
+//! State machines on disk (`docs/internals/disk-machines.md`). Such a machine keeps a database in a
+//! subdirectory of the data directory, and stores a note with each commit. In place of snapshots
+//! the node writes checkpoints, which hold the sessions and name that subdirectory.
 //!
 //! - [`OnDisk`] presents the machine to the applier; [`engine`] hides its type;
 //! - `notes`: their format, and whether a database fits a log;
@@ -52,7 +52,8 @@ pub struct OnDisk {
     wall_ahead: i64,
     /// The first error that stops the node.
     failure: OnceLock<String>,
-    /// The error of the newest digest. It must stop no node, since all may have it at once.
+    /// The error of the newest digest. This error must stop no node, since all nodes may have it at
+    /// once.
     digest_error: Arc<OnceLock<io::Error>>,
     /// After opening: the replies to the session commands since the checkpoint.
     pub(crate) recovered: Replies,
@@ -88,7 +89,7 @@ impl OnDisk {
         &self.directory
     }
 
-    /// Returns the name of that directory in the data directory.
+    /// Returns the name of the database's subdirectory in the data directory.
     pub(crate) fn name(&self) -> String {
         self.directory.file_name().expect(OPENED).to_string_lossy().into_owned()
     }
@@ -103,12 +104,13 @@ impl OnDisk {
         self.record.add(at, reply);
     }
 
-    /// Lets the notes go that no start from a checkpoint at this index needs.
+    /// Lets later commits delete the notes that are not needed to restart from a checkpoint at
+    /// `index`.
     pub(crate) fn keep_notes_from(&mut self, index: LogIndex) {
         self.keep_from = self.keep_from.max(index);
     }
 
-    /// Commits all entries up to this one. Returns the size of the replies in the note.
+    /// Commits all entries up to `position`. Returns the size of the replies in the note.
     pub fn commit(&mut self, position: LogPosition, time: LogTime) -> usize {
         let (record, keep_from) = (self.record.close(position, time), self.keep_from);
         self.run("commit to", |database| record.store(database, keep_from));

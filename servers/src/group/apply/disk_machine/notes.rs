@@ -1,13 +1,14 @@
-//! The notes in a database, and the decision whether it belongs to a log.
+//! The notes in a database, and the decision whether the database belongs to a log.
 //!
 //! ```text
 //! little-endian: CRC32C of the rest u32 · version u8 · cluster u64 · node u64
-//!   index, term and log time of the last entry, u64 each · index of the previous note with replies u64
+//!   index, term and log time of the last entry, u64 each
+//!   index of the previous note with replies u64
 //!   for each command of a session: revision u64 · length u16 · reply
 //! ```
 //!
-//! The key of a note with replies is its index. All others share the highest key, so they take the
-//! room of one.
+//! The key of a note with replies is its index. All other notes share the highest key, so they take
+//! the room of one.
 
 use std::collections::VecDeque;
 use std::io;

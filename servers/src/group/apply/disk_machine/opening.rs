@@ -27,7 +27,7 @@ const WRONG_EXPORT: &str = "the leader's export does not show the snapshot's las
 /// Where a start gets its database.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 enum Plan {
-    /// It must be there.
+    /// The database must be there.
     Open,
     /// The node has never run. A directory can only be left from an interrupted attempt.
     Create,
@@ -146,7 +146,8 @@ impl OnDisk {
                 .store(&mut *database, LogIndex(u64::MAX))?;
             database.sync()?()
         });
-        // It is closed by now, since closing any descriptor of a file releases its POSIX locks.
+        // The database is closed by now, since closing any descriptor of a file releases its POSIX
+        // locks.
         created.and_then(|()| self.engine.persist(&directory)).map_err(failed)?;
         let lost = "the state machine does not return the note that it has committed";
         self.load(directory.clone(), cluster, Some(node), log)?
@@ -225,7 +226,7 @@ fn base<'a, D: Disk>(
 }
 
 /// Opens the database of a node that starts, and restores the sessions of the checkpoint. Returns
-/// the size of that.
+/// the size of the checkpoint.
 pub(crate) fn open<D: Disk>(
     machine: &mut OnDisk,
     sessions: &mut Sessions,
@@ -274,7 +275,8 @@ fn checkpoint<D: Disk>(
     files.write_checkpoint(meta, name, &mut Marked::checkpoint(sessions, name))
 }
 
-/// Imports a leader's export into a new directory, and writes a checkpoint that names it.
+/// Imports a leader's export into a new directory, and writes a checkpoint that names that
+/// directory.
 pub(crate) fn import<D: Disk>(
     machine: &mut OnDisk,
     sessions: &mut Sessions,
@@ -294,7 +296,7 @@ pub(crate) fn import<D: Disk>(
 }
 
 /// Opens a temporary copy of a stopped node's database. A log that begins with its first entry
-/// needs none.
+/// needs no copy.
 pub(crate) fn open_copy(
     machine: &mut OnDisk,
     sessions: &mut Sessions,

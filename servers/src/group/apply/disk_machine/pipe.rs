@@ -11,7 +11,8 @@ use crate::machine::Chunks;
 /// Size of each chunk but the last, in bytes. Digests depend on it.
 pub const CHUNK: usize = 256 << 10;
 
-/// Yields at least one chunk, unless it fails. Dropping it makes the function's next write fail.
+/// Yields at least one chunk, unless the writing function fails. Dropping the pipe makes that
+/// function's next write fail.
 pub struct Pipe {
     /// Until the first chunk is asked for.
     source: Option<Source>,

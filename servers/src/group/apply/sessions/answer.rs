@@ -1,6 +1,6 @@
-//! The answers of sessions and their encoding: one byte for the kind, then its content. They may
-//! pass through other nodes. Must never change a kind's number, since nodes of other versions read
-//! it (`docs/internals/wire.md`).
+//! The answers of sessions and their encoding: one byte for the kind, then its content. The answers
+//! may pass through other nodes. Must never change a kind's number, since nodes of other versions
+//! read it (`docs/internals/wire.md`).
 
 use messages::{CommandNumber, SessionId};
 
@@ -24,7 +24,7 @@ pub enum SessionAnswer<'a> {
         highest: CommandNumber,
     },
     /// The command will not be applied any more, but it may have been: so many higher numbers came
-    /// that this one is forgotten.
+    /// that its number is forgotten.
     Forgotten,
     /// The command will not be applied any more, but it may have been: the session has ended or
     /// never existed.

@@ -1,11 +1,11 @@
 //! Which batches have taken effect, by where they come from. A leader that is replaced may have
-//! appended a batch that the next one gets as well; then the log has it twice, and only the first
-//! copy counts. Replicated state, as the sessions are. Must never forget the newest start of a
-//! node: a late copy of an earlier start would take effect.
+//! appended a batch that the next leader gets as well; then the log has it twice, and only the
+//! first copy counts. Replicated state, as the sessions are. Must never forget the newest
+//! incarnation of a node: a late copy of an earlier incarnation would take effect.
 //!
-//! In a chunk of a snapshot: 3, then for each node, in the order of their ids, its id, its start,
-//! its floor, the number of words that follow, and the words. Their bits, the lowest first, stand
-//! for the numbers from the greatest multiple of 64 on that is not above the floor.
+//! In a chunk of a snapshot: 3, then for each node, in the order of their ids, its id, its
+//! incarnation, its floor, the number of words that follow, and the words. Their bits, the lowest
+//! first, stand for the numbers from the greatest multiple of 64 on that is not above the floor.
 
 use std::collections::{BTreeMap, VecDeque};
 
@@ -22,11 +22,11 @@ const SPAN: u64 = 1 << 24;
 
 const WORD: u64 = 64;
 
-/// The newest start of each node that has written something.
+/// The newest incarnation of each node that has written something.
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
 pub struct Origins(pub BTreeMap<NodeId, Start>);
 
-/// What is known of one start of a node.
+/// What is known of one incarnation of a node.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct Start {
     incarnation: Boot,

@@ -16,8 +16,8 @@ const SHORT: usize = 22;
 /// snapshot is written begins without spare room.
 const STEP: usize = 64;
 
-/// Maximum number of bytes of forgotten numbers that stay before the others, so that not each
-/// command has to move the others.
+/// Maximum number of bytes of forgotten numbers that stay before the remembered slots, so that not
+/// each command has to move those slots.
 const LEFT_OVER: usize = 128;
 
 const UNSEEN: u8 = 0;
