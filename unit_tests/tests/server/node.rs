@@ -516,21 +516,23 @@ fn the_clock_is_read_after_what_waits_was_gathered() {
         mailbox: mailbox.clone(),
         answered: Arc::clone(&answered),
     }));
-    let (heartbeat, overtime) = (server.replica().config.heartbeat, server.overtime());
-    let keep_alive =
-        KeepAlive::start(transport.clone(), Pulse::default(), heartbeat, Micros(0), overtime)
-            .unwrap();
-    let driver = Driver::new(Parts {
-        server,
-        transport,
-        keep_alive,
-        gate: Gate::new(cluster, own),
-        writer: Writer::start(opened.wal, move || waker.wake()),
-        worker,
-        mailbox,
-        on_leadership: Box::new(|_| {}),
+    block_on(async {
+        let (heartbeat, overtime) = (server.replica().config.heartbeat, server.overtime());
+        let keep_alive =
+            KeepAlive::start(transport.clone(), Pulse::default(), heartbeat, Micros(0), overtime)
+                .unwrap();
+        let driver = Driver::new(Parts {
+            server,
+            transport,
+            keep_alive,
+            gate: Gate::new(cluster, own),
+            writer: Writer::start(opened.wal, move || waker.wake()),
+            worker,
+            mailbox,
+            on_leadership: Box::new(|_| {}),
+        });
+        driver.run().await.unwrap();
     });
-    block_on(driver.run()).unwrap();
     let (told, read) = answered.lock().unwrap().expect("an answer");
     assert!(told >= read, "the question was read at {read:?}, and answered as of {told:?}");
 }
