@@ -32,7 +32,7 @@ use crate::storage::{Disk, OpenError, WalError};
 
 /// Pause after each step of a digest.
 const REST: Duration = Duration::from_millis(2);
-/// Pause after each 256 KiB that are read to find damage.
+/// Pause after each 256 KiB that a scrub reads, to limit its load on the disk.
 const REST_OF_READS: Duration = Duration::from_millis(8);
 /// Idle time after which the thread trims its heap, in which other threads have freed the chunks
 /// that it read.

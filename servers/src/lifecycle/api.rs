@@ -97,7 +97,7 @@ pub enum Fact {
         round: u64,
         /// The address that was asked.
         address: String,
-        /// The result.
+        /// What the host answered, or why it did not.
         answer: HostAnswer,
     },
     /// The result of [`Action::Join`].

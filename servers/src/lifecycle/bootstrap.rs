@@ -140,7 +140,7 @@ impl Bootstrapper {
         pinned: Option<ClusterId>,
         random: u64,
     ) -> Result<Bootstrapper, OpenError> {
-        creation::clear_restored(disk)?;
+        creation::remove_interrupted_restore(disk)?;
         creation::clear_interrupted(disk)?;
         let names = list(disk)?;
         let kept = names.iter().find_map(|name| ticket_in(name));

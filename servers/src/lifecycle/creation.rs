@@ -136,7 +136,7 @@ pub fn create_restored(
 
 /// Removes the snapshot of an interrupted [`create_restored`], which its position identifies. The
 /// directory must still have its ticket, so that no node has run on it.
-pub(super) fn clear_restored(disk: &mut impl Disk) -> Result<(), OpenError> {
+pub(super) fn remove_interrupted_restore(disk: &mut impl Disk) -> Result<(), OpenError> {
     let Some(cluster) = storage::cluster_of(disk) else { return Ok(()) };
     for position in snapshot::all(disk)? {
         if position.index.0 >= GAP && position.index.0 % GAP == cluster.0 % GAP {

@@ -137,7 +137,9 @@ fn come_back(context: &mut Context, round: &Round) -> Verdict {
                 "{missing}. If others have joined it, name one with --join"
             ));
         }
-        None if !context.is_alone() => return Verdict::Wait(round.why_no_leader().to_owned()),
+        None if !context.has_waited_too_long() => {
+            return Verdict::Wait(round.why_no_leader().to_owned());
+        }
         None if let Some(denial) = round.denial() => {
             format!("the other members reject this node: {denial}")
         }

@@ -206,7 +206,7 @@ impl Context {
     }
 
     /// Returns whether nobody has answered for so long that waiting seems pointless.
-    fn is_alone(&self) -> bool {
+    fn has_waited_too_long(&self) -> bool {
         self.now >= self.answered + GIVE_UP_AFTER + Micros(2 * self.settings.election.0)
     }
 

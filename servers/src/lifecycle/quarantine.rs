@@ -36,7 +36,7 @@ pub(super) fn decide(context: &mut Context, error: &OpenError, round: &Round) ->
             context.was_member = true;
             Some(context.change_directory(Action::Quarantine))
         }
-        Some(blocker @ Blocker::Temporary(_)) if !context.is_alone() => {
+        Some(blocker @ Blocker::Temporary(_)) if !context.has_waited_too_long() => {
             explain(context, &blocker);
             None
         }

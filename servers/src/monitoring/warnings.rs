@@ -188,7 +188,7 @@ impl Warnings {
         }
     }
 
-    /// Returns when the next look is due.
+    /// Returns when the next check for problems is due.
     pub fn deadline(&self) -> Time {
         self.next_look
     }

@@ -17,7 +17,7 @@ const LIMIT: Duration = Duration::from_millis(3_500);
 /// last replies.
 pub(super) const LAST_REPLIES_LIMIT: Duration = Duration::from_millis(500);
 
-/// A stop under way.
+/// The deadlines of a node that is shutting down.
 pub struct Ending {
     /// Clients' connections may still bring batches that they had read before.
     has_clients: bool,

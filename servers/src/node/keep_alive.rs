@@ -22,10 +22,10 @@ use crate::transport::{Lane, Transport};
 
 /// What the node's thread is doing. Clones share it.
 #[derive(Clone, Debug, Default)]
-pub struct Pulse(Arc<Beats>);
+pub struct Pulse(Arc<PulseState>);
 
 #[derive(Debug, Default)]
-struct Beats {
+struct PulseState {
     /// Rises with each turn, and whenever the thread wakes.
     count: AtomicU64,
     is_asleep: AtomicBool,

@@ -74,8 +74,8 @@ impl Mailbox {
         Mailbox { shared: Arc::new(shared) }
     }
 
-    /// Submits a batch and waits for its outcome. Has no time-out of its own: the server keeps that
-    /// of the clients. If the returned future is dropped, the batch is executed all the same.
+    /// Submits a batch and waits for its outcome. Sets no timer: the server times requests out.
+    /// Dropping the returned future does not cancel the batch.
     pub async fn submit(&self, batch: Batch) -> Outcome {
         self.submit_at(batch, Placement::Anywhere).await
     }

@@ -27,7 +27,8 @@ pub(super) struct Batches<'a, D, P> {
 
 impl<'a, D: Disk, P: FnMut() -> bool> Batches<'a, D, P> {
     pub fn open(disk: &'a D, id: SegmentId, pause: P) -> Result<Batches<'a, D, P>, OpenError> {
-        let bytes = disk.read_at(&id.name(), 0, HEAD).map_err(|error| failed(disk, id, error))?;
+        let bytes =
+            disk.read_at(&id.name(), 0, HEAD).map_err(|error| read_error(disk, id, error))?;
         let head = Head::decode(&bytes, id)
             .map_err(|_| damage(disk, id, 0, "the segment's header is corrupt"))?;
         Ok(Batches { disk, id, pause, next: (HEAD as u64, head.chain), head, ahead: (0, bytes) })
@@ -38,7 +39,7 @@ impl<'a, D: Disk, P: FnMut() -> bool> Batches<'a, D, P> {
     pub fn probe(&self, batch: Option<u64>) -> Result<(), OpenError> {
         let (disk, id) = (self.disk, self.id);
         let read = |at, length| {
-            disk.read_at(&id.name(), at, length).map_err(|error| failed(disk, id, error))
+            disk.read_at(&id.name(), at, length).map_err(|error| read_error(disk, id, error))
         };
         if read(self.head.length - 1, 2)?.len() != 1 {
             return Err(damage(disk, id, 0, "the file's length has changed"));
@@ -82,13 +83,13 @@ impl<'a, D: Disk, P: FnMut() -> bool> Batches<'a, D, P> {
                 true => self.disk.read_at(&self.id.name(), at, length.max(READ)),
                 false => Err(io::ErrorKind::Interrupted.into()),
             };
-            self.ahead = (at, read.map_err(|error| failed(self.disk, self.id, error))?);
+            self.ahead = (at, read.map_err(|error| read_error(self.disk, self.id, error))?);
         }
         Ok(&self.ahead.1[(at - self.ahead.0) as usize..])
     }
 }
 
-fn failed(disk: &impl Disk, id: SegmentId, error: io::Error) -> WalError {
+fn read_error(disk: &impl Disk, id: SegmentId, error: io::Error) -> WalError {
     WalError::new(disk.describe(&id.name()), "read", error)
 }
 

@@ -22,7 +22,8 @@ pub struct KnownIncarnations {
     /// What incarnations before this one have promised is taken for forgotten.
     forgotten: Boot,
     others: BTreeMap<NodeId, LastIncarnation>,
-    /// The log has recorded that its level is to rise. A snapshot does not say that.
+    /// An entry that announces a rise of the log's level is committed. Kept here because a
+    /// snapshot, which may replace that entry, does not record it.
     rises: bool,
     is_suspect: bool,
     /// The highest level that the node has applied; 0 if unknown.

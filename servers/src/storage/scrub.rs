@@ -44,7 +44,7 @@ impl<D: Disk, P: FnMut() -> bool> Scrubber<D, P> {
             Some((position, damage))
         };
         let mut snapshots: Vec<_> = positions.into_iter().filter_map(check).collect();
-        let log = only.is_none().then(|| self.log().err()).flatten();
+        let log = only.is_none().then(|| self.check_log().err()).flatten();
         let missing = self.missing();
         snapshots.extend(missing.snapshots);
         Found { snapshots, log: missing.log.or(log) }
@@ -151,7 +151,7 @@ impl<D: Disk, P: FnMut() -> bool> Scrubber<D, P> {
     }
 
     /// Reads the segments from the newest on: each must end where the next one begins.
-    fn log(&mut self) -> Result<(), Damage> {
+    fn check_log(&mut self) -> Result<(), Damage> {
         self.file(superblock::FILE, |this, _| this.superblock())?;
         let Manifest { segments, synced: mut end, .. } = self.manifest();
         let newest = segments.last().map_or(0, |id| id.sequence);

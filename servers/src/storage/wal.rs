@@ -38,7 +38,7 @@ pub struct Recovered {
     pub evicted: EvictedEntries,
     /// The entries after those.
     pub entries: Vec<Entry>,
-    /// Descriptions of damaged snapshots, which an older one and the log replace.
+    /// Descriptions of damaged snapshots. Recovery used an older snapshot and the log instead.
     pub lost: Vec<String>,
     /// The end of the log that was cut off because no promise depended on it.
     pub cut: Option<Cut>,

@@ -66,7 +66,7 @@ use messages::NodeId;
 use tokio::io::unix::AsyncFd;
 use zmq::{DONTWAIT, Message, POLLIN, Socket, SocketType};
 
-use self::link::{Descriptor, Link, Names, common_options, watch};
+use self::link::{Descriptor, Link, Names, set_common_options, watch};
 use super::{Change, Counts, Lane, MAX_FRAME, Network, OpenError, Record, Sent, Transport};
 use crate::net::names;
 
@@ -183,7 +183,7 @@ impl Transport for LibZmq {
                 self.record.changes.ripen();
                 return None;
             };
-            // Numbers begin with a zero byte, names never do.
+            // A routing id that ZeroMQ generates begins with a zero byte; a peer's own never does.
             let is_named = routing_id.first().is_some_and(|byte| *byte != 0);
             let mut more = routing_id.get_more();
             let mut frame = None;
@@ -261,7 +261,7 @@ fn open_router(context: &zmq::Context, listen: &str) -> Result<Socket, OpenError
 }
 
 fn router_options(router: &Socket) -> zmq::Result<()> {
-    common_options(router)?;
+    set_common_options(router)?;
     router.set_rcvhwm(INBOUND_HIGH_WATER)?;
     router.set_sndhwm(1)?;
     // The latest connection with a name gets the name.

@@ -43,10 +43,11 @@ const GREETING: [u8; 64] = {
 };
 const MECHANISM: &[u8; 20] = b"NULL\0\0\0\0\0\0\0\0\0\0\0\0\0\0\0\0";
 
-/// Bits of a frame's first byte: more parts follow; the length takes eight bytes; the frame is a
-/// command.
+/// Flag of a frame: more parts follow.
 const MORE: u8 = 1;
+/// Flag of a frame: the length takes eight bytes.
 const LONG: u8 = 2;
+/// Flag of a frame: it is a command.
 const COMMAND: u8 = 4;
 
 const READY: &[u8] = b"\x05READY";

@@ -36,7 +36,7 @@ impl Replica {
         } else {
             return false;
         }
-        self.report_if_rejected(from)
+        self.report_if_leader_rejected(from)
     }
 
     /// Examines a snapshot of the present term's leader. Returns whether that leader is rejected.
@@ -46,7 +46,7 @@ impl Replica {
         if !is_skipped && self.contradicts(position) {
             self.reject_leader(true);
         }
-        self.report_if_rejected(from)
+        self.report_if_leader_rejected(from)
     }
 
     fn reject_leader(&mut self, has_committed: bool) {
@@ -54,7 +54,7 @@ impl Replica {
         self.hard_state.halted |= has_committed;
     }
 
-    fn report_if_rejected(&mut self, leader: NodeId) -> bool {
+    fn report_if_leader_rejected(&mut self, leader: NodeId) -> bool {
         if self.rejects_leader {
             self.decide(Decision::Impossible(leader, Decision::TWO_PASTS));
         }

@@ -45,8 +45,8 @@ impl State {
         self.leading()?.clock_ahead(node)
     }
 
-    /// Returns the highest level that a follower's program knows; `None` if the follower has not
-    /// told, or this node does not lead.
+    /// Returns the highest [`Level`] (version of the rules for applying entries) that a follower
+    /// supports; `None` if it has not reported one, or this node does not lead.
     pub fn level_of(&self, follower: NodeId) -> Option<Level> {
         self.leading()?.level_of(follower)
     }

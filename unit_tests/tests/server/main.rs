@@ -4,6 +4,7 @@
 mod addresses;
 mod admin_requests;
 mod alarm;
+mod applied_batches;
 mod bench;
 mod bootstrap;
 mod busy;
@@ -23,7 +24,6 @@ mod local_reads;
 mod long_replies;
 mod node;
 mod notices;
-mod origins;
 mod own_snapshots;
 mod pace;
 mod polling;

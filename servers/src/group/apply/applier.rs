@@ -232,7 +232,7 @@ impl<M: StateMachine> Applier<M> {
         &self.overtime
     }
 
-    /// Begins a turn.
+    /// Resets the turn's budgets of time and of replies.
     pub fn begin_turn(&mut self) {
         self.overtime.lower();
         self.replies.taken = 0;

@@ -20,12 +20,12 @@
 //!
 //! - [`answer`]: what a session answers, and its encoding;
 //! - `slots`: what is remembered of each number; `chunks`: the table in a snapshot;
-//! - `origins`: which batches have taken effect, for those that several leaders got.
+//! - `applied_batches`: which batches have taken effect, for those that several leaders got.
 
 pub mod answer;
-mod chunks;
 #[doc(hidden)]
-pub mod origins;
+pub mod applied_batches;
+mod chunks;
 mod slots;
 
 use std::collections::{BTreeSet, VecDeque};
@@ -35,7 +35,7 @@ use messages::{Boot, CommandNumber, LogPosition, LogTime, NodeId, Origin, Sessio
 use states::Micros;
 
 pub use self::answer::SessionAnswer;
-use self::origins::Origins;
+use self::applied_batches::AppliedBatches;
 use self::slots::{Slot, Slots};
 
 /// Number of command numbers that a session remembers, up to its highest. A new number may be at
@@ -88,7 +88,7 @@ pub struct Sessions {
     by_use: BTreeSet<(u64, SessionId)>,
     /// Size of the remembered replies, as [`Limits::bytes`] counts it.
     bytes: usize,
-    origins: Origins,
+    origins: AppliedBatches,
     /// The version of the application; zero until the log has stated one.
     version: u32,
 }
@@ -254,8 +254,8 @@ impl Sessions {
         chunks::digest(self)
     }
 
-    /// Looks up a number for use. Returns the session's slots and the index of the number's slot,
-    /// which the caller must fill if it is unseen.
+    /// Marks the session as used, and finds the slot of command `number` in it. Returns all its
+    /// slots and that slot's index. If the command is new, the caller must fill the slot.
     fn slots(
         &mut self,
         id: SessionId,

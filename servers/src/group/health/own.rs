@@ -105,7 +105,7 @@ impl OwnHealth {
         match self.condition {
             _ if self.is_diverged => Integrity::Diverged,
             Condition::WrongData => Integrity::WrongData,
-            // The node may have the only right data, so it keeps even a damaged log.
+            // Before `DamagedLog`: a suspect node may have the only correct data, so it keeps its log.
             _ if self.is_suspect => Integrity::Suspect,
             Condition::DamagedLog => Integrity::DamagedLog,
             Condition::Well => Integrity::Intact,

@@ -284,7 +284,7 @@ impl Copies {
     /// Returns the repeatable requests to take back after the leader has changed: the forwarded
     /// ones, unless a part of their reply has come. Requests in this node's own log are among them
     /// only if there is a new leader, since they may still be committed there.
-    pub fn to_recall(&self, requests: &Requests, is_led: bool) -> Vec<RequestId> {
+    pub fn to_requeue(&self, requests: &Requests, is_led: bool) -> Vec<RequestId> {
         let is_answered = |out: &Out| {
             !out.answer.is_empty() || out.polls.iter().any(|poll| !self.out[poll].answer.is_empty())
         };

@@ -356,7 +356,7 @@ impl Requests {
     }
 
     /// Lets a request be placed again, although its present copy may still take effect.
-    pub fn recall(&mut self, id: RequestId) {
+    pub fn requeue(&mut self, id: RequestId) {
         let request = self.waiting_mut(id);
         request.may_still_apply |= request.writes;
         self.set(id, RequestStage::Unplaced { avoid: None });

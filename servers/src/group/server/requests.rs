@@ -143,8 +143,8 @@ impl<M: StateMachine> Server<M> {
         }
         let led_by = self.state().leader(self.replica()).zip(Some(self.replica().term()));
         if std::mem::replace(&mut self.requests.led_by, led_by) != led_by {
-            for id in self.requests.forwarded.to_recall(&self.requests.pending, led_by.is_some()) {
-                self.recall(id);
+            for id in self.requests.forwarded.to_requeue(&self.requests.pending, led_by.is_some()) {
+                self.requeue(id);
             }
         }
         let Some((leader, term)) = led_by else { return }; // without a leader the requests wait
@@ -270,7 +270,7 @@ impl<M: StateMachine> Server<M> {
                 }
                 self.release(question);
             }
-            Some((id, Replied::Missing)) => self.recall(id),
+            Some((id, Replied::Missing)) => self.requeue(id),
             None => {}
         }
     }
@@ -367,13 +367,13 @@ impl<M: StateMachine> Server<M> {
         {
             return self.send(leader, Content::Forward(poll));
         }
-        self.recall(id);
+        self.requeue(id);
     }
 
     /// Gives up waiting for the present copy of a request.
-    fn recall(&mut self, id: RequestId) {
+    fn requeue(&mut self, id: RequestId) {
         self.leave_stage(id);
-        self.requests.pending.recall(id);
+        self.requests.pending.requeue(id);
     }
 
     /// Lets the leader run a read that cannot run here soon.

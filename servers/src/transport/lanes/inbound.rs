@@ -275,7 +275,7 @@ impl<P: Protocol> Inbound<P> {
             }
             Some(_) | None => {}
         }
-        if !connection.answer(self.own) {
+        if !connection.send_acceptance(self.own) {
             return Err("the reply to it could not be sent");
         }
         match place {
@@ -335,7 +335,7 @@ impl<P: Protocol> Connection<P> {
     }
 
     /// Tells the other end that the connection is accepted.
-    fn answer(&mut self, own: NodeId) -> bool {
+    fn send_acceptance(&mut self, own: NodeId) -> bool {
         self.stream.say(&P::answer(own)) && keep_alive(self.stream.tcp()).is_ok()
     }
 

@@ -40,8 +40,9 @@ const GATHERED: usize = 32;
 const CONNECT_LIMIT: Duration = Duration::from_millis(1_000);
 /// Maximum time until the peer has answered the hello.
 const ANSWER_LIMIT: Duration = Duration::from_millis(2_000);
-/// Pause between two attempts to connect: the first one, and the longest.
+/// Pause before the first reconnect. It doubles with each failure.
 const REST: Duration = Duration::from_millis(50);
+/// Maximum pause between two attempts to connect.
 const LONGEST_REST: Duration = Duration::from_millis(500);
 /// Time after which a host that acknowledges nothing counts as dead.
 const HOST_LIMIT: Duration = Duration::from_millis(3_000);
@@ -184,7 +185,7 @@ impl<P: Protocol> Link<P> {
     /// Asks the peer whether it still responds, if the protocol can do that.
     pub fn beat(&mut self, record: &mut Record) {
         if let State::Standing(connection) = &mut self.state
-            && let Err(error) = connection.beat()
+            && let Err(error) = connection.ping_or_time_out()
         {
             self.lose(&error, record);
         }
@@ -302,7 +303,7 @@ impl<P: Protocol> Connection<P> {
 
     /// Asks whether the peer still responds. Fails if it has not answered for too long. Does
     /// nothing while there is a backlog, as `stall` then shows whether the peer still reads.
-    fn beat(&mut self) -> io::Result<()> {
+    fn ping_or_time_out(&mut self) -> io::Result<()> {
         if !self.backlog.is_empty() {
             return Ok(());
         }

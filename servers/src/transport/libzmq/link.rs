@@ -255,7 +255,7 @@ pub(super) fn watch(socket: &Socket) -> io::Result<AsyncFd<Descriptor>> {
 }
 
 fn dealer_options(dealer: &Socket, names: &Names) -> zmq::Result<()> {
-    common_options(dealer)?;
+    set_common_options(dealer)?;
     dealer.set_identity(names.own.as_bytes())?;
     dealer.set_immediate(true)?;
     dealer.set_heartbeat_ivl(HEARTBEAT_MILLIS)?;
@@ -273,7 +273,7 @@ fn dealer_options(dealer: &Socket, names: &Names) -> zmq::Result<()> {
 }
 
 /// Sets the options of both kinds of sockets. Must be called before they bind or connect.
-pub(super) fn common_options(socket: &Socket) -> zmq::Result<()> {
+pub(super) fn set_common_options(socket: &Socket) -> zmq::Result<()> {
     socket.set_linger(0)?;
     socket.set_maxmsgsize(MAX_FRAME as i64)?;
     socket.set_handshake_ivl(HANDSHAKE_MILLIS)

@@ -12,7 +12,7 @@ use std::sync::Arc;
 
 use messages::{LogTime, SessionId, Term};
 
-use super::origins::{self, Origins};
+use super::applied_batches::{self, AppliedBatches};
 use super::slots::{Slot, Slots};
 use super::{Clock, Session, Sessions, WINDOW};
 use crate::machine::{Chunks, Unreadable};
@@ -30,7 +30,7 @@ pub(super) const UNREADABLE: Unreadable = Unreadable("sessions");
 struct TableChunks {
     clock: Option<Clock>,
     sessions: vec_deque::IntoIter<(SessionId, Arc<Session>)>,
-    origins: Origins,
+    origins: AppliedBatches,
     version: u32,
 }
 
@@ -83,8 +83,8 @@ impl Sessions {
                 }
                 Ok(())
             }
-            origins::KIND if self.origins.is_empty() => {
-                self.origins = Origins::read(rest)?;
+            applied_batches::KIND if self.origins.is_empty() => {
+                self.origins = AppliedBatches::read(rest)?;
                 Ok(())
             }
             VERSION => {
@@ -126,8 +126,8 @@ fn version_chunk(version: u32) -> Option<Vec<u8>> {
     (version > 0).then(|| [&[VERSION][..], &version.to_le_bytes()].concat())
 }
 
-fn origins_chunk(origins: &Origins) -> Vec<u8> {
-    let mut chunk = vec![origins::KIND];
+fn origins_chunk(origins: &AppliedBatches) -> Vec<u8> {
+    let mut chunk = vec![applied_batches::KIND];
     origins.write(&mut chunk);
     chunk
 }

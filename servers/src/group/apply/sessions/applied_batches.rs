@@ -24,7 +24,7 @@ const WORD: u64 = 64;
 
 /// The newest incarnation of each node that has written something.
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
-pub struct Origins(pub BTreeMap<NodeId, Start>);
+pub struct AppliedBatches(pub BTreeMap<NodeId, Start>);
 
 /// What is known of one incarnation of a node.
 #[derive(Clone, Debug, PartialEq, Eq)]
@@ -64,7 +64,7 @@ impl Start {
     }
 }
 
-impl Origins {
+impl AppliedBatches {
     pub fn is_empty(&self) -> bool {
         self.0.is_empty()
     }
@@ -96,9 +96,9 @@ impl Origins {
         }
     }
 
-    /// Reads what [`write`](Origins::write) has written.
-    pub fn read(mut rest: &[u8]) -> Result<Origins, Unreadable> {
-        let mut origins = Origins::default();
+    /// Reads what [`write`](AppliedBatches::write) has written.
+    pub fn read(mut rest: &[u8]) -> Result<AppliedBatches, Unreadable> {
+        let mut origins = AppliedBatches::default();
         while !rest.is_empty() {
             let [node, incarnation, floor, count] = [(); 4].map(|()| take_u64(&mut rest));
             let (node, floor, count) = (NodeId(node?), floor?, count?);
