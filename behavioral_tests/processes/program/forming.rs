@@ -1,6 +1,7 @@
 //! Nodes with the same settings and empty directories form one cluster, as `docs/forming.md`
 //! promises.
 
+mod lists;
 mod restoring;
 
 use std::fs;

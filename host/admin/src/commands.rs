@@ -77,7 +77,10 @@ impl View {
 
     fn not_leader(&self, consequence: &str) -> String {
         match self.status.leader.and_then(|leader| self.member(leader)) {
-            Some(leader) => format!("ERR ask the leader, at {}", leader.client),
+            Some(leader) if leader.has_address() => {
+                format!("ERR ask the leader, at {}", leader.client)
+            }
+            Some(leader) => format!("ERR ask the leader, node {}", leader.name),
             None => format!("{} no leader; {consequence}", self.unavailable.word()),
         }
     }

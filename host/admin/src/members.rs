@@ -2,13 +2,26 @@
 
 mod plan;
 
-use config::Address;
+use config::{Address, Member};
 use console::exit::{self, Failure};
 use console::text;
+use servers::storage::Identity;
 
 pub use self::plan::{Plan, voters};
 use crate::dialer::Dialer;
-use crate::status::{ClusterStatus, MemberStatus};
+use crate::status::{ClusterStatus, MemberStatus, Name};
+
+/// Returns the members that a data directory names: the listed ones, and then the others.
+pub fn known(identity: &Identity, listed: &[Member]) -> Vec<Name> {
+    let with_id = |member: &Member| {
+        let Member { name, client, peer } = member.clone();
+        Some(Name { id: identity.member(&name)?, name, client, peer })
+    };
+    let unlisted =
+        identity.members.iter().filter(|(_, name)| listed.iter().all(|it| it.name != **name));
+    let unlisted = unlisted.map(|(id, name)| Name::unlisted(*id, name.clone()));
+    listed.iter().filter_map(with_id).chain(unlisted).collect()
+}
 
 /// Returns the member with this name, or else the only one at this host or address.
 pub fn named<'a>(status: &'a ClusterStatus, name: &str) -> Result<&'a MemberStatus, Failure> {
@@ -33,6 +46,15 @@ impl Dialer {
             self.administer(&status, Plan::add(&status, &new, true, None)?.command())?;
         }
         Ok(())
+    }
+
+    /// Makes the leader at this address log its members, unless its log states them already. The
+    /// leader is moved to its present addresses, since older versions have no command for that.
+    pub fn log_members(&self, leader: &str) -> Result<(), Failure> {
+        let status = self.find_leader(None, &[leader.to_owned()])?;
+        let MemberStatus { name, address, peer, .. } = named(&status, &status.node)?;
+        let peer = peer.as_deref().unwrap_or_default();
+        self.administer(&status, &["RAFT.MEMBER", "MOVE", "0", name, peer, address]).map(drop)
     }
 }
 

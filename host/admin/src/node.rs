@@ -147,7 +147,7 @@ impl Admin {
             needed_capacity,
             locks,
             self.embedded(),
-            self.mailbox.published().disk_usage().into(),
+            Some(self.mailbox.published().disk_usage().into()),
         )
     }
 

@@ -1,9 +1,9 @@
 //! The lifecycle's typed [`Report`] within the reply to `RAFT.STATUS`. What the released fields do
 //! not say is under the key `lifecycle`; for programs without it, it is derived from those fields.
 
-use std::collections::BTreeMap;
+use std::collections::{BTreeMap, BTreeSet};
 
-use messages::{Boot, ClusterId, Contact, Level, NodeId, Term};
+use messages::{Boot, ClusterId, Contact, Level, LogIndex, NodeId, Term};
 use serde::{Deserialize, Serialize};
 use servers::group::api::Status;
 use servers::group::health::vitals::{Integrity, SelfCheck};
@@ -13,7 +13,7 @@ use states::Micros;
 
 use crate::disk::DiskStatus;
 use crate::locks::Locks;
-use crate::status::{ClusterStatus, MemberStatus};
+use crate::status::{ClusterStatus, MemberStatus, Name, Names, more_failures};
 
 #[derive(Serialize, Deserialize)]
 struct Reply {
@@ -37,6 +37,8 @@ struct Extension {
     /// Likewise; in hexadecimal.
     counted_boots: BTreeMap<String, String>,
     needed_capacity: u64,
+    /// The ids of the voters, as log or data directory state them. Missing up to version 0.3.0.
+    voters: Option<Vec<String>>,
 }
 
 #[derive(Serialize, Deserialize)]
@@ -74,13 +76,13 @@ pub fn application(json: &[u8]) -> Option<String> {
 }
 
 /// Returns the reply to `RAFT.STATUS`.
-pub(crate) fn write(
+pub fn write(
     named: ClusterStatus,
     (status, check): (&Status, &SelfCheck),
     needed_capacity: u64,
     protection: Locks,
     embedded: Option<Embedded>,
-    disk: DiskStatus,
+    disk: Option<DiskStatus>,
 ) -> String {
     let hex = |number: u64| format!("{number:016x}");
     let in_ms = |(node, ago): (&NodeId, &Micros)| (hex(node.0), ago.0 / 1_000);
@@ -91,15 +93,17 @@ pub(crate) fn write(
         emptied_ago_ms: check.emptied_ago.iter().map(in_ms).collect(),
         counted_boots: check.counted_incarnations.iter().map(in_hex).collect(),
         needed_capacity,
+        voters: Some(status.membership.voters.iter().map(|node| hex(node.0)).collect()),
     });
-    serde_json::to_string(&Reply {
-        status: named,
-        lifecycle,
-        disk: Some(disk),
-        protection,
-        embedded,
-    })
-    .expect("strings and numbers only")
+    serde_json::to_string(&Reply { status: named, lifecycle, disk, protection, embedded })
+        .expect("strings and numbers only")
+}
+
+/// Returns the report of a node for its own lifecycle.
+pub fn own(names: &Names, status: &Status, check: SelfCheck) -> Report {
+    let contact = |Name { id, name, client, peer }| Contact { node: id, name, peer, client };
+    let known = Vec::from_iter(names.members.iter().cloned().map(contact));
+    Report::new(names.cluster, status, check, &known)
 }
 
 /// Reads the reply of any version to `RAFT.STATUS`.
@@ -116,10 +120,19 @@ pub fn read(json: &[u8]) -> Option<Report> {
     let own = rows.get(&node);
     // Older leaders say that every follower replicates for the first two seconds of a term.
     let commit = own.and_then(|own| own.commit).unwrap_or(0).max(1);
-    let healthy = nodes(&|row| {
+    let mut healthy: BTreeSet<NodeId> = nodes(&|row| {
         row.replicates == Some(true) && (lifecycle.is_some() || row.matched >= Some(commit))
     });
     let extension = lifecycle.unwrap_or_else(|| Extension::of_older(&status));
+    let voters: BTreeSet<NodeId> = match &extension.voters {
+        Some(stored) => stored.iter().map(|node| id(node).map(NodeId)).collect::<Option<_>>()?,
+        None => nodes(&|row| row.voter),
+    };
+    // `survives` counts all voters, so it exposes a majority that exists only among the rows.
+    let by_rows = more_failures(healthy.intersection(&voters).count(), voters.len());
+    if extension.voters.is_none() && status.survives.is_some_and(|survives| survives < by_rows) {
+        healthy.clear();
+    }
     let emptied = extension.emptied_ago_ms.iter();
     Some(Report {
         cluster: ClusterId(id(&status.cluster)?),
@@ -130,8 +143,11 @@ pub fn read(json: &[u8]) -> Option<Report> {
         supported: own.and_then(|own| own.level).map_or(Level::FIRST, Level),
         integrity: extension.integrity,
         is_recovering: extension.recovering,
+        last: LogIndex(own.and_then(|own| own.last).unwrap_or(0)),
+        commit: LogIndex(own.and_then(|own| own.commit).unwrap_or(0)),
         members: rows.iter().map(|(node, row)| contact(*node, row)).collect(),
-        voters: nodes(&|row| row.voter),
+        voters,
+        has_stored_voters: extension.voters.is_some(),
         members_version: status.members_version.unwrap_or(0),
         is_changing: status.changing,
         healthy,
@@ -166,7 +182,8 @@ impl Extension {
 
 fn contact(node: NodeId, row: &MemberStatus) -> Contact {
     let peer = row.peer.clone().unwrap_or_default();
-    Contact { node, name: row.name.clone(), peer, client: row.address.clone() }
+    let name = if row.name == row.id { String::new() } else { row.name.clone() };
+    Contact { node, name, peer, client: row.address.clone() }
 }
 
 fn peer(row: &MemberStatus, extension: &Extension) -> PeerReport {

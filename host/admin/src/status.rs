@@ -37,14 +37,28 @@ pub struct Name {
     pub peer: String,
 }
 
-/// Returns a node's name and addresses: as the log states them, or as configured.
+impl Name {
+    /// Returns a member whose addresses are unknown.
+    pub(crate) fn unlisted(id: NodeId, name: String) -> Name {
+        Name { id, name, client: String::new(), peer: String::new() }
+    }
+
+    pub(crate) fn has_address(&self) -> bool {
+        !self.client.is_empty()
+    }
+}
+
+/// Returns a node's name and addresses: as the log states them, or as configured. A member that
+/// neither names is called by its id.
 pub(crate) fn find(configured: &[Name], status: &Status, id: NodeId) -> Option<Name> {
     match status.membership.contact(id) {
         Some(Contact { name, client, peer, .. }) => {
             let (name, client, peer) = (name.clone(), client.clone(), peer.clone());
             Some(Name { id, name, client, peer })
         }
-        None => configured.iter().find(|member| member.id == id).cloned(),
+        None => configured.iter().find(|member| member.id == id).cloned().or_else(|| {
+            status.membership.is_member(id).then(|| Name::unlisted(id, format!("{:016x}", id.0)))
+        }),
     }
 }
 
@@ -58,7 +72,7 @@ impl Names {
     fn present(&self, status: &Status) -> Vec<Name> {
         let members: BTreeSet<NodeId> = status.membership.all().collect();
         if members.is_empty() {
-            return self.members.clone();
+            return self.members.iter().filter(|member| member.has_address()).cloned().collect();
         }
         let configured: Vec<NodeId> = self.members.iter().map(|member| member.id).collect();
         let others = members.iter().filter(|member| !configured.contains(member));
@@ -140,7 +154,7 @@ pub struct MemberStatus {
     pub name: String,
     /// The member's id.
     pub id: String,
-    /// The member's address for clients.
+    /// The member's address for clients; empty if neither the log nor the node's list has it.
     pub address: String,
     /// The member's address for other nodes.
     #[serde(default)]
@@ -211,7 +225,7 @@ pub fn cluster_status(status: &Status, names: &Names) -> ClusterStatus {
         node: own.map(|member| member.name).unwrap_or_default(),
         role: status.role.name().into(),
         leader: leader.as_ref().map(|member| member.name.clone()),
-        leader_address: leader.map(|member| member.client),
+        leader_address: leader.filter(Name::has_address).map(|member| member.client),
         term: status.term.0,
         survives: status.survives,
         level: Some(status.level.0),
@@ -254,7 +268,7 @@ fn row(member: &Name, status: &Status, names: &Names) -> MemberStatus {
         name: member.name.clone(),
         id: format!("{:016x}", member.id.0),
         address: member.client.clone(),
-        peer: Some(member.peer.clone()),
+        peer: member.has_address().then(|| member.peer.clone()),
         role: (Some(member.id) == status.leader).then(|| Role::Leader.name().into()),
         voter,
         change,

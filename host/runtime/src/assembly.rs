@@ -3,10 +3,10 @@
 use std::sync::Arc;
 use std::time::Duration;
 
-use admin::status::{Name, Names};
+use admin::status::Names;
 use config::Config;
 use config::extended::Extended;
-use messages::{Contact, NodeId};
+use messages::Contact;
 use servers::group::server::ServerSettings;
 use servers::lifecycle::Start;
 use servers::node::start::NodeSettings;
@@ -33,9 +33,10 @@ pub fn network(config: &Config, start: &Start, security: &Security) -> Network {
     let peers = config.members.iter().map(|member| (member.name.clone(), member.peer.clone()));
     let (listen, peers) = (config.peer_listen.clone(), peers.collect());
     let network = config.transport.network(listen, peers, security.peers.clone());
-    let is_listed =
-        |member: &Contact| members(config, &start.identity).any(|(id, _)| id == member.node);
-    let unlisted = start.members.iter().filter(|member| !is_listed(member));
+    let is_listed = |member: &Contact| {
+        config.members.iter().any(|listed| start.identity.member(&listed.name) == Some(member.node))
+    };
+    let unlisted = start.members.iter().filter(|it| !is_listed(it) && !it.peer.is_empty());
     network.with_members(unlisted.map(|it| (it.node, it.peer.clone())).collect())
 }
 
@@ -95,23 +96,11 @@ pub fn admin_settings(
     }
 }
 
-/// Returns each configured member with its id.
-pub fn members<'a>(
-    config: &'a Config,
-    identity: &'a Identity,
-) -> impl Iterator<Item = (NodeId, config::Member)> + 'a {
-    let members = config.members.iter();
-    members.filter_map(|member| Some((identity.member(&member.name)?, member.clone())))
-}
-
-fn names(config: &Config, identity: &Identity) -> Names {
-    let name = |(id, member): (NodeId, config::Member)| {
-        let config::Member { name, client, peer } = member;
-        Name { id, name, client, peer }
-    };
+/// Returns what a node knows of the members without its log.
+pub(crate) fn names(config: &Config, identity: &Identity) -> Names {
     Names {
         cluster: identity.cluster,
-        members: members(config, identity).map(name).collect(),
+        members: admin::members::known(identity, &config.members),
         silent_after: silent_after(config),
         transport: config.transport.to_string(),
     }

@@ -9,7 +9,6 @@ use std::time::Duration;
 use config::extended::Extended;
 use console::exit::{self, Failure};
 use console::text;
-use messages::Contact;
 use servers::lifecycle::bootstrap::Offer;
 use servers::lifecycle::{
     self, Action, Directory, Exit, Fact, Lifecycle, ListedHost, Origin, REPLACEMENT_INTERVAL,
@@ -213,6 +212,10 @@ impl<S: Service> Driver<S> {
                     Fact::Joined(dialer.join(&cluster, &own).map_err(|error| error.to_string()))
                 });
             }
+            Action::LogMembers(leader) => {
+                let dialer = self.settings.security.dialer.clone();
+                thread::spawn(move || drop(dialer.log_members(&leader))); // the next round shows the result
+            }
             Action::Publish(standing) => drop(self.standing.send_replace(standing)),
             Action::Stop => self.stop_node().await?,
             Action::Quarantine => {
@@ -315,11 +318,9 @@ impl<S: Service> Driver<S> {
 
     fn report(&self) -> Option<Report> {
         let node = self.node.as_ref()?;
-        let configured = assembly::members(&self.settings.config, node.identity()).map(
-            |(node, config::Member { name, client, peer })| Contact { node, name, peer, client },
-        );
+        let names = assembly::names(&self.settings.config, node.identity());
         let (status, check) = node.mailbox().published().checked_status();
-        Some(Report::new(self.settings.config.cluster, &status, check, &Vec::from_iter(configured)))
+        Some(admin::report::own(&names, &status, check))
     }
 }
 

@@ -183,6 +183,8 @@ pub enum Action {
     Start(Start),
     /// Ask the leader once to add this node, without waiting for the result.
     Join,
+    /// Ask the leader at this address once to log its members, unless its log states them already.
+    LogMembers(String),
     /// Show this to clients and operators from now on.
     Publish(Standing),
     /// Stop the node, and wait until it has released its directory.

@@ -2,11 +2,11 @@
 //! was. Must never take the place of a member that the leader still hears, nor undo a removal.
 
 use log::Level::{Info, Warn};
-use messages::{Boot, Contact, Level, NodeId};
+use messages::{Boot, Level, NodeId};
 use states::Micros;
 
 use super::round::Round;
-use super::{Action, Context, Creation, Exit, HostAnswer, Origin, Phase, Report};
+use super::{Action, Context, Creation, Exit, HostAnswer, Origin, Phase, Report, members};
 use crate::lifecycle::bootstrap::{self, Bootstrapper, Step};
 use crate::storage::{Identity, OpenError};
 
@@ -115,17 +115,17 @@ fn bootstrap(context: &mut Context, bootstrapper: &mut Bootstrapper, mut round: 
             round.why_no_leader()
         ));
     };
-    match leader.named(&context.settings.name) {
-        Some(member) => replace(context, &round, leader, member.node),
-        None => join(context, leader, bootstrapper.id_for_joining()),
+    match members::named(&round, leader, &context.settings.name) {
+        Some(node) => replace(context, &round, leader, node),
+        None => join(context, &round, leader, bootstrapper.id_for_joining()),
     }
 }
 
 /// Decides for a node whose directory `raft init` had created.
 fn come_back(context: &mut Context, round: &Round) -> Verdict {
     let settings = &context.settings;
-    let why = match round.leader().map(|leader| (leader, leader.named(&settings.name))) {
-        Some((leader, Some(member))) => return replace(context, round, leader, member.node),
+    let why = match round.leader().map(|it| (it, members::named(round, it, &settings.name))) {
+        Some((leader, Some(node))) => return replace(context, round, leader, node),
         Some((_, None)) => format!(
             "node {} is not a member of the cluster any more; create a new node with `raft init \
              --join`",
@@ -152,7 +152,7 @@ fn come_back(context: &mut Context, round: &Round) -> Verdict {
     Verdict::Refuse(format!("{} is empty, and {why}", settings.directory))
 }
 
-fn join(context: &Context, leader: &Report, node: NodeId) -> Verdict {
+fn join(context: &Context, round: &Round, leader: &Report, node: NodeId) -> Verdict {
     let settings = &context.settings;
     if context.was_member {
         let why = "it was removed from the cluster. Stop it for good, or restart it to join again";
@@ -164,7 +164,7 @@ fn join(context: &Context, leader: &Report, node: NodeId) -> Verdict {
             settings.capacity >> 20
         ));
     }
-    let mut members = leader.names();
+    let mut members = members::names(round, leader);
     members.insert(node, settings.name.clone());
     let identity = Identity { cluster: leader.cluster, node, members, joined: true };
     let text = format!("this node is new, and asks to join cluster {:016x}", leader.cluster.0);
@@ -174,6 +174,9 @@ fn join(context: &Context, leader: &Report, node: NodeId) -> Verdict {
 
 /// Decides whether this directory takes the place of the one that a member has lost.
 fn replace(context: &mut Context, round: &Round, leader: &Report, node: NodeId) -> Verdict {
+    if leader.member(node).is_none() {
+        return Verdict::Wait("the leader's cluster.members omits this node".to_owned());
+    }
     context.was_member = true;
     let settings = &context.settings;
     let (name, directory) = (&settings.name, &settings.directory);
@@ -195,21 +198,18 @@ fn replace(context: &mut Context, round: &Round, leader: &Report, node: NodeId) 
                    hour this node is readmitted";
         return Verdict::Wait(why.to_owned());
     }
-    // Until the members change, no entry of the log states them.
-    let joined = leader.members_version > 0;
-    let is_listed = |member: &Contact| {
-        member.node == node || settings.others.iter().any(|host| host.name == member.name)
+    let identity = match members::of_replacement(context, round, leader, node) {
+        Ok(identity) => identity,
+        Err(why) => return Verdict::Wait(why.to_owned()),
     };
-    let known = leader.members.iter().filter(|member| !joined || is_listed(member));
-    let members = known.map(|member| (member.node, member.name.clone())).collect();
-    let identity = Identity { cluster: leader.cluster, node, members, joined };
     let newest = round.newest_incarnation(node);
     let above = match context.clock_bound(leader.level) {
         Boot(0) => Boot(newest.0.saturating_add(HEAD_START)),
         clock => clock.max(newest),
     };
     let text = format!(
-        "{directory} was empty: the cluster readmits this node. It votes once it has caught up"
+        "{} was empty: the cluster readmits this node. It votes once it has caught up",
+        context.settings.directory
     );
     let creation = Creation { identity, level: leader.level, replaces: Some(above) };
     Verdict::Create(creation, Action::Log(Warn, text))

@@ -13,7 +13,7 @@
 //!
 //! In reading order: `api`, the facts and actions; `round`, one round of questions to the other
 //! nodes; `empty`, `intact`, `running` and `quarantine`, the decisions in each phase; `bootstrap`,
-//! how empty nodes agree on a new cluster.
+//! how empty nodes agree on a new cluster; `members`, which members a new directory begins with.
 //!
 //! All drivers share the operations on a data directory: [`directory`] performs the actions,
 //! [`creation`] fills a new directory, and [`survivor`] reads that of a stopped node. [`checks`]
@@ -27,13 +27,14 @@ pub mod creation;
 pub mod directory;
 mod empty;
 mod intact;
+mod members;
 mod quarantine;
 mod round;
 mod running;
 pub mod survivor;
 
 use log::Level::Warn;
-use messages::ClusterId;
+use messages::{ClusterId, LogIndex, Term};
 use states::{Micros, Time, WallTime};
 
 pub use self::api::*;
@@ -79,6 +80,8 @@ struct Context {
     was_member: bool,
     /// See [`Found::is_suspect`].
     is_suspect: bool,
+    /// The end of a leader's log when it first reported a membership from the log.
+    awaited_commit: Option<(Term, LogIndex)>,
     now: Time,
     wall: WallTime,
     round: Option<Round>,
@@ -101,6 +104,7 @@ impl Lifecycle {
             settings,
             was_member: false,
             is_suspect: false,
+            awaited_commit: None,
             now: Time(0),
             wall: WallTime(0),
             round: None,

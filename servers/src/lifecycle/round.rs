@@ -128,9 +128,10 @@ impl Context {
         }
     }
 
-    /// Adds a question to the round, unless it has that one.
+    /// Adds a question to the round, unless it has that one, or the address is unknown.
     pub(super) fn ask(&mut self, address: String) {
-        let is_new = |round: &&mut Round| !round.answers.contains_key(&address);
+        let is_new =
+            |round: &&mut Round| !address.is_empty() && !round.answers.contains_key(&address);
         let Some(round) = self.round.as_mut().filter(is_new) else { return };
         round.answers.insert(address.clone(), None);
         round.deadline = self.now + round.timeout;

@@ -6,7 +6,7 @@
 use std::collections::{BTreeMap, BTreeSet, VecDeque};
 use std::io::ErrorKind;
 
-use messages::{ClusterId, Contact, Level, NodeId, Term};
+use messages::{ClusterId, Contact, Level, LogIndex, NodeId, Term};
 use rand::RngExt;
 use servers::group::health::vitals::Integrity;
 use servers::lifecycle::bootstrap::Offer;
@@ -239,8 +239,11 @@ impl World {
             supported: Level::NEWEST,
             integrity: Integrity::Intact,
             is_recovering: false,
+            last: LogIndex(0),
+            commit: LogIndex(0),
             members: own.members.iter().map(contact).collect(),
             voters: own.members.keys().copied().collect(),
+            has_stored_voters: true,
             members_version: 0,
             is_changing: false,
             healthy: BTreeSet::new(),

@@ -231,6 +231,7 @@ pub(crate) const REMOVED: &str = "removal found by asking";
 pub(crate) const YIELDED: &str = "no service beside another cluster";
 pub(crate) const POSTPONED: &str = "replacement waits for the interval";
 pub(crate) const QUARANTINED: &str = "files quarantined";
+pub(crate) const ASKED_TO_LOG: &str = "older leader asked to log the members";
 pub(crate) const REPAIRED: &str = "damaged node emptied by a person";
 
 /// Number of seeds from which on a batch must reach every mark.

@@ -36,6 +36,8 @@ impl<W: Workload> World<W> {
             // Safety: below the ninth level, nodes are no witnesses of each other.
             Fault::Redeploy => self.conditions.first_level >= Level::NINTH && may_lose(),
             Fault::RollBack => may_lose(),
+            // Hosts with different lists bootstrap no cluster.
+            Fault::EditList => !self.is_unformed(),
             _ => true,
         }
     }
@@ -51,6 +53,11 @@ impl<W: Workload> World<W> {
         let filled = self.members_that(|it| it.is_intact() && !it.promises().is_blank());
         let blank = self.conditions.nodes - (filled & !(1 << node)).count_ones() as usize;
         self.conditions.scenario.has_hashed_ids && 2 * blank > self.conditions.nodes
+    }
+
+    /// Safety: hosts with the same short list look like a new cluster once all of them are empty.
+    pub(crate) fn risks_second_cluster(&self, omitted: u32) -> bool {
+        omitted != 0 && self.omissions.contains(&omitted)
     }
 
     /// Safety: a copy that meets no witness looks like a late start. So until it is recognized, it

@@ -3,9 +3,11 @@
 
 mod evidence;
 mod identity;
+mod lists;
 
 use std::collections::VecDeque;
 
+use admin::status::Names;
 use messages::{ClusterId, Term};
 use rand::RngExt;
 use servers::lifecycle::bootstrap::Offer;
@@ -13,6 +15,7 @@ use servers::lifecycle::{Action, Directory, Fact, HostAnswer, Lifecycle, Origin,
 use states::Micros;
 
 use self::evidence::{Evidence, Round, lists};
+pub(crate) use self::lists::Omissions;
 use crate::checks::Violation;
 use crate::coverage::{POSTPONED, QUARANTINED, REMOVED, STAYED_OUT, YIELDED};
 use crate::network::LinkId;
@@ -32,6 +35,8 @@ pub(crate) struct Process {
     evidence: Evidence,
     /// What it answers while its directory is empty.
     offer: Option<Offer>,
+    /// What its node knows of the members without the log, once that has started.
+    names: Option<Names>,
 }
 
 /// A question of a process to a listed host.
@@ -46,13 +51,12 @@ impl<W: Workload> World<W> {
     /// Starts a process on a host that has none.
     pub(crate) fn launch(&mut self, node: usize) -> Result<(), Violation> {
         self.sequence += 1;
-        let lifecycle =
-            Lifecycle::new(self.nodes[node].configuration(&self.cluster, &self.conditions));
         let process = Process {
             number: self.sequence,
-            lifecycle,
+            lifecycle: Lifecycle::new(self.configuration(node)),
             evidence: Evidence::default(),
             offer: None,
+            names: None,
         };
         self.act(node, process, vec![Action::Inspect])
     }
@@ -142,7 +146,11 @@ impl<W: Workload> World<W> {
                 return Ok(self.nodes[node].create(&creation, self.thief.random())?.map(|()| None));
             }
             Action::Start(start) => match self.start(node, &start)? {
-                Beginning::Started { .. } => evidence.on_start(),
+                Beginning::Started { .. } => {
+                    evidence.on_start();
+                    process.names =
+                        Some(lists::names(&start.identity, process.lifecycle.settings()));
+                }
                 Beginning::Damaged(found) => return Ok(Ok(Some(*found))),
                 Beginning::Failed(error) => return Ok(Err(error)),
             },
@@ -172,6 +180,7 @@ impl<W: Workload> World<W> {
                     _ => {}
                 }
             }
+            Action::LogMembers(leader) => self.ask_to_log_members(node, &leader),
             Action::Offer(offer, _) => process.offer = Some(offer),
             Action::Join
                 if evidence.was_member || self.cluster.initial_members.contains_key(&id) =>
@@ -223,7 +232,7 @@ impl<W: Workload> World<W> {
             return Ok(());
         }
         let round = own.process.as_ref().map(|it| it.evidence.round.number);
-        let report = own.report(&self.cluster);
+        let report = self.own_report(node);
         self.pass(node, Fact::Tick(report.clone()))?;
         let is_up = self.nodes[node].is_up();
         if let Some(Process { evidence, lifecycle, .. }) = &mut self.nodes[node].process
@@ -255,7 +264,7 @@ impl<W: Workload> World<W> {
         let asker = self.host_of(question.process).filter(|_| !self.nodes[node].is_paused());
         let Some(at) = asker.and_then(|asker| self.crossing((node, asker))) else { return };
         let own = &self.nodes[node];
-        let report = own.report(&self.cluster);
+        let report = self.report_for_others(node);
         let answer = if question.member < self.conditions.nodes {
             let offer = || own.process.as_ref()?.offer.clone().map(HostAnswer::Empty);
             report.map(HostAnswer::Report).or_else(offer)

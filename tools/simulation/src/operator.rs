@@ -136,8 +136,13 @@ impl<W: Workload> World<W> {
     }
 
     #[doc(hidden)]
-    pub fn administer(&mut self, order: Order) {
+    pub fn administer(&mut self, mut order: Order) {
         if let Some(leader) = self.nodes.iter().position(Node::leads) {
+            if let Order::Change(wanted) = &mut order
+                && self.conditions.scenario.asks_peers
+            {
+                self.add_contacts(leader, Arc::make_mut(wanted));
+            }
             self.nodes[leader].administer(order);
             self.wake(leader);
         }

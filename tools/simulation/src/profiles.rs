@@ -63,6 +63,8 @@ named! {
         SlowLinks = "slow-links",
         /// Nodes retain history while they crash and install snapshots.
         Retention = "retention",
+        /// Hosts have different member lists while disks are lost.
+        Lists = "lists",
     }
 }
 
@@ -115,6 +117,8 @@ named! {
         FailDisk = "failing disk",
         /// The syncs of the intact followers take seconds for a while.
         SlowDisks = "slow disks",
+        /// The node restarts with another member list.
+        EditList = "edited member list",
     }
 }
 
@@ -173,6 +177,8 @@ pub struct Scenario {
     pub foreign_hosts: usize,
     /// Whether nodes with such a list have the id of their cluster pinned.
     pub is_pinned: bool,
+    /// The hosts that answer questions as version 0.3.0 does, one bit each.
+    pub older_hosts: u32,
     /// Least time between two replacements of a member's directory, in microseconds.
     pub replacement_interval: u64,
     /// Bytes of data that each lane of a link carries in a second, if that is limited.
@@ -224,6 +230,10 @@ impl Profile {
             Profile::SoleNode => &[Corrupt],
             Profile::SlowLinks => &[Crash, Transfer],
             Profile::Retention => &[Crash, Restart, Restart, Isolate, FailDisk, Empty],
+            Profile::Lists => &[
+                EditList, EditList, EditList, EditList, Empty, Empty, Transfer, Change, Isolate,
+                Rot,
+            ],
             Profile::Mixed => &[],
         }
     }
@@ -237,6 +247,7 @@ impl Profile {
             Profile::Refills => &[Distrusted, Lagging],
             Profile::Restarts => &[Forwarded],
             Profile::Retention => &[Installed],
+            Profile::Lists => &[Changing, Elected],
             Profile::Priorities => &[Forwarded, Elected],
             Profile::Membership => &[Changing, Distrusted, Readmitted],
             Profile::Upgrade | Profile::HashedIds => &[Raising, Distrusted, Elected],
@@ -264,6 +275,7 @@ impl Profile {
             Profile::Foreign => &[YIELDED, QUARANTINED],
             Profile::RepeatedLosses => &[POSTPONED],
             Profile::HashedDamage => &[REPAIRED],
+            Profile::Lists => &[QUARANTINED],
             _ => &[],
         }
     }
@@ -363,6 +375,11 @@ impl Profile {
                     (Some(Policy { period, bytes }), false);
                 (conditions.nodes, conditions.think) = (3, 100_000);
                 (conditions.snapshot_bytes, conditions.kept_bytes) = (1_000, 0);
+            }
+            Profile::Lists => {
+                (scenario.bootstraps, scenario.is_reckless) = (random.random_bool(0.7), false);
+                scenario.older_hosts = [0, random.random(), u32::MAX][random.random_range(0..3)];
+                scenario.interval /= 3;
             }
             Profile::Twins => conditions.fault_length = 3_000_000,
             Profile::Divergence => scenario.interval *= 2,

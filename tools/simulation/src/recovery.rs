@@ -162,6 +162,7 @@ impl<W: Workload> World<W> {
         }
         (self.flipping, self.foreign) = (false, 0);
         self.end_twins()?;
+        self.correct_lists();
         let is_planned =
             |event: &Event| matches!(event, Event::Shutdown { .. } | Event::Unthrottle { .. });
         while self.events.values().any(is_planned) {

@@ -181,6 +181,7 @@ impl<W: Workload> World<W> {
                 let followers = self.nodes.iter_mut().filter(|it| it.is_intact() && !it.leads());
                 followers.for_each(|it| it.gray_until(ends));
             }
+            Fault::EditList => self.edit_list(node, soon)?,
             Fault::Foreign => self.foreign = self.thief.random(),
             Fault::FailDisk if self.nodes[node].is_up() => {
                 self.nodes[node].fail_disk(self.thief.random_range(0..8))

@@ -60,6 +60,11 @@ impl Stated {
             || self.entries.values().any(|members| members.is_member(id))
     }
 
+    /// Returns whether a committed entry states the members.
+    pub fn is_in_log(&self, committed: impl Fn(LogIndex) -> Option<Term>) -> bool {
+        self.entries.keys().any(|(index, term)| committed(*index) == Some(*term))
+    }
+
     /// Notes entries that a node writes.
     pub fn on_written(&mut self, entries: &[Entry]) {
         for entry in entries {

@@ -17,7 +17,7 @@ use crate::checks::{Checks, Violation};
 use crate::clients::{AGE, Asked, Clients, Floor, Outcomes};
 use crate::coverage::{Coverage, STRANDED, THINNED, least_commits};
 use crate::damage::Verdict;
-use crate::lifecycle::Question;
+use crate::lifecycle::{Omissions, Question};
 use crate::network::{self, Handed, LinkId, Network};
 use crate::node::{Cluster, Node};
 use crate::observe::Observed;
@@ -155,6 +155,7 @@ pub struct World<W: Workload> {
     pub(crate) twins: Option<Twins>,
     /// Two bits for each listed host of another cluster: it is down (0), is busy (1), or answers.
     pub(crate) foreign: u32,
+    pub(crate) omissions: Omissions,
     #[doc(hidden)]
     pub network: Network,
     pub(crate) traffic: Traffic,
@@ -229,6 +230,7 @@ impl<W: Workload> World<W> {
             nodes,
             twins: None,
             foreign: 0,
+            omissions: Omissions::default(),
             network,
             traffic: Traffic::default(),
             clients,

@@ -2,7 +2,7 @@
 
 use std::collections::{BTreeMap, VecDeque};
 
-use messages::{Boot, ClusterId, Contact, Level, NodeId, Term};
+use messages::{Boot, ClusterId, Contact, Level, LogIndex, NodeId, Term};
 use servers::group::health::vitals::Integrity;
 use servers::lifecycle::*;
 use servers::storage::{self, Damage, Disk, Identity, Options};
@@ -43,8 +43,11 @@ fn report(node: NodeId) -> Report {
         supported: Level::NEWEST,
         integrity: Integrity::Intact,
         is_recovering: false,
+        last: LogIndex(9),
+        commit: LogIndex(9),
         members: NAMES.map(contact).into(),
         voters: [A, B, C].into(),
+        has_stored_voters: true,
         members_version: 0,
         is_changing: false,
         healthy: [A, B, C].into(),
@@ -164,6 +167,8 @@ macro_rules! last {
             .find_map(|it| if let $pattern = it { Some($part) } else { None })
     };
 }
+
+mod members;
 
 fn has_quarantined(scene: &Scene) -> bool {
     last!(scene, Action::Quarantine => ()).is_some()

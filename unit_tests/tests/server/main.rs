@@ -17,6 +17,7 @@ mod half_networks;
 mod handed_on;
 mod handshake;
 mod incarnations;
+mod initial_members;
 mod integrity;
 mod leases;
 mod lifecycle;

@@ -9,6 +9,7 @@ use servers::group::admin::requests::Order;
 
 use super::{View, not_caught_up};
 use crate::resp::Reply;
+use crate::status::Name;
 
 fn parse<'a>(
     name: &str,
@@ -93,14 +94,14 @@ impl View {
         })
     }
 
-    /// Returns the present members with the name and the addresses of each, so that a node which
-    /// joins finds all others.
+    /// Returns the present members with all known names and addresses, so that a node which joins
+    /// finds the others.
     fn complete(&self) -> Membership {
         let mut members = Membership::clone(&self.status.membership);
         let all: Vec<NodeId> = members.all().collect();
         for node in all {
             if members.contact(node).is_none()
-                && let Some(member) = self.member(node)
+                && let Some(member) = self.member(node).filter(Name::has_address)
             {
                 let (name, peer, client) = (member.name, member.peer, member.client);
                 members.contacts.insert(Contact { node, name, peer, client });
@@ -125,14 +126,15 @@ impl View {
         if members.is_voter(new.node) && members.contact(new.node).is_some() {
             return Err(format!("ERR node {} is a member already", new.name));
         }
-        let stays = |known: &&Contact| known.node != new.node && !replaced.contains(&known.node);
-        for known in members.contacts.iter().filter(stays) {
+        let stays = |node: &NodeId| *node != new.node && !replaced.contains(node);
+        for known in members.all().filter(stays).filter_map(|node| self.member(node)) {
             let taken = [&known.peer, &known.client];
             if known.name == new.name {
+                let place = if known.has_address() { &known.client } else { "an unknown address" };
                 return Err(format!(
-                    "ERR the name {} is taken, by the node at {}; create the new node again \
+                    "ERR the name {} is taken, by the node at {place}; create the new node again \
                      under another name",
-                    new.name, known.client
+                    new.name
                 ));
             }
             if let Some(address) =

@@ -86,6 +86,7 @@ impl Plan {
         let stays = |member: &&MemberStatus| self.after.contains(&member.name);
         let (stay, leave): (Vec<_>, Vec<_>) = status.members.iter().partition(stays);
         let addresses = stay.iter().chain(&leave).map(|member| member.address.as_str());
+        let addresses = addresses.filter(|address| !address.is_empty());
         addresses.chain(status.leader_address.as_deref()).map(str::to_owned).collect()
     }
 

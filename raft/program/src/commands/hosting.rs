@@ -3,20 +3,19 @@
 
 mod clients;
 
-use std::collections::BTreeMap;
 use std::io;
 use std::net::TcpListener;
 use std::rc::Rc;
 use std::time::Duration;
 
+use admin::status::Name;
 use config::extended::Extended;
 use config::{Config, OFF};
 use console::logging;
-use messages::NodeId;
 use redis_server::http::Http;
 use redis_server::sentinel::Sentinel;
 use redis_server::{Access, RedisServer};
-use runtime::assembly::{self, members, silent_after};
+use runtime::assembly::{self, silent_after};
 use runtime::memory::Allowance;
 use runtime::{NotStarted, Security, ports};
 use rustix::net::sockopt;
@@ -115,12 +114,10 @@ fn server_settings(
     users: Mirror,
     security: &Security,
 ) -> redis_server::Settings {
-    let member = |(id, member): (NodeId, config::Member)| {
-        let config::Member { name, client, peer } = member;
-        (id, redis_server::Member { name, client, peer })
-    };
-    let members: BTreeMap<NodeId, redis_server::Member> =
-        members(config, identity).map(member).collect();
+    let member =
+        |Name { id, name, client, peer }| (id, redis_server::Member { name, client, peer });
+    let members =
+        admin::members::known(identity, &config.members).into_iter().map(member).collect();
     let max_clients = listen::reserve_descriptors(config.max_clients);
     redis_server::Settings {
         node: identity.node,

@@ -91,14 +91,14 @@ fn existing(addresses: &str) -> Result<(Existing, locks::Locks), Failure> {
     Ok((existing, protection::ask(cluster.address(), &status.cluster)))
 }
 
-/// Returns the members that a node states, with their ids; `None` if its version does not state
-/// all.
+/// Returns the members whose addresses a node knows, with their ids; `None` if its version does not
+/// state the addresses for peers.
 pub fn members(status: &ClusterStatus) -> Option<Vec<(NodeId, Member)>> {
     let member = |member: &MemberStatus| {
         let (name, client) = (member.name.clone(), member.address.clone());
         Some((NodeId(id(&member.id)?), Member { name, client, peer: member.peer.clone()? }))
     };
-    status.members.iter().map(member).collect()
+    status.members.iter().filter(|it| !it.address.is_empty()).map(member).collect()
 }
 
 /// Returns the paths, the last of which is a directory, and the members' addresses. If paths come

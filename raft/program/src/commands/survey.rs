@@ -57,7 +57,8 @@ pub fn ask_within<T: Send>(
     };
     let mut survey = Survey { answers: Vec::new(), failures: Vec::new() };
     thread::scope(|scope| {
-        let asked = first.members.iter().map(|member| (member, scope.spawn(|| ask(member))));
+        let known = first.members.iter().filter(|member| !member.address.is_empty());
+        let asked = known.map(|member| (member, scope.spawn(|| ask(member))));
         for (member, thread) in Vec::from_iter(asked) {
             let result: Result<_, NoAnswer> = thread.join().expect("a panic ends the process");
             match result {

@@ -2,7 +2,7 @@
 
 use std::collections::{BTreeMap, BTreeSet};
 
-use messages::{Boot, ClusterId, Contact, Level, NodeId, Term};
+use messages::{Boot, ClusterId, Contact, Level, LogIndex, NodeId, Term};
 use states::Micros;
 
 use crate::group::api::{PeerStatus, Status};
@@ -27,11 +27,18 @@ pub struct Report {
     pub integrity: Integrity,
     /// The node counts for no quorum until it has caught up.
     pub is_recovering: bool,
-    /// Voters and learners.
+    /// The index of its last entry.
+    pub last: LogIndex,
+    /// Its commit index.
+    pub commit: LogIndex,
+    /// Voters and learners. A name or an address that the node does not know is empty.
     pub members: Vec<Contact>,
     /// The voters; none at a new node that has no log yet.
     pub voters: BTreeSet<NodeId>,
-    /// Number of membership changes so far.
+    /// The voters are those that the node has stored. Older versions report only the members whose
+    /// addresses they know.
+    pub has_stored_voters: bool,
+    /// Number of entries so far that state the members, committed or not.
     pub members_version: u64,
     /// The voters are being changed.
     pub is_changing: bool,
@@ -68,7 +75,9 @@ impl Report {
     ) -> Report {
         let membership = &status.membership;
         let contact = |node| {
-            membership.contact(node).or_else(|| configured.iter().find(|known| known.node == node))
+            let known = membership.contact(node).or(configured.iter().find(|it| it.node == node));
+            let (name, peer, client) = Default::default();
+            known.cloned().unwrap_or(Contact { node, name, peer, client })
         };
         let peer = |&PeerStatus { id, boot: incarnation, heard_ago, frames, .. }| {
             let counted_incarnation = check.counted_incarnations.get(&id).copied();
@@ -91,8 +100,11 @@ impl Report {
             supported: Level::NEWEST,
             integrity: check.integrity,
             is_recovering: status.forgetful,
-            members: membership.all().filter_map(contact).cloned().collect(),
+            last: status.last.index,
+            commit: status.commit_index,
+            members: membership.all().map(contact).collect(),
             voters: membership.voters.clone(),
+            has_stored_voters: true,
             members_version: membership.version,
             is_changing: membership.is_joint(),
             healthy: membership.all().filter(|node| status.is_healthy(*node)).collect(),
@@ -126,6 +138,7 @@ impl Report {
     }
 
     pub(crate) fn names(&self) -> BTreeMap<NodeId, String> {
-        self.members.iter().map(|member| (member.node, member.name.clone())).collect()
+        let named = self.members.iter().filter(|member| !member.name.is_empty());
+        named.map(|member| (member.node, member.name.clone())).collect()
     }
 }

@@ -33,7 +33,14 @@ impl<W: Workload> World<W> {
         if identity.cluster != self.cluster.id {
             return fail("is of another cluster");
         }
+        if !identity.joined && identity.members != self.cluster.initial_members {
+            return fail("counts a quorum among other members than the initial ones");
+        }
         if replaces.is_some() {
+            if identity.joined && !self.stated.is_in_log(|index| self.checks.committed_term(index))
+            {
+                return fail("relies on the log for its members, which no committed entry states");
+            }
             if !evidence.round.misses(id, Micros(self.conditions.election)) {
                 return fail("replaces a member that no leader misses");
             }

@@ -5,7 +5,7 @@ use std::collections::{BTreeMap, VecDeque};
 use messages::{Boot, Entry, LogPosition, NodeId};
 use servers::group::server::ServerSettings;
 use servers::lifecycle::{
-    self, Creation, Directory, ListedHost, Origin, Report, Start, creation, directory,
+    self, Creation, Directory, ListedHost, Origin, Start, creation, directory,
 };
 use servers::machine::StateMachine;
 use servers::node::load::{LoadedServer, load_server};
@@ -156,12 +156,6 @@ impl<M: StateMachine> Node<M> {
             heartbeat,
             election,
         }
-    }
-
-    /// What it answers to the lifecycles of others, if it runs.
-    pub fn report(&self, cluster: &Cluster) -> Option<Report> {
-        let server = self.server()?;
-        Some(Report::new(cluster.id, &server.status(), server.self_check(), &cluster.contacts()))
     }
 
     /// Looks at its directory, which may be called damaged only if it is.

@@ -3,7 +3,7 @@
 
 use std::collections::BTreeMap;
 
-use messages::{ClusterId, Contact, NodeId};
+use messages::{ClusterId, NodeId};
 use rand::RngExt;
 use servers::storage::identity::by_names;
 use states::random::SplitMix64;
@@ -53,14 +53,6 @@ impl Cluster {
             .nth(host)
             .cloned()
             .unwrap_or_else(|| format!("foreign-{host}"))
-    }
-
-    pub fn contacts(&self) -> Vec<Contact> {
-        let contact = |&node| {
-            let name = self.name(node);
-            Contact { node, client: name.clone(), peer: name.clone(), name }
-        };
-        self.hosts.keys().map(contact).collect()
     }
 
     pub fn ids(&self) -> impl Iterator<Item = NodeId> {

@@ -90,6 +90,7 @@ impl Nodes {
         self.refreshed = Instant::now();
         if let Ok(status) = status::ask(node) {
             self.members = status.members.into_iter().map(|member| member.address).collect();
+            self.members.retain(|address| !address.is_empty());
         }
     }
 

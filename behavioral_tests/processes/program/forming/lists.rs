@@ -1,0 +1,31 @@
+//! Member lists that omit members, as `docs/members.md` describes them.
+
+use super::{Site, logs};
+use crate::common::Process;
+
+/// Starts five nodes, and restarts node a as their leader with a list of three.
+fn lead_with_a_short_list(site: &Site) -> [Process; 5] {
+    let mut nodes = [0, 1, 2, 3, 4].map(|node| site.start(node, &[]));
+    site.awaits(0, &["cli", "set", "kept", "yes"], |reply| reply == "OK\n");
+    site.await_key(0);
+    nodes[0].kill();
+    site.awaits(1, &["cli", "set", "kept", "yes"], |reply| reply == "OK\n");
+    nodes[0] = site.start(0, &[("RAFT_CLUSTER_MEMBERS", &site.members(3))]);
+    site.awaits(1, &["transfer", "a"], |_| true);
+    nodes
+}
+
+#[test]
+#[ignore = "slow"]
+fn a_node_that_a_leader_with_a_short_list_has_readmitted_counts_all_voters() {
+    let site = Site { listed: 5, ..Site::new() };
+    let [_a, b, mut c, d, e] = lead_with_a_short_list(&site);
+    c.kill();
+    site.empty(2);
+    let mut c = site.start(2, &[]);
+    logs(&mut c, "this node has everything, and votes");
+    site.await_key(2);
+    drop((b, d, e));
+    logs(&mut c, "no leader for");
+    assert!(!site.run(2, &["cli", "set", "owner", "first"]).status.success());
+}

@@ -1,0 +1,73 @@
+//! The members with which an empty directory is created. Must never take voters from the rows of a
+//! status: up to version 0.3.0, those omit the members that the answering node does not list.
+
+use std::collections::BTreeMap;
+
+use messages::{Level, NodeId};
+
+use super::round::Round;
+use super::{Action, Context, Report, bootstrap};
+use crate::storage::Identity;
+
+/// Returns the reports that describe the same membership as the leader's.
+fn agreeing<'a>(round: &'a Round, leader: &Report) -> impl Iterator<Item = &'a Report> {
+    let wanted = (leader.term, leader.members_version);
+    round
+        .reports()
+        .filter(move |it| (it.term, it.members_version) == wanted && !it.voters.is_empty())
+}
+
+/// Returns the names of the members, as far as any node knows them.
+pub(super) fn names(round: &Round, leader: &Report) -> BTreeMap<NodeId, String> {
+    let mut names = leader.names();
+    for (node, name) in agreeing(round, leader).flat_map(Report::names) {
+        if !names.values().any(|known| *known == name) {
+            names.entry(node).or_insert(name);
+        }
+    }
+    names
+}
+
+/// Returns the member with this name.
+pub(super) fn named(round: &Round, leader: &Report, name: &str) -> Option<NodeId> {
+    names(round, leader).into_iter().find(|(_, known)| known == name).map(|(node, _)| node)
+}
+
+/// Returns the identity of a directory that replaces a member's, or the reason to wait.
+pub(super) fn of_replacement(
+    context: &mut Context,
+    round: &Round,
+    leader: &Report,
+    node: NodeId,
+) -> Result<Identity, &'static str> {
+    let (members, joined) = (names(round, leader), leader.members_version > 0);
+    let identity = Identity { cluster: leader.cluster, node, members, joined };
+    if joined {
+        return match context.has_committed_members(leader) {
+            true => Ok(identity),
+            false => Err("a membership change is not committed yet"),
+        };
+    }
+    // No entry states the members, so the directory needs all initial ones.
+    let is_named = |voter| identity.members.contains_key(voter);
+    let are_stored = agreeing(round, leader).any(|report| report.has_stored_voters)
+        && agreeing(round, leader).flat_map(|report| &report.voters).all(is_named);
+    if are_stored || bootstrap::began_empty(&identity) {
+        return Ok(identity);
+    }
+    if let Some(contact) = leader.member(leader.node).filter(|_| leader.level >= Level::NINTH) {
+        context.actions.push(Action::LogMembers(contact.client.clone()));
+    }
+    Err("the other nodes run an older version, which may not report all members. If that lasts, \
+         upgrade one of them")
+}
+
+impl Context {
+    /// Returns whether a leader has committed the entry that states its members. A lost entry would
+    /// leave the new directory without members.
+    fn has_committed_members(&mut self, leader: &Report) -> bool {
+        // A busy leader always has uncommitted entries, so its first report sets the goal.
+        self.awaited_commit.take_if(|(term, _)| *term != leader.term);
+        leader.commit >= self.awaited_commit.get_or_insert((leader.term, leader.last)).1
+    }
+}

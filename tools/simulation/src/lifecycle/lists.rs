@@ -1,0 +1,135 @@
+//! The member list of each host, and the reports that follow from it. Reports for other hosts pass
+//! through the production reply to `RAFT.STATUS`.
+
+use std::time::Duration;
+
+use admin::locks::Locks;
+use admin::report;
+use admin::status::{Names, cluster_status};
+use messages::{Contact, Membership};
+use rand::RngExt;
+use serde_json::Value;
+use servers::group::admin::requests::Order;
+use servers::group::status::survives;
+use servers::lifecycle::{LifecycleSettings, Report};
+use servers::storage::Identity;
+
+use crate::checks::Violation;
+use crate::coverage::ASKED_TO_LOG;
+use crate::node::Node;
+use crate::settings::Kind;
+use crate::workload::Workload;
+use crate::world::World;
+
+/// The hosts that each host's file omits, one bit each.
+pub(crate) type Omissions = [u32; u32::BITS as usize];
+
+/// Returns what a process knows of the members without its log. A host's address is its name.
+pub(super) fn names(identity: &Identity, settings: &LifecycleSettings) -> Names {
+    let listed = settings.others.iter().map(|host| &host.name).chain([&settings.name]);
+    let member = |name: &String| config::Member {
+        name: name.clone(),
+        client: name.clone(),
+        peer: name.clone(),
+    };
+    Names {
+        cluster: identity.cluster,
+        members: admin::members::known(identity, &Vec::from_iter(listed.map(member))),
+        silent_after: Duration::from_micros(settings.election.0 * 3 / 2),
+        transport: String::new(),
+    }
+}
+
+impl<W: Workload> World<W> {
+    /// Returns the configuration of a host's next process.
+    pub(super) fn configuration(&self, node: usize) -> LifecycleSettings {
+        let mut settings = self.nodes[node].configuration(&self.cluster, &self.conditions);
+        let omitted = self.omissions[self.member(node)];
+        for host in (0..self.conditions.nodes).filter(|host| omitted >> host & 1 == 1) {
+            settings.others.retain(|listed| listed.address != self.cluster.address(host));
+        }
+        settings
+    }
+
+    /// Restarts a node with a list that omits a random minority of the hosts, or none.
+    pub(crate) fn edit_list(&mut self, node: usize, restart: u64) -> Result<(), Violation> {
+        let mut omitted = 0;
+        for _ in 0..self.thief.random_range(0..=self.conditions.nodes / 2) {
+            omitted |= 1 << self.thief.random_range(0..self.conditions.nodes);
+        }
+        omitted &= !(1 << node);
+        if !self.risks_second_cluster(omitted) {
+            self.omissions[node] = omitted;
+        }
+        self.end_until(Kind::Kill, node, restart)
+    }
+
+    /// Completes all files. Processes keep the lists with which they started.
+    pub(crate) fn correct_lists(&mut self) {
+        let short = (0..self.conditions.nodes).filter(|host| self.omissions[*host] != 0);
+        self.conditions.scenario.older_hosts &= !short.fold(0, |hosts, host| hosts | 1 << host);
+        self.omissions = Omissions::default();
+    }
+
+    /// Adds the contacts that `raft member` logs: those of new members, and those in the leader's
+    /// list.
+    pub(crate) fn add_contacts(&self, leader: usize, wanted: &mut Membership) {
+        let Some(present) = self.nodes[leader].replica().map(|it| it.membership()) else { return };
+        let omitted = self.omissions[self.member(leader)];
+        let is_listed = |node| self.cluster.host(node).is_some_and(|host| omitted >> host & 1 == 0);
+        let known = wanted.all().filter(|node| is_listed(*node) || !present.is_member(*node));
+        for node in Vec::from_iter(known) {
+            let name = self.cluster.name(node);
+            wanted.contacts.insert(Contact {
+                node,
+                client: name.clone(),
+                peer: name.clone(),
+                name,
+            });
+        }
+    }
+
+    /// Passes a process's request to the leader at an address, unless the request is lost.
+    pub(super) fn ask_to_log_members(&mut self, node: usize, address: &str) {
+        let leader = self.nodes.iter().position(Node::leads);
+        let leader = leader.filter(|it| self.cluster.address(self.member(*it)) == address);
+        if leader.and_then(|leader| self.crossing((node, leader))).is_some()
+            && let Some(members) = self.members().filter(|members| members.version == 0)
+        {
+            self.report.coverage.add_extra(ASKED_TO_LOG);
+            self.administer(Order::Change(members.into()));
+        }
+    }
+
+    /// Returns the report that a running node's own lifecycle gets.
+    pub(super) fn own_report(&self, node: usize) -> Option<Report> {
+        let (server, names) = (self.nodes[node].server()?, self.names_of(node)?);
+        Some(report::own(names, &server.status(), server.self_check()))
+    }
+
+    /// Returns what another host reads in the reply of a running node.
+    pub(super) fn report_for_others(&self, node: usize) -> Option<Report> {
+        let (server, names) = (self.nodes[node].server()?, self.names_of(node)?);
+        let (mut status, check) = (server.status(), server.self_check());
+        status.survives = survives(&status);
+        let named = cluster_status(&status, names);
+        let mut json = report::write(named, (&status, &check), 0, Locks::new(), None, None);
+        if self.conditions.scenario.older_hosts >> self.member(node) & 1 == 1 {
+            json = older_reply(&json);
+        }
+        Some(report::read(json.as_bytes()).expect("a node reads the replies of others"))
+    }
+
+    fn names_of(&self, node: usize) -> Option<&Names> {
+        self.nodes[node].process.as_ref()?.names.as_ref()
+    }
+}
+
+/// Returns a reply as version 0.3.0 gives it: without the stored voters, and without the members
+/// whose addresses are unknown.
+fn older_reply(json: &str) -> String {
+    let mut reply: Value = serde_json::from_str(json).expect("JSON");
+    reply["lifecycle"].as_object_mut().expect("an object").remove("voters");
+    reply["members"].as_array_mut().expect("an array").retain(|row| row["address"] != "");
+    reply.to_string()
+}
