@@ -1,6 +1,8 @@
 //! What a server is told when it is created.
 
-use messages::{Boot, GroupId};
+use std::collections::BTreeSet;
+
+use messages::{Boot, GroupId, NodeId};
 use states::Micros;
 
 use crate::group::apply::sessions::Limits;
@@ -46,6 +48,9 @@ pub struct ServerSettings {
     pub verify_every: Micros,
     /// The data directory says that a majority holds other data.
     pub is_wrong: bool,
+    /// The initial members, if a leader may log them. `None` in a directory that has replaced
+    /// another, and with hashed ids, where such an entry ends the migration from `Node::start`.
+    pub initial_voters: Option<BTreeSet<NodeId>>,
     /// Limits that decide when sessions end. They must be the same on all nodes, for ever.
     pub sessions: Limits,
     /// A cluster that such a node bootstraps reaches the newest level by itself.
@@ -79,6 +84,7 @@ impl Default for ServerSettings {
             reply_part: 256 << 10,
             verify_every: Micros(0),
             is_wrong: false,
+            initial_voters: None,
             sessions: Limits::default(),
             rises: false,
             priority: 0,

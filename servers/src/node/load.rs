@@ -100,7 +100,10 @@ pub fn load_server<M: StateMachine, D: Disk>(
     if let Some(disk) = OnDisk::of(&mut replicated.0) {
         replica.begin_committed(disk.position());
     }
-    let settings = ServerSettings { incarnation, known_incarnations, is_wrong, ..settings };
+    let is_original = !is_remade && !has_hashed_ids(&identity);
+    let initial_voters = is_original.then(|| identity.membership().voters);
+    let settings =
+        ServerSettings { incarnation, known_incarnations, is_wrong, initial_voters, ..settings };
     let mut server = Server::new(settings, replica, replicated, size, now, wall);
     server.replay_sessions(|piece| fetcher.read(wal.disk(), piece))?;
     server.has_cut_tail = recovered.cut.is_some();

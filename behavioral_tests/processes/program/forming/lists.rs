@@ -23,7 +23,7 @@ fn a_node_that_a_leader_with_a_short_list_has_readmitted_counts_all_voters() {
     c.kill();
     site.empty(2);
     let mut c = site.start(2, &[]);
-    logs(&mut c, "this node has everything, and votes");
+    logs(&mut c, "voters: a, b, c, d, e");
     site.await_key(2);
     drop((b, d, e));
     logs(&mut c, "no leader for");

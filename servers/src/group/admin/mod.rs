@@ -25,6 +25,8 @@ pub(super) struct AdminTables {
     pub resigns_at: Time,
     /// When this node may next propose a version of the application.
     pub raises_version_at: Time,
+    /// When this node may next try to log the initial members.
+    pub logs_members_at: Time,
     /// The node will stop, and no longer leads if another can.
     pub is_retiring: bool,
     /// The node refuses new batches.
@@ -39,6 +41,7 @@ impl AdminTables {
             slow_disk: SlowDisk::default(),
             resigns_at: now,
             raises_version_at: now,
+            logs_members_at: now,
             is_retiring: false,
             is_stopping: false,
         }

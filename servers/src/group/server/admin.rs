@@ -1,7 +1,9 @@
 //! Connects admin requests with the rules: those of an operator, of a follower that wants another
 //! leader, and of the server itself.
 
-use messages::{Content, Level, NodeId};
+use std::sync::Arc;
+
+use messages::{Content, Level, LogIndex, NodeId};
 use states::Role;
 
 use super::Server;
@@ -37,6 +39,7 @@ impl<M: StateMachine> Server<M> {
         if self.state().role() == Role::Leader && self.admin.slow_disk.should_transfer(self.now) {
             self.administer(Order::HandOver(None));
         }
+        self.log_members();
         self.step_admin_requests();
         let is_fit = !self.admin.is_retiring
             && self.integrity() == Integrity::Intact
@@ -59,6 +62,23 @@ impl<M: StateMachine> Server<M> {
         if rises && self.state().role() == Role::Leader {
             self.administer(Order::RaiseLevel);
             self.step_admin_requests();
+        }
+    }
+
+    /// Lets a leader log the initial members once a directory has been replaced. Older versions could
+    /// create that directory with too few members, and the entry overrules them.
+    fn log_members(&mut self) {
+        let replica = self.replica();
+        let members = replica.membership();
+        if members.version == 0
+            && members.all().any(|node| replica.log().fence(node) > LogIndex(0))
+            && self.settings.initial_voters.as_ref() == Some(&members.voters)
+            && self.has_committed_as_leader()
+            && self.now >= self.admin.logs_members_at
+        {
+            let members = Arc::clone(members);
+            self.admin.logs_members_at = self.now + replica.config.election;
+            self.administer(Order::Change(members));
         }
     }
 

@@ -72,7 +72,7 @@ impl<M: StateMachine> Server<M> {
         wanted.voters.iter().copied().find(|voter| is_blocked && !is_healthy(*voter))
     }
 
-    fn has_committed_as_leader(&self) -> bool {
+    pub(super) fn has_committed_as_leader(&self) -> bool {
         let replica = self.replica();
         self.state().role() == Role::Leader
             && replica.log().term_at(replica.commit_index()) == Some(replica.term())
