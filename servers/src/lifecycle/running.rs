@@ -5,7 +5,7 @@
 use std::collections::{BTreeMap, BTreeSet};
 
 use log::Level::Warn;
-use messages::{ClusterId, NodeId};
+use messages::{ClusterId, Contact, NodeId};
 use states::{Micros, Time};
 
 use super::round::Round;
@@ -22,6 +22,8 @@ const POLL_INTERVAL: Micros = Micros(500_000);
 const REMOVAL_INTERVAL: Micros = Micros(5_000_000);
 /// Time that listed hosts have to join before the node warns of them.
 const JOIN_GRACE: Micros = Micros(10_000_000);
+/// Time that a node has to learn of removals before it warns of members that its list omits.
+const REMOVAL_GRACE: Micros = Micros(2_000_000);
 
 const REMOVED: &str = "this node is not a member of the cluster: it was removed while it was \
                        offline; stop it, and delete its configuration and its data directory";
@@ -37,6 +39,8 @@ pub(super) struct Running {
     /// The names of the listed hosts that have been members while this process ran. The list is
     /// read only once, so it cannot follow a removal.
     seen_members: BTreeSet<String>,
+    /// The members when the node started. The list cannot follow a later join, either.
+    members_at_start: BTreeSet<NodeId>,
     /// What the listed hosts have shown, by name.
     neighbours: BTreeMap<String, Neighbour>,
     /// A round has ended that began when this node answered others. So of two clusters that start
@@ -83,6 +87,7 @@ impl Running {
             leader,
             next_removal_check: context.now + REMOVAL_INTERVAL,
             seen_members: BTreeSet::new(),
+            members_at_start: BTreeSet::new(),
             neighbours: BTreeMap::new(),
             has_asked: false,
             unmigrated,
@@ -92,7 +97,11 @@ impl Running {
 
     pub fn on_tick(&mut self, context: &mut Context, own: Report) {
         self.join(context, &own);
-        self.started.get_or_insert(context.now);
+        if self.started.is_none() {
+            let members = self.leader.iter().chain([&own]).flat_map(|report| &report.members);
+            self.members_at_start = members.map(|member| member.node).collect();
+            self.started = Some(context.now);
+        }
         self.publish(context, &own);
         let checks_removal = own.leader.is_none() && context.now >= self.next_removal_check;
         if checks_removal || own.integrity.needs_quarantine() {
@@ -224,7 +233,31 @@ impl Running {
             );
             ("listed-no-member", text)
         });
+        let problem = problem.or_else(|| self.unlisted(context, own).filter(|_| is_member));
         (if serves || self.has_asked { Service::Open } else { Service::Pending }, problem)
+    }
+
+    /// Returns the warning about members that the list omits. A file of `raft init` need not name a
+    /// member whose address is in the log, since such a file never bootstraps a cluster.
+    fn unlisted(&self, context: &Context, own: &Report) -> Option<(&'static str, String)> {
+        let settings = &context.settings;
+        let listed = settings.others.iter().filter_map(|host| host.member_in(own));
+        let listed = BTreeSet::from_iter(listed.chain([own.node]));
+        let bootstraps = matches!(settings.origin, Origin::Bootstrap(_));
+        let is_omitted = |member: &&Contact| {
+            let is_needed = member.client.is_empty()
+                || (bootstraps && self.members_at_start.contains(&member.node));
+            is_needed && !member.name.is_empty() && !listed.contains(&member.node)
+        };
+        let names = BTreeSet::from_iter(own.members.iter().filter(is_omitted).map(|it| &*it.name));
+        (!names.is_empty() && context.now >= self.started? + REMOVAL_GRACE).then(|| {
+            let text = format!(
+                "cluster.members omits members of the cluster: {}. Editing the list removes no \
+                 member: use `raft member remove`, or correct the list and restart this node",
+                Vec::from_iter(names).join(", ")
+            );
+            ("unlisted-member", text)
+        })
     }
 
     /// Describes why a listed host may serve the same clients for another cluster, if it may.

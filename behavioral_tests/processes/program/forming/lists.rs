@@ -29,3 +29,15 @@ fn a_node_that_a_leader_with_a_short_list_has_readmitted_counts_all_voters() {
     logs(&mut c, "no leader for");
     assert!(!site.run(2, &["cli", "set", "owner", "first"]).status.success());
 }
+
+#[test]
+#[ignore = "slow"]
+fn members_that_the_leaders_list_omits_cause_a_warning_and_can_be_removed() {
+    let site = Site { listed: 5, ..Site::new() };
+    let mut nodes = lead_with_a_short_list(&site);
+    logs(&mut nodes[0], "cluster.members omits members of the cluster: d, e.");
+    site.await_voters(5);
+    site.awaits(0, &["member", "remove", "d", "e", "--yes"], |_| true);
+    site.await_voters(3);
+    site.awaits(0, &["status"], |status| !status.contains("omits"));
+}

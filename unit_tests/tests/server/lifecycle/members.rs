@@ -1,14 +1,22 @@
-//! The members with which an empty directory is created.
+//! The members with which an empty directory is created, and lists that omit members.
 
 use servers::storage::identity::by_names;
 
 use super::*;
+
+const D: NodeId = NodeId(4);
 
 /// Turns a report into that of version 0.3.0 on a host whose list omits some members.
 fn make_older(report: &mut Report, omitted: &[NodeId]) {
     report.has_stored_voters = false;
     report.members.retain(|member| !omitted.contains(&member.node));
     report.voters.retain(|voter| !omitted.contains(voter));
+}
+
+fn add_d(report: &mut Report, address: &str) {
+    let (peer, client) = (address.into(), address.into());
+    report.members.push(Contact { node: D, name: "d".into(), peer, client });
+    report.voters.insert(D);
 }
 
 #[test]
@@ -68,4 +76,28 @@ fn a_member_that_an_older_leader_omits_does_not_join_a_second_time() {
     scene.finds_empty();
     scene.pass(5);
     assert!(creation(&scene).is_none() && scene.has_logged("omits this node"));
+}
+
+#[test]
+fn a_list_that_omits_a_member_causes_a_warning_unless_it_joined_later() {
+    let (bootstrap, created) = (Origin::Bootstrap(None), Origin::Created(CLUSTER));
+    for (origin, address, joins_later, warns) in [
+        (&bootstrap, "", false, true),
+        (&bootstrap, "d", false, true),
+        (&bootstrap, "d", true, false),
+        (&created, "", false, true),
+        (&created, "d", false, false),
+    ] {
+        let mut scene = Scene::new(origin.clone());
+        scene.finds_intact();
+        if joins_later {
+            scene.pass(1);
+        }
+        add_d(&mut scene.own, address);
+        scene.pass(5);
+        assert_eq!(standing(&scene), (Service::Open, warns.then_some("unlisted-member")));
+        remove(&mut scene.own, D);
+        scene.pass(1);
+        assert_eq!(standing(&scene), (Service::Open, None));
+    }
 }
