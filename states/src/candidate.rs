@@ -161,6 +161,6 @@ impl Candidate {
     fn into_leader(self, replica: &mut Replica) -> Leader {
         let vote = replica.hard_state().voted_for;
         assert_eq!(vote, Some(replica.id), "a leader voted for itself, durably");
-        Leader::elected(replica, self.ballot.median_wall(), &self.levels, self.is_transfer)
+        Leader::elected(replica, &self.ballot.walls(), &self.levels, self.is_transfer)
     }
 }

@@ -166,6 +166,7 @@ impl Follower {
         }
         if heartbeat.time > LogTime(0) {
             replica.heard_time = Some((heartbeat.time, replica.now));
+            replica.heard_term = replica.term();
             replica.wrong_clocks = heartbeat.wrong_clocks;
         }
         // Our own leaders tell no more than they know to match here; others may tell all that is

@@ -58,18 +58,18 @@ pub struct Leader {
 }
 
 impl Leader {
-    /// Creates the leader of a term that this node has just won. `median_wall` is the median of the
-    /// voters' wall clocks, and `levels` has the highest levels that their programs know.
+    /// Creates the leader of a term that this node has just won. `walls` has the voters' wall
+    /// clocks, and `levels` has the highest levels that their programs know.
     /// `is_successor` says that the leader of the term before has asked this node to lead.
     pub(crate) fn elected(
         replica: &mut Replica,
-        median_wall: WallTime,
+        walls: &BTreeMap<NodeId, WallTime>,
         levels: &BTreeMap<NodeId, Level>,
         is_successor: bool,
     ) -> Leader {
         replica.decide(Decision::Became(Role::Leader, replica.term()));
         replica.remember(); // a recovering node wins only where there was nothing to forget
-        let clock = LogClock::start(replica, median_wall, replica.now);
+        let clock = LogClock::start(replica, walls);
         let next = replica.log.last().index.next();
         // "reinitialized after election ... initialized to leader last log index + 1" (Figure 2).
         let new = |peer| (peer, Progress::new(next, levels.get(&peer).copied(), replica.now));
@@ -86,7 +86,7 @@ impl Leader {
             transfer: None,
             changes: Changes::default(),
             clock,
-            wall_clocks: WallClocks::start(replica.now),
+            wall_clocks: WallClocks::start(replica, walls),
             settled,
             unsettled_bytes: commit::bytes_after(replica, settled),
         };
@@ -94,6 +94,7 @@ impl Leader {
         // (paper, section 8).
         leader.append(replica, levels::first_payload(replica));
         leader.no_op_time = replica.log.last_time();
+        leader.compare_clocks(replica); // a provisional time must precede the term's first TTL
         leader
     }
 
@@ -260,6 +261,7 @@ impl Leader {
     /// Steps down. Clients can send the waiting reads to another node.
     pub(crate) fn into_follower(self, replica: &mut Replica) -> Follower {
         replica.heard_time = Some((self.log_time(replica), replica.now));
+        replica.heard_term = replica.log.last().term;
         for id in self.reads.into_requests() {
             replica.answer(id, Answer::NotLeader);
         }

@@ -41,6 +41,8 @@ pub struct Replica {
     pub(crate) matched: LogIndex,
     /// The last log time that this node knew from a leader, and when that was.
     pub(crate) heard_time: Option<(LogTime, Time)>,
+    /// The term of that leader.
+    pub(crate) heard_term: Term,
     /// Nodes whose wall clocks are wrong, according to the leader.
     pub(crate) wrong_clocks: Vec<WrongClock>,
     pub(crate) random: SplitMix64,
@@ -98,6 +100,7 @@ impl Replica {
             commit_index: snapshot.as_ref().map_or(LogIndex(0), |meta| meta.position.index),
             matched: LogIndex(0),
             heard_time: None,
+            heard_term: Term(0),
             wrong_clocks: Vec::new(),
             snapshot,
             space: Space::Enough,

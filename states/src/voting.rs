@@ -140,11 +140,8 @@ impl Ballot {
         })
     }
 
-    /// Returns the median of the wall clocks of the voters that granted.
-    pub fn median_wall(&self) -> WallTime {
-        let mut walls: Vec<WallTime> =
-            self.votes.values().filter(|vote| vote.granted).map(|vote| vote.wall).collect();
-        walls.sort_unstable();
-        walls.get(walls.len().saturating_sub(1) / 2).copied().unwrap_or_default()
+    /// Returns what the voters' wall clocks showed when they answered.
+    pub fn walls(&self) -> BTreeMap<NodeId, WallTime> {
+        self.votes.iter().map(|(voter, vote)| (*voter, vote.wall)).collect()
     }
 }

@@ -84,6 +84,7 @@ fn no_field_of_a_replica_is_forgotten_in_the_digest() {
         // What a node knows of clocks has no effect at the log's first level, at which small
         // worlds stay.
         "heard_time",
+        "heard_term",
         "wrong_clocks",
         "random",
         "hard_state",

@@ -1,4 +1,4 @@
-//! Wall clocks that are wrong, jump or are corrected, at three nodes with the key-value store in
+//! Wall clocks that are wrong, jump or are corrected, at nodes with the key-value store in
 //! virtual time. Spans never depend on wall clocks; absolute times are right as soon as the clocks
 //! of a majority are.
 
@@ -19,22 +19,23 @@ const DAY: i64 = 24 * HOUR;
 
 struct World {
     cluster: Cluster<Store>,
+    size: u64,
 }
 
 impl World {
-    /// Three nodes whose wall clocks are ahead by `off` milliseconds, with a leader that has heard
+    /// Nodes whose wall clocks are ahead by `off` milliseconds, with a leader that has heard
     /// from all of them.
-    fn new(off: [i64; 3]) -> World {
+    fn new<const N: usize>(off: [i64; N]) -> World {
         let mut world = World::first_level(Level::NEWEST, off);
         world.run_for(2 * SECOND);
         world
     }
 
-    fn first_level(first_level: Level, off: [i64; 3]) -> World {
-        let mut setup = Setup::new(3, ServerSettings::default());
+    fn first_level<const N: usize>(first_level: Level, off: [i64; N]) -> World {
+        let mut setup = Setup::new(N as u64, ServerSettings::default());
         setup.config.first_level = first_level;
         let node = |(id, off)| Setup { id, seed: 100 * id, skew: off * 1_000, ..setup.clone() };
-        World { cluster: Cluster::of((1..).zip(off).map(node)) }
+        World { cluster: Cluster::of((1..).zip(off).map(node)), size: N as u64 }
     }
 
     fn stop_leader(&mut self) {
@@ -43,7 +44,15 @@ impl World {
 
     fn restart_stopped(&mut self) {
         let running = self.cluster.running();
-        (1..=3).filter(|id| !running.contains(id)).for_each(|id| self.cluster.restart(id));
+        (1..=self.size).filter(|id| !running.contains(id)).for_each(|id| self.cluster.restart(id));
+    }
+
+    /// Stops all nodes for this time, and then starts these.
+    fn restart_only(&mut self, ids: &[u64], millis: i64) {
+        self.cluster.running().into_iter().for_each(|id| self.cluster.stop(id));
+        self.cluster.pass_time(millis as u64);
+        ids.iter().for_each(|id| self.cluster.restart(*id));
+        self.run_for(3 * SECOND);
     }
 
     /// The time that a correct clock shows, in milliseconds since the UNIX epoch.
@@ -51,7 +60,7 @@ impl World {
         wall_at(self.cluster.now()).0 as i64 / 1_000
     }
 
-    fn set_clocks(&mut self, off: [i64; 3]) {
+    fn set_clocks<const N: usize>(&mut self, off: [i64; N]) {
         (1..).zip(off).for_each(|(id, off)| self.cluster.node(id).setup.skew = off * 1_000);
     }
 
@@ -60,7 +69,7 @@ impl World {
         for _ in 0..millis {
             self.cluster.pass_time(1);
             for id in self.cluster.running() {
-                (1..=3).for_each(|to| self.cluster.hold(id, to));
+                (1..=self.size).for_each(|to| self.cluster.hold(id, to));
                 self.cluster.turn(id);
                 self.cluster.complete_writes(id);
             }
@@ -190,6 +199,39 @@ fn the_time_in_which_all_nodes_were_down_has_passed() {
     world.run_for(2 * SECOND);
     world.expect_until("span", until);
     assert_eq!(world.ask("exists short"), 0);
+}
+
+/// The two wrong clocks are a majority of those that are heard.
+#[test]
+fn two_clocks_of_five_that_are_ahead_end_no_ttl() {
+    for restarts in [false, true] {
+        let mut world = World::new([0, 0, 0, DAY, DAY]);
+        let until = world.wall() + HOUR;
+        world.run(&format!("set span 1 px {HOUR}"));
+        world.run(&format!("set moment 1 pxat {until}"));
+        if restarts {
+            world.restart_only(&[3, 4, 5], SECOND);
+        } else {
+            [1, 2].into_iter().for_each(|id| world.cluster.stop(id));
+            world.run_for(3 * SECOND);
+        }
+        world.expect_until("span", until);
+        world.expect_until("moment", until);
+    }
+}
+
+/// The first restart cannot count the hour, since one of its two clocks denies it. The second one
+/// must not charge that hour to a key that was set in between.
+#[test]
+fn a_clock_that_is_behind_ends_no_ttl_at_a_later_restart() {
+    let mut world = World::new([-DAY, 0, 0]);
+    world.restart_only(&[1, 2], HOUR);
+    world.run("set span 1 ex 100");
+    world.restart_only(&[2, 3], SECOND);
+    assert!(world.ask("pttl span") > 95 * SECOND);
+    // Two correct clocks have confirmed the time, so outages count again.
+    world.restart_only(&[2, 3], 100 * SECOND);
+    assert_eq!(world.ask("exists span"), 0);
 }
 
 #[test]

@@ -1,14 +1,17 @@
 //! Log time: the leader's clock, by which all replicated times are measured. Must never go back.
 //!
 //! Log time continues the time known from the last leader, at the speed of this node's monotonic
-//! clock and whatever wall clocks show. Only if this node has heard no log time since it started do
-//! wall clocks tell how much time has passed. At the log's first level, log time is corrected
-//! towards the leader's wall clock by at most 1 %, and jumps forward to the voters' median at the
-//! start of a term.
+//! clock and whatever wall clocks show. Only if this node has not heard that leader do wall clocks
+//! tell how much time has passed, and then only as much as a majority of all voters confirms. At the
+//! log's first level, log time is corrected towards the leader's wall clock by at most 1 %, and jumps
+//! forward to the voters' time at the start of a term.
 
-use messages::{Level, LogTime};
+use std::collections::BTreeMap;
 
-use crate::{Replica, Time, WallTime};
+use messages::{Level, LogTime, NodeId};
+
+use super::wall_clocks::is_provisional;
+use crate::{Replica, Time, WallTime, quorum};
 
 /// The log clock of a leader.
 #[derive(Clone, Debug, PartialEq, Eq, Hash)]
@@ -22,14 +25,25 @@ pub(in crate::leader) struct LogClock {
 }
 
 impl LogClock {
-    /// Starts the clock of a new leader, at the time of the last entry or later. `median_wall` is
-    /// the median of the voters' wall clocks.
-    pub fn start(replica: &Replica, median_wall: WallTime, now: Time) -> LogClock {
-        let level = replica.log.level();
-        let by_wall = LogTime(median_wall.0.saturating_add_signed(-replica.log.wall_ahead()));
-        let time = if level < Level::NINTH { None } else { replica.heard_log_time(now) };
-        let reading = replica.log.last_time().max(time.unwrap_or(by_wall));
-        LogClock { reading, read_at: now, unslewed: 0, level }
+    /// Starts the clock of a new leader, at the time of the last entry or later. `walls` has the
+    /// clocks of the voters that answered. Wrong clocks can be most of these, but are never a quorum.
+    pub fn start(replica: &Replica, walls: &BTreeMap<NodeId, WallTime>) -> LogClock {
+        let (log, level, now) = (&replica.log, replica.log.level(), replica.now);
+        let wall_of = |voter| walls.get(&voter).copied().unwrap_or_default();
+        let by_wall = match log.wall_ahead() {
+            ahead if is_provisional(ahead) => LogTime(0),
+            ahead => {
+                let wall = quorum::reached(replica.membership(), wall_of);
+                LogTime(wall.0.saturating_add_signed(-ahead))
+            }
+        };
+        let time = match replica.heard_log_time(now).filter(|_| level >= Level::NINTH) {
+            // The leader of the last entry may have begun with a lower time than its predecessor's.
+            Some(heard) if replica.heard_term < log.last().term => heard.min(by_wall),
+            Some(heard) => heard,
+            None => by_wall,
+        };
+        LogClock { reading: log.last_time().max(time), read_at: now, unslewed: 0, level }
     }
 
     /// Records the log's new level.

@@ -1,10 +1,16 @@
 //! The nodes' wall clocks, as the leader hears of them: their median, and which of them are wrong.
 //! Must never change log time: an entry of its own records what wall clocks show, and only times of
 //! day depend on that entry.
+//!
+//! The clocks that are heard bound the true time: it is not before the time that a majority of all
+//! voters has reached, and not after the time that a majority has not passed. The recorded time moves
+//! only to stay within these bounds. While it may be far too early, it is *provisional*: a later leader
+//! would take its error for time in which all nodes were down, and end TTLs early.
 
+use std::cmp::Reverse;
 use std::collections::BTreeMap;
 
-use messages::{Level, NodeId, Payload, WrongClock};
+use messages::{Level, LogTime, NodeId, Payload, WrongClock};
 
 use crate::leader::Leader;
 use crate::{Micros, Replica, Time, WallTime, quorum};
@@ -14,6 +20,9 @@ const WRONG: u64 = 1_000_000;
 /// Difference between the median and what the log recorded, in microseconds, above which the median
 /// is recorded anew.
 const TOLERATED: u64 = 250_000;
+/// Bits that are all set in the lead of a provisional time over log time. They amount to a
+/// millisecond, so snapshots and programs that do not know the mark keep it as an ordinary time.
+const PROVISIONAL: i64 = 0x3ff;
 /// Minimum time between two entries that record the wall clocks.
 const PACE: Micros = Micros(1_000_000);
 /// Length of the spans in which readings of a clock are collected, in heartbeat intervals. A clock
@@ -46,10 +55,12 @@ struct Heard {
 }
 
 impl WallClocks {
-    /// Creates the state of a new leader, which has not heard any clock.
-    pub fn start(now: Time) -> WallClocks {
-        let (heard, off) = (BTreeMap::new(), BTreeMap::new());
-        WallClocks { heard, off, compared: now, next: now, may_tell: now }
+    /// Creates the state of a new leader, which has heard the clocks in the votes.
+    pub fn start(replica: &Replica, walls: &BTreeMap<NodeId, WallTime>) -> WallClocks {
+        let (heard, off, now) = (BTreeMap::new(), BTreeMap::new(), replica.now);
+        let mut clocks = WallClocks { heard, off, compared: now, next: now, may_tell: now };
+        walls.iter().for_each(|(voter, wall)| clocks.note(replica, *voter, *wall, now));
+        clocks
     }
 
     /// Records a reading of a node's wall clock. Zero means that the node did not tell it.
@@ -72,16 +83,14 @@ impl WallClocks {
         }
     }
 
-    /// Returns the median of all clocks that were heard lately, as the two values in the middle;
-    /// they are equal if the number of clocks is odd. Returns `None` unless a quorum was heard.
-    fn middle(&self, replica: &Replica, now: Time) -> Option<(i64, i64)> {
+    /// Returns the lowest and the highest value that the median of all voters' clocks can have,
+    /// whatever the silent ones show. Returns `None` unless a quorum was heard lately.
+    fn bounds(&self, replica: &Replica, now: Time) -> Option<(i64, i64)> {
         let recent: BTreeMap<NodeId, i64> = self.recent(replica, now).collect();
-        if !quorum::agrees(replica.membership(), |voter| recent.contains_key(&voter)) {
-            return None;
-        }
-        let mut ahead: Vec<i64> = recent.into_values().collect();
-        ahead.sort_unstable();
-        Some((ahead[(ahead.len() - 1) / 2], ahead[ahead.len() / 2]))
+        let of = |voter| recent.get(&voter).copied();
+        let low = quorum::reached(replica.membership(), of)?;
+        let Reverse(high) = quorum::reached(replica.membership(), |voter| of(voter).map(Reverse))?;
+        Some((low, high))
     }
 
     fn recent(&self, replica: &Replica, now: Time) -> impl Iterator<Item = (NodeId, i64)> {
@@ -89,6 +98,20 @@ impl WallClocks {
         let recent = self.heard.iter().filter(move |(_, heard)| now < heard.since + span + span);
         recent.map(|(node, heard)| (*node, heard.highest.max(heard.highest_before)))
     }
+}
+
+/// Returns whether a recorded lead of the wall clocks over log time is marked as provisional.
+pub(super) fn is_provisional(lead: i64) -> bool {
+    lead & PROVISIONAL == PROVISIONAL
+}
+
+/// Returns the entry that records the wall clocks' time `wall` at the log time `time`.
+fn record(wall: u64, time: LogTime, provisional: bool) -> Payload {
+    let lead = match time.to_wall(wall) {
+        lead if provisional => lead | PROVISIONAL,
+        lead => lead - i64::from(is_provisional(lead)),
+    };
+    Payload::Clock(time.0.saturating_add_signed(lead))
 }
 
 fn span(replica: &Replica) -> Micros {
@@ -109,9 +132,9 @@ impl Leader {
     }
 
     /// Compares all clocks, once in each heartbeat interval. Appends an entry that records their
-    /// median if it differs from what the log recorded last. If the number of clocks is even,
-    /// anything between the two in the middle is accepted as the median: when only two of three
-    /// nodes are heard and their clocks differ, neither is preferred.
+    /// median if it differs from what the log recorded last. Anything within the bounds is accepted
+    /// as the median: when only two of three nodes are heard and their clocks differ, neither is
+    /// preferred.
     pub(in crate::leader) fn compare_clocks(&mut self, replica: &mut Replica) {
         let now = replica.now;
         if now < self.wall_clocks.next {
@@ -124,7 +147,7 @@ impl Leader {
         }
         self.wall_clocks.next = now + replica.config.heartbeat;
         self.wall_clocks.note(replica, replica.id, replica.wall, now);
-        let Some((low, high)) = self.wall_clocks.middle(replica, now) else {
+        let Some((low, high)) = self.wall_clocks.bounds(replica, now) else {
             self.wall_clocks.off.clear();
             return;
         };
@@ -135,9 +158,13 @@ impl Leader {
         self.wall_clocks.off = self.wall_clocks.recent(replica, now).map(off).collect();
         let wrong = self.wall_clocks.off.iter().filter(|(_, off)| off.unsigned_abs() > WRONG);
         replica.wrong_clocks = wrong.map(|(node, off)| WrongClock::new(*node, *off)).collect();
-        let payload = Payload::Clock(now.0.saturating_add_signed(median));
+        let was_provisional = is_provisional(replica.log.wall_ahead());
+        // Two limits, so that a clock near one of them causes no stream of entries.
+        let limit = if was_provisional { WRONG - TOLERATED } else { WRONG };
+        let provisional = high.abs_diff(median) > limit;
+        let payload = record(now.0.saturating_add_signed(median), time, provisional);
         if replica.log.level() >= Level::NINTH
-            && median.abs_diff(said) > TOLERATED
+            && (median.abs_diff(said) > TOLERATED || provisional != was_provisional)
             && now >= self.wall_clocks.may_tell
             && self.refusal(replica, &payload).is_none()
         {

@@ -1,7 +1,10 @@
 //! Tables of what a leader sends to a follower, and of log time. The expected values are counted by
 //! hand or computed by the plain definition.
 
-use messages::{Entry, Level, LogIndex, LogPosition, Message, NodeId, RequestVoteReply, Term};
+use messages::{
+    Entry, Heartbeat, Level, LogIndex, LogPosition, LogTime, Message, NodeId, Payload,
+    RequestVoteReply, Round, Term,
+};
 use rules::inputs::{at, entry, matched, mismatched, pre_vote_reply};
 use rules::notation::sends;
 use rules::{Cluster, Node, inputs, roles};
@@ -88,42 +91,62 @@ fn elected(count: u64, last: u64, wall: u64, others: &[u64]) -> (Node, u64) {
     let position = at(1, 1);
     let append = inputs::append_entries(2, 1, LogPosition::ZERO, vec![entry(position, last)], 0);
     turn(&mut node, 0, wall, append);
+    elect(node, count, wall, others)
+}
+
+/// Elects a follower that has made one write, in the next term.
+fn elect(mut node: Node, count: u64, wall: u64, others: &[u64]) -> (Node, u64) {
     let now = node.raft.state().deadline().expect("a voter").0;
+    let term = node.raft.replica.term().0 + 1;
     turn(&mut node, now, wall, Input::Timeout);
     for voter in 2..=count {
-        turn(&mut node, now, wall, pre_vote_reply(voter, 1, 2, true));
+        turn(&mut node, now, wall, pre_vote_reply(voter, term - 1, term, true));
     }
     turn(&mut node, now, wall, Input::Written(WriteId(2)));
     for (voter, theirs) in (2..).zip(others) {
         let reply = RequestVoteReply {
-            request_term: Term(2),
+            request_term: Term(term),
             granted: true,
             wall: *theirs,
             level: Level::NEWEST,
             request_last: LogPosition::ZERO,
         };
-        turn(&mut node, now, wall, inputs::message(voter, 2, Message::RequestVoteReply(reply)));
+        turn(&mut node, now, wall, inputs::message(voter, term, Message::RequestVoteReply(reply)));
     }
     assert_eq!(node.role(), states::Role::Leader);
     (node, now)
 }
 
-/// The first entry of a term may step log time forward, to the median of the voters' wall clocks.
-/// It never steps log time back.
+/// The first entry of a term may step log time forward, to the time that a majority of all voters
+/// has reached. It never steps log time back.
 #[test]
-fn the_first_entry_of_a_term_steps_log_time_to_the_voters_median() {
+fn the_first_entry_of_a_term_steps_log_time_to_what_a_majority_has_reached() {
     for (last, wall, others, expected) in [
         (1, 5_000, &[5_000][..], 5_000),
         (9_000, 5_000, &[5_000], 9_000), // the log is ahead, and its time never falls
         (1, 9_000_000, &[5_000], 5_000), // the lower of two: no clock alone moves log time ahead
         (1, 5_000, &[9_000_000], 5_000),
-        (1, 1, &[5_000, 9_000_000], 5_000), // the middle one of three
-        (1, 5_000, &[u64::MAX, 6_000], 6_000), // a voter's clock may show anything
-        (1, 5_000, &[0, 6_000], 5_000),
+        (1, 5_000, &[9_000_000, 9_000_000], 5_000), // nor do two of five
+        (1, 5_000, &[u64::MAX, 6_000], 5_000),      // a voter's clock may show anything
+        (1, 5_000, &[0, 6_000], 1),
     ] {
         let time = log_time_of_the_no_op(last, wall, others);
         assert_eq!(time, expected, "last entry {last}, own {wall}, voters {others:?}");
     }
+}
+
+/// The leader of term 2 has not counted an outage that the leader of term 1 had seen pass.
+#[test]
+fn log_time_of_an_earlier_leader_counts_only_as_far_as_wall_clocks_confirm() {
+    let (mut node, _) = Node::start(1, 3, Config::default(), Time(0));
+    let heartbeat = Heartbeat { time: LogTime(9_000_000), ..Heartbeat::new(Round(1), LogIndex(0)) };
+    let first = Entry { payload: Payload::Level(Level::NEWEST), ..entry(at(1, 2), 1_000) };
+    node.raft.begin(Time(0), WallTime(5_000));
+    node.raft.step(inputs::message(2, 1, Message::Heartbeat(heartbeat)));
+    node.raft.step(inputs::append_entries(3, 2, LogPosition::ZERO, vec![first], 0));
+    node.raft.finish();
+    let (node, _) = elect(node, 3, 5_000, &[5_000]);
+    assert_eq!(node.raft.replica.log().last_time(), LogTime(5_000));
 }
 
 /// Log time follows the leader's monotonic clock, and approaches wall time by at most one percent.
