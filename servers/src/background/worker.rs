@@ -409,7 +409,10 @@ pub fn perform<D: Disk>(
             Ok(Some(BackgroundEvent::Stored { from, term, meta, stored }))
         }
         BackgroundTask::Read { to, position, offset, length } => {
-            let bytes = snapshot_files.read(position, offset, length)?;
+            let bytes = match snapshot_files.read(position, offset, length) {
+                Err(error) if error.damage().is_some() => None,
+                read => read?,
+            };
             Ok(Some(BackgroundEvent::Read { to, position, offset, bytes }))
         }
         BackgroundTask::Fetch(fetch) => {

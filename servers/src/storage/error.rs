@@ -10,7 +10,7 @@ use messages::{ClusterId, Level};
 use crate::machine::StateMachine;
 use crate::os::panics::Panic;
 use crate::storage::Identity;
-use crate::storage::files::disk::is_no_space;
+use crate::storage::files::disk::{is_bad_sector, is_no_space};
 
 /// Reason why a data directory or its log cannot be opened. Nothing was changed.
 #[derive(Clone, Debug)]
@@ -32,7 +32,7 @@ pub enum OpenError {
         /// The expected name of the node.
         name: String,
     },
-    /// Promised bytes are missing or were changed (exit 65).
+    /// Promised bytes are missing, unreadable or changed (exit 65).
     Damaged(Damage),
     /// Another version of this program wrote the file (exit 65).
     Unsupported {
@@ -158,6 +158,16 @@ impl WalError {
         Err(WalError::new("the state machine".to_owned(), "run", io::Error::other(why)))
     }
 
+    /// Returns the damage that this error shows, if any. Starts, scrubbing and all other readers
+    /// of a node's files share this definition.
+    pub(crate) fn damage(&self) -> Option<Damage> {
+        (self.operation == "read" && is_bad_sector(&self.error)).then(|| Damage {
+            file: self.file.clone(),
+            offset: 0,
+            what: "the disk cannot read it",
+        })
+    }
+
     /// Returns whether the disk is full, or the user's quota is used up.
     pub(crate) fn is_full(&self) -> bool {
         is_no_space(&self.error)
@@ -272,7 +282,7 @@ impl std::error::Error for OpenError {}
 
 impl From<WalError> for OpenError {
     fn from(error: WalError) -> OpenError {
-        OpenError::Io(error)
+        error.damage().map_or(OpenError::Io(error), OpenError::Damaged)
     }
 }
 

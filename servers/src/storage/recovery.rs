@@ -18,11 +18,13 @@ use states::HardState;
 use self::entries::Entries;
 pub use self::joining::Reach;
 pub(crate) use self::joining::examine;
+use crate::storage::files::disk::Blank;
 use crate::storage::format::record::{HEADER, Header, RecordFault, decode_records};
 use crate::storage::format::segment::{
-    HEAD, Head, HeadFault, SegmentId, VERSION, headers, written,
+    HEAD, Head, HeadFault, SegmentId, VERSION, headers, padded, written,
 };
 use crate::storage::format::snapshot;
+use crate::storage::staged::PAGE;
 use crate::storage::{Cut, Damage, Disk, OpenError, Owner, WalError};
 
 /// The state of a log on disk.
@@ -88,6 +90,15 @@ pub(crate) struct Segment {
     pub(crate) length: u64,
     /// Offset in the file at which the last batch ends.
     pub(crate) end: u64,
+    /// What the file held at the beginning.
+    pub(crate) blank: Blank,
+}
+
+impl Segment {
+    /// Returns the offset in the file up to which zeros follow bytes that end at `end`.
+    pub(crate) fn padded(&self, end: u64) -> u64 {
+        padded(end, self.length, self.blank)
+    }
 }
 
 /// A place where the sequence of whole batches ends early.
@@ -120,8 +131,15 @@ fn examine_log(disk: &impl Disk, resident: usize) -> Result<Examined, OpenError>
     }
     for (place, id) in ids.iter().enumerate() {
         let file = disk.describe(&id.name());
-        let bytes =
-            disk.read(&id.name()).map_err(|error| WalError::new(file.clone(), "read", error))?;
+        let (bytes, unreadable) = read_file(disk, &id.name())?;
+        if unreadable.is_some() {
+            if broken.is_none() {
+                // For `raft recover`, which saves the entries before the damage.
+                drop(reader.read_segment(*id, first + place as u64, &file, &bytes));
+            }
+            reader.log.damage = unreadable;
+            return Ok(reader.log);
+        }
         let mut unread = 0; // from here on, only search for headers
         if broken.is_none() {
             match reader.read_segment(*id, first + place as u64, &file, &bytes) {
@@ -140,6 +158,23 @@ fn examine_log(disk: &impl Disk, resident: usize) -> Result<Examined, OpenError>
         reader.hear(&ids, &bytes, unread);
     }
     Ok(reader.conclude(broken))
+}
+
+/// Reads a segment's file. From the first page that the disk cannot read, it returns zeros, and the
+/// damage. That is never taken for a torn write, since nothing tells what the page held.
+fn read_file(disk: &impl Disk, name: &str) -> Result<(Vec<u8>, Option<Damage>), WalError> {
+    let error = match disk.read(name) {
+        Ok(bytes) => return Ok((bytes, None)),
+        Err(error) => WalError::new(disk.describe(name), "read", error),
+    };
+    let damage = error.damage().ok_or(error)?;
+    let size = disk.size(name).unwrap_or(0);
+    let pages = (0..size).step_by(PAGE as usize);
+    let read = |offset| disk.read_at(name, offset, PAGE as usize).ok();
+    let mut bytes: Vec<u8> = pages.map_while(read).flatten().collect();
+    let offset = bytes.len() as u64;
+    bytes.resize(size as usize, 0);
+    Ok((bytes, Some(Damage { offset, ..damage })))
 }
 
 pub(super) fn segment_ids(disk: &impl Disk) -> Result<Vec<SegmentId>, OpenError> {
@@ -230,6 +265,7 @@ impl Reader {
             base: head.base,
             length: head.length,
             end: end as u64,
+            blank: head.blank,
         });
         self.stopped = Some(Break { file: file.to_owned(), offset: end as u64, what });
         Ok(end)

@@ -5,14 +5,13 @@
 use std::io;
 
 use messages::{ClusterId, LogPosition};
-use rustix::io::Errno;
 
 use crate::storage::batches::{Batches, READ};
 use crate::storage::format::segment::SegmentId;
 use crate::storage::format::snapshot::{self, Reader};
 use crate::storage::manifest::{Manifest, SharedManifest};
 use crate::storage::recovery::segment_ids;
-use crate::storage::{Damage, Disk, OpenError, WalError, superblock};
+use crate::storage::{Damage, Disk, OpenError, superblock};
 
 /// Longer than any file.
 const WHOLE_FILE: u64 = 1 << 60;
@@ -123,9 +122,6 @@ impl<D: Disk, P: FnMut() -> bool> Scrubber<D, P> {
             match result {
                 Ok(found) => Ok(Some(found)),
                 Err(OpenError::Damaged(damage)) => Err(damage),
-                Err(OpenError::Io(WalError { file, error, .. })) if is_bad_sector(&error) => {
-                    Err(Damage { file, offset: 0, what: "the disk cannot read it" })
-                }
                 Err(_) => Ok(None),
             }
         };
@@ -173,8 +169,4 @@ impl<D: Disk, P: FnMut() -> bool> Scrubber<D, P> {
         }
         Ok(batches.head.base)
     }
-}
-
-fn is_bad_sector(error: &io::Error) -> bool {
-    matches!(Errno::from_io_error(error), Some(Errno::IO | Errno::BADMSG))
 }

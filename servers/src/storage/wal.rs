@@ -24,7 +24,7 @@ use crate::storage::format::snapshot;
 use crate::storage::manifest::SharedManifest;
 use crate::storage::recovery::{self, Examined, Reach, Segment};
 use crate::storage::snapshot_files::{InPlace, SnapshotFiles, Whole};
-use crate::storage::staged::{PAGE, Staged};
+use crate::storage::staged::Staged;
 use crate::storage::{Cut, Disk, OpenError, Owner, Superblock, WalError};
 
 /// The content of a log when it was opened. All of it is durable.
@@ -388,9 +388,9 @@ impl<D: Disk> Wal<D> {
         if self.staged.bytes().is_empty() {
             return Ok(());
         }
-        let Segment { end, length, .. } = self.segment;
+        let end = self.segment.end;
         let begin = end - self.staged.bytes().len() as u64;
-        self.staged.pad_to((padded(end, length) - begin) as usize);
+        self.staged.pad_to((self.segment.padded(end) - begin) as usize);
         if let Err(error) = self.disk.write_at(&self.name, begin, self.staged.bytes()) {
             return Err(self.fail(&self.name.clone(), "write", error));
         }
@@ -421,7 +421,8 @@ impl<D: Disk> Wal<D> {
         self.write()?;
         self.left.push(std::mem::replace(&mut self.name, name));
         self.row.push_back((id, LogIndex(0)));
-        self.segment = Segment { id, base: head.base, length: head.length, end: HEAD as u64 };
+        let Head { base, length, blank, .. } = head;
+        self.segment = Segment { id, base, length, end: HEAD as u64, blank };
         self.staged.tail(0).extend_from_slice(&head.encode(id));
         Ok(())
     }
@@ -469,9 +470,4 @@ impl<D: Disk> Wal<D> {
         self.failed = Some(error.clone());
         error
     }
-}
-
-/// Returns the offset up to which zeros are written after a batch that ends at `end`.
-fn padded(end: u64, length: u64) -> u64 {
-    end.next_multiple_of(PAGE).min(length)
 }

@@ -382,7 +382,15 @@ impl Disk for SimulatedDisk {
     }
 
     fn read(&self, name: &str) -> io::Result<Vec<u8>> {
-        Ok(self.lock().file(name)?.cached.clone())
+        self.read_at(name, 0, usize::MAX)
+    }
+
+    fn read_at(&self, name: &str, offset: u64, length: usize) -> io::Result<Vec<u8>> {
+        self.lock().file(name)?.read(offset as usize, length)
+    }
+
+    fn size(&self, name: &str) -> io::Result<u64> {
+        Ok(self.lock().file(name)?.cached.len() as u64)
     }
 
     fn another(&self) -> SimulatedDisk {

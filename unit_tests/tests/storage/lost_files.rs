@@ -1,13 +1,16 @@
-//! Losses that the log cannot show by itself: its end, and whole files.
+//! Losses that the log cannot show by itself: its end, whole files, and unreadable sectors.
 
 use std::fs;
 use std::io;
 use std::path::Path;
 
+use servers::background::worker::perform;
+use servers::group::background::{BackgroundEvent, BackgroundTask};
 use servers::lifecycle::creation::create;
 use servers::storage::scrub::Found;
 use servers::storage::{
-    self, DirectoryDisk, Disk, GroupCommit, Identity, Job, OpenError, Opened, Verdict, Wal, Writer,
+    self, Damage, DirectoryDisk, Disk, GroupCommit, Identity, Job, OpenError, Opened, Options,
+    Verdict, Wal, Writer,
 };
 use simulation::{Fate, SimulatedDisk};
 use unit_tests::snapshot_files::{OWNER, TINY, at, entries, keep, meta, name, take};
@@ -58,6 +61,48 @@ fn a_clean_stop_records_the_end_in_both_slots() {
         disk.corrupt("superblock", slot, |bytes| bytes[0] ^= 1);
         assert_lost_tail_is_damage(&disk);
     }
+}
+
+#[test]
+fn an_unreadable_sector_is_damage_at_a_start_as_for_the_scrubber() {
+    for place in 0..3 {
+        let disk = SimulatedDisk::new();
+        let mut wal = filled(disk.clone()).wal;
+        snapshot(&mut wal, 3);
+        let last = storage::inspect(&disk).unwrap().segments.pop().unwrap().file;
+        let file = [last, "superblock".to_owned(), name(at(3, 1))][place].clone();
+        disk.break_sector(&file, 0);
+        let Found { snapshots, log } = wal.snapshot_files().scrubber(|| true).read(None);
+        match open(disk.fork()) {
+            Err(OpenError::Damaged(damage)) => assert_eq!(Some(damage), log),
+            Ok(opened) => assert_eq!(opened.recovered.lost, [snapshots[0].1.to_string()]),
+            Err(error) => panic!("{file}: {error}"),
+        }
+    }
+}
+
+#[test]
+fn the_entries_before_an_unreadable_sector_can_be_recovered() {
+    let mut disk = SimulatedDisk::new();
+    create(&mut disk, &identity(), &Options { first_segment: 64 << 10, ..TINY }, 1).unwrap();
+    let mut wal = open(disk.clone()).unwrap().wal;
+    (1..=100).for_each(|index| wal.stage(&entries(index, 1, 1)).unwrap());
+    wal.sync().unwrap();
+    disk.break_sector(&storage::inspect(&disk).unwrap().segments[0].file, 9);
+    let found = storage::inspect(&disk).unwrap();
+    assert!(matches!(found.verdict, Verdict::Damaged(Damage { offset: 4096, .. })));
+    assert!((1..100).contains(&found.entries.len()));
+}
+
+#[test]
+fn an_unreadable_snapshot_ends_a_transfer_and_not_the_node() {
+    let disk = SimulatedDisk::new();
+    let mut wal = filled(disk.clone()).wal;
+    snapshot(&mut wal, 3);
+    disk.break_sector(&name(at(3, 1)), 0);
+    let task = BackgroundTask::Read { to: OWNER.node, position: at(3, 1), offset: 0, length: 9 };
+    let read = perform(&mut wal.snapshot_files(), task);
+    assert!(matches!(read, Ok(Some(BackgroundEvent::Read { bytes: None, .. }))));
 }
 
 #[test]

@@ -221,6 +221,30 @@ fn what_an_older_segment_left_in_a_file_is_no_tail_of_the_log() {
     fixture.check_usable();
 }
 
+/// The last batch loses its header, wherever in a page it begins. Without damage, nothing is cut.
+#[test]
+fn a_batch_without_its_header_is_noticed_among_leftovers() {
+    let mut base = Fixture::among_leftovers(PAGES);
+    while !base.disk.is_log_in_used_file() {
+        base.append(1000);
+        base.sync().expect("a healthy disk");
+    }
+    for bytes in (0..4200).step_by(8) {
+        let mut fixture = base.fork();
+        fixture.reopen();
+        fixture.append(bytes);
+        fixture.sync().expect("a healthy disk");
+        assert_eq!(fixture.fork().reopen().cut, None, "after {bytes} bytes");
+        let newest = servers::storage::inspect(&fixture.disk).unwrap().segments.pop().unwrap();
+        fixture.append(100);
+        fixture.wal().write().expect("a healthy disk");
+        fixture.disk.corrupt(&newest.file, newest.used as usize, |rest| rest[..512].fill(0xAA));
+        let cut = fixture.reopen().cut.map(|cut| cut.offset);
+        assert_eq!(cut, Some(newest.used), "after {bytes} bytes");
+        assert_eq!(fixture.reopen().cut, None, "what was cut is gone");
+    }
+}
+
 /// After a failed sync, reads return zeros after the end of the log while the disk holds old bytes.
 #[test]
 fn after_a_start_the_disk_holds_what_reads_give() {

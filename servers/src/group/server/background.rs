@@ -26,6 +26,9 @@ impl<M: StateMachine> Server<M> {
                 match self.snapshots.sending.on_read(&self.raft, to, position, offset, bytes) {
                     Some(Ok(part)) => self.send(to, Content::SnapshotPart(part)),
                     Some(Err(failed)) => {
+                        if self.snapshot().is_some_and(|newest| newest.position == position) {
+                            self.snapshots.own.doubt();
+                        }
                         self.discard_export(position);
                         self.step(failed);
                     }

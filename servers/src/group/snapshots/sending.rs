@@ -171,7 +171,7 @@ impl Sending {
         let leads = raft.state().needs_snapshot(to);
         let transfer = self.transfer_to(to, position).filter(|_| leads)?;
         let Some(bytes) = bytes else {
-            self.transfer = None; // a newer snapshot replaced it
+            self.transfer = None; // the file was replaced, or is unreadable
             return Some(Err(Input::SnapshotFailed(to)));
         };
         Some(Ok(transfer.part(raft.replica.term(), offset, bytes.into())))

@@ -9,7 +9,7 @@ use std::sync::Arc;
 use rustix::fs::statvfs;
 
 use crate::storage::files::direct_io::Output;
-use crate::storage::files::disk::{Blank, Disk, UNFINISHED, Volume, is_no_space};
+use crate::storage::files::disk::{Blank, Disk, UNFINISHED, Volume, is_bad_sector, is_no_space};
 use crate::storage::files::spare_files::{self, Freeing, HASTY_CHUNK, Preparation};
 use crate::storage::files::{directory, in_place, machine};
 use crate::storage::{OpenError, WalError, retention};
@@ -193,11 +193,11 @@ impl Disk for DirectoryDisk {
     }
 
     fn read(&self, name: &str) -> io::Result<Vec<u8>> {
-        fs::read(self.directory.join(name))
+        read_twice(|| fs::read(self.directory.join(name)))
     }
 
     fn read_at(&self, name: &str, offset: u64, length: usize) -> io::Result<Vec<u8>> {
-        read_part(&File::open(self.directory.join(name))?, offset, length)
+        read_twice(|| read_part(&File::open(self.directory.join(name))?, offset, length))
     }
 
     fn size(&self, name: &str) -> io::Result<u64> {
@@ -362,6 +362,11 @@ impl Drop for DirectoryDisk {
             self.remove_unused(&prepared_name(preparation.length)); // useless for the next start
         }
     }
+}
+
+/// Repeats a read that has met a bad sector, so that a passing error quarantines no files.
+fn read_twice(read: impl Fn() -> io::Result<Vec<u8>>) -> io::Result<Vec<u8>> {
+    read().or_else(|error| if is_bad_sector(&error) { read() } else { Err(error) })
 }
 
 /// Reads up to `length` bytes of a file from `offset` on. Returns fewer only at its end.

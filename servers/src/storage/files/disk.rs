@@ -4,6 +4,8 @@
 use std::io;
 use std::path::PathBuf;
 
+use rustix::io::Errno;
+
 /// The content of a new file.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub enum Blank {
@@ -145,6 +147,12 @@ pub(in crate::storage) const RETAINED: &str = ".retained";
 /// Returns whether an error says that the disk is full, or that the user's quota is used up.
 pub(in crate::storage) fn is_no_space(error: &io::Error) -> bool {
     matches!(error.kind(), io::ErrorKind::StorageFull | io::ErrorKind::QuotaExceeded)
+}
+
+/// Returns whether the error of a read says that the stored bytes are lost: the device cannot read
+/// them, or the file system's checksum does not match.
+pub(in crate::storage) fn is_bad_sector(error: &io::Error) -> bool {
+    matches!(Errno::from_io_error(error), Some(Errno::IO | Errno::BADMSG))
 }
 
 /// Returns whether an error says that the file does not support the call, and not that the disk has

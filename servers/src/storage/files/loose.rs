@@ -66,7 +66,8 @@ impl Source for LooseFile {
         if let Some(growth) = &self.growth {
             growth.wait_for(offset.saturating_add(length as u64));
         }
-        read_part(&self.file, offset, length)
+        // Without its number, the error does not count as damage: only a node's own files heal.
+        read_part(&self.file, offset, length).map_err(|error| io::Error::new(error.kind(), error))
     }
 
     fn title(&self, _: &str) -> String {

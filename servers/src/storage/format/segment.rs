@@ -15,6 +15,7 @@ use crate::storage::format::record::{
     ALIGNMENT, HEADER, Header, encode_vote, get_u32, get_u64, put_u32, put_u64, read_hard_state,
     salted,
 };
+use crate::storage::staged::PAGE;
 
 /// Size of a segment's head, in bytes: one sector.
 pub(crate) const HEAD: usize = 512;
@@ -168,15 +169,25 @@ pub(crate) fn headers(
         })
 }
 
-/// Returns the offset at which the written bytes of a segment end, as far as that can be told:
-/// among leftovers, only whole headers are recognized.
+/// Returns the offset up to which zeros are written after a batch that ends at `end`, in a file of
+/// `length` bytes. Among leftovers there are always some, since only they show that the log ends here.
+pub(crate) fn padded(end: u64, length: u64, blank: Blank) -> u64 {
+    (end + u64::from(blank == Blank::Leftovers)).next_multiple_of(PAGE).min(length)
+}
+
+/// Returns the offset at which the written bytes of a segment end, as far as that can be told. Its
+/// batches end at `from`. Among leftovers, a later write shows by an intact header, or by having
+/// overwritten the zeros after the last batch.
 pub(crate) fn written(bytes: &[u8], from: usize, id: SegmentId, blank: Blank) -> usize {
     match blank {
         Blank::Zeros => used(bytes),
-        Blank::Leftovers => headers(bytes, from, &[id])
-            .map(|(at, header)| at + HEADER + header.records.length as usize)
-            .max()
-            .map_or(from, |end| end.min(bytes.len())),
+        Blank::Leftovers => {
+            let padding = padded(from as u64, bytes.len() as u64, blank) as usize;
+            headers(bytes, from, &[id])
+                .map(|(at, header)| at + HEADER + header.records.length as usize)
+                .fold(used(&bytes[..padding]), usize::max)
+                .min(bytes.len())
+        }
     }
 }
 

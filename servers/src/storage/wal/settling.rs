@@ -1,6 +1,6 @@
 //! The writes with which a log is opened.
 
-use super::{Wal, padded};
+use super::Wal;
 use crate::storage::recovery::{Examined, Segment};
 use crate::storage::{Cut, Disk, WalError};
 
@@ -15,8 +15,8 @@ impl<D: Disk> Wal<D> {
         // If a sync of zeros has failed before, old bytes may still lie below the zeros that can be
         // read. Should they appear again, the chain does not lead to them, since it includes the
         // number of this opening.
-        let Segment { end, length, .. } = self.segment;
-        self.zero(&name, end, padded(end + examined.trailing, length) - end)?;
+        let end = self.segment.end;
+        self.zero(&name, end, self.segment.padded(end + examined.trailing) - end)?;
         for segment in &examined.segments {
             self.write_again(segment)?;
         }
@@ -48,7 +48,7 @@ impl<D: Disk> Wal<D> {
         let name = segment.id.name();
         let from = self.synced.saturating_sub(segment.base).min(segment.end);
         if from < segment.end {
-            let past = padded(segment.end, segment.length);
+            let past = segment.padded(segment.end);
             let bytes = self.disk.read(&name).map_err(|error| self.error(&name, "read", error))?;
             self.disk
                 .write_at(&name, from, &bytes[from as usize..past as usize])

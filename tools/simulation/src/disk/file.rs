@@ -1,8 +1,12 @@
 //! One file of a simulated disk: what reads return, what the next sync writes, what a crash leaves.
 
 use std::collections::{BTreeMap, BTreeSet};
+use std::io;
 
 use super::{Fate, SECTOR};
+
+/// The system's error for a sector that cannot be read.
+const EIO: i32 = 5;
 
 #[derive(Clone, Debug, Default)]
 pub(super) struct SimulatedFile {
@@ -15,6 +19,8 @@ pub(super) struct SimulatedFile {
     pub(super) dirty: BTreeSet<usize>,
     /// Whether it began with the content of a removed segment.
     pub(super) again: bool,
+    /// A sector that cannot be read.
+    pub(super) bad_sector: Option<usize>,
     /// Content of sectors before the last sync that changed them; `None` unless the disk is
     /// watched.
     pub(super) older: Option<BTreeMap<usize, Vec<u8>>>,
@@ -23,6 +29,18 @@ pub(super) struct SimulatedFile {
 impl SimulatedFile {
     pub(super) fn durable(bytes: Vec<u8>) -> SimulatedFile {
         SimulatedFile { cached: bytes.clone(), durable: bytes, ..SimulatedFile::default() }
+    }
+
+    /// Reads up to `length` bytes from `offset` on.
+    pub(super) fn read(&self, offset: usize, length: usize) -> io::Result<Vec<u8>> {
+        let start = offset.min(self.cached.len());
+        let end = start.saturating_add(length).min(self.cached.len());
+        match self.bad_sector {
+            Some(bad) if start.max(bad * SECTOR) < end.min((bad + 1) * SECTOR) => {
+                Err(io::Error::from_raw_os_error(EIO))
+            }
+            _ => Ok(self.cached[start..end].to_vec()),
+        }
     }
 
     pub(super) fn write(&mut self, offset: usize, bytes: &[u8]) {

@@ -14,6 +14,22 @@ impl SimulatedDisk {
         file.durable = file.cached.clone();
     }
 
+    /// Makes each read of a sector fail, for as long as its file exists.
+    ///
+    /// # Panics
+    /// If the file does not exist.
+    #[doc(hidden)]
+    pub fn break_sector(&self, name: &str, sector: usize) {
+        self.lock().file(name).expect("a file to break").bad_sector = Some(sector);
+    }
+
+    /// Whether a file has a sector that cannot be read, or may have one again after a crash.
+    pub(crate) fn has_bad_sector(&self) -> bool {
+        let platter = self.lock();
+        let mut files = platter.names.values().chain(platter.durable_names.values());
+        files.any(|id| platter.files.get(id).is_some_and(|file| file.bad_sector.is_some()))
+    }
+
     /// Shortens a file durably.
     ///
     /// # Panics
