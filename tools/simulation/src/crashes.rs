@@ -98,6 +98,7 @@ impl<W: Workload> World<W> {
         }
         let seed = self.random.random();
         let machine = self.clients.workload.machine();
+        let is_torn = self.nodes[node].tear_write();
         let begun = self.nodes[node].start(start, &self.conditions, machine, seed, self.now)?;
         if !self.nodes[node].is_up() {
             self.note_durable(node); // a database is opened after the log
@@ -117,7 +118,7 @@ impl<W: Workload> World<W> {
                         self.report.coverage.add(Mark::UsedTailCut);
                     }
                 }
-                self.note_start(node, cut);
+                self.note_start(node, cut || is_torn);
                 self.schedule_turn(node, self.now + 1);
                 self.open_connections(node);
                 self.recall_frames(node);

@@ -29,7 +29,9 @@ impl<W: Workload> World<W> {
             // Safety: below the tenth level, nodes do not compare their data.
             Fault::Flip if scenario.has_hashed_ids => self.has_fences(),
             Fault::Flip => self.conditions.first_level >= Level::TENTH,
-            Fault::Empty | Fault::Corrupt | Fault::Rot => may_lose(),
+            Fault::Empty | Fault::Corrupt | Fault::Rot | Fault::BadSector => may_lose(),
+            // Safety: a majority of wrong clocks looks like time that has passed.
+            Fault::MinorityClock => node < (self.conditions.nodes - 1) / 2,
             Fault::Replace => self.twins.is_none() && self.has_fences() && may_lose(),
             // With hashed ids, the initial directory is an empty one.
             Fault::Redeploy if scenario.has_hashed_ids => false,

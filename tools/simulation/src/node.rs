@@ -10,6 +10,7 @@ mod edges;
 mod health;
 mod history;
 mod media;
+mod sectors;
 
 use std::collections::{BTreeMap, VecDeque};
 
@@ -29,6 +30,7 @@ use servers::transport::{Change, Lane};
 use states::{Decision, Replica, Role};
 
 use self::clocks::Pause;
+pub(crate) use self::edges::EPOCH;
 use self::edges::SimulatedEdges;
 use crate::checks::Violation;
 use crate::disk::SimulatedDisk;

@@ -3,6 +3,7 @@
 
 mod between;
 mod elections;
+mod log_time;
 mod recoveries;
 
 use std::collections::{BTreeMap, BTreeSet};
@@ -17,6 +18,7 @@ use servers::group::server::{Event, Server};
 use servers::machine::StateMachine;
 use states::{Log, Role};
 
+use self::log_time::Leads;
 use self::recoveries::{Fence, Received};
 use crate::checks::{Progress, Violation};
 use crate::client_sessions::is_of_session;
@@ -25,6 +27,7 @@ use crate::durable_state::Promises;
 use crate::message_checks::{Lines, Said, check_turn};
 use crate::node::{Node, TurnEnd};
 use crate::node_checks::{Seat, View, check_in_flight, check_load};
+use crate::profiles::Fault;
 use crate::stated::Voters;
 use crate::stickiness::{Hearing, shows_leader};
 use crate::witness::number_of;
@@ -50,6 +53,7 @@ pub struct Observed {
     asked: Vec<(u64, bool)>,
     /// Size of the largest entry, in bytes.
     largest: usize,
+    leads: Leads,
     pub fences: BTreeMap<LogPosition, Fence>,
 }
 
@@ -96,6 +100,7 @@ impl Observed {
             placed: Vec::new(),
             asked: vec![(0, false); clients],
             largest: 0,
+            leads: Leads::default(),
             fences: BTreeMap::new(),
         }
     }
@@ -286,6 +291,10 @@ impl<W: Workload> World<W> {
             for entry in &write.entries {
                 self.observed.largest = self.observed.largest.max(entry.size());
                 note_commands(&mut self.observed.placed, coverage, entry);
+                let is_own = view.leads() && entry.position.term == term;
+                if is_own && self.conditions.scenario.faults.contains(&Fault::MinorityClock) {
+                    self.observed.leads.on_appended(log, entry, self.now)?;
+                }
             }
         }
         if view.leads() {

@@ -65,6 +65,12 @@ named! {
         Retention = "retention",
         /// Hosts have different member lists while disks are lost.
         Lists = "lists",
+        /// A minority of the wall clocks is wrong while all nodes restart.
+        WrongClocks = "wrong-clocks",
+        /// Sectors become unreadable at running nodes and before starts.
+        BadSectors = "bad-sectors",
+        /// Power failures tear writes in reused segments.
+        TornWrites = "torn-writes",
     }
 }
 
@@ -99,6 +105,12 @@ named! {
         Flip = "corrupt memory",
         /// The node restarts with a wrong wall clock, or with a corrected one.
         WrongClock = "start with another clock",
+        /// The wall clock of a node in a fixed minority is set wrong, or is corrected.
+        MinorityClock = "jump of a minority's clock",
+        /// A sector becomes unreadable, and the node may be killed.
+        BadSector = "unreadable sector",
+        /// All hosts lose power, which leaves garbage after the ends of their logs.
+        TornWrites = "torn writes",
         /// The node applies nothing for a while.
         Throttle = "throttling",
         /// A leadership transfer is requested.
@@ -234,6 +246,9 @@ impl Profile {
                 EditList, EditList, EditList, EditList, Empty, Empty, Transfer, Change, Isolate,
                 Rot,
             ],
+            Profile::WrongClocks => &[MinorityClock, Blackout, Blackout, Crash, Isolate],
+            Profile::BadSectors => &[BadSector, BadSector, BadSector, Crash, Transfer],
+            Profile::TornWrites => &[TornWrites, Crash],
             Profile::Mixed => &[],
         }
     }
@@ -248,6 +263,9 @@ impl Profile {
             Profile::Restarts => &[Forwarded],
             Profile::Retention => &[Installed],
             Profile::Lists => &[Changing, Elected],
+            Profile::WrongClocks => &[Elected],
+            Profile::BadSectors => &[Lagging],
+            Profile::TornWrites => &[],
             Profile::Priorities => &[Forwarded, Elected],
             Profile::Membership => &[Changing, Distrusted, Readmitted],
             Profile::Upgrade | Profile::HashedIds => &[Raising, Distrusted, Elected],
@@ -381,6 +399,18 @@ impl Profile {
                 scenario.older_hosts = [0, random.random(), u32::MAX][random.random_range(0..3)];
                 scenario.interval /= 3;
             }
+            Profile::WrongClocks => {
+                (conditions.clock_drift, conditions.fault_length) = (0, 6_000_000);
+                (conditions.think, scenario.interval) = (400_000, 5_000_000);
+            }
+            Profile::BadSectors => {
+                (conditions.snapshot_bytes, conditions.kept_bytes) = (1_000, 0);
+                scenario.is_reckless = false;
+            }
+            Profile::TornWrites => {
+                (conditions.snapshot_bytes, conditions.kept_bytes) = (1_000, 0);
+                (conditions.think, scenario.interval) = (100_000, 3_000_000);
+            }
             Profile::Twins => conditions.fault_length = 3_000_000,
             Profile::Divergence => scenario.interval *= 2,
             Profile::Clocks if random.random_bool(0.6) => conditions.first_level = Level::TENTH,
@@ -412,7 +442,9 @@ impl Profile {
             }
             _ => {}
         }
-        if self.faults().iter().any(|it| matches!(it, Fault::Rot | Fault::Flip | Fault::Corrupt)) {
+        let damages =
+            |it: &Fault| matches!(it, Fault::Rot | Fault::Flip | Fault::Corrupt | Fault::BadSector);
+        if self.faults().iter().any(damages) {
             conditions.verify_every = if self == Profile::Refills { 5_000_000 } else { 1_000_000 };
         }
     }

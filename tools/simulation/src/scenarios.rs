@@ -51,6 +51,17 @@ impl<W: Workload> World<W> {
         Ok(())
     }
 
+    /// Sets the clocks wrong with which a cluster begins.
+    pub(crate) fn set_first_clocks(&mut self) {
+        if self.conditions.scenario.faults.contains(&Fault::MinorityClock) {
+            for node in 0..self.nodes.len() {
+                if self.may_inject(Fault::MinorityClock, node) {
+                    self.nodes[node].toggle_wall(&mut self.thief);
+                }
+            }
+        }
+    }
+
     pub(crate) fn schedule_injection(&mut self) {
         if !self.conditions.scenario.faults.is_empty() {
             let at = self.now + self.thief.random_range(1..2 * self.conditions.scenario.interval);
@@ -157,6 +168,20 @@ impl<W: Workload> World<W> {
             Fault::WrongClock => {
                 self.nodes[node].toggle_wall(&mut self.thief);
                 self.end_until(Kind::Kill, node, back)?;
+            }
+            Fault::MinorityClock => self.nodes[node].toggle_wall(&mut self.thief),
+            Fault::BadSector => {
+                let Some(place) = self.nodes[node].break_sector(&mut self.thief) else {
+                    return Ok(());
+                };
+                self.note(|| format!("{place} of n{} is unreadable", self.nodes[node].id));
+                if self.thief.random_bool(0.5) {
+                    self.end_until(Kind::Kill, node, back)?;
+                }
+            }
+            Fault::TornWrites => {
+                self.nodes.iter_mut().for_each(|node| node.plan_torn_write());
+                self.black_out(soon)?;
             }
             Fault::Throttle => {
                 self.throttle(node, true);

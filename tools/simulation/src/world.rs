@@ -258,6 +258,7 @@ impl<W: Workload> World<W> {
             world.schedule(world.now, Event::Ask { client });
         }
         world.asked = (0..world.nodes.len()).collect();
+        world.set_first_clocks();
         world.schedule_fault();
         world.schedule_admin_request();
         world.schedule_lost_disk();

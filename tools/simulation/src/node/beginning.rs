@@ -211,6 +211,9 @@ impl<M: StateMachine> Node<M> {
         if let Some(retention) = conditions.scenario.retention {
             options = Options { segment: 2 << 10, retention, ..options };
         }
+        if conditions.scenario.faults.contains(&Fault::TornWrites) {
+            options.segment = 8 << 10; // reused within a short run, and longer than a page
+        }
         let opened = storage::open_at(start.above, self.disk.clone(), &expected, &options, seed);
         let opened = match opened {
             Ok(opened) => Opened { is_older: start.is_rolled_back, ..opened },

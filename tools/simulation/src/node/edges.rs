@@ -10,10 +10,13 @@ use states::{Time, WallTime};
 
 use crate::checks::Violation;
 
+/// What a correct wall clock shows when a run begins.
+pub(crate) const EPOCH: u64 = 1_700_000_000_000_000;
+
 /// Both clocks of a node: `clock` is what its monotonic one shows, `wall` the offset of its wall
 /// clock.
 pub(super) fn moment(clock: u64, wall: i64) -> Moment {
-    (Time(clock), WallTime((1_700_000_000_000_000 + clock).saturating_add_signed(wall)))
+    (Time(clock), WallTime((EPOCH + clock).saturating_add_signed(wall)))
 }
 
 /// Events and clock as one turn sees them. A pause may fall between gathering events and reading

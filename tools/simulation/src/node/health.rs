@@ -27,6 +27,10 @@ pub(super) struct Flips {
     pub(super) is_planned: bool,
     /// That damage keeps it from starting.
     pub(super) is_unreadable: bool,
+    /// One of its files has a sector that cannot be read.
+    pub(super) has_bad_sector: bool,
+    /// Its next start is to find a torn write.
+    pub(super) is_torn: bool,
     /// A process has exited on damaged files.
     has_exited: bool,
     /// The file that is damaged now, with the offset, the wrong byte and its flipped bit.
@@ -45,8 +49,8 @@ impl<M: StateMachine> Node<M> {
         Some("the memory".to_owned())
     }
 
-    /// Flips a bit of its log or of a snapshot, if all is synced. Returns the place.
-    pub fn rot(&mut self, random: &mut SplitMix64) -> Option<String> {
+    /// Its snapshots and one segment, with their used lengths; `None` unless all is intact and synced.
+    pub(super) fn files_to_rot(&self, random: &mut SplitMix64) -> Option<Vec<(String, u64)>> {
         if !self.is_up()
             || self.flips.is_planned
             || self.disk.unsynced() > 0
@@ -61,6 +65,12 @@ impl<M: StateMachine> Node<M> {
         let mut files = Vec::from_iter(snapshots.map(|(name, bytes)| (name, bytes.len() as u64)));
         let segment = &segments[random.random_range(0..segments.len())];
         files.push((segment.file.clone(), segment.used));
+        Some(files)
+    }
+
+    /// Flips a bit of its log or of a snapshot, if all is synced. Returns the place.
+    pub fn rot(&mut self, random: &mut SplitMix64) -> Option<String> {
+        let mut files = self.files_to_rot(random)?;
         let (name, length) = files.swap_remove(random.random_range(0..files.len()));
         let offset = random.random_range(0..length);
         let bit = 1 << random.random_range(0..8);
@@ -86,7 +96,7 @@ impl<M: StateMachine> Node<M> {
 
     /// Whether a file of it is damaged, or may be so again after a crash.
     pub fn is_rotten(&self) -> bool {
-        self.flips.rotten.is_some() || self.flips.is_unreadable
+        self.flips.rotten.is_some() || self.flips.is_unreadable || self.flips.has_bad_sector
     }
 
     /// Whether no fault has taken its files, damaged them or stopped its service, or it has recovered from that.
@@ -143,6 +153,9 @@ impl<M: StateMachine> Node<M> {
             let is_there = self.disk.read_at(name, *offset, 1).is_ok_and(|read| read == [*byte]);
             !is_there && self.disk.unsynced() == 0
         });
+        if flips.has_bad_sector {
+            flips.has_bad_sector = self.disk.has_bad_sector();
+        }
         let (term, role) = (up.server.replica().term(), up.server.state().role());
         let mut is_noted = || {
             std::mem::replace(&mut flips.skips_note, true)
