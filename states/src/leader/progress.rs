@@ -70,6 +70,8 @@ struct InFlight {
     bytes: usize,
     /// Whether a poll has followed it.
     is_polled: bool,
+    /// For a probe, when the first reply arrived that did not end the probe.
+    first_reply: Option<Time>,
 }
 
 impl InFlight {
@@ -229,14 +231,24 @@ impl Progress {
 
     /// Records that the follower has everything up to `index`, from a snapshot or in its log.
     pub fn on_snapshotted(&mut self, index: LogIndex, now: Time) {
-        self.matched = self.matched.max(index);
+        // This also ends a probe, whose own acknowledgement may be no news after the snapshot.
+        if index > self.matched {
+            self.on_matched(index, index, now);
+        }
         if let Flow::Snapshot { .. } = self.flow {
             self.next = self.matched.next();
             self.flow = Flow::Replicate { in_flight: VecDeque::new(), news: now };
-        } else {
-            self.next = self.next.max(self.matched.next());
         }
-        self.check();
+    }
+
+    /// Restarts a probe if the follower has replied for an election timeout without ending the
+    /// probe. Must be called after each reply to an append.
+    pub fn restart_stalled_probe(&mut self, replica: &Replica) {
+        if let Flow::Probe { asked, sent: Some(probe) } = &mut self.flow
+            && replica.now > *probe.first_reply.get_or_insert(replica.now) + replica.config.election
+        {
+            self.flow = Flow::probe(*asked);
+        }
     }
 
     /// Handles a snapshot that could not be sent: the follower is probed after a heartbeat
@@ -391,7 +403,13 @@ impl Progress {
     fn note_sent(&mut self, replica: &Replica, previous: LogIndex, entries: &[messages::Entry]) {
         let (now, bytes) = (replica.now, entries.iter().map(|entry| entry.size()).sum());
         let last = entries.last().map(|entry| entry.position);
-        let append = last.map(|last| InFlight { previous, last, bytes, is_polled: false });
+        let append = last.map(|last| InFlight {
+            previous,
+            last,
+            bytes,
+            is_polled: false,
+            first_reply: None,
+        });
         match &mut self.flow {
             Flow::Probe { asked, sent } => (*asked, *sent) = (Some(now), append),
             Flow::Replicate { in_flight, news } => {

@@ -36,6 +36,7 @@ impl Leader {
                 progress.on_mismatched(rejected, replica.log.last_not_above(try_at));
             }
         }
+        self.progress.entry(from).and_modify(|progress| progress.restart_stalled_probe(replica));
     }
 
     pub(super) fn replicate(&mut self, replica: &mut Replica) {
