@@ -120,7 +120,8 @@ pub enum Decision {
     VoteGranted(NodeId, Term),
     /// This node refused a vote or pre-vote.
     VoteRefused(NodeId, Refusal),
-    /// This node led, but heard no quorum for an election timeout and stepped down.
+    /// This node led and stepped down: it heard no quorum for an election timeout, or its entries
+    /// were lost on the way to a quorum again and again.
     LostQuorum,
     /// This node removed its entries from this index on, because they conflict with the leader's
     /// (paper, section 5.3).

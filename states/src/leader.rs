@@ -188,6 +188,10 @@ impl Leader {
             self.roll_back(replica);
             self.count_echoes(replica);
         }
+        self.excuse_losses(replica);
+        if self.reaches_no_quorum(replica) {
+            return self.yield_to_others(replica);
+        }
         if self.hears_quorum(replica) {
             return self.yield_if_full(replica);
         }

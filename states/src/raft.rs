@@ -56,6 +56,13 @@ impl Raft {
         }
     }
 
+    /// Tells a leader that the transport has refused an empty append to this follower.
+    pub fn on_poll_not_sent(&mut self, follower: NodeId, now: Time) {
+        if let Some(State::Leader(leader)) = &mut self.state {
+            leader.on_poll_not_sent(follower, now);
+        }
+    }
+
     /// Ends the turn, and returns what the server must do.
     pub fn finish(&mut self) -> Effects {
         self.state.as_mut().expect("a state between inputs").finish(&mut self.replica);

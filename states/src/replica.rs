@@ -61,6 +61,9 @@ pub struct Replica {
     pub(crate) space: Space,
     /// The disk lags behind those of a majority.
     pub(crate) slow_disk: bool,
+    /// Time until which the node lets others go first, because its entries reached no quorum when
+    /// it led.
+    pub(crate) yields_until: Time,
     /// The node stands for no election.
     pub(crate) stands_back: bool,
     /// As a leader, it keeps entries also for followers that it does not hear. For nodes whose
@@ -105,6 +108,7 @@ impl Replica {
             snapshot,
             space: Space::Enough,
             slow_disk: false,
+            yields_until: Time::default(),
             stands_back: false,
             pins_for_absent: false,
             covered: log.base().index,
@@ -204,6 +208,12 @@ impl Replica {
     /// Returns whether the disk lags behind those of a majority.
     pub fn has_slow_disk(&self) -> bool {
         self.slow_disk
+    }
+
+    /// Returns whether this node lets others go first, because its entries reached no quorum when
+    /// it led.
+    pub fn yields(&self, now: Time) -> bool {
+        now < self.yields_until
     }
 
     /// Keeps this node from standing for election, or lets it again. It still votes and stores
@@ -362,14 +372,14 @@ impl Replica {
     }
 
     /// Returns when to start an election if no leader is heard: `[election, 1.5 × election)` from
-    /// now. A node with a full or slow disk waits two election timeouts longer, so that others go
-    /// first. It does stand then, as the others may be no better.
+    /// now. A node with a full or slow disk, or whose entries were lost, waits two election timeouts
+    /// longer, so that others go first. It does stand then, as the others may be no better.
     pub(crate) fn election_deadline(&mut self) -> Time {
         if self.is_quorum_alone() {
             return self.now; // nobody to wait for
         }
         let election = self.config.election.0;
-        let is_unfit = self.space != Space::Enough || self.slow_disk;
+        let is_unfit = self.space != Space::Enough || self.slow_disk || self.yields(self.now);
         let from = self.now + Micros(if is_unfit { 2 * election } else { 0 });
         from + Micros(self.random.random_range(election..election + (election / 2).max(1)))
     }

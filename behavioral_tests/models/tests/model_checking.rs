@@ -93,11 +93,12 @@ fn no_field_of_a_replica_is_forgotten_in_the_digest() {
         // No tail is cut here, and no commit is contradicted.
         "cut_tail",
         "rejects_leader",
-        // Small worlds have no snapshots, no full or slow disks and no wrong data, so these
-        // never change.
+        // Small worlds have no snapshots, no full or slow disks, no lasting losses and no wrong
+        // data, so these never change.
         "snapshot",
         "space",
         "slow_disk",
+        "yields_until",
         "stands_back",
         "pins_for_absent",
         "covered",

@@ -11,6 +11,7 @@ mod distance;
 mod episodes;
 pub mod health;
 mod pace;
+mod replication;
 pub mod space;
 mod syncs;
 
@@ -81,6 +82,8 @@ pub struct Facts {
     pub differing: BTreeMap<NodeId, LogIndex>,
     /// What the state machine cannot do.
     pub machine: MachineWarnings,
+    /// This node has lately stepped down because its entries reached no majority.
+    pub yields: bool,
 }
 
 /// What a node knows about another one in addition to its status.
@@ -164,6 +167,7 @@ impl Facts {
             integrity: server.integrity(),
             differing: server.differing().clone(),
             machine: server.machine_warnings(),
+            yields: replica.yields(server.now()),
         }
     }
 }

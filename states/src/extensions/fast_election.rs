@@ -105,7 +105,7 @@ impl Follower {
         replica.decide(Decision::Suspects(peer));
         let usual_deadline = self.deadline;
         self.hints.suspicion = Some(Suspicion { usual_deadline, has_yielded: false });
-        if replica.slow_disk {
+        if replica.slow_disk || replica.yields(replica.now) {
             return; // this node votes for another node at once, but does not stand sooner
         }
         let soon = hinted_deadline(replica, peer);

@@ -10,6 +10,7 @@ use std::collections::VecDeque;
 use messages::{AppendEntries, Level, LogIndex, LogPosition, Round};
 
 use super::extensions::fetched::Fetched;
+use super::extensions::lost_entries::Losses;
 use super::extensions::readmission::Readmission;
 use crate::{Replica, Time};
 
@@ -34,6 +35,7 @@ pub(super) struct Progress {
     pub counted_at: Option<Time>,
     flow: Flow,
     pub fetched: Fetched,
+    pub losses: Losses,
 }
 
 /// How entries are sent to a follower.
@@ -107,6 +109,7 @@ impl Progress {
             counted_at: (next > LogIndex(1)).then_some(now),
             flow: Flow::probe(None),
             fetched: Fetched::Nothing,
+            losses: Losses::default(),
         }
     }
 
@@ -207,6 +210,9 @@ impl Progress {
     /// Records that the follower has everything up to `index`. The leader's log ends at `last`.
     pub fn on_matched(&mut self, index: LogIndex, last: LogIndex, now: Time) {
         let is_news = index > self.matched || (index == self.matched && index == last);
+        if is_news {
+            self.losses.clear();
+        }
         self.matched = self.matched.max(index);
         match &mut self.flow {
             // A probe asks for what is not known yet, while there is any: this answers something
@@ -256,6 +262,7 @@ impl Progress {
     pub fn on_snapshot_failed(&mut self, now: Time) -> bool {
         let was_sent = matches!(self.flow, Flow::Snapshot { .. });
         if was_sent {
+            self.losses.add(now);
             self.next = self.matched.next();
             self.flow = Flow::probe(Some(now));
         }
@@ -264,7 +271,7 @@ impl Progress {
 
     /// Handles a refusal: the follower does not have the entry at `rejected` on which an append
     /// builds. `meet` is where the logs may match.
-    pub fn on_mismatched(&mut self, rejected: LogIndex, meet: LogPosition) {
+    pub fn on_mismatched(&mut self, rejected: LogIndex, meet: LogPosition, now: Time) {
         if rejected <= self.matched {
             return; // an old refusal: the follower has that entry by now
         }
@@ -274,6 +281,9 @@ impl Progress {
                     || sent.as_ref().is_some_and(|probe| probe.is_refused(rejected)) =>
             {
                 let next = meet.index.next().min(rejected).min(self.next);
+                if next == self.next {
+                    self.losses.add(now); // the probe would have matched
+                }
                 self.next = next.max(self.matched.next());
                 self.flow = Flow::probe(None);
             }
@@ -281,6 +291,7 @@ impl Progress {
             Flow::Replicate { in_flight, .. }
                 if in_flight.iter().any(|append| append.is_refused(rejected)) =>
             {
+                self.losses.add(now);
                 self.probe();
             }
             // A reply to an earlier probe, or to an append sent before the present probe.

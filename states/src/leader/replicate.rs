@@ -33,7 +33,7 @@ impl Leader {
                 let Some(progress) = self.progress.get_mut(&from) else { return };
                 // The follower skipped its entries with terms above the probe's. Here the leader
                 // skips its own entries with terms above the follower's.
-                progress.on_mismatched(rejected, replica.log.last_not_above(try_at));
+                progress.on_mismatched(rejected, replica.log.last_not_above(try_at), replica.now);
             }
         }
         self.progress.entry(from).and_modify(|progress| progress.restart_stalled_probe(replica));

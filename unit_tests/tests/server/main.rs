@@ -23,6 +23,7 @@ mod leases;
 mod lifecycle;
 mod local_reads;
 mod long_replies;
+mod lost_entries;
 mod node;
 mod notices;
 mod own_snapshots;

@@ -329,6 +329,14 @@ fn a_follower_that_crawls_is_not_counted() {
 }
 
 #[test]
+fn a_node_whose_entries_were_lost_names_the_network() {
+    let mut scene = Scene::follower();
+    scene.facts.yields = true;
+    let told = scene.tells(10);
+    assert!(told.contains("left the leadership to others") && told.contains("MTU"), "{told}");
+}
+
+#[test]
 fn what_a_follower_waits_for_is_told() {
     for (level, full, waits, expected) in [
         (Level::NEWEST, true, false, "has accepted no writes for 2 s: its disk is full"),

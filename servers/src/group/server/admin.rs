@@ -43,6 +43,7 @@ impl<M: StateMachine> Server<M> {
         self.step_admin_requests();
         let is_fit = !self.admin.is_retiring
             && self.integrity() == Integrity::Intact
+            && !self.replica().yields(self.now)
             && !self.admin.slow_disk.is_in_doubt();
         if let Some(leader) = self.admin.preference.offer(self.now, &self.raft, is_fit) {
             self.send(leader, Content::Offer(self.settings.priority));

@@ -3,8 +3,8 @@
 
 use bytes::Bytes;
 use messages::{
-    Boot, Content, Envelope, Forward, ForwardOutcome, ForwardReply, LogIndex, NodeId, NotAppended,
-    Operation, Origin, Term,
+    Boot, Content, Envelope, Forward, ForwardOutcome, ForwardReply, LogIndex, Message, NodeId,
+    NotAppended, Operation, Origin, Term,
 };
 use states::{Answer, RequestId, Role, Time};
 
@@ -330,8 +330,8 @@ impl<M: StateMachine> Server<M> {
         }
     }
 
-    /// Handles messages that certainly never left for `to`: forwarded batches are placed again, and
-    /// replies are sent in parts instead.
+    /// Handles messages that certainly never left for `to`: forwarded batches are placed again,
+    /// replies are sent in parts instead, and a leader learns that its entries cannot leave.
     pub fn not_sent(&mut self, to: NodeId, envelopes: &[Envelope]) {
         for envelope in envelopes {
             match &envelope.content {
@@ -346,6 +346,12 @@ impl<M: StateMachine> Server<M> {
                 Content::ForwardReply(reply) if self.peers.takes_parts(to) => {
                     let copy = PeerCopy { node: to, number: reply.number, first: reply.number };
                     self.requests.long_replies.add(copy, &reply.outcome, self.now);
+                }
+                // An append with entries may only have been too long for the queue of a slow link.
+                Content::Raft { message: Message::AppendEntries(append), .. }
+                    if append.entries.is_empty() =>
+                {
+                    self.raft.on_poll_not_sent(to, self.now);
                 }
                 _ => {}
             }

@@ -10,7 +10,7 @@ use states::{Decision, Micros, Role, Time};
 
 use super::episodes::Finding;
 use super::pace::Pace;
-use super::{Facts, Signs, distance, health, space, syncs};
+use super::{Facts, Signs, distance, health, replication, space, syncs};
 use crate::group::api::{PeerStatus, Status, WrongClock};
 use crate::peers::gate::Refusal;
 use crate::peers::registry::Directory;
@@ -19,9 +19,9 @@ use crate::transport::LinkFailure;
 /// Time to wait for problems that are certain, so that they are seen more than once.
 pub(super) const AT_ONCE: Micros = Micros(1_000_000);
 /// Time to wait for problems that may pass by themselves.
-const SOON: Micros = Micros(2_000_000);
+pub(super) const SOON: Micros = Micros(2_000_000);
 /// Time to wait for what may take a while in a healthy cluster.
-const LATER: Micros = Micros(10_000_000);
+pub(super) const LATER: Micros = Micros(10_000_000);
 
 /// Time after which a problem that is visible at each look counts as over.
 const STEADY: Micros = Micros(1_000_000);
@@ -53,7 +53,7 @@ pub(super) struct View<'a> {
 
 type Check = fn(&View<'_>) -> Vec<Finding>;
 
-const CHECKS: [Check; 18] = [
+const CHECKS: [Check; 19] = [
     outsider,
     moved,
     no_leader,
@@ -64,7 +64,8 @@ const CHECKS: [Check; 18] = [
     syncs::slow,
     silent,
     unreached,
-    behind,
+    replication::behind,
+    replication::entries_lost,
     recovering,
     lacking,
     refused,
@@ -103,12 +104,12 @@ impl View<'_> {
         self.status.peers.iter().filter(move |peer| self.is_heard(peer) == heard)
     }
 
-    fn node(&self, id: NodeId) -> String {
+    pub fn node(&self, id: NodeId) -> String {
         self.directory.node(id)
     }
 
     /// Returns the reason why a peer cannot be reached, if that is known.
-    fn unreachable(&self, id: NodeId) -> Option<String> {
+    pub fn unreachable(&self, id: NodeId) -> Option<String> {
         match self.facts.peers.get(&id)?.unreachable.as_ref()? {
             LinkFailure::AnotherNode { address, node } => {
                 Some(format!("{} answers at {address}", self.node(*node)))
@@ -118,7 +119,7 @@ impl View<'_> {
     }
 
     /// Returns what the problem means for the cluster, as far as this node knows.
-    fn survives(&self) -> String {
+    pub fn survives(&self) -> String {
         match self.status.survives {
             None => String::new(),
             Some(_) if space::refuses_writes(self) => "; writes are refused".to_owned(),
@@ -274,48 +275,6 @@ fn unreached(view: &View<'_>) -> Vec<Finding> {
         }
     }
     findings
-}
-
-/// Finds followers that are heard, but do not have on their disks what they should.
-fn behind(view: &View<'_>) -> Vec<Finding> {
-    let is_behind = |peer: &&PeerStatus| {
-        view.pace.keeps_up(peer.id) == Some(false)
-            && !view.signs.recovering.contains_key(&peer.id)
-            && view.unreachable(peer.id).is_none()
-    };
-    let finding = |peer: &PeerStatus| {
-        let node = view.node(peer.id);
-        let facts = view.facts.peers.get(&peer.id).cloned().unwrap_or_default();
-        let missing = view.status.last.index.0 - peer.matched.map_or(0, |matched| matched.0);
-        let is_outdated = peer.level.is_some_and(|known| known < view.status.level);
-        let (timeout, what, why) = if is_outdated {
-            let why = "its program is too old for this cluster, whose level was raised: it takes no \
-                       part until a newer one runs there";
-            (SOON, "has accepted no entries", why.to_owned())
-        } else if facts.is_full {
-            (SOON, "has accepted no writes", "its disk is full".to_owned())
-        } else if facts.needs_snapshot || view.signs.given_up.contains(&peer.id) {
-            (
-                LATER,
-                "has been waiting for a snapshot",
-                "the log no longer holds the entries that it needs".into(),
-            )
-        } else if view.pace.moves(peer.id) {
-            let why = format!("it lacks {missing} entries: it is catching up, or its disk is slow");
-            (LATER, "has been behind", why)
-        } else {
-            let why = "it answers, but it is busy with a long request, its disk hangs, or it refuses them";
-            (SOON, "has accepted no entries", why.to_owned())
-        };
-        Finding {
-            office: view.office(),
-            what: format!("{node} {what}"),
-            why: why + &view.survives(),
-            over: format!("{node} keeps up again"),
-            ..Finding::new("behind", Some(peer.id), timeout)
-        }
-    };
-    view.peers(true).filter(is_behind).map(finding).collect()
 }
 
 /// Finds followers whose logs end before what they had acknowledged.

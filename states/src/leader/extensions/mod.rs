@@ -4,6 +4,7 @@
 //! - `levels`: members whose programs differ;
 //! - `leases`: reads without a round of heartbeats;
 //! - `clock`: log time; `wall_clocks`: the median of the nodes' wall clocks;
+//! - `lost_entries`: links that carry heartbeats and lose entries;
 //! - `disk_space`: full disks; `fetched`: entries that a follower gets from the leader's disk.
 
 pub mod clock;
@@ -11,6 +12,7 @@ mod disk_space;
 pub mod fetched;
 pub mod leases;
 pub mod levels;
+pub mod lost_entries;
 pub mod readmission;
 mod trust;
 pub mod wall_clocks;

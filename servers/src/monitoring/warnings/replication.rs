@@ -1,0 +1,63 @@
+//! The checks for entries that do not reach a follower's disk.
+
+use super::checks::{AT_ONCE, LATER, SOON, View};
+use super::episodes::Finding;
+use crate::group::api::PeerStatus;
+
+/// Finds followers that are heard, but do not have on their disks what they should.
+pub(super) fn behind(view: &View<'_>) -> Vec<Finding> {
+    let is_behind = |peer: &&PeerStatus| {
+        view.pace.keeps_up(peer.id) == Some(false)
+            && !view.signs.recovering.contains_key(&peer.id)
+            && view.unreachable(peer.id).is_none()
+    };
+    let finding = |peer: &PeerStatus| {
+        let node = view.node(peer.id);
+        let facts = view.facts.peers.get(&peer.id).cloned().unwrap_or_default();
+        let missing = view.status.last.index.0 - peer.matched.map_or(0, |matched| matched.0);
+        let is_outdated = peer.level.is_some_and(|known| known < view.status.level);
+        let (timeout, what, why) = if is_outdated {
+            let why = "its program is too old for this cluster, whose level was raised: it takes no \
+                       part until a newer one runs there";
+            (SOON, "has accepted no entries", why.to_owned())
+        } else if facts.is_full {
+            (SOON, "has accepted no writes", "its disk is full".to_owned())
+        } else if facts.needs_snapshot || view.signs.given_up.contains(&peer.id) {
+            (
+                LATER,
+                "has been waiting for a snapshot",
+                "the log no longer holds the entries that it needs".into(),
+            )
+        } else if view.pace.moves(peer.id) {
+            let why = format!("it lacks {missing} entries: it is catching up, or its disk is slow");
+            (LATER, "has been behind", why)
+        } else {
+            let why = "it answers, but it is busy with a long request, its disk hangs, or the network \
+                       loses large packets, as with a wrong MTU";
+            (SOON, "has accepted no entries", why.to_owned())
+        };
+        Finding {
+            office: view.office(),
+            what: format!("{node} {what}"),
+            why: why + &view.survives(),
+            over: format!("{node} keeps up again"),
+            ..Finding::new("behind", Some(peer.id), timeout)
+        }
+    };
+    view.peers(true).filter(is_behind).map(finding).collect()
+}
+
+/// Finds this node if it has stepped down because its entries reached no majority.
+pub(super) fn entries_lost(view: &View<'_>) -> Vec<Finding> {
+    if !view.facts.yields || view.office().is_some() {
+        return Vec::new();
+    }
+    vec![Finding {
+        what: "this node has left the leadership to others".to_owned(),
+        why: "its heartbeats reached a majority, but its entries were lost again and again: check \
+              the network, especially the MTU of this host's links"
+            .to_owned(),
+        over: "this node may lead again".to_owned(),
+        ..Finding::new("entries-lost", None, AT_ONCE)
+    }]
+}
