@@ -30,6 +30,7 @@ mod own_snapshots;
 mod pace;
 mod polling;
 mod priorities;
+mod removed_nodes;
 mod requests;
 mod sessions;
 mod sharing;

@@ -16,7 +16,7 @@ pub mod pending;
 pub(super) mod proposals;
 pub(super) mod read_index;
 
-use messages::{NodeId, Term};
+use messages::{LogIndex, NodeId, Term};
 use states::{Micros, Time};
 
 use self::forward::Copies;
@@ -37,6 +37,8 @@ pub(super) struct RequestTables {
     pub holders: Holders,
     /// Leader and term when requests were last placed.
     pub led_by: Option<(NodeId, Term)>,
+    /// The highest commit index that an append has told this node.
+    pub leader_commit: LogIndex,
     /// A request came back during the turn, and the next turn may be able to place it.
     pub place_again: bool,
     /// Number of reads that may still run by lease in this turn, before its messages leave.
@@ -55,6 +57,7 @@ impl RequestTables {
             no_ops: NoOps::default(),
             holders: Holders::default(),
             led_by: None,
+            leader_commit: LogIndex(0),
             place_again: false,
             lease_reads_left: 0,
             no_timeout_until: Time(0),

@@ -98,6 +98,9 @@ impl<M: StateMachine> Server<M> {
             Content::Raft { .. } | Content::SnapshotPart(_) if !self.listens_to(from) => {}
             Content::Raft { message: Message::AppendEntries(_), .. } if self.is_flooded() => {}
             Content::Raft { term, message } => {
+                if let Message::AppendEntries(append) = &message {
+                    self.requests.leader_commit = self.requests.leader_commit.max(append.commit);
+                }
                 if message.is_sign_of_life() && term == self.replica().term() {
                     self.on_busy(from);
                 }

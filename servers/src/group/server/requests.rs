@@ -36,11 +36,9 @@ impl<M: StateMachine> Server<M> {
         {
             return self.outbox.replies.push((token, Outcome::Done { replies, position: None }));
         }
-        // A node that joins has a leader, and passes older statements of the members on its way.
-        // One that was removed gets no more writes, so its own state is no answer.
+        // A node that was removed gets no more writes, so its own state is no answer.
         let replica = self.replica();
-        let is_led = self.state().leader(replica).is_some();
-        if (stale.is_some() || !is_led) && !replica.membership().is_member(replica.id) {
+        if !replica.membership().is_member(replica.id) && (stale.is_some() || !self.may_forward()) {
             return self.outbox.replies.push((token, NO_MEMBER));
         }
         if stale == Some(WHILE_LED) && (!self.state().hears_leader(replica) || self.is_unloaded()) {
@@ -56,6 +54,16 @@ impl<M: StateMachine> Server<M> {
             Some(_) => {}
             None => self.outbox.replies.push((token, Outcome::Busy)),
         }
+    }
+
+    /// Returns whether a leader can be expected to answer this node. A request that stays here can
+    /// still be refused for certain.
+    fn may_forward(&self) -> bool {
+        let replica = self.replica();
+        // A node that joins passes older statements of the members until it has caught up.
+        let is_behind = replica.log().last().index < self.requests.leader_commit;
+        (is_behind || replica.membership().is_member(replica.id))
+            && self.state().hears_leader(replica)
     }
 
     fn is_deposed(&self, placement: Placement) -> bool {
@@ -149,6 +157,9 @@ impl<M: StateMachine> Server<M> {
         }
         let Some((leader, term)) = led_by else { return }; // without a leader the requests wait
         let leads = leader == self.replica().id;
+        if !leads && !self.may_forward() {
+            return;
+        }
         let mut reads = Vec::new();
         for id in self.requests.pending.unplaced() {
             let (request, replica) = (&self.requests.pending[id], &self.raft.replica);
