@@ -221,6 +221,8 @@ pub const NOT_YET: [(&str, &str); 0] = [];
 pub(crate) const THINNED: &str = "faults thinned out";
 /// A seed ended without a majority of intact voters, so only its safety was checked.
 pub(crate) const STRANDED: &str = "no intact majority at the end";
+/// A majority served while the other nodes were down, or behind a small MTU.
+pub(crate) const SERVED_BY_MAJORITY: &str = "served by a majority";
 
 // Situations that single profiles must reach.
 pub(crate) const BOOTSTRAPPED: &str = "cluster bootstrapped";

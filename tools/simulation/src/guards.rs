@@ -96,7 +96,7 @@ impl<W: Workload> World<W> {
     }
 
     /// A host does not stand for a voter whose id it has given up.
-    fn are_majority(&self, hosts: u32, log: &Log) -> bool {
+    pub(crate) fn are_majority(&self, hosts: u32, log: &Log) -> bool {
         let gone = log.membership().all().filter(|id| self.cluster.place(*id).is_none());
         let gone = gone.filter_map(|id| self.cluster.host(id));
         self.voters_of(log).0.decide(gone.fold(hosts, |hosts, host| hosts & !(1 << host)))

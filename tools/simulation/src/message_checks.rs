@@ -11,6 +11,8 @@ use crate::checks::Violation;
 
 /// Maximum number of forwarded reads remembered.
 const COPIES: usize = 512;
+/// Maximum number of repeated appends in a row that end before what the follower has acknowledged.
+const MOST_NEEDLESS: u32 = 10;
 
 /// The state of one node in its present run, as its messages show it.
 #[derive(Debug, Default)]
@@ -72,6 +74,8 @@ struct Follower {
     news: bool,
     /// When entries were last sent again, on the leader's clock.
     repeated: u64,
+    /// Number of repeated appends in a row that ended before `matched`.
+    needless: u32,
 }
 
 impl Lines {
@@ -321,6 +325,12 @@ impl Lines {
             }
             follower.repeated = clock;
             follower.news = false;
+        }
+        follower.needless =
+            if !goes_on && end < follower.matched { follower.needless + 1 } else { 0 };
+        if follower.needless > MOST_NEEDLESS {
+            let matched = follower.matched;
+            return Err(format!("stall: a follower that has {matched} is still asked for {end}"));
         }
         follower.sent_to = Some(end);
         *follower.open.entry(append.previous.index).or_default() += 1;

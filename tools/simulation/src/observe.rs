@@ -157,6 +157,7 @@ impl<W: Workload> World<W> {
                 }
                 Event::Envelopes { from, incarnation, envelopes } => {
                     seen.hearing.on_frame(*from, *incarnation);
+                    seen.hearing.on_contact(*from, clock);
                     let Some(place) = self.cluster.host(*from) else { continue };
                     seen.lines.on_frame(place, *incarnation);
                     for envelope in envelopes {
@@ -234,6 +235,9 @@ impl<W: Workload> World<W> {
                         self.report.coverage.add(Mark::SnapshotInFlight);
                     }
                     seen.lines.on_snapshot(kept.whole.meta.position.index);
+                }
+                Event::Background(BackgroundEvent::Stored { from, .. }) => {
+                    seen.hearing.on_contact(*from, clock);
                 }
                 Event::Outdated(..)
                 | Event::Written(_)
@@ -448,6 +452,9 @@ impl<W: Workload> World<W> {
                     }
                     Content::Forward(forward) => {
                         let reads = !forward.operations.iter().any(Operation::is_command);
+                        if !reads {
+                            seen.hearing.on_forward(*to, clock, replica.config.election.0)?;
+                        }
                         let mut commands = forward.operations.iter().filter_map(Operation::command);
                         let first = commands.next().map(|command| number_of(command));
                         let again = first.is_some_and(|first| !seen.forwarded.insert(first));

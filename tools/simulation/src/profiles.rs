@@ -71,6 +71,10 @@ named! {
         BadSectors = "bad-sectors",
         /// Power failures tear writes in reused segments.
         TornWrites = "torn-writes",
+        /// The links of one host lose large frames until the end.
+        SmallMtu = "small-mtu",
+        /// Leaders change during slow restores, and some nodes keep their whole log.
+        Restores = "restores",
     }
 }
 
@@ -131,6 +135,8 @@ named! {
         SlowDisks = "slow disks",
         /// The node restarts with another member list.
         EditList = "edited member list",
+        /// The node's links lose large frames from now on.
+        SmallMtu = "small MTU",
     }
 }
 
@@ -141,6 +147,8 @@ named! {
         Elected = "after an election",
         /// A leader has found that a follower needs a snapshot.
         Lagging = "after a snapshot was needed",
+        /// A node has begun to restore a snapshot.
+        Restoring = "during a restore",
         /// A node has installed a snapshot.
         Installed = "after a snapshot was installed",
         /// A node has forwarded a request.
@@ -197,6 +205,10 @@ pub struct Scenario {
     pub bandwidth: Option<u64>,
     /// The history that nodes retain.
     pub retention: Option<Policy>,
+    /// Time that the restore of a snapshot may take in addition, in microseconds.
+    pub restore_time: u64,
+    /// Whether the nodes with odd ids take no snapshots.
+    pub has_long_logs: bool,
 }
 
 impl Scenario {
@@ -249,6 +261,8 @@ impl Profile {
             Profile::WrongClocks => &[MinorityClock, Blackout, Blackout, Crash, Isolate],
             Profile::BadSectors => &[BadSector, BadSector, BadSector, Crash, Transfer],
             Profile::TornWrites => &[TornWrites, Crash],
+            Profile::SmallMtu => &[SmallMtu, SmallMtu, Transfer, Restart],
+            Profile::Restores => &[Crash, Crash, Crash, Transfer],
             Profile::Mixed => &[],
         }
     }
@@ -266,6 +280,8 @@ impl Profile {
             Profile::WrongClocks => &[Elected],
             Profile::BadSectors => &[Lagging],
             Profile::TornWrites => &[],
+            Profile::Restores => &[Restoring],
+            Profile::SmallMtu => &[Lagging],
             Profile::Priorities => &[Forwarded, Elected],
             Profile::Membership => &[Changing, Distrusted, Readmitted],
             Profile::Upgrade | Profile::HashedIds => &[Raising, Distrusted, Elected],
@@ -294,6 +310,7 @@ impl Profile {
             Profile::RepeatedLosses => &[POSTPONED],
             Profile::HashedDamage => &[REPAIRED],
             Profile::Lists => &[QUARANTINED],
+            Profile::SmallMtu => &[SERVED_BY_MAJORITY],
             _ => &[],
         }
     }
@@ -410,6 +427,17 @@ impl Profile {
             Profile::TornWrites => {
                 (conditions.snapshot_bytes, conditions.kept_bytes) = (1_000, 0);
                 (conditions.think, scenario.interval) = (100_000, 3_000_000);
+            }
+            Profile::SmallMtu => scenario.interval *= 4,
+            Profile::Restores => {
+                (scenario.restore_time, scenario.has_long_logs) = (400_000, true);
+                conditions.delay = 30_000; // the restore must end within one round trip of a probe
+                (scenario.interval, conditions.fault_length) = (800_000, 1_500_000);
+                (conditions.nodes, conditions.clients, conditions.stale) = (3, 6, 0);
+                (conditions.think, conditions.batch, conditions.sync) = (100_000, 20, 1_000);
+                (conditions.snapshot_bytes, conditions.kept_bytes) = (1_000, 0);
+                (conditions.pinned_bytes, conditions.resident_bytes) = (0, usize::MAX);
+                (conditions.snapshot_rate, conditions.snapshot_part) = (1 << 30, 256 << 10);
             }
             Profile::Twins => conditions.fault_length = 3_000_000,
             Profile::Divergence => scenario.interval *= 2,

@@ -19,7 +19,7 @@ use crate::world::{Event, World};
 
 /// Longest time until all nodes have the same log, or one more has got a snapshot, microseconds.
 /// Snapshots go to one node after the other, and a seed may draw parts of a hundred bytes.
-const SETTLE: u64 = 20_000_000;
+pub(crate) const SETTLE: u64 = 20_000_000;
 /// Time in which clients must get answers: the longest wait of a request, and some traffic.
 const ANSWERED: u64 = 8_000_000;
 /// Time in which nodes that catch up must come closer to the others.
@@ -169,6 +169,7 @@ impl<W: Workload> World<W> {
             self.happen()?;
         }
         self.repair_links();
+        let absent = self.stop_minority()?;
         for node in 0..self.nodes.len() {
             if self.nodes[node].witnesses() == Some(0) {
                 self.empty_disk(node, self.now)?;
@@ -177,11 +178,11 @@ impl<W: Workload> World<W> {
             self.nodes[node].repair_disk();
             self.resume(node)?;
             self.begin_sync(node)?; // checks for disk space
-            if !self.nodes[node].is_up() {
+            if !self.nodes[node].is_up() && absent >> node & 1 == 0 {
                 self.restart(node)?;
             }
         }
-        Ok(())
+        self.serve_without(absent)
     }
 
     /// Time until all syncs and frames have ended that are under way now.

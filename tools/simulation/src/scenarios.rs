@@ -4,11 +4,12 @@
 use messages::{Content, Payload};
 use rand::RngExt;
 use servers::group::admin::requests::Order;
+use servers::group::background::BackgroundTask;
 use states::{Decision, Role};
 
 use crate::bootstrap;
 use crate::checks::Violation;
-use crate::node::TurnEnd;
+use crate::node::{Node, TurnEnd};
 use crate::profiles::{Fault, Profile, Trigger};
 use crate::settings::Kind;
 use crate::tally::Named;
@@ -85,9 +86,11 @@ impl<W: Workload> World<W> {
         });
         let mut written = turn.jobs.iter().flat_map(|job| &job.write).flat_map(|it| &it.entries);
         let fences = written.any(|entry| matches!(entry.payload, Payload::Fence { .. }));
+        let restores = turn.tasks.iter().any(|task| matches!(task, BackgroundTask::Restore(_)));
         for trigger in decided
             .chain(forwards.then_some(Trigger::Forwarded))
             .chain(fences.then_some(Trigger::Fencing))
+            .chain(restores.then_some(Trigger::Restoring))
         {
             self.pull_trigger(node, trigger);
         }
@@ -97,7 +100,11 @@ impl<W: Workload> World<W> {
         // Forwarding is so frequent that it would crowd out the other faults of a profile.
         let is_damped = trigger == Trigger::Forwarded
             && self.conditions.scenario.profile != Some(Profile::Restarts);
-        let chance = if is_damped { 0.05 } else { 0.5 };
+        let chance = match trigger {
+            Trigger::Restoring => 1.0,
+            _ if is_damped => 0.05,
+            _ => 0.5,
+        };
         if self.conditions.scenario.triggers.contains(&trigger) && self.thief.random_bool(chance) {
             self.report.faults.add_extra(trigger.name());
             let longest = [100, 5_000, 50_000][self.thief.random_range(0..3)];
@@ -113,6 +120,8 @@ impl<W: Workload> World<W> {
             return Ok(());
         }
         let fault = faults[self.thief.random_range(0..faults.len())];
+        let is_in_restore = near.is_some() && self.conditions.scenario.restore_time > 0;
+        let fault = if is_in_restore { Fault::Transfer } else { fault };
         if near.is_none() {
             self.schedule_injection();
         }
@@ -128,7 +137,11 @@ impl<W: Workload> World<W> {
         let is_useless = self.conditions.scenario.profile == Some(Profile::Fences)
             && !has_twins
             && (fault != Fault::Replace || self.nodes[node].leads());
-        if !is_early && !is_useless && self.may_inject(fault, node) {
+        // With two nodes down, no leader changes during a restore.
+        let is_second_outage = self.conditions.scenario.restore_time > 0
+            && fault == Fault::Crash
+            && !self.nodes.iter().all(Node::is_up);
+        if !is_early && !is_useless && !is_second_outage && self.may_inject(fault, node) {
             self.report.faults.add_extra(fault.name());
             self.note(|| format!("fault at n{}: {}", self.nodes[node].id, fault.name()));
             self.inject(fault, node)?;
@@ -207,6 +220,7 @@ impl<W: Workload> World<W> {
                 followers.for_each(|it| it.gray_until(ends));
             }
             Fault::EditList => self.edit_list(node, soon)?,
+            Fault::SmallMtu => self.shrink_mtu(node),
             Fault::Foreign => self.foreign = self.thief.random(),
             Fault::FailDisk if self.nodes[node].is_up() => {
                 self.nodes[node].fail_disk(self.thief.random_range(0..8))

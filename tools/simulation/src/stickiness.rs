@@ -1,5 +1,7 @@
 //! Checks, from the messages alone, that a node that hears a leader grants no pre-vote to another
-//! (thesis, section 4.2.3).
+//! (thesis, section 4.2.3), and that a node forwards no command to a leader that it does not hear.
+
+use std::collections::BTreeMap;
 
 use messages::{Boot, Message, NodeId, Term};
 
@@ -21,6 +23,8 @@ pub struct Hearing {
     /// The leader, if the node heard one when its present turn began, and nothing has hinted since
     /// that the leader is gone.
     undisturbed: Option<Heard>,
+    /// When something from each node last reached this one.
+    contacts: BTreeMap<NodeId, u64>,
 }
 
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
@@ -52,6 +56,19 @@ impl Hearing {
         if self.heard.is_none_or(|heard| heard.term <= term) {
             self.heard = Some(Heard { leader, incarnation, term, at: clock });
         }
+    }
+
+    /// A frame of a node arrives, or a part of its snapshot has been stored.
+    pub fn on_contact(&mut self, from: NodeId, clock: u64) {
+        self.contacts.insert(from, clock);
+    }
+
+    /// The node forwards commands. A silent leader would leave their outcome uncertain.
+    pub fn on_forward(&self, to: NodeId, clock: u64, election: u64) -> Result<(), Violation> {
+        if self.contacts.get(&to).is_none_or(|at| clock > at + election) {
+            return Err(format!("forward: commands go to {to}, which has been silent"));
+        }
+        Ok(())
     }
 
     /// The connection to a node was lost.

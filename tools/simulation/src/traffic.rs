@@ -55,7 +55,7 @@ impl<W: Workload> World<W> {
 }
 
 /// Returns the data in a frame, with the size of each piece.
-fn pieces(envelopes: &[Envelope]) -> Vec<(Piece, usize)> {
+pub(crate) fn pieces(envelopes: &[Envelope]) -> Vec<(Piece, usize)> {
     let mut pieces = Vec::new();
     for envelope in envelopes {
         match &envelope.content {

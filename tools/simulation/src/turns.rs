@@ -146,7 +146,9 @@ impl<W: Workload> World<W> {
     /// Schedules the next step of the node's background worker, if it has work.
     pub(crate) fn schedule_keeping(&mut self, node: usize) {
         if let Some(run) = self.nodes[node].wants_keeping() {
-            let longest = self.conditions.sync.max(21);
+            let extra =
+                u64::from(self.nodes[node].restores_next()) * self.conditions.scenario.restore_time;
+            let longest = self.conditions.sync.max(21) + extra;
             let at = self.now + self.random.random_range(20..=longest);
             self.schedule(at, Event::Keep { node, run });
         }

@@ -23,6 +23,7 @@ use crate::node::{Cluster, Node};
 use crate::observe::Observed;
 use crate::scenarios::LATE_START;
 use crate::settings::{Conditions, Kind};
+use crate::small_mtu::{Passage, SmallMtu};
 use crate::stated::Stated;
 use crate::tally::Tally;
 use crate::trace;
@@ -158,6 +159,7 @@ pub struct World<W: Workload> {
     pub(crate) omissions: Omissions,
     #[doc(hidden)]
     pub network: Network,
+    pub(crate) small_mtu: Option<SmallMtu>,
     pub(crate) traffic: Traffic,
     pub(crate) clients: Clients<W>,
     /// The batches under way that nodes have submitted themselves, and how many have ended.
@@ -232,6 +234,7 @@ impl<W: Workload> World<W> {
             foreign: 0,
             omissions: Omissions::default(),
             network,
+            small_mtu: None,
             traffic: Traffic::default(),
             clients,
             own_batches: BTreeMap::new(),
@@ -454,7 +457,10 @@ impl<W: Workload> World<W> {
         };
         self.report.frames += u64::from(!envelopes.iter().all(parts));
         let link = (from, target);
-        if self.network.is_cut(link) && self.random.random_bool(0.5) {
+        let passage = self.small_mtu.as_mut().map(|mtu| mtu.pass(link, lane, &envelopes, self.now));
+        if passage == Some(Passage::Refused)
+            || (self.network.is_cut(link) && self.random.random_bool(0.5))
+        {
             // The transport reports that there is no connection.
             self.nodes[from].not_sent(to, &envelopes);
             return Ok(());
@@ -463,6 +469,9 @@ impl<W: Workload> World<W> {
         let frame = self.nodes[from].seal(to, lane, &envelopes)?;
         for envelope in &envelopes {
             self.check_promise(link, &envelope.content)?;
+        }
+        if passage == Some(Passage::Lost) {
+            return Ok(());
         }
         self.transmit(link, lane, &envelopes)?;
         let again = self.happens(self.conditions.earlier_incarnations).then(|| frame.clone());

@@ -237,11 +237,12 @@ impl<M: StateMachine> Node<M> {
             return Err(format!("storage: {} lost {:?}", self.id, recovered.lost));
         }
         let (cut, snapshot) = (recovered.cut.is_some(), recovered.snapshot.is_some());
+        let keeps_log = conditions.scenario.has_long_logs && self.id.0 % 2 == 1;
         let settings = ServerSettings {
             apply_budget: conditions.apply_budget,
             sessions: conditions.session_limits,
             waiting_bytes: conditions.waiting_bytes,
-            snapshot_bytes: conditions.snapshot_bytes,
+            snapshot_bytes: if keeps_log { u64::MAX } else { conditions.snapshot_bytes },
             resident_bytes: conditions.resident_bytes,
             unloads_from: conditions.unloads_from,
             snapshot_rate: conditions.snapshot_rate,

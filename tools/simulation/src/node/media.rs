@@ -118,6 +118,11 @@ impl<M: StateMachine> Node<M> {
         self.up.as_ref().is_some_and(|up| up.snapshot_files.is_taking() || !up.tasks.is_empty())
     }
 
+    /// Whether its background worker restores a snapshot next.
+    pub fn restores_next(&self) -> bool {
+        matches!(self.up.as_ref().and_then(|up| up.tasks.front()), Some(BackgroundTask::Restore(_)))
+    }
+
     /// Whether a snapshot was renamed into place and its directory not synced since.
     pub fn renames_snapshot(&self) -> bool {
         self.disk.has_unsynced_name(".snap")

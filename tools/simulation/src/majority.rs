@@ -1,0 +1,65 @@
+//! The first check of liveness at the end of a run: an intact majority must serve while a random
+//! minority stays down. Restarts and further elections would end many a wait that is otherwise endless.
+
+use rand::RngExt;
+
+use crate::checks::Violation;
+use crate::coverage::SERVED_BY_MAJORITY;
+use crate::node::Node;
+use crate::recovery::SETTLE;
+use crate::settings::Kind;
+use crate::workload::Workload;
+use crate::world::{Event, World};
+
+/// Number of commands that the majority must commit.
+const COMMANDS: u64 = 5;
+
+impl<W: Workload> World<W> {
+    /// Draws the nodes that stay down, one bit each, and stops those that still run.
+    pub(crate) fn stop_minority(&mut self) -> Result<u32, Violation> {
+        let mut absent = 0;
+        let first = self.thief.random_range(0..self.nodes.len());
+        for node in (first..self.nodes.len()).chain(0..first) {
+            let chance = if self.nodes[node].is_up() { 0.2 } else { 0.7 };
+            if self.thief.random_bool(chance) && self.must_serve_without(absent | 1 << node) {
+                absent |= 1 << node;
+                self.note(|| format!("n{} stays down", self.nodes[node].id));
+                self.end_until(Kind::Kill, node, self.now)?;
+            }
+        }
+        let is_absent = |node: &usize| absent >> node & 1 == 1;
+        self.events.retain(|_, event| !matches!(event, Event::Restart { node } if is_absent(node)));
+        Ok(absent)
+    }
+
+    /// Checks that writes succeed without the absent nodes, and then starts those.
+    pub(crate) fn serve_without(&mut self, absent: u32) -> Result<(), Violation> {
+        if (absent != 0 || self.small_mtu.is_some()) && self.must_serve_without(absent) {
+            // A leader behind a small MTU may get no forwarded commands, only those of its clients.
+            let present = self.members_that(Node::is_intact) & !absent;
+            let present = (0..self.nodes.len()).filter(|node| present >> node & 1 == 1).collect();
+            let asked = std::mem::replace(&mut self.asked, present);
+            // Commands from the time with faults prove nothing.
+            self.happen_until(self.under_way_for(), |_| false)?;
+            let wanted = self.checks.length() + COMMANDS;
+            if self.catch_up_until(SETTLE, |world| world.checks.length() >= wanted)? {
+                self.report.coverage.add_extra(SERVED_BY_MAJORITY);
+            } else if self.must_serve_without(absent) {
+                return Err("liveness: an intact majority runs, and commits no writes".to_owned());
+            }
+            self.asked = asked;
+        }
+        self.small_mtu = None;
+        let mut absent = (0..self.nodes.len()).filter(|node| absent >> node & 1 == 1);
+        absent.try_for_each(|node| self.restart(node))
+    }
+
+    /// Whether the intact members that are neither absent nor behind a small MTU are a majority, by
+    /// the logs of all running nodes.
+    fn must_serve_without(&self, absent: u32) -> bool {
+        let faulty = self.small_mtu.as_ref().map_or(0, |mtu| 1 << mtu.host);
+        let present = self.members_that(Node::is_intact) & !absent & !faulty;
+        let mut logs = self.nodes.iter().filter_map(Node::replica).map(|it| it.log()).peekable();
+        logs.peek().is_some() && logs.all(|log| self.are_majority(present, log))
+    }
+}

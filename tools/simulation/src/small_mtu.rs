@@ -1,0 +1,93 @@
+//! A host whose links lose large frames and carry small ones, as behind a switch port with too small
+//! an MTU. Only data makes a frame large: simulated commands are as short as a frame's header, and
+//! stand for long ones.
+
+use std::collections::BTreeMap;
+
+use messages::{Content, Envelope, Message};
+use rand::RngExt;
+use servers::transport::Lane;
+
+use crate::network::LinkId;
+use crate::node::Node;
+use crate::traffic::pieces;
+use crate::workload::Workload;
+use crate::world::World;
+
+/// Time after which a connection whose data is not acknowledged is replaced, in microseconds.
+const CONNECTION_TIMEOUT: u64 = 3_000_000;
+
+/// The links of one host, which stay faulty until another host is chosen or the run ends.
+pub(crate) struct SmallMtu {
+    pub host: usize,
+    /// Size of the data from which a frame is large, in bytes.
+    limit: usize,
+    /// Whether large frames to the host are lost, too.
+    is_symmetric: bool,
+    aftermath: Aftermath,
+    /// When each lane last met a large frame.
+    hit_at: BTreeMap<(LinkId, Lane), u64>,
+}
+
+/// What a large frame does to the later frames of its lane.
+#[derive(Clone, Copy, Debug)]
+enum Aftermath {
+    /// Nothing.
+    None,
+    /// Later frames are lost until the connection times out, as with TCP.
+    Timeout,
+    /// The lane of the log gets no new connection after that.
+    NoConnection,
+}
+
+/// What a link with a small MTU does with a frame.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub(crate) enum Passage {
+    Open,
+    Lost,
+    /// The transport reports that there is no connection.
+    Refused,
+}
+
+impl SmallMtu {
+    pub fn pass(&mut self, link: LinkId, lane: Lane, envelopes: &[Envelope], now: u64) -> Passage {
+        if link.0 != self.host && !(self.is_symmetric && link.1 == self.host) {
+            return Passage::Open;
+        }
+        let is_blocked = self.hit_at.get(&(link, lane)).map(|at| now < at + CONNECTION_TIMEOUT);
+        match (self.aftermath, is_blocked) {
+            (Aftermath::Timeout | Aftermath::NoConnection, Some(true)) => Passage::Lost,
+            (Aftermath::NoConnection, Some(false)) if lane == Lane::Log => Passage::Refused,
+            _ if data_size(envelopes) < self.limit => Passage::Open,
+            _ => {
+                self.hit_at.insert((link, lane), now);
+                Passage::Lost
+            }
+        }
+    }
+}
+
+impl<W: Workload> World<W> {
+    /// Gives the leader a small MTU as a rule, or else this node, and repairs the previous host.
+    pub(crate) fn shrink_mtu(&mut self, node: usize) {
+        let random = &mut self.thief;
+        let leader = self.nodes.iter().position(Node::leads).filter(|_| random.random_bool(0.8));
+        let aftermaths = [Aftermath::None, Aftermath::Timeout, Aftermath::NoConnection];
+        let (host, limit) = (leader.unwrap_or(node), random.random_range(40..150));
+        let (is_symmetric, aftermath) =
+            (random.random_bool(0.5), aftermaths[random.random_range(0..aftermaths.len())]);
+        self.note(|| {
+            format!("n{} loses frames of {limit} bytes: {aftermath:?}", self.nodes[host].id)
+        });
+        let hit_at = BTreeMap::new();
+        self.small_mtu = Some(SmallMtu { host, limit, is_symmetric, aftermath, hit_at });
+    }
+}
+
+fn data_size(envelopes: &[Envelope]) -> usize {
+    let lent = envelopes.iter().flat_map(|envelope| match &envelope.content {
+        Content::Raft { message: Message::LentEntries(lent), .. } => &lent.entries[..],
+        _ => &[],
+    });
+    lent.map(|entry| entry.size()).chain(pieces(envelopes).iter().map(|(_, size)| *size)).sum()
+}
