@@ -372,15 +372,17 @@ impl Replica {
     }
 
     /// Returns when to start an election if no leader is heard: `[election, 1.5 × election)` from
-    /// now. A node with a full or slow disk, or whose entries were lost, waits two election timeouts
-    /// longer, so that others go first. It does stand then, as the others may be no better.
+    /// now. A node with a full or slow disk waits two election timeouts longer, so that others go
+    /// first. A node whose entries were lost waits four, since its longer log would win every
+    /// election that it starts in time. Both do stand then, as the others may be no better.
     pub(crate) fn election_deadline(&mut self) -> Time {
         if self.is_quorum_alone() {
             return self.now; // nobody to wait for
         }
         let election = self.config.election.0;
-        let is_unfit = self.space != Space::Enough || self.slow_disk || self.yields(self.now);
-        let from = self.now + Micros(if is_unfit { 2 * election } else { 0 });
+        let is_unfit = self.space != Space::Enough || self.slow_disk;
+        let extra = if self.yields(self.now) { 4 } else { 2 * u64::from(is_unfit) };
+        let from = self.now + Micros(extra * election);
         from + Micros(self.random.random_range(election..election + (election / 2).max(1)))
     }
 
