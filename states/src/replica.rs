@@ -64,6 +64,8 @@ pub struct Replica {
     /// Time until which the node lets others go first, because its entries reached no quorum when
     /// it led.
     pub(crate) yields_until: Time,
+    /// Number of election timeouts by which the node puts off its elections until then.
+    pub(crate) yield_delay: u64,
     /// The node stands for no election.
     pub(crate) stands_back: bool,
     /// As a leader, it keeps entries also for followers that it does not hear. For nodes whose
@@ -109,6 +111,7 @@ impl Replica {
             space: Space::Enough,
             slow_disk: false,
             yields_until: Time::default(),
+            yield_delay: 0,
             stands_back: false,
             pins_for_absent: false,
             covered: log.base().index,
@@ -373,15 +376,15 @@ impl Replica {
 
     /// Returns when to start an election if no leader is heard: `[election, 1.5 × election)` from
     /// now. A node with a full or slow disk waits two election timeouts longer, so that others go
-    /// first. A node whose entries were lost waits four, since its longer log would win every
-    /// election that it starts in time. Both do stand then, as the others may be no better.
+    /// first. A node whose entries were lost waits at least four, since its longer log would win
+    /// every election that it starts in time. Both do stand then, as the others may be no better.
     pub(crate) fn election_deadline(&mut self) -> Time {
         if self.is_quorum_alone() {
             return self.now; // nobody to wait for
         }
         let election = self.config.election.0;
         let is_unfit = self.space != Space::Enough || self.slow_disk;
-        let extra = if self.yields(self.now) { 4 } else { 2 * u64::from(is_unfit) };
+        let extra = if self.yields(self.now) { self.yield_delay } else { 2 * u64::from(is_unfit) };
         let from = self.now + Micros(extra * election);
         from + Micros(self.random.random_range(election..election + (election / 2).max(1)))
     }

@@ -99,6 +99,7 @@ fn no_field_of_a_replica_is_forgotten_in_the_digest() {
         "space",
         "slow_disk",
         "yields_until",
+        "yield_delay",
         "stands_back",
         "pins_for_absent",
         "covered",

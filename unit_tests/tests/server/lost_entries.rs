@@ -89,3 +89,28 @@ fn a_leader_stays_while_the_disks_of_its_followers_hang() {
     bench.slow_disks(&[2, 3]);
     assert_leads_on(&mut bench);
 }
+
+/// All nodes have the fault, so all of them lead and fail in turn.
+#[test]
+fn a_node_that_has_failed_more_often_goes_last() {
+    let mut bench = Bench::newest(3);
+    bench.lose(|content| {
+        matches!(content, Content::Raft { message: Message::AppendEntries(append), .. }
+            if !append.entries.is_empty())
+    });
+    bench.submit(1, vec![command("a")]);
+    let (mut leaders, mut term) = (Vec::new(), Term(0));
+    for _ in 0..300 {
+        bench.run_for(100);
+        for node in 1..=3 {
+            let leadership = bench.server(node).leadership();
+            if leadership.role == Role::Leader && leadership.term > term {
+                term = leadership.term;
+                leaders.push(node);
+            }
+        }
+    }
+    for round in leaders[..9].chunks(3) {
+        assert!((1..=3).all(|node| round.contains(&node)), "{leaders:?}");
+    }
+}

@@ -13,6 +13,11 @@ const TIMEOUT: u64 = 3;
 /// Number of election timeouts for which the former leader lets the others go first. Several nodes
 /// may have the same fault, and each needs seconds to find that out.
 const YIELD: u64 = 200;
+/// Number of election timeouts by which the former leader puts off its elections meanwhile. It
+/// doubles with each further failure: the others may have failed once too, and have slower clocks.
+const FIRST_DELAY: u64 = 4;
+/// Upper limit of that number.
+const LONGEST_DELAY: u64 = 32;
 
 /// The first and the last time that data for a follower was certainly lost since its last progress.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq, Hash)]
@@ -65,6 +70,10 @@ impl Leader {
     /// Steps down. No transfer is possible, since a successor would need the whole log.
     pub(in crate::leader) fn yield_to_others(self, replica: &mut Replica) -> State {
         replica.decide(Decision::LostQuorum);
+        replica.yield_delay = match replica.yields(replica.now) {
+            true => (2 * replica.yield_delay).min(LONGEST_DELAY),
+            false => FIRST_DELAY,
+        };
         replica.yields_until = replica.now + Micros(YIELD * replica.config.election.0);
         State::Follower(self.into_follower(replica))
     }
