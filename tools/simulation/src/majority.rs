@@ -41,6 +41,7 @@ impl<W: Workload> World<W> {
             let asked = std::mem::replace(&mut self.asked, present);
             // Commands from the time with faults prove nothing.
             self.happen_until(self.under_way_for(), |_| false)?;
+            self.ask_only_members();
             let wanted = self.checks.length() + COMMANDS;
             if self.catch_up_until(SETTLE, |world| world.checks.length() >= wanted)? {
                 self.report.coverage.add_extra(SERVED_BY_MAJORITY);
@@ -52,6 +53,13 @@ impl<W: Workload> World<W> {
         self.small_mtu = None;
         let mut absent = (0..self.nodes.len()).filter(|node| absent >> node & 1 == 1);
         absent.try_for_each(|node| self.restart(node))
+    }
+
+    /// Keeps clients from hosts that the newest log has removed, which are no part of the majority.
+    fn ask_only_members(&mut self) {
+        let logs = self.asked.iter().filter_map(|node| Some(self.nodes[*node].replica()?.log()));
+        let Some(newest) = logs.max_by_key(|log| log.last()) else { return };
+        self.asked.retain(|node| newest.membership().is_member(self.nodes[*node].id));
     }
 
     /// Whether the intact members that are neither absent nor behind a small MTU are a majority, by
