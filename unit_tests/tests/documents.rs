@@ -298,7 +298,8 @@ fn every_name_in_the_tour_is_in_the_code() {
     let sources = files(".rs").into_iter().filter(is_toured);
     let source: String = sources.map(|file| fs::read_to_string(file).expect("UTF-8")).collect();
     let is_in_name = |letter: char| letter.is_alphanumeric() || letter == '_';
-    let names: BTreeSet<&str> = source.split(|letter| !is_in_name(letter)).collect();
+    let code = source.lines().filter_map(|line| line.split("//").next());
+    let names = BTreeSet::from_iter(code.flat_map(|line| line.split(|it| !is_in_name(it))));
     let prose: String = page("docs/internals/tour.md").split("```").step_by(2).collect();
     for code in prose.split('`').skip(1).step_by(2) {
         if code.contains('/') && !code.contains(' ') {
