@@ -23,8 +23,11 @@ impl Level {
     /// The level of version 0.3.0.
     pub const ELEVENTH: Level = Level(11);
 
+    /// The level of version 0.4.0.
+    pub const TWELFTH: Level = Level(12);
+
     /// The highest level that this program supports.
-    pub const NEWEST: Level = Level::ELEVENTH;
+    pub const NEWEST: Level = Level::TWELFTH;
 
     /// Another name of [`Level::NINTH`].
     pub const SECOND: Level = Level::NINTH;

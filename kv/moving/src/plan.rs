@@ -102,7 +102,7 @@ impl Plan<'_> {
             return Ok(());
         }
         self.level = Level(level);
-        if self.level < Level::NEWEST {
+        if self.level < Level::ELEVENTH {
             let text = "some writes of the source would break the link; run raft upgrade first";
             self.warnings.push(format!("The cluster has level {level}, at which {text}."));
         }

@@ -517,6 +517,7 @@ fn first_level(mut random: SplitMix64) -> Level {
     match random.random_bool(0.5) {
         true => Level::FIRST,
         false if random.random_bool(0.3) => Level::NINTH,
+        false if random.random_bool(0.3) => Level::ELEVENTH,
         false => Level::NEWEST,
     }
 }
