@@ -63,16 +63,21 @@ pub enum Content {
     Held(Vec<LogIndex>),
 }
 
-/// The newest starts of a node that its data directory knows, in order; the present one is the
-/// last.
-#[derive(Clone, Debug, PartialEq, Eq, Hash)]
+/// The newest starts of a node that its data directory knows, and where to answer.
+#[derive(Clone, Debug, Default, PartialEq, Eq, Hash)]
 pub struct Introduction {
-    /// The starts.
+    /// The starts, in order; the present one is the last.
     pub starts: Vec<Boot>,
     /// What starts before this one have promised is taken for forgotten, so they need not be known.
     pub forgotten: Boot,
     /// The directory's generation. Starts of earlier ones need not be known either.
     pub generation: LogIndex,
+    /// Where other nodes reach the sender, by its log and by its configuration; each `host:port`.
+    pub addresses: Vec<String>,
+    /// The version of the membership that states the first address; zero if none does.
+    pub members_version: u64,
+    /// The sender has heard nothing from the receiver for a while.
+    pub misses_receiver: bool,
 }
 
 /// What a node remembers of another one that has introduced itself.
@@ -244,7 +249,9 @@ impl Content {
                 let checks = health.checks.len() + health.digests.len();
                 32 * checks + health.sentinel.len() + 9 * health.heard.len()
             }
-            Content::Introduction(introduction) => 8 * introduction.starts.len(),
+            Content::Introduction(told) => {
+                8 * told.starts.len() + told.addresses.iter().map(|it| 5 + it.len()).sum::<usize>()
+            }
             Content::SnapshotPart(part) => part.meta.membership.size() + part.bytes.len(),
             Content::Forward(forward) => {
                 forward.operations.iter().map(|each| 8 + each.size()).sum()

@@ -127,7 +127,8 @@ impl Node {
             .expect("memory does not fail");
         let moment = (Time(0), WallTime(0));
         let settings = ServerSettings::default();
-        let started = load_server(opened, settings, Config::default(), seed, Store::new(), moment);
+        let started =
+            load_server(opened, settings, [].into(), Config::default(), seed, Store::new(), moment);
         let LoadedServer { server, gate, incarnation, wal, .. } = started.expect("an empty folder");
         Node { server, gate, incarnation, disk: GroupCommit::new(wal), events: Vec::new(), done: 0 }
     }

@@ -103,6 +103,73 @@ fn a_file_may_list_the_present_members_or_the_first_ones() {
     }
 }
 
+/// Stops the only node that knows both others, and starts the one that has missed a change.
+fn serves_with_the_stale_node(mut club: Club, informed: usize, stale: usize) {
+    club.nodes[informed - 1] = None;
+    club.serve(stale);
+    let writes = || ask(&mut club.client(stale), &["SET", "a", "1"]) == ok();
+    await_some("a write", || writes().then_some(()));
+}
+
+/// Returns a cluster in which node 4 has replaced node 1 while node 3 was down.
+fn renewed_without_node_3() -> Club {
+    let mut club = Club::start();
+    club.nodes[2] = None;
+    club.leader();
+    club.create(4);
+    club.change(&["add", &club.address(4)]);
+    club.change(&["remove", "1"]);
+    club.nodes[0] = None;
+    club
+}
+
+#[test]
+#[ignore = "slow"]
+fn a_node_that_has_missed_a_join_forms_a_majority_with_the_new_member() {
+    serves_with_the_stale_node(renewed_without_node_3(), 2, 3);
+}
+
+#[test]
+#[ignore = "slow"]
+fn a_node_that_has_missed_a_move_forms_a_majority_with_the_moved_member() {
+    let mut club = Club::start();
+    assert_eq!(ask(&mut club.client(3), &["SET", "a", "0"]), ok());
+    club.nodes[2] = None;
+    club.relocate(2, 5);
+    club.edit(1, |text| text.replace(&club.peer(2), &club.peer(5)));
+    [1, 2].into_iter().for_each(|number| club.restart(number));
+    await_some("the move", || {
+        club.member(&["move", "2", &club.address(5)]).status.success().then_some(())
+    });
+    serves_with_the_stale_node(club, 1, 3);
+}
+
+#[test]
+#[ignore = "slow"]
+fn a_node_that_has_moved_forms_a_majority_before_anybody_knows_of_that() {
+    let mut club = Club::start();
+    assert_eq!(ask(&mut club.client(3), &["SET", "a", "0"]), ok());
+    club.nodes[2] = None;
+    club.relocate(2, 5);
+    club.restart(2);
+    serves_with_the_stale_node(club, 1, 3);
+}
+
+#[test]
+#[cfg_attr(not(target_os = "linux"), ignore = "needs 127.0.0.2")]
+#[cfg_attr(target_os = "linux", ignore = "slow")]
+fn a_node_that_has_missed_a_join_finds_the_new_member_after_all_hosts_have_moved() {
+    let mut club = renewed_without_node_3();
+    club.nodes.fill_with(|| None);
+    for number in [3, 4] {
+        club.list(number, &[2, 3, 4]);
+        club.edit(number, |text| text.replace("127.0.0.1:", "127.0.0.2:"));
+        club.serve(number);
+    }
+    let at = club.address(3).replace("127.0.0.1:", "127.0.0.2:");
+    await_some("a write", || (ask(&mut connect(&at), &["SET", "a", "1"]) == ok()).then_some(()));
+}
+
 #[test]
 #[ignore = "slow"]
 fn an_initial_member_without_its_directory_finds_those_that_joined_it() {

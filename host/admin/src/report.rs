@@ -36,6 +36,9 @@ struct Extension {
     emptied_ago_ms: BTreeMap<String, u64>,
     /// Likewise; in hexadecimal.
     counted_boots: BTreeMap<String, String>,
+    /// The ids of members. Missing up to version 0.3.0.
+    #[serde(default)]
+    one_way: Vec<String>,
     needed_capacity: u64,
     /// The ids of the voters, as log or data directory state them. Missing up to version 0.3.0.
     voters: Option<Vec<String>>,
@@ -92,6 +95,7 @@ pub fn write(
         recovering: status.forgetful,
         emptied_ago_ms: check.emptied_ago.iter().map(in_ms).collect(),
         counted_boots: check.counted_incarnations.iter().map(in_hex).collect(),
+        one_way: check.one_way.iter().map(|node| hex(node.0)).collect(),
         needed_capacity,
         voters: Some(status.membership.voters.iter().map(|node| hex(node.0)).collect()),
     });
@@ -196,6 +200,7 @@ fn peer(row: &MemberStatus, extension: &Extension) -> PeerReport {
         incarnation: row.boot.as_deref().and_then(id).map(Boot),
         heard_ago: row.lag_ms.map(span),
         frames: row.frames.unwrap_or(0),
+        is_one_way: extension.one_way.contains(&row.id),
     }
 }
 

@@ -62,7 +62,8 @@ kinds! { Content {
     6 [number, size, offset, bytes]
         (ForwardReplyPart(ForwardReplyPart { number, size, offset, bytes }))
     7 [number, taken] (ForwardReplyAck(ForwardReplyAck { number, taken }))
-    8 [starts, forgotten; generation] (Introduction(Introduction { starts, forgotten, generation }))
+    8 [starts, forgotten; generation, addresses, members_version, misses_receiver]
+        (Introduction(Introduction { starts, forgotten, generation, addresses, members_version, misses_receiver }))
     9 [incarnation, missing, kept; generation, fence, is_harmless]
         (Recognition(Recognition { incarnation, missing, kept, generation, fence, is_harmless }))
     10 [position] (Kept(position))

@@ -18,7 +18,7 @@ pub mod apply;
 pub mod background;
 pub mod health;
 pub mod outbox;
-mod peers;
+pub mod peers;
 pub mod requests;
 pub mod server;
 mod settings;

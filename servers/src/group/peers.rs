@@ -4,18 +4,39 @@
 use std::collections::BTreeMap;
 
 use messages::health::{Condition, Health};
-use messages::{Boot, Forward, NodeId};
+use messages::{Boot, Forward, Introduction, NodeId};
 use states::{Micros, Time};
+
+/// Maximum size of an address, in bytes: the longest host name and a port.
+const LONGEST_ADDRESS: usize = 260;
 
 /// What is known about the other nodes.
 #[derive(Debug, Default)]
-pub struct Peers(BTreeMap<NodeId, Peer>);
+pub(crate) struct Peers(BTreeMap<NodeId, Peer>);
+
+/// A node whose frames arrive.
+#[derive(Clone, Copy, Debug)]
+pub struct Heard<'a> {
+    /// The node.
+    pub node: NodeId,
+    /// Where it says that it is reached.
+    pub addresses: &'a [String],
+    /// These addresses are worth trying beside known ones: a later membership states them, or there
+    /// is no leader that could log them. Otherwise the operator's names for hosts stay in force.
+    pub is_needed: bool,
+    /// Its process has not answered this node's introduction.
+    pub is_deaf: bool,
+}
 
 /// What is known about one node.
-#[derive(Debug)]
+#[derive(Debug, Default)]
 struct Peer {
     heard: Time,
+    /// When it last answered a leader's heartbeat.
+    answered: Time,
     incarnation: Boot,
+    /// The addresses that it has told, and the version of the membership that states the first.
+    addresses: (Vec<String>, u64),
     /// Number of frames from it.
     frames: u64,
     /// The newest copy of a batch that this node has accepted from it.
@@ -36,12 +57,32 @@ struct AdmittedCopy {
 impl Peers {
     /// Notes a frame of a peer. Returns whether it is the first one of a newer incarnation.
     pub fn note(&mut self, peer: NodeId, incarnation: Boot, now: Time) -> bool {
-        let new =
-            Peer { heard: now, incarnation, frames: 0, copy: None, report: None, reminds_at: now };
-        let peer = self.0.entry(peer).or_insert(new);
+        let peer = self.0.entry(peer).or_insert_with(|| Peer { incarnation, ..Peer::default() });
         peer.heard = now;
         peer.frames += 1;
         std::mem::replace(&mut peer.incarnation, incarnation) < incarnation
+    }
+
+    /// Notes that a peer has answered a heartbeat, so frames go both ways.
+    pub fn note_answer(&mut self, peer: NodeId, now: Time) {
+        self.0.entry(peer).and_modify(|peer| peer.answered = now);
+    }
+
+    /// Returns when a peer that has been heard last answered a heartbeat.
+    pub fn answered(&self, peer: NodeId) -> Option<Time> {
+        self.0.get(&peer).map(|peer| peer.answered)
+    }
+
+    /// Remembers where a peer says that it is reached.
+    pub fn note_addresses(&mut self, peer: NodeId, told: &Introduction) {
+        let usable = told.addresses.iter().take(2).filter(|it| it.len() <= LONGEST_ADDRESS);
+        let addresses = (usable.cloned().collect(), told.members_version);
+        self.0.entry(peer).and_modify(|peer| peer.addresses = addresses);
+    }
+
+    /// Returns each peer with the addresses that it has told, and the version of their membership.
+    pub fn addresses(&self) -> impl Iterator<Item = (NodeId, &[String], u64)> {
+        self.0.iter().map(|(node, peer)| (*node, &peer.addresses.0[..], peer.addresses.1))
     }
 
     /// Remembers what a peer reports of itself.

@@ -51,6 +51,10 @@ pub struct ServerSettings {
     /// The initial members, if a leader may log them. `None` in a directory that has replaced
     /// another, and with hashed ids, where such an entry ends the migration from `Node::start`.
     pub initial_voters: Option<BTreeSet<NodeId>>,
+    /// Where other nodes reach this one by its configuration, `host:port`; may be empty.
+    pub address: String,
+    /// The members when the directory was created. The node calls them until its log names any.
+    pub first_members: Vec<NodeId>,
     /// Limits that decide when sessions end. They must be the same on all nodes, for ever.
     pub sessions: Limits,
     /// A cluster that such a node bootstraps reaches the newest level by itself.
@@ -85,6 +89,8 @@ impl Default for ServerSettings {
             verify_every: Micros(0),
             is_wrong: false,
             initial_voters: None,
+            address: String::new(),
+            first_members: Vec::new(),
             sessions: Limits::default(),
             rises: false,
             priority: 0,

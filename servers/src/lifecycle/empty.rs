@@ -12,7 +12,7 @@ use crate::storage::{Identity, OpenError};
 
 /// How far a replacement's incarnations begin above all known ones: 1,024 starts. Peers listen to
 /// the highest incarnation, so the old host does not displace the new one by restarting unseen.
-pub(super) const HEAD_START: u64 = 1024 << 32;
+const HEAD_START: u64 = 1024 << 32;
 
 enum Verdict {
     /// Create the directory, and log this.

@@ -8,7 +8,6 @@ use log::Level::Warn;
 use messages::{Level, Term};
 use states::{Micros, Time};
 
-use super::empty::HEAD_START;
 use super::round::Round;
 use super::running::Running;
 use super::{Action, Context, Exit, Found, Origin, Phase, Start};
@@ -74,7 +73,6 @@ impl Intact {
 
     fn start(&self, context: &mut Context, round: &Round) -> Phase {
         let Found { identity, level, incarnation, .. } = self.found.clone();
-        let newest = round.newest_incarnation(identity.node);
         let is_rolled_back = round.has_counted_after(identity.node, incarnation);
         if is_rolled_back {
             let text = format!(
@@ -85,11 +83,12 @@ impl Intact {
             context.actions.push(Action::Log(Warn, text));
         }
         let level = round.reports().map(|report| report.level).fold(level, Level::max);
-        let is_replaced =
-            level >= Level::ELEVENTH && newest.0.saturating_sub(incarnation.0) > HEAD_START / 2;
-        // A replaced host would displace its replacement, and without a leader neither counts again.
-        let may_displace = !is_replaced || round.leader().is_some();
-        let above = if may_displace { newest.max(context.clock_bound(level)) } else { incarnation };
+        // With fences, the peers decide whether it may exceed a later incarnation, which may be that
+        // of its replacement.
+        let above = match level < Level::ELEVENTH {
+            true => round.newest_incarnation(identity.node).max(context.clock_bound(level)),
+            false => incarnation,
+        };
         let members = round.leader().map(|leader| leader.members.clone()).unwrap_or_default();
         let running = Running::new(context, &identity, round);
         context.actions.push(Action::Start(Start { identity, above, is_rolled_back, members }));

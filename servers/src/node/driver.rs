@@ -10,7 +10,7 @@ use std::sync::Arc;
 use std::time::Duration;
 
 use log::{info, warn};
-use messages::{Envelope, Membership, NodeId};
+use messages::{Boot, Envelope, Membership, NodeId};
 use states::Time;
 
 use crate::background::throttle::Throttle;
@@ -80,8 +80,8 @@ pub struct Driver<M> {
     admin_requests: OpenAdminRequests,
     /// The members to which there are connections.
     members: Arc<Membership>,
-    /// The sign of life that the keep-alive thread has, and the leader at that time.
-    sign: (Option<Envelope>, Option<NodeId>),
+    /// The sign of life that the keep-alive thread has, and the leader and incarnation at that time.
+    sign: (Option<Envelope>, Option<NodeId>, Boot),
     notices: Notices,
     warnings: Warnings,
     polling: Polling,
@@ -104,7 +104,7 @@ impl<M: StateMachine + 'static> Driver<M> {
             leadership,
             admin_requests: OpenAdminRequests::default(),
             members: Arc::default(),
-            sign: (None, None),
+            sign: Default::default(),
             notices: Notices::default(),
             warnings,
             polling: Polling::default(),
@@ -312,7 +312,7 @@ impl<M: StateMachine + 'static> Driver<M> {
     /// Gives the keep-alive thread the sign of life, if that has changed.
     fn update_sign_of_life(&mut self) {
         let Parts { server, keep_alive, gate, .. } = &self.parts;
-        let sign = (server.sign_of_life(), server.leadership().leader);
+        let sign = (server.sign_of_life(), server.leadership().leader, server.incarnation());
         if sign != self.sign {
             let sealed = |to| {
                 Some((to, gate.seal(server.incarnation(), to, Lane::Control, &[sign.0.clone()?])))

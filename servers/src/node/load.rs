@@ -1,5 +1,7 @@
 //! How every driver makes a server from an opened data directory.
 
+use std::collections::BTreeMap;
+
 use messages::{Boot, Item, LogPosition, Payload, SnapshotMeta};
 use states::{Config, HardState, Log, Replica};
 
@@ -9,6 +11,7 @@ use crate::group::server::{Server, ServerSettings};
 use crate::group::snapshots::{Replicated, restore};
 use crate::machine::StateMachine;
 use crate::node::turn::Moment;
+use crate::peers::addresses::{Addresses, Configured};
 use crate::peers::gate::Gate;
 use crate::peers::registry::Directory;
 use crate::storage::identity::has_hashed_ids;
@@ -46,14 +49,16 @@ fn load_machine<M: StateMachine, D: Disk>(
     Ok(reader.size())
 }
 
-/// Creates a server from the content of its directory. The incarnation in `settings` is replaced by
-/// that of the directory. `seed` must be random, and different at each start.
+/// Creates a server from the content of its directory, and from the addresses of the listed members.
+/// The incarnation in `settings` is replaced by that of the directory. `seed` must be random, and
+/// different at each start.
 ///
 /// # Errors
 /// If the state machine cannot restore the snapshot in the directory, or its database does not fit.
 pub fn load_server<M: StateMachine, D: Disk>(
     opened: Opened<D>,
     settings: ServerSettings,
+    configured: BTreeMap<String, Configured>,
     config: Config,
     seed: u64,
     machine: M,
@@ -102,12 +107,22 @@ pub fn load_server<M: StateMachine, D: Disk>(
     }
     let is_original = !is_remade && !has_hashed_ids(&identity);
     let initial_voters = is_original.then(|| identity.membership().voters);
-    let settings =
-        ServerSettings { incarnation, known_incarnations, is_wrong, initial_voters, ..settings };
+    let addresses = Addresses::of(configured, &identity.members);
+    let address = addresses.called(identity.node).unwrap_or_default().to_owned();
+    let settings = ServerSettings {
+        incarnation,
+        known_incarnations,
+        is_wrong,
+        initial_voters,
+        address,
+        first_members: identity.members.keys().copied().collect(),
+        ..settings
+    };
     let mut server = Server::new(settings, replica, replicated, size, now, wall);
     server.replay_sessions(|piece| fetcher.read(wal.disk(), piece))?;
     server.has_cut_tail = recovered.cut.is_some();
     let mut gate = Gate::new(identity.cluster, identity.node);
     gate.directory = Directory::of(identity.members.clone());
+    gate.directory.addresses = addresses;
     Ok(LoadedServer { server, gate, incarnation, wal, identity })
 }

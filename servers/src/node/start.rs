@@ -27,7 +27,7 @@ use crate::node::load::{LoadedServer, load_server};
 use crate::node::mailbox::Mailbox;
 use crate::os::clock::{now, wall};
 use crate::os::panics::{catch, catch_async};
-use crate::peers::addresses::{Addresses, Configured};
+use crate::peers::addresses::Configured;
 use crate::storage::{self, DirectoryDisk, Expected, Identity, Opened, WalError, Writer};
 use crate::transport::{self, Network};
 
@@ -280,11 +280,11 @@ where
     let lost = opened.recovered.lost.clone();
     let snapshot = opened.recovered.snapshot.clone();
     let max_busy = settings.server.max_busy;
-    let loaded = load_server(opened, settings.server, settings.config, seed, machine, moment);
-    let LoadedServer { server, mut gate, incarnation, wal, identity } =
+    let loaded =
+        load_server(opened, settings.server, configured, settings.config, seed, machine, moment);
+    let LoadedServer { server, gate, incarnation, wal, identity } =
         loaded.map_err(StartError::Storage)?;
     server.check_machine().map_err(|error| StartError::Storage(error.into()))?;
-    gate.directory.addresses = Addresses::of(configured);
     let mut on_leadership = settings.on_leadership;
     on_leadership(server.leadership()); // before the first line is logged
     for what in lost {

@@ -1,17 +1,27 @@
-//! Which address this node calls where the log and the configuration differ. Either may be out of
-//! date: a file after `raft member move`, the log after all hosts got new addresses. So the log's
-//! address is called first, and the configured one when that fails. A connection proves who
-//! answers. Must never change the log.
+//! Which address this node calls. The log and the configuration may both be out of date: a file
+//! after `raft member move`, the log after all hosts got new addresses, or on a node that has missed
+//! a join. So the log's address is called first, then the configured one, and then those that the
+//! node has told. A connection proves who answers. Must never change the log.
 
 use std::collections::BTreeMap;
 use std::sync::Arc;
 
 use messages::{Contact, Membership, NodeId};
 
+use crate::group::peers::Heard;
+
 /// Number of failures in a row after which an address that has worked is doubted, too. A node that
 /// restarts is back sooner.
 #[doc(hidden)]
 pub const TRUST: u32 = 20;
+
+/// Number of looks in a row at a node that is heard and does not answer, after which its connections
+/// are made anew. They may lead to a replaced host that still runs, which no failure would show.
+#[doc(hidden)]
+pub const PATIENCE: u32 = 6;
+
+/// Number of known nodes from which on no further one is called only because it has told its address.
+const MOST_CALLED: usize = 256;
 
 /// The addresses of a member in the configuration.
 #[derive(Clone, Debug, PartialEq, Eq)]
@@ -22,66 +32,131 @@ pub struct Configured {
     pub client: String,
 }
 
-/// The addresses of the members, from both sources.
+/// The addresses of other nodes, from all sources.
 #[derive(Debug, Default)]
 pub struct Addresses {
     /// By the members' names.
     configured: BTreeMap<String, Configured>,
-    stated: BTreeMap<NodeId, Stated>,
+    nodes: BTreeMap<NodeId, Callee>,
 }
 
-/// What the log states of a node, and what came of calling it.
-#[derive(Debug)]
-struct Stated {
-    contact: Contact,
-    calls_configured: bool,
-    /// The last connection was made at the configured address.
+/// The addresses of one node, and what came of calling it.
+#[derive(Debug, Default)]
+struct Callee {
+    stated: Option<Contact>,
+    configured: Option<Configured>,
+    told: Vec<String>,
+    /// The address that is called now.
+    called: String,
+    /// The last connection was made at the configured address instead of the log's.
     is_overruled: bool,
     /// Number of failures for which the present address is kept.
     trust: u32,
+    /// Number of looks in a row at which the node was heard, and had not answered.
+    unanswered: u32,
+}
+
+impl Callee {
+    /// Returns its different addresses, in the order in which they are tried.
+    fn candidates(&self) -> Vec<&String> {
+        let stated = self.stated.iter().map(|it| &it.peer);
+        let mut all = Vec::new();
+        for address in stated.chain(self.configured.iter().map(|it| &it.peer)).chain(&self.told) {
+            if !all.contains(&address) {
+                all.push(address);
+            }
+        }
+        all
+    }
+
+    /// Returns the address to try after the present one, which may be the same.
+    fn next(&self) -> Option<String> {
+        let all = self.candidates();
+        let next = all.iter().position(|it| **it == self.called).map_or(0, |place| place + 1);
+        all.get(next).or(all.first()).map(|it| (*it).clone())
+    }
 }
 
 impl Addresses {
-    /// Begins with the configured addresses, by the members' names.
-    pub fn of(configured: BTreeMap<String, Configured>) -> Addresses {
-        Addresses { configured, stated: BTreeMap::new() }
+    /// Begins with the configured addresses, by name, and the names that the data directory knows.
+    pub fn of(
+        configured: BTreeMap<String, Configured>,
+        names: &BTreeMap<NodeId, String>,
+    ) -> Addresses {
+        let callee = |(node, name): (&NodeId, &String)| {
+            let listed = configured.get(name)?;
+            let (called, configured) = (listed.peer.clone(), Some(listed.clone()));
+            Some((*node, Callee { configured, called, ..Callee::default() }))
+        };
+        Addresses { nodes: names.iter().filter_map(callee).collect(), configured }
+    }
+
+    /// Returns the address at which a node is called now.
+    pub fn called(&self, node: NodeId) -> Option<&str> {
+        self.nodes.get(&node).map(|callee| callee.called.as_str())
     }
 
     /// Learns what the log states of a node. Returns whether that is news, and to be called.
     pub fn learn(&mut self, contact: &Contact) -> bool {
-        let is_news = self.stated.get(&contact.node).is_none_or(|known| known.contact != *contact);
+        let callee = self.nodes.entry(contact.node).or_default();
+        let is_news = callee.stated.as_ref() != Some(contact);
         if is_news {
-            let contact = contact.clone();
-            let stated = Stated { contact, calls_configured: false, is_overruled: false, trust: 0 };
-            self.stated.insert(stated.contact.node, stated);
+            *callee = Callee {
+                stated: Some(contact.clone()),
+                configured: self.configured.get(&contact.name).cloned(),
+                called: contact.peer.clone(),
+                ..Callee::default()
+            };
         }
         is_news
     }
 
+    /// Looks at a node that is heard. Returns the address at which to connect anew, if it had none
+    /// so far, or has long given no answer.
+    pub fn hear(&mut self, Heard { node, addresses, is_needed, is_deaf }: Heard) -> Option<&str> {
+        if !self.nodes.contains_key(&node)
+            && (addresses.is_empty() || self.nodes.len() >= MOST_CALLED)
+        {
+            return None;
+        }
+        let callee = self.nodes.entry(node).or_default();
+        let is_unknown = callee.stated.is_none() && callee.configured.is_none();
+        callee.told = if is_needed || is_unknown { addresses.to_vec() } else { Vec::new() };
+        callee.unanswered = if is_deaf { callee.unanswered + 1 } else { 0 };
+        if !callee.called.is_empty() && callee.unanswered < PATIENCE {
+            return None;
+        }
+        (callee.called, callee.unanswered) = (callee.next()?, 0);
+        Some(&callee.called)
+    }
+
+    /// Forgets the told addresses, which hold only while their node is heard.
+    pub(super) fn forget_told(&mut self) {
+        self.nodes.values_mut().for_each(|callee| callee.told.clear());
+    }
+
     /// Notes that a connection to a node was made.
     pub fn note_reached(&mut self, node: NodeId) {
-        if let Some(stated) = self.stated.get_mut(&node) {
-            (stated.is_overruled, stated.trust) = (stated.calls_configured, TRUST);
+        if let Some(callee) = self.nodes.get_mut(&node) {
+            callee.trust = TRUST;
+            callee.is_overruled = callee.stated.as_ref().is_some_and(|it| it.peer != callee.called)
+                && callee.configured.as_ref().is_some_and(|it| it.peer == callee.called);
         }
     }
 
     /// Notes that a node is not reached. Returns the address to call instead, if it is time for
     /// another.
     pub fn note_failure(&mut self, node: NodeId) -> Option<&str> {
-        let stated = self.stated.get_mut(&node)?;
-        let configured = self.configured.get(&stated.contact.name)?;
-        stated.trust = stated.trust.saturating_sub(1);
-        if stated.trust > 0 || configured.peer == stated.contact.peer {
-            return None;
-        }
-        stated.calls_configured = !stated.calls_configured;
-        Some(if stated.calls_configured { &configured.peer } else { &stated.contact.peer })
+        let callee = self.nodes.get_mut(&node)?;
+        callee.trust = callee.trust.saturating_sub(1);
+        callee.called = callee.next().filter(|next| callee.trust == 0 && *next != callee.called)?;
+        Some(&callee.called)
     }
 
     /// Returns what the log and the configuration say of a node, if they differ.
     pub fn difference(&self, node: NodeId) -> Option<(&Contact, &Configured)> {
-        let stated = &self.stated.get(&node)?.contact;
-        let configured = self.configured.get(&stated.name)?;
+        let callee = self.nodes.get(&node)?;
+        let (stated, configured) = (callee.stated.as_ref()?, callee.configured.as_ref()?);
         let is_same = (&stated.peer, &stated.client) == (&configured.peer, &configured.client);
         (!is_same).then_some((stated, configured))
     }
@@ -93,7 +168,7 @@ impl Addresses {
 
     #[doc(hidden)]
     pub fn is_overruled(&self, node: NodeId) -> bool {
-        self.stated.get(&node).is_some_and(|stated| stated.is_overruled)
+        self.nodes.get(&node).is_some_and(|callee| callee.is_overruled)
     }
 
     /// Gives the members the addresses at which they were found, so that clients are sent there. A

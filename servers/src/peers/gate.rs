@@ -19,7 +19,8 @@ const MAX_TOLD: usize = 64;
 pub struct Gate {
     cluster: ClusterId,
     own: NodeId,
-    pub(crate) directory: Directory,
+    /// What is known of the other nodes.
+    pub directory: Directory,
     refused: Refused,
     /// Refusals since they were last taken.
     refusals: BTreeSet<Refusal>,

@@ -2,10 +2,12 @@
 //! frames against this registry, the transport is told the addresses, and log lines take the names.
 //! Must never decide who is a member.
 
-use std::collections::BTreeMap;
+use std::collections::{BTreeMap, BTreeSet};
 
 use messages::{Boot, Contact, Membership, NodeId};
 
+use crate::group::server::Server;
+use crate::machine::StateMachine;
 use crate::peers::addresses::Addresses;
 
 /// Maximum number of nodes that frames can add. A cluster has a handful of nodes in its life; the
@@ -16,7 +18,8 @@ const MAX_NODES: usize = 4096;
 #[derive(Debug, Default)]
 pub struct Directory {
     nodes: BTreeMap<NodeId, Known>,
-    pub(crate) addresses: Addresses,
+    /// Where the nodes are called.
+    pub addresses: Addresses,
 }
 
 #[derive(Debug, Default)]
@@ -36,6 +39,27 @@ impl Directory {
     pub fn learn(&mut self, contact: &Contact) -> bool {
         self.nodes.entry(contact.node).or_default().name = Some(contact.name.clone());
         self.addresses.learn(contact)
+    }
+
+    /// Returns the nodes to connect to anew, with their addresses. Must be called about twice a
+    /// second.
+    pub fn redial<M: StateMachine>(
+        &mut self,
+        server: &Server<M>,
+        is_unreachable: impl Fn(NodeId) -> bool,
+    ) -> BTreeMap<NodeId, String> {
+        let mut calls = BTreeMap::new();
+        let mut wanted = BTreeSet::from_iter(server.replica().membership().all());
+        self.addresses.forget_told();
+        for caller in server.callers() {
+            wanted.insert(caller.node);
+            calls.extend(self.addresses.hear(caller).map(|it| (caller.node, it.to_owned())));
+        }
+        wanted.retain(|node| !calls.contains_key(node) && is_unreachable(*node));
+        for node in wanted {
+            calls.extend(self.addresses.note_failure(node).map(|it| (node, it.to_owned())));
+        }
+        calls
     }
 
     /// Notes an incarnation of a node, and returns its newest one; `None` if there is no room for

@@ -51,7 +51,11 @@ impl KnownIncarnations {
     /// Returns what the node tells others of its incarnations; `None` if it does not know any.
     pub fn introduction(&self) -> Option<Introduction> {
         let (starts, forgotten) = (self.own.clone(), self.forgotten);
-        (!starts.is_empty()).then_some(Introduction { starts, forgotten, generation: LogIndex(0) })
+        (!starts.is_empty()).then_some(Introduction {
+            starts,
+            forgotten,
+            ..Introduction::default()
+        })
     }
 
     /// Returns the present incarnation of the node; zero if none is known.

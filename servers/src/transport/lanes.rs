@@ -9,8 +9,8 @@
 //!
 //! **Order.** Each connection has a name that consists of its node and lane. The connections of one
 //! process are numbered. A later one replaces an earlier one of the same name, of which nothing
-//! more is delivered. The name is no proof of identity: without encryption, anybody can use any
-//! name.
+//! more is delivered. Those of different processes [stay side by side](admission). The name is no
+//! proof of identity: without encryption, anybody can use any name.
 //!
 //! **Sending** takes one system call for each frame, at once. What the kernel does not accept waits
 //! in a bounded backlog, which is dropped with its connection.
@@ -31,6 +31,7 @@
 //! **Limits**, whatever a peer does: outbound `BACKLOG_BYTES` and the kernel's buffer for each
 //! lane; inbound one frame and one read for each connection, and few connections of unknown nodes.
 
+pub mod admission;
 mod arrival;
 mod bell;
 mod inbound;
@@ -262,6 +263,11 @@ impl<P: Protocol> Transport for Lanes<P> {
             self.links.insert((lane, peer), link);
             self.inbound.know(preamble::name(peer, lane));
         }
+    }
+
+    fn reconnect(&mut self, peer: NodeId, address: &str) {
+        self.addresses.remove(&peer);
+        self.connect(peer, address);
     }
 
     fn learn_members(&mut self, members: &[NodeId]) {

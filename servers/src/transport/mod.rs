@@ -3,7 +3,7 @@
 //! dropped, and Raft repeats its content.
 //!
 //! Guarantees of every transport, which `unit_tests/tests/transport` checks:
-//! - Frames of one lane arrive in the order in which they were sent, or not at all, and none
+//! - Frames of one lane arrive in the order in which a process sent them, or not at all, and none
 //!   arrives twice.
 //! - A full lane does not delay another lane.
 //! - Frames that were sent while a peer was away do not reach it when it comes back.
@@ -103,6 +103,12 @@ pub trait Transport: Send {
     /// transport needs no addresses.
     fn connect(&mut self, peer: NodeId, address: &str) {
         let _ = (peer, address);
+    }
+
+    /// Like [`connect`](Transport::connect), but also gives up connections to the same address, and
+    /// looks its name up again.
+    fn reconnect(&mut self, peer: NodeId, address: &str) {
+        self.connect(peer, address);
     }
 
     /// Learns who the members are. Other peers are probably gone, so they need only be called again

@@ -1,7 +1,7 @@
-//! Lost and new connections between simulated nodes: a process that ends closes its own, and a
-//! connection may be lost for a moment with nothing else wrong.
+//! Connections between simulated nodes. A frame needs an address and a connection. A process that
+//! ends closes its own, and a connection may be lost for a moment with nothing else wrong.
 
-use messages::LONGEST_LEASE;
+use messages::{LONGEST_LEASE, NodeId};
 use rand::RngExt;
 use servers::transport::{Change, Lane};
 
@@ -25,9 +25,30 @@ const ASKS: usize = 40;
 const MOST_ELECTIONS: u64 = 6;
 
 impl<W: Workload> World<W> {
+    /// The host that a node reaches at its address for another, if it has one.
+    pub(crate) fn dial(&self, from: usize, to: NodeId) -> Option<usize> {
+        self.route(from, self.cluster.host_at(self.nodes[from].address_of(to)?)?)
+    }
+
+    /// Opens the connection of a lane, if there is none. No running process may lose its own by
+    /// that: it would reconnect, and the two would evict each other for ever.
+    pub(crate) fn connect(&mut self, (from, to): LinkId, lane: Lane) -> Result<(), Violation> {
+        let caller = self.nodes[from].process_id();
+        match self.nodes[to].accept(caller, lane, self.now) {
+            None => Ok(()),
+            Some(_) => Err(format!(
+                "connections: two processes of {} evict each other at {}",
+                caller.0, self.nodes[to].id
+            )),
+        }
+    }
+
     /// A process has ended. A peer that is linked with it may learn that the connection is closed,
     /// in most cases after the last frame that came over it.
     pub(crate) fn close_connections(&mut self, node: usize) {
+        let ended = self.nodes[node].process_id();
+        self.nodes.iter_mut().for_each(|peer| peer.hang_up(ended));
+        self.end_stale_connections(node);
         if self.conditions.scenario.bandwidth.is_some() {
             // Seconds of data wait in these connections, and end with them.
             self.events.retain(|_, event| !matches!(event, Event::Frame { to, .. } if *to == node));

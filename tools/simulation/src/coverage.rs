@@ -223,6 +223,8 @@ pub(crate) const THINNED: &str = "faults thinned out";
 pub(crate) const STRANDED: &str = "no intact majority at the end";
 /// A majority served while the other nodes were down, or behind a small MTU.
 pub(crate) const SERVED_BY_MAJORITY: &str = "served by a majority";
+/// A replacement served while its fenced twin kept running.
+pub(crate) const SERVED_BESIDE_TWIN: &str = "served beside a fenced twin";
 
 // Situations that single profiles must reach.
 pub(crate) const BOOTSTRAPPED: &str = "cluster bootstrapped";

@@ -99,7 +99,9 @@ impl<W: Workload> World<W> {
         let seed = self.random.random();
         let machine = self.clients.workload.machine();
         let is_torn = self.nodes[node].tear_write();
-        let begun = self.nodes[node].start(start, &self.conditions, machine, seed, self.now)?;
+        let listed = self.listed_addresses(node);
+        let begun =
+            self.nodes[node].start(start, listed, &self.conditions, machine, seed, self.now)?;
         if !self.nodes[node].is_up() {
             self.note_durable(node); // a database is opened after the log
         }

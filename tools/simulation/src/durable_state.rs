@@ -30,8 +30,8 @@ pub struct Promises {
     forgets: bool,
     /// The end of the log of a twin that is gone, which a leader may still take for this one's.
     pub twin_held: LogIndex,
-    /// The node has started below an incarnation of a lost disk. Once a peer or the log tells it
-    /// of that one, it cannot tell its disk from an older copy.
+    /// The node has started below an incarnation of a lost disk, in a cluster that began without
+    /// fences. Once a peer or the log tells it of that one, it may take its disk for an older copy.
     pub looks_stale: bool,
     /// For each sync that may not be recorded yet: when the server learnt of it, and the term and
     /// the end of the log before it.

@@ -40,6 +40,9 @@ impl<W: Workload> World<W> {
             Fault::RollBack => may_lose(),
             // Hosts with different lists bootstrap no cluster.
             Fault::EditList => !self.is_unformed(),
+            Fault::Pause => self.nodes[node].is_awake(),
+            Fault::RestartTwin => self.twins.is_some(),
+            Fault::LongIsolation => !self.is_unformed() && self.is_dispensable(0),
             _ => true,
         }
     }
@@ -66,15 +69,6 @@ impl<W: Workload> World<W> {
     /// exchanges frames only with nodes whose disks can tell.
     pub(crate) fn lacks_witness(&self, (from, to): LinkId) -> bool {
         self.nodes[from].deceives(to) || self.nodes[to].deceives(from)
-    }
-
-    /// Liveness: whether a node is an unrecognized copy that must be emptied if `lacks_witness`
-    /// keeps the leader from it. Only a voter calls others, and only the voters of its own log.
-    pub(crate) fn calls_no_witness(&self, node: &Node<W::Machine>) -> bool {
-        let (Some(witnesses), Some(own)) = (node.witnesses(), node.replica()) else { return false };
-        let members = own.membership();
-        let voters = self.members_that(|other| members.is_voter(other.id));
-        !members.is_voter(node.id) || witnesses & voters == 0
     }
 
     /// Liveness: whether a node must be restarted, since a peer drops its frames. Below the ninth

@@ -2,6 +2,7 @@
 //! minority stays down. Restarts and further elections would end many a wait that is otherwise endless.
 
 use rand::RngExt;
+use states::Replica;
 
 use crate::checks::Violation;
 use crate::coverage::SERVED_BY_MAJORITY;
@@ -18,8 +19,8 @@ impl<W: Workload> World<W> {
     /// Draws the nodes that stay down, one bit each, and stops those that still run.
     pub(crate) fn stop_minority(&mut self) -> Result<u32, Violation> {
         let mut absent = 0;
-        let first = self.thief.random_range(0..self.nodes.len());
-        for node in (first..self.nodes.len()).chain(0..first) {
+        let first = self.thief.random_range(0..self.conditions.nodes);
+        for node in (first..self.conditions.nodes).chain(0..first) {
             let chance = if self.nodes[node].is_up() { 0.2 } else { 0.7 };
             if self.thief.random_bool(chance) && self.must_serve_without(absent | 1 << node) {
                 absent |= 1 << node;
@@ -35,7 +36,6 @@ impl<W: Workload> World<W> {
     /// Checks that writes succeed without the absent nodes, and then starts those.
     pub(crate) fn serve_without(&mut self, absent: u32) -> Result<(), Violation> {
         if (absent != 0 || self.small_mtu.is_some()) && self.must_serve_without(absent) {
-            // A leader behind a small MTU may get no forwarded commands, only those of its clients.
             let present = self.members_that(Node::is_intact) & !absent;
             let present = (0..self.nodes.len()).filter(|node| present >> node & 1 == 1).collect();
             let asked = std::mem::replace(&mut self.asked, present);
@@ -43,7 +43,10 @@ impl<W: Workload> World<W> {
             self.happen_until(self.under_way_for(), |_| false)?;
             self.ask_only_members();
             let wanted = self.checks.length() + COMMANDS;
-            if self.catch_up_until(SETTLE, |world| world.checks.length() >= wanted)? {
+            let has_served = |world: &World<W>| world.checks.length() >= wanted;
+            if self.catch_up_until(SETTLE, has_served)?
+                || (self.ask_only_faulty_leader() && self.catch_up_until(SETTLE, has_served)?)
+            {
                 self.report.coverage.add_extra(SERVED_BY_MAJORITY);
             } else if self.must_serve_without(absent) {
                 return Err("liveness: an intact majority runs, and commits no writes".to_owned());
@@ -55,6 +58,13 @@ impl<W: Workload> World<W> {
         absent.try_for_each(|node| self.restart(node))
     }
 
+    /// Sends all clients to a leader behind a small MTU, which may get no forwarded commands. Returns
+    /// whether there is one.
+    fn ask_only_faulty_leader(&mut self) -> bool {
+        let host = self.small_mtu.as_ref().map(|mtu| mtu.host);
+        host.filter(|host| self.nodes[*host].leads()).map(|host| self.asked = vec![host]).is_some()
+    }
+
     /// Keeps clients from hosts that the newest log has removed, which are no part of the majority.
     fn ask_only_members(&mut self) {
         let logs = self.asked.iter().filter_map(|node| Some(self.nodes[*node].replica()?.log()));
@@ -63,11 +73,15 @@ impl<W: Workload> World<W> {
     }
 
     /// Whether the intact members that are neither absent nor behind a small MTU are a majority, by
-    /// the logs of all running nodes.
+    /// the logs of all running nodes that have not missed a committed change.
     fn must_serve_without(&self, absent: u32) -> bool {
         let faulty = self.small_mtu.as_ref().map_or(0, |mtu| 1 << mtu.host);
         let present = self.members_that(Node::is_intact) & !absent & !faulty;
-        let mut logs = self.nodes.iter().filter_map(Node::replica).map(|it| it.log()).peekable();
-        logs.peek().is_some() && logs.all(|log| self.are_majority(present, log))
+        let replicas = || self.nodes.iter().filter_map(Node::replica);
+        let has_committed = |it: &&Replica| it.log().membership_index() <= it.commit_index();
+        let committed = replicas().filter(has_committed).map(|it| it.membership().version).max();
+        let mut current =
+            replicas().filter(|it| Some(it.membership().version) >= committed).peekable();
+        current.peek().is_some() && current.all(|it| self.are_majority(present, it.log()))
     }
 }

@@ -2,6 +2,7 @@
 //! Of these only the disk survives a crash; what else a `Node` keeps is for the checks.
 
 mod beginning;
+mod calls;
 mod clocks;
 mod cluster;
 mod database;
@@ -99,6 +100,10 @@ struct Up<M> {
     keeping: bool,
     /// The newest incarnation of each peer that the gate has admitted.
     heard: BTreeMap<NodeId, Boot>,
+    /// The connections that other processes have opened to it.
+    inbound: Vec<calls::Connection>,
+    /// When it next looks for nodes to call anew.
+    redials_at: u64,
     mailbox: Vec<Event>,
     /// The node's clock when the last event of the mailbox arrived.
     newest: u64,

@@ -113,6 +113,10 @@ impl Observed {
         self.nodes[node].has_written
     }
 
+    pub fn forget_writes(&mut self, node: usize) {
+        self.nodes[node].has_written = false;
+    }
+
     pub fn on_ask(&mut self, client: usize, now: u64, operations: &[Operation], stale: bool) {
         let reads = !stale && !operations.iter().any(Operation::is_command);
         self.asked[client] = (now, reads);

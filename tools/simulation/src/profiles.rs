@@ -75,6 +75,10 @@ named! {
         SmallMtu = "small-mtu",
         /// Leaders change during slow restores, and some nodes keep their whole log.
         Restores = "restores",
+        /// A replaced host keeps calling and restarting, while its replacement is paused or down.
+        OldHosts = "old-hosts",
+        /// One node misses that the others are removed, and join again under new ids.
+        Renewals = "renewals",
     }
 }
 
@@ -137,6 +141,12 @@ named! {
         EditList = "edited member list",
         /// The node's links lose large frames from now on.
         SmallMtu = "small MTU",
+        /// The process is paused for a while.
+        Pause = "pause",
+        /// The process of a replaced host starts again.
+        RestartTwin = "restart of a replaced host",
+        /// The first node is cut off until the end.
+        LongIsolation = "isolation until the end",
     }
 }
 
@@ -263,6 +273,12 @@ impl Profile {
             Profile::TornWrites => &[TornWrites, Crash],
             Profile::SmallMtu => &[SmallMtu, SmallMtu, Transfer, Restart],
             Profile::Restores => &[Crash, Crash, Crash, Transfer],
+            Profile::OldHosts => {
+                &[Replace, Replace, RestartTwin, RestartTwin, Pause, Pause, Crash, Split, Transfer]
+            }
+            Profile::Renewals => {
+                &[LongIsolation, Remove, Remove, Rejoin, Rejoin, Transfer, Restart]
+            }
             Profile::Mixed => &[],
         }
     }
@@ -270,7 +286,7 @@ impl Profile {
     fn triggers(self) -> &'static [Trigger] {
         use Trigger::*;
         match self {
-            Profile::Twins | Profile::Clocks => &[Readmitted, Elected],
+            Profile::Twins | Profile::Clocks | Profile::OldHosts => &[Readmitted, Elected],
             Profile::EmptyNodes | Profile::Quarantine => &[Distrusted, Lagging, Installed, Elected],
             Profile::Damage | Profile::Copies | Profile::Divergence => &[Elected, Installed],
             Profile::Refills => &[Distrusted, Lagging],
@@ -279,7 +295,7 @@ impl Profile {
             Profile::Lists => &[Changing, Elected],
             Profile::WrongClocks => &[Elected],
             Profile::BadSectors => &[Lagging],
-            Profile::TornWrites => &[],
+            Profile::TornWrites | Profile::Renewals => &[],
             Profile::Restores => &[Restoring],
             Profile::SmallMtu => &[Lagging],
             Profile::Priorities => &[Forwarded, Elected],
@@ -311,6 +327,8 @@ impl Profile {
             Profile::HashedDamage => &[REPAIRED],
             Profile::Lists => &[QUARANTINED],
             Profile::SmallMtu => &[SERVED_BY_MAJORITY],
+            Profile::OldHosts => &[SERVED_BESIDE_TWIN],
+            Profile::Renewals => &[JOINED, REMOVED],
             _ => &[],
         }
     }
@@ -440,6 +458,15 @@ impl Profile {
                 (conditions.snapshot_rate, conditions.snapshot_part) = (1 << 30, 256 << 10);
             }
             Profile::Twins => conditions.fault_length = 3_000_000,
+            Profile::OldHosts => {
+                (conditions.fault_length, scenario.is_reckless) = (4_000_000, false);
+                conditions.think = 600_000;
+            }
+            Profile::Renewals => {
+                (scenario.bootstraps, scenario.is_reckless) = (true, false);
+                (conditions.nodes, conditions.think) = (random.random_range(4..=5), 600_000);
+                scenario.interval = 400_000;
+            }
             Profile::Divergence => scenario.interval *= 2,
             Profile::Clocks if random.random_bool(0.6) => conditions.first_level = Level::TENTH,
             Profile::HashedIds | Profile::HashedDamage => scenario.has_hashed_ids = true,

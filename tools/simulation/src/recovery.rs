@@ -161,14 +161,14 @@ impl<W: Workload> World<W> {
             self.happen_until(self.under_way_for(), |_| false)?;
         }
         (self.flipping, self.foreign) = (false, 0);
-        self.end_twins()?;
-        self.correct_lists();
+        self.correct_lists()?;
         let is_planned =
             |event: &Event| matches!(event, Event::Shutdown { .. } | Event::Unthrottle { .. });
         while self.events.values().any(is_planned) {
             self.happen()?;
         }
         self.repair_links();
+        self.keep_fenced_twin()?;
         let absent = self.stop_minority()?;
         for node in 0..self.nodes.len() {
             if self.nodes[node].witnesses() == Some(0) {
@@ -182,7 +182,8 @@ impl<W: Workload> World<W> {
                 self.restart(node)?;
             }
         }
-        self.serve_without(absent)
+        self.serve_without(absent)?;
+        self.outlast_twin()
     }
 
     /// Time until all syncs and frames have ended that are under way now.
@@ -372,7 +373,8 @@ impl<W: Workload> World<W> {
     /// Number of entries of the longest log that nodes have not committed, summed over all nodes.
     #[doc(hidden)]
     pub fn entries_behind(&self) -> u64 {
-        let (replicas, last) = (self.nodes.iter().filter_map(Node::replica), self.longest_log());
+        let replicas = self.nodes[..self.conditions.nodes].iter().filter_map(Node::replica);
+        let last = self.longest_log();
         replicas.map(|replica| last - replica.commit_index().0).sum()
     }
 

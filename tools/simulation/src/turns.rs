@@ -69,6 +69,9 @@ impl<W: Workload> World<W> {
                 false => self.on_disk_error(node, error.to_string()),
             };
         }
+        for peer in self.nodes[node].redial(self.now) {
+            self.look_up(node, peer);
+        }
         self.report.turns += 1;
         self.report.steps += turn.inputs;
         self.check(node, &turn)?;

@@ -435,8 +435,11 @@ impl<W: Workload> World<W> {
         from: usize,
         (to, lane, envelopes): Parcel,
     ) -> Result<(), Violation> {
-        let target = self.cluster.host(to).and_then(|member| self.route(from, member));
-        let Some(target) = target.filter(|to| !self.lacks_witness((from, *to))) else {
+        if self.nodes[from].address_of(to).is_none() {
+            self.nodes[from].not_sent(to, &envelopes);
+            return Ok(());
+        }
+        let Some(target) = self.dial(from, to).filter(|to| !self.lacks_witness((from, *to))) else {
             return Ok(());
         };
         let parts = |envelope: &messages::Envelope| {
@@ -473,6 +476,7 @@ impl<W: Workload> World<W> {
         if passage == Some(Passage::Lost) {
             return Ok(());
         }
+        self.connect(link, lane)?;
         self.transmit(link, lane, &envelopes)?;
         let again = self.happens(self.conditions.earlier_incarnations).then(|| frame.clone());
         match self.network.hand(link, lane, frame) {

@@ -145,9 +145,16 @@ impl<M: StateMachine + Default> Driver<M> {
             opened.known_incarnations.add(opened.incarnation);
         }
         let moment = (now, setup.wall(now));
-        let LoadedServer { server, wal, .. } =
-            load_server(opened, settings, setup.config.clone(), seed, M::default(), moment)
-                .expect("a readable snapshot");
+        let LoadedServer { server, wal, .. } = load_server(
+            opened,
+            settings,
+            [].into(),
+            setup.config.clone(),
+            seed,
+            M::default(),
+            moment,
+        )
+        .expect("a readable snapshot");
         Driver {
             setup,
             server,

@@ -68,6 +68,9 @@ pub fn envelope(choices: &mut Choices, near: &Near) -> Envelope {
             starts: vec![Boot(number(choices, 1 << 32))],
             forgotten: Boot(number(choices, 0)),
             generation: position(choices, near.last).index,
+            addresses: vec!["host:1".repeat(number(choices, 1) as usize % 64); 3],
+            members_version: number(choices, 0),
+            misses_receiver: choices.one_in(2),
         }),
         11 if choices.one_in(2) => Content::Kept(position(choices, near.last)),
         11 => Content::Recognition(Recognition {

@@ -246,10 +246,24 @@ fn envelope(envelope: &Envelope) -> Tree {
             kind(6, [Number(part.number)].into_iter().chain(place))
         }
         Content::ForwardReplyAck(reply) => kind(7, [Number(reply.number), Number(reply.taken)]),
-        Content::Introduction(Introduction { starts, forgotten, generation }) => {
+        Content::Introduction(Introduction {
+            starts,
+            forgotten,
+            generation,
+            addresses,
+            members_version,
+            misses_receiver,
+        }) => {
             let starts = starts.iter().map(|incarnation| Number(incarnation.0)).collect();
             let short = kind(8, [List(starts), Number(forgotten.0)]);
-            extended(short, generation.0 > 0, [Number(generation.0)])
+            let is_set = generation.0 > 0
+                || !addresses.is_empty()
+                || *members_version > 0
+                || *misses_receiver;
+            let addresses = List(addresses.iter().map(|it| bytes(it.as_bytes())).collect());
+            let later =
+                [Number(generation.0), addresses, Number(*members_version), Bool(*misses_receiver)];
+            extended(short, is_set, later)
         }
         Content::Health(report) => health(report),
         Content::Kept(kept) => kind(10, [position(*kept)]),

@@ -162,7 +162,8 @@ VALUES = {
     "snapshot_meta/fenced": (*SNAPSHOT_META, [(2, 300, 70_000)]),
     "message/stamped": (17, 300, (6, (1, 70_000))),
     "message/fenced": (18, 300),
-    "content/introduction/generation": (8, [300, 70_000], 9, 300),
+    "content/introduction/generation": (8, [300, 70_000], 9, 300, [], 0, False),
+    "content/introduction/addresses": (8, [300, 70_000], 9, 0, [b"a:17001", b"b:17001"], 5, True),
     "content/recognition/generation": (9, 70_000, 300, position(70_000, 300), 5, 300, True),
     "message/trust/generation": (*TRUST, 300),
     "message/forgetful/established": (12, 99, (6, (1, 70_000)), True, False),
@@ -185,6 +186,7 @@ OLDER = {
     "content/forward": FORWARD_WITHOUT_FIRST,
     "envelope/forward": envelope(FORWARD_WITHOUT_FIRST),
     "content/health": HEALTH_WITHOUT_SENTINEL,
+    "content/introduction/generation": (8, [300, 70_000], 9, 300),
 }
 
 
@@ -198,7 +200,7 @@ OMITTED = [
     (VOTE, (position(0, 0),)),
     (FORGETFUL, (False, False)),
     (TRUST, (0,)),
-    (VALUES["content/introduction"], (0,)),
+    (VALUES["content/introduction"], (0, [], 0, False)),
     (VALUES["content/recognition"], (0, 0, False)),
     *((VALUES[f"content/health{kind}"], ([], 0)) for kind in ("", "/well", "/damaged_log")),
 ]

@@ -13,11 +13,7 @@ use crate::single_server::Alone;
 #[test]
 fn a_start_is_on_the_disk_before_another_node_relies_on_that() {
     let mut bench = Bench::newest(3);
-    let introduction = Introduction {
-        starts: vec![Boot(5 << 32)],
-        forgotten: Boot(0),
-        generation: Default::default(),
-    };
+    let introduction = Introduction { starts: vec![Boot(5 << 32)], ..Introduction::default() };
     let content = Content::Introduction(introduction);
     bench.deliver(2, 1, vec![content]);
     let Output { sends, jobs, .. } = bench.turn(1);

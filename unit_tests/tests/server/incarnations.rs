@@ -65,8 +65,12 @@ fn introduce(
 ) -> Boot {
     let (forgotten, generation) =
         (if recovers { incarnation } else { Boot(0) }, LogIndex(generation));
-    let told =
-        Content::Introduction(Introduction { starts: vec![incarnation], forgotten, generation });
+    let told = Content::Introduction(Introduction {
+        starts: vec![incarnation],
+        forgotten,
+        generation,
+        ..Default::default()
+    });
     let missing = |it| if let Content::Recognition(it) = it { Some(it.missing) } else { None };
     answers(bench, to, incarnation, told).into_iter().find_map(missing).unwrap()
 }
@@ -98,16 +102,53 @@ fn a_start_on_an_unmounted_volume_does_not_disqualify_the_real_directory() {
 }
 
 #[test]
-fn without_a_leader_a_running_replaced_host_yields_to_its_replacement() {
-    let (mut bench, replaced) = (Bench::newest(3), Boot(2 * AHEAD.0));
-    readmit(&mut bench);
-    bench.cut(2, 3);
-    bench.stop(1);
-    bench.run_for(1_000);
-    introduce(&mut bench, 3, replaced, 0, true);
-    bench.tell(3, Event::Outdated(NodeId(2), bench.server(2).incarnation()));
-    bench.run_for(1);
-    assert!(bench.server(2).incarnation() > replaced && !bench.server(2).status().forgetful);
+fn a_running_replaced_host_yields_to_its_replacement() {
+    for (has_leader, is_introduced) in [(true, true), (true, false), (false, true), (false, false)]
+    {
+        let (mut bench, replaced) = (with_handshake(), Boot(2 * AHEAD.0));
+        bench.server_mut(2).retire();
+        bench.run_for(500);
+        readmit(&mut bench);
+        let leader = bench.leader_among(&[1, 3]).unwrap();
+        let peer = 4 - leader;
+        bench.cut(2, peer);
+        if !has_leader {
+            bench.stop(leader);
+        }
+        bench.run_for(1_000);
+        match is_introduced {
+            true => drop(introduce(&mut bench, peer, replaced, 0, true)),
+            false => bench.node(peer).deliver(NodeId(2), replaced, Vec::new()),
+        }
+        bench.tell(peer, Event::Outdated(NodeId(2), bench.server(2).incarnation()));
+        bench.run_for(1);
+        assert!(bench.server(2).incarnation() > replaced && !bench.server(2).status().forgetful);
+    }
+}
+
+#[test]
+fn a_write_of_a_lost_disk_in_the_log_causes_no_second_recovery() {
+    let mut bench = Bench::newest(3);
+    bench.restart_as(2, AHEAD);
+    bench.run_for(500);
+    bench.submit(2, vec![command("a")]);
+    bench.run_for(100);
+    bench.restart_as(2, Boot(2 << 32));
+    [1, 3].into_iter().for_each(|other| bench.restart(other));
+    bench.run_for(3_000);
+    let server = bench.server(2);
+    assert!(server.incarnation() > AHEAD);
+    assert_eq!(server.replica().log().fence(NodeId(2)), LogIndex(0));
+}
+
+#[test]
+fn a_leader_names_a_member_that_it_hears_but_cannot_reach() {
+    let mut bench = Bench::newest(3);
+    bench.run_for(3_000);
+    assert_eq!(bench.server(1).self_check().one_way, [].into());
+    bench.cut(1, 2);
+    bench.run_for(3_000);
+    assert_eq!(bench.server(1).self_check().one_way, [NodeId(2)].into());
 }
 
 fn with_handshake() -> Bench {

@@ -259,17 +259,31 @@ fn a_diverged_directory_is_kept_even_without_its_superblock() {
 }
 
 #[test]
-fn an_outdated_directory_displaces_a_newer_one_only_beside_a_leader() {
+fn with_fences_an_outdated_directory_starts_below_the_newer_one() {
     let newer = Boot(2_000 << 32);
-    for (leader, above) in [(Some(A), newer), (None, INCARNATION)] {
+    for leader in [Some(A), None] {
         let mut scene = Scene::created();
         scene.at("a").peers.entry(C).or_default().incarnation = Some(newer);
         scene.at("a").leader = leader;
         scene.finds_intact();
-        assert_eq!(
-            last!(scene, Action::Start(it) => (it.above, it.is_rolled_back)),
-            Some((above, true))
-        );
+        let start = last!(scene, Action::Start(it) => (it.above, it.is_rolled_back));
+        assert_eq!(start, Some((INCARNATION, true)));
+    }
+}
+
+#[test]
+fn a_process_that_does_not_answer_the_leader_keeps_no_other_from_starting() {
+    for (is_empty, is_one_way) in [(false, false), (false, true), (true, false), (true, true)] {
+        let mut scene = Scene::created();
+        let heard = scene.at("a").peers.entry(C).or_default();
+        (heard.heard_ago, heard.is_one_way) = (Some(Micros(0)), is_one_way);
+        if is_empty {
+            scene.finds_empty()
+        } else {
+            scene.finds_intact()
+        }
+        let goes_on = |it: &Action| matches!(it, Action::Start(_) | Action::Create(_));
+        assert_eq!(scene.actions.iter().any(goes_on), is_one_way);
     }
 }
 
@@ -283,7 +297,7 @@ fn a_later_incarnation_that_has_not_counted_shows_no_rollback() {
         .insert(C, PeerReport { incarnation, counted_incarnation, ..PeerReport::default() });
     scene.finds_intact();
     let start = last!(scene, Action::Start(start) => start).unwrap();
-    assert_eq!((Some(start.above), start.is_rolled_back), (incarnation, false));
+    assert!(!start.is_rolled_back);
 }
 
 #[test]

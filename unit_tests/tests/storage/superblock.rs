@@ -411,7 +411,7 @@ fn only_a_start_of_the_same_or_a_later_generation_can_be_missing() {
     witness.remember(NodeId(2), Boot(9), LogIndex(5));
     for (generation, missing) in [(4, Some(Boot(9))), (5, Some(Boot(9))), (6, None)] {
         let (starts, generation) = (vec![Boot(7)], LogIndex(generation));
-        let told = messages::Introduction { starts, forgotten: Boot(0), generation };
+        let told = messages::Introduction { starts, generation, ..Default::default() };
         assert_eq!(witness.missing(NodeId(2), &told), missing);
     }
 }

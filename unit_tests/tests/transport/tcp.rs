@@ -159,8 +159,7 @@ fn strangers_take_no_more_than_a_few_places() {
     });
 }
 
-/// Of two connections with the same name the later one is kept. Within one process their numbers
-/// decide, otherwise the order of arrival.
+/// Of two connections of one process with the same name, the one with the higher number is kept.
 #[test]
 fn a_later_connection_takes_the_place_of_an_earlier_one() {
     run(async {
@@ -185,36 +184,30 @@ fn a_later_connection_takes_the_place_of_an_earlier_one() {
         assert_eq!(b.counts().unnamed, 2 + 8, "two refused, eight frames that are void");
         assert!(is_cut_off(old));
 
-        // Another process of that node: its numbers cannot be compared, so the later connection is
-        // kept.
-        let mut restarted = greet(&mut *b, address, &connect(3, 0)).await.expect("taken");
-        restarted.write_all(&framed(b"restarted")).expect("written");
-        assert_eq!(next(&mut *b).await, b"restarted");
-        assert!(is_cut_off(newer));
-
         // Connections of different lanes have different names.
-        let other = preamble(77, B.0, Lane::Control, 3, 0);
+        let other = preamble(77, B.0, Lane::Control, 7, 9);
         let _other = greet(&mut *b, address, &other).await.expect("taken");
-        restarted.write_all(&framed(b"still")).expect("written");
+        newer.write_all(&framed(b"still")).expect("written");
         assert_eq!(next(&mut *b).await, b"still");
     });
 }
 
-/// If a preamble arrives late, its connection still counts as older than one that was accepted
-/// after it.
+/// A replaced host may keep calling beside its replacement.
 #[test]
-fn of_two_processes_the_one_that_connected_later_counts() {
+fn four_processes_of_one_node_keep_their_connections_and_a_fifth_ends_the_earliest() {
     run(async {
         let place = Place::tcp();
         let mut b = place.open(B);
-        let mut early = stranger(place.address(B));
-        let _ = timeout(A_WHILE / 10, readable(&mut *b)).await;
-        let later = preamble(77, B.0, Lane::Log, 8, 0);
-        let mut later = greet(&mut *b, place.address(B), &later).await.expect("taken");
-        early.write_all(&preamble(77, B.0, Lane::Log, 9, 0)).expect("written");
-        assert!(!is_taken(&mut *b, &mut early).await);
-        later.write_all(&framed(b"later")).expect("written");
-        assert_eq!(next(&mut *b).await, b"later");
+        let mut streams = Vec::new();
+        for process in 0..5 {
+            let hello = preamble(77, B.0, Lane::Log, process, 0);
+            streams.push(greet(&mut *b, place.address(B), &hello).await.expect("taken"));
+            for stream in streams.iter_mut().rev().take(4) {
+                stream.write_all(&framed(b"here")).expect("written");
+                assert_eq!(next(&mut *b).await, b"here");
+            }
+        }
+        assert!(is_cut_off(streams.remove(0)));
     });
 }
 

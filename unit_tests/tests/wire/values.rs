@@ -337,7 +337,7 @@ fn server_cases() -> Vec<Case> {
         case("content/snapshot_part_reply", snapshot_part_reply()),
         case("content/forward_reply_part", forward_reply_part()),
         case("content/forward_reply_taken", forward_reply_taken()),
-        case("content/introduction", introduction(0)),
+        case("content/introduction", introduction(0, &[], 0)),
         case("content/recognition", recognition(0, 0)),
         case(
             "content/kept",
@@ -381,7 +381,8 @@ fn fencing_cases() -> Vec<Case> {
         case("snapshot_meta/fenced", meta),
         case("message/stamped", Message::Stamped(Stamped { generation: index, reply: reply() })),
         case("message/fenced", Message::Fenced(index)),
-        case("content/introduction/generation", introduction(300)),
+        case("content/introduction/generation", introduction(300, &[], 0)),
+        case("content/introduction/addresses", introduction(0, &["a:17001", "b:17001"], 5)),
         case("content/recognition/generation", recognition(5, 300)),
         case("message/trust/generation", Message::Trust(Trust { run: 99, generation: index })),
         case("message/forgetful/established", Message::Recovering(marked)),
@@ -409,6 +410,7 @@ pub fn older_cases() -> Vec<Case> {
         case("envelope/forward", envelope(0, forward(0, false))),
         case("envelope/raft", envelope(0, raft(pre_vote(0)))),
         case("content/health", health("")),
+        case("content/introduction/generation", introduction(300, &[], 0)),
     ]
 }
 
@@ -417,11 +419,14 @@ fn forward_reply_part() -> Content {
     Content::ForwardReplyPart(ForwardReplyPart { number, size, offset, bytes: blob().into() })
 }
 
-fn introduction(generation: u64) -> Content {
+fn introduction(generation: u64, addresses: &[&str], members_version: u64) -> Content {
     Content::Introduction(Introduction {
         starts: vec![Boot(300), Boot(70_000)],
         forgotten: Boot(9),
         generation: LogIndex(generation),
+        addresses: addresses.iter().map(|it| it.to_string()).collect(),
+        members_version,
+        misses_receiver: !addresses.is_empty(),
     })
 }
 

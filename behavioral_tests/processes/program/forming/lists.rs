@@ -41,3 +41,13 @@ fn members_that_the_leaders_list_omits_cause_a_warning_and_can_be_removed() {
     site.await_voters(3);
     site.awaits(0, &["status"], |status| !status.contains("omits"));
 }
+
+#[test]
+#[ignore = "slow"]
+fn a_node_answers_a_member_that_its_list_omits() {
+    let site = Site::new();
+    let ([a, b, _c], _) = site.bootstrap();
+    drop((a, b));
+    let _a = site.start(0, &[("RAFT_CLUSTER_MEMBERS", &site.members(2))]);
+    site.awaits(0, &["cli", "set", "kept", "again"], |reply| reply == "OK\n");
+}

@@ -111,39 +111,52 @@ fn a_node_counts_once_it_has_applied_the_writes_of_its_higher_incarnation() {
     assert!(world.nodes[emptied].incarnation() > higher && !is_recovering(&world.nodes[emptied]));
 }
 
-fn change_members(world: &mut World<impl Workload>, voters: &[usize], learner: usize) {
+fn change_members(world: &mut World<impl Workload>, voters: &[usize], learners: &[usize]) {
     let mut members = Membership::of(voters.iter().map(|voter| world.nodes[*voter].id));
-    let node = world.nodes[learner].id;
-    members.learners.insert(Learner { node, joins: false, replaces: BTreeSet::new() });
+    for node in learners.iter().map(|learner| world.nodes[*learner].id) {
+        members.learners.insert(Learner { node, joins: false, replaces: BTreeSet::new() });
+    }
     world.administer(Order::Change(Arc::new(members)));
     pass(world, 2 * SECOND);
 }
 
-/// Restarts a node on the copy of its disk, which only `witness` can tell to be older.
+/// Restarts a node on the copy of its disk, which only these hosts can tell to be older. Returns
+/// whether it votes again before an operator empties it.
 #[track_caller]
-fn comes_back_only_emptied(mut world: World<impl Workload>, copied: usize, witness: usize) {
+fn comes_back_by_itself(mut world: World<impl Workload>, copied: usize, witnesses: u32) -> bool {
     world.kill(copied).expect("no violation");
-    world.nodes[copied].take_older_disk(1 << witness);
+    world.nodes[copied].take_older_disk(witnesses);
     let begun = world.now;
     assert_eq!(world.call_all_back(), Ok(()));
-    assert!(world.now > begun + 60 * SECOND, "it has come back by itself");
+    world.now < begun + 60 * SECOND
 }
 
 #[test]
-fn an_older_copy_of_a_learner_that_meets_no_witness_is_emptied() {
+fn an_older_copy_of_a_learner_calls_its_witness() {
     let (mut world, [leader, copied, witness]) = serving(Level::NINTH, LONG_APPEND);
     world.asked.clear();
-    change_members(&mut world, &[leader, witness], copied);
+    change_members(&mut world, &[leader, witness], &[copied]);
     world.nodes[copied].copy_disk();
-    comes_back_only_emptied(world, copied, witness);
+    world.kill(copied).expect("no violation");
+    pass(&mut world, 3 * SECOND);
+    assert!(comes_back_by_itself(world, copied, 1 << witness));
 }
 
 #[test]
-fn an_older_copy_of_a_voter_whose_witness_is_a_learner_is_emptied() {
+fn an_older_copy_is_called_by_a_witness_that_has_joined_since() {
     let (mut world, [leader, copied, witness]) = serving(Level::NINTH, LONG_APPEND);
     world.asked.clear();
-    change_members(&mut world, &[leader, copied], witness);
+    change_members(&mut world, &[leader, copied], &[]);
     world.nodes[copied].copy_disk();
-    world.call_all_back().expect("the learner is promoted");
-    comes_back_only_emptied(world, copied, witness);
+    world.call_all_back().expect("the witness is added");
+    assert!(comes_back_by_itself(world, copied, 1 << witness));
+}
+
+#[test]
+fn an_older_copy_without_a_witness_is_emptied() {
+    let (mut world, [leader, copied, other]) = serving(Level::NINTH, LONG_APPEND);
+    world.asked.clear();
+    change_members(&mut world, &[leader, other], &[copied]);
+    world.nodes[copied].copy_disk();
+    assert!(!comes_back_by_itself(world, copied, 0));
 }

@@ -24,6 +24,8 @@ const EXCHANGE_EVERY: Micros = Micros(1_000_000);
 pub(crate) struct Handshake {
     /// This incarnation.
     incarnation: Boot,
+    /// This node's address in its configuration; may be empty.
+    address: String,
     known_incarnations: KnownIncarnations,
     /// The known incarnations have changed since they were last written.
     is_changed: bool,
@@ -32,6 +34,8 @@ pub(crate) struct Handshake {
     /// How far this node's log reaches, as each of the others was last told.
     told: BTreeMap<NodeId, LogPosition>,
     next_exchange: Time,
+    /// When silent members are called next; `None` before the first turn.
+    next_call: Option<Time>,
     /// Whether others must remember this incarnation before they are listened to. A node whose log
     /// was at a lower level when it started may have heard them before.
     is_strict: bool,
@@ -39,8 +43,8 @@ pub(crate) struct Handshake {
     known_to: BTreeMap<NodeId, Boot>,
     /// The generation that the nodes in `known_to` were told.
     generation: LogIndex,
-    /// The incarnation that has introduced itself last for each other node, and its generation.
-    introduced: BTreeMap<NodeId, (Boot, LogIndex)>,
+    /// The incarnation that has introduced itself last for each other node.
+    introduced: BTreeMap<NodeId, Boot>,
     /// When others were asked, within the last heartbeat interval.
     asked: BTreeMap<NodeId, Time>,
     /// Messages that leave when the known incarnations are durable.
@@ -57,21 +61,30 @@ pub(crate) fn are_understood(replica: &Replica) -> bool {
 impl Handshake {
     pub fn new(
         incarnation: Boot,
+        address: String,
         mut known_incarnations: KnownIncarnations,
         replica: &Replica,
     ) -> Handshake {
         let is_strict = known_incarnations.introduction().is_some() && are_understood(replica);
         let is_changed = replica.is_recovering() && known_incarnations.forget();
-        Handshake { incarnation, known_incarnations, is_strict, is_changed, ..Handshake::default() }
+        Handshake {
+            incarnation,
+            address,
+            known_incarnations,
+            is_strict,
+            is_changed,
+            ..Handshake::default()
+        }
     }
 
     /// Begins anew for the next incarnation of a running node.
     pub fn restart(&mut self, incarnation: Boot, replica: &Replica) {
         let mut known_incarnations = std::mem::take(&mut self.known_incarnations);
         known_incarnations.add(incarnation);
+        let address = std::mem::take(&mut self.address);
         *self = Handshake {
             is_changed: true,
-            ..Handshake::new(incarnation, known_incarnations, replica)
+            ..Handshake::new(incarnation, address, known_incarnations, replica)
         };
     }
 
@@ -80,19 +93,20 @@ impl Handshake {
         self.known_to.contains_key(&node) || self.known_incarnations.introduction().is_none()
     }
 
+    /// Returns whether this node waits for an incarnation of another one to answer its introduction.
+    pub fn awaits(&self, node: NodeId, incarnation: Boot, replica: &Replica) -> bool {
+        self.known_to.get(&node) != Some(&incarnation) && self.introduction(replica).is_some()
+    }
+
     /// Returns the newest incarnation of another node that the directory knows.
     pub fn remembered(&self, node: NodeId) -> Option<Boot> {
         Some(self.known_incarnations.of(node).incarnation)
             .filter(|incarnation| *incarnation != Boot(0))
     }
 
-    /// Returns the generation of another node's incarnation, if that incarnation was the last to
-    /// introduce itself.
-    pub fn generation_of(&self, node: NodeId, incarnation: Boot) -> Option<LogIndex> {
-        self.introduced
-            .get(&node)
-            .filter(|(last, _)| *last == incarnation)
-            .map(|(_, generation)| *generation)
+    /// Returns whether this incarnation of another node was the last to introduce itself.
+    pub fn is_introduced(&self, node: NodeId, incarnation: Boot) -> bool {
+        self.introduced.get(&node) == Some(&incarnation)
     }
 
     /// Returns the newest incarnation of another node that may have counted. Returns `None` without
@@ -119,9 +133,10 @@ impl Handshake {
     /// Notes how far the log of another node reaches, unless the report is from an incarnation that
     /// does not count.
     pub fn on_kept(&mut self, node: NodeId, kept: LogPosition) {
-        let counts = self.introduced.get(&node).is_none_or(|(incarnation, _)| {
-            *incarnation == self.known_incarnations.of(node).incarnation
-        });
+        let counts = self
+            .introduced
+            .get(&node)
+            .is_none_or(|incarnation| *incarnation == self.known_incarnations.of(node).incarnation);
         self.has_news |= counts && self.known_incarnations.note_kept(node, kept);
     }
 
@@ -161,22 +176,55 @@ impl Handshake {
             // All nodes are told again.
             self.known_to.values_mut().for_each(|incarnation| *incarnation = Boot(0));
         }
-        if self.known_to.get(&to) == Some(&its_incarnation)
-            || !(self.is_strict || are_understood(replica))
-            || self.asked.get(&to).is_some_and(|at| now < *at + replica.config.heartbeat)
+        if self.known_to.get(&to) != Some(&its_incarnation)
+            && self.asked.get(&to).is_none_or(|at| now >= *at + replica.config.heartbeat)
+            && let Some(introduction) = self.introduction(replica)
         {
-            return;
+            self.asked.insert(to, now);
+            self.promises.push((to, Content::Introduction(introduction)));
         }
-        let Some(introduction) = self.known_incarnations.introduction() else { return };
-        let introduction = Introduction { generation: replica.generation(), ..introduction };
-        self.asked.insert(to, now);
-        self.promises.push((to, Content::Introduction(introduction)));
     }
 
-    /// Returns when an introduction is to be repeated, or the ends of logs are to be written down.
+    /// Introduces this incarnation to silent members, at intervals. Such a member may hear this node
+    /// and have no address for it, since it has missed the entry by which this node joined or moved.
+    /// `first` stands for the members while the log names none.
+    pub fn call_silent(&mut self, now: Time, replica: &Replica, peers: &Peers, first: &[NodeId]) {
+        if self.next_call.is_some_and(|at| now < at) {
+            return;
+        }
+        self.next_call = Some(now + EXCHANGE_EVERY);
+        let members = replica.membership();
+        let unlogged = first.iter().copied().filter(|_| members.voters.is_empty());
+        let is_silent = |at: Time| now >= at + EXCHANGE_EVERY + replica.config.election;
+        for node in members.all().chain(unlogged).filter(|node| *node != replica.id) {
+            if peers.heard(node).is_none_or(is_silent)
+                && let Some(own) = self.introduction(replica)
+            {
+                let call = Introduction { misses_receiver: true, ..own };
+                self.promises.push((node, Content::Introduction(call)));
+            }
+        }
+    }
+
+    fn introduction(&self, replica: &Replica) -> Option<Introduction> {
+        let starts = self.known_incarnations.introduction();
+        let starts = starts.filter(|_| self.is_strict || are_understood(replica))?;
+        let members = replica.membership();
+        let stated = members.contact(replica.id);
+        let mut addresses = Vec::from_iter(stated.map(|own| own.peer.clone()));
+        if !self.address.is_empty() && !addresses.contains(&self.address) {
+            addresses.push(self.address.clone());
+        }
+        let members_version = stated.map_or(0, |_| members.version);
+        let generation = replica.generation();
+        Some(Introduction { generation, addresses, members_version, ..starts })
+    }
+
+    /// Returns when an introduction may be due, or the ends of logs are to be written down.
     pub fn deadline(&self, replica: &Replica) -> Option<Time> {
         let repeats = self.asked.values().map(|at| *at + replica.config.heartbeat);
-        repeats.chain(self.has_news.then_some(self.next_exchange)).min()
+        let call = self.next_call.filter(|_| !replica.membership().all().eq([replica.id]));
+        repeats.chain(call).chain(self.has_news.then_some(self.next_exchange)).min()
     }
 
     /// Repeats introductions to nodes that were heard lately. The first introduction often comes
@@ -202,8 +250,12 @@ impl Handshake {
         told: &Introduction,
         fence: LogIndex,
     ) {
+        if told.misses_receiver {
+            // Another introduction shows whether this node's frames still reach that process.
+            self.known_to.entry(from).and_modify(|known| *known = Boot(0));
+        }
         let missing = self.known_incarnations.missing(from, told);
-        self.introduced.insert(from, (incarnation, told.generation));
+        self.introduced.insert(from, incarnation);
         if missing.is_none() && self.known_incarnations.may_count(from, incarnation, told) {
             self.is_changed |= self.known_incarnations.remember(from, incarnation, told.generation);
         }

@@ -34,6 +34,8 @@ pub(super) struct HealthTables {
     pub scrub: ScrubSchedule,
     pub handshake: Handshake,
     pub watermark: Watermark,
+    /// Since when this node leads, if it does.
+    pub led_since: Option<Time>,
 }
 
 impl HealthTables {
@@ -45,10 +47,12 @@ impl HealthTables {
             scrub: ScrubSchedule::new(settings.verify_every, now),
             handshake: Handshake::new(
                 settings.incarnation,
+                settings.address.clone(),
                 settings.known_incarnations.clone(),
                 replica,
             ),
             watermark: Watermark::default(),
+            led_since: None,
         }
     }
 }

@@ -63,6 +63,8 @@ pub struct PeerReport {
     pub heard_ago: Option<Micros>,
     /// The number of frames.
     pub frames: u64,
+    /// See [`SelfCheck::one_way`].
+    pub is_one_way: bool,
 }
 
 impl Report {
@@ -88,6 +90,7 @@ impl Report {
                     counted_incarnation,
                     heard_ago: heard_ago.map(Micros),
                     frames,
+                    is_one_way: check.one_way.contains(&id),
                 },
             )
         };
@@ -123,9 +126,10 @@ impl Report {
         self.integrity == Integrity::Intact && !self.is_recovering
     }
 
-    /// Returns whether a process has run as this member within the given time.
+    /// Returns whether a process that this node can reach has run as this member within the given
+    /// time.
     pub(crate) fn has_heard(&self, node: NodeId, within: Micros) -> bool {
-        let ago = self.peers.get(&node).and_then(|peer| peer.heard_ago);
+        let ago = self.peers.get(&node).filter(|it| !it.is_one_way).and_then(|it| it.heard_ago);
         node == self.node || ago.is_some_and(|ago| ago <= within)
     }
 

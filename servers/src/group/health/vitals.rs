@@ -1,7 +1,7 @@
 //! The one definition of a healthy member, for readiness, the number of failures that a cluster
 //! survives, quarantine, and membership changes. Must never assume anything: unknown means no.
 
-use std::collections::BTreeMap;
+use std::collections::{BTreeMap, BTreeSet};
 use std::fmt;
 
 use messages::{Boot, LogIndex, NodeId, Term};
@@ -98,6 +98,9 @@ pub struct SelfCheck {
     pub emptied_ago: BTreeMap<NodeId, Micros>,
     /// For members whose newest incarnation has not counted, the newest one that may have.
     pub counted_incarnations: BTreeMap<NodeId, Boot>,
+    /// From a leader at level 11, the members that it has heard, but that do not answer it. Such a
+    /// process may be a replaced one that nobody calls any more.
+    pub one_way: BTreeSet<NodeId>,
     /// The versions of an embedding application.
     pub versions: Versions,
 }

@@ -78,14 +78,21 @@ impl<M: StateMachine> Server<M> {
         if envelope.group != self.settings.group {
             return;
         }
+        if let Content::Raft { message, .. } = &envelope.content
+            && matches!(message.unstamped(), Message::HeartbeatReply(_) | Message::Recovering(_))
+        {
+            self.peers.note_answer(from, self.now);
+        }
         match envelope.content {
             Content::Introduction(told) => {
+                self.peers.note_addresses(from, &told);
                 self.health.handshake.on_introduction(
                     from,
                     incarnation,
                     &told,
                     self.displacing_generation(from),
                 );
+                self.health.handshake.introduce(from, incarnation, self.now, &self.raft.replica);
             }
             Content::Recognition(told) => self.on_recognition(from, incarnation, told),
             Content::Kept(kept) => {

@@ -1,13 +1,14 @@
 //! A node that is behind an earlier incarnation of itself, because its directory was emptied or
 //! rolled back. Peers drop its frames, and the log ignores its writes, so it counts on from there.
-//! Must never displace an incarnation that peers still hear, unless its directory was replaced.
+//! Must never displace an incarnation that peers still hear, unless that one does not count.
 
 use log::warn;
-use messages::{Boot, Content, LogIndex, LogPosition, NodeId, Recognition};
+use messages::{Boot, Content, Level, LogIndex, LogPosition, NodeId, Recognition};
 use states::{Input, Micros, Role};
 
 use super::Server;
 use crate::group::health::handshake;
+use crate::group::peers::Heard;
 use crate::machine::StateMachine;
 use crate::storage::format::record::mix;
 
@@ -24,11 +25,29 @@ impl<M: StateMachine> Server<M> {
         self.settings.incarnation
     }
 
+    /// Returns what the nodes that are heard now show about the way back to them.
+    pub(crate) fn callers(&self) -> impl Iterator<Item = Heard<'_>> {
+        let (replica, has_leader) = (self.replica(), self.leadership().leader.is_some());
+        let heard = self.peers.addresses().filter(|(node, ..)| self.hears(*node, REPORT_GAP));
+        heard.map(move |(node, addresses, version)| {
+            let awaits = |its| self.health.handshake.awaits(node, its, replica);
+            let is_needed = version > replica.membership().version || !has_leader;
+            let is_deaf = self.peers.incarnation(node).is_some_and(awaits);
+            Heard { node, addresses, is_needed, is_deaf }
+        })
+    }
+
     /// Repeats the handshakes that peers have not answered.
     pub(super) fn advance_handshakes(&mut self) {
         let handshake = &mut self.health.handshake;
         handshake.note_level(self.applier.level());
         handshake.repeat(self.now, &self.raft.replica, &self.peers);
+        handshake.call_silent(
+            self.now,
+            &self.raft.replica,
+            &self.peers,
+            &self.settings.first_members,
+        );
         handshake.exchange_kept_if_due(self.now, &self.raft);
     }
 
@@ -52,15 +71,18 @@ impl<M: StateMachine> Server<M> {
         }
     }
 
-    /// Returns the lowest generation that outranks a member's newest incarnation. One that is still
-    /// heard yields only to a later generation, and only while no leader can readmit it.
+    /// Returns the lowest generation that outranks a member's newest incarnation. The answer reaches
+    /// only the process at the member's address, so a newest one that is another cannot be
+    /// readmitted from here. While it is heard, it keeps its place only if it counts.
     fn outranking(&self, node: NodeId, newest: Boot) -> LogIndex {
-        match self.health.handshake.generation_of(node, newest) {
+        let handshake = &self.health.handshake;
+        match handshake.last_counted(node) {
             _ if !self.hears(node, REPORT_GAP) => LogIndex(0),
-            Some(generation) if self.leadership().leader.is_none() => {
-                LogIndex(generation.0.saturating_add(1))
-            }
-            _ => NO_GENERATION,
+            None => NO_GENERATION,
+            Some(last) if last.generation < self.replica().log().fence(node) => LogIndex(0),
+            Some(last) if last.incarnation == newest => last.generation.next(),
+            Some(_) if handshake.is_introduced(node, newest) => LogIndex(0),
+            Some(last) => last.generation, // that directory may just have restarted
         }
     }
 
@@ -87,7 +109,9 @@ impl<M: StateMachine> Server<M> {
         }
     }
 
-    /// Exceeds the incarnation whose writes the applied log has recorded last.
+    /// Exceeds the incarnation whose writes the applied log has recorded last. With fences, that is no
+    /// reason to recover: a lost or recovering directory forwards writes too, and peers remember the
+    /// incarnations that have counted.
     pub(super) fn exceed_logged_incarnation(&mut self) {
         let replica = self.replica();
         let logged = self
@@ -95,7 +119,8 @@ impl<M: StateMachine> Server<M> {
             .newest_incarnation(replica.id)
             .filter(|incarnation| *incarnation > self.incarnation());
         if let Some((logged, leader)) = logged.zip(self.state().leader(replica)) {
-            self.exceed(logged, replica.log().fence(replica.id), Some(leader));
+            let witness = (replica.log().level() < Level::ELEVENTH).then_some(leader);
+            self.exceed(logged, replica.log().fence(replica.id), witness);
         }
     }
 

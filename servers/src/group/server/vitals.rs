@@ -2,9 +2,10 @@
 
 use messages::health::Condition;
 use messages::{Level, Membership, NodeId};
-use states::{Micros, Role, quorum};
+use states::{Micros, Role, Time, quorum};
 
 use super::Server;
+use super::incarnation::REPORT_GAP;
 use crate::group::health::own::Finding;
 use crate::group::health::vitals::{SelfCheck, Vitals};
 use crate::machine::StateMachine;
@@ -25,8 +26,19 @@ impl<M: StateMachine> Server<M> {
             readiness: self.health.own.readiness(self.own_vitals()),
             emptied_ago: emptied_ago.collect(),
             counted_incarnations: counted_incarnations.collect(),
+            one_way: replica.membership().all().filter(|node| self.is_one_way(*node)).collect(),
             versions: self.versions(),
         }
+    }
+
+    /// Returns whether this node leads, and a member's process has long answered none of its
+    /// heartbeats. Without fences, such a process could not be replaced safely, so none is named.
+    fn is_one_way(&self, node: NodeId) -> bool {
+        let replica = self.replica();
+        let is_long_ago = |at: Time| self.now >= at + replica.config.election + REPORT_GAP;
+        self.health.led_since.is_some_and(is_long_ago)
+            && replica.log().level() >= Level::ELEVENTH
+            && self.peers.answered(node).is_some_and(is_long_ago)
     }
 
     fn own_vitals(&self) -> Vitals {
@@ -79,7 +91,9 @@ impl<M: StateMachine> Server<M> {
     }
 
     pub(super) fn update_vitals(&mut self) {
-        if self.state().role() == Role::Leader {
+        let leads = self.state().role() == Role::Leader;
+        self.health.led_since = leads.then_some(self.health.led_since.unwrap_or(self.now));
+        if leads {
             self.health.watermark.advance(self.now, &self.raft.replica);
             let learners = self.replica().membership().learners.iter().map(|learner| learner.node);
             let unhealthy = learners.filter(|node| self.is_healthy(*node) != Some(true)).collect();

@@ -55,10 +55,9 @@ impl<M: StateMachine + 'static> Driver<M> {
             server.on_enough_space();
         }
         mailbox.published().observer().exchange_facts(&mut facts);
-        for (peer, _) in facts.peers.iter().filter(|(_, peer)| peer.unreachable.is_some()) {
-            if let Some(other) = gate.directory.addresses.note_failure(*peer) {
-                transport.lock().connect(*peer, other);
-            }
+        let is_unreachable = |peer| transport.lock().link_failure(peer).is_some();
+        for (peer, address) in gate.directory.redial(server, is_unreachable) {
+            transport.lock().reconnect(peer, &address);
         }
         for notice in self.warnings.look(server.now(), status, &facts, &gate.directory) {
             match notice {

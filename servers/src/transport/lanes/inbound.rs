@@ -17,6 +17,7 @@ use messages::NodeId;
 use rustix::net::{Shutdown, shutdown};
 use tokio::time::{Sleep, sleep};
 
+use super::admission::{Admission, Caller};
 use super::arrival::{Arrival, Arrived};
 use super::bell::Bell;
 use super::protocol::{Aside, Hello, Next, Protocol};
@@ -74,10 +75,7 @@ struct Connection<P> {
     stream: Socket,
     /// Silent while there is no frame, and nothing to read.
     bell: Bell,
-    accepted: u64,
-    name: Vec<u8>,
-    /// The process that has opened the connection, and the connection's number there, if known.
-    order: Option<(u64, u64)>,
+    caller: Caller,
     buffer: BytesMut,
     /// Whether the buffer is larger than usual.
     has_grown: bool,
@@ -201,12 +199,15 @@ impl<P: Protocol> Inbound<P> {
     /// Returns whether the connection of this name has brought a frame since the last beat. A PING
     /// does not count: ZeroMQ's library sends them even for a node that hangs.
     pub fn hears(&self, name: &[u8]) -> bool {
-        self.named.iter().any(|each| each.name == name && each.has_spoken)
+        self.named.iter().any(|each| each.caller.name == name && each.has_spoken)
     }
 
     /// Counts the connection of this name as heard.
     pub fn excuse(&mut self, name: &[u8]) {
-        self.named.iter_mut().filter(|each| each.name == name).for_each(|each| each.silent = 0);
+        self.named
+            .iter_mut()
+            .filter(|each| each.caller.name == name)
+            .for_each(|each| each.silent = 0);
     }
 
     fn accept(&mut self, context: &mut Context<'_>) {
@@ -265,16 +266,14 @@ impl<P: Protocol> Inbound<P> {
             return Err("it has no name");
         }
         let mut connection = Connection::new(stream, accepted, hello);
-        let place = self.named.iter().position(|other| other.name == connection.name);
-        match place {
-            Some(place) if !connection.follows(&self.named[place]) => {
-                return Err("a newer connection from the same node replaces it");
-            }
-            None if self.is_crowded(&connection.name) => {
+        let place = match connection.caller.admission(self.named.iter().map(|it| &it.caller)) {
+            Admission::Outdated => return Err("a newer connection from the same node replaces it"),
+            Admission::Added if self.is_crowded(&connection.caller.name) => {
                 return Err("too many unknown nodes are connected");
             }
-            Some(_) | None => {}
-        }
+            Admission::Added => None,
+            Admission::Replaces(place) => Some(place),
+        };
         if !connection.send_acceptance(self.own) {
             return Err("the reply to it could not be sent");
         }
@@ -291,7 +290,7 @@ impl<P: Protocol> Inbound<P> {
     /// Returns whether a connection must be refused because too many unknown nodes are connected.
     fn is_crowded(&self, name: &[u8]) -> bool {
         let is_unknown = |name: &[u8]| !self.known.contains(name);
-        let unknown = self.named.iter().filter(|other| is_unknown(&other.name));
+        let unknown = self.named.iter().filter(|other| is_unknown(&other.caller.name));
         is_unknown(name) && unknown.count() >= MOST_UNKNOWN
     }
 
@@ -308,13 +307,12 @@ impl<P: Protocol> Inbound<P> {
 
 impl<P: Protocol> Connection<P> {
     fn new(stream: Socket, accepted: u64, hello: Hello) -> Connection<P> {
+        let origin = hello.preamble.map(|preamble| (preamble.start, preamble.number));
         Connection {
             protocol: PhantomData,
             stream,
             bell: Bell::default(),
-            accepted,
-            name: hello.name,
-            order: hello.preamble.map(|preamble| (preamble.start, preamble.number)),
+            caller: Caller { name: hello.name, origin, accepted },
             buffer: BytesMut::new(),
             has_grown: false,
             longest: 0,
@@ -323,14 +321,6 @@ impl<P: Protocol> Connection<P> {
             timeout: None,
             has_spoken: false,
             ended: false,
-        }
-    }
-
-    /// Returns whether this connection was opened after another one of the same name.
-    fn follows(&self, other: &Connection<P>) -> bool {
-        match (self.order, other.order) {
-            (Some((start, number)), Some((same, earlier))) if start == same => number > earlier,
-            _ => self.accepted > other.accepted,
         }
     }
 

@@ -50,7 +50,7 @@ pub enum Said<T> {
 /// The beginning of a connection.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct Hello {
-    /// Name of the connection. Only one connection with a name is used.
+    /// Name of the connection. Each process has only one connection with a name.
     pub name: Vec<u8>,
     /// The preamble, if the other end is a node that sends one.
     pub preamble: Option<Preamble>,

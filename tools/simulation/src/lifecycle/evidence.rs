@@ -45,9 +45,9 @@ impl Round {
         self.voters.iter().any(|voters| 2 * others(voters) > voters.len())
     }
 
-    /// Whether a leader has not heard a member for this long.
+    /// Whether a leader has not heard a member for this long, or gets no answers from it.
     pub fn misses(&self, id: NodeId, span: Micros) -> bool {
-        let ago = |leader: &Report| leader.peers.get(&id)?.heard_ago;
+        let ago = |leader: &Report| leader.peers.get(&id).filter(|it| !it.is_one_way)?.heard_ago;
         self.leaders.iter().any(|it| it.node != id && ago(it).is_none_or(|ago| ago > span))
     }
 

@@ -1,6 +1,7 @@
 //! The member list of each host, and the reports that follow from it. Reports for other hosts pass
 //! through the production reply to `RAFT.STATUS`.
 
+use std::collections::BTreeMap;
 use std::time::Duration;
 
 use admin::locks::Locks;
@@ -12,6 +13,7 @@ use serde_json::Value;
 use servers::group::admin::requests::Order;
 use servers::group::status::survives;
 use servers::lifecycle::{LifecycleSettings, Report};
+use servers::peers::addresses::Configured;
 use servers::storage::Identity;
 
 use crate::checks::Violation;
@@ -51,6 +53,14 @@ impl<W: Workload> World<W> {
         settings
     }
 
+    /// Returns the addresses in a host's file, by name.
+    pub(crate) fn listed_addresses(&self, node: usize) -> BTreeMap<String, Configured> {
+        let omitted = self.omissions[self.member(node)];
+        let listed = (0..self.conditions.nodes).filter(|host| omitted >> host & 1 == 0);
+        let entry = |name: String| (name.clone(), Configured { peer: name.clone(), client: name });
+        listed.map(|host| entry(self.cluster.address(host))).collect()
+    }
+
     /// Restarts a node with a list that omits a random minority of the hosts, or none.
     pub(crate) fn edit_list(&mut self, node: usize, restart: u64) -> Result<(), Violation> {
         let mut omitted = 0;
@@ -64,11 +74,19 @@ impl<W: Workload> World<W> {
         self.end_until(Kind::Kill, node, restart)
     }
 
-    /// Completes all files. Processes keep the lists with which they started.
-    pub(crate) fn correct_lists(&mut self) {
+    /// Completes all files. Processes keep the lists with which they started, unless two omit each
+    /// other: neither could call the other.
+    pub(crate) fn correct_lists(&mut self) -> Result<(), Violation> {
+        for node in 0..self.conditions.nodes {
+            let omits = |one: usize, other: usize| self.omissions[one] >> other & 1 == 1;
+            if (0..node).any(|other| omits(node, other) && omits(other, node)) {
+                self.kill(node)?;
+            }
+        }
         let short = (0..self.conditions.nodes).filter(|host| self.omissions[*host] != 0);
         self.conditions.scenario.older_hosts &= !short.fold(0, |hosts, host| hosts | 1 << host);
         self.omissions = Omissions::default();
+        Ok(())
     }
 
     /// Adds the contacts that `raft member` logs: those of new members, and those in the leader's

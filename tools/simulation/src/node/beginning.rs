@@ -2,13 +2,15 @@
 
 use std::collections::{BTreeMap, VecDeque};
 
-use messages::{Boot, Entry, LogPosition, NodeId};
+use messages::{Boot, Entry, Level, LogPosition, NodeId};
+use servers::group::peers::Heard;
 use servers::group::server::ServerSettings;
 use servers::lifecycle::{
     self, Creation, Directory, ListedHost, Origin, Start, creation, directory,
 };
 use servers::machine::StateMachine;
 use servers::node::load::{LoadedServer, load_server};
+use servers::peers::addresses::Configured;
 use servers::storage::{
     self, Disk, Expected, Fetcher, Identity, OpenError, Opened, Options, Recovered,
 };
@@ -199,6 +201,7 @@ impl<M: StateMachine> Node<M> {
     pub fn start(
         &mut self,
         start: &Start,
+        listed: BTreeMap<String, Configured>,
         conditions: &Conditions,
         machine: M,
         seed: u64,
@@ -232,7 +235,8 @@ impl<M: StateMachine> Node<M> {
             ));
         }
         self.incarnation = opened.incarnation;
-        self.promises.looks_stale |= self.incarnation < self.highest_incarnation;
+        self.promises.looks_stale |=
+            self.incarnation < self.highest_incarnation && conditions.first_level < Level::ELEVENTH;
         if !recovered.lost.is_empty() && !self.flips.in_files {
             return Err(format!("storage: {} lost {:?}", self.id, recovered.lost));
         }
@@ -255,11 +259,21 @@ impl<M: StateMachine> Node<M> {
         };
         let machine = Witness::on(&self.disk, machine);
         let moment = self.moment(now);
-        let started = load_server(opened, settings, config(conditions), seed, machine, moment);
-        let LoadedServer { server, gate, wal, .. } = match started {
+        let started =
+            load_server(opened, settings, listed, config(conditions), seed, machine, moment);
+        let LoadedServer { server, mut gate, wal, .. } = match started {
             Ok(started) => started,
             Err(error) => return self.fail_to_start(error, &expected),
         };
+        for named in start.members.iter().filter(|it| !it.peer.is_empty()) {
+            let (node, addresses) = (named.node, std::slice::from_ref(&named.peer));
+            gate.directory.addresses.hear(Heard {
+                node,
+                addresses,
+                is_needed: false,
+                is_deaf: false,
+            });
+        }
         self.disk.heal();
         // An older copy of a database is as good as any if the log reaches back to it.
         (self.disk_fails, self.flips.is_unreadable) = (false, false);
@@ -274,6 +288,8 @@ impl<M: StateMachine> Node<M> {
             history: Default::default(),
             rounds: storage::GroupCommit::new(wal),
             heard: BTreeMap::new(),
+            inbound: Vec::new(),
+            redials_at: 0,
             mailbox: Vec::new(),
             newest: 0,
             changes: VecDeque::new(),

@@ -55,6 +55,11 @@ impl Cluster {
             .unwrap_or_else(|| format!("foreign-{host}"))
     }
 
+    /// The host of this cluster at an address.
+    pub fn host_at(&self, address: &str) -> Option<usize> {
+        self.initial_members.values().position(|name| name == address)
+    }
+
     pub fn ids(&self) -> impl Iterator<Item = NodeId> {
         self.ids.iter().copied()
     }

@@ -13,7 +13,7 @@ use super::{Cluster, Node};
 use crate::checks::Violation;
 use crate::damage::{self, Verdict};
 use crate::disk::SimulatedDisk;
-use crate::durable_state::{Change, Kept};
+use crate::durable_state::{Change, Kept, Promises};
 use crate::settings::{Conditions, DAMAGES};
 
 /// More starts than an old twin has, so that the runs of twins differ.
@@ -77,9 +77,9 @@ impl<M: StateMachine> Node<M> {
         new
     }
 
-    /// The host that this one has replaced is gone for good.
-    pub fn outlive(&mut self, old: Node<M>, fenced: LogIndex) {
-        self.promises.on_twin_lost(old.promises, fenced);
+    /// The host that this one has replaced is out of reach for good.
+    pub fn outlive(&mut self, old: Promises, fenced: LogIndex) {
+        self.promises.on_twin_lost(old, fenced);
     }
 
     pub fn has_copy(&self) -> bool {

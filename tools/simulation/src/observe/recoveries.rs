@@ -206,14 +206,15 @@ impl Received {
         {
             return Err("does not confirm its readmission");
         }
-        let handshake = contents(turn).filter(|(_, it)| matches!(it, Content::Introduction(_)));
-        self.introduced.extend(handshake.map(|(to, _)| (to, clock)));
-        if std::mem::take(&mut self.is_answered) || replica.log().level() < Level::NINTH {
-            self.introduced.clear();
-        }
         let config = &replica.config;
         let is_heard =
             |peer| self.heard.get(&peer).is_some_and(|at| clock < at + config.election.0);
+        let handshake = contents(turn).filter(|(_, it)| matches!(it, Content::Introduction(_)));
+        self.introduced
+            .extend(handshake.filter(|(to, _)| is_heard(*to)).map(|(to, _)| (to, clock)));
+        if std::mem::take(&mut self.is_answered) || replica.log().level() < Level::NINTH {
+            self.introduced.clear();
+        }
         let mut due = self.introduced.extract_if(.., |_, at| *at + config.heartbeat.0 <= clock);
         let is_member = |peer| replica.membership().is_member(peer);
         match due.any(|(peer, _)| is_heard(peer) && is_member(peer)) && !replica.is_recovering() {
