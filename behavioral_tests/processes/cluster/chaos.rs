@@ -25,6 +25,7 @@ fn what_clients_see_while_links_and_processes_fail_is_linearizable() {
         seed: 1,
         time: Duration::from_secs(10),
         lease: Duration::from_millis(25),
+        longest: Duration::from_secs(3),
         without: kinds::FURTHER.into(),
     });
     let report = report.unwrap_or_else(|error| panic!("{error:#}"));
@@ -47,6 +48,7 @@ fn ten_seconds(acknowledged: u64, verdict: Verdict) -> Report {
         },
         faults: BTreeMap::new(),
         ends: Ends::default(),
+        longest_stall: Duration::from_secs(10),
         back: Some(Duration::ZERO),
         findings: Findings {
             checked: Checked { verdict, operations: 0, keys: 0, components: 0 },
@@ -74,4 +76,12 @@ fn a_run_is_bad_that_is_not_linearizable_or_not_checked_or_proves_little() {
         report.check();
         assert_eq!(report.failures.iter().map(String::as_str).next(), said);
     }
+}
+
+#[test]
+fn a_run_is_bad_in_which_a_healthy_majority_stalls() {
+    let mut report = ten_seconds(1_000, Verdict::Linearizable);
+    report.longest_stall += Duration::from_secs(1);
+    report.check();
+    assert_eq!(report.failures, ["a healthy majority acknowledged no write for 11.0s"]);
 }

@@ -1,8 +1,9 @@
 //! Causes real faults in a real cluster while clients record what they see: nodes are killed,
 //! paused, restarted, cut off and replaced, links are slow, disks fail, fill up or are lost, files
-//! are damaged, and clocks jump. Exits 1 if the history is not linearizable, a node ended without a
-//! reason, too few operations were acknowledged, or the cluster does not recover; the directory is
-//! then kept. `--seed` repeats which faults are drawn, not their effects. Builds `raft` first, or
+//! are damaged, clocks jump, lists are edited, and old hosts return. Exits 1 if the history is not
+//! linearizable, a node ended without a reason, a healthy majority stalled, too few operations were
+//! acknowledged, or the cluster does not recover; the directory is then kept.
+//! `--seed` repeats which faults are drawn, not their effects. Builds `raft` first, or
 //! takes `--raft PATH`.
 
 use std::process::ExitCode;
@@ -32,6 +33,9 @@ struct Options {
     /// Number of nodes, 3 to 9
     #[structopt(long, value_name = "N", default_value = "5", parse(try_from_str = nodes))]
     nodes: u16,
+    /// Longest duration of one fault, 1s to 15s
+    #[structopt(long, value_name = "DURATION", default_value = "3s", parse(try_from_str = longest))]
+    longest: Duration,
     /// Leaders' lease for reads; older versions know only 0
     #[structopt(long, value_name = "DURATION", default_value = "25ms", parse(try_from_str = words::duration))]
     lease: Duration,
@@ -50,6 +54,11 @@ fn minutes(text: &str) -> Result<f64, String> {
     number.ok_or_else(|| format!("'{text}': expected 0.05 to 10000"))
 }
 
+fn longest(text: &str) -> Result<Duration, String> {
+    let time = words::duration(text).ok().filter(|time| (1..=15).contains(&time.as_secs()));
+    time.ok_or_else(|| format!("'{text}': expected 1s to 15s"))
+}
+
 fn nodes(text: &str) -> Result<u16, String> {
     let number = text.parse().ok().filter(|nodes| (3..=9).contains(nodes));
     number.ok_or_else(|| format!("'{text}': expected 3 to 9"))
@@ -64,6 +73,7 @@ fn run(options: Options) -> Result<()> {
         directory: std::path::absolute(directory.path())?,
         seed,
         time: Duration::from_secs_f64(options.minutes * 60.0),
+        longest: options.longest,
         lease: options.lease,
         without,
     };
@@ -88,10 +98,11 @@ fn run(options: Options) -> Result<()> {
 fn command(options: &Options, seed: u64) -> String {
     let mut command = format!(
         "cargo run --release -p behavioral_tests --bin chaos -- --minutes {} --nodes {} --lease {}us \
-         --seed {seed}",
+         --longest {}ms --seed {seed}",
         options.minutes,
         options.nodes,
-        options.lease.as_micros()
+        options.lease.as_micros(),
+        options.longest.as_millis()
     );
     if let Some(without) = &options.faults.without {
         let without: Vec<String> = without.iter().map(|kind| kinds::word(kind)).collect();
@@ -137,6 +148,7 @@ mod tests {
             "--minutes NaN",
             "--nodes 2",
             "--nodes 10",
+            "--longest 50ms",
             "--without weather",
             "--without clocks disk-full",
             "--data",

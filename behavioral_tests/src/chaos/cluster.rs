@@ -1,6 +1,7 @@
 //! A cluster that records which faults each node has. If a node ends and no fault explains it, that
 //! is an error, and so is every panic.
 
+mod careless;
 mod losses;
 
 use std::collections::BTreeMap;
@@ -23,8 +24,9 @@ use testbed::load::{Load, Mix, Plan};
 use testbed::{Builder, Cluster};
 use toml::Table;
 
+use super::availability::Availability;
 use super::clock::Clock;
-use super::kinds::{CLOCKS, DISK_FAILS, DISK_FULL, DISK_SLOW, LOSSES};
+use super::kinds::{CLOCKS, DISK_FAILS, DISK_FULL, DISK_SLOW, LISTS, LOSSES, OLD_HOSTS};
 use super::small_disk::SmallDisk;
 use super::strace::{Strace, Syncs};
 
@@ -53,6 +55,8 @@ pub struct FaultyCluster {
     /// A node whose process no fault ends.
     pub spared: Option<usize>,
     pub processes: Processes,
+    /// Is told whether a healthy majority is connected.
+    pub availability: Option<Availability>,
     cluster: Cluster,
     directory: PathBuf,
     further: Vec<&'static str>,
@@ -60,6 +64,7 @@ pub struct FaultyCluster {
     ends: Ends,
     drawn: usize,
     losses: losses::Losses,
+    mess: careless::Mess,
     history: Arc<History>,
 }
 
@@ -131,6 +136,8 @@ impl FaultyCluster {
             ends,
             drawn: 0,
             losses: Default::default(),
+            mess: Default::default(),
+            availability: None,
             history,
         };
         (1..=faulty.nodes()).try_for_each(|node| faulty.start_new(node).map(drop))?;
@@ -312,17 +319,19 @@ impl FaultyCluster {
     /// # Errors
     /// If data cannot be copied back, or a node has logged a panic.
     pub fn end(mut self) -> Result<()> {
-        let logs: Vec<_> =
-            self.cluster.nodes.iter().map(|node| (node.number, node.log_lines())).collect();
+        let logs = self.logs().into_iter().chain([self.old_hosts_log()]);
+        let logs = Vec::from_iter(logs.map(|log| (fs::read(&log).unwrap_or_default(), log)));
+        drop(self.mess);
         self.cluster.end()?;
         for condition in &mut self.conditions {
             if let Some((disk, _)) = condition.small_disk.take() {
                 disk.bring_back()?;
             }
         }
-        for (node, log) in logs {
-            let panicked = log.iter().find(|line| line.contains("panicked at"));
-            ensure!(panicked.is_none(), "node {node} has panicked: {panicked:?}");
+        for (text, log) in logs {
+            let text = String::from_utf8_lossy(&text);
+            let panicked = text.lines().find(|line| line.contains("panicked at"));
+            ensure!(panicked.is_none(), "{} shows a panic: {panicked:?}", log.display());
         }
         Ok(())
     }
@@ -401,6 +410,7 @@ impl Victims for FaultyCluster {
             _ if self.losses.needs_calm() => false,
             Some(_) if node == self.spared => name == DISK_SLOW,
             Some(node) if name == DISK_FULL => !self.losses.affects(node), // it moves the directory
+            Some(_) if name == OLD_HOSTS => self.mess.has_lost_disk(),
             Some(node) if LOSSES.contains(&name) => self.can_lose(name, node),
             _ => true,
         }
@@ -417,6 +427,8 @@ impl Victims for FaultyCluster {
             }
             DISK_FULL => self.move_to_small_disk(node),
             CLOCKS => self.jump(node),
+            LISTS => self.shorten_list(node),
+            OLD_HOSTS => self.start_old_host(),
             _ if LOSSES.contains(&name) => self.lose(name, node),
             _ => bail!("no fault has the name {name}"),
         }
@@ -435,10 +447,11 @@ impl Victims for FaultyCluster {
                 Ok(())
             }
             DISK_FULL => self.move_back(node),
-            // Only some of the clocks are set right, so that others stay wrong for longer than one
-            // fault.
+            // Only some of the clocks and lists are set right, so that others stay wrong for longer
+            // than one fault.
             CLOCKS if self.drawn.is_multiple_of(2) => self.reset_clock(node),
-            CLOCKS => Ok(()),
+            LISTS if self.drawn.is_multiple_of(2) => self.complete_list(),
+            CLOCKS | LISTS | OLD_HOSTS => Ok(()),
             _ if LOSSES.contains(&name) => self.restart(node),
             _ => bail!("no fault has the name {name}"),
         }
@@ -457,6 +470,9 @@ impl Victims for FaultyCluster {
                 }
             }
         }
+        let has_majority = self.has_healthy_majority();
+        self.availability.iter_mut().for_each(|it| it.look(has_majority));
+        self.supervise_old_host()?;
         self.repair()
     }
 }

@@ -18,12 +18,18 @@ pub const DISK_LOST: &str = "disk lost";
 pub const DAMAGE: &str = "damage";
 /// A member is removed, and a new node with its name and addresses is added.
 pub const MEMBERS: &str = "members";
+/// A node restarts with a list that omits a member, and may keep that list.
+pub const LISTS: &str = "lists";
+/// The host of a lost disk starts again, and keeps running beside its replacement.
+pub const OLD_HOSTS: &str = "old hosts";
 
+/// The faults of a careless operator, against which older versions are not safe.
+pub const CARELESS: [&str; 2] = [LISTS, OLD_HOSTS];
 /// The faults after which a node has to be refilled.
 pub const LOSSES: [&str; 3] = [DISK_LOST, DAMAGE, MEMBERS];
 /// All faults that only real processes have.
-pub const FURTHER: [&str; 7] =
-    [DISK_FAILS, DISK_SLOW, DISK_FULL, CLOCKS, DISK_LOST, DAMAGE, MEMBERS];
+pub const FURTHER: [&str; 9] =
+    [DISK_FAILS, DISK_SLOW, DISK_FULL, CLOCKS, DISK_LOST, DAMAGE, MEMBERS, LISTS, OLD_HOSTS];
 
 /// Returns all kinds of faults, those of links and processes first.
 pub fn all() -> Vec<&'static str> {

@@ -1,11 +1,13 @@
 //! Runs a cluster of real processes under real faults, and checks what its clients saw.
 //!
 //! - `cluster`: the nodes, their faults, and how each may end;
+//! - `availability`: whether a healthy majority serves;
 //! - `strace`, `small_disk`, `damage`, [`clock`]: faults of disks and clocks;
 //! - [`kinds`], [`needs`]: the names of faults, and what they need of the machine;
 //! - [`options`]: the choice of faults on a command line;
 //! - `report`: the result of a run; `record`: its history as a text file.
 
+mod availability;
 pub mod clock;
 mod cluster;
 mod damage;
@@ -35,6 +37,7 @@ use testbed::load::{self, Keys, Load, Mix};
 pub(crate) use cluster::{FaultyCluster, Processes};
 pub(crate) use small_disk::is_retained;
 
+use availability::Availability;
 pub use cluster::Ends;
 pub use report::Report;
 
@@ -46,9 +49,8 @@ const CLIENTS: usize = 12;
 const RATE: u64 = 1_500;
 /// Maximum number of operations that the history keeps in memory.
 const MOST: usize = 2_000_000;
-/// Maximum time to wait for an answer: longer than any pause of a node, which only answers
-/// afterwards.
-const TIMEOUT: Duration = Duration::from_secs(10);
+/// Maximum time to wait for an answer, in addition to the longest pause of a node.
+const TIMEOUT: Duration = Duration::from_secs(7);
 /// Maximum time after the last fault until all nodes serve clients again.
 const RETURN: Duration = Duration::from_secs(20);
 /// How long clients continue once all nodes serve them again.
@@ -69,6 +71,8 @@ pub struct Plan {
     pub seed: u64,
     /// How long there are faults.
     pub time: Duration,
+    /// Longest duration of one fault.
+    pub longest: Duration,
     /// Leaders' lease for reads.
     pub lease: Duration,
     /// Kinds of faults to leave out.
@@ -91,8 +95,11 @@ pub fn run(plan: &Plan) -> Result<Report> {
         FaultyCluster::start(&builder, directory, further.collect(), plan.lease, &history)?;
     let addresses = cluster.addresses();
     let load = Load::start(&history, addresses.clone(), load_plan(plan));
-    let mut faults = Faults::new(plan.seed, Pace::default()).without(plan.without.clone());
+    let pace = Pace { lasts: Pace::default().lasts.start..plan.longest, ..Pace::default() };
+    let mut faults = Faults::new(plan.seed, pace).without(plan.without.clone());
+    cluster.availability = Some(Availability::start(addresses.clone()));
     let harmed = harm(plan, &mut cluster, &mut faults);
+    let longest_stall = cluster.availability.take().map(|it| it.longest_stall).unwrap_or_default();
     let returned = harmed.and_then(|()| await_return(&addresses, &mut cluster, &history));
     if returned.is_ok() {
         thread::sleep(QUIET);
@@ -106,7 +113,7 @@ pub fn run(plan: &Plan) -> Result<Report> {
     let back = read.map_err(|error| failures.push(format!("{error:#}"))).ok();
     failures.extend(ended.err().map(|error| format!("{error:#}")));
     let faults = faults.counts().clone();
-    let mut report = Report { load, faults, ends, back, findings, failures };
+    let mut report = Report { load, faults, ends, longest_stall, back, findings, failures };
     report.check();
     if !report.failures.is_empty() {
         record::write_history(&plan.directory.join("history.txt"), &history.events())?;
@@ -122,7 +129,7 @@ fn load_plan(plan: &Plan) -> load::Plan {
         keys,
         rate: Some(RATE),
         most: MOST,
-        patience: TIMEOUT,
+        patience: plan.longest + TIMEOUT,
         seed: plan.seed,
         ..load::Plan::new(Mix::Everything, "", 1)
     }

@@ -11,6 +11,8 @@ use super::cluster::Ends;
 
 /// Minimum number of acknowledged operations per second. A run with fewer proves nothing.
 const LEAST_RATE: f64 = 100.0;
+/// Maximum time without an acknowledged write while a healthy majority is connected.
+const LONGEST_STALL: Duration = Duration::from_secs(10);
 
 /// The result of a run.
 #[derive(Debug)]
@@ -21,6 +23,8 @@ pub struct Report {
     pub faults: BTreeMap<&'static str, u64>,
     /// How often nodes reacted to a fault or a signal as they must.
     pub ends: Ends,
+    /// Longest time with a connected healthy majority between two acknowledged writes.
+    pub longest_stall: Duration,
     /// Time after the last fault until all nodes served clients again. `None` if they never did.
     pub back: Option<Duration>,
     /// Result of the check of the history.
@@ -30,8 +34,8 @@ pub struct Report {
 }
 
 impl Report {
-    /// Adds a failure if the history is not linearizable or could not be checked, or if too few
-    /// operations were acknowledged.
+    /// Adds a failure if the history is not linearizable or could not be checked, if a majority
+    /// has stalled, or if too few operations were acknowledged.
     pub fn check(&mut self) {
         match &self.findings.checked.verdict {
             Verdict::Linearizable => {}
@@ -40,6 +44,10 @@ impl Report {
                 self.failures.insert(0, format!("not linearizable: {why}"));
             }
             Verdict::Unknown => self.failures.push("the history is too large to check".into()),
+        }
+        if self.longest_stall > LONGEST_STALL {
+            let stall = self.longest_stall;
+            self.failures.push(format!("a healthy majority acknowledged no write for {stall:.1?}"));
         }
         let acknowledged = self.load.outcomes.get("ok").copied().unwrap_or(0);
         let rate = acknowledged as f64 / self.load.time.as_secs_f64();
@@ -64,6 +72,7 @@ impl fmt::Display for Report {
         writeln!(f, "full disks      {full} found no room and went on")?;
         writeln!(f, "refilled        {refilled} nodes that were emptied, damaged or replaced")?;
         writeln!(f, "without service {} at most", seconds(self.load.longest_gap))?;
+        writeln!(f, "with a majority {} at most", seconds(self.longest_stall))?;
         writeln!(f, "healed          {}", self.back.map_or("never".into(), seconds))?;
         writeln!(
             f,

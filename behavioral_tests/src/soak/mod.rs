@@ -24,7 +24,7 @@ use testbed::Builder;
 use testbed::faults::{Faults, Pace, Victims};
 use testbed::history::History;
 
-use crate::chaos::kinds::{FURTHER, MEMBERS};
+use crate::chaos::kinds::{CARELESS, FURTHER, MEMBERS};
 use crate::chaos::options::Kinds;
 use crate::chaos::{self, FaultyCluster};
 use crate::cluster_options::TIMEOUT;
@@ -130,8 +130,13 @@ impl Soak<'_> {
     fn start<'a>(plan: &'a Plan, data: &Path) -> Result<Soak<'a>> {
         let builder = plan.cluster.clone().folder(data).links().settings(&SETTINGS);
         let (directory, history) = (plan.directory.clone(), History::new());
-        let cluster =
-            FaultyCluster::start(&builder, directory, FURTHER.into(), Duration::ZERO, &history)?;
+        let cluster = FaultyCluster::start(
+            &builder,
+            directory,
+            Vec::from_iter(FURTHER.into_iter().filter(|it| !CARELESS.contains(it))),
+            Duration::ZERO,
+            &history,
+        )?;
         let (program, addresses) = (plan.program.clone(), cluster.addresses());
         Ok(Soak {
             plan,

@@ -12,7 +12,7 @@ use client::status::ClusterStatus;
 use client::{Client, Reply, login};
 use testbed::faults::Victims;
 
-use super::FaultyCluster;
+use super::{Condition, FaultyCluster};
 use crate::chaos::damage;
 use crate::chaos::kinds::{DAMAGE, DISK_LOST, MEMBERS};
 
@@ -67,6 +67,18 @@ impl FaultyCluster {
         self.losses.present.is_some()
     }
 
+    /// Returns whether most nodes are awake, have their data and a sound disk, and reach each other.
+    pub(super) fn has_healthy_majority(&self) -> bool {
+        let is_healthy = |node: &usize| {
+            let Condition { strace, small_disk, .. } = &self.conditions[node - 1];
+            let is_whole = strace.is_none() && small_disk.is_none() && !self.losses.affects(*node);
+            is_whole && self.cluster.nodes[node - 1].is_awake()
+        };
+        let healthy = Vec::from_iter((1..=self.nodes()).filter(is_healthy));
+        let reached = |one| healthy.iter().filter(move |other| self.links().connects(one, **other));
+        healthy.iter().any(|one| 2 * reached(*one).count() > self.nodes())
+    }
+
     /// Returns whether a node can suffer this kind of loss now.
     pub(super) fn can_lose(&self, kind: &str, node: usize) -> bool {
         let Losses { present, readmitted, .. } = &self.losses;
@@ -78,16 +90,15 @@ impl FaultyCluster {
     }
 
     pub(super) fn lose(&mut self, kind: &str, node: usize) -> Result<()> {
-        let data = self.cluster.data(node);
         match kind {
             DISK_LOST => {
                 self.kill(&[node])?;
-                fs::remove_dir_all(data)?;
+                self.set_disk_aside(node)?;
             }
             DAMAGE => {
                 self.stop(node)?;
                 self.losses.turn += 1;
-                damage::inflict(&data, self.losses.turn)?;
+                damage::inflict(&self.cluster.data(node), self.losses.turn)?;
             }
             _ => {}
         }
