@@ -47,7 +47,7 @@ backup:
   # Overrides the resources of backups and the archiver: small requests, and the limits of a node.
   resources: {}
 
-# The continuous backup of docs/archive.md. It goes to backup.to, or to its own volume of backup.size.
+# The continuous backup of docs/backups.md. It goes to backup.to, or to its own volume of backup.size.
 archive:
   enabled: false
   options: []  # of `raft archive`, such as [--keep, 14d]

@@ -202,3 +202,14 @@ tests:
         exp_alerts:
           - exp_labels: { instance: "a", severity: "warning" }
             exp_annotations: { summary: "The full backups of a keep failing. Read its log." }
+  - interval: 1m
+    input_series:
+      - { series: 'up{job="raft-archive",instance="a"}', values: 1x9 0x30 }
+      - { series: 'up{job="raft-archive",instance="standby"}', values: 0x40 }
+    alert_rule_test:
+      - { alertname: RaftArchiverDown, eval_time: 9m }
+      - alertname: RaftArchiverDown
+        eval_time: 20m
+        exp_alerts:
+          - exp_labels: { job: "raft-archive", severity: "critical" }
+            exp_annotations: { summary: "No archiver of the job raft-archive is running. Read the log of raft archive." }

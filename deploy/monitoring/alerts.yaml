@@ -88,6 +88,13 @@ groups:
         labels: { severity: warning }
         annotations:
           summary: "The backup {{ $labels.job_name }} has failed. Read its log, and then delete the job."
+      # A standby is down while another one works.
+      - alert: RaftArchiverDown
+        expr: max by (job) (up{job=~"raft-archive.*"}) == 0
+        for: 5m
+        labels: { severity: critical }
+        annotations:
+          summary: "No archiver of the job {{ $labels.job }} is running. Read the log of raft archive."
       # The last value of a dead archiver counts for a week, unless another has taken over.
       - alert: RaftArchiveBehind
         expr: time() - max by (job) (last_over_time(raft_archive_reach_timestamp_seconds[1w])) > 300

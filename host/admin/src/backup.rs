@@ -13,7 +13,7 @@ use servers::group::api::Snapshot;
 use servers::storage::backup::{self, LooseFile};
 use tokio::runtime;
 
-pub use self::log::TRIMMED;
+pub use self::log::{SHORT, TRIMMED};
 pub use self::target::Target;
 use crate::commands::AdministeredNode;
 use crate::node::Admin;

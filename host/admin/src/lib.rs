@@ -6,10 +6,12 @@
 //!   [`record`] and [`traffic`];
 //! - the side that asks: [`Dialer`], which also finds the [`leader`], and changes the [`members`];
 //!   `unattended` does that for an application;
-//! - the side that answers: [`Admin`], with [`commands`], [`backup`], [`metrics`] and `http`;
+//! - the side that answers: [`Admin`], with [`commands`], [`backup`], [`archives`], [`metrics`] and
+//!   `http`;
 //! - [`port`]: a small server, at which `embedded` executes the commands;
 //! - `web`: a small server for HTTP, for `http` and the live page.
 
+pub mod archives;
 pub mod backup;
 pub mod commands;
 pub mod dialer;

@@ -21,6 +21,7 @@ use servers::storage::committed::CommittedLog;
 use states::{Time, WallTime};
 use tokio::sync::watch;
 
+use crate::archives::Archives;
 use crate::commands::{self, AdministeredNode, MembershipRestrictions, View};
 use crate::dialer::Dialer;
 use crate::history::history_json;
@@ -77,6 +78,7 @@ pub struct Admin {
     /// What its lifecycle has found.
     pub standing: watch::Receiver<Standing>,
     pub(crate) committed: Arc<Mutex<CommittedLog>>,
+    pub(crate) archives: Mutex<Archives>,
     started_at: WallTime,
     recorder: Mutex<Recorder>,
     counters: Mutex<Counters>,
@@ -99,10 +101,22 @@ impl Admin {
         standing: watch::Receiver<Standing>,
     ) -> Arc<Admin> {
         let (started_at, (committed, recorder, counters)) = (clock::wall(), Default::default());
-        Arc::new(Admin { settings, mailbox, standing, committed, started_at, recorder, counters })
+        let cluster = format!("{:016x}", settings.names.cluster.0);
+        let archives = Mutex::new(Archives::load(&settings.data, &cluster));
+        Arc::new(Admin {
+            settings,
+            mailbox,
+            standing,
+            committed,
+            archives,
+            started_at,
+            recorder,
+            counters,
+        })
     }
 
-    /// Returns the node's status, with these warnings and those of its lifecycle and certificates.
+    /// Returns the node's status, with these warnings and those of its lifecycle, certificates and
+    /// archives.
     pub fn status(&self, more: impl IntoIterator<Item = Option<Trouble>>) -> Status {
         let mut status = self.mailbox.published().status();
         let Standing { service, warning, .. } = self.standing.borrow().clone();
@@ -115,7 +129,9 @@ impl Admin {
             lasts: (clock::now() - since).0,
             text,
         });
-        let own = [(self.settings.certificates)().warning, warning];
+        let of_archives =
+            self.archives().warning(clock::now()).filter(|_| service != Service::Removed);
+        let own = [(self.settings.certificates)().warning, warning, of_archives];
         for problem in more.into_iter().chain(own).flatten() {
             status.troubles = status.troubles.iter().cloned().chain([problem]).collect();
         }
@@ -148,6 +164,7 @@ impl Admin {
             locks,
             self.embedded(),
             Some(self.mailbox.published().disk_usage().into()),
+            self.archives().all(),
         )
     }
 
@@ -175,6 +192,7 @@ impl Admin {
             self.recording(now(), |recorder, sight| {
                 recorder.add_frame(sight, &take_client_latency())
             });
+            self.archives().log_changes(clock::now());
             let passed = (clock::wall().0 + 500_000) % 1_000_000;
             tokio::time::sleep(Duration::from_micros(1_000_000 - passed)).await;
         }
@@ -186,9 +204,10 @@ impl Admin {
         act: impl FnOnce(&mut Recorder, &mut Sight) -> T,
     ) -> T {
         let (named, embedded) = (&self.named(&status, limits), self.embedded());
+        let archives = self.archives().all();
         let observer = &mut self.mailbox.published().observer();
         let mut recorder = self.recorder.lock().unwrap_or_else(PoisonError::into_inner);
-        act(&mut recorder, &mut Sight { status: &status, named, embedded, observer })
+        act(&mut recorder, &mut Sight { status: &status, named, embedded, archives, observer })
     }
 
     /// Returns why the cluster cannot rely on this node, for `/readyz`.

@@ -13,6 +13,7 @@ use states::{Space, Time};
 
 pub use self::client_latency::ClientLatency;
 pub use self::ring::Ring;
+use crate::archives::ArchiveStatus;
 use crate::metrics::process::processor_wait;
 use crate::report::Embedded;
 use crate::status::ClusterStatus;
@@ -32,6 +33,8 @@ pub(crate) struct Sight<'a> {
     pub named: &'a ClusterStatus,
     /// Its application, unless that is the store.
     pub embedded: Option<Embedded>,
+    /// What its archivers have reported.
+    pub archives: Vec<ArchiveStatus>,
     /// What it has seen of the protocol.
     pub observer: &'a mut Observer,
 }
@@ -169,6 +172,10 @@ impl Sight<'_> {
         });
         if let Some(Embedded { application, application_version, .. }) = &self.embedded {
             frame["application"] = json!({ "name": application, "version": application_version });
+        }
+        if !self.archives.is_empty() {
+            let range = |it: &ArchiveStatus| json!([it.place, it.restorable_us]);
+            frame["archives"] = self.archives.iter().map(range).collect();
         }
         frame
     }

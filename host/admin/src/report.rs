@@ -11,6 +11,7 @@ use servers::lifecycle::{PeerReport, Report};
 use servers::monitoring::warnings::health::{DAMAGED_LOG, WRONG_DATA};
 use states::Micros;
 
+use crate::archives::ArchiveStatus;
 use crate::disk::DiskStatus;
 use crate::locks::Locks;
 use crate::status::{ClusterStatus, MemberStatus, Name, Names, more_failures};
@@ -21,6 +22,8 @@ struct Reply {
     status: ClusterStatus,
     lifecycle: Option<Extension>,
     disk: Option<DiskStatus>,
+    #[serde(default, skip_serializing_if = "Vec::is_empty")]
+    archives: Vec<ArchiveStatus>,
     #[serde(default)]
     protection: Locks,
     #[serde(flatten)]
@@ -86,6 +89,7 @@ pub fn write(
     protection: Locks,
     embedded: Option<Embedded>,
     disk: Option<DiskStatus>,
+    archives: Vec<ArchiveStatus>,
 ) -> String {
     let hex = |number: u64| format!("{number:016x}");
     let in_ms = |(node, ago): (&NodeId, &Micros)| (hex(node.0), ago.0 / 1_000);
@@ -99,7 +103,7 @@ pub fn write(
         needed_capacity,
         voters: Some(status.membership.voters.iter().map(|node| hex(node.0)).collect()),
     });
-    serde_json::to_string(&Reply { status: named, lifecycle, disk, protection, embedded })
+    serde_json::to_string(&Reply { status: named, lifecycle, disk, archives, protection, embedded })
         .expect("strings and numbers only")
 }
 

@@ -56,8 +56,16 @@ impl Stop {
 
 /// Installs the handlers. No signal is missed after this has returned.
 pub fn take_over(hangup: Hangup) -> io::Result<Stop> {
+    take_over_within(hangup, STOP_LIMIT)
+}
+
+/// Like [`take_over`], for a process whose stop may take this long.
+#[doc(hidden)]
+pub fn take_over_within(hangup: Hangup, limit: Duration) -> io::Result<Stop> {
     let (request, requested) = watch::channel(false);
-    on_signals(move |runtime, signals| runtime.block_on(watch_signals(signals, hangup, request)))?;
+    on_signals(move |runtime, signals| {
+        runtime.block_on(watch_signals(signals, hangup, limit, request))
+    })?;
     Ok(Stop { requested })
 }
 
@@ -204,7 +212,12 @@ fn is_ignored(kind: SignalKind) -> bool {
     ignored.is_some_and(|bits| bits >> (kind.as_raw_value() - 1) & 1 == 1)
 }
 
-async fn watch_signals(mut signals: Signals, hangup: Hangup, request: watch::Sender<bool>) {
+async fn watch_signals(
+    mut signals: Signals,
+    hangup: Hangup,
+    limit: Duration,
+    request: watch::Sender<bool>,
+) {
     const ENDING: [&str; 3] = ["SIGTERM", "SIGINT", "SIGHUP"];
     let first = match hangup {
         Hangup::GoOn => signals.next_of(&ENDING[..2]).await,
@@ -225,8 +238,8 @@ async fn watch_signals(mut signals: Signals, hangup: Hangup, request: watch::Sen
     };
     tokio::select! {
         second = second => log::warn!("{second}: exiting at once"),
-        () = tokio::time::sleep(STOP_LIMIT) => {
-            log::error!("did not stop within {} ms; exiting", STOP_LIMIT.as_millis());
+        () = tokio::time::sleep(limit) => {
+            log::error!("did not stop within {} ms; exiting", limit.as_millis());
         }
     }
     logging::finish();

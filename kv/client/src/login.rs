@@ -3,7 +3,7 @@
 
 use std::io;
 use std::net::TcpStream;
-use std::sync::OnceLock;
+use std::sync::{Arc, LazyLock, OnceLock, PoisonError, RwLock};
 
 use admin::{Dialer, Unanswered};
 use config::local::{LocalNode, PASSWORD_FILE_VARIABLE, path_in};
@@ -15,8 +15,17 @@ use tls::{Connector, Stream};
 use crate::local::Credentials;
 use crate::{CallError, Client, Reply};
 
-/// Requests `AUTH`, to be tried in this order.
-static LOGINS: OnceLock<Vec<Vec<Vec<u8>>>> = OnceLock::new();
+/// What was read from the environment and its files.
+#[derive(Default)]
+struct Enabled {
+    /// Requests `AUTH`, to be tried in this order.
+    logins: OnceLock<Vec<Vec<Vec<u8>>>>,
+    /// Set if connections are encrypted.
+    connector: OnceLock<Connector>,
+    local: OnceLock<Option<Credentials>>,
+}
+
+static ENABLED: LazyLock<RwLock<Arc<Enabled>>> = LazyLock::new(RwLock::default);
 
 /// The user and the password that a command line or a URL names. They go before all others.
 static USER: OnceLock<Vec<u8>> = OnceLock::new();
@@ -25,10 +34,9 @@ static PASSWORD: OnceLock<Vec<u8>> = OnceLock::new();
 /// Set if connections must be encrypted.
 static NEEDS_TLS: OnceLock<()> = OnceLock::new();
 
-/// Set if connections are encrypted.
-static CONNECTOR: OnceLock<Connector> = OnceLock::new();
-
-static LOCAL: OnceLock<Option<Credentials>> = OnceLock::new();
+fn enabled() -> Arc<Enabled> {
+    Arc::clone(&ENABLED.read().unwrap_or_else(PoisonError::into_inner))
+}
 
 /// Lets all later connections use TLS and log in as the environment says. Fails if it names a file
 /// that cannot be used.
@@ -39,6 +47,23 @@ pub fn enable_by_environment() -> Result<(), Failure> {
 /// Like [`enable_by_environment`], for a process that has the password or the secret of a node.
 #[doc(hidden)]
 pub fn enable_as_node(own: Option<&Password>, secret: Option<&Password>) -> Result<(), Failure> {
+    read_environment(&enabled(), own, secret)
+}
+
+/// Like [`enable_by_environment`], but reads the files again. After a failure, nothing has changed.
+#[doc(hidden)]
+pub fn reload() -> Result<(), Failure> {
+    let new = Arc::default();
+    read_environment(&new, None, None)?;
+    *ENABLED.write().unwrap_or_else(PoisonError::into_inner) = new;
+    Ok(())
+}
+
+fn read_environment(
+    into: &Enabled,
+    own: Option<&Password>,
+    secret: Option<&Password>,
+) -> Result<(), Failure> {
     let connector = Connector::of_environment();
     let mut connector = connector.map_err(|why| Failure::new(exit::CONFIGURATION, why))?;
     if let Some(secret) = secret {
@@ -50,8 +75,8 @@ pub fn enable_as_node(own: Option<&Password>, secret: Option<&Password>) -> Resu
     let wrong = |what| {
         Failure::new(exit::CONFIGURATION, format!("${PASSWORD_FILE_VARIABLE}: expected {what}"))
     };
-    set_logins(own, connector, in_file.transpose().map_err(wrong)?);
-    LOCAL.get_or_init(|| Credentials::of(local));
+    set_logins(into, own, connector, in_file.transpose().map_err(wrong)?);
+    into.local.get_or_init(|| Credentials::of(local));
     Ok(())
 }
 
@@ -59,12 +84,17 @@ pub fn enable_as_node(own: Option<&Password>, secret: Option<&Password>) -> Resu
 /// password of this process's node, or else as the environment says. In the container of a node, its
 /// password is enough for that.
 pub fn enable(own: Option<&Password>, connector: Option<Connector>) {
-    set_logins(own, connector, None);
+    set_logins(&enabled(), own, connector, None);
 }
 
-fn set_logins(own: Option<&Password>, connector: Option<Connector>, in_file: Option<Password>) {
+fn set_logins(
+    into: &Enabled,
+    own: Option<&Password>,
+    connector: Option<Connector>,
+    in_file: Option<Password>,
+) {
     if let Some(connector) = connector
-        && CONNECTOR.get_or_init(|| connector).has_secret()
+        && into.connector.get_or_init(|| connector).has_secret()
     {
         return;
     }
@@ -82,7 +112,7 @@ fn set_logins(own: Option<&Password>, connector: Option<Connector>, in_file: Opt
         logins.push(auth(user.as_deref(), b""));
     }
     logins.dedup();
-    LOGINS.get_or_init(|| logins);
+    into.logins.get_or_init(|| logins);
 }
 
 /// Lets all later connections log in with these, unless others were preferred before. What is not
@@ -102,7 +132,7 @@ pub(crate) fn insist_on_tls() {
 
 /// Returns the requests `AUTH` that a new connection tries.
 fn logins() -> Vec<Vec<Vec<u8>>> {
-    let mut logins = LOGINS.get().cloned().unwrap_or_default();
+    let mut logins = enabled().logins.get().cloned().unwrap_or_default();
     if logins.is_empty() && USER.get().or(PASSWORD.get()).is_some() {
         logins.push(auth(None, b""));
     }
@@ -189,7 +219,9 @@ impl Client {
     pub(crate) fn logged_in(
         dial: impl Fn(Option<&Connector>) -> io::Result<Client>,
     ) -> io::Result<Client> {
-        let (mut connector, local) = (CONNECTOR.get(), LOCAL.get().and_then(Option::as_ref));
+        let enabled = enabled();
+        let (mut connector, local) =
+            (enabled.connector.get(), enabled.local.get().and_then(Option::as_ref));
         loop {
             let mut client = dial(connector)?;
             // A certificate is refused with the first reply, which must not be that to a write.

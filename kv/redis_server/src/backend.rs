@@ -124,6 +124,18 @@ pub trait Backend: 'static {
         std::future::ready(Reply::Error("ERR this server does not hand out its log".into()))
     }
 
+    /// Returns the reply to `RAFT.BACKUP REPORT`, or to `RAFT.BACKUP FORGET` if there is no report.
+    #[doc(hidden)]
+    fn note_archive(&self, _report: Option<&[u8]>) -> impl Future<Output = Reply> {
+        std::future::ready(Reply::Error("ERR this server cannot be archived".into()))
+    }
+
+    /// Returns the metrics of the cluster's archive.
+    #[doc(hidden)]
+    fn archive_metrics(&self) -> String {
+        String::new()
+    }
+
     /// Has all nodes compare their data and read their files, for `RAFT.VERIFY`.
     #[doc(hidden)]
     fn verify(&self) -> impl Future<Output = Result<Verified, NotVerified>> {

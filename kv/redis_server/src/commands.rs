@@ -260,7 +260,9 @@ const LATENCY: &[Command] = &[
 const BACKUP: &[Command] = &[
     command("raft.backup|begin", 2, ADMIN, Kind::Fetch(Fetch::Backup), backup::on_begin),
     command("raft.backup|read", 2, ADMIN, Kind::Fetch(Fetch::Part), backup::on_read),
-    command("raft.backup|log", -2, ADMIN, Kind::Fetch(Fetch::Excerpt), own::carried_out),
+    command("raft.backup|log", -2, ADMIN, Kind::Fetch(Fetch::Archive), own::carried_out),
+    command("raft.backup|report", 3, ADMIN, Kind::Fetch(Fetch::Archive), own::carried_out),
+    command("raft.backup|forget", 2, ADMIN, Kind::Fetch(Fetch::Archive), own::carried_out),
 ];
 
 const SESSION: &[Command] = &[
@@ -409,7 +411,7 @@ impl Command {
                 | Kind::Flow
                 | Kind::Reset
                 | Kind::Quit
-                | Kind::Fetch(Fetch::Backup | Fetch::Part | Fetch::Excerpt)
+                | Kind::Fetch(Fetch::Backup | Fetch::Part | Fetch::Archive)
                 | Kind::Fetch(Fetch::NewLimit | Fetch::Holders)
         );
         is_last || self.may_be_long() || self.is_admin_request()

@@ -45,8 +45,8 @@ pub enum Fetch {
     Backup,
     /// The next part of the connection's backup.
     Part,
-    /// Entries of the committed log.
-    Excerpt,
+    /// The reply to an archiver's command.
+    Archive,
     /// The log's level, after it was raised to the newest.
     Level,
     /// What all nodes find in their data and their files.

@@ -17,6 +17,8 @@ use console::{exit, logging, print};
 use structopt::StructOpt;
 use structopt::clap::ErrorKind;
 
+#[doc(hidden)]
+pub use commands::archive;
 use options::Options;
 
 /// Runs the subcommand that the command line names. Returns the exit code of the process.

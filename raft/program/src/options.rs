@@ -7,6 +7,8 @@ mod cluster;
 mod doctor;
 mod follow;
 mod import;
+mod inspect;
+mod keys;
 mod member;
 mod restore;
 mod switch;
@@ -32,10 +34,12 @@ pub use self::cluster::{Set, Snapshot, Transfer, Upgrade, Verify, Why};
 pub use self::doctor::Doctor;
 pub use self::follow::Follow;
 pub use self::import::Import;
+pub use self::inspect::Inspect;
+pub use self::keys::Patterns;
 pub use self::member::{Change, Member, MemberList, MemberMove};
 pub use self::restore::Restore;
 pub use self::switch::Switch;
-pub use self::until::Until;
+pub use self::until::{Until, time};
 pub use self::web::Web;
 
 /// A replicated, fault-tolerant key-value store that any Redis client can use
@@ -386,7 +390,7 @@ pub struct Recover {
     #[structopt(long, value_name = "FILE", conflicts_with_all = &["folder", "members"], parse(from_os_str))]
     pub save: Option<PathBuf>,
     /// Point-in-time recovery: keeps the log only up to this entry (41@3, 41) or time
-    /// (2027-01-31T14:05:00Z)
+    /// (2027-01-31T14:05:00Z, '10 minutes ago')
     #[structopt(long, value_name = "POSITION|TIME")]
     pub until: Option<Until>,
     /// Shows the range to which each node can be recovered, and creates nothing
@@ -430,23 +434,6 @@ pub struct Guard {
     /// Directory in which the temporary directory is created
     #[structopt(value_name = "DIR", parse(from_os_str))]
     pub within: Option<PathBuf>,
-}
-
-/// Prints a stopped node's log, or checks a backup or archive
-#[derive(Debug, StructOpt)]
-#[structopt(
-    after_help = "EXAMPLES:\n    raft inspect ./cluster/n1\n    raft inspect monday.raft\n    raft inspect --times s3:my-bucket/raft | grep -i -B1 flushall"
-)]
-pub struct Inspect {
-    /// Data directory of the node; an archive; or a backup, - for standard input
-    #[structopt(value_name = "DIR|FILE", parse(from_os_str))]
-    pub folder: PathBuf,
-    /// Lists each entry with its time
-    #[structopt(long)]
-    pub times: bool,
-    /// Leaves out the entries up to this time or index
-    #[structopt(long, value_name = "TIME|INDEX")]
-    pub since: Option<Until>,
 }
 
 /// Prints completions for a shell

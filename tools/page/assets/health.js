@@ -1,4 +1,4 @@
-// The state of the cluster in one sentence, and the nodes' warnings.
+// The state of the cluster in one sentence, the reach of its archives, and the nodes' warnings.
 
 import { h } from "dom";
 import { isCurrent, marksOf } from "record";
@@ -45,6 +45,17 @@ function verdict(view) {
 export function health(view) {
   const [mood, word, rest] = verdict(view);
   return [h("b", { class: mood }, h("span", { "aria-hidden": true }, `${SIGNS[mood]} `), word), ` ${rest}`];
+}
+
+/** Of the nodes' reports on one archive, the least recent counts. */
+export function archives(view) {
+  const reports = view.nodes.flatMap(({ isKnown, frame }) => (isKnown && frame.archives) || []);
+  const end = ([, range]) => range?.[1] ?? 0;
+  const date = (micros) => `${new Date(micros / 1e3).toISOString().slice(0, 19)}Z`;
+  return [...new Map(reports.sort((one, other) => end(other) - end(one)))].sort().map(([place, range]) => {
+    const reach = range ? `restores from ${date(range[0])} to ${date(range[1])}` : "cannot restore the latest writes";
+    return h("p", {}, `Archive ${place} ${reach}.`);
+  });
 }
 
 export function troubles(view) {

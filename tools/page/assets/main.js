@@ -4,7 +4,7 @@ import { clients } from "clients";
 import { Demo } from "demo";
 import { byId, enable, h, show } from "dom";
 import { ROW, sequence, shownAt } from "elections";
-import { health, troubles } from "health";
+import { archives, health, troubles } from "health";
 import { limits } from "limits";
 import { links } from "links";
 import { logs } from "logs";
@@ -33,6 +33,7 @@ function drawViews(view) {
   const fill = (id, draw) => show(byId(id), draw(byId(id).clientWidth));
   const [moment, shown, warnings] = [player.moments[player.place], shownAt(player, view, player.place), troubles(view)];
   show(byId("health"), health(view));
+  show(byId("archives"), archives(view));
   show(byId("troubles"), warnings);
   byId("warnings").hidden = !warnings.length;
   fill("nodes", (width) => ring(view, width, moment));

@@ -16,6 +16,8 @@ use crate::resp::Reply;
 
 /// The error for entries that the node has discarded.
 pub const TRIMMED: &str = "TRIMMED this node no longer has the entry after that index";
+/// The error for entries that the node does not know to be committed.
+pub const SHORT: &str = "TRYAGAIN this node's committed log ends before that index";
 
 impl Admin {
     /// Replies with an excerpt, and with the time of day up to which it completes the acknowledged
@@ -38,9 +40,7 @@ impl Admin {
                 });
                 read.await.ok().flatten().unwrap_or_else(|| Reply::Error(TRIMMED.into()))
             }
-            Some(Committed::Ahead) => {
-                Reply::Error("TRYAGAIN this node's committed log ends before that index".into())
-            }
+            Some(Committed::Ahead) => Reply::Error(SHORT.into()),
             None => Reply::Error("TRYAGAIN this node is stopping".into()),
         }
     }

@@ -158,7 +158,7 @@ impl Admission {
             Slot::Own(command) if !matches!(command.kind, Kind::Watch) => match command.kind {
                 Kind::Login => self.may_name_user(command, request).then_some(Ask::IfLed),
                 Kind::Users => Some(Ask::Always),
-                Kind::Fetch(Fetch::Backup | Fetch::Excerpt) => {
+                Kind::Fetch(Fetch::Backup | Fetch::Archive) => {
                     guard.is_mirrored.then_some(Ask::Always)
                 }
                 Kind::Fetch(Fetch::Order | Fetch::Level) if login.is_unconfirmed() => {

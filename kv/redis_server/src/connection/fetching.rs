@@ -42,8 +42,11 @@ impl<B: Backend> Connection<B> {
         if command.is_admin_request() {
             let node = StoreNode { server, backend };
             fetched.order = Some(dispatch(&node, command.name, arguments).await);
-        } else if let Kind::Fetch(Fetch::Excerpt) = command.kind {
-            fetched.order = Some(backup::read_log(arguments, backend, server).await);
+        } else if let Kind::Fetch(Fetch::Archive) = command.kind {
+            fetched.order = Some(match command.name {
+                "raft.backup|log" => backup::read_log(arguments, backend, server).await,
+                _ => backend.note_archive(arguments.last()).await,
+            });
         } else if let Kind::Fetch(Fetch::NewLimit) = command.kind
             && let Some(commands) = parameters::for_the_log(server, arguments)
         {

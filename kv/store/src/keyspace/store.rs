@@ -80,10 +80,16 @@ impl Store {
 
     /// Removes all keys that do not match a pattern of `KEYS`.
     pub fn keep_only(&mut self, pattern: &[u8]) {
+        self.retain(&|key| pattern == b"*" || glob::matches(pattern, key));
+    }
+
+    /// Removes all keys that are not wanted.
+    #[doc(hidden)]
+    pub fn retain(&mut self, is_wanted: &dyn Fn(&[u8]) -> bool) {
         for number in 0..DATABASES {
             let keys = self.state.databases.get(number).pairs.iter().map(Pair::key);
             let others: Vec<Vec<u8>> =
-                keys.filter(|key| !glob::matches(pattern, key)).map(<[u8]>::to_vec).collect();
+                keys.filter(|key| !is_wanted(key)).map(<[u8]>::to_vec).collect();
             for key in others {
                 self.in_database(number, |store| store.remove(&key));
             }

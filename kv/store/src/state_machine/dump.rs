@@ -58,11 +58,27 @@ pub fn all_requests<E>(
 /// Iterates in order over the keys that have not expired.
 #[doc(hidden)]
 pub fn keys(store: &Store) -> impl Iterator<Item = Key<'_>> {
+    keys_where(store, &|_| true)
+}
+
+/// Like [`keys`], for those with a wanted name.
+#[doc(hidden)]
+pub fn keys_where<'a>(
+    store: &'a Store,
+    is_wanted: &'a dyn Fn(&[u8]) -> bool,
+) -> impl Iterator<Item = Key<'a>> {
     (0..DATABASES).flat_map(move |database| {
         let (view, now) = (store.view().of_database(database), store.state.now);
-        let pairs = view.sorted_keys(|_| true).into_iter().filter_map(move |key| view.pair(key));
+        let pairs = view.sorted_keys(is_wanted).into_iter().filter_map(move |key| view.pair(key));
         pairs.map(move |pair| Key { database, pair, now })
     })
+}
+
+/// Returns a key, unless it is absent or has expired.
+#[doc(hidden)]
+pub fn key<'a>(store: &'a Store, database: u8, name: &[u8]) -> Option<Key<'a>> {
+    let pair = store.view().of_database(database).pair(name)?;
+    Some(Key { database, pair, now: store.state.now })
 }
 
 /// A key with its value.
@@ -76,6 +92,16 @@ pub struct Key<'a> {
 impl Key<'_> {
     pub fn name(&self) -> &[u8] {
         self.pair.key()
+    }
+
+    /// Returns the revision of its last change.
+    pub fn version(&self) -> u64 {
+        self.pair.version
+    }
+
+    /// Returns whether it is a hash with fields that expire.
+    pub fn has_expiring_fields(&self) -> bool {
+        matches!(self.pair.held(), Some(Value::ExpiringHash(_)))
     }
 
     /// Returns when it expires, in milliseconds since the UNIX epoch.

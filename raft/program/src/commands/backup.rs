@@ -4,11 +4,12 @@
 pub mod content;
 mod copying;
 pub mod fetching;
+pub mod imports;
 mod rdb;
+mod scheduled;
 pub mod source;
 
 use std::io::{BufWriter, Write};
-use std::os::unix::ffi::OsStrExt;
 
 use admin::backup::Target;
 use client::cluster::Cluster;
@@ -20,7 +21,7 @@ use store::{dump, export};
 
 use self::content::{Checked, Content, Keys};
 use super::ownership;
-use crate::options::{self, Format};
+use crate::options::{self, Format, Patterns};
 
 /// Runs the subcommand.
 pub fn backup(options: options::Backup) -> anyhow::Result<()> {
@@ -31,25 +32,25 @@ pub fn backup(options: options::Backup) -> anyhow::Result<()> {
         return Err(Failure::new(exit::USAGE, text).into());
     }
     let mut cluster = Cluster::new(options.at.as_deref())?;
-    let is_piped = ["-", "/dev/stdout"].iter().any(|name| options.file.as_os_str() == *name);
-    let target = if is_piped {
-        Target::piped(content::temporary()?)?
-    } else {
-        Target::create(&options.file)?
+    let Some(file) = &options.file else {
+        let place = options.to.as_deref().expect("one of them is required");
+        return Ok(scheduled::store(place, &mut cluster, &options)?);
     };
+    let is_piped = ["-", "/dev/stdout"].iter().any(|name| file.as_os_str() == *name);
+    let target =
+        if is_piped { Target::piped(content::temporary()?)? } else { Target::create(file)? };
     let users = options.users.as_deref().map(Target::create).transpose()?;
-    let as_it_is = options.keys.is_none() && options.format == Format::Raft;
-    let shown =
-        if is_piped { "standard output".into() } else { options.file.display().to_string() };
+    let as_it_is = options.keys.is_empty() && options.format == Format::Raft;
+    let shown = if is_piped { "standard output".into() } else { file.display().to_string() };
     let keys = if as_it_is { Keys::InFile } else { Keys::InStore };
     if !as_it_is {
         ownership::require_cluster(&cluster, "a backup with --format or --keys")?;
     }
-    let mut content = fetching::fetch(&mut cluster, &target, &shown, keys)?;
+    let mut content = fetching::fetch(&mut cluster, &target, &shown, keys, &|_| Ok(()))?;
     if !as_it_is {
         let mut of_store = content.of_store(&shown)?;
-        if let Some(pattern) = &options.keys {
-            of_store.keep_only(pattern.as_bytes());
+        if let Some(patterns) = Patterns::of(&options.keys) {
+            of_store.keep_only(patterns);
         }
         if options.format == Format::Rdb {
             rdb::check(&of_store.replicated.0, &options)?;

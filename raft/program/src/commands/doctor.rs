@@ -19,6 +19,7 @@ use serde::Deserialize;
 use serde_json::Value;
 
 use self::evidence::{Evidence, ExaminedNode, Frame, Measurements};
+use super::status::Recovery;
 use super::survey::{self, NoAnswer, Survey};
 use super::{screen, why};
 use crate::options;
@@ -67,7 +68,7 @@ fn measure(client: &mut Client, period: Duration) -> Result<Measurements, NoAnsw
     let mut frames = unless_refused(frames(client, period), &mut refusal)?;
     seconds.retain(|it| Duration::from_micros(it.ago) <= period);
     frames.retain(|it| Duration::from_micros(it.ago) <= period);
-    Ok(Measurements { frames, seconds, refusal })
+    Ok(Measurements { frames, seconds, refusal, archives: Recovery::ask(client).archives })
 }
 
 /// Older versions and embedded nodes lack commands, and answer `ERR`. Any other error is kept.

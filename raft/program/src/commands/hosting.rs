@@ -19,6 +19,7 @@ use runtime::assembly::{self, silent_after};
 use runtime::memory::Allowance;
 use runtime::{NotStarted, Security, ports};
 use rustix::net::sockopt;
+use servers::group::api::Trouble;
 use servers::lifecycle::{Standing, Start};
 use servers::machine::StateMachine;
 use servers::net::listen::Claimed;
@@ -48,13 +49,14 @@ const ASKED_EVERY: Duration = Duration::from_secs(100);
 const LAST_CLIENTS: Duration = Duration::from_millis(2);
 
 /// Starts the node that the configuration describes. Its data directory must have been initialized
-/// before. Listens for clients before other nodes can hear of this one. `machine` may wrap the
-/// store.
+/// before. Listens for clients before other nodes can hear of this one. `warning` lasts as long as
+/// the node. `machine` may wrap the store.
 pub fn start_store<M: StateMachine + 'static>(
     config: Extended,
     start: &Start,
     standing: watch::Receiver<Standing>,
     security: &Security,
+    warning: Option<Trouble>,
     machine: impl FnOnce(Store) -> M,
 ) -> Result<RunningNode, NotStarted> {
     let allowance = Allowance::of(&config);
@@ -82,7 +84,9 @@ pub fn start_store<M: StateMachine + 'static>(
         let server = RedisServer::new(server).on_host(host).with_events(events, timeout);
         let server = server.with_listed(listed).with_unique_ids();
         let server = Rc::new(server.appearing(mode, mailbox.published().presence()));
-        let clients = Clients { admin: admin::Admin::new(admin, mailbox, standing), server };
+        let warning = warning.map(|warning| (warning, clock::now()));
+        let clients =
+            Clients { admin: admin::Admin::new(admin, mailbox, standing), server, warning };
         serve_clients(listener, sentinel, http, clients, allowance)
     };
     let mut settings =

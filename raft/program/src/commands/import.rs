@@ -4,8 +4,6 @@
 
 mod merging;
 
-use std::ffi::OsStr;
-
 use client::cluster::Cluster;
 use client::{Reply, login};
 use console::exit::{self, Failure};
@@ -21,7 +19,7 @@ use store::dump;
 use super::backup::content::{Keys, unchanged};
 use super::backup::source::{self, Source};
 use super::{ownership, restore};
-use crate::options;
+use crate::options::{self, Patterns};
 
 /// Number of requests after which the progress is looked at.
 const BETWEEN_LOOKS: usize = 64;
@@ -29,8 +27,8 @@ const BETWEEN_LOOKS: usize = 64;
 /// Runs the subcommand.
 pub fn import(options: options::Import) -> anyhow::Result<()> {
     let mut cluster = Cluster::new(options.at.as_deref())?;
-    if let Some(pattern) = &options.keys {
-        return import_keys(&options, pattern, cluster);
+    if let Some(patterns) = Patterns::of(&options.keys) {
+        return import_keys(&options, patterns, cluster);
     }
     let mut link = Link::new(Cluster::new(options.at.as_deref())?);
     let before = link.status().map_err(Failure::from)?;
@@ -39,7 +37,9 @@ pub fn import(options: options::Import) -> anyhow::Result<()> {
         Source::Redis(files) => {
             (files.name(), "no users and no password: Redis keeps them in other files; see --users")
         }
-        Source::Raft(_, name) => (&**name, "no users and no settings: raft restore brings those"),
+        Source::Raft(state) => {
+            (&*state.name, "no users and no settings: raft restore brings those")
+        }
     };
     let name = text::plain(name);
     let begun = begin(&mut link, &before, &name, options.replace)?;
@@ -79,10 +79,10 @@ fn with(failure: Failure, sentence: &str) -> Failure {
     Failure::new(failure.code(), format!("{}. {sentence}", text.trim_end_matches('.')))
 }
 
-/// Adds the keys that match a pattern to a serving cluster.
+/// Adds the keys that match to a serving cluster.
 fn import_keys(
     options: &options::Import,
-    pattern: &OsStr,
+    patterns: Patterns,
     mut cluster: Cluster,
 ) -> anyhow::Result<()> {
     if options.replace {
@@ -92,14 +92,21 @@ fn import_keys(
     ownership::require_cluster(&cluster, "raft import")?;
     cluster.call(&["PING"]).map_err(|error| error.failure())?;
     let source = source::open(&options.file, options.until, Keys::InStore)?;
-    let (content, name, _) = restore::select(source, None, &options.drops, Some(pattern))?;
-    let (store, name) = (&content.replicated.0, text::plain(&name));
+    if options.keep_ttl && matches!(source, Source::Redis(_)) {
+        let text = "--keep-ttl needs a backup, an archive or a data directory";
+        return Err(unchanged(Failure::new(exit::USAGE, text)).into());
+    }
+    let (state, _) = restore::select(source, None, &options.drops, Some(patterns))?;
+    let (store, name) = (&state.content.replicated.0, text::plain(&state.name));
     if store.is_empty() {
-        let text = format!("no key in {name} matches {}", text::quoted(pattern.as_encoded_bytes()));
+        let text = format!("no key in {name} matches {patterns}");
         return Err(unchanged(Failure::new(exit::FAILED, text)).into());
     }
-    let summary = merging::merge(store, cluster, options.overwrite)?;
-    Ok(print::line(format_args!("imported {name}: {summary}"))?)
+    let moment = options.keep_ttl.then_some((state.moment.0 / 1_000).cast_signed());
+    let summary = merging::merge(store, cluster, options, moment)?;
+    let done = if options.dry_run { "would import" } else { "imported" };
+    print::line(format_args!("{done} {name}: {summary}"))?;
+    Ok(state.notes.iter().try_for_each(print::line)?)
 }
 
 /// Opens the source, and finds what can be found before the cluster loses anything.
@@ -156,11 +163,11 @@ fn load(link: &mut Link, begun: &Status, source: Source, drops: &Drops) -> anyho
     let mut put = |database, words: &[&[u8]]| Ok(feeder.push(database, words)?);
     let summary = match source {
         Source::Redis(files) => read(files, "importing", drops, &mut put)?.to_string(),
-        Source::Raft(content, _) => {
+        Source::Raft(state) => {
             let mut progress = Progress::default();
             progress.begin("importing the keys");
-            dump::all_requests(&content.replicated.0, &mut put)?;
-            String::new()
+            dump::all_requests(&state.content.replicated.0, &mut put)?;
+            state.notes.iter().map(|note| format!("{note}\n")).collect()
         }
     };
     feeder.mark("")?;

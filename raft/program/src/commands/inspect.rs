@@ -1,58 +1,111 @@
 //! `raft inspect`: prints a stopped node's vote and its log, entry by entry, and what is damaged
 //! and where; or checks a backup or an archive. Must never change any of them.
 
+mod changes;
+mod lines;
+
 use std::path::{Path, PathBuf};
 
 use console::exit::{self, Failure};
-use console::text;
 use console::{logging, print};
 use jiff::Timestamp;
-use messages::{Entry, Item, Membership, NodeId, Payload, Term, split_origin};
+use messages::{Entry, Term};
 use servers::group::apply::disk_machine;
+use servers::lifecycle::survivor::{self, Survivor};
 use servers::storage::application::Application;
 use servers::storage::{self, DirectoryDisk, Inspection, OpenError, Reach, Superblock, Verdict};
 use states::WallTime;
-use store::arguments::Arguments;
-use store::scope::Scope;
-use store::transactions::Transaction;
+use store::Store;
 
-use super::archive::Archive;
-use super::backup::content::{Checked, Keys};
+use self::changes::Changes;
+pub use self::lines::word;
+use super::archive::{Archive, Cursor, Inspector, Visitor};
+use super::backup::content::{Checked, Content, Keys};
 use super::ownership;
-use crate::options;
+use crate::options::{self, Patterns, time};
 
 /// Number of bytes that are printed at once. An old log has millions of lines.
 const PRINTED: usize = 64 << 10;
 
-/// Maximum number of bytes that are shown of an argument.
-const SHOWN: usize = 64;
-
 const WHOLE: &str = "intact: nothing is damaged";
+
+/// Prints the entries of a log, or the changes that they make to some keys.
+struct Lister<'a> {
+    options: &'a options::Inspect,
+    owner: Application,
+    term: Term,
+    changes: Option<Changes<'a>>,
+    unprinted: String,
+}
+
+impl Lister<'_> {
+    fn add(&mut self, entry: &Entry, at: WallTime) -> Result<(), Failure> {
+        let begins = std::mem::replace(&mut self.term, entry.position.term) != entry.position.term;
+        let changes = self.changes.as_mut().map(|changes| changes.apply(entry)).transpose()?;
+        if self.options.since.is_some_and(|since| !since.is_before((entry.position, at))) {
+            return Ok(());
+        }
+        let has_times = self.options.times || changes.is_some();
+        for line in changes.unwrap_or_else(|| vec![lines::line(entry, begins, &self.owner)]) {
+            let time = if has_times { time(at) + "  " } else { String::new() };
+            self.unprinted += &format!("{time}{line}\n");
+        }
+        if self.unprinted.len() >= PRINTED { self.flush() } else { Ok(()) }
+    }
+
+    fn flush(&mut self) -> Result<(), Failure> {
+        print::text(std::mem::take(&mut self.unprinted))
+    }
+
+    /// Returns whether the entries of an archive are wanted.
+    fn lists(&self) -> bool {
+        self.options.times || !self.options.keys.is_empty()
+    }
+}
+
+impl Visitor for Lister<'_> {
+    fn take(&mut self, mut cursor: Cursor, entries: Vec<Entry>) -> Result<(), Failure> {
+        for entry in if self.lists() { &entries[..] } else { &[] } {
+            cursor = cursor.then(entry);
+            self.add(entry, cursor.wall())?;
+        }
+        self.flush()
+    }
+}
+
+impl Inspector for Lister<'_> {
+    fn keys(&self) -> Keys {
+        if self.options.keys.is_empty() { Keys::InFile } else { Keys::InStore }
+    }
+
+    fn begin(&mut self, full: Content) {
+        let survivor = Survivor { meta: full.meta, state: full.replicated };
+        self.changes = Patterns::of(&self.options.keys).map(|it| Changes::after(survivor, it));
+    }
+
+    fn say(&mut self, line: String) -> Result<(), Failure> {
+        print::line(line)
+    }
+}
 
 /// Runs the subcommand.
 pub fn inspect(options: options::Inspect) -> anyhow::Result<()> {
-    let mut term = Term(0);
-    let mut list = |entry: &Entry, at, owner: &Application| {
-        let begins = std::mem::replace(&mut term, entry.position.term) != entry.position.term;
-        if options.since.is_some_and(|since| !since.is_before((entry.position, at))) {
-            return String::new();
-        }
-        let time = if options.times { time(at) + "  " } else { String::new() };
-        format!("{time}{}\n", line(entry, begins, owner))
-    };
+    let (owner, patterns) = (Application::Store, Patterns::of(&options.keys));
+    let mut lister =
+        Lister { options: &options, owner, term: Term(0), changes: None, unprinted: String::new() };
     if let Some(archive) = Archive::find(&options.folder)? {
-        let mut show = |entries: Vec<Entry>, times: &[WallTime]| {
-            let lines =
-                entries.iter().zip(times).map(|(it, at)| list(it, *at, &Application::Store));
-            print::text(String::from_iter(lines))
-        };
-        archive.verify(options.since, if options.times { Some(&mut show) } else { None })?;
+        let shows_progress = !lister.lists();
+        archive.verify(options.since, &mut lister, shows_progress)?;
         return Ok(print::line(WHOLE)?);
     }
     if let Some(meant) = meant(&options.folder) {
         return Err(Failure::new(exit::DATA, meant).into());
     }
     if options.folder.is_file() || moving::files::is_piped(&options.folder) {
+        if patterns.is_some() {
+            let text = "--keys needs a log, which only an archive or a data directory has";
+            return Err(Failure::new(exit::USAGE, text).into());
+        }
         let (content, name) = Checked::open(&options.folder, Keys::InFile)?;
         let (cluster, described) = (content.cluster().0, content.describe());
         print::line(format_args!("{name}: backup of cluster {cluster:016x}, {described}"))?;
@@ -66,26 +119,31 @@ pub fn inspect(options: options::Inspect) -> anyhow::Result<()> {
             options.folder.display()
         ));
     }
-    let inspection = storage::inspect_from(&disk, Reach::Oldest)?;
+    let mut inspection = storage::inspect_from(&disk, Reach::Oldest)?;
     if let Err(error @ OpenError::Empty { .. }) = &inspection.superblock
         && inspection.segments.is_empty()
     {
         return Err(error.clone().into());
     }
-    let owner = ownership::of(&disk, &inspection);
-    if owner != Application::Store {
-        print::line(format_args!("the data of {owner}"))?;
+    lister.owner = ownership::of(&disk, &inspection);
+    if lister.owner != Application::Store {
+        if patterns.is_some() {
+            let advice = "--keys needs the data of the store";
+            return Err(ownership::refusal(options.folder.display(), &lister.owner, advice).into());
+        }
+        print::line(format_args!("the data of {}", lister.owner))?;
     }
     print::text(heading(&inspection))?;
-    let mut lines = String::new();
-    inspection.visit(&disk, |entry, at| {
-        lines += &list(entry, at, &owner);
-        if lines.len() >= PRINTED {
-            print::text(std::mem::take(&mut lines))?;
-        }
-        anyhow::Ok(())
-    })?;
-    print::text(lines)?;
+    if let Some(patterns) = patterns {
+        inspection.drop_detached_entries();
+        let first =
+            inspection.snapshot.as_ref().map(|meta| meta.position.index).unwrap_or_default();
+        let cluster = storage::cluster_of(&disk).unwrap_or_default();
+        let survivor = survivor::read(&disk, cluster, Store::new(), Some(first))?;
+        lister.changes = Some(Changes::after(survivor, patterns));
+    }
+    inspection.visit(&disk, |entry, at| anyhow::Ok(lister.add(entry, at)?))?;
+    lister.flush()?;
     for segment in &inspection.segments {
         let (file, used, length) = (&segment.file, segment.used, segment.length);
         print::line(format_args!("file {file}: {used} of {length} bytes used"))?;
@@ -114,17 +172,11 @@ fn meant(path: &Path) -> Option<String> {
             "{shown} is a configuration; its data directory is {data}: raft inspect {data}"
         ));
     }
-    let is_data = |path: &Path| {
-        let files = path.read_dir().into_iter().flatten().flatten();
-        files
-            .filter_map(|file| file.file_name().into_string().ok())
-            .any(|name| storage::is_ours(&name))
-    };
-    if is_data(path) {
+    if is_data_directory(path) {
         return None;
     }
     let inner = path.read_dir().ok()?.flatten().map(|entry| entry.path());
-    let mut nodes: Vec<PathBuf> = inner.filter(|path| is_data(path)).collect();
+    let mut nodes: Vec<PathBuf> = inner.filter(|path| is_data_directory(path)).collect();
     nodes.sort();
     let nodes: Vec<String> = nodes.iter().map(|path| path.display().to_string()).collect();
     let several =
@@ -132,9 +184,9 @@ fn meant(path: &Path) -> Option<String> {
     (!nodes.is_empty()).then_some(several)
 }
 
-/// Formats a time as `--until` takes it.
-pub fn time(at: WallTime) -> String {
-    Timestamp::from_microsecond(at.0.cast_signed()).map_or("?".into(), |at| format!("{at:.6}"))
+pub fn is_data_directory(path: &Path) -> bool {
+    let files = path.read_dir().into_iter().flatten().flatten();
+    files.filter_map(|file| file.file_name().into_string().ok()).any(|name| storage::is_ours(&name))
 }
 
 /// More starts than any node has had. Above that, incarnations begin with the time.
@@ -193,84 +245,6 @@ fn heading(inspection: &Inspection) -> String {
             text.push_str(&format!("{count} entries, {first} to {last}\n"));
         }
         None => text.push_str("no entries\n"),
-    }
-    text
-}
-
-/// Formats an entry, such as `5@3  SET a 1` for index 5 of term 3. It may be one that `begins` a term.
-fn line(entry: &Entry, begins: bool, owner: &Application) -> String {
-    let what = match &entry.payload {
-        Payload::NoOp if begins => "(start of the term)".into(),
-        Payload::NoOp => "(the time)".into(),
-        Payload::Level(level) if begins => format!("(start of the term, at level {level})"),
-        Payload::Level(level) => format!("(level {level})"),
-        Payload::Fence { node, .. } => {
-            format!("(fences the earlier data directories of {:016x})", node.0)
-        }
-        Payload::Clock(_) => "(what wall clocks show)".into(),
-        Payload::Members(members) => format!("({})", members.describe(|id| name(members, id))),
-        Payload::Batch(items) => split_origin(items)
-            .1
-            .iter()
-            .map(|item| command(item, owner))
-            .collect::<Vec<_>>()
-            .join(" · "),
-    };
-    format!("{}  {what}", entry.position)
-}
-
-fn name(members: &Membership, node: NodeId) -> String {
-    members.contact(node).map_or_else(|| node.to_string(), |contact| text::plain(&contact.name))
-}
-
-fn command(item: &Item, owner: &Application) -> String {
-    match item {
-        Item::Command(command) | Item::Session { command, .. } if *owner != Application::Store => {
-            format!("(a command of {} bytes)", command.len())
-        }
-        Item::Command(bytes) => plain(bytes),
-        Item::Session { session, number, command } => {
-            format!("RAFT.DO {session} {number} {}", request(command))
-        }
-        Item::OpenSession => "RAFT.SESSION OPEN".into(),
-        Item::Outcome { session, number } => format!("RAFT.OUTCOME {session} {number}"),
-        Item::CloseSession(session) => format!("RAFT.SESSION CLOSE {session}"),
-        Item::Version(version) => format!("(version {version} of the application)"),
-        Item::Origin(origin) => format!("(batch {} of {})", origin.number, origin.node),
-    }
-}
-
-fn plain(bytes: &[u8]) -> String {
-    let transaction = Arguments::decode(bytes).and_then(|mut arguments| {
-        Scope::take(&mut arguments);
-        Transaction::of(&arguments)
-    });
-    let Some(transaction) = transaction else { return request(bytes) };
-    let watched: Vec<_> = transaction.watched().map(argument).collect();
-    let watching = if watched.is_empty() { "" } else { " watching " };
-    let commands = transaction.commands().map(request).collect::<Vec<_>>().join("; ");
-    format!("exec{watching}{} ({commands})", watched.join(" "))
-}
-
-fn request(bytes: &[u8]) -> String {
-    let Some(mut arguments) = Arguments::decode(bytes) else {
-        return format!("({} bytes that are no command of the store)", bytes.len());
-    };
-    let database = Scope::take(&mut arguments).unwrap_or_default().database;
-    let words = arguments.map(argument).collect::<Vec<_>>().join(" ");
-    if database == 0 { words } else { format!("[{database}] {words}") }
-}
-
-/// Formats an argument as people would type it.
-fn argument(bytes: &[u8]) -> String {
-    let (shown, rest) = bytes.split_at(bytes.len().min(SHOWN));
-    let simple = |byte: &u8| byte.is_ascii_graphic() && !b"\"'\\".contains(byte);
-    let mut text = match std::str::from_utf8(shown) {
-        Ok(word) if !word.is_empty() && shown.iter().all(simple) => word.to_owned(),
-        _ => text::quoted(shown),
-    };
-    if !rest.is_empty() {
-        text.push_str(&format!("... ({} bytes)", bytes.len()));
     }
     text
 }

@@ -1,5 +1,6 @@
 //! The subcommands, one file each. None of them ends the process: each returns its result.
 
+#[doc(hidden)] // only the tests use it from outside
 pub mod archive;
 pub mod backup;
 pub mod check_config;

@@ -8,15 +8,18 @@ use console::exit::{self, Failure};
 use console::print;
 use console::progress::Progress;
 use messages::{ClusterId, LogPosition};
-use servers::lifecycle::survivor;
+use servers::lifecycle::survivor::{self, Survivor};
 use servers::storage::application::Application;
 use servers::storage::{self, Damage, DirectoryDisk, OpenError, Reach, Verdict};
 use states::WallTime;
 use store::Store;
 
-use super::backup::content::Content;
+use super::archive::{Cursor, Passes};
+use super::backup::content::{Content, unchanged};
+use super::backup::imports::Imports;
+use super::backup::source::State;
 use super::{init, inspect, ownership, protection, restore};
-use crate::options::{self, Until};
+use crate::options::{self, Until, time};
 
 /// A directory of the old cluster.
 struct Left<'a> {
@@ -29,6 +32,10 @@ struct Left<'a> {
     reach: Option<[(LogPosition, WallTime); 2]>,
     /// The entry that `--until` names, if the directory has it.
     until: Option<LogPosition>,
+    /// Why that is in doubt.
+    ambiguity: Option<Failure>,
+    /// The last entry before each import.
+    imports: Vec<LogPosition>,
     /// Damage of its log or superblock. The fields above describe what is still readable.
     damage: Option<Damage>,
     is_wrong: bool,
@@ -37,45 +44,24 @@ struct Left<'a> {
     lost_history: Option<String>,
 }
 
+/// Takes a line for people.
+type Say<'a> = &'a mut dyn FnMut(String) -> Result<(), Failure>;
+
 /// Runs the subcommand.
 pub fn recover(options: options::Recover) -> anyhow::Result<()> {
-    let mut left: Vec<Left> = options
-        .from
-        .iter()
-        .map(|path| look(path, options.until).map_err(advise))
-        .collect::<Result<_, _>>()?;
-    if let Some(foreign) = left.iter().find(|node| node.owner != Application::Store) {
-        let advice = "Call Builder::recover in that application";
-        return Err(ownership::refusal(foreign.directory.display(), &foreign.owner, advice).into());
-    }
-    // As voters compare logs: the later term first, then the longer log (paper, section 5.4.1).
-    left.sort_by_key(|node| (std::cmp::Reverse(node.last), node.is_suspect, node.damage.is_some()));
-    let newest = &left[0];
-    let cluster = newest.cluster;
-    if let Some(other) = left.iter().find(|node| node.cluster != cluster) {
-        let (one, two) = (newest.directory.display(), other.directory.display());
-        let text = format!("{one} and {two} belong to different clusters; nothing was changed");
-        return Err(Failure::new(exit::DATA, text).into());
-    }
+    let left = look_at_all(options.from.iter().map(|path| &**path), options.until)?;
+    let cluster = left[0].cluster;
     print::text(left.iter().map(describe).collect::<String>())?;
-    let chosen = choose(&left, options.until)?;
-    if chosen.is_suspect {
-        print::line(format_args!(
-            "warning: {} is suspect, so the new cluster may hold wrong data. To use another \
-             directory, leave this one out",
-            chosen.directory.display()
-        ))?;
-    }
+    let chosen = choose(&left, options.until, &mut print::line)?;
     if options.plan {
         return Ok(print::line("nothing was changed")?);
     }
     let read = || {
-        let disk = DirectoryDisk::open_read_only(chosen.directory)?;
-        let mut progress = Progress::default();
-        progress.begin("replaying the log");
-        let found =
-            survivor::read(&disk, cluster, Store::new(), chosen.until.map(|until| until.index))?;
-        let content = Content::new(cluster, found.meta, found.state);
+        // A new cluster keeps the link, and so serves nothing of half an import. A backup would not.
+        let content = match &options.save {
+            Some(_) => chosen.complete_content()?,
+            None => chosen.replay().map(|it| Content::unchecked(cluster, it.meta, it.state))?,
+        };
         let done = format!("recovered {}: {}", chosen.directory.display(), content.describe());
         Ok((content, done))
     };
@@ -98,6 +84,59 @@ pub fn recover(options: options::Recover) -> anyhow::Result<()> {
     restore::begin(content, &done, &directory, &members, transport, &protection)
 }
 
+/// Reads one stopped node's directory for `raft restore` and `raft import`, with all checks.
+pub fn read(directory: &Path, until: Option<Until>) -> Result<State, Failure> {
+    let left = look_at_all([directory], until)?;
+    let mut notes = Vec::from_iter(left[0].doubt.map(str::to_owned));
+    let mut note = |line| {
+        notes.push(line);
+        Ok(())
+    };
+    let content = choose(&left, until, &mut note)?.complete_content()?;
+    let mut state = State::new(content, directory.display().to_string(), notes);
+    if let Some(Until::Time(moment)) = until {
+        state.moment = moment;
+    }
+    Ok(state)
+}
+
+/// Returns the directories of one cluster of the store, the most recent first.
+fn look_at_all<'a>(
+    directories: impl IntoIterator<Item = &'a Path>,
+    until: Option<Until>,
+) -> Result<Vec<Left<'a>>, Failure> {
+    let looked = directories.into_iter().map(|path| look(path, until).map_err(advise));
+    let mut left: Vec<Left> = looked.collect::<Result<_, _>>()?;
+    if let Some(foreign) = left.iter().find(|node| node.owner != Application::Store) {
+        let advice = "Call Builder::recover in that application";
+        return Err(ownership::refusal(foreign.directory.display(), &foreign.owner, advice));
+    }
+    // As voters compare logs: the later term first, then the longer log (paper, section 5.4.1).
+    left.sort_by_key(|node| (std::cmp::Reverse(node.last), node.is_suspect, node.damage.is_some()));
+    if let Some(other) = left.iter().find(|node| node.cluster != left[0].cluster) {
+        let (one, two) = (left[0].directory.display(), other.directory.display());
+        let text = format!("{one} and {two} belong to different clusters; nothing was changed");
+        return Err(Failure::new(exit::DATA, text));
+    }
+    Ok(left)
+}
+
+impl Left<'_> {
+    fn replay(&self) -> Result<Survivor<Store>, Failure> {
+        let (disk, mut progress) =
+            (DirectoryDisk::open_read_only(self.directory)?, Progress::default());
+        progress.begin("replaying the log");
+        Ok(survivor::read(&disk, self.cluster, Store::new(), self.until.map(|until| until.index))?)
+    }
+
+    fn complete_content(&self) -> Result<Content, Failure> {
+        let (Survivor { meta, state }, name) =
+            (self.replay()?, self.directory.display().to_string());
+        let before = self.imports.iter().copied().rfind(|before| *before < meta.position);
+        Content::complete(self.cluster, meta, state, &name, before).map_err(unchanged)
+    }
+}
+
 fn look(directory: &Path, until: Option<Until>) -> Result<Left<'_>, OpenError> {
     let disk = DirectoryDisk::open_read_only(directory)?;
     let mut progress = Progress::default();
@@ -105,19 +144,33 @@ fn look(directory: &Path, until: Option<Until>) -> Result<Left<'_>, OpenError> {
     let mut found = storage::inspect_from(&disk, Reach::Oldest)?;
     let owner = ownership::of(&disk, &found);
     found.drop_detached_entries();
-    let (mut reach, mut kept, mut is_past) = (None, None, false);
-    let mut note = |moment: (LogPosition, WallTime)| {
-        reach.get_or_insert([moment; 2])[1] = moment;
-        is_past |= until.is_none_or(|until| until.is_before(moment));
-        kept = if is_past { kept } else { Some(moment.0) };
-    };
-    found.moment_of_snapshot().into_iter().for_each(&mut note);
+    let mut last = found.snapshot.as_ref().map(Cursor::after);
+    let (mut first, mut named) = (last, last.map(Cursor::position));
+    let mut passes = if let Some(Until::Time(at)) = until { Some(Passes::of(at)) } else { None };
+    let (mut imports, mut imported) = (Imports::default(), Vec::new());
+    let is_named = |it: &LogPosition| until.is_some_and(|until| until.is_met_by(*it));
     found.visit::<OpenError>(&disk, |entry, at| {
-        note((entry.position, at));
-        progress.show(|| format!("reading {}: {}", directory.display(), inspect::time(at)));
+        let before = last.unwrap_or(Cursor::START);
+        let next = before.then(entry);
+        passes.iter_mut().filter(|_| last.is_some()).for_each(|passes| passes.step(before, next));
+        imported.extend(imports.note(before.position(), entry));
+        (first, last) = (first.or(Some(next)), Some(next));
+        named = Some(entry.position).filter(is_named).or(named);
+        progress.show(|| format!("reading {}: {}", directory.display(), time(at)));
         Ok(())
     })?;
-    let until = until.and_then(|until| kept.filter(|kept| until.is_met_by(*kept)));
+    imported.extend(imports.open_after);
+    let (until, ambiguity) = match passes.zip(last) {
+        Some((mut passes, last)) => {
+            passes.idle(last, WallTime(u64::MAX));
+            let is_passed = !passes.is_empty();
+            passes.lost(WallTime(0), first.unwrap_or(last).wall(), &Failure::quiet(exit::DATA));
+            (passes.verdict().ok(), passes.verdict().err().filter(|_| is_passed))
+        }
+        None => (named.filter(is_named), None),
+    };
+    let reach =
+        first.zip(last).map(|(first, last)| [first, last].map(|it| (it.position(), it.wall())));
     let last = reach.map_or(LogPosition::ZERO, |[_, (last, _)]| last);
     let (is_wrong, is_suspect, doubt) =
         (found.is_wrong, found.is_suspect(), inspect::doubt(&found));
@@ -143,6 +196,8 @@ fn look(directory: &Path, until: Option<Until>) -> Result<Left<'_>, OpenError> {
         last,
         reach,
         until,
+        ambiguity,
+        imports: imported,
         damage,
         is_wrong,
         is_suspect,
@@ -164,7 +219,7 @@ fn advise(error: OpenError) -> Failure {
 fn describe(node: &Left) -> String {
     let (directory, name) = (node.directory.display(), &node.name);
     let reach = node.reach.map_or_else(String::new, |[(first, begun), (_, ended)]| {
-        let (begun, ended) = (inspect::time(begun), inspect::time(ended));
+        let (begun, ended) = (time(begun), time(ended));
         format!("    it can be recovered to any point from {first}, at {begun}, to {ended}\n")
     });
     let damage =
@@ -176,7 +231,7 @@ fn describe(node: &Left) -> String {
 }
 
 /// Returns the directories that are not marked as wrong; at least one.
-fn without_wrong<'a>(left: &'a [Left<'a>]) -> anyhow::Result<Vec<&'a Left<'a>>> {
+fn without_wrong<'a>(left: &'a [Left<'a>], say: Say) -> Result<Vec<&'a Left<'a>>, Failure> {
     let (wrong, others): (Vec<_>, Vec<_>) = left.iter().partition(|node| node.is_wrong);
     let Some(best) = others.first() else {
         let text = format!(
@@ -184,14 +239,11 @@ fn without_wrong<'a>(left: &'a [Left<'a>]) -> anyhow::Result<Vec<&'a Left<'a>>> 
              restore a backup. To accept the wrong data, delete {}",
             left[0].directory.join(storage::WRONG_DATA).display()
         );
-        return Err(Failure::new(exit::DATA, text).into());
+        return Err(Failure::new(exit::DATA, text));
     };
     for node in wrong {
         let loss = if node.last > best.last { ", although its log reaches further" } else { "" };
-        print::line(format_args!(
-            "{} is skipped for its wrong data{loss}",
-            node.directory.display()
-        ))?;
+        say(format!("{} is skipped for its wrong data{loss}", node.directory.display()))?;
     }
     Ok(others)
 }
@@ -207,33 +259,58 @@ fn require_intact(node: &Left) -> Result<(), Failure> {
 }
 
 /// Returns the directory to recover, and says what that loses. The first of `left` has most.
-fn choose<'a>(left: &'a [Left<'a>], until: Option<Until>) -> anyhow::Result<&'a Left<'a>> {
-    let left = without_wrong(left)?;
+fn choose<'a>(
+    left: &'a [Left<'a>],
+    until: Option<Until>,
+    say: Say,
+) -> Result<&'a Left<'a>, Failure> {
+    let chosen = most_complete(&without_wrong(left, say)?, until, say)?;
+    if chosen.is_suspect {
+        say(format!(
+            "warning: {} is suspect, so the new cluster may hold wrong data. To use another \
+             directory, leave this one out",
+            chosen.directory.display()
+        ))?;
+    }
+    Ok(chosen)
+}
+
+fn most_complete<'a>(
+    left: &[&'a Left<'a>],
+    until: Option<Until>,
+    say: Say,
+) -> Result<&'a Left<'a>, Failure> {
     let (directory, last) = (left[0].directory.display(), left[0].last);
-    if until.is_none() {
+    if let Some(ambiguity) = left.iter().find_map(|node| node.ambiguity.clone()) {
+        return Err(unchanged(ambiguity));
+    }
+    let Some(until) = until else {
         require_intact(left[0])?;
-        print::line(format_args!(
+        say(format!(
             "{directory} has the most recent log. Entries after {last} are lost if only the missing \
              nodes had them; its own last writes may never have been acknowledged"
         ))?;
         return Ok(left[0]);
-    }
+    };
     // A log that ends before the time may lack entries up to it, unless it is intact and has most.
     let is_whole = |node: &Left, kept| {
         kept < node.last
             || (node.last == last && node.damage.is_none())
-            || matches!(until, Some(Until::Position(..)))
+            || matches!(until, Until::Position(..))
     };
     let usable =
         left.iter().find_map(|node| Some((node, node.until.filter(|kept| is_whole(node, *kept))?)));
     let Some((chosen, kept)) = usable else {
-        let text = "no directory has the entry that --until names; nothing was changed. For an \
-                    earlier point in time, restore a backup";
-        return Err(Failure::new(exit::DATA, text.to_owned()).into());
+        let text = format!(
+            "no directory has the entry that --until {until} names; nothing was changed. For an \
+             earlier point in time, restore a backup"
+        );
+        return Err(Failure::new(exit::DATA, text));
     };
     let (directory, gone) = (chosen.directory.display(), last.index.0.saturating_sub(kept.index.0));
-    print::line(format_args!(
-        "{directory} is kept up to {kept}. Later entries that are discarded: {gone}"
-    ))?;
+    say(format!("{directory} is kept up to {kept}. Later entries that are discarded: {gone}"))?;
+    if let Until::Time(_) = until {
+        say(format!("that is its last entry up to {until}; on other hosts, give --until {kept}"))?;
+    }
     Ok(chosen)
 }

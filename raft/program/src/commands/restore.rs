@@ -5,10 +5,8 @@
 pub mod pending;
 mod staging;
 
-use std::ffi::OsStr;
 use std::fs::File;
 use std::io::{self, BufWriter, Write};
-use std::os::unix::ffi::OsStrExt;
 use std::path::Path;
 use std::time::{Duration, UNIX_EPOCH};
 
@@ -25,13 +23,13 @@ use servers::lifecycle::creation::{self, Origin};
 use servers::storage::backup;
 
 use super::backup::content::{self, Content, Keys, unchanged};
-use super::backup::source::{self, Source};
+use super::backup::source::{self, Source, State};
 use super::{init, listen, protection};
-use crate::options;
+use crate::options::{self, Patterns};
 
 /// Runs the subcommand.
 pub fn restore(options: options::Restore) -> anyhow::Result<()> {
-    let keys = if options.keys.is_some() { Keys::InStore } else { Keys::InFile };
+    let keys = if options.keys.is_empty() { Keys::InFile } else { Keys::InStore };
     let open = |file: &Path| source::open(file, options.until, keys);
     let Some(file) = options.file.as_deref().filter(|_| options.members.is_empty()) else {
         let given = [options.file.clone(), options.folder.clone()];
@@ -66,8 +64,9 @@ pub fn restore(options: options::Restore) -> anyhow::Result<()> {
 fn read(source: Source, options: &options::Restore) -> anyhow::Result<(Content, String)> {
     let (users, drops) = (options.users.as_deref(), &options.drops);
     let users = users_of(&source, users, drops)?;
-    let (content, name, described) = select(source, users, drops, options.keys.as_deref())?;
-    Ok((content, format!("restored {name}: {described}")))
+    let (State { content, name, notes, .. }, described) =
+        select(source, users, drops, Patterns::of(&options.keys))?;
+    Ok((content, [vec![format!("restored {name}: {described}")], notes].concat().join("\n")))
 }
 
 /// Reads the users that go with the files of a Redis. Fails if a backup has the options for those.
@@ -79,29 +78,30 @@ pub fn users_of(
     match source {
         Source::Redis(files) => files.users(file, drops).map_err(unchanged),
         Source::Raft(..) if file.is_none() && drops.kinds.is_empty() => Ok(None),
-        Source::Raft(_, name) => {
+        Source::Raft(state) => {
+            let name = &state.name;
             let text = format!("--users and --drop are for the files of Redis; {name} is a backup");
             Err(unchanged(Failure::new(exit::USAGE, text)))
         }
     }
 }
 
-/// Returns the content with the keys that match a pattern, its name, and its description.
+/// Returns the state with the keys that match, and its description.
 pub fn select(
     source: Source,
     users: Option<Users>,
     drops: &Drops,
-    keys: Option<&OsStr>,
-) -> anyhow::Result<(Content, String, String)> {
+    keys: Option<Patterns>,
+) -> anyhow::Result<(State, String)> {
     match source {
         Source::Redis(files) => of_redis(files, users, drops, keys)
             .map_err(|error| error.downcast().map_or_else(|it| it, |it| unchanged(it).into())),
-        Source::Raft(mut content, name) => {
-            if let Some(pattern) = keys {
-                content.keep_only(pattern.as_bytes());
+        Source::Raft(mut state) => {
+            if let Some(patterns) = keys {
+                state.content.keep_only(patterns);
             }
-            let described = content.describe();
-            Ok((*content, name, described))
+            let described = state.content.describe();
+            Ok((*state, described))
         }
     }
 }
@@ -110,8 +110,8 @@ fn of_redis(
     files: Files,
     users: Option<Users>,
     drops: &Drops,
-    keys: Option<&OsStr>,
-) -> anyhow::Result<(Content, String, String)> {
+    keys: Option<Patterns>,
+) -> anyhow::Result<(State, String)> {
     let (position, now) =
         (LogPosition { term: Term(1), index: LogIndex(1) }, now().as_micros() as u64);
     let (name, gauge, mut progress) = (files.name().to_owned(), files.gauge(), Progress::default());
@@ -122,8 +122,8 @@ fn of_redis(
     let all = store.len();
     store.remove_expired();
     let expired = all - store.len();
-    if let Some(pattern) = keys {
-        store.keep_only(pattern.as_bytes());
+    if let Some(patterns) = keys {
+        store.retain(&|key| patterns.matches(key));
     }
     let mut described = counted(store.len(), "key");
     if expired > 0 {
@@ -136,8 +136,11 @@ fn of_redis(
     described.extend(users.iter().flat_map(|users| &users.notes).map(|note| format!("\n{note}")));
     let (time, level, membership) = (LogTime(now), Level::NEWEST, Default::default());
     let meta = SnapshotMeta { position, time, membership, level, wall: now, fences: Vec::new() };
-    let content = Content::new(ClusterId(0), meta, (store, Sessions::default()));
-    Ok((content, name, format!("{described}\n{summary}").trim_end().to_owned()))
+    let content = Content::complete(ClusterId(0), meta, (store, Sessions::default()), &name, None)?;
+    Ok((
+        State::new(content, name, Vec::new()),
+        format!("{described}\n{summary}").trim_end().to_owned(),
+    ))
 }
 
 /// Returns a number with its noun.

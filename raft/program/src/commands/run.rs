@@ -64,7 +64,7 @@ pub fn run(options: options::Run) -> anyhow::Result<()> {
     extended.rises = true;
     extended.retention_size = 0;
     let standing = watch::channel(Standing::default()).1;
-    let node = hosting::start_store(extended, &start, standing, &Security::plain(), machine)
+    let node = hosting::start_store(extended, &start, standing, &Security::plain(), None, machine)
         .map_err(Failure::from)?;
     let (outlet, closed) = stdout().context("cannot write to stdout")?;
     outlet.push(first_lines(&options, &config, &node.status()).into_bytes());

@@ -11,6 +11,7 @@ use config::{Address, Config, Loaded, PASSWORD_VARIABLE};
 use console::exit::{self, Failure};
 use console::logging;
 use console::signals::{self, Hangup};
+use messages::ClusterId;
 use runtime::{Driver, DriverSettings, DriverStage, NotStarted, Restore, Security, Service};
 use servers::lifecycle::{Directory, Standing, Start};
 use servers::node::start::RunningNode;
@@ -18,7 +19,7 @@ use servers::storage::application::Application;
 use testbed::guard;
 use tokio::sync::watch;
 
-use super::restore::pending::Pending;
+use super::restore::pending::{self, Pending};
 use super::{check_config, hosting, listen, ownership};
 use crate::options;
 
@@ -42,6 +43,7 @@ pub fn serve(options: options::Serve) -> anyhow::Result<()> {
     let readable = listen::readable_secrets(&config, &loaded);
     readable.iter().for_each(|line| log::warn!("{line}"));
     let mut stop = signals::take_over(Hangup::GoOn).context("cannot install signal handlers")?;
+    let pinned = config.pinned();
     let pending = Pending::resume(&mut config)?;
     if let Some(cluster) = &options.join {
         let more = listed::lacking(&config, cluster);
@@ -60,6 +62,7 @@ pub fn serve(options: options::Serve) -> anyhow::Result<()> {
     };
     let store = Store {
         pending,
+        pinned,
         #[cfg(feature = "grpc")]
         grpc: options.grpc,
     };
@@ -74,6 +77,8 @@ pub fn serve(options: options::Serve) -> anyhow::Result<()> {
 /// The key-value store, with its servers.
 struct Store {
     pending: Option<Pending>,
+    /// The cluster that the settings name, which a restore may have replaced.
+    pinned: Option<ClusterId>,
     #[cfg(feature = "grpc")]
     grpc: Option<String>,
 }
@@ -85,8 +90,16 @@ impl Service for Store {
         start: &Start,
         standing: watch::Receiver<Standing>,
     ) -> Result<RunningNode, NotStarted> {
-        let node =
-            hosting::start_store(config.clone(), start, standing.clone(), security, |store| store)?;
+        let warning = pending::stale_pin(self.pinned, start.identity.cluster);
+        warning.iter().for_each(|warning| log::warn!("{}", warning.text));
+        let node = hosting::start_store(
+            config.clone(),
+            start,
+            standing.clone(),
+            security,
+            warning,
+            |store| store,
+        )?;
         #[cfg(feature = "grpc")]
         if let Some(address) = &self.grpc {
             grpc::store_clients::start(address, node.mailbox().clone(), standing)

@@ -1,11 +1,13 @@
 //! `raft status`: shows the cluster as one node sees it, completed with what the leader and the
 //! other members report.
 
+use std::cmp::Reverse;
 use std::collections::BTreeMap;
 use std::io::IsTerminal;
 use std::thread;
 use std::time::Duration;
 
+use admin::archives::{self, ArchiveStatus};
 use admin::disk::DiskStatus;
 use admin::report::Embedded;
 use client::Client;
@@ -18,20 +20,39 @@ use console::print;
 use console::{text, units};
 use jiff::{SignedDuration, Timestamp};
 use messages::Level;
+use serde::Deserialize;
 use servers::monitoring::warnings::space::DISK_FULL;
+use states::WallTime;
 use testbed::view::Info;
 
 use super::survey::{self, Survey};
 use super::{protection, screen};
-use crate::options;
+use crate::options::{self, time};
+
+/// The kinds of warnings that all nodes report alike.
+const OF_CLUSTER: [&str; 3] = ["link", archives::SILENT, archives::FAILING];
 
 /// The program of each member, by the member's name. Only the member itself knows it.
 type Versions = BTreeMap<String, Program>;
 
 enum Program {
-    /// The store, in this version, and its disk.
-    Store(String, Option<DiskStatus>),
+    /// The store, in this version.
+    Store(String, Recovery),
     Embedded(Embedded),
+}
+
+/// What a node's status says of the ways to recover its data.
+#[derive(Default, Deserialize)]
+pub(super) struct Recovery {
+    disk: Option<DiskStatus>,
+    #[serde(default)]
+    pub archives: Vec<ArchiveStatus>,
+}
+
+impl Recovery {
+    pub(super) fn ask(client: &mut Client) -> Recovery {
+        survey::json(client, "RAFT.STATUS").unwrap_or_default()
+    }
 }
 
 /// Runs the subcommand.
@@ -124,7 +145,9 @@ pub(super) fn warnings(
             let is_same = known.kind == warning.kind || warning.kind == "unreached";
             match &warning.about {
                 Some(_) => is_same && known.about == warning.about,
-                None => is_same && (known.node == warning.node || warning.kind == "link"),
+                None => {
+                    is_same && (known.node == warning.node || OF_CLUSTER.contains(&&*warning.kind))
+                }
             }
         };
         if !found.iter().any(is_known) {
@@ -163,20 +186,47 @@ fn fill(
 /// Released versions name themselves only in `INFO`, for which a user may lack the permission.
 fn version(client: &mut Client) -> Option<Program> {
     match Info::ask(client, "server").ok()? {
-        Some(info) => Some(Program::Store(info.text("raft_version")?.to_owned(), disk(client))),
+        Some(info) => {
+            Some(Program::Store(info.text("raft_version")?.to_owned(), Recovery::ask(client)))
+        }
         None => survey::json(client, "RAFT.STATUS").ok().map(Program::Embedded),
     }
 }
 
-fn disk(client: &mut Client) -> Option<DiskStatus> {
-    let mut status: serde_json::Value = survey::json(client, "RAFT.STATUS").ok()?;
-    serde_json::from_value(status.get_mut("disk")?.take()).ok()
+fn archives(versions: &Versions) -> impl Iterator<Item = &ArchiveStatus> {
+    versions.values().flat_map(|program| match program {
+        Program::Store(_, recovery) => &recovery.archives[..],
+        Program::Embedded(_) => &[],
+    })
+}
+
+/// Returns one report for each archive. Nodes that were away may have older ones, so a report that
+/// the archive is broken counts first.
+fn newest_reports<'a>(all: impl Iterator<Item = &'a ArchiveStatus>) -> Vec<&'a ArchiveStatus> {
+    let mut all = Vec::from_iter(all);
+    all.sort_by_key(|it| (&it.place, it.restorable_us.map(|[_, to]| Reverse(to))));
+    all.dedup_by_key(|it| &it.place);
+    all
+}
+
+/// Says for each archive from when to when it can be restored.
+pub(super) fn archive_lines<'a>(all: impl Iterator<Item = &'a ArchiveStatus>) -> Vec<String> {
+    let line = |report: &ArchiveStatus| {
+        let place = text::plain(&report.place);
+        let Some([from, to]) = report.restorable_us else {
+            return format!("archive {place} cannot restore the latest writes");
+        };
+        let [from, to] = [from, to].map(WallTime);
+        let note = if report.cannot_delete { "; its old files cannot be deleted" } else { "" };
+        format!("archive {place} restores from {} to {}{note}", time(from), time(to))
+    };
+    newest_reports(all).into_iter().map(line).collect()
 }
 
 /// Returns a line about the member whose history reaches back furthest.
 fn reach(versions: &Versions) -> Option<String> {
     let reaches = versions.iter().filter_map(|(name, program)| {
-        let Program::Store(_, Some(disk)) = program else { return None };
+        let Program::Store(_, Recovery { disk: Some(disk), .. }) = program else { return None };
         Some((disk.recoverable_from_index?, name, disk))
     });
     let (_, name, disk) = reaches.min_by_key(|(index, ..)| *index)?;
@@ -208,7 +258,7 @@ fn json(status: &ClusterStatus, versions: &Versions) -> serde_json::Result<serde
         let row = &mut json["members"][place];
         row["version"] = match versions.get(&member.name) {
             None => serde_json::Value::Null,
-            Some(Program::Store(version, disk)) => {
+            Some(Program::Store(version, Recovery { disk, .. })) => {
                 row["disk"] = serde_json::to_value(disk)?;
                 version.as_str().into()
             }
@@ -218,6 +268,7 @@ fn json(status: &ClusterStatus, versions: &Versions) -> serde_json::Result<serde
             }
         };
     }
+    json["archives"] = serde_json::to_value(newest_reports(archives(versions)))?;
     if let Some(embedded) = application(versions) {
         json["application"] = embedded.application.as_str().into();
         json["cluster_version"] = embedded.cluster_version.into();
@@ -258,7 +309,8 @@ fn table(status: &ClusterStatus, versions: &Versions) -> String {
     let application = application(versions).map_or_else(String::new, |it| {
         format!("application {:?}, version {}\n", it.application, it.cluster_version)
     });
-    let reach = reach(versions).unwrap_or_default();
+    let mut reach = reach(versions).unwrap_or_default();
+    reach.extend(archive_lines(archives(versions)).into_iter().map(|line| line + "\n"));
     format!("{}\n{warnings}{application}{reach}{}", lines(&mut table).join("\n"), summary(status))
 }
 

@@ -18,19 +18,24 @@ EXAMPLES:
     raft archive s3:my-bucket/raft --keep 30d --metrics 0.0.0.0:9122")]
 pub struct Archive {
     /// Directory, or rclone path such as s3:my-bucket/raft
-    #[structopt(value_name = "PLACE", parse(from_os_str))]
-    pub place: PathBuf,
+    #[structopt(value_name = "PLACE", required_unless = "forget", parse(from_os_str))]
+    pub place: Option<PathBuf>,
     /// Address of a node, or several to try [default: $RAFT_AT, else the local node]
     #[structopt(long, value_name = "HOST:PORT,...")]
     pub at: Option<String>,
     /// Serves /metrics for Prometheus at this address
     #[structopt(long, value_name = "HOST:PORT")]
     pub metrics: Option<String>,
+    /// Archives nothing, and tells the nodes to stop warning that their archiver is silent
+    #[structopt(long, conflicts_with_all = &["place", "metrics"])]
+    pub forget: bool,
     #[structopt(flatten)]
     pub plan: Plan,
 }
 
-#[derive(Clone, Copy, Debug, Default, StructOpt)]
+// A doc comment would replace the help of the subcommand.
+#[allow(missing_docs)]
+#[derive(Clone, Copy, Debug, StructOpt)]
 pub struct Plan {
     /// How far back a restore must be possible; older files are deleted
     #[structopt(long, value_name = "DURATION", default_value = "7d", parse(try_from_str = period))]
@@ -38,6 +43,25 @@ pub struct Plan {
     /// Interval between full backups
     #[structopt(long, value_name = "DURATION", default_value = "1d", parse(try_from_str = period))]
     pub full_every: Duration,
+    /// Interval at which new entries are stored. More than the default is unsafe beside an archiver
+    /// of 0.3.0 [default: 1s in a directory, 5s through rclone]
+    #[structopt(long, value_name = "DURATION", parse(try_from_str = period))]
+    pub interval: Option<Duration>,
+    /// Space that stays free on a local volume [default: 2GiB plus four full backups, but at most a
+    /// quarter of the volume]
+    #[structopt(long, value_name = "SIZE", parse(try_from_str = size))]
+    pub reserve: Option<u64>,
+}
+
+impl Plan {
+    /// Returns how often new entries are stored. Object stores charge for each request.
+    pub fn interval(&self, is_remote: bool) -> Duration {
+        self.interval.unwrap_or(Duration::from_secs(if is_remote { 5 } else { 1 }))
+    }
+}
+
+pub(super) fn size(text: &str) -> Result<u64, String> {
+    units::size(text).map_err(|what| format!("expected {what}"))
 }
 
 fn period(text: &str) -> Result<Duration, &'static str> {

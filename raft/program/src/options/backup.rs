@@ -1,6 +1,7 @@
 //! The options of `raft backup`.
 
 use std::ffi::OsString;
+use std::num::NonZeroUsize;
 use std::path::PathBuf;
 use std::str::FromStr;
 
@@ -16,20 +17,31 @@ its checksums have been verified, and it has been loaded as a test.
 
 EXAMPLES:
     raft backup monday.raft --at 127.0.0.1:7002
+    raft backup --to s3:my-bucket/raft --keep 7
     raft backup - | gzip > monday.raft.gz
     raft backup users.txt --keys 'user:*' --format redis
     redis-cli --pipe < users.txt
     raft backup dump.rdb --format rdb --target redis-8.0 --users users.acl")]
 pub struct Backup {
     /// New file, or - for standard output; an existing file is never overwritten
-    #[structopt(value_name = "FILE", parse(from_os_str))]
-    pub file: PathBuf,
+    #[structopt(value_name = "FILE", required_unless = "to", parse(from_os_str))]
+    pub file: Option<PathBuf>,
+    /// Stores the backup in this directory or rclone path, named after its cluster and time, and
+    /// checks it there
+    #[structopt(long, value_name = "PLACE", conflicts_with_all = &["file", "keys", "format"], parse(from_os_str))]
+    pub to: Option<PathBuf>,
+    /// With --to, deletes all but this many of the cluster's newest backups there
+    #[structopt(long, value_name = "NUMBER", requires = "to")]
+    pub keep: Option<NonZeroUsize>,
+    /// With --to, the space that stays free on a local volume, as for `raft archive`
+    #[structopt(long, value_name = "SIZE", requires = "to", parse(try_from_str = super::archive::size))]
+    pub reserve: Option<u64>,
     /// Address of the node, or several to try [default: $RAFT_AT, else the local node]
     #[structopt(long, value_name = "HOST:PORT,...")]
     pub at: Option<String>,
-    /// Includes only the keys that match this pattern, as in KEYS
-    #[structopt(long, value_name = "PATTERN", parse(from_os_str))]
-    pub keys: Option<OsString>,
+    /// Includes only the keys that match this pattern, as in KEYS; may be given several times
+    #[structopt(long, value_name = "PATTERN", number_of_values = 1, parse(from_os_str))]
+    pub keys: Vec<OsString>,
     /// raft; rdb: a file that Redis and Valkey load; or redis: commands for `redis-cli --pipe`
     #[structopt(long, value_name = "FORMAT", default_value = "raft")]
     pub format: Format,

@@ -17,20 +17,36 @@ is emptied again if FILE turns out to be damaged.
 
 EXAMPLES:
     raft import monday.raft --keys 'user:*'
+    raft import s3:my-bucket/raft --until 83001 --keys cart:7 --keep-ttl --dry-run
     raft import dump.rdb --at 127.0.0.1:7001
     redis-cli -h old.example --rdb - | raft import -")]
 pub struct Import {
-    /// Backup or archive; an RDB file, an append-only file or a directory of these, of Redis or
-    /// Valkey; or - for standard input. A file may be compressed
+    /// Backup, archive or stopped node's directory; an RDB file, an append-only file or a directory
+    /// of these, of Redis or Valkey; or - for standard input. A file may be compressed
     #[structopt(value_name = "FILE", parse(from_os_str))]
     pub file: PathBuf,
-    /// Adds only the keys that match this pattern, as in KEYS, while the cluster serves
-    #[structopt(long, value_name = "PATTERN", conflicts_with = "users", parse(from_os_str))]
-    pub keys: Option<OsString>,
+    /// Adds only the keys that match this pattern, as in KEYS, while the cluster serves; may be
+    /// given several times
+    #[structopt(
+        long,
+        value_name = "PATTERN",
+        number_of_values = 1,
+        conflicts_with = "users",
+        parse(from_os_str)
+    )]
+    pub keys: Vec<OsString>,
     /// With --keys, also replaces keys that exist in the cluster
     #[structopt(long, requires = "keys")]
     pub overwrite: bool,
-    /// Replays an archive only up to this time (2027-01-31T14:05:00Z) or entry
+    /// With --keys, lists what would happen to each key, and changes nothing
+    #[structopt(long, requires = "keys")]
+    pub dry_run: bool,
+    /// With --keys, gives each key the TTL that it had left at the restored moment, instead of its
+    /// expiry time
+    #[structopt(long, requires = "keys")]
+    pub keep_ttl: bool,
+    /// Replays a log only up to this entry or time: 83001, 2027-01-31T14:05:00Z, @1801404300,
+    /// '10 minutes ago', or the output of `date`
     #[structopt(long, value_name = "TIME|INDEX")]
     pub until: Option<Until>,
     /// Removes all keys and functions of the cluster first. FILE is checked before that, unless it

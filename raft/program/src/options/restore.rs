@@ -22,8 +22,8 @@ EXAMPLES:
     raft restore s3:my-bucket/raft --until 2027-01-31T14:05:00Z
     raft restore dump.rdb ./new --secure --members a.example:7001,b.example:7001")]
 pub struct Restore {
-    /// Backup or archive; an RDB file, an append-only file or a directory of these, of Redis or
-    /// Valkey; or - for standard input. A file may be compressed
+    /// Backup, archive or stopped node's directory; an RDB file, an append-only file or a directory
+    /// of these, of Redis or Valkey; or - for standard input. A file may be compressed
     #[structopt(value_name = "FILE", parse(from_os_str))]
     pub file: Option<PathBuf>,
     /// Empty or new directory in which the files are created
@@ -41,12 +41,13 @@ pub struct Restore {
     /// Writes the result to a backup file, or to standard output for -, and changes no node
     #[structopt(long, value_name = "FILE", conflicts_with_all = &["config", "data"], parse(from_os_str))]
     pub save: Option<PathBuf>,
-    /// Replays an archive only up to this time (2027-01-31T14:05:00Z) or entry
+    /// Replays a log only up to this entry or time: 83001, 2027-01-31T14:05:00Z, @1801404300,
+    /// '10 minutes ago', or the output of `date`
     #[structopt(long, value_name = "TIME|INDEX")]
     pub until: Option<Until>,
-    /// Includes only the keys that match this pattern, as in KEYS
-    #[structopt(long, value_name = "PATTERN", parse(from_os_str))]
-    pub keys: Option<OsString>,
+    /// Includes only the keys that match this pattern, as in KEYS; may be given several times
+    #[structopt(long, value_name = "PATTERN", number_of_values = 1, parse(from_os_str))]
+    pub keys: Vec<OsString>,
     /// ACL file with the Redis users [default: users.acl next to FILE, if it exists]
     #[structopt(long, value_name = "FILE", parse(from_os_str))]
     pub users: Option<PathBuf>,

@@ -1,10 +1,14 @@
 //! The moment up to which a log is replayed.
 
+mod dates;
+
+use std::fmt;
 use std::str::FromStr;
 
+use console::units;
 use jiff::Timestamp;
-use jiff::civil::DateTime;
 use messages::{LogIndex, LogPosition, Term};
+use servers::os::clock;
 use states::WallTime;
 
 /// The last entry that is kept.
@@ -13,7 +17,7 @@ pub enum Until {
     /// The entry at this index, which must be of this term if one is given.
     Position(LogIndex, Option<Term>),
     /// The last entry up to this time.
-    Time(Timestamp),
+    Time(WallTime),
 }
 
 impl Until {
@@ -21,7 +25,7 @@ impl Until {
     pub fn is_before(self, (position, at): (LogPosition, WallTime)) -> bool {
         match self {
             Until::Position(index, _) => index < position.index,
-            Until::Time(time) => time.as_microsecond() < at.0.cast_signed(),
+            Until::Time(time) => time < at,
         }
     }
 
@@ -34,13 +38,9 @@ impl Until {
             Until::Time(_) => true,
         }
     }
-}
 
-impl FromStr for Until {
-    type Err = String;
-
-    fn from_str(text: &str) -> Result<Until, String> {
-        let text = text.trim();
+    fn parse(text: &str, now: WallTime) -> Result<Until, String> {
+        let text = text.trim().trim_matches(['"', '\'']).trim();
         let position = match text.split_once('@') {
             None => text.parse().ok().map(|index| (index, None)),
             Some((index, term)) => index.parse().ok().zip(term.parse().ok().map(Some)),
@@ -48,16 +48,121 @@ impl FromStr for Until {
         if let Some((index, term)) = position {
             return Ok(Until::Position(LogIndex(index), term.map(Term)));
         }
-        text.replace(" UTC", "Z").parse().map(Until::Time).map_err(|_| {
-            match text.parse::<DateTime>() {
-                Ok(time) => {
-                    format!("the time needs its zone, such as {time}Z for UTC, or {time}+01:00")
-                }
-                Err(_) => {
-                    "expected a position such as 41@3 or 41, or a time such as 2027-01-31T14:05:00Z"
-                        .into()
-                }
+        let micros = if let Some(seconds) = text.strip_prefix('@') {
+            let since_1970 = units::duration(&format!("{seconds}s"));
+            since_1970.map_err(|_| "expected the seconds since 1970 after @")?.as_micros() as u64
+        } else if let Some(span) = text.to_lowercase().strip_suffix("ago") {
+            let span =
+                units::duration(span).map_err(|_| "expected a span such as 10 minutes ago")?;
+            now.0.saturating_sub(span.as_micros() as u64)
+        } else {
+            dates::parse(text)?.as_microsecond().max(0).unsigned_abs()
+        };
+        Ok(Until::Time(WallTime(micros)))
+    }
+}
+
+impl FromStr for Until {
+    type Err = String;
+
+    fn from_str(text: &str) -> Result<Until, String> {
+        Until::parse(text, clock::wall())
+    }
+}
+
+impl fmt::Display for Until {
+    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
+        match *self {
+            Until::Position(index, None) => write!(f, "{index}"),
+            Until::Position(index, Some(term)) => write!(f, "{index}@{term}"),
+            Until::Time(at) => f.write_str(&time(at)),
+        }
+    }
+}
+
+/// Formats a time as `--until` takes it.
+pub fn time(at: WallTime) -> String {
+    Timestamp::from_microsecond(at.0.cast_signed()).map_or("?".into(), |at| format!("{at:.6}"))
+}
+
+#[cfg(test)]
+mod tests {
+    use proptest::prelude::*;
+    use proptest::test_runner::RngSeed;
+
+    use super::*;
+
+    const NEW_YEAR: u64 = 1_767_225_600_000_000;
+
+    fn parse(text: &str) -> Result<Until, String> {
+        Until::parse(text, WallTime(NEW_YEAR + 5_400_000_000))
+    }
+
+    #[test]
+    fn times_are_understood_as_people_type_them() {
+        for text in [
+            "2026-01-01T00:00:00Z",
+            " '2026-01-01 00:00 utc'\r\n",
+            "2026-01-01T01:00:00,000000000+01:00",
+            "2026-01-01 01:00:00 +0100",
+            "2026-01-01 01:00:00.000 +0100 CET",
+            "2026-01-01 00:00:00 GMT",
+            "2026/01/01 05:30:00 +05:30 IST",
+            "Thu 2026-01-01 09:00:00 JST",
+            "Thu Jan  1 00:00:00 UTC 2026",
+            "Thu Jan  1 12:00:00 AM UTC 2026",
+            "Wed 31 Dec 2025 07:00:00 PM EST",
+            "Wed Dec 31 21:00:00 -03 2025",
+            "Thu Jan  1 12:00:00 PM +12 2026",
+            "Do 1. Jan 01:00:00 CET 2026",
+            "Thu, 01 Jan 2026 01:00:00 +0100",
+            "Thu Jan 01 2026 01:00:00 GMT+0100 (Central European Standard Time)",
+            "December 31, 2025 at 7:00\u{202f}PM EST",
+            "@1767225600",
+            "@1767225600.000",
+            "90 minutes ago",
+            "1 Hour 30 min ago",
+            "1.5h ago",
+        ] {
+            assert_eq!(parse(text), Ok(Until::Time(WallTime(NEW_YEAR))), "{text}");
+        }
+        assert_eq!(parse("1767225600"), Ok(Until::Position(LogIndex(1_767_225_600), None)));
+    }
+
+    #[test]
+    fn doubtful_times_are_refused_with_the_cause() {
+        for (text, cause) in [
+            ("2026-01-01 00:00", "needs its zone"),
+            ("Thu Jan  1 00:00:00 2026", "needs its zone"),
+            ("Thu Jan  1 00:00:00 IST 2026", "IST is ambiguous"),
+            ("Thu Jan  1 00:00:00 CST 2026", "CST is ambiguous"),
+            ("Thu Jan  1 00:00:00 XYZ 2026", "\"XYZ\" is no"),
+            ("2026-01-01 00:00 GMT+1", "\"GMT+1\" is no"),
+            ("Fri Jan  1 00:00:00 UTC 2026", "is a Thursday"),
+            ("Feb 30 00:00:00 UTC 2026", "no such date"),
+            ("Jan 1 13:00 AM UTC 2026", "no such date"),
+            ("2026-01-01 00:00 UTC CET", "expected a position"),
+            ("01/02/2026 00:00 UTC", "expected a position"),
+            ("Jan 1 00:00:00 UTC", "expected a position"),
+            ("@1767225600000", "seconds since 1970"),
+            ("10 ago", "such as 10 minutes ago"),
+            ("yesterday", "expected a position"),
+        ] {
+            assert!(parse(text).is_err_and(|it| it.contains(cause)), "{text}: {:?}", parse(text));
+        }
+    }
+
+    proptest! {
+        #![proptest_config(ProptestConfig { rng_seed: RngSeed::Fixed(1), failure_persistence: None, ..Default::default() })]
+
+        #[test]
+        fn what_is_understood_is_printed_as_the_same_moment(
+            text in "(Jan|Thu|PM|UTC|GMT|ago|2026|2026-01-01|12:30|[0-9]{1,4}|[-+:@.,(T ]| |\\PC){0,12}",
+            micros in 0..4_000_000_000_000_000_u64,
+        ) {
+            for until in parse(&text).into_iter().chain([Until::Time(WallTime(micros))]) {
+                prop_assert_eq!(parse(&until.to_string()), Ok(until));
             }
-        })
+        }
     }
 }

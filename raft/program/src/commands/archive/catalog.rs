@@ -1,16 +1,47 @@
-//! The files of an archive, as `docs/archive.md` describes them. Their names alone tell where to
-//! resume, what a restore needs, and what can be deleted.
+//! The files of an archive, as `docs/internals/design.md` describes them. Their names alone tell
+//! what a restore needs, what is lost, and what can be deleted. No function here does I/O.
+
+use std::cmp::Reverse;
 
 use console::exit::{self, Failure};
 use jiff::Timestamp;
 use messages::{ClusterId, LogIndex, LogPosition, SnapshotMeta};
-use serde::{Deserialize, Serialize};
 use states::WallTime;
 
-use super::place::ArchiveDirectory;
+use super::place::{Listing, Place};
+use super::timeline::Cursor;
 
-/// The beginning of the name of a cluster's directory. Its ID follows.
-pub const PREFIX: &str = "archive-";
+/// One history of a cluster, which has a directory of its own. A cluster has several if it was
+/// rolled back.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub struct History {
+    pub cluster: ClusterId,
+    /// From 1.
+    pub number: u32,
+}
+
+impl History {
+    pub fn name(&self) -> String {
+        match self.number {
+            1 => format!("archive-{:016x}", self.cluster.0),
+            number => format!("archive-{:016x}-{number}", self.cluster.0),
+        }
+    }
+
+    pub fn parse(name: &str) -> Option<History> {
+        let rest = name.strip_prefix("archive-")?;
+        let (id, number) = rest.split_once('-').unwrap_or((rest, "1"));
+        let cluster = ClusterId(u64::from_str_radix(id, 16).ok()?);
+        Some(History { cluster, number: number.parse().ok()? }).filter(|it| it.name() == name)
+    }
+
+    /// Returns the cluster's latest history among these directories, or its first.
+    pub fn latest(listing: &Listing, cluster: ClusterId) -> History {
+        let all = listing.iter().filter_map(|(name, _)| History::parse(name));
+        let number = all.filter(|it| it.cluster == cluster).map(|it| it.number).max();
+        History { cluster, number: number.unwrap_or(1) }
+    }
+}
 
 /// A file that never changes.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
@@ -33,8 +64,15 @@ pub enum Kind {
 
 impl Piece {
     pub fn full(cluster: ClusterId, meta: &SnapshotMeta) -> Piece {
-        let time = WallTime(meta.time.0.saturating_add_signed(meta.wall_ahead()));
-        Piece { cluster, last: meta.position, kind: Kind::Full(time) }
+        Piece { cluster, last: meta.position, kind: Kind::Full(Cursor::after(meta).wall()) }
+    }
+
+    /// Returns the index before the first entry of a piece of the log or a gap.
+    pub fn after(&self) -> LogIndex {
+        match self.kind {
+            Kind::Full(_) => self.last.index,
+            Kind::Log(first) | Kind::Gap(first) => LogIndex(first.0.saturating_sub(1)),
+        }
     }
 
     pub fn name(&self) -> String {
@@ -64,108 +102,156 @@ impl Piece {
     }
 }
 
-/// The pieces of an archive, ordered by their last index. Pieces of the log may overlap.
-pub struct Catalog(Vec<Piece>);
+/// A piece, and the size of its file.
+pub type Stored = (Piece, u64);
+
+/// The pieces of an archive. Those of each kind are ordered by their last index.
+#[derive(Clone, Default)]
+pub struct Catalog {
+    fulls: Vec<Stored>,
+    /// These may overlap, but none lies within another.
+    logs: Vec<Stored>,
+    /// The pieces of the log that lie within one of those.
+    redundant: Vec<Stored>,
+    gaps: Vec<Stored>,
+}
 
 impl Catalog {
-    /// Lists a directory. All pieces must be of one cluster, and of this one if it is given.
-    pub fn list(place: &ArchiveDirectory, cluster: Option<ClusterId>) -> Result<Catalog, Failure> {
-        let catalog = Catalog::of(place.list()?.iter().filter_map(|name| Piece::parse(name)));
-        let own = cluster.or(catalog.0.first().map(|piece| piece.cluster)).unwrap_or_default();
-        match catalog.0.iter().find(|piece| piece.cluster != own) {
-            Some(other) => Err(foreign(&place.join(&other.name()), other.cluster, own)),
-            None => Ok(catalog),
+    /// All pieces must be of one cluster, and of this one if it is given.
+    pub fn new(
+        place: &Place,
+        listing: &Listing,
+        cluster: Option<ClusterId>,
+    ) -> Result<Catalog, Failure> {
+        let parsed = listing.iter().filter_map(|(name, size)| Some((Piece::parse(name)?, *size)));
+        let pieces = Vec::from_iter(parsed);
+        let own = cluster.or(pieces.first().map(|(piece, _)| piece.cluster)).unwrap_or_default();
+        match pieces.iter().find(|(piece, _)| piece.cluster != own) {
+            Some((other, _)) => Err(foreign(&place.join(&other.name()), other.cluster, own)),
+            None => Ok(Catalog::of(pieces)),
         }
     }
 
-    fn of(pieces: impl IntoIterator<Item = Piece>) -> Catalog {
-        let mut pieces = Vec::from_iter(pieces);
-        pieces.sort_by_key(|piece| piece.last.index);
-        Catalog(pieces)
+    fn of(mut pieces: Vec<Stored>) -> Catalog {
+        pieces
+            .sort_by_key(|(piece, _)| (piece.after(), Reverse(piece.last.index), piece.last.term));
+        let mut catalog = Catalog::default();
+        for stored @ (piece, _) in pieces {
+            let covered = catalog.logs.last().map(|(log, _)| log.last.index);
+            match piece.kind {
+                Kind::Full(_) => catalog.fulls.push(stored),
+                Kind::Gap(_) => catalog.gaps.push(stored),
+                Kind::Log(_) if covered >= Some(piece.last.index) => catalog.redundant.push(stored),
+                Kind::Log(_) => catalog.logs.push(stored),
+            }
+        }
+        catalog.gaps.sort_by_key(|(gap, _)| gap.last.index);
+        catalog
+    }
+
+    fn all(&self) -> impl Iterator<Item = Stored> {
+        [&self.fulls, &self.logs, &self.redundant, &self.gaps].into_iter().flatten().copied()
+    }
+
+    /// Returns the catalog without some of its pieces.
+    pub fn without(&self, is_unwanted: impl Fn(&Stored) -> bool) -> Catalog {
+        Catalog::of(self.all().filter(|stored| !is_unwanted(stored)).collect())
+    }
+
+    pub fn has(&self, piece: Piece) -> bool {
+        self.all().any(|(other, _)| other == piece)
     }
 
     /// Returns the full backups with their times.
-    pub fn fulls(&self) -> impl DoubleEndedIterator<Item = (Piece, WallTime)> {
-        self.0.iter().filter_map(|piece| match piece.kind {
-            Kind::Full(time) => Some((*piece, time)),
+    pub fn fulls(&self) -> impl DoubleEndedIterator<Item = (Stored, WallTime)> {
+        self.fulls.iter().filter_map(|stored| match stored.0.kind {
+            Kind::Full(time) => Some((*stored, time)),
             Kind::Log(_) | Kind::Gap(_) => None,
         })
     }
 
-    /// Returns the pieces that end after an index.
-    pub fn beyond(&self, index: LogIndex) -> impl Iterator<Item = Piece> {
-        self.0[self.0.partition_point(|piece| piece.last.index <= index)..].iter().copied()
+    /// Returns the newest full backup that has nothing after an index.
+    pub fn full_up_to(&self, index: LogIndex) -> Option<Stored> {
+        self.fulls.iter().rfind(|(full, _)| full.last.index <= index).copied()
     }
 
-    /// Returns a piece of the log that has the entry after an index.
-    pub fn log_after(&self, index: LogIndex) -> Option<Piece> {
-        self.beyond(index).find(|it| matches!(it.kind, Kind::Log(first) if first <= index.next()))
+    /// Returns the piece of the log that has the entry after an index, and most of the later ones.
+    pub fn log_after(&self, index: LogIndex) -> Option<Stored> {
+        let begun = self.logs.partition_point(|(log, _)| log.after() <= index);
+        self.logs[..begun].last().copied().filter(|(log, _)| log.last.index > index)
+    }
+
+    /// Returns the recorded gap that has the entry after an index.
+    pub fn gap_after(&self, index: LogIndex) -> Option<Piece> {
+        self.gaps
+            .iter()
+            .map(|(gap, _)| *gap)
+            .find(|gap| gap.after() <= index && index < gap.last.index)
+    }
+
+    /// Returns the last of the entries that are missing after an index, in a log that has `end`.
+    pub fn end_of_hole(&self, index: LogIndex, end: LogIndex) -> LogIndex {
+        let starts = self.logs.iter().chain(&self.gaps).map(|(piece, _)| piece.after());
+        starts.filter(|start| *start > index).fold(end, LogIndex::min)
     }
 
     /// Returns the index up to which the log was followed. A full backup may be ahead of it.
     pub fn end(&self) -> LogIndex {
-        let last = self.0.iter().rfind(|piece| !matches!(piece.kind, Kind::Full(_)));
-        last.map_or(LogIndex(0), |piece| piece.last.index)
+        let last = self.logs.last().into_iter().chain(self.gaps.last());
+        last.map(|(piece, _)| piece.last.index).max().unwrap_or_default()
     }
 
-    /// Returns the position after which archiving continues, if there is a full backup.
-    pub fn resume_after(&self) -> Option<LogPosition> {
-        let reached = self.fulls().rfind(|(full, _)| full.last.index <= self.end());
-        let start = reached.or_else(|| self.fulls().next()).map(|(full, _)| full);
-        Some(std::iter::successors(start, |piece| self.log_after(piece.last.index)).last()?.last)
+    /// Returns the piece of the log or the full backup that reaches furthest.
+    pub fn furthest(&self) -> Option<Stored> {
+        let last = self.fulls.last().into_iter().chain(self.logs.last());
+        last.copied().max_by_key(|(piece, _)| piece.last.index)
     }
 
-    /// Returns what no restore to `horizon` or later needs, sparing at least `count` full backups:
-    /// the full backups, and the rest. Deleting in that order leaves none without its log.
-    pub fn obsolete(&self, horizon: WallTime, count: usize) -> [Vec<String>; 2] {
-        let oldest = self.fulls().take((self.fulls().count() + 1).saturating_sub(count));
-        let Some((kept, _)) = oldest.take_while(|(_, time)| *time <= horizon).last() else {
-            return Default::default();
+    /// Returns the index after which the log is unbroken up to `end`.
+    fn unbroken_after(&self, end: LogIndex) -> LogIndex {
+        let extend = |start: LogIndex, (log, _): &Stored| match log.last.index >= start {
+            true => start.min(log.after()),
+            false => start,
         };
-        let older = self.0.iter().filter(|it| it.last.index <= kept.last.index && **it != kept);
-        [true, false].map(|is_full| {
-            let chosen = older.clone().filter(|it| matches!(it.kind, Kind::Full(_)) == is_full);
-            chosen.map(Piece::name).collect()
-        })
+        self.logs.iter().rev().fold(end, extend)
+    }
+
+    /// Returns the time of the oldest full backup from which the log leads to `end`.
+    pub fn restorable_from(&self, end: LogIndex) -> Option<WallTime> {
+        let start = self.unbroken_after(end);
+        self.fulls().find(|((full, _), _)| full.last.index >= start).map(|(_, time)| time)
+    }
+
+    /// Returns the last entries before `end` that were archived and are lost: the index before the
+    /// first, and that of the last. What lies before a gap may be of another history.
+    pub fn last_hole(&self, end: LogIndex) -> Option<[LogIndex; 2]> {
+        let last = self.unbroken_after(end);
+        let ends = self.logs.iter().map(|(log, _)| log.last.index).filter(|index| *index < last);
+        let after = ends.chain([self.fulls.first()?.0.last.index]).max()?;
+        let after = self.gaps.last().map_or(after, |(gap, _)| after.max(gap.last.index));
+        (after < last).then_some([after, last])
+    }
+
+    /// Returns the full backups and the other pieces that can be deleted, in that order. A full
+    /// backup stays until the next one is old, and `count` of them stay in any case.
+    pub fn obsolete(&self, is_old: impl Fn(Piece) -> bool, count: usize) -> [Vec<Piece>; 2] {
+        let candidates = self.fulls.iter().take((self.fulls.len() + 1).saturating_sub(count));
+        let kept = candidates.take_while(|(full, _)| is_old(*full)).last();
+        let kept = kept.map_or(LogIndex(0), |(full, _)| full.last.index);
+        let fulls = self.fulls.iter().filter(|(full, _)| full.last.index < kept);
+        let rest = self.logs.iter().chain(&self.gaps).filter(|(piece, _)| piece.last.index <= kept);
+        [fulls.map(|it| it.0).collect(), rest.chain(&self.redundant).map(|it| it.0).collect()]
     }
 }
 
 /// The error for a file of another cluster.
-pub fn foreign(file: &ArchiveDirectory, found: ClusterId, own: ClusterId) -> Failure {
+pub fn foreign(file: &Place, found: ClusterId, own: ClusterId) -> Failure {
     let text = format!(
         "{file} belongs to cluster {:016x}, but the archive to {:016x}: move it away (a restored \
          or recovered cluster is a new one)",
         found.0, own.0
     );
     Failure::new(exit::DATA, text)
-}
-
-/// The only file that changes. It reveals a lost last piece, and tells an idle cluster from a dead
-/// archiver.
-#[derive(Clone, Default, PartialEq, Eq, Serialize, Deserialize)]
-pub struct Head {
-    pub cluster: String,
-    /// The last index that was stored.
-    pub index: u64,
-    /// Every write acknowledged before this time has at most that index. Microseconds since 1970.
-    pub reach: u64,
-    /// The running archiver; empty after it has stopped.
-    pub archiver: String,
-    /// Counts the writes of this file.
-    pub heartbeat: u64,
-}
-
-impl Head {
-    pub const NAME: &str = "head.json";
-
-    /// Returns `None` if the file is missing or damaged.
-    pub fn read(place: &ArchiveDirectory) -> Result<Option<Head>, Failure> {
-        Ok(serde_json::from_slice(&place.read(Head::NAME)?).ok())
-    }
-
-    pub fn cluster(&self) -> Option<ClusterId> {
-        u64::from_str_radix(&self.cluster, 16).ok().map(ClusterId)
-    }
 }
 
 #[cfg(test)]
@@ -184,6 +270,10 @@ mod tests {
         piece(Kind::Log(LogIndex(first)), last)
     }
 
+    fn catalog(pieces: &[Piece]) -> Catalog {
+        Catalog::of(pieces.iter().map(|piece| (*piece, 1)).collect())
+    }
+
     #[test]
     fn names_keep_their_format() {
         for (piece, rest) in [
@@ -198,19 +288,28 @@ mod tests {
     }
 
     #[test]
-    fn archiving_resumes_at_the_first_entry_that_is_missing() {
-        let resumed = |all: &[Piece]| Catalog::of(all.to_vec()).resume_after().map(|it| it.index.0);
-        assert_eq!(resumed(&[log(1, 5)]), None);
-        assert_eq!(resumed(&[full(2), log(3, 5), full(9)]), Some(5));
-        assert_eq!(resumed(&[full(2), log(3, 4), log(3, 7), log(9, 9)]), Some(7));
-        assert_eq!(resumed(&[full(2), piece(Kind::Gap(LogIndex(3)), 9), full(9)]), Some(9));
+    fn the_restorable_range_begins_after_the_last_hole() {
+        let judge = |pieces: &[Piece]| {
+            let (catalog, end) = (catalog(pieces), LogIndex(9));
+            (
+                catalog.restorable_from(end).map(|it| it.0),
+                catalog.last_hole(end).map(|it| it.map(|it| it.0)),
+            )
+        };
+        assert_eq!(judge(&[full(2), log(3, 4), log(3, 7), log(6, 9), full(8)]), (Some(2), None));
+        assert_eq!(judge(&[log(1, 9)]), (None, None));
+        assert_eq!(judge(&[full(2), log(3, 7), log(9, 9)]), (None, Some([7, 8])));
+        assert_eq!(judge(&[full(2), log(3, 5), full(9)]), (Some(9), Some([5, 9])));
+        assert_eq!(judge(&[full(2), piece(Kind::Gap(LogIndex(5)), 9), full(9)]), (Some(9), None));
     }
 
     #[test]
-    fn pruning_keeps_the_full_backup_before_the_horizon_and_its_log() {
-        let catalog = Catalog::of([full(2), log(3, 4), full(6), log(5, 8), full(9), log(9, 12)]);
-        assert!(catalog.obsolete(WallTime(5), 0).concat().is_empty());
-        assert_eq!(catalog.obsolete(WallTime(8), 0), [[full(2).name()], [log(3, 4).name()]]);
-        assert_eq!(catalog.obsolete(WallTime(999), 2), catalog.obsolete(WallTime(8), 0));
+    fn pruning_keeps_the_newest_old_backup_and_its_log() {
+        let catalog = catalog(&[full(2), log(3, 4), full(6), log(5, 8), log(7, 8), full(9)]);
+        let obsolete =
+            |old, count| catalog.obsolete(|full| full.last.index.0 <= old, count).concat();
+        assert_eq!(obsolete(5, 0), [log(7, 8)]);
+        assert_eq!(obsolete(8, 0), [full(2), log(3, 4), log(7, 8)]);
+        assert_eq!(obsolete(999, 2), obsolete(8, 0));
     }
 }

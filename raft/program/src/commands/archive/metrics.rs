@@ -1,24 +1,22 @@
 //! What monitoring sees of an archiver.
 
-use std::sync::Arc;
-use std::sync::atomic::AtomicU64;
-use std::sync::atomic::Ordering::Relaxed;
+use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
 
 use admin::http::{self, Monitored};
-use admin::metrics::Page;
+use admin::metrics::{Page, seconds};
 use servers::net::listen::Claimed;
 
+use super::chores::Counts;
+
+/// The range that can be restored, in microseconds since 1970, and the counts.
+type Values = (Option<[u64; 2]>, Counts);
+
 #[derive(Default)]
-pub struct Metrics {
-    /// In microseconds since 1970; zero until it is known.
-    reach: AtomicU64,
-    pub gaps: AtomicU64,
-    pub failed_backups: AtomicU64,
-}
+pub struct Metrics(Mutex<Values>);
 
 impl Metrics {
-    pub fn note_reach(&self, reach: u64) {
-        self.reach.store(reach, Relaxed);
+    pub fn values(&self) -> MutexGuard<'_, Values> {
+        self.0.lock().unwrap_or_else(PoisonError::into_inner)
     }
 
     /// Answers requests in a local task.
@@ -30,13 +28,18 @@ impl Metrics {
 
 impl Monitored for Metrics {
     async fn metrics(&self) -> String {
-        let mut page = Page::default();
+        let ((range, counts), mut page) = (*self.values(), Page::default());
+        let [begin, reach] = range.unwrap_or_default().map(seconds);
+        page.gauge("raft_archive_begin_timestamp_seconds", "The beginning of the unbroken range.")
+            .is(begin);
         page.gauge("raft_archive_reach_timestamp_seconds", "The latest time that can be restored.")
-            .is(self.reach.load(Relaxed) as f64 / 1e6);
-        page.counter("raft_archive_gaps_total", "Times that no node had the next entry any more.")
-            .is(self.gaps.load(Relaxed));
+            .is(reach);
+        page.counter("raft_archive_gaps_total", "Times that the log could not be continued.")
+            .is(counts.gaps);
         page.counter("raft_archive_failed_backups_total", "Full backups that have failed.")
-            .is(self.failed_backups.load(Relaxed));
+            .is(counts.failed_backups);
+        page.counter("raft_archive_failed_deletions_total", "Attempts to delete that have failed.")
+            .is(counts.failed_deletions);
         page.text
     }
 
@@ -49,6 +52,6 @@ impl Monitored for Metrics {
     }
 
     fn why_not_ready(&self) -> Option<String> {
-        (self.reach.load(Relaxed) == 0).then(|| "nothing is archived yet".to_owned())
+        self.values().0.is_none().then(|| "the latest writes cannot be restored".to_owned())
     }
 }

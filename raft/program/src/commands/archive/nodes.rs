@@ -1,68 +1,129 @@
-//! Reads the committed log from whichever node has it.
+//! The real world of an archiver. It reads the committed log from whichever node has it.
 
+use std::thread;
 use std::time::{Duration, Instant};
 
-use admin::backup::TRIMMED;
+use admin::backup::{SHORT, TRIMMED};
+use admin::resp::reason;
 use client::cluster::Cluster;
-use client::{Reply, login, status};
+use client::status::ClusterStatus;
+use client::{Client, Reply, login};
 use messages::{ClusterId, LogIndex};
+use servers::os::clock;
 use servers::storage::format::excerpt::Excerpt;
 use states::WallTime;
 
+use super::world::{Fetch, Fetched, Read, Unread, World};
+use crate::commands::backup::content::Keys;
+use crate::commands::backup::fetching;
+use crate::commands::survey;
+
+/// Maximum time to connect to a node.
+pub const CONNECT_TIMEOUT: Duration = Duration::from_secs(1);
 /// Time after which a silent node is left for another.
 const TIMEOUT: Duration = Duration::from_secs(10);
-/// Interval at which the members' addresses are looked up.
-const REFRESH: Duration = Duration::from_secs(10);
-
-/// An excerpt, and the time up to which it completes the acknowledged writes, unless there are more.
-pub type Read = (Excerpt, Option<WallTime>);
-
-/// Why nothing was read. Of several nodes' reasons, the greatest counts.
-#[derive(PartialEq, Eq, PartialOrd, Ord)]
-pub enum Unread {
-    Unreachable(String),
-    OtherCluster,
-    Denied(String),
-    Unavailable(String),
-    Trimmed,
-}
+/// Interval at which the members' addresses, passwords and certificates are read again.
+const REFRESH: Duration = Duration::from_secs(5);
 
 /// The nodes of one cluster, and at most one connection.
 pub struct Nodes {
     given: Vec<String>,
     members: Vec<String>,
     /// The cluster of the first node that has answered.
-    pub cluster: Option<ClusterId>,
-    connection: Option<Cluster>,
+    cluster: Option<ClusterId>,
+    /// Unlike a `Cluster`, it never connects again unnoticed.
+    client: Option<Client>,
+    connections: u64,
+    started: Instant,
     refreshed: Instant,
     /// The node that has last shown that it serves.
-    pub serving: String,
+    serving: String,
 }
 
 impl Nodes {
     pub fn new(given: Vec<String>) -> Nodes {
-        let (members, cluster, connection, serving) = Default::default();
-        Nodes { given, members, cluster, connection, refreshed: Instant::now(), serving }
+        let (members, cluster, client, connections, serving) = Default::default();
+        let (started, refreshed) = (Instant::now(), Instant::now());
+        Nodes { given, members, cluster, client, connections, started, refreshed, serving }
     }
 
-    /// Accepts any cluster at the given addresses again.
-    pub fn forget_cluster(&mut self) {
-        (self.cluster, self.members) = Default::default();
+    /// Returns the given addresses, and then those of the other members.
+    pub fn addresses(&self) -> Vec<String> {
+        let others = self.members.iter().filter(|it| !self.given.contains(it));
+        self.given.iter().chain(others).cloned().collect()
     }
 
-    /// Reads what follows an index, by default the commit index.
-    pub fn read(&mut self, after: Option<LogIndex>) -> Result<Read, Unread> {
-        if let Some(mut node) = self.connection.take()
-            && let Ok(read) = self.ask(&mut node, after)
-        {
-            if self.refreshed.elapsed() > REFRESH {
-                self.refresh(&mut node);
-            }
-            self.connection = Some(node);
-            return Ok(read);
+    fn connect(&mut self, address: String, after: Option<LogIndex>) -> Result<Read, Unread> {
+        let client = Client::connect(&address, CONNECT_TIMEOUT);
+        let client = client.and_then(|client| client.set_timeout(TIMEOUT).map(|()| client));
+        let mut client = client.map_err(|error| unanswered(&address, &reason(&error)))?;
+        self.connections += 1;
+        self.ask(&mut client, None)?; // an error would not tell which cluster it is from
+        self.serving = address;
+        self.learn_members(&mut client);
+        let read = self.ask(&mut client, after)?;
+        self.client = Some(client);
+        Ok(read)
+    }
+
+    /// Learns the members' addresses, if the user has the permission.
+    fn learn_members(&mut self, client: &mut Client) {
+        if let Ok(status) = survey::json::<ClusterStatus>(client, "RAFT.STATUS") {
+            self.members = status.members.into_iter().map(|member| member.address).collect();
+            self.members.retain(|address| !address.is_empty());
         }
-        let mut addresses = self.given.clone();
-        addresses.extend(self.members.iter().filter(|it| !self.given.contains(it)).cloned());
+    }
+
+    fn ask(&mut self, client: &mut Client, after: Option<LogIndex>) -> Result<Read, Unread> {
+        let index = after.map(|index| index.to_string());
+        let words = Vec::from_iter(["RAFT.BACKUP", "LOG"].into_iter().chain(index.as_deref()));
+        let reply = client
+            .call(&words)
+            .map_err(|error| unanswered(client.address(), &error.to_string()))?;
+        let named = |why: &str| format!("{}: {}", client.address(), login::explained(why));
+        let (excerpt, now) = match reply {
+            Reply::Error(text) if text == TRIMMED => return Err(Unread::Trimmed),
+            Reply::Error(text) if text == SHORT => return Err(Unread::Short),
+            Reply::Error(text) if login::is_denial(&text) => Err(Unread::Denied(named(&text)))?,
+            Reply::Error(text) if text.starts_with("ERR unknown") => {
+                Err(Unread::Unavailable(named("archiving needs a Raft node of 0.3.0 or later")))?
+            }
+            Reply::Error(text) => Err(Unread::Unavailable(named(&text)))?,
+            reply => parse(reply).ok_or_else(|| Unread::Unavailable(named("a corrupt reply")))?,
+        };
+        match *self.cluster.get_or_insert(excerpt.cluster) == excerpt.cluster {
+            true => Ok(Read { excerpt, now, connection: self.connections }),
+            false => Err(Unread::OtherCluster),
+        }
+    }
+}
+
+impl World for Nodes {
+    fn now(&self) -> Duration {
+        self.started.elapsed()
+    }
+
+    fn wall(&self) -> WallTime {
+        clock::wall()
+    }
+
+    fn read(&mut self, after: Option<LogIndex>) -> Result<Read, Unread> {
+        let is_due = self.refreshed.elapsed() > REFRESH;
+        if is_due {
+            self.refreshed = Instant::now();
+            // Files that are just being replaced may not fit together.
+            login::reload().unwrap_or_else(|why| log::debug!("keeping the old credentials: {why}"));
+        }
+        if let Some(mut client) = self.client.take() {
+            if is_due {
+                self.learn_members(&mut client);
+            }
+            if let Ok(read) = self.ask(&mut client, after) {
+                self.client = Some(client);
+                return Ok(read);
+            }
+        }
+        let mut addresses = self.addresses();
         addresses.sort_by_key(|address| *address == self.serving); // it has just failed
         let mut reason = Unread::Unreachable(String::new());
         for address in addresses {
@@ -71,54 +132,42 @@ impl Nodes {
                 Err(other) => reason = reason.max(other),
             }
         }
+        if reason == Unread::OtherCluster {
+            (self.cluster, self.members) = Default::default();
+        }
         Err(reason)
     }
 
-    fn connect(&mut self, address: String, after: Option<LogIndex>) -> Result<Read, Unread> {
-        let node = Cluster::new(Some(&address)).map_err(|it| Unread::Unreachable(it.to_string()));
-        let mut node = node?.with_timeout(TIMEOUT);
-        self.ask(&mut node, None)?; // an error would not tell which cluster it is from
-        self.serving = address;
-        self.refresh(&mut node);
-        let read = self.ask(&mut node, after)?;
-        self.connection = Some(node);
-        Ok(read)
+    fn disconnect(&mut self) {
+        self.client = None;
     }
 
-    /// Learns the members' addresses, if the user has the permission.
-    fn refresh(&mut self, node: &mut Cluster) {
-        self.refreshed = Instant::now();
-        if let Ok(status) = status::ask(node) {
-            self.members = status.members.into_iter().map(|member| member.address).collect();
-            self.members.retain(|address| !address.is_empty());
-        }
+    fn backup(&self) -> Fetch {
+        let address = self.serving.clone();
+        Box::new(move |staged, room| {
+            log::info!("taking a full backup from {address}");
+            let (mut node, name) = (Cluster::new(Some(&address))?, "the full backup");
+            let content =
+                fetching::fetch(&mut node, staged, name, Keys::InFile, room)?.of_store(name)?;
+            Ok(Fetched {
+                cluster: content.cluster,
+                description: content.describe(),
+                meta: content.meta,
+            })
+        })
     }
 
-    fn ask(&mut self, node: &mut Cluster, after: Option<LogIndex>) -> Result<Read, Unread> {
-        let index = after.map(|index| index.to_string());
-        let words = Vec::from_iter(["RAFT.BACKUP", "LOG"].into_iter().chain(index.as_deref()));
-        let reply = node.call(&words).map_err(|error| match error.is_denial() {
-            true => Unread::Denied(error.to_string()),
-            false => Unread::Unreachable(error.to_string()),
-        })?;
-        let named = |why: &str| format!("{}: {}", node.address(), login::explained(why));
-        let read = match reply {
-            Reply::Error(text) if text == TRIMMED => return Err(Unread::Trimmed),
-            Reply::Error(text) if login::is_denial(&text) => Err(Unread::Denied(named(&text)))?,
-            Reply::Error(text) if text.starts_with("ERR unknown") => {
-                Err(Unread::Unavailable(named("archiving needs a Raft node of 0.3.0 or later")))?
-            }
-            Reply::Error(text) => Err(Unread::Unavailable(named(&text)))?,
-            reply => parse(reply).ok_or_else(|| Unread::Unavailable(named("a corrupt reply")))?,
-        };
-        match *self.cluster.get_or_insert(read.0.cluster) == read.0.cluster {
-            true => Ok(read),
-            false => Err(Unread::OtherCluster),
-        }
+    fn spawn(&mut self, work: Box<dyn FnOnce() + Send>) {
+        thread::spawn(work);
     }
 }
 
-fn parse(reply: Reply) -> Option<Read> {
+fn unanswered(address: &str, why: &str) -> Unread {
+    let text = format!("{address}: {why}");
+    if login::is_denial(why) { Unread::Denied(text) } else { Unread::Unreachable(text) }
+}
+
+fn parse(reply: Reply) -> Option<(Excerpt, Option<WallTime>)> {
     let Reply::Array(parts) = reply else { return None };
     let Ok([Reply::Bulk(bytes), Reply::Integer(time)]) = <[Reply; 2]>::try_from(parts) else {
         return None;

@@ -1,39 +1,63 @@
-//! Where an archive is stored: a directory, or a path of rclone. A file appears only when it is
-//! complete.
+//! Where backups are stored: a directory, or a path of rclone. A file appears only when it is
+//! complete. Must never take a failed request for the content of a file.
 
-use std::fs::{self, File, TryLockError};
-use std::io::{self, ErrorKind, Seek, Write};
-use std::os::unix::process::CommandExt;
+mod directory;
+mod rclone;
+
+use std::fs::File;
+use std::io::{self, ErrorKind};
 use std::path::{Path, PathBuf};
-use std::process::{Command, Stdio};
+use std::sync::Arc;
 use std::time::Duration;
-use std::{env, fmt};
+use std::{env, fmt, thread};
 
 use admin::backup::Target;
 use console::exit::{self, Failure};
-use console::text;
-use servers::storage;
+use console::units::rounded_size;
+use rustix::fs::{StatVfs, fstatvfs};
 
-use crate::commands::backup::content::{spool, temporary};
+use self::directory::Directory;
+use self::rclone::Rclone;
 
 /// The ending of files that a killed archiver may leave.
 pub const UNFINISHED: &str = ".unfinished";
-/// The archiver retries by itself, and reports why.
-const RCLONE_FLAGS: [&str; 5] =
-    ["--quiet", "--retries=1", "--low-level-retries=3", "--contimeout=10s", "--timeout=1m"];
-/// Size from which rclone must know a stream's length, since S3 limits the number of parts.
-const LONG_STREAM: u64 = 32 << 30;
+/// Pauses between the attempts to read a file that was listed, in milliseconds.
+const READ_PAUSES: [u64; 3] = [200, 600, 1_800];
 
-/// A directory, here or remote.
+/// The names in a directory, each with the size of its file.
+pub type Listing = Vec<(String, u64)>;
+
+/// The requests that reach a place. One that fails may still take effect, even later.
+pub trait Storage: Send + Sync {
+    fn list(&self, directory: &Path) -> io::Result<Listing>;
+    fn has(&self, file: &Path) -> io::Result<bool>;
+    /// A file that does not exist may read as empty.
+    fn read(&self, file: &Path) -> io::Result<Vec<u8>>;
+    /// Like `read`, for a file that may not fit into memory.
+    fn open(&self, file: &Path) -> io::Result<File>;
+    /// Creates or replaces a file, atomically and durably.
+    fn write(&self, file: &Path, bytes: &[u8]) -> io::Result<()>;
+    /// Like `write`, with the content of a staged file.
+    fn publish(&self, file: &Path, staged: Target) -> io::Result<()>;
+    /// Removes those of these files that exist.
+    fn remove(&self, directory: &Path, names: &[String]) -> io::Result<()>;
+
+    fn pause(&self, duration: Duration) {
+        thread::sleep(duration);
+    }
+}
+
+/// A directory or file, here or remote.
 #[derive(Clone)]
-pub struct ArchiveDirectory {
+pub struct Place {
+    storage: Arc<dyn Storage>,
     path: PathBuf,
     pub is_remote: bool,
 }
 
-impl ArchiveDirectory {
+impl Place {
     /// As for rclone, a colon before the first slash makes a path remote, unless it exists here.
-    pub fn new(path: &Path) -> Result<ArchiveDirectory, Failure> {
+    pub fn new(path: &Path) -> Result<Place, Failure> {
         let text = path.to_string_lossy();
         if text.contains("://") || ["", "-"].contains(&&*text) {
             let text =
@@ -41,166 +65,207 @@ impl ArchiveDirectory {
             return Err(Failure::new(exit::USAGE, text));
         }
         let has_colon = text.split('/').next().is_some_and(|first| first.contains(':'));
-        Ok(ArchiveDirectory { path: path.to_owned(), is_remote: has_colon && !path.exists() })
+        Ok(match has_colon && !path.exists() {
+            true => Place::remote(Arc::new(Rclone::Foreground), path),
+            false => Place { storage: Arc::new(Directory), path: path.into(), is_remote: false },
+        })
+    }
+
+    pub fn remote(storage: Arc<dyn Storage>, path: &Path) -> Place {
+        Place { storage, path: path.to_owned(), is_remote: true }
+    }
+
+    /// Lets requests finish after Ctrl-C, for a process that handles it.
+    pub fn outlasting_interrupts(self) -> Place {
+        if self.is_remote { Place::remote(Arc::new(Rclone::Background), &self.path) } else { self }
     }
 
     /// Returns a file or directory within this one.
-    pub fn join(&self, name: &str) -> ArchiveDirectory {
+    pub fn join(&self, name: &str) -> Place {
         let path = match self.path.to_str().filter(|path| self.is_remote && path.ends_with(':')) {
             Some(remote) => format!("{remote}{name}").into(),
             None => self.path.join(name),
         };
-        ArchiveDirectory { path, ..*self }
+        Place { path, ..self.clone() }
     }
 
-    /// Returns how often new entries are stored. Object stores charge for each request.
-    pub fn interval(&self) -> Duration {
-        Duration::from_secs(if self.is_remote { 5 } else { 1 })
+    /// Returns the last part of the path.
+    pub fn name(&self) -> &str {
+        self.path.file_name().and_then(|name| name.to_str()).unwrap_or_default()
     }
 
     /// Creates a local directory, and locks it until the result is dropped. Returns `None` where
     /// there are no locks.
     pub fn lock(&self, busy: impl FnOnce() -> Failure) -> Result<Option<File>, Failure> {
-        if self.is_remote {
-            return Ok(None);
-        }
-        storage::create_directory(&self.path)?;
-        let file = storage::private_file().create(true).open(self.path.join("lock"));
-        let file = file.map_err(|error| self.failed("write to", error))?;
-        match file.try_lock() {
-            Err(TryLockError::WouldBlock) => Err(busy()),
-            locked => Ok(locked.ok().map(|()| file)),
+        match (!self.is_remote).then(|| directory::lock(&self.path)) {
+            None => Ok(None),
+            Some(Err(error)) if error.kind() == ErrorKind::WouldBlock => Err(busy()),
+            Some(locked) => locked.map_err(|error| self.failed("write to", error)),
         }
     }
 
-    /// Returns the names in the directory; none if it does not exist.
-    pub fn list(&self) -> Result<Vec<String>, Failure> {
-        let names = if self.is_remote {
-            let lines = self.rclone(&["lsf", "--dir-slash=false"], Stdio::null(), Stdio::piped());
-            lines.map(|lines| String::from_utf8_lossy(&lines).lines().map(Into::into).collect())
-        } else {
-            let name = |file: fs::DirEntry| file.file_name().to_string_lossy().into_owned();
-            self.path.read_dir().and_then(|files| files.map(|file| file.map(name)).collect())
-        };
-        or_absent(names).map_err(|error| self.failed("list", error))
+    /// Returns the files in the directory; none if it does not exist.
+    pub fn list(&self) -> Result<Listing, Failure> {
+        or_absent(self.storage.list(&self.path)).map_err(|error| self.failed("list", error))
     }
 
-    /// Reads a file. One that does not exist is empty, since S3 through rclone makes no difference.
-    pub fn read(&self, name: &str) -> Result<Vec<u8>, Failure> {
-        let file = self.join(name);
-        let bytes = match self.is_remote {
-            true => file.rclone(&["cat"], Stdio::null(), Stdio::piped()),
-            false => fs::read(&file.path),
-        };
-        or_absent(bytes).map_err(|error| file.failed("read", error))
+    /// Returns the error for an empty listing of a directory that is known to have files.
+    pub fn listed_nothing(&self) -> Failure {
+        self.failed("list", io::Error::other("no files were returned"))
     }
 
-    /// Opens a file that may not fit into memory.
-    pub fn open(&self, name: &str) -> Result<File, Failure> {
-        let file = self.join(name);
-        if !self.is_remote {
-            return File::open(&file.path).map_err(|error| file.failed("read", error));
-        }
-        let copy = temporary()?;
-        let done = copy.try_clone().and_then(|to| file.rclone(&["cat"], Stdio::null(), to.into()));
-        done.map(|_| copy).map_err(|error| file.failed("copy to $TMPDIR", error))
+    pub fn exists(&self) -> Result<bool, Failure> {
+        or_absent(self.storage.has(&self.path)).map_err(|error| self.failed("find", error))
     }
 
-    /// Creates a file to be published. `what` names it in errors.
-    pub fn stage(&self, what: &str) -> Result<Target, Failure> {
-        Target::create(&match self.is_remote {
-            true => env::temp_dir().join(format!("raft-archive-{what}")),
-            false => self.path.join(what),
+    /// Reads a file in one attempt. It is empty if it does not exist.
+    pub fn peek(&self) -> Result<Vec<u8>, Failure> {
+        or_absent(self.storage.read(&self.path)).map_err(|error| self.failed("read", error))
+    }
+
+    /// Reads a file that a listing has shown with at least this size.
+    pub fn read(&self, size: u64) -> Result<Vec<u8>, Failure> {
+        self.fetch(size, || self.storage.read(&self.path).map(|it| (it.len() as u64, it)))
+    }
+
+    /// Like [`read`](Place::read), for a file that may not fit into memory.
+    pub fn open(&self, size: u64) -> Result<File, Failure> {
+        self.fetch(size, || {
+            self.storage.open(&self.path).and_then(|it| Ok((it.metadata()?.len(), it)))
         })
     }
 
-    /// Stores a staged file durably. A name implies its content, so an existing file can stay.
-    pub fn publish(&self, staged: Target, name: &str) -> Result<(), Failure> {
-        let file = self.join(name);
-        if self.is_remote {
-            file.upload(staged.file())
-        } else if file.path.exists() {
-            Ok(())
-        } else {
-            staged.finish_as(file.path).map(drop)
+    fn fetch<T>(&self, size: u64, get: impl Fn() -> io::Result<(u64, T)>) -> Result<T, Failure> {
+        let mut pauses = READ_PAUSES.into_iter().filter(|_| self.is_remote);
+        loop {
+            let error = match get() {
+                Ok((found, content)) if found >= size => return Ok(content),
+                Ok((found, _)) => io::Error::other(format!("only {found} of its bytes arrived")),
+                Err(error) => error,
+            };
+            let pause = pauses.next().ok_or_else(|| self.failed("read", error))?;
+            self.storage.pause(Duration::from_millis(pause));
         }
     }
 
-    /// Creates or replaces a file, atomically and durably.
-    pub fn write(&self, name: &str, bytes: &[u8]) -> Result<(), Failure> {
-        let file = self.join(name);
+    /// Creates a file that can be published in this directory.
+    pub fn stage(&self) -> Result<Target, Failure> {
         if self.is_remote {
-            return file.upload(&spool(bytes, "the log")?);
+            return Target::create(&env::temp_dir().join("raft-staged-backup"));
         }
-        let write = || {
-            let mut new = tempfile::Builder::new().suffix(UNFINISHED).tempfile_in(&self.path)?;
-            new.as_file_mut().write_all(bytes)?;
-            new.as_file().sync_all()?;
-            new.persist(&file.path)?;
-            storage::sync_directory(&self.path)
-        };
-        write().map_err(|error| self.failed("write to", error))
+        directory::create(&self.path).map_err(|error| self.failed("create", error))?;
+        Target::create(&self.path.join("staged-backup"))
     }
 
-    /// Removes those of these files that exist.
+    pub fn publish(&self, staged: Target) -> Result<(), Failure> {
+        self.storage.publish(&self.path, staged).map_err(|error| self.failed("write", error))
+    }
+
+    pub fn write(&self, bytes: &[u8]) -> Result<(), Failure> {
+        self.storage.write(&self.path, bytes).map_err(|error| self.failed("write", error))
+    }
+
     pub fn remove(&self, names: &[String]) -> Result<(), Failure> {
-        let removed = if self.is_remote && !names.is_empty() {
-            let list = spool(names.join("\n").as_bytes(), "a list of files")?;
-            self.feed(&["delete", "--no-traverse", "--files-from-raw=-"], &list)
-        } else {
-            names.iter().try_for_each(|name| or_absent(fs::remove_file(self.path.join(name))))
-        };
+        let removed =
+            if names.is_empty() { Ok(()) } else { self.storage.remove(&self.path, names) };
         removed.map_err(|error| self.failed("delete files in", error))
     }
 
-    fn upload(&self, file: &File) -> Result<(), Failure> {
-        let uploaded = file.metadata().and_then(|found| match found.len() {
-            size @ LONG_STREAM.. => self.feed(&["rcat", &format!("--size={size}")], file),
-            _ => self.feed(&["rcat"], file),
-        });
-        uploaded.map_err(|error| self.failed("write", error))
+    /// Fails if this many more bytes in the directory would use up the reserve of its volume.
+    pub fn require_room(&self, bytes: u64, reserve: Reserve) -> Result<(), Failure> {
+        let volume = (!self.is_remote).then(|| rustix::fs::statvfs(&self.path).ok()).flatten();
+        reserve.check(volume, bytes, self)
     }
 
-    /// Runs rclone on a file. A pipe would seem to be complete if this process died.
-    fn feed(&self, words: &[&str], mut input: &File) -> io::Result<()> {
-        input.rewind()?;
-        self.rclone(words, input.try_clone()?.into(), Stdio::null()).map(drop)
-    }
-
-    fn rclone(&self, words: &[&str], input: Stdio, output: Stdio) -> io::Result<Vec<u8>> {
-        let mut command = Command::new("rclone");
-        command.args(words).args(RCLONE_FLAGS).arg("--").arg(&self.path);
-        if words[0] == "rcat" {
-            command.process_group(0); // so that Ctrl-C lets the last upload finish
-        }
-        let done = command.stdin(input).stdout(output).output().map_err(|error| {
-            io::Error::other(format!("it is an rclone path, but rclone cannot be run: {error}"))
-        })?;
-        let kind = match done.status.code() {
-            Some(0) => return Ok(done.stdout),
-            Some(3 | 4) => ErrorKind::NotFound,
-            _ => ErrorKind::Other,
-        };
-        let errors = String::from_utf8_lossy(&done.stderr);
-        let why = errors.lines().last().map_or(done.status.to_string(), text::plain);
-        Err(io::Error::new(kind, format!("rclone: {why}")))
+    /// Likewise for a full backup that is about to be staged.
+    pub fn require_room_to_stage(&self, staged: &Target, reserve: Reserve) -> Result<(), Failure> {
+        let name: &dyn fmt::Display = if self.is_remote { &"$TMPDIR" } else { self };
+        reserve.check(fstatvfs(staged.file()).ok(), reserve.backup_size, name)
     }
 
     fn failed(&self, action: &str, error: io::Error) -> Failure {
         let code = if self.is_remote { exit::UNAVAILABLE } else { exit::STORAGE };
-        Failure::new(code, format!("cannot {action} {self}: {error}"))
+        Failure::new(code, self.without_settings(format!("cannot {action} {self}: {error}")))
+    }
+
+    /// An rclone path can have settings, including keys, as in `s3,access_key_id=KEY:bucket`.
+    fn without_settings(&self, text: String) -> String {
+        let path = self.path.to_string_lossy();
+        let settings =
+            path.find(',').zip(path.rfind(':')).and_then(|(from, to)| path.get(from..to));
+        match settings.filter(|settings| self.is_remote && settings.contains('=')) {
+            Some(settings) => text.replace(settings, ""),
+            None => text,
+        }
     }
 }
 
-impl fmt::Display for ArchiveDirectory {
+impl fmt::Display for Place {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
-        self.path.display().fmt(f)
+        f.write_str(&self.without_settings(self.path.display().to_string()))
     }
+}
+
+/// The space that backups leave free on a local volume, which a node may share.
+#[derive(Clone, Copy)]
+pub struct Reserve {
+    /// The option `--reserve`.
+    pub given: Option<u64>,
+    /// The size of a full backup, and so of a node's snapshots.
+    pub backup_size: u64,
+}
+
+impl Reserve {
+    fn check(
+        self,
+        volume: Option<StatVfs>,
+        bytes: u64,
+        name: &dyn fmt::Display,
+    ) -> Result<(), Failure> {
+        let Some(volume) = volume.filter(|volume| volume.f_blocks > 0) else { return Ok(()) };
+        let [size, free] =
+            [volume.f_blocks, volume.f_bavail].map(|blocks| blocks.saturating_mul(volume.f_frsize));
+        let reserve = self.given.unwrap_or((size / 4).min((2 << 30) + 4 * self.backup_size));
+        if free >= reserve.saturating_add(bytes) {
+            return Ok(());
+        }
+        let [bytes, free, reserve] = [bytes, free, reserve].map(rounded_size);
+        let text = format!(
+            "no room for {bytes} in {name}: {free} is free, and {reserve} must stay free. Add space, \
+             or lower --keep or --reserve"
+        );
+        Err(Failure::new(exit::STORAGE, text))
+    }
+}
+
+/// Returns whether an object store has refused the key, by the codes of S3.
+pub fn is_refusal(failure: &Failure) -> bool {
+    let codes = [
+        "AccessDenied",
+        "Forbidden",
+        "InvalidAccessKeyId",
+        "SignatureDoesNotMatch",
+        "ExpiredToken",
+    ];
+    codes.iter().any(|code| failure.to_string().contains(code))
 }
 
 fn or_absent<T: Default>(result: io::Result<T>) -> io::Result<T> {
     match result {
         Err(error) if error.kind() == ErrorKind::NotFound => Ok(T::default()),
         other => other,
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn keys_in_a_path_are_not_shown() {
+        let place = Place::new(Path::new(":s3,secret_access_key=hush:bucket/raft")).unwrap();
+        let error = io::Error::other(format!("no file system for {:?}", place.path));
+        let text = "cannot list :s3:bucket/raft: no file system for \":s3:bucket/raft\"";
+        assert_eq!(place.failed("list", error).to_string(), text);
     }
 }

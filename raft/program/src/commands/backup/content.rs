@@ -8,7 +8,7 @@ use std::path::Path;
 use console::exit::{self, Failure};
 use console::progress::Progress;
 use console::units::rounded_size;
-use messages::{ClusterId, SnapshotMeta};
+use messages::{ClusterId, LogPosition, SnapshotMeta};
 use moving::files;
 use servers::group::apply::sessions::Sessions;
 use servers::group::snapshots::{Replicated, all_chunks, restore_by};
@@ -21,6 +21,7 @@ use store::passing::Passed;
 
 use super::copying::Copying;
 use crate::commands::ownership;
+use crate::options::Patterns;
 
 /// Where the keys of a backup are after it was read.
 #[derive(Clone, Copy, PartialEq, Eq)]
@@ -118,8 +119,33 @@ impl Checked {
 }
 
 impl Content {
-    /// Takes a state that has all its keys.
-    pub fn new(cluster: ClusterId, meta: SnapshotMeta, replicated: Replicated<Store>) -> Content {
+    /// Takes a replayed state, unless an import was under way. `name` is its name for people, and
+    /// `complete` the last entry before that import.
+    pub fn complete(
+        cluster: ClusterId,
+        meta: SnapshotMeta,
+        replicated: Replicated<Store>,
+        name: &str,
+        complete: Option<LogPosition>,
+    ) -> Result<Content, Failure> {
+        let Some(why) = half_loaded(&replicated.0) else {
+            return Ok(Content::unchecked(cluster, meta, replicated));
+        };
+        let advice =
+            complete.map(|last| format!("; --until {last} restores the state before that"));
+        Err(Failure::new(
+            exit::DATA,
+            format!("{name} cannot be restored: {why}{}", advice.unwrap_or_default()),
+        ))
+    }
+
+    /// Takes a state that has all its keys in the store. It may be half loaded, so its link must
+    /// stay open.
+    pub fn unchecked(
+        cluster: ClusterId,
+        meta: SnapshotMeta,
+        replicated: Replicated<Store>,
+    ) -> Content {
         Content { cluster, meta, replicated, passed: Passed::default(), file: None, copied: None }
     }
 
@@ -144,12 +170,10 @@ impl Content {
             Ok((reader.cluster(), reader.meta().clone()))
         });
         match read {
-            Ok(_) if replicated.0.link().is_partial => {
-                let source = &replicated.0.link().source;
-                let text = format!("the data of {source} were only half loaded");
-                Err(Failure::new(exit::DATA, format!("{name} is not a backup: {text}")))
-            }
             Ok((cluster, meta)) => {
+                if let Some(why) = half_loaded(&replicated.0) {
+                    return Err(Failure::new(exit::DATA, format!("{name} is not a backup: {why}")));
+                }
                 let file = (keys == Keys::InFile).then_some(file);
                 if file.is_some() {
                     passed.finish(&mut replicated.0);
@@ -179,10 +203,10 @@ impl Content {
         }
     }
 
-    /// Keeps only the keys that match a pattern of `KEYS`, and no sessions: what they remember may
+    /// Keeps only the keys that match, and no sessions: what they remember may
     /// be about other keys. The keys must be in the store.
-    pub fn keep_only(&mut self, pattern: &[u8]) {
-        self.replicated.0.keep_only(pattern);
+    pub fn keep_only(&mut self, patterns: Patterns) {
+        self.replicated.0.retain(&|key| patterns.matches(key));
         self.replicated.1 = Sessions::default();
     }
 
@@ -195,6 +219,11 @@ impl Content {
         let digest = self.passed.digest(store);
         format!("{count} {plural} up to {position}, level {level}, digest {digest:016x}")
     }
+}
+
+fn half_loaded(store: &Store) -> Option<String> {
+    let link = store.link();
+    link.is_partial.then(|| format!("the data of {} were only half loaded", link.source))
 }
 
 /// Adds to a failure that it had no effect.

@@ -29,6 +29,9 @@ const PARTS: usize = 8;
 /// Bytes after which the file is synced, so that the disk works while the rest comes.
 const UNSYNCED: u64 = 16 << 20;
 
+/// Fails if there is no room for a backup of this size.
+pub type Room<'a> = &'a dyn Fn(u64) -> Result<(), Failure>;
+
 /// Reason why a backup that was begun did not end.
 enum Stopped {
     /// Another attempt may succeed.
@@ -44,17 +47,18 @@ impl From<Failure> for Stopped {
 }
 
 /// Returns the content of a node's snapshot. If its keys stay in a file, that is the target's.
-/// `name` is the file's name for people.
+/// `name` is the file's name for people. `room` is asked before anything is written.
 pub fn fetch(
     cluster: &mut Cluster,
     target: &Target,
     name: &str,
     keys: Keys,
+    room: Room,
 ) -> Result<Checked, Failure> {
     let mut left = ATTEMPTS;
     loop {
         left -= 1;
-        match attempt(cluster, target, name, keys) {
+        match attempt(cluster, target, name, keys, room) {
             Ok(content) => return Ok(content),
             Err(Stopped::Failed(failure)) => return Err(failure),
             Err(Stopped::Broken(why)) if left == 0 => {
@@ -72,11 +76,13 @@ fn attempt(
     target: &Target,
     name: &str,
     keys: Keys,
+    room: Room,
 ) -> Result<Checked, Stopped> {
     let file = if keys == Keys::InFile { target.emptied()? } else { target.scratch()? };
     let mut progress = Progress::default();
     progress.begin("waiting for a snapshot");
     let size = begin(cluster)?;
+    room(size)?;
     progress.begin("reading it");
     let show = |checked: u64| {
         progress.show(|| format!("{} % of {}", checked * 100 / size, units::rounded_size(size)));

@@ -4,27 +4,51 @@ use std::path::Path;
 
 use console::exit::{self, Failure};
 use moving::files::Files;
+use states::WallTime;
 
 use super::content::{Checked, Content, Keys, spool, unchanged};
-use crate::commands::archive::Archive;
+use crate::commands::archive::{Archive, Cursor};
+use crate::commands::{inspect, recover};
 use crate::options::Until;
 
 /// What a path holds.
 pub enum Source {
-    /// A verified backup or a replayed archive, with its name for people.
-    Raft(Box<Content>, String),
+    Raft(Box<State>),
     /// The files of Redis or Valkey, which are not read yet.
     Redis(Files),
 }
 
-/// Opens a path. The keys of an archive are always in the store.
+/// A verified backup, or the replayed log of an archive or a stopped node.
+pub struct State {
+    pub content: Content,
+    /// Its name for people.
+    pub name: String,
+    /// The time at which the cluster had it.
+    pub moment: WallTime,
+    /// Lines for people about how it was chosen.
+    pub notes: Vec<String>,
+}
+
+impl State {
+    /// The moment is that of the last entry.
+    pub fn new(content: Content, name: String, notes: Vec<String>) -> State {
+        State { moment: Cursor::after(&content.meta).wall(), content, name, notes }
+    }
+}
+
+/// Opens a path. The keys of a log are always in the store.
 pub fn open(path: &Path, until: Option<Until>, keys: Keys) -> Result<Source, Failure> {
     if let Some(archive) = Archive::find(path).map_err(unchanged)? {
-        let (content, name) = archive.replay(until).map_err(unchanged)?;
-        return Ok(Source::Raft(content.into(), name));
+        return Ok(Source::Raft(archive.replay(until).map_err(unchanged)?.into()));
+    }
+    if inspect::is_data_directory(path) {
+        return Ok(Source::Raft(recover::read(path, until)?.into()));
     }
     if until.is_some() {
-        let text = format!("--until needs an archive, and {} holds none", path.display());
+        let text = format!(
+            "--until needs an archive or a data directory, and {} is neither",
+            path.display()
+        );
         return Err(unchanged(Failure::new(exit::USAGE, text)));
     }
     let files = Files::open(path).map_err(unchanged)?;
@@ -36,5 +60,5 @@ pub fn open(path: &Path, until: Option<Until>, keys: Keys) -> Result<Source, Fai
         Some(stream) => Checked::read(spool(stream, &name)?, &name, keys)?,
         None => Checked::open(path, keys)?.0,
     };
-    Ok(Source::Raft(checked.of_store(&name)?.into(), name))
+    Ok(Source::Raft(State::new(checked.of_store(&name)?, name, Vec::new()).into()))
 }

@@ -1,5 +1,6 @@
 //! Turns evidence into sentences. A pure function: it must never ask a node or read a clock.
 
+use admin::archives;
 use client::status::{MemberStatus, TroubleStatus};
 use console::units::duration_text;
 
@@ -29,9 +30,11 @@ impl Diagnosis {
 }
 
 pub fn of(evidence: &Evidence) -> Diagnosis {
+    let archives =
+        status::archive_lines(evidence.nodes.iter().flat_map(|node| &node.measured.archives));
     if let Some(why) = &evidence.why_no_leader {
         let finding = Finding::new("no-leader", "requests wait for a leader.".into(), why);
-        return Diagnosis { findings: vec![finding], notes: Vec::new() };
+        return Diagnosis { findings: vec![finding], notes: archives };
     }
     let Evidence { status, nodes, failures, .. } = evidence;
     let statuses = Vec::from_iter(nodes.iter().map(|node| &node.status));
@@ -55,8 +58,8 @@ pub fn of(evidence: &Evidence) -> Diagnosis {
     findings.sort_by_key(|it| it.period.is_over());
     let verdict = format!("No problem found in the last {}.", duration_text(evidence.period));
     let notes = [findings.is_empty().then_some(verdict), election(evidence), stages(nodes)];
-    let notes = notes.into_iter().flatten().chain(nodes.iter().filter_map(blind_spot)).collect();
-    Diagnosis { findings, notes }
+    let notes = notes.into_iter().flatten().chain(archives);
+    Diagnosis { findings, notes: notes.chain(nodes.iter().filter_map(blind_spot)).collect() }
 }
 
 fn silent(MemberStatus { name, address, role, .. }: &MemberStatus) -> Finding {
@@ -100,6 +103,9 @@ fn advice(kind: &str) -> &'static str {
     match kind {
         "memory" | "memory-pressure" | "small-node" => {
             "`raft status --limits` and `redis-cli --memkeys` show what takes the memory."
+        }
+        archives::SILENT | archives::FAILING => {
+            "Read the archiver's log. `raft inspect` on the archive shows what can be restored."
         }
         "disk-hangs" => "Check the disk and the kernel log. If the node is the leader, stop it.",
         "silent" | "unreached" | "no-leader" => {

@@ -2,6 +2,7 @@
 
 use std::time::Duration;
 
+use admin::archives::ArchiveStatus;
 use admin::traffic::Second;
 use client::status::{ClusterStatus, TroubleStatus};
 use serde::Deserialize;
@@ -39,6 +40,7 @@ pub struct Measurements {
     pub seconds: Vec<Second>,
     /// The error with which the node has refused some of them.
     pub refusal: Option<String>,
+    pub archives: Vec<ArchiveStatus>,
 }
 
 /// One second of a node's record.

@@ -39,7 +39,10 @@ fn cluster(fill: impl Fn(&str, &mut Frame, &mut Second)) -> Evidence {
             (frame, second)
         });
         let (frames, seconds) = measured.unzip();
-        ExaminedNode { status, measured: Measurements { frames, seconds, refusal: None } }
+        ExaminedNode {
+            status,
+            measured: Measurements { frames, seconds, ..Measurements::default() },
+        }
     };
     let nodes = Vec::from(NAMES.map(node));
     let (status, period) = (nodes[0].status.clone(), Duration::from_secs(20));

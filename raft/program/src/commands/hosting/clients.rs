@@ -12,10 +12,13 @@ use redis_server::{Backend, RedisServer};
 use servers::background::held::HeldSnapshot;
 use servers::group::admin::levels::NotRaised;
 use servers::group::admin::requests::{Done, NotDone, Order};
-use servers::group::api::{Batch, Filled, NoSnapshot, Outcome, Snapshot, SnapshotError, Status};
+use servers::group::api::{
+    Batch, Filled, NoSnapshot, Outcome, Snapshot, SnapshotError, Status, Trouble,
+};
 use servers::group::health::digests::{NotVerified, Verified};
 use servers::group::requests::pending::Placement;
 use servers::monitoring::observer::Stages;
+use servers::os::clock;
 use servers::storage::retention::DiskUsage;
 use states::Time;
 
@@ -23,6 +26,8 @@ use states::Time;
 pub struct Clients {
     pub admin: Arc<Admin>,
     pub server: Rc<RedisServer>,
+    /// A warning about the node's settings, and the time since which it holds.
+    pub warning: Option<(Trouble, Time)>,
 }
 
 impl Clients {
@@ -67,7 +72,9 @@ impl Backend for Clients {
     }
 
     fn status(&self) -> Status {
-        self.admin.status(self.server.warnings())
+        let lasting = |(warning, since)| Trouble { lasts: (clock::now() - since).0, ..warning };
+        let of_settings = self.warning.clone().map(lasting);
+        self.admin.status(self.server.warnings().into_iter().chain([of_settings]))
     }
 
     fn describe(&self, server: &RedisServer, files: Option<Files>) -> Option<String> {
@@ -129,6 +136,14 @@ impl Backend for Clients {
 
     async fn read_log(&self, after: Option<LogIndex>, asked: Time) -> Reply {
         self.admin.read_log(after, asked).await
+    }
+
+    async fn note_archive(&self, report: Option<&[u8]>) -> Reply {
+        self.admin.note_archive(report).await
+    }
+
+    fn archive_metrics(&self) -> String {
+        self.admin.archive_metrics()
     }
 
     async fn verify(&self) -> Result<Verified, NotVerified> {

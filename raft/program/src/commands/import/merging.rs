@@ -8,12 +8,15 @@ use client::cluster::Cluster;
 use client::{Client, Reply, login};
 use console::exit::{self, Failure};
 use console::progress::Progress;
-use console::text;
+use console::{print, text};
 use moving::link::is_passing;
-use store::Store;
 use store::dump::{self, Key};
+use store::{MAX_REQUEST, Store};
 
+use crate::commands::backup::content::unchanged;
+use crate::commands::inspect::word;
 use crate::commands::restore::{counted, now};
+use crate::options::Import;
 
 /// Maximum number of requests, and of their bytes, that are sent before replies are read.
 const BATCH: (usize, usize) = (2048, 512 << 10);
@@ -30,6 +33,7 @@ enum Error {
     /// Another try may succeed.
     Passing(String),
     Refused(String),
+    Unprinted(Failure),
 }
 
 struct Merger {
@@ -38,21 +42,36 @@ struct Merger {
     client: Option<(Client, u8)>,
     database: u8,
     overwrites: bool,
+    /// The milliseconds by which all expiry times are put off.
+    delay: i64,
     written: usize,
     kept: usize,
 }
 
-/// Writes all keys of a store that have not expired. Returns a summary.
-pub fn merge(store: &Store, cluster: Cluster, overwrites: bool) -> Result<String, Failure> {
-    let mut merger = Merger { cluster, client: None, database: 0, overwrites, written: 0, kept: 0 };
-    let result = merger.write_all(store);
+/// Writes all keys of a store that have not expired. They keep the TTLs that they had at `moment`,
+/// in milliseconds since 1970, if that is given. Returns a summary.
+pub fn merge(
+    store: &Store,
+    cluster: Cluster,
+    options: &Import,
+    moment: Option<i64>,
+) -> Result<String, Failure> {
+    let (overwrites, delay) =
+        (options.overwrite, moment.map_or(0, |it| now().as_millis() as i64 - it));
+    let mut merger =
+        Merger { cluster, client: None, database: 0, overwrites, delay, written: 0, kept: 0 };
+    let result = if options.dry_run { merger.list_all(store) } else { merger.write_all(store) };
     let Merger { written, kept, .. } = merger;
     let mut summary = counted(written, "key");
     if let Err(error) = result {
         let (code, why) = match error {
             Error::Passing(why) => (exit::UNAVAILABLE, why),
             Error::Refused(why) => (exit::FAILED, why),
+            Error::Unprinted(failure) => return Err(failure),
         };
+        if options.dry_run {
+            return Err(unchanged(Failure::new(code, why)));
+        }
         let state = format!("The import has stopped after {summary}; you can repeat it");
         return Err(super::with(Failure::new(code, why), &state));
     }
@@ -61,11 +80,54 @@ pub fn merge(store: &Store, cluster: Cluster, overwrites: bool) -> Result<String
     }
     if let expired @ 1.. = store.len() - written - kept {
         summary += &format!("; {expired} more had expired");
+        if moment.is_none() {
+            summary += " (see --keep-ttl)";
+        }
     }
     Ok(summary)
 }
 
 impl Merger {
+    fn has_expired(&self, key: &Key) -> bool {
+        key.has_expired(now().as_millis() as i64 - self.delay)
+    }
+
+    fn put_off(&self, time: i64) -> Vec<u8> {
+        time.saturating_add(self.delay).to_string().into_bytes()
+    }
+
+    /// Prints what would happen to each key.
+    fn list_all(&mut self, store: &Store) -> Result<(), Error> {
+        let keys = Vec::from_iter(dump::keys(store));
+        let of_databases = keys.chunk_by(|one, next| one.database == next.database);
+        for batch in of_databases.flat_map(|keys| keys.chunks(BATCH.0)) {
+            let requests =
+                Vec::from_iter(batch.iter().map(|key| request(&[b"EXISTS", key.name()])));
+            let mut replies = Vec::new();
+            self.database = batch[0].database;
+            self.retry(|merger| {
+                replies = merger.call(&requests)?;
+                batch.iter().zip(&replies).try_for_each(|(key, reply)| check(reply, key.name()))
+            })?;
+            let mut lines = String::new();
+            for (key, exists) in batch.iter().zip(replies) {
+                let action = match exists {
+                    _ if self.has_expired(key) => "expired",
+                    Reply::Integer(0) => "add",
+                    _ if self.overwrites => "overwrite",
+                    _ => "keep",
+                };
+                self.written += usize::from(matches!(action, "add" | "overwrite"));
+                self.kept += usize::from(action == "keep");
+                let database =
+                    if key.database == 0 { String::new() } else { format!("[{}] ", key.database) };
+                lines += &format!("{action} {database}{}\n", word(key.name()));
+            }
+            print::text(lines).map_err(Error::Unprinted)?;
+        }
+        Ok(())
+    }
+
     fn write_all(&mut self, store: &Store) -> Result<(), Error> {
         let (mut progress, mut batch, mut size) = (Progress::default(), Vec::new(), 0);
         progress.begin("importing the keys");
@@ -77,17 +139,19 @@ impl Merger {
             progress
                 .show(|| format!("importing key {} of {}", self.written + self.kept, store.len()));
             // Restoring it would delete the cluster's key.
-            if key.has_expired(now().as_millis() as i64) {
+            if self.has_expired(&key) {
                 continue;
             }
-            let Some(payload) = key.payload() else {
+            // A payload has the expiry times of its fields in it.
+            let Some(payload) =
+                key.payload().filter(|_| self.delay == 0 || !key.has_expiring_fields())
+            else {
                 self.retry(|merger| merger.assemble(&key))?;
                 continue;
             };
             size += key.name().len() + payload.len();
-            let time = key.deadline().unwrap_or(0).to_string();
-            let mut words =
-                request(&[b"RESTORE", key.name(), time.as_bytes(), &payload, b"ABSTTL"]);
+            let time = key.deadline().map_or(b"0".into(), |time| self.put_off(time));
+            let mut words = request(&[b"RESTORE", key.name(), &time, &payload, b"ABSTTL"]);
             words.extend(self.overwrites.then(|| b"REPLACE".to_vec()));
             batch.push(words);
         }
@@ -154,7 +218,7 @@ impl Merger {
         let temporary = [key.name(), suffix.as_bytes()].concat();
         let renamed = self.build(key, &temporary).and_then(|()| {
             let lifetime = match key.deadline() {
-                Some(time) => request(&[b"PEXPIREAT", &temporary, time.to_string().as_bytes()]),
+                Some(time) => request(&[b"PEXPIREAT", &temporary, &self.put_off(time)]),
                 None => request(&[b"PERSIST", &temporary]),
             };
             let rename: &[u8] = if self.overwrites { b"RENAME" } else { b"RENAMENX" };
@@ -171,16 +235,33 @@ impl Merger {
     fn build(&mut self, key: &Key, temporary: &[u8]) -> Result<(), Error> {
         let (mut parts, mut size) = (vec![Vec::new()], 0);
         key.requests_as(temporary, &mut |words| {
-            if size >= BATCH.1 || parts.last().is_some_and(|part| part.len() >= BATCH.0) {
+            let (mut words, own) =
+                (request(words), words.iter().map(|word| word.len()).sum::<usize>());
+            if words[0] == b"HPEXPIREAT" {
+                let time = str::from_utf8(&words[2]).ok().and_then(|time| time.parse().ok());
+                words[2] = self.put_off(time.expect("the store has written it"));
+            }
+            if parts
+                .last()
+                .is_some_and(|part| size + own > BATCH.1 && size > 0 || part.len() >= BATCH.0)
+            {
                 parts.push(Vec::new());
                 size = 0;
             }
-            size += words.iter().map(|word| word.len()).sum::<usize>();
-            parts.last_mut().expect("there is a first one").push(request(words));
+            size += own;
+            parts.last_mut().expect("there is a first one").push(words);
         });
         let expire = [request(&[b"EXPIRE", temporary, ABANDONED])];
         for (number, part) in parts.into_iter().enumerate() {
-            let replies = self.transact(key, [&expire[..], &part, &expire].concat())?;
+            // The longest element fills a request, and leaves no room for a transaction around it.
+            let replies = if part.iter().flatten().any(|word| word.len() > MAX_REQUEST / 2) {
+                let timed = [request(&[b"EXPIRE", temporary, ABANDONED, b"XX"])];
+                let mut replies = self.call(&[&part[..], &timed, &expire].concat())?;
+                replies.iter().try_for_each(|reply| check(reply, key.name()))?;
+                replies.split_off(part.len())
+            } else {
+                self.transact(key, [&expire[..], &part, &expire].concat())?
+            };
             if number > 0 && !matches!(replies[..], [Reply::Integer(1), ..]) {
                 let name = text::quoted(key.name());
                 return Err(Error::Refused(format!("{name} was evicted while it was imported")));

@@ -17,6 +17,7 @@ use anyhow::Context;
 use config::extended::Extended;
 use messages::ClusterId;
 use runtime::Restore;
+use servers::group::api::Trouble;
 use servers::lifecycle::bootstrap::{self, Bootstrapper};
 use servers::lifecycle::creation;
 use servers::storage::{self, DirectoryDisk, Disk, Options, WalError};
@@ -49,7 +50,6 @@ impl Pending {
         if found.is_some() {
             (config.cluster, config.forms_itself) = (ClusterId(0), true);
         } else if let Some(new) = successor(data, config.cluster) {
-            warn_of_pin(new);
             config.cluster = new;
         }
         Ok(found)
@@ -110,9 +110,6 @@ impl Pending {
                 file.set_len(0).map_err(failed)?;
             }
             log::info!("restored {state}");
-            if pinned.is_some() {
-                warn_of_pin(identity.cluster);
-            }
             Ok(())
         })
     }
@@ -146,10 +143,13 @@ fn note_successor(
     disk.sync_dir()
 }
 
-fn warn_of_pin(new: ClusterId) {
-    log::warn!(
-        "cluster.id names the cluster from before the restore. Set it to {:016x}, or this node \
-         cannot rejoin after losing its disk",
-        new.0
+/// Returns the warning for a node that runs in another cluster than its settings name.
+pub fn stale_pin(pinned: Option<ClusterId>, cluster: ClusterId) -> Option<Trouble> {
+    pinned.filter(|pinned| *pinned != cluster)?;
+    let text = format!(
+        "cluster.id names the cluster from before the restore. Set it to {:016x} and restart this \
+         node, or it cannot rejoin after losing its disk",
+        cluster.0
     );
+    Some(Trouble { kind: "stale-cluster-id", about: None, lasts: 0, text })
 }

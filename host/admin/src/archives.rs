@@ -1,0 +1,215 @@
+//! What a node knows of its cluster's archives. Archivers report to every member, outside of the
+//! log. A node keeps the last report in a file, so that it still misses the archiver after a restart.
+
+use std::collections::BTreeMap;
+use std::fs;
+use std::io::{self, ErrorKind, Write};
+use std::path::Path;
+use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
+
+use console::text;
+use serde::{Deserialize, Serialize};
+use servers::group::api::Trouble;
+use servers::os::clock;
+use servers::storage;
+use states::{Micros, Time};
+
+use crate::metrics::{Page, seconds};
+use crate::node::Admin;
+use crate::resp::Reply;
+
+/// The kind of warning for a cluster whose archivers have stopped reporting.
+pub const SILENT: &str = "archive-silent";
+/// The kind of warning for an archiver that reports a problem.
+pub const FAILING: &str = "archive-failing";
+
+const FILE: &str = "last-archive.json";
+/// Time without a report after which an archiver counts as gone.
+const TIMEOUT: Micros = Micros(30_000_000);
+/// Interval at which the file is renewed.
+const SAVE_INTERVAL: Micros = Micros(60_000_000);
+const MOST_ARCHIVES: usize = 16;
+
+/// What an archiver says of its archive. Times are microseconds since 1970.
+#[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
+pub struct ArchiveStatus {
+    /// The archived cluster's id.
+    pub cluster: String,
+    /// Where the archive is, with the host if it is a directory.
+    pub place: String,
+    /// Every moment from the first time to the second can be restored. `None` while the newest
+    /// writes cannot.
+    pub restorable_us: Option<[u64; 2]>,
+    /// Why the archiver cannot do its work.
+    pub problem: Option<String>,
+    /// The last attempt to delete old files has failed.
+    pub cannot_delete: bool,
+}
+
+impl ArchiveStatus {
+    /// Maximum size in JSON, in bytes.
+    pub const MAX_SIZE: usize = 16 << 10;
+}
+
+/// The reports that a node has received.
+#[derive(Default)]
+pub(crate) struct Archives {
+    /// By place, each with the time at which it came.
+    reports: BTreeMap<String, (Time, ArchiveStatus)>,
+    failing_since: Option<Time>,
+    saved: Option<Time>,
+    /// The kind of the warning that was logged last.
+    logged: Option<&'static str>,
+}
+
+impl Archives {
+    /// Reads the last report. It counts as new, since the archiver could not reach a stopped node.
+    pub fn load(data: &Path, cluster: &str) -> Archives {
+        let mut archives = Archives::default();
+        let stored = fs::read(data.join(FILE)).ok();
+        let report = stored.and_then(|json| serde_json::from_slice::<ArchiveStatus>(&json).ok());
+        if let Some(report) = report.filter(|report| report.cluster == cluster) {
+            archives.note(ArchiveStatus { problem: None, ..report }, clock::now());
+        }
+        archives
+    }
+
+    fn note(&mut self, report: ArchiveStatus, now: Time) {
+        self.reports.retain(|_, (heard, _)| now - *heard < TIMEOUT);
+        if self.reports.len() == MOST_ARCHIVES {
+            self.reports.pop_first();
+        }
+        self.reports.insert(report.place.clone(), (now, report));
+        let is_failing = self.reports.values().any(|(_, report)| report.problem.is_some());
+        self.failing_since = is_failing.then(|| self.failing_since.unwrap_or(now));
+    }
+
+    fn last(&self) -> Option<&(Time, ArchiveStatus)> {
+        self.reports.values().max_by_key(|(heard, _)| *heard)
+    }
+
+    pub fn all(&self) -> Vec<ArchiveStatus> {
+        self.reports.values().map(|(_, report)| report.clone()).collect()
+    }
+
+    pub fn warning(&self, now: Time) -> Option<Trouble> {
+        let warning = |kind, since: Time, text: String| {
+            Some(Trouble { kind, about: None, lasts: (now - since).0, text: text::plain(&text) })
+        };
+        let (heard, ArchiveStatus { place, .. }) = self.last()?;
+        if now - *heard >= TIMEOUT {
+            let text = format!(
+                "the archiver of {place} has been silent for {} s, so new writes may not be backed \
+                 up; start it, or run `raft archive --forget`",
+                (now - *heard).0 / 1_000_000
+            );
+            return warning(SILENT, *heard, text);
+        }
+        let mut reports = self.reports.values().map(|(_, report)| report);
+        let (place, problem) = reports.find_map(|it| Some((&it.place, it.problem.as_ref()?)))?;
+        warning(FAILING, self.failing_since?, format!("the archiver of {place} fails: {problem}"))
+    }
+
+    pub fn log_changes(&mut self, now: Time) {
+        let warning = self.warning(now);
+        let kind = warning.as_ref().map(|warning| warning.kind);
+        match warning {
+            _ if std::mem::replace(&mut self.logged, kind) == kind => {}
+            Some(warning) => log::warn!("{}", warning.text),
+            None => log::info!("the warning about the archiver has ended"),
+        }
+    }
+}
+
+impl Admin {
+    /// Executes `RAFT.BACKUP REPORT`, or `RAFT.BACKUP FORGET` if there is no report.
+    pub async fn note_archive(self: &Arc<Self>, json: Option<&[u8]>) -> Reply {
+        let now = clock::now();
+        if let Some(json) = json {
+            let report = serde_json::from_slice::<ArchiveStatus>(json).ok();
+            let cluster = format!("{:016x}", self.settings.names.cluster.0);
+            let is_valid = json.len() <= ArchiveStatus::MAX_SIZE;
+            let Some(report) = report.filter(|it| is_valid && it.cluster == cluster) else {
+                return Reply::Error("ERR expected the report of this cluster's archiver".into());
+            };
+            let mut archives = self.archives();
+            archives.note(report, now);
+            if archives.saved.is_some_and(|saved| now - saved < SAVE_INTERVAL) {
+                return Reply::Status("OK".into());
+            }
+            archives.saved = Some(now);
+        } else {
+            let mut archives = self.archives();
+            *archives = Archives { logged: archives.logged, ..Archives::default() };
+        }
+        let admin = Arc::clone(self);
+        let saved = tokio::task::spawn_blocking(move || admin.save_last_report()).await;
+        match saved.unwrap_or_else(|error| Err(error.into())) {
+            Ok(()) => Reply::Status("OK".into()),
+            Err(error) => Reply::Error(format!("ERR cannot update {FILE}: {error}")),
+        }
+    }
+
+    fn save_last_report(&self) -> io::Result<()> {
+        static SAVING: Mutex<()> = Mutex::new(());
+        let _alone = SAVING.lock();
+        let (data, last) = (&self.settings.data, self.archives().last().cloned());
+        if let Some((_, report)) = last {
+            let new = data.join(format!("{FILE}.unfinished"));
+            let mut file = storage::private_file().create(true).truncate(true).open(&new)?;
+            file.write_all(&serde_json::to_vec(&report)?)?;
+            file.sync_all()?;
+            fs::rename(new, data.join(FILE))?;
+        } else if let Err(error) = fs::remove_file(data.join(FILE))
+            && error.kind() != ErrorKind::NotFound
+        {
+            return Err(error);
+        }
+        storage::sync_directory(data)
+    }
+
+    /// Returns the metrics of the archive that reaches furthest.
+    pub fn archive_metrics(&self) -> String {
+        let (mut page, all) = (Page::default(), self.archives().all());
+        if !all.is_empty() {
+            let ranges = all.iter().filter_map(|report| report.restorable_us);
+            let [from, to] = ranges.max_by_key(|[_, to]| *to).unwrap_or_default();
+            page.gauge("raft_archived_from_seconds", "Unix time from which the archive restores.")
+                .is(seconds(from));
+            page.gauge(
+                "raft_archived_until_seconds",
+                "Unix time up to which it does; 0 if broken.",
+            )
+            .is(seconds(to));
+        }
+        page.text
+    }
+
+    pub(crate) fn archives(&self) -> MutexGuard<'_, Archives> {
+        self.archives.lock().unwrap_or_else(PoisonError::into_inner)
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn silence_is_a_warning_unless_another_archiver_has_taken_over() {
+        let at = |second: u64| Time(second * 1_000_000);
+        let report = |place: &str, problem: Option<&str>| ArchiveStatus {
+            place: place.into(),
+            problem: problem.map(Into::into),
+            ..ArchiveStatus::default()
+        };
+        let kind = |archives: &Archives, second| archives.warning(at(second)).map(|it| it.kind);
+        let mut archives = Archives::default();
+        assert_eq!(kind(&archives, 1_000), None);
+        archives.note(report("a", Some("full\x1b")), at(0));
+        archives.note(report("b", None), at(10));
+        assert!(archives.warning(at(11)).unwrap().text.ends_with("a fails: full\\u{1b}"));
+        archives.note(report("b", None), at(35));
+        assert_eq!((kind(&archives, 64), archives.all().len()), (None, 1));
+        assert_eq!([65, 1_000_000].map(|second| kind(&archives, second)), [Some(SILENT); 2]);
+    }
+}

@@ -1,0 +1,83 @@
+//! All that an archiver gets from outside, besides its place: clocks, the cluster, and threads.
+
+use std::sync::mpsc::{self, Receiver};
+use std::time::Duration;
+
+use admin::backup::Target;
+use console::exit::Failure;
+use messages::{ClusterId, LogIndex, SnapshotMeta};
+use servers::storage::format::excerpt::Excerpt;
+use states::WallTime;
+
+use crate::commands::backup::fetching::Room;
+
+/// A node's answer.
+pub struct Read {
+    pub excerpt: Excerpt,
+    /// The time up to which the excerpt completes the acknowledged writes, unless there are more.
+    pub now: Option<WallTime>,
+    /// The number of the connection. A cluster that is rolled back loses all of them, so all that
+    /// comes over one is of one history.
+    pub connection: u64,
+}
+
+/// Why nothing was read. Of several nodes' reasons, the greatest counts.
+#[derive(Debug, PartialEq, Eq, PartialOrd, Ord)]
+pub enum Unread {
+    Unreachable(String),
+    OtherCluster,
+    Denied(String),
+    Unavailable(String),
+    /// The committed log ends before that index.
+    Short,
+    Trimmed,
+}
+
+/// A full backup of which every byte was checked.
+pub struct Fetched {
+    pub cluster: ClusterId,
+    pub meta: SnapshotMeta,
+    pub description: String,
+}
+
+/// Writes a full backup to a staged file.
+pub type Fetch = Box<dyn FnOnce(&Target, Room) -> Result<Fetched, Failure> + Send>;
+
+pub trait World {
+    /// Returns the time on a monotonic clock.
+    fn now(&self) -> Duration;
+    /// Returns this host's time of day.
+    fn wall(&self) -> WallTime;
+    /// Reads the committed entries after an index, by default after the last.
+    fn read(&mut self, after: Option<LogIndex>) -> Result<Read, Unread>;
+    /// Lets the next read log in again.
+    fn disconnect(&mut self);
+    /// Returns how to fetch a backup from the node that was read last.
+    fn backup(&self) -> Fetch;
+    /// Does something in the background.
+    fn spawn(&mut self, work: Box<dyn FnOnce() + Send>);
+}
+
+/// At most one piece of work that is under way.
+pub struct Task<T>(Option<Receiver<T>>);
+
+impl<T: Send + 'static> Task<T> {
+    pub const IDLE: Task<T> = Task(None);
+
+    pub fn is_idle(&self) -> bool {
+        self.0.is_none()
+    }
+
+    pub fn start(&mut self, world: &mut dyn World, work: impl FnOnce() -> T + Send + 'static) {
+        let (done, result) = mpsc::channel();
+        world.spawn(Box::new(move || drop(done.send(work()))));
+        self.0 = Some(result);
+    }
+
+    /// Returns the result of work that has ended since the last call.
+    pub fn finished(&mut self) -> Option<T> {
+        let result = self.0.as_ref()?.try_recv().ok()?;
+        self.0 = None;
+        Some(result)
+    }
+}

@@ -1,0 +1,104 @@
+//! `raft inspect --keys`: replays a log, and lists the entries that have changed matching keys. The
+//! store tells what it changes, so scripts, expiry and eviction are found like any command.
+
+use std::collections::BTreeMap;
+
+use console::exit::Failure;
+use messages::{Entry, Item, LogIndex, Payload, split_origin};
+use servers::lifecycle::survivor::Survivor;
+use servers::machine::Applied;
+use servers::storage::application::Application;
+use store::events::{Event, Events};
+use store::{Store, dump};
+
+use super::lines::{command, word};
+use crate::options::Patterns;
+
+/// Maximum number of keys that are named for one entry.
+const NAMED: usize = 20;
+/// Maximum length of a command that is shown, in characters.
+const SHOWN: usize = 120;
+
+/// A database and a name.
+type Key = (u8, Vec<u8>);
+
+pub struct Changes<'a> {
+    patterns: Patterns<'a>,
+    survivor: Option<Survivor<Store>>,
+    events: Events,
+    /// The matching keys with their versions, since a flush does not tell which keys it removes.
+    versions: BTreeMap<Key, u64>,
+}
+
+impl<'a> Changes<'a> {
+    pub fn after(survivor: Survivor<Store>, patterns: Patterns<'a>) -> Changes<'a> {
+        let (events, versions) = (survivor.state.0.events(), versions(&survivor.state.0, patterns));
+        events.set_trackers(true);
+        Changes { patterns, survivor: Some(survivor), events, versions }
+    }
+
+    /// Applies the next entry. Returns a line for each change, without the entry's time.
+    pub fn apply(&mut self, entry: &Entry) -> Result<Vec<String>, Failure> {
+        let survivor = self.survivor.take().expect("no entry has failed");
+        let store = &self.survivor.insert(survivor.advance(vec![entry.clone()])?).state.0;
+        let items =
+            if let Payload::Batch(items) = &entry.payload { split_origin(items).1 } else { &[] };
+        let (mut changes, mut has_untold) = (Vec::new(), false);
+        for event in self.events.take() {
+            has_untold |= matches!(event, Event::AllChanged | Event::Gap);
+            let Event::Noted { notes, .. } = event else { continue };
+            for (note, name) in notes.iter().filter(|(_, name)| self.patterns.matches(name)) {
+                let key = (note.database, name.to_vec());
+                match dump::key(store, key.0, name) {
+                    Some(found) => self.versions.insert(key.clone(), found.version()),
+                    None => self.versions.remove(&key),
+                };
+                let is_by_command = !["expired", "hexpired"].contains(&note.event.name);
+                let cause = item_of(entry, items, note.revision).filter(|_| is_by_command);
+                changes.push((note.event.name, key, cause));
+            }
+        }
+        if has_untold {
+            let before = std::mem::replace(&mut self.versions, versions(store, self.patterns));
+            let is_cause = |item: &&Item| {
+                let text = command(item, &Application::Store).to_lowercase();
+                ["flush", "swapdb", "raft.link"].iter().any(|name| text.contains(name))
+            };
+            let cause = items.iter().find(is_cause).or(items.last());
+            let gone = before.keys().filter(|key| !self.versions.contains_key(key));
+            changes.extend(gone.map(|key| ("del", key.clone(), cause)));
+            let new =
+                self.versions.iter().filter(|(key, version)| before.get(key) != Some(version));
+            changes.extend(new.map(|(key, _)| ("changed", key.clone(), cause)));
+        }
+        changes.dedup_by(|one, other| (one.0, &one.1) == (other.0, &other.1));
+        let start = format!("{}  --until {}", entry.position, LogIndex(entry.position.index.0 - 1));
+        let line = |(event, (database, name), cause): &(&str, Key, Option<&Item>)| {
+            let database = if *database == 0 { String::new() } else { format!("[{database}] ") };
+            let cause =
+                cause.map(|item| format!("  by {}", shortened(command(item, &Application::Store))));
+            format!("{start}  {event} {database}{}{}", word(name), cause.unwrap_or_default())
+        };
+        let more = changes.len().checked_sub(NAMED).filter(|more| *more > 0);
+        let more = more.map(|more| format!("{start}  and {more} more changes"));
+        Ok(changes.iter().take(NAMED).map(line).chain(more).collect())
+    }
+}
+
+fn versions(store: &Store, patterns: Patterns) -> BTreeMap<Key, u64> {
+    let is_wanted = |name: &[u8]| patterns.matches(name);
+    let keys = dump::keys_where(store, &is_wanted);
+    keys.map(|key| ((key.database, key.name().to_vec()), key.version())).collect()
+}
+
+fn item_of<'a>(entry: &Entry, items: &'a [Item], revision: u64) -> Option<&'a Item> {
+    let first = Applied { index: entry.position.index, place: 0, time: entry.time }.revision();
+    items.get(usize::try_from(revision.checked_sub(first)?).ok()?)
+}
+
+fn shortened(text: String) -> String {
+    match text.char_indices().nth(SHOWN) {
+        Some((end, _)) => format!("{}...", &text[..end]),
+        None => text,
+    }
+}

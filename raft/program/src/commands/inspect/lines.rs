@@ -1,0 +1,94 @@
+//! Log entries as lines for people.
+
+use console::text;
+use messages::{Entry, Item, Membership, NodeId, Payload, split_origin};
+use servers::storage::application::Application;
+use store::arguments::Arguments;
+use store::scope::Scope;
+use store::transactions::Transaction;
+
+/// Maximum number of bytes that are shown of an argument.
+const SHOWN: usize = 64;
+
+/// Formats an entry, such as `5@3  SET a 1` for index 5 of term 3. It may be one that `begins` a term.
+pub fn line(entry: &Entry, begins: bool, owner: &Application) -> String {
+    let what = match &entry.payload {
+        Payload::NoOp if begins => "(start of the term)".into(),
+        Payload::NoOp => "(the time)".into(),
+        Payload::Level(level) if begins => format!("(start of the term, at level {level})"),
+        Payload::Level(level) => format!("(level {level})"),
+        Payload::Fence { node, .. } => {
+            format!("(fences the earlier data directories of {:016x})", node.0)
+        }
+        Payload::Clock(_) => "(what wall clocks show)".into(),
+        Payload::Members(members) => format!("({})", members.describe(|id| name(members, id))),
+        Payload::Batch(items) => split_origin(items)
+            .1
+            .iter()
+            .map(|item| command(item, owner))
+            .collect::<Vec<_>>()
+            .join(" · "),
+    };
+    format!("{}  {what}", entry.position)
+}
+
+fn name(members: &Membership, node: NodeId) -> String {
+    members.contact(node).map_or_else(|| node.to_string(), |contact| text::plain(&contact.name))
+}
+
+pub fn command(item: &Item, owner: &Application) -> String {
+    match item {
+        Item::Command(command) | Item::Session { command, .. } if *owner != Application::Store => {
+            format!("(a command of {} bytes)", command.len())
+        }
+        Item::Command(bytes) => plain(bytes),
+        Item::Session { session, number, command } => {
+            format!("RAFT.DO {session} {number} {}", request(command))
+        }
+        Item::OpenSession => "RAFT.SESSION OPEN".into(),
+        Item::Outcome { session, number } => format!("RAFT.OUTCOME {session} {number}"),
+        Item::CloseSession(session) => format!("RAFT.SESSION CLOSE {session}"),
+        Item::Version(version) => format!("(version {version} of the application)"),
+        Item::Origin(origin) => format!("(batch {} of {})", origin.number, origin.node),
+    }
+}
+
+fn plain(bytes: &[u8]) -> String {
+    let transaction = Arguments::decode(bytes).and_then(|mut arguments| {
+        Scope::take(&mut arguments);
+        Transaction::of(&arguments)
+    });
+    let Some(transaction) = transaction else { return request(bytes) };
+    let watched: Vec<_> = transaction.watched().map(argument).collect();
+    let watching = if watched.is_empty() { "" } else { " watching " };
+    let commands = transaction.commands().map(request).collect::<Vec<_>>().join("; ");
+    format!("exec{watching}{} ({commands})", watched.join(" "))
+}
+
+fn request(bytes: &[u8]) -> String {
+    let Some(mut arguments) = Arguments::decode(bytes) else {
+        return format!("({} bytes that are no command of the store)", bytes.len());
+    };
+    let database = Scope::take(&mut arguments).unwrap_or_default().database;
+    let words = arguments.map(argument).collect::<Vec<_>>().join(" ");
+    if database == 0 { words } else { format!("[{database}] {words}") }
+}
+
+/// Formats the beginning of an argument.
+fn argument(bytes: &[u8]) -> String {
+    if bytes.len() <= SHOWN {
+        return word(bytes);
+    }
+    let end = str::from_utf8(bytes).map_or(SHOWN, |text| text.floor_char_boundary(SHOWN));
+    format!("{}... ({} bytes)", word(&bytes[..end]), bytes.len())
+}
+
+/// Formats a key or an argument as people would type it.
+pub fn word(bytes: &[u8]) -> String {
+    let is_simple =
+        |it: char| it.is_alphanumeric() || (it.is_ascii_graphic() && !"\"'\\".contains(it));
+    match str::from_utf8(bytes) {
+        Ok(word) if !word.is_empty() && word.chars().all(is_simple) => word.to_owned(),
+        _ => text::quoted(bytes),
+    }
+}
