@@ -1,10 +1,11 @@
 """The script raft-backup, with a folder and with a real S3 server."""
 
+import json
 import os
 import time
 from pathlib import Path
 
-from common import RAFT, ROOT, Site, attempt, run, until
+from common import RAFT, ROOT, Site, attempt, block, run, until
 
 
 class Backups(Site):
@@ -44,8 +45,15 @@ class Backups(Site):
         self.keeps_the_newest(lambda: sorted(os.listdir(self.env["BACKUP_TO"])))
 
     def test_s3(self):
-        self.env |= self.start_s3()
-        self.keeps_the_newest(lambda: sorted(run("rclone", "lsf", self.env["BACKUP_TO"], env=self.env).split()))
+        policy = json.loads(block("backups.md", "Statement", "json"))
+        policy["Statement"][-1]["Action"].append("s3:DeleteObject")
+        self.env |= self.start_s3(policy)
+        self.keeps_the_newest(lambda: sorted(run("rclone", "lsf", self.env["BACKUP_TO"], env=self.s3_admin).split()))
+
+    def test_a_key_that_may_not_delete(self):
+        self.env |= self.start_s3(json.loads(block("backups.md", "Statement", "json"))) | {"BACKUP_KEEP": "1"}
+        done = [self.backup() for _ in range(2)]
+        self.assertEqual([(it.returncode, "AccessDenied" in it.stderr) for it in done], [(0, False), (0, True)], done)
 
     def test_wrong_settings_are_named(self):
         for variable, value in ("BACKUP_TO", "here"), ("BACKUP_TO", "s3://b"), ("BACKUP_KEEP", "0"):

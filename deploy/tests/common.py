@@ -73,6 +73,15 @@ def blocks(page, kind="console deploy"):
     return ["\n".join(re.findall(r"(?m)^\$ (.*)", it)) for it in found] if kind.startswith("console") else found
 
 
+def block(page: str, text: str, kind: str = "console deploy") -> str:
+    """Returns the first block of a page that has a text."""
+    return next(it for it in blocks(page, kind) if text in it)
+
+
+def variables_of(settings: str) -> dict[str, str]:
+    return dict(line.split("=", 1) for line in settings.split())
+
+
 def until_now(script: str) -> str:
     """Puts the present moment in the place of the manual's."""
     return script.replace("2027-01-31T14:05:00Z", datetime.now(UTC).isoformat())
@@ -133,19 +142,32 @@ class Site(unittest.TestCase):
         self.addCleanup(process.kill)
         return process
 
-    def start_s3(self) -> dict[str, str]:
-        """Starts an S3 server, and returns the manual's variables for it."""
-        (settings,) = blocks("backups.md", "ini")
-        settings = settings.replace("https://s3.example", "http://127.0.0.1:8333")
-        variables = dict(line.split("=", 1) for line in settings.split())
-        user = {"name": "me", "credentials": [{"accessKey": "my-key", "secretKey": "my-secret"}], "actions": ["Admin"]}
-        (self.folder / "s3.json").write_text(json.dumps({"identities": [user]}))
-        flags = ["-ip=127.0.0.1", "-dir=.", "-master.volumeSizeLimitMB=64", "-volume.max=16", "-s3.config=s3.json"]
-        self.start("weed", "server", "-s3", *flags, cwd=self.folder)
+    def start_s3(self, policy: dict | None = None) -> dict[str, str]:
+        """Starts an S3 server, and returns the manual's variables for it. Their key has a policy, or all rights."""
+        settings = block("backups.md", "S3_TYPE", "ini")
+        variables = variables_of(settings.replace("https://s3.example", "http://127.0.0.1:8333"))
+        admin, user = (
+            {"name": key, "credentials": [{"accessKey": key, "secretKey": "my-secret"}], "actions": ["Admin"]}
+            for key in ("admin", "my-key")
+        )
+        self.s3_flags = ["-ip=127.0.0.1", "-dir=.", "-master.volumeSizeLimitMB=64", "-volume.max=16"]
+        if policy:
+            user |= {"actions": [], "policyNames": ["manual"]}
+            tokens = {"tokenDuration": "1h", "maxSessionLength": "12h", "issuer": "test", "signingKey": "A" * 44}
+            policies = [{"name": "manual", "document": policy}]
+            iam = {"sts": tokens, "policy": {"defaultEffect": "Deny"}, "policies": policies}
+            (self.folder / "iam.json").write_text(json.dumps(iam))
+            self.s3_flags.append("-s3.iam.config=iam.json")
+        (self.folder / "s3.json").write_text(json.dumps({"identities": [admin, user]}))
+        self.s3_admin = os.environ | variables | {"RCLONE_CONFIG_S3_ACCESS_KEY_ID": "admin"}
+        self.resume_s3()
         self.start("socat", f"UNIX-LISTEN:{self.folder}/s3.socket,fork", "TCP:127.0.0.1:8333")
-        touch = ("rclone", "touch", "s3:my-bucket/other", "--retries=1", "--low-level-retries=1")
-        until("S3", lambda: attempt(*touch, env=os.environ | variables).returncode == 0)
         return variables
+
+    def resume_s3(self) -> None:
+        self.s3 = self.start("weed", "server", "-s3", "-s3.config=s3.json", *self.s3_flags, cwd=self.folder)
+        touch = ("rclone", "touch", f"s3:my-bucket/other-{self.s3.pid}", "--retries=1", "--low-level-retries=1")
+        until("S3", lambda: attempt(*touch, env=self.s3_admin).returncode == 0)
 
     def forward_s3(self, network: str) -> None:
         """Lets another network namespace reach that server at its own loopback address."""

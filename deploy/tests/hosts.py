@@ -8,7 +8,7 @@ from functools import partial
 from pathlib import Path
 from urllib.parse import urlencode
 
-from common import PACKAGES, ROOT, VERSION, Site, attempt, blocks, get, run, until, until_now
+from common import PACKAGES, ROOT, VERSION, Site, attempt, block, blocks, get, run, until, until_now
 
 NAMES = "abc"
 CGROUPS = Path("/sys/fs/cgroup")
@@ -96,7 +96,8 @@ class Hosts(Site):
         self.assertNotEqual(attempt("nsenter", "-a", "-t", self.inits["b"], "pidof", "raft").returncode, 0)
 
     def check_restoring(self, login: str, pin: str) -> None:
-        restore, from_s3, some_keys = blocks("backups.md")
+        texts = ("sudo raft restore", "systemd-run", "import monday.raft")
+        restore, from_s3, some_keys = (block("backups.md", text) for text in texts)
         self.on("a", "cp /var/lib/raft-backups/*.raft monday.raft")
         self.on_all(restore)
         until("a new cluster", lambda: "survives 1 more failure" in self.on("c", login + "raft status"))

@@ -1,6 +1,9 @@
 //! `raft archive` with real processes: a restore gives the state of the chosen moment, or says why
 //! it cannot.
 
+mod mistakes;
+mod watching;
+
 use std::fs;
 use std::os::unix::fs::PermissionsExt;
 use std::path::{Path, PathBuf};
@@ -92,6 +95,10 @@ fn state(cluster: &Cluster) -> (String, String) {
     (state.split([' ', ',']).nth(4).expect(&line).to_owned(), state.to_owned())
 }
 
+fn warns(cluster: &Cluster, node: usize, kind: &str) -> bool {
+    cluster.status(node)["troubles"].as_array().unwrap().iter().any(|it| it["kind"] == kind)
+}
+
 /// Writes until the nodes no longer need their present log for themselves.
 fn outgrow_the_log(cluster: &Cluster) {
     for _ in 0..4 {
@@ -135,7 +142,8 @@ fn the_state_before_a_flush_is_restored_after_crashes_of_archiver_and_leaders() 
     archive.set(&cluster, "later");
     cluster.kill_all();
     archiver.signal(Signal::TERM);
-    assert_eq!((archiver.exit_code(), archive.files(".raft").len()), (Some(0), 1));
+    archiver.log_where(|line| line.contains("the last writes may not be archived"));
+    assert_eq!((archiver.exit_code(), archive.files(".raft").len()), (Some(69), 1));
 
     let listed = done(&archive.inspect(&["--times"]));
     let line = listed.lines().find(|line| line.contains(&format!("  {position}  "))).unwrap();
@@ -257,10 +265,11 @@ fn a_user_who_may_only_back_up_archives_through_a_full_disk() {
     archive.set(&cluster, "a");
     let filler = archive.0.path().join("filler");
     await_some("a warning", || {
-        fs::write(&filler, vec![0; 1 << 20]).unwrap_err();
-        archiver.log_so_far().iter().any(|line| line.contains("No space left")).then_some(())
+        fs::write(&filler, vec![0; 800 << 10]).unwrap();
+        assert_eq!(cluster.ask(1, &["set", "b", "1"]), ok());
+        archiver.log_so_far().iter().any(|line| line.contains("must stay free")).then_some(())
     });
-    assert_eq!(cluster.ask(1, &["set", "b", "1"]), ok());
+    await_some("the node's warning", || warns(&cluster, 1, "archive-failing").then_some(()));
     fs::remove_file(filler).unwrap();
     archive.set(&cluster, "c");
     archive.restores(None, "3 keys");

@@ -87,6 +87,6 @@ pub(super) fn explain(context: &mut Context, blocker: &Blocker) {
     };
     context.wait(format!(
         "this node keeps its files for now: {why}. If that lasts, an operator must decide which \
-         copy to keep; see \"When a node cannot heal\" in docs/healing.md"
+         copy to keep; see \"When a node cannot heal\" in docs/backups.md"
     ));
 }

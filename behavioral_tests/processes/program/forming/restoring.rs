@@ -1,4 +1,4 @@
-//! A restore in place, and the import of selected keys, as `docs/restore.md` promises.
+//! A restore in place, and the import of selected keys, as `docs/backups.md` promises.
 
 use std::collections::BTreeSet;
 use std::fs;
@@ -69,6 +69,7 @@ fn hosts_serve_only_when_all_have_restored_the_same() {
     (0..3).for_each(|node| site.await_key(node));
     site.awaits(0, &["verify"], |_| true);
     logs(&mut a, "cluster.id names the cluster from before the restore");
+    site.awaits(1, &["status"], |it| it.contains("node a says: cluster.id names the cluster from"));
 
     // A repetition on one host must not give it the votes of the member that it was.
     site.ok(0, "cli set later 1");

@@ -14,9 +14,9 @@ pub const WRONG_DATA: &str = "wrong-data";
 pub const DAMAGED_LOG: &str = "damaged-log";
 
 const SUSPECT: &str = "it serves no client until it agrees with them again, and keeps its files, since \
-                       they may have copied wrong data. See \"A suspect node\" in docs/healing.md";
+                       they may have copied wrong data. See \"A suspect node\" in docs/backups.md";
 const DIVERGED: &str = "the cluster has lost acknowledged writes that this node has, so it takes \
-                        no part and keeps its files. See \"A diverged node\" in docs/healing.md";
+                        no part and keeps its files. See \"A diverged node\" in docs/backups.md";
 
 /// Time in which one of two nodes that differ has found out that it is the wrong one.
 const UNDECIDED: Micros = Micros(2_000_000);

@@ -252,7 +252,8 @@ impl Merger {
             parts.last_mut().expect("there is a first one").push(words);
         });
         let expire = [request(&[b"EXPIRE", temporary, ABANDONED])];
-        for (number, part) in parts.into_iter().enumerate() {
+        let mut exists = false;
+        for part in parts {
             // The longest element fills a request, and leaves no room for a transaction around it.
             let replies = if part.iter().flatten().any(|word| word.len() > MAX_REQUEST / 2) {
                 let timed = [request(&[b"EXPIRE", temporary, ABANDONED, b"XX"])];
@@ -262,10 +263,11 @@ impl Merger {
             } else {
                 self.transact(key, [&expire[..], &part, &expire].concat())?
             };
-            if number > 0 && !matches!(replies[..], [Reply::Integer(1), ..]) {
+            if exists && !matches!(replies[..], [Reply::Integer(1), ..]) {
                 let name = text::quoted(key.name());
                 return Err(Error::Refused(format!("{name} was evicted while it was imported")));
             }
+            exists = matches!(replies[..], [.., Reply::Integer(1)]);
         }
         Ok(())
     }

@@ -1,0 +1,153 @@
+//! A mistake is found in an archive or a stopped node's log, and only that is undone.
+
+use std::path::Path;
+use std::process::Output;
+use std::time::UNIX_EPOCH;
+
+use client::Reply;
+use rustix::process::Signal;
+
+use super::Archive;
+use crate::common::cluster::{Cluster, await_some};
+use crate::common::raft;
+use crate::program::output::{done, failed};
+
+fn call(cluster: &Cluster, line: &str) -> Reply {
+    let reply = cluster.ask(1, &Vec::from_iter(line.split('|')));
+    assert!(!matches!(reply, Reply::Error(_)), "{line}: {reply:?}");
+    reply
+}
+
+fn on(command: &str, source: &Path, options: &str) -> Output {
+    raft().arg(command).arg(source).args(options.split('|')).output().unwrap()
+}
+
+/// Returns the `--until` of each change that is listed, and the rest of its line.
+fn changes(source: &Path, options: &str) -> Vec<(String, String)> {
+    let listed = done(&on("inspect", source, options));
+    let changes =
+        listed.lines().filter_map(|line| line.split_once("  --until ")?.1.split_once("  "));
+    changes.map(|(until, rest)| (until.to_owned(), rest.to_owned())).collect()
+}
+
+#[test]
+fn a_deleted_key_is_found_and_brought_back_with_its_ttl() {
+    let (mut cluster, archive) = (Cluster::start_new(1, &[]), Archive::new());
+    let mut archiver = archive.start(&cluster, &[]);
+    for line in [
+        "mset|kunde:müller|1||empty|other|2",
+        "eval|redis.call('del', 'kunde:' .. 'müller')|0",
+        "eval|redis.call('hset', 'cart', 'a', 1, 'b', 2) redis.call('hpexpire', 'cart', 900, 'fields', 1, 'a') redis.call('set', 'code', 7, 'px', 900)|0",
+    ] {
+        call(&cluster, line);
+    }
+    let with_ttls = cluster.info(1).number("raft_commit_index");
+    await_some("the expiry", || (call(&cluster, "exists|code") == Reply::Integer(0)).then_some(()));
+    for line in ["set|kunde:meier|3", "swapdb|0|2", "flushall", "set|other|new"] {
+        call(&cluster, line);
+    }
+    archiver.signal(Signal::TERM);
+    assert_eq!(archiver.exit_code(), Some(0));
+
+    let (place, at) = (archive.0.path(), cluster.address(1));
+    let found = changes(place, "--keys|kunde:*|--keys|code");
+    let expected = [
+        "set kunde:müller  by mset kunde:müller 1 \"\" empty other 2",
+        "del kunde:müller  by eval ",
+        "set code  by eval ",
+        "expire code  by eval ",
+        "expired code",
+        "set kunde:meier  by set",
+        "del kunde:meier  by swapdb 0 2",
+        "changed [2] kunde:meier  by swapdb 0 2",
+        "del [2] kunde:meier  by flushall",
+    ];
+    let is_expected = found.iter().zip(expected).all(|((_, line), start)| line.starts_with(start));
+    assert!(is_expected && found.len() == expected.len(), "{found:#?}");
+
+    let import = |options: &str| done(&on("import", place, &format!("--at|{at}|{options}")));
+    let before_deletion = format!("--until|{}|--keys|*", found[1].0);
+    let plan = import(&format!("{before_deletion}|--dry-run"));
+    assert!(
+        plan.starts_with("add \"\"\nadd kunde:müller\nkeep other\nadd started\nwould "),
+        "{plan}"
+    );
+    assert_eq!(call(&cluster, "dbsize"), Reply::Integer(1));
+    assert!(import(&before_deletion).contains(": 3 keys; kept 1 existing key"));
+    assert_eq!(call(&cluster, "exists|kunde:müller|"), Reply::Integer(2));
+
+    let expiring = format!("--until|{with_ttls}|--keys|code|--keys|cart");
+    assert!(import(&format!("{expiring}|--dry-run")).starts_with("add cart\nexpired code\n"));
+    let before_import = cluster.info(1).number("raft_commit_index");
+    assert!(import(&format!("{expiring}|--keep-ttl")).contains(": 2 keys\n"));
+    await_some("the new expiry", || {
+        (call(&cluster, "hlen|cart") == Reply::Integer(1)).then_some(())
+    });
+
+    cluster.kill(1);
+    assert_eq!(changes(&cluster.data(1), "--keys|kunde:*|--keys|code")[..found.len()], found);
+    let later = changes(&cluster.data(1), &format!("--keys|c[ao]*|--since|{before_import}"));
+    for event in ["restore code", "expired code", "hexpire cart", "hexpired cart"] {
+        assert!(later.iter().any(|(_, line)| line.starts_with(event)), "{event}: {later:#?}");
+    }
+}
+
+#[test]
+#[ignore = "slow"]
+fn a_typed_time_is_shown_with_its_entry_and_half_an_import_is_refused() {
+    let (mut cluster, archive) = (Cluster::start_new(1, &[]), Archive::new());
+    let mut archiver = archive.start(&cluster, &[]);
+    let before = archive.set(&cluster, "a");
+    let moment = UNIX_EPOCH.elapsed().unwrap().as_secs_f64() + 0.3; // the log's clock may lag
+    await_some("a later time", || {
+        (UNIX_EPOCH.elapsed().unwrap().as_secs_f64() > moment + 0.3).then_some(())
+    });
+    call(&cluster, "raft.link|begin|monday.raft|replace");
+    let during = cluster.info(1).number("raft_commit_index");
+    call(&cluster, "raft.link|end|discard");
+    call(&cluster, "raft.link|begin|tuesday.raft|replace");
+    archiver.signal(Signal::TERM);
+    assert_eq!(archiver.exit_code(), Some(0));
+    cluster.kill(1);
+
+    let listed = done(&archive.inspect(&[]));
+    assert!(
+        listed.contains(&format!("\nexcept between {before}@"))
+            && listed.contains("\nexcept after "),
+        "{listed}"
+    );
+    for (number, source) in [archive.0.path(), &cluster.data(1)].into_iter().enumerate() {
+        let file = cluster.folder().join(format!("saved-{number}"));
+        let save =
+            |until: &str| on("restore", source, &format!("--save|{}{until}", file.display()));
+        failed(&save(""), 65, "tuesday.raft were only half loaded");
+        failed(
+            &save(&format!("|--until|{during}")),
+            65,
+            &format!("half loaded; --until {before}@"),
+        );
+        let report = done(&save(&format!("|--until|@{moment:.3}")));
+        assert!(
+            report.contains(": 2 keys") && report.contains(&format!("give --until {before}@")),
+            "{report}"
+        );
+    }
+    failed(&archive.restore(Some(&format!("{moment:.0}"))), 65, "for seconds since 1970, give @");
+    failed(&archive.restore(Some("3 days ago")), 65, "Z is too early");
+}
+
+#[test]
+#[ignore = "slow"]
+fn the_longest_element_is_imported() {
+    let cluster = Cluster::start_new(1, &[("RAFT_CLIENT_TIMEOUT", "60s")]);
+    let (file, at) = (cluster.folder().join("backup"), cluster.address(1));
+    call(&cluster, &format!("rpush|list|{}", "x".repeat((64 << 20) - 100)));
+    call(&cluster, "rpush|list|last");
+    done(&on("backup", &file, &format!("--at|{at}")));
+    call(&cluster, "flushall");
+    done(&on("import", &file, &format!("--at|{at}|--keys|*")));
+    assert_eq!(
+        [call(&cluster, "llen|list"), call(&cluster, "ttl|list")],
+        [2, -1].map(Reply::Integer)
+    );
+}
