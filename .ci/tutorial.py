@@ -1,5 +1,6 @@
 #!/usr/bin/env python3
-"""Follows the code blocks of docs/tutorial.md in a temporary directory, by a local git URL.
+"""Follows the code blocks of docs/tutorial.md in a temporary directory: by a local git URL, and
+then from the packaged crates, which Cargo verifies.
 
 Needs CARGO_TARGET_DIR, and PORT, above which the nodes listen.
 """
@@ -11,11 +12,13 @@ import select
 import shlex
 import shutil
 import subprocess
+import tarfile
 import tempfile
 from pathlib import Path
 
 ROOT = Path(__file__).resolve().parent.parent
-REPOSITORY = Path(os.environ["CARGO_TARGET_DIR"]) / "raft-tutorial.git"
+TARGET = Path(os.environ["CARGO_TARGET_DIR"])
+REPOSITORY = TARGET / "raft-tutorial.git"
 
 
 def publish() -> None:
@@ -27,6 +30,26 @@ def publish() -> None:
         env |= {f"GIT_{role}_{key}": value for key, value in identity.items()}
     script = "git add -A && git update-ref HEAD $(git commit-tree -m tutorial $(git write-tree))"
     subprocess.run(script, shell=True, check=True, cwd=ROOT, env=env)
+
+
+def package(directory: Path) -> Path:
+    """Packages the library and all below it, and unpacks them. Returns the library's directory."""
+    tree = "cargo tree --package raft-library --all-features --edges normal --prefix none"
+    lines = subprocess.check_output(tree.split(), cwd=ROOT, text=True)
+    crates = dict(re.findall(r"(?m)^(raft-\S+) v(\S+)", lines))
+    packages = [f"--package={name}" for name in crates]
+    subprocess.run(["cargo", "package", "--locked", "--allow-dirty", *packages], check=True, cwd=ROOT)
+    patches = ["[patch.crates-io]"]
+    for name, version in crates.items():
+        with tarfile.open(TARGET / f"package/{name}-{version}.crate") as crate:
+            crate.extractall(directory)
+        for file in "README.md", "LICENSE-MIT", "LICENSE-APACHE":
+            assert (directory / f"{name}-{version}" / file).is_file(), f"{name} lacks {file}"
+        if name != "raft-library":
+            patches.append(f'{name}.path = "{name}-{version}"')
+    (directory / ".cargo").mkdir()
+    (directory / ".cargo/config.toml").write_text("\n".join(patches))
+    return directory / f"raft-library-{crates['raft-library']}"
 
 
 def first_lines(commands: list[list[str]]) -> list[str]:
@@ -80,6 +103,8 @@ def main() -> None:
         publish()
         with tempfile.TemporaryDirectory() as directory, contextlib.chdir(directory):
             follow(page.replace("URL", REPOSITORY.as_uri()))
+        with tempfile.TemporaryDirectory() as directory, contextlib.chdir(directory):
+            follow(page.replace("--git URL", f"--path {package(Path(directory))}"))
     finally:
         cargo_home = Path(os.environ.get("CARGO_HOME", Path.home() / ".cargo"))
         for copy in [REPOSITORY, *cargo_home.glob(f"git/*/{REPOSITORY.stem}-{'[0-9a-f]' * 16}")]:

@@ -7,18 +7,19 @@ manifest=(--manifest-path examples/Cargo.toml)
 step "format of the examples"
 env -C examples cargo fmt --check
 [ "$(wc -l <examples/counter/src/main.rs)" -le 40 ] || fail "the counter has more than 40 lines"
+[ "$(cat examples/locks/{src,tests}/*.rs | wc -l)" -le 250 ] || fail "the lock service has more than 250 lines"
 
 step "tests of the examples"
 cargo test "${manifest[@]}" --locked -- --include-ignored
 
 export PORT=7100
 while ss -Hltn | grep -E ":1?$((PORT / 10))[1-6] " >/dev/null; do PORT=$((PORT + 10)); done
-for example in counter http-kv sqlite bank; do
+for example in counter http-kv sqlite locks bank; do
     step "examples/run $example"
     examples/run $example
 done
 
-step "the tutorial"
+step "the tutorial, and the library's packages"
 CARGO_PROFILE_DEV_DEBUG=false .ci/tutorial.py
 
 defer step "lints of the examples"

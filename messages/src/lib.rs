@@ -13,6 +13,8 @@
 //! - [`frame`]: the header, which is checked before the body is decoded;
 //! - [`error`]: the error of decoding.
 
+#![cfg_attr(docsrs, doc(hidden))] // an internal of `raft-library`
+
 pub mod entry;
 pub mod envelope;
 pub mod error;

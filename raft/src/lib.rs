@@ -74,11 +74,11 @@ pub mod store;
 pub use library::simulation;
 pub use library::{
     Application, Applied, At, Barrier, Builder, Chunks, Config, Consistency, DigestSteps,
-    DiskMachine, Error, Event, Events, Filled, Handle, Leader, Leadership, Level, LogIndex,
-    LogPosition, LogTime, Member, MemoryMachine, NoSnapshot, Node, NodeId, NotRaised, Note,
-    Outcome, PeerStatus, Pieces, ProposeError, Role, Session, Snapshot, StartError, StateMachine,
-    Status, SyncJob, Term, Trouble, TypedSession, Unreadable, Untyped, Usage, WalError, WrongClock,
-    batteries, node, one_chunk, one_piece, session, testing,
+    DiskMachine, Error, ErrorKind, Event, Events, Filled, Handle, Leader, Leadership, Level,
+    LogIndex, LogPosition, LogTime, Member, MemoryMachine, NoSnapshot, Node, NodeId, NotRaised,
+    Note, Outcome, PeerStatus, Pieces, ProposeError, Role, Session, Snapshot, StartError,
+    StateMachine, Status, SyncJob, Term, Trouble, TypedSession, Unreadable, Untyped, Usage,
+    WalError, WrongClock, batteries, node, one_chunk, one_piece, session, testing,
 };
 #[cfg(feature = "program")]
 pub use parts::{

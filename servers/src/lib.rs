@@ -16,6 +16,8 @@
 //!
 //! To follow a request, begin with [`group::server`] and [`node::driver`].
 
+#![cfg_attr(docsrs, doc(hidden))] // an internal of `raft-library`
+
 pub mod background;
 pub mod group;
 #[doc(hidden)]

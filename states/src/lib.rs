@@ -45,6 +45,7 @@
 //! These follow the paper and Ongaro's thesis. The rules that this project adds are in
 //! [`extensions`].
 
+#![cfg_attr(docsrs, doc(hidden))] // an internal of `raft-library`
 #![warn(clippy::wildcard_enum_match_arm)] // so that no new variant is handled by accident
 
 pub mod candidate;

@@ -3,13 +3,15 @@
 
 use std::fmt;
 use std::io::{self, BufReader, Read, Write};
-use std::net::TcpStream;
-use std::sync::Arc;
+use std::net::{Shutdown, TcpStream};
+use std::sync::{Arc, Mutex, PoisonError, Weak};
 use std::time::Duration;
 
 use console::exit::{self, Failure};
 use console::text;
 use servers::net::names;
+use servers::os::threads::Threads;
+use tokio::sync::oneshot;
 
 use crate::resp::{self, CallError, Reply, reason};
 use crate::status::ClusterStatus;
@@ -29,6 +31,34 @@ type Call = dyn Fn(&str, Duration, Duration, &[&[u8]]) -> Result<Reply, CallErro
 pub struct Dialer {
     call: Arc<Call>,
     explain: fn(&str) -> String,
+    connections: Arc<Mutex<Connections>>,
+    threads: Threads,
+}
+
+/// The connections of the calls under way.
+#[derive(Default)]
+struct Connections {
+    open: Vec<Weak<TcpStream>>,
+    is_closed: bool,
+}
+
+impl Connections {
+    fn open(
+        all: &Mutex<Connections>,
+        address: &str,
+        set_up: Duration,
+    ) -> io::Result<Arc<TcpStream>> {
+        let lock = || {
+            let all = all.lock().unwrap_or_else(PoisonError::into_inner);
+            (!all.is_closed).then_some(all).ok_or_else(|| io::Error::other("this node has stopped"))
+        };
+        drop(lock()?);
+        let socket = Arc::new(connect(address, set_up)?);
+        let open = &mut lock()?.open;
+        open.retain(|socket| socket.strong_count() > 0);
+        open.push(Arc::downgrade(&socket));
+        Ok(socket)
+    }
 }
 
 /// Why a node has not returned its status.
@@ -59,7 +89,8 @@ impl Dialer {
         + Sync
         + 'static,
     ) -> Dialer {
-        Dialer { call: Arc::new(call), explain }
+        let (connections, threads) = Default::default();
+        Dialer { call: Arc::new(call), explain, connections, threads }
     }
 
     /// Creates a dialer without credentials.
@@ -71,9 +102,11 @@ impl Dialer {
     pub fn encrypted<S: Read + Write>(
         handshake: impl Fn(&str, TcpStream) -> io::Result<S> + Send + Sync + 'static,
     ) -> Dialer {
-        Dialer::new(text::plain, move |address, set_up, timeout, words| {
+        let connections = Arc::default();
+        let all = Arc::clone(&connections);
+        let dialer = Dialer::new(text::plain, move |address, set_up, timeout, words| {
+            let socket = Connections::open(&all, address, set_up).map_err(CallError::NotSent)?;
             let open = || {
-                let socket = connect(address, set_up)?;
                 socket.set_nodelay(true)?;
                 set_timeout(&socket, set_up)?;
                 let stream = handshake(address, socket.try_clone()?)?;
@@ -83,7 +116,29 @@ impl Dialer {
             // A node that refuses a connection has replied, and closed it, before it is asked.
             let _ = stream.write_all(&resp::request(words)).and_then(|()| stream.flush());
             resp::read(&mut BufReader::new(stream)).map_err(CallError::Unknown)
-        })
+        });
+        Dialer { connections, ..dialer }
+    }
+
+    /// Runs work that makes calls on a thread of its own. The receiver fails if the work panics, or
+    /// the system refuses a thread.
+    pub fn spawn<T: Send + 'static>(
+        &self,
+        work: impl FnOnce(&Dialer) -> T + Send + 'static,
+    ) -> oneshot::Receiver<T> {
+        let (dialer, (sender, result)) = (self.clone(), oneshot::channel());
+        drop(self.threads.spawn("call", move || drop(sender.send(work(&dialer)))));
+        result
+    }
+
+    /// Makes the calls of an [`encrypted`](Self::encrypted) dialer and its clones fail from now on,
+    /// and waits for their threads.
+    pub fn close(&self) {
+        let mut all = self.connections.lock().unwrap_or_else(PoisonError::into_inner);
+        all.is_closed = true;
+        all.open.iter().filter_map(Weak::upgrade).for_each(|it| drop(it.shutdown(Shutdown::Both)));
+        drop(all);
+        self.threads.join();
     }
 
     /// Sends a command over a new connection. `timeout` applies to each read and write.

@@ -9,6 +9,7 @@ use servers::net::socket::Encryption;
 
 use crate::backup::{self, Backup};
 use crate::commands::{self, MOST_ENTRIES, dispatch};
+use crate::dialer::Dialer;
 use crate::node::Admin;
 use crate::port::{self, Connection};
 use crate::resp::Reply;
@@ -101,6 +102,16 @@ impl Admin {
             }
             ("raft.member", [subcommand, arguments @ ..]) => {
                 let name = format!("{name}|{}", lower_case(subcommand));
+                if let ("raft.member|add", [_version, _id, _name, _peer, address, ..]) =
+                    (&*name, arguments)
+                {
+                    let (address, cluster) =
+                        (String::from_utf8_lossy(address).into_owned(), self.cluster());
+                    let check = move |dialer: &Dialer| dialer.check_program(&address, &cluster);
+                    if let Ok(Err(refusal)) = self.settings.dialer.spawn(check).await {
+                        return Reply::Error(format!("ERR {refusal}"));
+                    }
+                }
                 dispatch(self, &name, arguments.iter().map(Vec::as_slice)).await
             }
             _ => self.refusal(),

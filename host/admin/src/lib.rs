@@ -11,6 +11,8 @@
 //! - [`port`]: a small server, at which `embedded` executes the commands;
 //! - `web`: a small server for HTTP, for `http` and the live page.
 
+#![cfg_attr(docsrs, doc(hidden))] // an internal of `raft-library`
+
 pub mod archives;
 pub mod backup;
 pub mod commands;

@@ -5,10 +5,12 @@ mod plan;
 use config::{Address, Member};
 use console::exit::{self, Failure};
 use console::text;
+use messages::Level;
 use servers::storage::Identity;
 
 pub use self::plan::{Plan, voters};
-use crate::dialer::Dialer;
+use crate::dialer::{Dialer, SET_UP};
+use crate::report;
 use crate::status::{ClusterStatus, MemberStatus, Name};
 
 /// Returns the members that a data directory names: the listed ones, and then the others.
@@ -43,9 +45,35 @@ impl Dialer {
         let status = self.find_leader(None, cluster)?;
         let new = Newcomer::new(self.ask(own)?, own, || Ok(status.clone()))?;
         if !status.members.iter().any(|member| member.id == new.member.id) {
+            self.check_program(own, &status)?;
             self.administer(&status, Plan::add(&status, &new, true, None)?.command())?;
         }
         Ok(())
+    }
+
+    /// Fails if the embedded node at this address is known to run a program that is too old for the
+    /// cluster. As a member it would stop, and hold back the next version.
+    pub fn check_program(&self, address: &str, cluster: &ClusterStatus) -> Result<(), Failure> {
+        let ask = |address| self.status(address, SET_UP).unwrap_or_default();
+        let json = ask(address);
+        let (Some(new), Some(leader)) = (report::embedded(&json), &cluster.leader_address) else {
+            return Ok(());
+        };
+        let needed = report::embedded(&ask(leader)).map_or(0, |it| it.cluster_version);
+        // A node without a row of its own seems to support only the first level.
+        let supported = report::read(&json).map(|it| it.supported).filter(|it| *it > Level::FIRST);
+        let why = match (new.application_version, supported, cluster.level) {
+            (own, ..) if own < needed => {
+                format!(
+                    "runs version {own} of the application, and the cluster has moved to version {needed}"
+                )
+            }
+            (_, Some(Level(own)), Some(level)) if own < level => {
+                format!("supports level {own}, and the cluster has moved to level {level}")
+            }
+            _ => return Ok(()),
+        };
+        Err(Failure::new(exit::FAILED, format!("the node at {address} {why}; upgrade it first")))
     }
 
     /// Makes the leader at this address log its members, unless its log states them already. The

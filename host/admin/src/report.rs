@@ -70,6 +70,11 @@ pub struct Embedded {
     pub raft_version: String,
 }
 
+/// Returns what an embedded node has added to its reply to `RAFT.STATUS`.
+pub fn embedded(json: &[u8]) -> Option<Embedded> {
+    serde_json::from_slice(json).ok()
+}
+
 /// Returns the application in a reply to `RAFT.STATUS`, or `None` for the store.
 pub fn application(json: &[u8]) -> Option<String> {
     Some(

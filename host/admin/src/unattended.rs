@@ -73,7 +73,8 @@ impl Admin {
         Err(Failure::new(exit::UNAVAILABLE, text))
     }
 
-    fn leader(&self) -> Result<ClusterStatus, Failure> {
+    /// Returns the status of the leader.
+    pub fn leader(&self) -> Result<ClusterStatus, Failure> {
         let ClusterStatus { cluster, leader_address, members, .. } = self.cluster();
         let addresses = leader_address.into_iter().chain(members.into_iter().map(|it| it.address));
         let status = self.settings.dialer.find_leader(None, &Vec::from_iter(addresses))?;

@@ -3,13 +3,14 @@
 
 use std::path::{Path, PathBuf};
 
+use servers::os::log;
 use servers::storage::identity::by_names;
 
 use crate::document::{Document, Value};
 use crate::extended::Extended;
 use crate::members::{self, line};
 use crate::reading::Reading;
-use crate::tls::Mode;
+use crate::tls::{Mode, Tls};
 use crate::{Address, ConfigError, KEYS, Member, Origin, Transport, environment, password, values};
 
 /// The beginnings of the keys that only `raft serve` uses. Files and variables may have them.
@@ -122,6 +123,7 @@ impl Sources {
         }
         reading.config.is_standalone |= is_alone;
         self.check_exposure(&reading.config)?;
+        fix_paths(&mut reading.config)?;
         Ok(reading.config)
     }
 
@@ -221,6 +223,21 @@ impl Given {
         };
         Err(wrong(self.setter, format!("{}: {why}", self.key)))
     }
+}
+
+/// Makes the paths absolute that a node uses while it runs, since the application may change its
+/// working directory.
+fn fix_paths(config: &mut Extended) -> Result<(), ConfigError> {
+    let Extended { config: base, public_certificate, public_certificate_key, public_key, .. } =
+        config;
+    let Tls { certificate, key, authority, .. } = &mut base.tls;
+    let files =
+        [certificate, key, authority, public_certificate, public_certificate_key, public_key];
+    for path in files.into_iter().flatten().chain([&mut base.data]) {
+        *path = std::path::absolute(&*path)
+            .map_err(|error| wrong("start", format!("cannot find {}: {error}", path.display())))?;
+    }
+    Ok(())
 }
 
 fn name_among(members: &[Member], own: &[Member]) -> Result<String, ConfigError> {

@@ -2,6 +2,8 @@
 //! variable, file, default. Every mistake is an error that names file, line and key, and says what
 //! was expected.
 
+#![cfg_attr(docsrs, doc(hidden))] // an internal of `raft-library`
+
 mod address;
 #[cfg(feature = "files")]
 pub mod create;
@@ -57,7 +59,7 @@ use servers::net::socket::Encryption;
 use servers::transport::{self, Network};
 use states::Micros;
 
-pub use address::{Address, NoAddress};
+pub use address::{Address, NoAddress, PEER_PORT_OFFSET};
 #[doc(hidden)]
 pub use environment::MEMBERS_VARIABLE;
 pub use environment::{PASSWORD_VARIABLE, USER_VARIABLE, unquoted};

@@ -1,6 +1,8 @@
 //! Functions that all commands share: exit codes, printing, logging, signals, and the formats of
 //! durations and sizes.
 
+#![cfg_attr(docsrs, doc(hidden))] // an internal of `raft-library`
+
 pub mod exit;
 pub mod log_format;
 #[cfg(feature = "process")]

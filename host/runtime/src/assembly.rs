@@ -10,6 +10,7 @@ use messages::Contact;
 use servers::group::server::ServerSettings;
 use servers::lifecycle::Start;
 use servers::node::start::NodeSettings;
+use servers::os::threads::Interrupt;
 use servers::peers::addresses::Configured;
 use servers::storage::application::Application;
 use servers::storage::{Identity, Options};
@@ -71,6 +72,8 @@ pub fn node_settings(config: &Extended, start: &Start, network: Network) -> Node
             ..ServerSettings::default()
         },
         on_leadership: Box::new(|_| {}),
+        is_guest: false,
+        interrupt: Interrupt::default(),
     }
 }
 

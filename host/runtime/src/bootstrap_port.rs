@@ -18,6 +18,7 @@ use servers::lifecycle::HostAnswer;
 use servers::lifecycle::bootstrap::Offer;
 use servers::net::listen::Claimed;
 use servers::net::socket::Encryption;
+use servers::os::log;
 use servers::storage::application::Application;
 use tokio::runtime;
 use tokio::sync::watch;

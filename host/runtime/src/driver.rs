@@ -3,7 +3,6 @@
 
 use std::future::pending;
 use std::pin::pin;
-use std::thread;
 use std::time::Duration;
 
 use config::extended::Extended;
@@ -16,6 +15,7 @@ use servers::lifecycle::{
 };
 use servers::node::start::RunningNode;
 use servers::os::clock;
+use servers::os::log;
 use servers::storage::application::{self, Application};
 use servers::storage::{self, DirectoryDisk, Disk, OpenError, Options};
 use tokio::sync::{mpsc, watch};
@@ -213,8 +213,8 @@ impl<S: Service> Driver<S> {
                 });
             }
             Action::LogMembers(leader) => {
-                let dialer = self.settings.security.dialer.clone();
-                thread::spawn(move || drop(dialer.log_members(&leader))); // the next round shows the result
+                // The next round shows the result.
+                drop(self.settings.security.dialer.spawn(move |it| it.log_members(&leader)));
             }
             Action::Publish(standing) => drop(self.standing.send_replace(standing)),
             Action::Stop => self.stop_node().await?,
@@ -242,7 +242,7 @@ impl<S: Service> Driver<S> {
     /// Supplies a fact from a thread that ends by its own timeouts.
     fn in_background(&self, find: impl FnOnce() -> Fact + Send + 'static) {
         let facts = self.facts.0.clone();
-        thread::spawn(move || drop(facts.send(find())));
+        drop(self.settings.security.dialer.spawn(move |_| drop(facts.send(find()))));
     }
 
     fn inspect(&mut self) -> Result<Directory, Failure> {

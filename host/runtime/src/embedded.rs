@@ -1,18 +1,24 @@
 //! The service of a node that an application embeds: a machine from its factory, the administrative
 //! port, and HTTP.
 
-use std::sync::Arc;
+use std::cell::Cell;
+use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
 use std::time::Duration;
 
 use admin::Admin;
 use config::OFF;
 use config::extended::Extended;
 use console::exit::Failure;
+use messages::Term;
+use servers::group::status::Leadership;
 use servers::lifecycle::{Directory, Standing, Start};
 use servers::machine::StateMachine;
 use servers::net::listen::Claimed;
 use servers::node::mailbox::Mailbox;
-use servers::node::start::RunningNode;
+use servers::node::start::{RunningNode, StartError};
+use servers::os::log;
+use servers::os::threads::Interrupt;
+use servers::storage::OpenError;
 use servers::storage::application::Application;
 use states::Role;
 use tokio::sync::watch;
@@ -20,8 +26,8 @@ use tokio::task::spawn_local;
 
 use crate::error::failed;
 use crate::{
-    Driver, DriverSettings, DriverStage, NotStarted, Restore, Security, Service, Source, assembly,
-    memory, ports,
+    Driver, DriverSettings, DriverStage, Error, ErrorKind, NotStarted, Restore, Security, Service,
+    Source, assembly, exclusion, memory, ports,
 };
 
 /// The RAM that is assumed where the system does not tell it.
@@ -50,31 +56,108 @@ pub struct Embedded {
 }
 
 /// What the service tells its handles.
-#[derive(Default)]
 pub(crate) struct Published {
     pub admin: watch::Sender<Option<Arc<Admin>>>,
     /// The node has come as far as it can without the others.
     pub needs_others: watch::Sender<bool>,
+    pub leadership: watch::Sender<Leadership>,
+    pub interrupt: Arc<StartInterrupt>,
+}
+
+impl Published {
+    pub fn new() -> Published {
+        let leadership = Leadership { role: Role::Follower, term: Term(0), leader: None };
+        let (admin, needs_others, interrupt) = Default::default();
+        Published { admin, needs_others, leadership: watch::Sender::new(leadership), interrupt }
+    }
+
+    /// Tells that no incarnation runs.
+    pub fn withdraw(&self) {
+        self.admin.send_replace(None);
+        let term = self.leadership.borrow().term;
+        tell(&self.leadership, Leadership { role: Role::Follower, term, leader: None });
+    }
+}
+
+fn tell(leadership: &watch::Sender<Leadership>, new: Leadership) {
+    leadership.send_if_modified(|known| std::mem::replace(known, new) != new);
+}
+
+/// Interrupts the present or the next start of an incarnation. One that runs stops in its own order.
+#[derive(Default)]
+pub(crate) struct StartInterrupt(Mutex<Interrupt>);
+
+impl StartInterrupt {
+    pub fn raise(&self) {
+        self.lock().raise();
+    }
+
+    fn lock(&self) -> MutexGuard<'_, Interrupt> {
+        self.0.lock().unwrap_or_else(PoisonError::into_inner)
+    }
+}
+
+/// Why an incarnation has not started, where the driver's message does not suffice.
+#[derive(Clone, Copy)]
+pub(crate) enum Cause {
+    Outdated,
+    Interrupted,
+}
+
+/// Closes a node's connections when it is dropped, also by a panic.
+struct Closing(Security);
+
+impl Drop for Closing {
+    fn drop(&mut self) {
+        self.0.close();
+    }
 }
 
 struct EmbeddedService<'a, F> {
     embedded: &'a Embedded,
     factory: F,
     published: &'a Published,
+    cause: &'a Cell<Option<Cause>>,
 }
 
 impl Embedded {
-    /// Runs the node until `stop` resolves or it fails.
+    /// Runs the node until `stop` resolves, it fails, or its cluster excludes it.
     pub(crate) async fn run<M: StateMachine + 'static>(
         &self,
         factory: impl FnMut() -> M,
         published: &Published,
+        stop: impl Future<Output = ()>,
+    ) -> Result<(), Error> {
+        let (cause, mut exclusion) = (Cell::new(None), None);
+        let stop = async {
+            tokio::select! {
+                () = stop => {}
+                why = exclusion::wait(self, published.admin.subscribe()) => exclusion = Some(why),
+            }
+        };
+        let service = EmbeddedService { embedded: self, factory, published, cause: &cause };
+        let Err(failure) = self.drive(service, stop).await else {
+            return exclusion.map_or(Ok(()), Err);
+        };
+        let last = published.admin.borrow().as_ref().map(|admin| admin.mailbox.result());
+        let is_outdated = matches!(last, Some(Err(error)) if error.is_outdated());
+        match cause.get().or(is_outdated.then_some(Cause::Outdated)) {
+            Some(Cause::Interrupted) => Ok(()),
+            Some(Cause::Outdated) => Err(Error::of_kind(ErrorKind::Outdated, failure)),
+            None => Err(Error::new(failure)),
+        }
+    }
+
+    async fn drive(
+        &self,
+        service: impl Service,
         stop: impl Future<Output = ()>,
     ) -> Result<(), Failure> {
         let ram = memory::ram().unwrap_or(UNKNOWN_RAM);
         let available = memory::Allowance::of(&self.config).memory(Some(ram));
         let config = self.config.clone().fitted(available);
         let security = Security::from_config(&config)?;
+        let _closing = Closing(security.clone());
         // A new node needs most of them only once it has a cluster, which is too late to tell.
         drop((claim_ports(&config)?, claim(&config.peer_listen, "peers", "Builder::peer_listen")?));
         let settings = DriverSettings {
@@ -86,9 +169,7 @@ impl Embedded {
             waits_to_be_added: self.waits_to_be_added,
             capacity: u64::MAX,
         };
-        Driver::new(settings, EmbeddedService { embedded: self, factory, published })
-            .run(stop)
-            .await
+        Driver::new(settings, service).run(stop).await
     }
 }
 
@@ -122,7 +203,23 @@ impl<M: StateMachine + 'static, F: FnMut() -> M> Service for EmbeddedService<'_,
         let network = assembly::network(config, start, security);
         let mut node = assembly::node_settings(config, start, network);
         (node.server.version, node.server.sentinel) = (self.embedded.version, Some(OFF.to_owned()));
-        let node = RunningNode::start(node, (self.factory)(), serve)?;
+        let (leadership, interrupt) =
+            (self.published.leadership.clone(), &self.published.interrupt);
+        node.on_leadership = Box::new(move |new| tell(&leadership, new));
+        (node.is_guest, node.interrupt) = (true, interrupt.lock().clone());
+        let started = RunningNode::start(node, (self.factory)(), serve);
+        let is_interrupted = std::mem::take(&mut *interrupt.lock()).is_raised();
+        self.cause.set(match &started {
+            Err(StartError::Storage(OpenError::Outdated { .. })) => Some(Cause::Outdated),
+            Err(StartError::Storage(OpenError::Io(error))) if error.is_outdated() => {
+                Some(Cause::Outdated)
+            }
+            Err(StartError::Storage(OpenError::Io(_))) if is_interrupted => {
+                Some(Cause::Interrupted)
+            }
+            _ => None,
+        });
+        let node = started?;
         log::info!(
             "ready: {application}, administration at {}, peers at {}, data in {}",
             config.client_listen,
@@ -138,13 +235,13 @@ impl<M: StateMachine + 'static, F: FnMut() -> M> Service for EmbeddedService<'_,
         found: &mut Directory,
     ) -> Result<Option<Restore>, Failure> {
         let Some(source) = &self.embedded.source else { return Ok(None) };
-        source.prepare(settings, found, self.embedded, &mut self.factory)
+        source.prepare(settings, found, (self.embedded, self.cause), &mut self.factory)
     }
 
     fn on_stage(&mut self, stage: DriverStage) {
         match stage {
             DriverStage::NeedsOthers => drop(self.published.needs_others.send_replace(true)),
-            DriverStage::Stopped => drop(self.published.admin.send_replace(None)),
+            DriverStage::Stopped => self.published.withdraw(),
             DriverStage::Bootstrap(_) => {}
         }
     }

@@ -9,25 +9,49 @@ use servers::storage::OpenError;
 /// Why a node has not started or has ended, or why an administrative request has failed. The
 /// message names the cause.
 #[derive(Clone)]
-pub struct Error(String);
+pub struct Error {
+    kind: ErrorKind,
+    message: String,
+}
+
+/// The causes of an [`Error`] that a program may want to tell apart.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+#[non_exhaustive]
+pub enum ErrorKind {
+    /// The node was removed from its cluster.
+    Removed,
+    /// The program is too old for the cluster or its data. Upgrade it; nothing was erased.
+    Outdated,
+    /// Any other cause. Later versions may give some of these a kind of their own.
+    Other,
+}
 
 impl Error {
     #[doc(hidden)]
     pub fn new(cause: impl fmt::Display) -> Error {
-        Error(cause.to_string())
+        Error::of_kind(ErrorKind::Other, cause)
+    }
+
+    pub(crate) fn of_kind(kind: ErrorKind, cause: impl fmt::Display) -> Error {
+        Error { kind, message: cause.to_string() }
+    }
+
+    /// Returns the kind of cause.
+    pub fn kind(&self) -> ErrorKind {
+        self.kind
     }
 }
 
 impl fmt::Display for Error {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
-        f.write_str(&self.0)
+        f.write_str(&self.message)
     }
 }
 
 /// The plain message, since this is what a `main` prints that returns the error.
 impl fmt::Debug for Error {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
-        f.write_str(&self.0)
+        f.write_str(&self.message)
     }
 }
 

@@ -6,22 +6,27 @@
 //! - a [`Source`] has the state with which a restored cluster begins;
 //! - [`assembly`] turns a configuration into the settings of a node; [`ports`], [`memory`] and
 //!   [`Security`] are what it needs of its host;
-//! - [`Embedded`] describes the service of an application, and [`Running`] is the handle to it.
+//! - [`Embedded`] describes the service of an application, and [`Running`] is the handle to it;
+//!   `exclusion` ends it if it can never serve, and [`stopping`] lets the next one wait for it.
+
+#![cfg_attr(docsrs, doc(hidden))] // an internal of `raft-library`
 
 pub mod assembly;
 mod bootstrap_port;
 mod driver;
 mod embedded;
 mod error;
+mod exclusion;
 pub mod memory;
 pub mod ports;
 mod restore;
 mod running;
 mod security;
+pub mod stopping;
 
 pub use driver::{Driver, DriverSettings, DriverStage, Service};
 pub use embedded::Embedded;
-pub use error::{Error, NotStarted};
+pub use error::{Error, ErrorKind, NotStarted};
 pub use restore::{Restore, Source};
 pub use running::Running;
 pub use security::Security;

@@ -2,20 +2,23 @@
 //! it: a node that loses its disk later must never return with it, as if it had promised nothing.
 //! Must never change the source.
 
+use std::cell::Cell;
 use std::fs::File;
 use std::io;
 use std::path::{Path, PathBuf};
 
 use console::exit::{self, Failure};
-use messages::{Boot, ClusterId, SnapshotMeta};
+use messages::{Boot, ClusterId, Level, SnapshotMeta};
 use servers::group::snapshots::all_chunks;
 use servers::lifecycle::{Directory, bootstrap, creation, survivor};
 use servers::machine::{Chunks, StateMachine};
+use servers::os::log;
 use servers::storage::application::{self, Application};
 use servers::storage::backup::{self, LooseFile};
 use servers::storage::format::snapshot::Reader;
 use servers::storage::{self, DirectoryDisk, Identity, OpenError, Options, Superblock};
 
+use crate::embedded::Cause;
 use crate::{DriverSettings, Embedded};
 
 /// Where a new cluster gets its state.
@@ -36,7 +39,7 @@ impl Source {
         &self,
         DriverSettings { config, application, .. }: &DriverSettings,
         found: &mut Directory,
-        embedded: &Embedded,
+        embedded: (&Embedded, &Cell<Option<Cause>>),
         machine: impl FnOnce() -> M,
     ) -> Result<Option<Restore>, Failure> {
         let (setter, path) = match self {
@@ -103,7 +106,7 @@ fn of_backup(path: &Path, own: &Application) -> Read {
 fn of_survivor(
     path: &Path,
     own: &Application,
-    embedded: &Embedded,
+    (embedded, cause): (&Embedded, &Cell<Option<Cause>>),
     machine: impl StateMachine + 'static,
 ) -> Read {
     let (name, disk) = (path.display(), DirectoryDisk::open_read_only(path).map_err(describe)?);
@@ -122,10 +125,15 @@ fn of_survivor(
     let mut found = survivor::read(&disk, cluster, machine, None).map_err(describe)?;
     let (needed, version) = (found.state.1.version(), embedded.version);
     if needed > version {
+        cause.set(Some(Cause::Outdated));
         return Err(format!("{name} needs version {needed} of the application, not {version}"));
     }
     if found.meta.position.index.0 == 0 {
         return Err(format!("{name} holds no entries. Use another node's directory, or a backup"));
+    }
+    if found.state.0.is_typed() {
+        // A lost cluster cannot be upgraded, so its state may use any encoding that it needs.
+        found.state.0.raise_level(Level::NEWEST);
     }
     let meta = found.meta.clone();
     let restore = move |disk: &mut DirectoryDisk, identity: &Identity| {

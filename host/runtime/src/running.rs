@@ -2,8 +2,7 @@
 //! executor for a timer or a socket.
 
 use std::fmt;
-use std::sync::Arc;
-use std::thread::{self, JoinHandle};
+use std::sync::{Arc, Once, Weak};
 use std::time::Duration;
 
 use admin::Admin;
@@ -11,22 +10,26 @@ use config::extended::Extended;
 use messages::Operation;
 use servers::group::api::{Batch, Outcome};
 use servers::group::requests::pending::Placement;
+use servers::group::status::Leadership;
 use servers::machine::StateMachine;
 use servers::node::mailbox::Mailbox;
 use servers::os::clock::now;
+use servers::os::log;
 use servers::os::panics::catch;
+use servers::os::threads::{Threads, poll_outside};
 use servers::storage::WalError;
 use tokio::runtime::{self, Handle};
 use tokio::sync::{Notify, watch};
 use tokio::task::JoinSet;
 
-use crate::embedded::Published;
-use crate::{Embedded, Error};
+use crate::embedded::{Published, StartInterrupt};
+use crate::stopping::{self, End};
+use crate::{Embedded, Error, Source};
 
 /// Interval at which [`Running::ready`] looks at the node.
 const POLL_INTERVAL: Duration = Duration::from_millis(10);
 
-/// An embedded node. Dropping the last clone stops it, and waits for that.
+/// An embedded node. Dropping the last clone stops it, without waiting for that.
 #[derive(Clone)]
 pub struct Running(Arc<RunningState>);
 
@@ -34,10 +37,13 @@ struct RunningState {
     embedded: Arc<Embedded>,
     /// `None` between incarnations. It closes at the end.
     admin: watch::Receiver<Option<Arc<Admin>>>,
-    end: watch::Receiver<Option<Result<(), Error>>>,
+    leadership: watch::Receiver<Leadership>,
+    end: End,
     stop: Arc<Notify>,
-    executor: Handle,
-    thread: Option<JoinHandle<()>>,
+    interrupt: Arc<StartInterrupt>,
+    stopped: Once,
+    /// It holds descriptors, which must not outlive the node.
+    executor: Weak<Handle>,
 }
 
 impl Running {
@@ -50,7 +56,12 @@ impl Running {
         embedded: Embedded,
         factory: impl FnMut() -> M + Send + 'static,
     ) -> Result<Running, Error> {
-        let published = Published::default();
+        let mut directories = vec![&*embedded.config.data];
+        if let Some(Source::Survivor(directory)) = &embedded.source {
+            directories.push(directory);
+        }
+        stopping::wait_for(&directories, &stopping::ports_of(&embedded.config)).await;
+        let published = Published::new();
         let mut needs_others = published.needs_others.subscribe();
         let spawned = RunningState::spawn(Arc::new(embedded), factory, published);
         let shared =
@@ -136,18 +147,24 @@ impl Running {
         self.ended().await.and(Err(Error::new("the node was shut down")))
     }
 
-    /// Waits until the node has ended, and has released its ports and its directory.
+    /// Waits until the node has ended, and has released its threads, ports and directory.
     ///
     /// # Errors
     /// The reason, unless that was [`stop`](Self::stop).
     pub async fn ended(&self) -> Result<(), Error> {
-        let end = self.0.end.clone().wait_for(Option::is_some).await.ok().and_then(|it| it.clone());
-        end.unwrap_or_else(|| Err(Error::new("the node's runtime has panicked")))
+        self.0.end.clone().wait().await
     }
 
     /// Asks the node to stop.
     pub fn stop(&self) {
-        self.0.stop.notify_one();
+        self.0.stop();
+    }
+
+    /// Returns a receiver of the node's role, term and leader, through all incarnations.
+    pub fn leadership(&self) -> watch::Receiver<Leadership> {
+        let mut leadership = self.0.leadership.clone();
+        leadership.mark_unchanged();
+        leadership
     }
 
     /// Returns the node's configuration.
@@ -172,7 +189,7 @@ impl Running {
         future: impl Future<Output = T> + Send + 'static,
     ) -> Option<T> {
         let mut task = JoinSet::new();
-        task.spawn_on(future, &self.0.executor);
+        task.spawn_on(future, &*self.0.executor.upgrade()?);
         task.join_next().await?.ok()
     }
 }
@@ -192,23 +209,24 @@ impl RunningState {
     ) -> std::io::Result<RunningState> {
         let runtime =
             runtime::Builder::new_current_thread().thread_name("lifecycle").enable_all().build()?;
-        let (ended, end) = watch::channel(None);
-        let mut shared = RunningState {
+        let executor = Arc::new(runtime.handle().clone());
+        let (ended, result) = watch::channel(None);
+        let shared = RunningState {
             embedded: Arc::clone(&embedded),
             admin: published.admin.subscribe(),
-            end,
+            leadership: published.leadership.subscribe(),
+            end: End { result, thread: Threads::default() },
             stop: Arc::default(),
-            executor: runtime.handle().clone(),
-            thread: None,
+            interrupt: Arc::clone(&published.interrupt),
+            stopped: Once::new(),
+            executor: Arc::downgrade(&executor),
         };
         let stop = Arc::clone(&shared.stop);
         let drive = move || {
             let life = embedded.run(factory, &published, stop.notified());
-            let result = match catch(|| Handle::current().block_on(life)) {
-                Ok(result) => result.map_err(Error::new),
-                Err(panic) => Err(Error::new(WalError::from(panic))),
-            };
-            published.admin.send_replace(None);
+            let result = catch(|| poll_outside(life, |wait| Handle::current().block_on(wait)))
+                .unwrap_or_else(|panic| Err(Error::new(WalError::from(panic))));
+            published.withdraw();
             if let Err(error) = &result
                 && published.needs_others.is_closed()
             {
@@ -216,23 +234,26 @@ impl RunningState {
             }
             result
         };
-        shared.thread =
-            Some(thread::Builder::new().name("runtime".to_owned()).spawn(move || {
-                let result = runtime.block_on(runtime.spawn_blocking(drive));
-                runtime.shutdown_background();
-                ended.send_replace(result.ok());
-            })?);
+        shared.end.thread.spawn("runtime", move || {
+            let result = runtime.block_on(runtime.spawn_blocking(drive));
+            drop((runtime, executor));
+            ended.send_replace(result.ok());
+        })?;
         Ok(shared)
+    }
+
+    fn stop(&self) {
+        self.stopped.call_once(|| {
+            stopping::add(&self.embedded.config, self.end.clone());
+            self.stop.notify_one();
+            self.interrupt.raise();
+        });
     }
 }
 
 impl Drop for RunningState {
     fn drop(&mut self) {
-        self.stop.notify_one();
-        // A future of `run` may have held the last clone.
-        if let Some(thread) = self.thread.take_if(|it| it.thread().id() != thread::current().id()) {
-            drop(thread.join());
-        }
+        self.stop();
     }
 }
 

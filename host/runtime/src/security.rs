@@ -18,13 +18,20 @@ pub struct Security {
     /// How the node connects to the others' ports for clients.
     pub dialer: Dialer,
     pub(crate) certificates: Arc<dyn Fn() -> Certificates + Send + Sync>,
+    stop_tls: Arc<dyn Fn() + Send + Sync>,
 }
 
 impl Security {
     /// No encryption.
     pub fn plain() -> Security {
-        let certificates = Arc::new(Certificates::default);
-        Security { clients: None, peers: None, dialer: Dialer::plain(), certificates }
+        let (certificates, stop_tls) = (Arc::new(Certificates::default), Arc::new(|| ()));
+        Security { clients: None, peers: None, dialer: Dialer::plain(), certificates, stop_tls }
+    }
+
+    /// Ends the node's calls, and waits for all threads of its connections.
+    pub(crate) fn close(&self) {
+        self.dialer.close();
+        (self.stop_tls)();
     }
 
     #[cfg(feature = "tls")]
@@ -47,11 +54,12 @@ impl Security {
 #[cfg(feature = "tls")]
 impl From<tls::NodeTls> for Security {
     fn from(tls: tls::NodeTls) -> Security {
-        let caller = tls.clone();
+        let (caller, stopped) = (tls.clone(), tls.clone());
         Security {
             clients: tls.for_clients(),
             peers: tls.for_peers(),
             dialer: Dialer::encrypted(move |to, socket| caller.connector().connect_to(to, socket)),
+            stop_tls: Arc::new(move || stopped.stop()),
             certificates: Arc::new(move || {
                 let ends = tls.ends();
                 let warning = tls::expiry::warning(&ends);

@@ -7,6 +7,8 @@
 //! - [`Connector`], [`Stream`]: connections of subcommands, without a runtime;
 //! - `words`: errors for people.
 
+#![cfg_attr(docsrs, doc(hidden))] // an internal of `raft-library`
+
 mod credentials;
 pub mod expiry;
 mod node;

@@ -2,14 +2,15 @@
 //! thousand clients that connect at once must not delay a heartbeat.
 
 use std::sync::Arc;
-use std::thread;
 use std::time::Duration;
 
 use config::extended::Extended;
 use config::tls::Mode;
 use servers::net::socket::Encryption;
+use servers::os::log;
+use servers::os::threads::Threads;
 use tokio::runtime;
-use tokio::sync::watch;
+use tokio::sync::{Notify, watch};
 use tokio::time::timeout;
 
 use crate::credentials::{Credentials, Files};
@@ -21,11 +22,13 @@ use crate::{ANY_NODE, Connector};
 /// Interval at which the files are read again.
 const RENEWAL: Duration = Duration::from_secs(1);
 
-/// The TLS of a running node. Its thread ends when it and its ports are dropped.
+/// The TLS of a running node. Its thread ends when it and its ports are dropped, or is stopped.
 #[derive(Clone)]
 pub struct NodeTls {
     clients: Port,
     peers: Port,
+    stop: Arc<Notify>,
+    threads: Threads,
 }
 
 impl NodeTls {
@@ -44,8 +47,15 @@ impl NodeTls {
             runtime::Builder::new_current_thread().enable_time().build().map_err(failed)?;
         let thread = runtime.handle().clone();
         let renewal = renew(config.clone(), files, renewed);
-        let named = thread::Builder::new().name("tls".to_owned());
-        named.spawn(move || runtime.block_on(renewal)).map_err(failed)?;
+        let (stop, threads) = (Arc::new(Notify::new()), Threads::default());
+        let stopped = Arc::clone(&stop).notified_owned();
+        let work = async {
+            tokio::select! {
+                () = renewal => {}
+                () = stopped => {}
+            }
+        };
+        threads.spawn("tls", move || runtime.block_on(work)).map_err(failed)?;
 
         let proofs = |port| keys.each_ref().map(|key| key.as_ref().map(|key| key.proof(port)));
         let [secret, second_secret] = proofs(Connector::PORT);
@@ -72,7 +82,13 @@ impl NodeTls {
             needs_secret: config.needs_secret(),
             ..clients.clone()
         };
-        Ok(Some(NodeTls { clients, peers }))
+        Ok(Some(NodeTls { clients, peers, stop, threads }))
+    }
+
+    /// Ends the thread, and waits for that. No handshakes are accepted afterwards.
+    pub fn stop(&self) {
+        self.stop.notify_one();
+        self.threads.join();
     }
 
     /// Returns the encryption of the ports for clients, if they have any.

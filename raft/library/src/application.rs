@@ -1,17 +1,28 @@
 //! Typed state machines, and their adapters to the traits on bytes that a node runs.
 
+#[macro_use]
+mod macros;
+
 pub(crate) mod codec;
 mod digest;
-mod disk;
+pub(crate) mod disk;
+mod exact;
+mod host;
 mod memory;
+mod sample;
+mod snapshot;
+#[cfg(test)]
+mod tests;
+
+use std::io::{self, Read};
+use std::path::Path;
 
 use bytes::Bytes;
 use serde::Serialize;
 use serde::de::DeserializeOwned;
-use servers::group::apply::disk_machine::on_disk;
 
 pub use self::disk::DiskMachine;
-pub(crate) use self::disk::Typed;
+pub(crate) use self::host::Host;
 pub(crate) use self::memory::InMemory;
 pub use self::memory::MemoryMachine;
 use crate::{Builder, Node, StateMachine};
@@ -19,13 +30,15 @@ use crate::{Builder, Node, StateMachine};
 /// The messages of a state machine. Implement it together with [`MemoryMachine`] or
 /// [`DiskMachine`].
 ///
-/// Values are stored as MessagePack, with the names of fields and variants. So these may be
-/// reordered, but not renamed or removed. A new field needs `#[serde(default)]`.
+/// Values are stored with the names of fields and variants. So these may be reordered, but not
+/// renamed or removed. A new field needs `#[serde(default)]`.
+///
+/// A value arrives as it was serialized, or the call fails: each one is decoded and compared before
+/// it is sent.
 pub trait Application: Send + Sized + 'static {
     /// A change of the state.
     type Command: Serialize + DeserializeOwned + Send;
-    /// The result of a command. Sessions remember it, so it must serialize in the same way on all
-    /// nodes: prefer `BTreeMap` to `HashMap` here.
+    /// The result of a command. It must be the same on all nodes.
     type Reply: Serialize + DeserializeOwned + Send;
     /// A question about the state.
     type Query: Serialize + DeserializeOwned + Send;
@@ -68,12 +81,23 @@ impl Node {
         application: &str,
         mut factory: impl FnMut() -> M + Send + 'static,
     ) -> Builder<M> {
-        Builder::new(application, move || InMemory::new(factory()))
+        Builder::new(application, move || InMemory::new(factory(), Host::node()))
     }
 
     /// Like [`Node::builder`], for a state on disk, inside the data directory.
     pub fn builder_on_disk<M: DiskMachine>(application: &str) -> Builder<M> {
-        Builder::new(application, on_disk::<Typed<M>>)
+        Node::builder_on_disk_with(application, M::open, M::import)
+    }
+
+    /// Like [`Node::builder_on_disk`], for a machine that needs settings, such as a cache size or a
+    /// key. The node calls these functions in place of [`DiskMachine::open`] and
+    /// [`DiskMachine::import`].
+    pub fn builder_on_disk_with<M: DiskMachine>(
+        application: &str,
+        open: impl Fn(&Path) -> io::Result<M> + Send + Sync + 'static,
+        import: impl Fn(&Path, &mut dyn Read) -> io::Result<()> + Send + Sync + 'static,
+    ) -> Builder<M> {
+        Builder::new(application, disk::factory(open, import, Host::node))
     }
 
     /// Like [`Node::builder`], for a machine with an encoding and snapshots of its own.

@@ -228,7 +228,8 @@ impl<A: Application> Builder<A> {
     }
 
     /// Starts the node, on threads of its own. This does not wait for a cluster;
-    /// [`Handle::ready`] does.
+    /// [`Handle::ready`] does. It does wait for a node of this process that is still stopping in the
+    /// same directory or at the same ports. Relative paths are resolved now.
     ///
     /// # Errors
     /// If a setting is wrong, a port is taken, or the directory is unusable, in use, or belongs to
@@ -257,7 +258,7 @@ impl<A: Application> Builder<A> {
             version: A::VERSION,
             is_untyped: is_untyped::<A>(),
             lease: self.lease,
-            source: self.source.clone(),
+            source: self.source.as_ref().map(absolute).transpose().map_err(Error::new)?,
             waits_to_be_added: self.waits_to_be_added,
             migrates: self.sources.first_members.is_some(),
             config: self.sources.read().map_err(Error::new)?,
@@ -278,6 +279,13 @@ impl Builder<Untyped> {
     pub fn migrate_from(mut self, members: impl IntoIterator<Item = impl AsRef<str>>) -> Self {
         self.sources.first_members = Some(strings(members));
         self
+    }
+}
+
+fn absolute(source: &Source) -> std::io::Result<Source> {
+    match source {
+        Source::Backup(path) => std::path::absolute(path).map(Source::Backup),
+        Source::Survivor(path) => std::path::absolute(path).map(Source::Survivor),
     }
 }
 

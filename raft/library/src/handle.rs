@@ -15,6 +15,7 @@ use runtime::Running;
 use servers::group::requests::pending::Placement;
 use servers::node::mailbox::Mailbox;
 use servers::os::clock::now;
+use tokio::sync::watch;
 
 pub use self::admin::Member;
 pub use self::events::{Event, Events};
@@ -22,12 +23,19 @@ pub use self::leader::Leader;
 pub use self::session::TypedSession;
 use crate::application::codec;
 use crate::route::{self, Route};
-use crate::{Application, Consistency, Error, ProposeError, Snapshot, Status};
+use crate::{
+    Application, Consistency, Error, ErrorKind, Leadership, ProposeError, Snapshot, Status,
+};
 
-/// A running node. Clones share it, and it stops when the last one is dropped. A handle works on
-/// any async runtime, and stays valid while its node heals.
+/// A running node. A handle works on any async runtime, and stays valid while its node heals.
+///
+/// Clones share the node. Dropping the last one stops it in the background; await
+/// [`shutdown`](Self::shutdown) before the process exits or the directory is touched.
+///
+/// Every future may be dropped at any point. That cancels nothing which was sent: a command may still
+/// be applied.
 pub struct Handle<A> {
-    running: Running,
+    pub(crate) running: Running,
     application: PhantomData<fn() -> A>,
 }
 
@@ -89,11 +97,17 @@ impl<A: Application> Handle<A> {
         query: A::Query,
         consistency: Consistency,
     ) -> Result<A::Answer, ProposeError> {
-        let query = Operation::Query(codec::encode::<A, _>(query).map_err(ProposeError::Invalid)?);
-        let stale = consistency == Consistency::Stale;
-        let (answer, _) = self.route(Placement::Anywhere).submit(query, stale).await?;
-        // A leader of another version may have run it.
-        codec::decode::<A, _>(&answer).map_err(ProposeError::NotApplied)
+        let query = codec::query::<A>(&query).map_err(ProposeError::Invalid)?;
+        let (stale, mut placement) = (consistency == Consistency::Stale, Placement::Anywhere);
+        loop {
+            let operation = Operation::Query(query.clone());
+            let (answer, _) = self.route(placement).submit(operation, stale).await?;
+            match codec::decode::<A, _>(&answer) {
+                // A node that lags passes queries to its leader, which may run another program.
+                Err(_) if !stale && placement != Placement::Here => placement = Placement::Here,
+                answer => return answer.map_err(ProposeError::Invalid),
+            }
+        }
     }
 
     /// Encodes a command, if all nodes know it.
@@ -102,7 +116,15 @@ impl<A: Application> Handle<A> {
         if needed > 1 && self.version() < Some(needed) {
             Box::pin(self.await_version(needed)).await?;
         }
-        codec::encode::<A, _>(command).map_err(ProposeError::Invalid)
+        let command = codec::command::<A>(&command).map_err(ProposeError::Invalid)?;
+        let is_too_new = || self.status().is_none_or(|status| status.level < codec::LEVEL);
+        if codec::is_exact::<A>(&command) && is_too_new() {
+            let node = Box::pin(self.caught_up()).await?;
+            if node.published().status().level < codec::LEVEL {
+                return Err(ProposeError::Invalid(codec::needs_upgrade::<A::Command>()));
+            }
+        }
+        Ok(command)
     }
 
     /// Waits for the leader to raise the version, unless a member is known to hold it back.
@@ -163,7 +185,7 @@ impl<A> Handle<A> {
     /// Waits, without a time limit, until the node is a member of a cluster and has caught up.
     ///
     /// # Errors
-    /// If the node ends before that.
+    /// If the node ends before that, as when it was [removed](ErrorKind::Removed).
     pub async fn ready(&self) -> Result<(), Error> {
         self.running.ready().await
     }
@@ -172,6 +194,13 @@ impl<A> Handle<A> {
     /// after its end.
     pub fn status(&self) -> Option<Status> {
         Some(self.mailbox()?.published().status())
+    }
+
+    /// Returns a receiver that is notified when the node's role, its term or its leader changes.
+    /// [`members`](Self::members) has the leader's address. While there is no [`status`](Self::status),
+    /// the node is a follower without a leader. The channel closes when the node has ended.
+    pub fn watch_role(&self) -> watch::Receiver<Leadership> {
+        self.running.leadership()
     }
 
     /// Returns the [version](Application::VERSION) that the cluster has reached, as far as this node
@@ -194,18 +223,23 @@ impl<A> Handle<A> {
     /// Waits until the node has ended. It has then given up its role, and all calls fail.
     ///
     /// # Errors
-    /// The reason, unless it was shut down: for example a failed disk, or a panic of the machine.
+    /// The reason, unless it was shut down: for example a failed disk, a panic of the machine, or
+    /// one of the [`ErrorKind`]s.
     pub async fn ended(&self) -> Result<(), Error> {
         self.running.ended().await
     }
 
     /// Transfers the leadership, finishes the work in progress, and stops the node for all clones.
+    /// Afterwards its threads have ended, and its ports and files are closed.
     ///
     /// # Errors
-    /// If the node has failed, now or before.
+    /// If the node has failed, now or before. A removal is no failure.
     pub async fn shutdown(&self) -> Result<(), Error> {
         self.running.stop();
-        self.ended().await
+        match self.ended().await {
+            Err(error) if error.kind() == ErrorKind::Removed => Ok(()),
+            result => result,
+        }
     }
 
     fn mailbox(&self) -> Option<Mailbox> {

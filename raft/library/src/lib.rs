@@ -1,6 +1,6 @@
 //! Replicates a state machine of your own by Raft. Log, network and operations are included.
 //!
-//! ```no_run
+//! ```
 //! # extern crate library as raft;
 //! use raft::{Application, At, Consistency, MemoryMachine, Node};
 //!
@@ -24,24 +24,33 @@
 //!     }
 //! }
 //!
-//! # async fn run() -> Result<(), Box<dyn std::error::Error>> {
-//! let node = Node::builder("counter", Counter::default)
-//!     .address("127.0.0.1:7001")
-//!     .members(["127.0.0.1:7001", "127.0.0.1:7002", "127.0.0.1:7003"])
-//!     .data("data/1")
-//!     .start()
-//!     .await?;
-//! node.ready().await?;
-//! node.propose(5).await?;
-//! assert!(node.query((), Consistency::Linearizable).await? >= 5);
-//! # Ok(())
-//! # }
+//! #[tokio::main(flavor = "current_thread")]
+//! async fn main() -> Result<(), Box<dyn std::error::Error>> {
+//!     let builder = || Node::builder("counter", Counter::default);
+//!     let cluster = raft::testing::typed_cluster(3, builder).await?;
+//!     cluster.nodes[0].propose(5).await?;
+//!     assert_eq!(cluster.nodes[2].query((), Consistency::Linearizable).await?, 5);
+//!     Ok(())
+//! }
 //! ```
+//!
+//! That runs three nodes in one process. In production, each process starts one, with the
+//! [`address`](Builder::address), [`members`](Builder::members) and [`data`](Builder::data) of its
+//! [`Builder`]. The examples assume `cargo add raft-library --rename raft`.
 //!
 //! - [`MemoryMachine`], [`DiskMachine`] and [`StateMachine`]: the three kinds of machine;
 //! - [`Builder`]: a node's settings; [`Handle`]: what a running node offers;
 //! - [`batteries`]: a counter, map, set, list, queue and lock, without a machine of your own;
+//! - [`testing`]: real clusters in one process;
 //! - `simulation`: your machine in clusters with crashes and lost messages, from seeds.
+//!
+//! | Cargo feature | provides |
+//! |---|---|
+//! | `tls` | a shared secret or certificates between nodes; needs a C compiler |
+//! | `http` | metrics and probes over HTTP |
+//! | `config` | settings from files and environment variables |
+//! | `zeromq` | the ZeroMQ protocol between nodes, and `Node::start` |
+//! | `simulation` | the simulator |
 
 mod application;
 pub mod batteries;
@@ -59,7 +68,7 @@ pub use builder::Builder;
 pub use handle::{Barrier, Event, Events, Handle, Leader, Member, TypedSession};
 pub use messages::{Level, LogIndex, LogPosition, LogTime, NodeId, Term};
 pub use node::{Applied, Config, Consistency, Node, ProposeError, StartError};
-pub use runtime::Error;
+pub use runtime::{Error, ErrorKind};
 pub use servers::group::admin::levels::NotRaised;
 pub use servers::group::api::{
     Filled, NoSnapshot, PeerStatus, Snapshot, Status, Trouble, Usage, WrongClock,

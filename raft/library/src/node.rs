@@ -16,6 +16,7 @@ use servers::lifecycle::checks;
 use servers::lifecycle::directory::prepare_hashed;
 use servers::machine::StateMachine;
 use servers::node::mailbox::Mailbox;
+use servers::os::log;
 use servers::storage::identity::by_names;
 use servers::storage::{Identity, Options, WalError};
 #[cfg(feature = "zeromq")]
@@ -111,11 +112,19 @@ pub enum ProposeError {
     Refused(usize),
     /// The node has stopped; the command was not applied.
     Stopped,
-    /// The command or query cannot be serialized, or not be read back, for this reason. It was not
-    /// applied.
+    /// The command, the query or its answer would not arrive as it was sent, or the session's number
+    /// is impossible, for this reason. Nothing was applied, and repeating the call does not help.
     Invalid(String),
     /// The command was applied, but its reply cannot be serialized or read, for this reason.
     UnreadableReply(String),
+    /// The session has ended, and this call has applied nothing. Open another one.
+    SessionEnded,
+    /// The node has ended because it was [removed](crate::ErrorKind::Removed); the command was not
+    /// applied.
+    Removed,
+    /// The node has ended because its program is [too old](crate::ErrorKind::Outdated); the command was
+    /// not applied.
+    Outdated,
 }
 
 impl fmt::Display for ProposeError {
@@ -139,13 +148,22 @@ impl fmt::Display for ProposeError {
             ProposeError::Stopped => write!(f, "not applied: the node has stopped"),
             ProposeError::Invalid(why) => write!(f, "not applied: {why}"),
             ProposeError::UnreadableReply(why) => write!(f, "applied, but without a reply: {why}"),
+            ProposeError::SessionEnded => {
+                write!(f, "not applied: the session has ended; open another")
+            }
+            ProposeError::Removed => {
+                write!(f, "not applied: this node was removed from the cluster")
+            }
+            ProposeError::Outdated => {
+                write!(f, "not applied: this program is too old for the cluster")
+            }
         }
     }
 }
 
 impl std::error::Error for ProposeError {}
 
-/// A running node. Stops when dropped.
+/// A running node. Dropping it stops it and blocks meanwhile; [`shutdown`](Node::shutdown) does not block.
 #[derive(Debug)]
 pub struct Node {
     inner: servers::node::start::RunningNode,
@@ -189,7 +207,7 @@ impl Node {
 
     /// Starts a node that uses any network.
     pub(crate) async fn start_over<M>(
-        config: Config,
+        mut config: Config,
         machine: M,
         network: Network,
     ) -> Result<Node, StartError>
@@ -199,6 +217,10 @@ impl Node {
         if !config.members.contains(&config.listen) {
             return Err(StartError::NoAddress { member: config.listen });
         }
+        if let Ok(data) = std::path::absolute(&config.data) {
+            config.data = data; // the application may change its working directory
+        }
+        runtime::stopping::wait_for(&[&config.data], &[runtime::ports::port(&config.listen)]).await;
         let identity = by_names(&config.members, &config.listen);
         run_blocking(move || open(config, &identity, machine, network))
             .await
@@ -337,7 +359,8 @@ where
         ..Default::default()
     });
     config.rises = true;
-    let settings = runtime::assembly::node_settings(&config, &start, network);
+    let mut settings = runtime::assembly::node_settings(&config, &start, network);
+    settings.is_guest = true;
     servers::node::start::RunningNode::start(settings, machine, |mailbox: Mailbox| async move {
         mailbox.stopping().await;
     })
@@ -348,6 +371,8 @@ pub(crate) async fn run_blocking<R: Send + 'static>(
     work: impl FnOnce() -> R + Send + 'static,
 ) -> io::Result<R> {
     let (sender, result) = oneshot::channel();
-    std::thread::Builder::new().spawn(move || sender.send(work()).map_err(|_| ()))?;
-    result.await.map_err(|_| io::Error::other("a thread has panicked"))
+    let thread = std::thread::Builder::new().spawn(move || drop(sender.send(work())))?;
+    let result = result.await;
+    drop(thread.join()); // it has nothing left to do
+    result.map_err(|_| io::Error::other("a thread has panicked"))
 }

@@ -6,7 +6,7 @@ use std::time::Duration;
 
 use bytes::Bytes;
 use messages::{LogPosition, Operation};
-use runtime::Running;
+use runtime::{ErrorKind, Running};
 use servers::group::api::{ANY_AGE, BEHIND, Batch, DEPOSED, OTHER_CLUSTER, Outcome, WRONG_DATA};
 use servers::group::requests::pending::Placement;
 use servers::node::mailbox::Mailbox;
@@ -40,19 +40,19 @@ impl Route {
         operation: Operation,
         stale: bool,
     ) -> Result<(Bytes, Option<LogPosition>), ProposeError> {
-        only_reply(self.send(checked(operation)?, stale).await)
+        self.send(checked(operation)?, stale).await.and_then(only_reply)
     }
 
     /// Runs a linearizable read without queries.
     pub async fn barrier(&self) -> Result<(), ProposeError> {
-        result(self.send(Vec::new(), false).await).map(drop)
+        self.send(Vec::new(), false).await.and_then(result).map(drop)
     }
 
-    async fn send(&self, operations: Vec<Operation>, stale: bool) -> Outcome {
+    async fn send(&self, operations: Vec<Operation>, stale: bool) -> Result<Outcome, ProposeError> {
         let batch = Batch { arrived: now(), operations, stale: stale.then_some(ANY_AGE) };
         match self {
-            Route::Direct(mailbox) => mailbox.submit(batch).await,
-            Route::Runtime(running, placement) => running.submit(batch, *placement, false).await,
+            Route::Direct(mailbox) => Ok(mailbox.submit(batch).await),
+            Route::Runtime(running, placement) => submit(running, batch, *placement, false).await,
         }
     }
 }
@@ -66,7 +66,25 @@ pub async fn propose(
 ) -> Result<Bytes, ProposeError> {
     let operations = checked(Operation::Command(command))?;
     let batch = Batch { arrived: now(), operations, stale: None };
-    Ok(only_reply(running.submit(batch, placement, shares).await)?.0)
+    Ok(only_reply(submit(running, batch, placement, shares).await?)?.0)
+}
+
+async fn submit(
+    running: &Running,
+    batch: Batch,
+    placement: Placement,
+    shares: bool,
+) -> Result<Outcome, ProposeError> {
+    match running.submit(batch, placement, shares).await {
+        Outcome::Stopped => {
+            Err(match Box::pin(running.ended()).await.map_err(|error| error.kind()) {
+                Err(ErrorKind::Removed) => ProposeError::Removed,
+                Err(ErrorKind::Outdated) => ProposeError::Outdated,
+                _ => ProposeError::Stopped,
+            })
+        }
+        outcome => Ok(outcome),
+    }
 }
 
 fn checked(operation: Operation) -> Result<Vec<Operation>, ProposeError> {

@@ -2,11 +2,15 @@
 //! must never have the same number if the first one may be in a log.
 
 use bytes::Bytes;
-use messages::{CommandNumber, LogPosition, Operation, SessionId};
-use servers::group::apply::sessions::SessionAnswer;
+use messages::{CommandNumber, Level, LogPosition, Operation, SessionId};
+use servers::group::apply::sessions::{SessionAnswer, WINDOW};
+use servers::node::mailbox::Mailbox;
 
 use crate::node::{Applied, ProposeError};
 use crate::route::Route;
+
+/// Maximum distance by which a resumed session may be ahead of the log.
+const MAX_GAP: u64 = 1024 * WINDOW;
 
 /// An open session, created by [`Node::session`](crate::Node::session). It takes one command at a
 /// time; open several sessions to propose concurrently. A session ends after an hour without use.
@@ -35,6 +39,11 @@ pub struct Session {
     route: Route,
     id: SessionId,
     last: u64,
+    /// A number that the log has seen, or is assumed to have. It refuses those too far above.
+    seen: u64,
+    /// Its numbers may have been used before, as when a command is retried at another node.
+    is_resumed: bool,
+    has_ended: bool,
 }
 
 /// Outcome of a session's command.
@@ -54,14 +63,16 @@ impl Session {
     pub(crate) async fn open(route: Route) -> Result<Session, ProposeError> {
         let (answer, _) = route.submit(Operation::OpenSession, false).await?;
         match SessionAnswer::read(&answer) {
-            Some(SessionAnswer::Opened(id)) => Ok(Session { route, id, last: 0 }),
+            Some(SessionAnswer::Opened(id)) => {
+                Ok(Session { route, id, last: 0, seen: 0, is_resumed: false, has_ended: false })
+            }
             _ => Err(ProposeError::Unknown(None)), // no correct node replies so
         }
     }
 
     /// Resumes a session that was opened before.
     pub(crate) fn resume(route: Route, id: u64, last: u64) -> Session {
-        Session { route, id: SessionId(id), last }
+        Session { route, id: SessionId(id), last, seen: last, is_resumed: true, has_ended: false }
     }
 
     /// The session's id, for [`Node::resume_session`](crate::Node::resume_session) on any node.
@@ -77,24 +88,33 @@ impl Session {
     /// Proposes a command and waits until it is applied, once. While there is no answer, the node
     /// hands the command to one leader after the other, until its timeout.
     ///
+    /// The future may be dropped. If [`last_number`](Session::last_number) has risen, that is the
+    /// command's number, and the [`outcome`](Session::outcome) tells whether it was applied. Otherwise
+    /// it was not.
+    ///
     /// # Errors
     /// See [`ProposeError`], above all [`ProposeError::Unresolved`]: then ask for the
     /// [`outcome`](Session::outcome).
     pub async fn propose(&mut self, command: impl Into<Bytes>) -> Result<Applied, ProposeError> {
-        let number = self.last.saturating_add(1);
-        let operation = Operation::Session {
-            session: self.id,
-            number: CommandNumber(number),
-            command: command.into(),
-        };
-        self.last = number;
-        let submitted = self.submit(operation, number).await;
-        if let Err(ProposeError::NotApplied(_) | ProposeError::Refused(_)) = submitted {
-            // The command is in no log. Its number is used again, since numbers far above those
-            // that the log has seen are refused.
+        let (number, command) = (self.last.saturating_add(1), command.into());
+        let operation =
+            Operation::Session { session: self.id, number: CommandNumber(number), command };
+        let (answer, position) = loop {
+            self.approach(number).await?;
+            self.last = number;
+            let submitted = self.submit(operation.clone(), number).await;
+            let is_in_no_log = match &submitted {
+                Ok((answer, _)) => is_too_high(answer),
+                Err(error) => {
+                    matches!(error, ProposeError::NotApplied(_) | ProposeError::Refused(_))
+                }
+            };
+            if !is_in_no_log {
+                break submitted?;
+            }
             self.last = number - 1;
-        }
-        let (answer, position) = submitted?;
+            submitted?;
+        };
         match SessionAnswer::read(&answer) {
             Some(SessionAnswer::Reply(reply)) => {
                 Ok(Applied { reply: answer.slice_ref(reply), position })
@@ -103,17 +123,44 @@ impl Session {
             Some(SessionAnswer::Closed) => {
                 Err(ProposeError::NotApplied("its outcome was queried before it arrived".into()))
             }
-            Some(SessionAnswer::TooHigh { .. }) => {
-                Err(ProposeError::NotApplied("its number is too far above the last one".into()))
+            Some(SessionAnswer::NoSession) if self.is_first_copy().await => {
+                Err(ProposeError::SessionEnded)
             }
             Some(
                 SessionAnswer::Forgotten
                 | SessionAnswer::NoSession
+                | SessionAnswer::TooHigh { .. }
                 | SessionAnswer::Opened(_)
                 | SessionAnswer::Ended,
             )
             | None => Err(self.unresolved(number)),
         }
+    }
+
+    /// Returns whether a command that has found the session ended cannot have been applied before.
+    async fn is_first_copy(&mut self) -> bool {
+        let has_ended = std::mem::replace(&mut self.has_ended, true);
+        // Below that level, two leaders may each log a copy.
+        let logs_once = |node: Mailbox| node.published().status().level >= Level::NINTH;
+        has_ended || (!self.is_resumed && self.route.node().await.is_some_and(logs_once))
+    }
+
+    /// Closes numbers of dropped or lost commands, until the log accepts this one. Those numbers cannot
+    /// be used again, since their commands may still be under way.
+    async fn approach(&mut self, number: u64) -> Result<(), ProposeError> {
+        if number.saturating_sub(self.seen) > MAX_GAP {
+            let why = format!("the session was resumed far above its last number, {}", self.seen);
+            return Err(ProposeError::Invalid(why));
+        }
+        while number > self.seen.saturating_add(WINDOW) {
+            match self.ask(self.seen + WINDOW).await {
+                Err(ProposeError::Unresolved { .. }) => {
+                    return Err(ProposeError::NotApplied("no answer in time".into()));
+                }
+                asked => drop(asked?),
+            }
+        }
+        Ok(())
     }
 
     /// Returns the outcome of the command with this number. If the command was not applied yet, it
@@ -122,9 +169,11 @@ impl Session {
     /// # Errors
     /// See [`ProposeError`]; it is safe to ask again after any of them.
     pub async fn outcome(&mut self, number: u64) -> Result<Outcome, ProposeError> {
-        self.last = self.last.max(number);
-        let asked = Operation::Outcome { session: self.id, number: CommandNumber(number) };
-        let (answer, _) = self.submit(asked, number).await?;
+        let mut answer = self.ask(number).await?;
+        if number <= self.last && is_too_high(&answer) {
+            self.approach(number).await?;
+            answer = self.ask(number).await?;
+        }
         match SessionAnswer::read(&answer) {
             Some(SessionAnswer::Reply(reply)) => {
                 Ok(Outcome::Applied(Some(answer.slice_ref(reply))))
@@ -152,23 +201,46 @@ impl Session {
     pub async fn close(&mut self) -> Result<(), ProposeError> {
         let (answer, _) = self.route.submit(Operation::CloseSession(self.id), false).await?;
         match SessionAnswer::read(&answer) {
-            Some(SessionAnswer::Ended) => Ok(()),
+            Some(SessionAnswer::Ended) => {
+                self.has_ended = true;
+                Ok(())
+            }
             _ => Err(ProposeError::Unknown(None)), // no correct node replies so
         }
     }
 
+    /// Asks for an outcome, which closes the number. One that the log may refuse is not given up yet.
+    async fn ask(&mut self, number: u64) -> Result<Bytes, ProposeError> {
+        if number <= self.seen.saturating_add(WINDOW) {
+            self.last = self.last.max(number);
+        }
+        let asked = Operation::Outcome { session: self.id, number: CommandNumber(number) };
+        let (answer, _) = self.submit(asked, number).await?;
+        self.last = self.last.max(self.seen);
+        Ok(answer)
+    }
+
     async fn submit(
-        &self,
+        &mut self,
         operation: Operation,
         number: u64,
     ) -> Result<(Bytes, Option<LogPosition>), ProposeError> {
-        self.route.submit(operation, false).await.map_err(|error| match error {
-            ProposeError::Unknown(_) => self.unresolved(number),
-            other => other,
-        })
+        let (answer, position) = match self.route.submit(operation, false).await {
+            Err(ProposeError::Unknown(_)) => return Err(self.unresolved(number)),
+            submitted => submitted?,
+        };
+        self.seen = match SessionAnswer::read(&answer) {
+            Some(SessionAnswer::TooHigh { highest }) => highest.0,
+            _ => self.seen.max(number),
+        };
+        Ok((answer, position))
     }
 
     fn unresolved(&self, number: u64) -> ProposeError {
         ProposeError::Unresolved { session: self.id.0, number }
     }
+}
+
+fn is_too_high(answer: &[u8]) -> bool {
+    matches!(SessionAnswer::read(answer), Some(SessionAnswer::TooHigh { .. }))
 }

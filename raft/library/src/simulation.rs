@@ -49,10 +49,16 @@
 //! failed, and a smaller one that fails as well, such as
 //! `--seed 17 --steps 312 --without loss,pause`. [`Simulation::repeat`] runs a plan again.
 //!
-//! [`in_memory`] and [`on_disk`] create the simulations of typed machines.
-//! With a [`Workload`], requests can depend on earlier answers, and you can add checks.
+//! [`in_memory`] and [`on_disk`] create the simulations of typed machines. With [`Clients`], or for
+//! a machine on bytes a [`Workload`], requests can depend on earlier replies, and you can add checks.
 
-use crate::application::{InMemory, Typed, codec};
+use std::io::{self, Read};
+use std::marker::PhantomData;
+use std::path::Path;
+
+use simulation::Generator;
+
+use crate::application::{Host, InMemory, codec, disk};
 use crate::{Application, DiskMachine, MemoryMachine, StateMachine};
 
 pub use simulation::checks::Violation;
@@ -77,7 +83,11 @@ pub fn in_memory<M: MemoryMachine>(
     commands: impl Fn(&mut Chance) -> M::Command + Send + Sync + 'static,
     queries: impl Fn(&mut Chance) -> M::Query + Send + Sync + 'static,
 ) -> Simulation<impl StateMachine> {
-    typed::<M, _>(Simulation::of(move || InMemory::new(factory())), commands, queries)
+    typed::<M, _>(
+        Simulation::of(move || InMemory::new(factory(), Host::simulator())),
+        commands,
+        queries,
+    )
 }
 
 /// Simulates a machine on disk, in temporary directories that lose unsynced commits in a crash.
@@ -85,7 +95,78 @@ pub fn on_disk<M: DiskMachine>(
     commands: impl Fn(&mut Chance) -> M::Command + Send + Sync + 'static,
     queries: impl Fn(&mut Chance) -> M::Query + Send + Sync + 'static,
 ) -> Simulation<impl StateMachine> {
-    typed::<M, _>(Simulation::of(simulation::on_disk::<Typed<M>>), commands, queries)
+    let machine = disk::factory(M::open, M::import, Host::simulator);
+    typed::<M, _>(Simulation::of(machine), commands, queries)
+}
+
+/// All clients of a typed simulation. Each seed begins with a clone.
+pub trait Clients<A: Application>: Clone + Send + Sync + 'static {
+    /// Draws a command.
+    fn command(&mut self, chance: &mut Chance) -> A::Command;
+
+    /// Draws a query.
+    fn query(&mut self, chance: &mut Chance) -> A::Query;
+
+    /// Tells of a reply. Replies may come in another order than their commands were applied, and faults
+    /// lose some.
+    ///
+    /// # Errors
+    /// The property that did not hold, which fails the seed.
+    fn on_reply(&mut self, command: A::Command, reply: A::Reply) -> Result<(), Violation>;
+}
+
+/// Like [`in_memory`], with clients that see their replies.
+pub fn in_memory_with<M: MemoryMachine>(
+    factory: impl Fn() -> M + Send + Sync + 'static,
+    clients: impl Clients<M>,
+) -> Simulation<impl StateMachine> {
+    Simulation::of(move || InMemory::new(factory(), Host::simulator()))
+        .generated_by(Encoded(clients, PhantomData))
+}
+
+/// Like [`on_disk`], with the functions of
+/// [`Node::builder_on_disk_with`](crate::Node::builder_on_disk_with), and clients that see their replies.
+pub fn on_disk_with<M: DiskMachine>(
+    open: impl Fn(&Path) -> io::Result<M> + Send + Sync + 'static,
+    import: impl Fn(&Path, &mut dyn Read) -> io::Result<()> + Send + Sync + 'static,
+    clients: impl Clients<M>,
+) -> Simulation<impl StateMachine> {
+    Simulation::of(disk::factory(open, import, Host::simulator))
+        .generated_by(Encoded(clients, PhantomData))
+}
+
+struct Encoded<C, A>(C, PhantomData<fn() -> A>);
+
+impl<A: Application, C: Clients<A>> Generator for Encoded<C, A> {
+    fn duplicate(&self) -> Box<dyn Generator> {
+        Box::new(Encoded(self.0.clone(), self.1))
+    }
+
+    fn command(&mut self, chance: &mut Chance) -> Vec<u8> {
+        command::<A>(&self.0.command(chance))
+    }
+
+    fn query(&mut self, chance: &mut Chance) -> Vec<u8> {
+        query::<A>(&self.0.query(chance))
+    }
+
+    fn on_end(&mut self, exchange: Exchange) -> Result<(), Violation> {
+        let Answer::Done(replies) = exchange.answer else { return Ok(()) };
+        for (request, reply) in exchange.operations.iter().zip(replies) {
+            if let Request::Command(command) = request {
+                self.0.on_reply(codec::decode::<A, _>(command)?, codec::decode::<A, _>(&reply)?)?;
+            }
+        }
+        Ok(())
+    }
+}
+
+fn command<A: Application>(command: &A::Command) -> Vec<u8> {
+    codec::command::<A>(command).expect("a command").into()
+}
+
+fn query<A: Application>(query: &A::Query) -> Vec<u8> {
+    codec::query::<A>(query).expect("a query").into()
 }
 
 fn typed<A: Application, M: StateMachine>(
@@ -94,6 +175,6 @@ fn typed<A: Application, M: StateMachine>(
     queries: impl Fn(&mut Chance) -> A::Query + Send + Sync + 'static,
 ) -> Simulation<M> {
     simulation
-        .commands(move |chance| codec::encode::<A, _>(commands(chance)).expect("a command").into())
-        .queries(move |chance| codec::encode::<A, _>(queries(chance)).expect("a query").into())
+        .commands(move |chance| command::<A>(&commands(chance)))
+        .queries(move |chance| query::<A>(&queries(chance)))
 }

@@ -1,5 +1,8 @@
 //! A whole cluster in one process, for tests of state machines: real nodes, with logs in temporary
-//! directories that are deleted afterwards, and with memory instead of sockets between them.
+//! directories that are deleted afterwards. [`typed_cluster`] starts nodes of the builder, and
+//! [`cluster`] those of a [`StateMachine`], with memory instead of sockets between them.
+
+mod typed;
 
 use std::future::{Future as _, poll_fn};
 use std::os::unix::fs::DirBuilderExt;
@@ -14,6 +17,7 @@ use servers::node::start::StartError;
 use servers::transport::memory::Hub;
 use states::Role;
 
+pub use self::typed::{TypedCluster, typed_cluster};
 use crate::node::{Config, Node, run_blocking};
 
 /// Maximum time to wait for new nodes.

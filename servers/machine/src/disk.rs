@@ -1,10 +1,12 @@
 //! State machines that keep their state in files of their own.
 
-use std::io::{self, Read, Write};
-use std::path::Path;
+use std::io::{self, Write};
 use std::time::SystemTime;
 
+use messages::{Level, LogTime};
+
 use crate::Applied;
+use crate::typed::Timer;
 
 /// What a node stores in its state machine with each commit: how far the log is applied, and the
 /// replies that sessions must remember.
@@ -38,9 +40,16 @@ pub trait DiskStateMachine: Sized + Send + 'static {
     /// Whether [`digest`](Self::digest) writes the same bytes in all versions of the application.
     const STABLE_DIGEST: bool = false;
 
-    /// Opens the machine at its last commit that has survived. In an empty directory, creates it.
-    /// An error of the kind `InvalidData` says that the files are damaged, so that the node heals.
-    fn open(directory: &Path) -> io::Result<Self>;
+    /// See [`StateMachine::is_typed`](crate::StateMachine::is_typed).
+    const IS_TYPED: bool = false;
+
+    /// See [`StateMachine::raise_level`](crate::StateMachine::raise_level).
+    fn raise_level(&mut self, _: Level) {}
+
+    /// See [`StateMachine::next_timer`](crate::StateMachine::next_timer).
+    fn next_timer(&self, _version: u32) -> io::Result<Option<Timer>> {
+        Ok(None)
+    }
 
     /// Returns the bytes of all stored notes, in any order.
     fn notes(&self) -> io::Result<Vec<Vec<u8>>>;
@@ -56,7 +65,12 @@ pub trait DiskStateMachine: Sized + Send + 'static {
     ) -> io::Result<()>;
 
     /// Appends the answer to a query. It must see all applied commands, committed or not.
-    fn query(&self, query: &[u8], reply: &mut Vec<u8>) -> io::Result<()>;
+    fn query(
+        &self,
+        query: &[u8],
+        now: (LogTime, SystemTime),
+        reply: &mut Vec<u8>,
+    ) -> io::Result<()>;
 
     /// Commits the note and the commands since the last commit, if any, in one transaction. It
     /// need not be durable, but a crash may lose only the newest commits.
@@ -71,10 +85,6 @@ pub trait DiskStateMachine: Sized + Send + 'static {
 
     /// Writes the whole state, with or without the notes, on another thread.
     fn export(view: Self::View, out: &mut dyn Write) -> io::Result<()>;
-
-    /// Fills an empty directory from an export, so that [`open`](Self::open) finds that state.
-    /// The node syncs the files afterwards.
-    fn import(directory: &Path, from: &mut dyn Read) -> io::Result<()>;
 
     /// Writes bytes that are equal for equal states, without the notes, on another thread. The
     /// nodes compare their hashes.

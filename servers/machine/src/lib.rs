@@ -1,5 +1,7 @@
 //! The state machine that a user provides. It must never know of terms, votes or peers.
 
+#![cfg_attr(docsrs, doc(hidden))] // an internal of `raft-library`
+
 #[doc(hidden)]
 pub mod defrag;
 #[doc(hidden)]
@@ -8,6 +10,8 @@ pub mod disk;
 pub mod disposal;
 #[doc(hidden)]
 pub mod headroom;
+#[doc(hidden)]
+pub mod typed;
 
 use messages::{Level, LogIndex, LogTime};
 
@@ -196,6 +200,19 @@ pub trait StateMachine: Send {
     /// Returns the adapter of a machine on disk, if this is or wraps one.
     #[doc(hidden)]
     fn on_disk(&mut self) -> Option<&mut dyn std::any::Any> {
+        None
+    }
+
+    /// Returns whether this adapts a typed machine. Its queries always get a time, and equal replies
+    /// may have different bytes in different versions.
+    #[doc(hidden)]
+    fn is_typed(&self) -> bool {
+        false
+    }
+
+    /// Returns the earliest timer, if this version of the application knows its command.
+    #[doc(hidden)]
+    fn next_timer(&self, _version: u32) -> Option<typed::Timer> {
         None
     }
 

@@ -5,7 +5,6 @@ use std::sync::Weak;
 use std::sync::mpsc::{self, Receiver, RecvTimeoutError};
 use std::time::Duration;
 
-use log::warn;
 use messages::{ClusterId, SnapshotMeta};
 use states::Micros;
 use tokio::sync::oneshot::Sender;
@@ -15,7 +14,9 @@ use crate::group::api::Snapshot;
 use crate::machine::Chunks;
 use crate::machine::headroom::Ceiling;
 use crate::os::clock::now;
+use crate::os::log::warn;
 use crate::os::panics::catch;
+use crate::os::threads::Threads;
 use crate::storage::WalError;
 use crate::storage::format::snapshot::Encoder;
 
@@ -84,7 +85,7 @@ impl Lease {
 pub fn start(
     cluster: ClusterId,
     (meta, copies): (SnapshotMeta, [Box<dyn Chunks>; 2]),
-    node: Weak<()>,
+    (node, threads): (Weak<()>, &Threads),
     begun: Sender<HeldSnapshot>,
 ) {
     let lease = Lease { ceiling: Ceiling::now(), node };
@@ -102,7 +103,7 @@ pub fn start(
             .flatten()
             .unwrap_or_else(report)
     };
-    if let Err(error) = std::thread::Builder::new().name("backup".to_owned()).spawn(run) {
+    if let Err(error) = threads.spawn("backup", run) {
         report(error.to_string());
     }
 }

@@ -1,13 +1,13 @@
 //! Balances a server against the work beside it: that work yields to clients, and the server yields
 //! to a copy of its state that takes too much memory, or that the log would outrun.
 
-use log::info;
 use states::{Micros, Time};
 
 use crate::background::worker::Worker;
 use crate::group::server::Server;
 use crate::machine::StateMachine;
 use crate::machine::headroom::Ceiling;
+use crate::os::log::info;
 
 /// Time between two checks of the memory.
 const POLL_INTERVAL: Micros = Micros(2_000);

@@ -11,7 +11,6 @@ use std::thread::JoinHandle;
 use std::time::Duration;
 use std::{io, mem};
 
-use log::{info, warn};
 use messages::SnapshotMeta;
 use messages::health::{Check, Digest};
 use states::{Micros, Piece, Time};
@@ -24,7 +23,9 @@ use crate::group::snapshots::{Replicated, restore};
 use crate::machine::disposal::{dispose_and_wait, trim};
 use crate::machine::{DigestSteps, StateMachine};
 use crate::os::clock::now;
+use crate::os::log::{info, warn};
 use crate::os::panics::{catch, lock, try_catch};
+use crate::os::threads::{Interrupt, Threads};
 use crate::storage::retention::{DiskUsage, Outlook};
 use crate::storage::scrub::Found;
 use crate::storage::snapshot_files::{SnapshotFiles, Whole};
@@ -51,7 +52,8 @@ pub enum WorkerReport<M> {
 enum Assignment<M> {
     /// A task. If the task holds a copy of the state, it comes with a clone of [`Worker::copies`].
     BackgroundTask(BackgroundTask, Option<Arc<()>>),
-    Free(M),
+    /// A machine, and the function that drops it.
+    Free(M, fn(M)),
     Restore(Whole, Replicated<M>),
     Read(PartRequest),
     Survey(Outlook),
@@ -64,6 +66,9 @@ pub struct Worker<M> {
     demand: Arc<Demand>,
     /// Counts the copies of the state that tasks hold: each of those tasks has a clone of this.
     copies: Arc<()>,
+    /// See [`NodeSettings::is_guest`](crate::node::start::NodeSettings::is_guest).
+    pub(crate) is_guest: bool,
+    interrupt: Interrupt,
     thread: Option<JoinHandle<()>>,
 }
 
@@ -87,6 +92,7 @@ impl<M: StateMachine + 'static> Worker<M> {
         let (reports, failed, usage) = Default::default();
         let results = Arc::new(Mutex::new(Results { reports, failed, usage }));
         let (demand, copies) = Default::default();
+        let interrupt = snapshot_files.disk().interrupt().cloned().unwrap_or_default();
         let worker = WorkerThread {
             snapshot_files,
             incoming,
@@ -96,11 +102,14 @@ impl<M: StateMachine + 'static> Worker<M> {
             copy: None,
             wake: Arc::new(wake),
             checks: Arc::default(),
+            checkers: Threads::default(),
+            interrupt: interrupt.clone(),
         };
         let thread = std::thread::Builder::new()
             .name("background".to_owned())
             .spawn(move || worker.run())?;
-        Ok(Worker { assignments: Some(assignments), results, demand, copies, thread: Some(thread) })
+        let (assignments, thread) = (Some(assignments), Some(thread));
+        Ok(Worker { assignments, results, demand, copies, is_guest: false, interrupt, thread })
     }
 
     /// Returns what decides the thread's pace.
@@ -115,7 +124,8 @@ impl<M: StateMachine + 'static> Worker<M> {
 
     /// Has a machine and its copies freed before any later task begins.
     pub fn free(&self, machine: M) {
-        self.assign(Assignment::Free(machine));
+        let here = |machine| drop(catch(|| drop(machine))); // a panic was printed
+        self.assign(Assignment::Free(machine, if self.is_guest { here } else { dispose_and_wait }));
     }
 
     /// Queues a task. `fresh` creates the state into which a snapshot is restored, and is only
@@ -163,6 +173,7 @@ impl<M: StateMachine + 'static> Worker<M> {
 
 impl<M> Drop for Worker<M> {
     fn drop(&mut self) {
+        self.interrupt.raise();
         self.assignments = None;
         if let Some(thread) = self.thread.take() {
             drop(thread.join()); // a panic in it was printed
@@ -183,6 +194,8 @@ struct WorkerThread<M, D, W> {
     wake: Arc<W>,
     /// Number of digests that were begun. Checks on other threads give up when this is gone.
     checks: Arc<AtomicU64>,
+    checkers: Threads,
+    interrupt: Interrupt,
 }
 
 impl<M, D, W> WorkerThread<M, D, W>
@@ -196,6 +209,8 @@ where
             lock(&self.results).failed = Some(error);
             (self.wake)();
         }
+        drop(self.checks);
+        self.checkers.join();
     }
 
     fn work(&mut self) -> Result<(), WalError> {
@@ -264,12 +279,12 @@ where
                     lock(&self.results).usage = usage;
                 }
             }
-            Assignment::Free(machine) => {
+            Assignment::Free(machine, free) => {
                 self.checks.fetch_add(1, Ordering::Relaxed);
-                while self.snapshot_files.is_taking() {
+                while self.snapshot_files.is_taking() && !self.interrupt.is_raised() {
                     self.write_chunk()?;
                 }
-                dispose_and_wait(machine);
+                free(machine);
             }
         }
         Ok(())
@@ -326,7 +341,7 @@ where
     /// Runs a check on a thread of its own, so that it holds up neither snapshots nor other checks.
     fn spawn_check(&self, check: impl FnOnce() -> Option<BackgroundEvent> + Send + 'static) {
         let (results, wake) = (Arc::clone(&self.results), Arc::clone(&self.wake));
-        let begun = std::thread::Builder::new().name("check".to_owned()).spawn(move || {
+        let begun = self.checkers.spawn("check", move || {
             match catch(check) {
                 Ok(told) => lock(&results).reports.extend(told.map(WorkerReport::Event)),
                 Err(panic) => lock(&results).failed = Some(panic.into()),

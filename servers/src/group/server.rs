@@ -113,6 +113,7 @@ impl<M: StateMachine> Server<M> {
         self.advance_requests();
         self.advance_snapshots();
         self.advance_log_time();
+        self.fire_timer();
         self.advance_admin();
         self.advance_handshakes();
         let effects = self.raft.finish();
@@ -174,6 +175,7 @@ impl<M: StateMachine> Server<M> {
         self.send_answers();
         self.look_after_health();
         self.update_vitals();
+        self.update_timer();
         let (log, commit) = (self.raft.replica.log(), self.raft.replica.commit_index());
         self.outbox.tasks.extend(self.replay.task(log, commit, &self.applier));
         self.outbox.tasks.extend(self.snapshots.own.take_if_due(self.now, log, &mut self.applier));
@@ -201,6 +203,7 @@ impl<M: StateMachine> Server<M> {
             self.requests.questions.deadline(),
             self.snapshots.sending.deadline(),
             self.no_op_deadline(),
+            self.log_time.and_then(|time| self.requests.timers.deadline(self.now, time)),
             self.admin.requests.deadline(),
             self.requests.long_replies.deadline(),
             self.health.handshake.deadline(self.replica()),
@@ -260,6 +263,18 @@ impl<M: StateMachine> Server<M> {
     pub fn abandon(&mut self) {
         for id in self.requests.pending.of_clients() {
             self.time_out(id);
+        }
+    }
+
+    fn fire_timer(&mut self) {
+        let proposal = self.log_time.and_then(|time| self.requests.timers.input(self.now, time));
+        self.step(proposal);
+    }
+
+    fn update_timer(&mut self) {
+        match self.log_time.is_some() && !self.health.own.withholds_data() {
+            true => self.requests.timers.update(self.raft.replica.log(), &self.applier),
+            false => self.requests.timers.clear(),
         }
     }
 

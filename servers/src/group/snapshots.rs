@@ -11,7 +11,6 @@ mod sending;
 
 use std::sync::Arc;
 
-use log::warn;
 use messages::{LogIndex, LogPosition, SnapshotMeta};
 use states::{Log, Micros, Replica, Time};
 
@@ -20,6 +19,7 @@ use crate::group::apply::applier::Applier;
 use crate::group::background::BackgroundTask;
 use crate::group::settings::ServerSettings;
 use crate::machine::StateMachine;
+use crate::os::log::warn;
 use crate::storage::format::snapshot;
 use crate::storage::snapshot_files::{Taken, Whole};
 use crate::storage::{Damage, Job};

@@ -4,9 +4,10 @@
 
 use std::fmt::{self, Display, Formatter};
 
-use log::{Level, debug, log_enabled};
 use messages::{AppendOutcome, LentEntries, Message, NodeId, Recovering, Round};
 use states::{Input, Replica, State};
+
+use crate::os::log::{Level, debug, log_enabled};
 
 /// Logs an input before the state handles it.
 pub fn received(replica: &Replica, state: &State, input: &Input) {

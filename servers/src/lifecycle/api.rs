@@ -8,6 +8,7 @@ use states::{Micros, Time};
 pub use crate::group::health::report::{PeerReport, Report};
 use crate::group::health::vitals::SelfCheck;
 use crate::lifecycle::bootstrap::{Bootstrapper, Offer};
+use crate::os::log;
 use crate::storage::{Identity, OpenError};
 
 /// A disk that is lost twice within an hour needs a person.

@@ -6,7 +6,7 @@ use std::path::{Path, PathBuf};
 use std::sync::Arc;
 use std::{io, slice};
 
-use messages::{Boot, ClusterId, Level, LogIndex, LogPosition, LogTime, Membership, NodeId};
+use messages::{Boot, ClusterId, Level, LogIndex, LogPosition, LogTime, Membership, NodeId, Term};
 use rand::Rng;
 
 use crate::machine::Chunks;
@@ -71,6 +71,11 @@ impl SnapshotMeta {
 /// positions. So a client that still has a session of the old cluster must not find that of another
 /// client under its id.
 const GAP: u64 = 1 << 32;
+
+/// Number of terms between a backup and the cluster that begins with it. Applications send terms to
+/// other systems as fencing tokens, so the new cluster must begin above all that the old one has
+/// reached since: this many elections take years.
+const TERM_GAP: u64 = 1_000_000_000;
 
 /// Creates a cluster at the newest level, with random ids and one directory for each node. Returns
 /// the identities in the order of the nodes.
@@ -155,8 +160,10 @@ fn fill(
     chunks: &mut dyn Chunks,
     options: &Options,
 ) -> Result<(), OpenError> {
+    let mut meta = meta.clone();
+    meta.position.term = Term(meta.position.term.0.saturating_add(TERM_GAP));
     disks.iter_mut().try_for_each(clear_interrupted)?;
-    snapshot_files::put(disks, identities[0].cluster, meta, chunks)?;
+    snapshot_files::put(disks, identities[0].cluster, &meta, chunks)?;
     for (disk, identity) in disks.iter_mut().zip(identities) {
         Wal::create_after(meta.position, disk, identity.owner(), options, seed())?;
         Superblock::create(disk, identity, meta.level, Boot(0))?;

@@ -1,13 +1,13 @@
 //! A node with an empty directory bootstraps a cluster, joins one, or returns as the member that it
 //! was. Must never take the place of a member that the leader still hears, nor undo a removal.
 
-use log::Level::{Info, Warn};
 use messages::{Boot, Level, NodeId};
 use states::Micros;
 
 use super::round::Round;
 use super::{Action, Context, Creation, Exit, HostAnswer, Origin, Phase, Report, members};
 use crate::lifecycle::bootstrap::{self, Bootstrapper, Step};
+use crate::os::log::Level::{Info, Warn};
 use crate::storage::{Identity, OpenError};
 
 /// How far a replacement's incarnations begin above all known ones: 1,024 starts. Peers listen to

@@ -4,13 +4,13 @@
 
 use std::collections::BTreeSet;
 
-use log::Level::Warn;
 use messages::{Level, Term};
 use states::{Micros, Time};
 
 use super::round::Round;
 use super::running::Running;
 use super::{Action, Context, Exit, Found, Origin, Phase, Start};
+use crate::os::log::Level::Warn;
 
 /// Number of heartbeat intervals within which a leader hears a running follower.
 const HEARTBEATS: u64 = 3;

@@ -33,7 +33,6 @@ mod round;
 mod running;
 pub mod survivor;
 
-use log::Level::Warn;
 use messages::{ClusterId, LogIndex, Term};
 use states::{Micros, Time, WallTime};
 
@@ -42,6 +41,7 @@ use self::intact::Intact;
 use self::round::Round;
 use self::running::Running;
 use crate::lifecycle::bootstrap::Bootstrapper;
+use crate::os::log::Level::Warn;
 use crate::storage::OpenError;
 
 /// Time between two rounds of a node that cannot start yet.

@@ -4,12 +4,12 @@
 //! A running node reports its damage before it asks the others, and one that cannot start answers
 //! nobody. So of two damaged nodes, at least one does not rely on the other.
 
-use log::Level::Error;
 use messages::{ClusterId, NodeId};
 use states::quorum;
 
 use super::round::Round;
 use super::{Action, Context, Exit, Phase};
+use crate::os::log::Level::Error;
 use crate::storage::OpenError;
 
 /// Reason why a node keeps its files.

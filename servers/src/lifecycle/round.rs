@@ -3,11 +3,11 @@
 
 use std::collections::BTreeMap;
 
-use log::Level::Warn;
 use messages::{Boot, ClusterId, Contact, Level, NodeId};
 use states::{Micros, Time};
 
 use super::{Action, Context, HostAnswer, Report};
+use crate::os::log::Level::Warn;
 
 /// Bounds of the time for an answer. With TLS and the secret, one takes five round trips.
 const TIMEOUTS: (Micros, Micros) = (Micros(1_500_000), Micros(10_000_000));

@@ -4,7 +4,6 @@
 
 use std::collections::{BTreeMap, BTreeSet};
 
-use log::Level::Warn;
 use messages::{ClusterId, Contact, NodeId};
 use states::{Micros, Time};
 
@@ -13,6 +12,7 @@ use super::{
     Action, Context, HostAnswer, ListedHost, Origin, Phase, Report, Service, Standing, Warning,
     quarantine,
 };
+use crate::os::log::Level::Warn;
 use crate::storage::Identity;
 use crate::storage::identity::has_hashed_ids;
 

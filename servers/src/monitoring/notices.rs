@@ -3,9 +3,10 @@
 
 use std::collections::BTreeSet;
 
-use log::{info, warn};
 use messages::NodeId;
 use states::Decision;
+
+use crate::os::log::{info, warn};
 
 /// Warnings that were given and must not be repeated.
 #[derive(Debug, Default)]

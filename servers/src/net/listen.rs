@@ -9,12 +9,12 @@ use std::pin::Pin;
 use std::task::{Context, Poll};
 use std::time::Duration;
 
-use log::{info, warn};
 use rustix::io::Errno;
 use tokio::net::{TcpListener, TcpStream};
 use tokio::time::sleep;
 
 use crate::net::names;
+use crate::os::log::{info, warn};
 
 /// Maximum time that a start waits for a name.
 const AT_START: Duration = Duration::from_millis(1_000);

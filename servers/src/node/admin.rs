@@ -17,6 +17,7 @@ use crate::group::server::Server;
 use crate::machine::StateMachine;
 use crate::machine::defrag::Pass;
 use crate::node::committed::Committed;
+use crate::os::threads::Threads;
 
 /// A request, with the channel for its answer.
 #[derive(Debug)]
@@ -60,6 +61,7 @@ pub struct OpenAdminRequests {
     diskless: Vec<(ClusterId, Sender<HeldSnapshot>)>,
     /// Each backup from memory holds a weak reference.
     backups: Arc<()>,
+    backup_threads: Threads,
     local: Vec<(Vec<u8>, Sender<()>)>,
 }
 
@@ -120,7 +122,12 @@ impl OpenAdminRequests {
             && let Some((cluster, to)) = self.diskless.pop()
             && let Some(copies) = server.state_copies()
         {
-            diskless::start(cluster, copies, Arc::downgrade(&self.backups), to);
+            diskless::start(
+                cluster,
+                copies,
+                (Arc::downgrade(&self.backups), &self.backup_threads),
+                to,
+            );
         }
     }
 
@@ -150,6 +157,13 @@ impl OpenAdminRequests {
             let done = self.admin_requests.extract_if(.., |(awaited, _)| *awaited == number);
             done.for_each(|(_, to)| send(to, result));
         }
+    }
+}
+
+impl Drop for OpenAdminRequests {
+    fn drop(&mut self) {
+        self.backups = Arc::default();
+        self.backup_threads.join();
     }
 }
 

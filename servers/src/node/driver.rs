@@ -9,7 +9,6 @@ use std::io;
 use std::sync::Arc;
 use std::time::Duration;
 
-use log::{info, warn};
 use messages::{Boot, Envelope, Membership, NodeId};
 use states::Time;
 
@@ -31,6 +30,7 @@ use crate::node::mailbox::Mailbox;
 use crate::node::polling::{self, Polling};
 use crate::node::turn;
 use crate::os::clock::now;
+use crate::os::log::{info, warn};
 use crate::os::panics::{catch, catch_async, try_catch};
 use crate::peers::gate::Gate;
 use crate::storage::{WalError, Writer};
@@ -273,6 +273,7 @@ impl<M: StateMachine + 'static> Driver<M> {
                 mailbox.published().set_machine_directory(server.machine_directory());
                 worker.free(machine); // before its directory is removed
             }
+            Some(machine) if worker.is_guest => worker.free(machine),
             Some(machine) => dispose(machine, 0),
             None if server.is_stranded() => {
                 let why =

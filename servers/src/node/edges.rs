@@ -1,7 +1,6 @@
 //! What the driver of a real server takes from the disk, the clients and the peers, and what it
 //! gives them. Must never wait for any of them.
 
-use log::{info, warn};
 use messages::Boot;
 use states::Space;
 
@@ -15,6 +14,7 @@ use crate::node::mailbox::Mailbox;
 use crate::node::sharing::Recipient;
 use crate::node::turn::{Edges, Moment};
 use crate::os::clock::{now, wall};
+use crate::os::log::{info, warn};
 use crate::peers::gate::Gate;
 use crate::storage::{WalError, Writer};
 use crate::transport::{Change, Lane, Sent, Transport};

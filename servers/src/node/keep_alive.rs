@@ -10,13 +10,13 @@ use std::sync::{Arc, Mutex, MutexGuard};
 use std::thread::JoinHandle;
 use std::time::Duration;
 
-use log::warn;
 use messages::NodeId;
 use states::Micros;
 use tokio::runtime::Handle;
 
 use crate::group::apply::overtime::Overtime;
 use crate::os::clock::now;
+use crate::os::log::warn;
 use crate::os::panics::{Panic, catch, lock};
 use crate::transport::{Lane, Transport};
 

@@ -273,7 +273,7 @@ impl Mailbox {
     }
 
     /// Returns the error with which the node has ended, if it has.
-    pub(super) fn result(&self) -> Result<(), WalError> {
+    pub fn result(&self) -> Result<(), WalError> {
         self.shared.ended.borrow().clone().unwrap_or(Ok(()))
     }
 

@@ -10,7 +10,6 @@ use std::thread::JoinHandle;
 use std::time::Duration;
 use std::{fmt, io};
 
-use log::{error, info, warn};
 use messages::Boot;
 use rand::Rng;
 use states::Config;
@@ -26,7 +25,9 @@ use crate::node::keep_alive::{KeepAlive, Pulse, SharedTransport};
 use crate::node::load::{LoadedServer, load_server};
 use crate::node::mailbox::Mailbox;
 use crate::os::clock::{now, wall};
+use crate::os::log::{error, info, warn};
 use crate::os::panics::{catch, catch_async};
+use crate::os::threads::{Interrupt, poll_outside};
 use crate::peers::addresses::Configured;
 use crate::storage::{self, DirectoryDisk, Expected, Identity, Opened, WalError, Writer};
 use crate::transport::{self, Network};
@@ -62,6 +63,11 @@ pub struct NodeSettings {
     /// Called on the node's thread when the node starts, and then with each change of role, term or
     /// leader before it is logged.
     pub on_leadership: OnLeadership,
+    /// The node runs in an application's process. Its state machine may then block on a runtime of
+    /// its own, and no thread outlives the node.
+    pub is_guest: bool,
+    /// Makes a start give up that restores a snapshot. The node raises it when it ends.
+    pub interrupt: Interrupt,
 }
 
 /// A running node. Stops when dropped.
@@ -245,7 +251,8 @@ where
     }
     settings.log.resident = settings.config.pinned_bytes / 2;
     settings.server.resident_bytes = settings.log.resident;
-    let disk = DirectoryDisk::open(&settings.directory).map_err(StartError::Storage)?;
+    let mut disk = DirectoryDisk::open(&settings.directory).map_err(StartError::Storage)?;
+    disk.interrupt = settings.interrupt.clone();
     let seed = rand::rng().next_u64();
     let opened = storage::open_at(settings.above, disk, &settings.expected, &settings.log, seed)
         .map_err(StartError::Storage)?;
@@ -279,7 +286,7 @@ where
     let moment = (now(), wall());
     let lost = opened.recovered.lost.clone();
     let snapshot = opened.recovered.snapshot.clone();
-    let max_busy = settings.server.max_busy;
+    let ServerSettings { max_busy, log_bytes, .. } = settings.server;
     let loaded =
         load_server(opened, settings.server, configured, settings.config, seed, machine, moment);
     let LoadedServer { server, gate, incarnation, wal, identity } =
@@ -299,7 +306,10 @@ where
     }
     let mailbox = Mailbox::new(server.status(), server.self_check(), server.leadership());
     let (waker, other_waker) = (mailbox.clone(), mailbox.clone());
-    let worker = Worker::start(wal.snapshot_files(), move || other_waker.wake());
+    mailbox.feed().limit(log_bytes);
+    let mut worker = Worker::start(wal.snapshot_files(), move || other_waker.wake())
+        .map_err(StartError::System)?;
+    worker.is_guest = settings.is_guest;
     let (transport, heartbeat) =
         (SharedTransport::new(transport), server.replica().config.heartbeat);
     let keep_alive =
@@ -311,19 +321,22 @@ where
         keep_alive,
         gate,
         writer: Writer::start(wal, move || waker.wake()),
-        worker: worker.map_err(StartError::System)?,
+        worker,
         mailbox: mailbox.clone(),
         on_leadership,
     });
     on_started((mailbox.clone(), identity, incarnation));
+    let serving = serve(mailbox.clone());
+    let serve = runtime.spawn_local(async move {
+        let served = catch_async(serving).await.inspect_err(|_| mailbox.stop());
+        mailbox.leave();
+        served
+    });
+    let ended = match settings.is_guest {
+        true => poll_outside(driver.run(), |wait| runtime.block_on(wait)),
+        false => runtime.block_on(runtime.spawn_local(driver.run())).expect("its task lives"),
+    };
     Ok(runtime.block_on(async move {
-        let serving = serve(mailbox.clone());
-        let serve = tokio::task::spawn_local(async move {
-            let served = catch_async(serving).await.inspect_err(|_| mailbox.stop());
-            mailbox.leave();
-            served
-        });
-        let ended = tokio::task::spawn_local(driver.run()).await.expect("the server's task lives");
         let Ok(Ok(served)) = tokio::time::timeout(LAST_REPLIES_LIMIT, serve).await else {
             warn!("stopped before all replies were delivered");
             return ended;

@@ -1,4 +1,4 @@
-//! The operating system: its [clocks](clock), [panics] of threads, and calls that only Linux has,
+//! The operating system: its [clocks](clock), the [log](mod@log), [threads] and their [panics], and calls that only Linux has,
 //! with fallbacks for macOS. The `os` modules of other packages follow [`is_linux`], too.
 //!
 //! Syncs need no fallback: on macOS, the standard library's are `F_FULLFSYNC`.
@@ -7,7 +7,9 @@
 #![cfg_attr(not(target_os = "linux"), expect(unused_variables, reason = "only Linux uses some"))]
 
 pub mod clock;
+pub mod log;
 pub mod panics;
+pub mod threads;
 
 use std::io;
 use std::num::NonZeroU64;

@@ -140,6 +140,18 @@ impl fmt::Display for Expected {
 
 impl std::error::Error for Expected {}
 
+/// The version of the application that a cluster has reached.
+#[derive(Debug)]
+struct MovedTo(u32);
+
+impl fmt::Display for MovedTo {
+    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
+        write!(f, "the cluster has moved to version {}; upgrade this node", self.0)
+    }
+}
+
+impl std::error::Error for MovedTo {}
+
 impl WalError {
     pub(crate) fn unreadable(file: String, expected: &'static str) -> WalError {
         let error = io::Error::new(io::ErrorKind::InvalidData, Expected(expected));
@@ -150,6 +162,19 @@ impl WalError {
     #[doc(hidden)]
     pub fn is_unreadable(&self) -> bool {
         self.error.get_ref().is_some_and(|error| error.is::<Expected>())
+    }
+
+    /// Returns the error of a program whose version of the application is below the log's.
+    #[doc(hidden)]
+    pub fn outdated(own: u32, needed: u32) -> WalError {
+        let program = format!("version {own} of the application");
+        WalError::new(program, "run", io::Error::other(MovedTo(needed)))
+    }
+
+    /// Returns whether this is such an error.
+    #[doc(hidden)]
+    pub fn is_outdated(&self) -> bool {
+        self.error.get_ref().is_some_and(|error| error.is::<MovedTo>())
     }
 
     /// Returns the failure of a state machine, if it has one.

@@ -9,7 +9,6 @@ mod view;
 
 use std::collections::{BTreeMap, BTreeSet};
 
-use log::{debug, warn};
 use messages::{ClusterId, LogIndex, LogPosition};
 use rustix::io::Errno;
 use states::{Micros, Time, WallTime};
@@ -18,6 +17,7 @@ pub use self::plan::Base;
 use self::plan::{File, Inventory, Segment};
 pub use self::view::WithRetained;
 pub(super) use self::view::present_name;
+use crate::os::log::{debug, warn};
 use crate::storage::batches::Batches;
 use crate::storage::files::disk::{RETAINED, Volume};
 use crate::storage::format::segment::SegmentId;

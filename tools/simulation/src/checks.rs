@@ -16,7 +16,7 @@ use states::Log;
 use crate::coverage::Mark;
 use crate::once::Once;
 use crate::reference::Reference;
-use crate::witness::{Seen, Shown, chain, number_of, own_part};
+use crate::witness::{OF_TIMER, Seen, Shown, chain, number_of, own_part};
 
 /// A property that did not hold: its name, a colon, what happened.
 pub type Violation = String;
@@ -367,7 +367,7 @@ impl<M: StateMachine> Checks<M> {
             self.aged = false;
             self.fresh.push(own_part(command));
             self.seen.push(self.reference.seen());
-            if self.applied.insert(number, self.seen.len() as u64).is_some() {
+            if self.applied.insert(number, self.seen.len() as u64).is_some() && number != OF_TIMER {
                 return Err(format!("exactly once: command {number} takes effect twice"));
             }
             if self.refused.contains(&number) {

@@ -8,17 +8,29 @@ use servers::machine::StateMachine;
 
 use crate::Plan;
 use crate::chance::Chance;
+use crate::checks::Violation;
 use crate::seeds::{Failed, Seeds};
-use crate::workload::Workload;
+use crate::workload::{Exchange, Workload};
 use crate::world::Report;
 
 type Draw = Arc<dyn Fn(&mut Chance) -> Vec<u8> + Send + Sync>;
 
+/// The part of a [`Workload`] that draws requests, and learns their answers.
+#[doc(hidden)]
+pub trait Generator: Send + Sync {
+    fn duplicate(&self) -> Box<dyn Generator>;
+    fn command(&mut self, chance: &mut Chance) -> Vec<u8>;
+    fn query(&mut self, chance: &mut Chance) -> Vec<u8>;
+    fn on_end(&mut self, exchange: Exchange) -> Result<(), Violation>;
+}
+
 /// A state machine and its clients' requests, to be run with many seeds.
 pub struct Simulation<M> {
     machine: Arc<dyn Fn() -> M + Send + Sync>,
-    command: Draw,
-    query: Draw,
+    command: Option<Draw>,
+    query: Option<Draw>,
+    /// Draws what has no closure. Each run has a copy.
+    generator: Option<Box<dyn Generator>>,
 }
 
 impl<M> Clone for Simulation<M> {
@@ -27,6 +39,7 @@ impl<M> Clone for Simulation<M> {
             machine: self.machine.clone(),
             command: self.command.clone(),
             query: self.query.clone(),
+            generator: self.generator.as_ref().map(|generator| generator.duplicate()),
         }
     }
 }
@@ -35,8 +48,13 @@ impl<M: StateMachine> Simulation<M> {
     /// Simulates the state machine that `machine` creates, which every node calls at each start.
     /// Commands and queries are empty until they are given.
     pub fn of(machine: impl Fn() -> M + Send + Sync + 'static) -> Simulation<M> {
-        let empty: Draw = Arc::new(|_| Vec::new());
-        Simulation { machine: Arc::new(machine), command: empty.clone(), query: empty }
+        Simulation { machine: Arc::new(machine), command: None, query: None, generator: None }
+    }
+
+    #[doc(hidden)]
+    #[must_use]
+    pub fn generated_by(self, generator: impl Generator + 'static) -> Simulation<M> {
+        Simulation { generator: Some(Box::new(generator)), ..self }
     }
 
     /// Sets how a client's command is drawn.
@@ -45,7 +63,7 @@ impl<M: StateMachine> Simulation<M> {
         mut self,
         draw: impl Fn(&mut Chance) -> Vec<u8> + Send + Sync + 'static,
     ) -> Simulation<M> {
-        self.command = Arc::new(draw);
+        self.command = Some(Arc::new(draw));
         self
     }
 
@@ -55,7 +73,7 @@ impl<M: StateMachine> Simulation<M> {
         mut self,
         draw: impl Fn(&mut Chance) -> Vec<u8> + Send + Sync + 'static,
     ) -> Simulation<M> {
-        self.query = Arc::new(draw);
+        self.query = Some(Arc::new(draw));
         self
     }
 
@@ -94,10 +112,16 @@ impl<M: StateMachine> Workload for Simulation<M> {
     }
 
     fn command(&mut self, chance: &mut Chance) -> Bytes {
-        (self.command)(chance).into()
+        let drawn = self.command.as_ref().map(|draw| draw(chance));
+        drawn.or_else(|| Some(self.generator.as_mut()?.command(chance))).unwrap_or_default().into()
     }
 
     fn query(&mut self, chance: &mut Chance) -> Bytes {
-        (self.query)(chance).into()
+        let drawn = self.query.as_ref().map(|draw| draw(chance));
+        drawn.or_else(|| Some(self.generator.as_mut()?.query(chance))).unwrap_or_default().into()
+    }
+
+    fn on_end(&mut self, exchange: Exchange) -> Result<(), Violation> {
+        self.generator.as_mut().map_or(Ok(()), |generator| generator.on_end(exchange))
     }
 }

@@ -8,6 +8,7 @@ use std::path::Path;
 use std::time::SystemTime;
 
 use bytes::{Buf, Bytes};
+use messages::LogTime;
 use servers::group::apply::disk_machine::{OnDisk, on_disk};
 use servers::machine::Applied;
 use servers::machine::disk::{DiskStateMachine, Note, SyncJob};
@@ -27,20 +28,6 @@ struct Journal {
 }
 
 impl Journal {
-    fn record(&self, note: Note<'_>) -> Vec<u8> {
-        let head = [self.hash.cast_signed(), note.key, note.keep_from, note.bytes.len() as i64];
-        [head.map(i64::to_be_bytes).as_flattened(), note.bytes].concat()
-    }
-
-    fn keep(&mut self, note: Note<'_>) {
-        self.notes.insert(note.key, note.bytes.into());
-        self.notes = self.notes.split_off(&note.keep_from);
-    }
-}
-
-impl DiskStateMachine for Journal {
-    type View = Vec<u8>;
-
     fn open(directory: &Path) -> io::Result<Journal> {
         let path = directory.join(FILE);
         if !path.exists() {
@@ -57,6 +44,24 @@ impl DiskStateMachine for Journal {
         Ok(journal)
     }
 
+    fn import(directory: &Path, from: &mut dyn Read) -> io::Result<()> {
+        io::copy(from, &mut File::create(directory.join(FILE))?).map(drop)
+    }
+
+    fn record(&self, note: Note<'_>) -> Vec<u8> {
+        let head = [self.hash.cast_signed(), note.key, note.keep_from, note.bytes.len() as i64];
+        [head.map(i64::to_be_bytes).as_flattened(), note.bytes].concat()
+    }
+
+    fn keep(&mut self, note: Note<'_>) {
+        self.notes.insert(note.key, note.bytes.into());
+        self.notes = self.notes.split_off(&note.keep_from);
+    }
+}
+
+impl DiskStateMachine for Journal {
+    type View = Vec<u8>;
+
     fn notes(&self) -> io::Result<Vec<Vec<u8>>> {
         Ok(self.notes.values().rev().cloned().collect())
     }
@@ -70,10 +75,10 @@ impl DiskStateMachine for Journal {
     ) -> io::Result<()> {
         let now = now.duration_since(SystemTime::UNIX_EPOCH).map_err(io::Error::other)?;
         self.hash = chain(self.hash ^ now.as_micros() as u64, command);
-        self.query(&[], reply)
+        reply.write_all(&self.hash.to_be_bytes())
     }
 
-    fn query(&self, _: &[u8], reply: &mut Vec<u8>) -> io::Result<()> {
+    fn query(&self, _: &[u8], _: (LogTime, SystemTime), reply: &mut Vec<u8>) -> io::Result<()> {
         reply.write_all(&self.hash.to_be_bytes())
     }
 
@@ -97,10 +102,6 @@ impl DiskStateMachine for Journal {
         out.write_all(&view)
     }
 
-    fn import(directory: &Path, from: &mut dyn Read) -> io::Result<()> {
-        io::copy(from, &mut File::create(directory.join(FILE))?).map(drop)
-    }
-
     fn digest(view: Vec<u8>, out: &mut dyn Write) -> io::Result<()> {
         out.write_all(&view[..8])
     }
@@ -114,7 +115,7 @@ impl Workload for Journals {
     type Machine = OnDisk;
 
     fn machine(&self) -> OnDisk {
-        on_disk::<Journal>()
+        on_disk(Journal::open, Journal::import)
     }
 
     fn profile(&self) -> Option<Profile> {

@@ -22,6 +22,8 @@
 //! - the last events before a failure: [`trace`]
 //! - a world of its own, for the time before there is a cluster: `bootstrap`
 
+#![cfg_attr(docsrs, doc(hidden))] // an internal of `raft-library`
+
 #[doc(hidden)]
 pub mod bootstrap;
 mod chance;
@@ -80,10 +82,9 @@ pub mod world;
 
 pub use chance::Chance;
 pub use clients::Outcomes;
-pub use closures::Simulation;
+pub use closures::{Generator, Simulation};
 pub use disk::{Fate, Room, SimulatedDisk};
 pub use seeds::Seeds;
-pub use servers::group::apply::disk_machine::on_disk;
 pub use workload::Workload;
 pub use world::{Report, World};
 

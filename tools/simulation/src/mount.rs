@@ -10,9 +10,11 @@ use std::sync::Arc;
 use std::time::SystemTime;
 use std::{env, fmt};
 
+use messages::{Level, LogTime};
 use servers::group::apply::disk_machine::engine::{Content, Database, Engine, Source};
 use servers::machine::Applied;
 use servers::machine::disk::{Note, SyncJob};
+use servers::machine::typed::Timer;
 use servers::storage::files::machine::Scratch;
 
 use crate::disk::SimulatedDisk;
@@ -102,6 +104,10 @@ impl Engine for Mount {
     fn has_stable_digest(&self) -> bool {
         self.engine.has_stable_digest()
     }
+
+    fn is_typed(&self) -> bool {
+        self.engine.is_typed()
+    }
 }
 
 struct Mounted {
@@ -142,8 +148,21 @@ impl Database for Mounted {
         self.database.apply(at, now, command, reply)
     }
 
-    fn query(&self, query: &[u8], reply: &mut Vec<u8>) -> io::Result<()> {
-        self.database.query(query, reply)
+    fn query(
+        &self,
+        query: &[u8],
+        now: (LogTime, SystemTime),
+        reply: &mut Vec<u8>,
+    ) -> io::Result<()> {
+        self.database.query(query, now, reply)
+    }
+
+    fn raise_level(&mut self, level: Level) {
+        self.database.raise_level(level);
+    }
+
+    fn next_timer(&self, version: u32) -> io::Result<Option<Timer>> {
+        self.database.next_timer(version)
     }
 
     fn commit(&mut self, note: Note<'_>) -> io::Result<()> {

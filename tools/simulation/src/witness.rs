@@ -10,6 +10,7 @@ use std::sync::atomic::{AtomicU64, Ordering};
 use bytes::Bytes;
 use messages::{Level, LogTime};
 use servers::group::apply::disk_machine::OnDisk;
+use servers::machine::typed::Timer;
 use servers::machine::{Applied, Chunks, DigestSteps, StateMachine, Unreadable};
 
 use crate::disk::SimulatedDisk;
@@ -24,6 +25,9 @@ const SEEN: usize = 16;
 /// answered.
 const SHOWN: usize = SEEN + 8;
 
+/// The number of all commands that the machine's timers bring. Those of clients begin above it.
+pub(crate) const OF_TIMER: u64 = 0;
+
 /// A state machine, and the list of the commands that it has executed.
 #[derive(Debug)]
 pub struct Witness<M> {
@@ -31,6 +35,8 @@ pub struct Witness<M> {
     machine: M,
     /// The log's level, which may change what commands do.
     level: Level,
+    /// The time of the last entry that was begun.
+    time: LogTime,
     /// Whether it has restored `seen`, the first chunk of a snapshot. The others are the state
     /// machine's.
     restored: bool,
@@ -173,6 +179,7 @@ impl<M: StateMachine> Witness<M> {
             memory: Arc::default(),
             machine,
             level: Level::FIRST,
+            time: LogTime(0),
             restored: false,
             mount: None,
         }
@@ -232,6 +239,9 @@ impl<M: StateMachine> StateMachine for Witness<M> {
     }
 
     fn query(&self, query: &[u8], reply: &mut Vec<u8>) {
+        if self.is_typed() {
+            return self.query_at(query, self.time, reply); // inside a batch of commands
+        }
         reply.extend_from_slice(&self.seen().encode());
         reply.extend_from_slice(&0_u64.to_le_bytes());
         self.machine.query(query, reply);
@@ -244,6 +254,7 @@ impl<M: StateMachine> StateMachine for Witness<M> {
     }
 
     fn advance(&mut self, at: Applied) {
+        self.time = at.time;
         self.machine.advance(at);
     }
 
@@ -296,6 +307,16 @@ impl<M: StateMachine> StateMachine for Witness<M> {
 
     fn on_disk(&mut self) -> Option<&mut dyn Any> {
         self.machine.on_disk()
+    }
+
+    fn is_typed(&self) -> bool {
+        self.machine.is_typed()
+    }
+
+    /// Simulated nodes state no version, and all run the same program.
+    fn next_timer(&self, _: u32) -> Option<Timer> {
+        let Timer { due, command } = self.machine.next_timer(u32::MAX)?;
+        Some(Timer { due, command: command.map(|own| numbered(OF_TIMER, 0, &own).into()) })
     }
 
     fn on_installed(&self) {

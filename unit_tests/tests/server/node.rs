@@ -73,6 +73,8 @@ impl Cluster {
                 ..ServerSettings::default()
             },
             on_leadership: Box::new(|_| {}),
+            is_guest: false,
+            interrupt: Default::default(),
         }
     }
 

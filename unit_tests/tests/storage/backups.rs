@@ -119,7 +119,7 @@ fn a_cluster_that_begins_with_a_state_has_ids_and_positions_of_its_own() {
             assert_eq!(opened.first_level, Level::NINTH);
             let Recovered { hard_state, snapshot, entries, lost, cut, .. } = opened.recovered;
             assert_eq!((entries, lost, cut), (vec![], vec![], None));
-            assert_eq!(hard_state, HardState { term: at(5, 3).term, ..HardState::NEW });
+            assert_eq!(hard_state, HardState { term: at(5, 1_000_000_003).term, ..HardState::NEW });
             let snapshot = snapshot.expect("it begins with one");
             let mut reader = opened.wal.snapshot(snapshot.position).expect("whole");
             assert_eq!(reader.next_chunk().expect("whole"), Some(b"state".to_vec()));

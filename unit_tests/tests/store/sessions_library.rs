@@ -123,8 +123,7 @@ fn a_session_that_is_closed_takes_no_more() {
         assert_eq!(session.close().await, Ok(()), "it has ended already");
         assert_eq!(session.outcome(1).await, Ok(Outcome::Unknown));
         let refused = session.propose("de").await;
-        let unresolved = ProposeError::Unresolved { session: session.id(), number: 2 };
-        assert_eq!(refused, Err(unresolved), "what is said of every session that has ended");
+        assert_eq!(refused, Err(ProposeError::SessionEnded));
         assert_eq!(sum(&nodes[0]).await, b"3");
     });
 }

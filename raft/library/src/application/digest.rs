@@ -1,5 +1,5 @@
-//! A digest of any serializable value. Equal hash maps and hash sets serialize in different orders,
-//! so the order counts only in tuples and in the standard lists.
+//! Hashes of any serializable value. Equal hash maps and hash sets serialize in different orders, so
+//! the order counts only in tuples, and for a digest in the standard lists.
 
 use std::any::type_name;
 
@@ -12,96 +12,130 @@ const LISTS: [&str; 3] = ["Vec", "VecDeque", "LinkedList"];
 
 type Hashed = Result<u64, Error>;
 
+/// Returns the digest by which replicas are compared. It must never change for a value.
 pub fn of<T: Serialize + ?Sized>(value: &T) -> Hashed {
-    value.serialize(Hashing)
+    value.serialize(Hashing::<false>)
 }
 
-fn hash(key: u64, bytes: impl AsRef<[u8]>) -> u64 {
-    SipHasher13::new_with_keys(key, 0).hash(bytes.as_ref())
+/// Returns a hash by which a value is compared with its decoded copy. It is quick, and also covers
+/// types, which are all that tells the variants of an untagged enum apart.
+pub fn fingerprint<T: Serialize + ?Sized>(value: &T) -> Hashed {
+    value.serialize(Hashing::<true>)
 }
 
-struct Hashing;
+#[inline]
+fn quick_hash(key: u64, bytes: &[u8]) -> u64 {
+    let mix = |hash: u64, word: u64| {
+        let product = (hash ^ word).wrapping_mul(0x9e37_79b9_7f4a_7c15);
+        product ^ (product >> 29)
+    };
+    let (words, rest) = bytes.as_chunks();
+    let last = rest.iter().fold(1, |word, byte| (word << 8) | u64::from(*byte));
+    let words = words.iter().map(|word| u64::from_le_bytes(*word));
+    mix(words.fold(mix(key, 0x243f_6a88_85a3_08d3), mix), last)
+}
 
-/// The digest of a compound value: the sum of its parts, each hashed with its key.
-struct Parts {
+#[derive(Clone, Copy)]
+struct Hashing<const IS_FINGERPRINT: bool>;
+
+impl<const IS_FINGERPRINT: bool> Hashing<IS_FINGERPRINT> {
+    fn hash(self, key: u64, bytes: impl AsRef<[u8]>) -> u64 {
+        match IS_FINGERPRINT {
+            true => quick_hash(key, bytes.as_ref()),
+            false => SipHasher13::new_with_keys(key, 0).hash(bytes.as_ref()),
+        }
+    }
+
+    /// Adds the name of a type to a fingerprint.
+    fn typed(self, name: &str, hash: u64) -> u64 {
+        if IS_FINGERPRINT { self.hash(hash, name) } else { hash }
+    }
+
+    fn of<T: Serialize + ?Sized>(self, name: &str, value: &T) -> Hashed {
+        value.serialize(self).map(|hash| self.typed(name, hash))
+    }
+
+    fn parts(
+        self,
+        name: &str,
+        variant: &str,
+        is_ordered: bool,
+    ) -> Result<Parts<IS_FINGERPRINT>, Error> {
+        Ok(Parts {
+            hashing: self,
+            sum: self.typed(name, self.hash(0, variant)),
+            key: 0,
+            is_ordered,
+        })
+    }
+}
+
+/// The hash of a compound value: the sum of its parts, each hashed with its key.
+struct Parts<const IS_FINGERPRINT: bool> {
+    hashing: Hashing<IS_FINGERPRINT>,
     sum: u64,
     key: u64,
     /// The key of a part is its place.
     is_ordered: bool,
 }
 
-impl Parts {
-    fn new(variant: &str, is_ordered: bool) -> Result<Parts, Error> {
-        Ok(Parts { sum: hash(0, variant), key: 0, is_ordered })
-    }
-
+impl<const IS_FINGERPRINT: bool> Parts<IS_FINGERPRINT> {
     fn add<T: Serialize + ?Sized>(&mut self, part: &T) -> Result<(), Error> {
         self.key += u64::from(self.is_ordered);
-        self.sum = self.sum.wrapping_add(hash(self.key, of(part)?.to_le_bytes()));
+        let part = part.serialize(self.hashing)?.to_le_bytes();
+        self.sum = self.sum.wrapping_add(self.hashing.hash(self.key, part));
         Ok(())
     }
 }
 
-/// Defines methods of a serializer, each as `name(arguments) = result;`.
-macro_rules! methods {
-    ($result:ty: $($name:ident$(<$generic:ident>)?($($argument:tt: $type:ty),*) = $body:expr;)+) => {
-        $(fn $name$(<$generic: Serialize + ?Sized>)?(self, $($argument: $type),*) -> $result {
-            $body
-        })+
-    };
-}
-
-impl Serializer for Hashing {
+impl<const IS_FINGERPRINT: bool> Serializer for Hashing<IS_FINGERPRINT> {
     type Ok = u64;
     type Error = Error;
-    type SerializeSeq = Parts;
-    type SerializeTuple = Parts;
-    type SerializeTupleStruct = Parts;
-    type SerializeTupleVariant = Parts;
-    type SerializeMap = Parts;
-    type SerializeStruct = Parts;
-    type SerializeStructVariant = Parts;
+    compound_types!(Parts<IS_FINGERPRINT>);
 
-    methods! { Hashed:
-        serialize_bool(value: bool) = of(&i128::from(value));
-        serialize_i8(value: i8) = of(&i128::from(value));
-        serialize_i16(value: i16) = of(&i128::from(value));
-        serialize_i32(value: i32) = of(&i128::from(value));
-        serialize_i64(value: i64) = of(&i128::from(value));
-        serialize_i128(value: i128) = of(&value.cast_unsigned());
-        serialize_u8(value: u8) = of(&u128::from(value));
-        serialize_u16(value: u16) = of(&u128::from(value));
-        serialize_u32(value: u32) = of(&u128::from(value));
-        serialize_u64(value: u64) = of(&u128::from(value));
-        serialize_u128(value: u128) = Ok(hash(0, value.to_le_bytes()));
-        serialize_f32(value: f32) = of(&f64::from(value));
-        serialize_f64(value: f64) = of(&value.to_bits());
-        serialize_char(value: char) = of(&u128::from(value));
-        serialize_str(value: &str) = Ok(hash(0, value));
-        serialize_bytes(value: &[u8]) = Ok(hash(0, value));
-        serialize_none() = Ok(0);
-        serialize_some<T>(value: &T) = of(&(value,));
+    methods! { self -> Hashed:
+        serialize_bool(value: bool) = self.of("bool", &i128::from(value));
+        serialize_i8(value: i8) = self.of("i8", &i128::from(value));
+        serialize_i16(value: i16) = self.of("i16", &i128::from(value));
+        serialize_i32(value: i32) = self.of("i32", &i128::from(value));
+        serialize_i64(value: i64) = self.of("i64", &i128::from(value));
+        serialize_i128(value: i128) = self.of("i128", &value.cast_unsigned());
+        serialize_u8(value: u8) = self.of("u8", &u128::from(value));
+        serialize_u16(value: u16) = self.of("u16", &u128::from(value));
+        serialize_u32(value: u32) = self.of("u32", &u128::from(value));
+        serialize_u64(value: u64) = self.of("u64", &u128::from(value));
+        serialize_u128(value: u128) = Ok(self.hash(0, value.to_le_bytes()));
+        serialize_f32(value: f32) = self.of("f32", &f64::from(value));
+        serialize_f64(value: f64) = self.of("f64", &value.to_bits());
+        serialize_char(value: char) = self.of("char", &u128::from(value));
+        serialize_str(value: &str) = Ok(self.typed("str", self.hash(0, value)));
+        serialize_bytes(value: &[u8]) = Ok(self.typed("bytes", self.hash(0, value)));
+        serialize_none() = Ok(self.typed("None", 0));
+        serialize_some<T>(value: &T) = self.of("Some", &(value,));
         serialize_unit() = Ok(0);
-        serialize_unit_struct(_: &str) = Ok(0);
-        serialize_unit_variant(_: &str, _: u32, variant: &str) = of(variant);
-        serialize_newtype_struct<T>(_: &str, value: &T) = of(value);
-        serialize_newtype_variant<T>(_: &str, _: u32, variant: &str, value: &T) = of(&(variant, value));
+        serialize_unit_struct(name: &str) = Ok(self.typed(name, 0));
+        serialize_unit_variant(name: &str, _: u32, variant: &str) = self.of(name, variant);
+        serialize_newtype_struct<T>(name: &str, value: &T) = self.of(name, value);
+        serialize_newtype_variant<T>(name: &str, _: u32, variant: &str, value: &T) = self.of(name, &(variant, value));
     }
 
-    methods! { Result<Parts, Error>:
-        serialize_seq(_: Option<usize>) = Parts::new("", false);
-        serialize_tuple(_: usize) = Parts::new("", true);
-        serialize_tuple_struct(_: &str, _: usize) = Parts::new("", true);
-        serialize_tuple_variant(_: &str, _: u32, variant: &str, _: usize) = Parts::new(variant, true);
-        serialize_map(_: Option<usize>) = Parts::new("", false);
-        serialize_struct(_: &str, _: usize) = Parts::new("", false);
-        serialize_struct_variant(_: &str, _: u32, variant: &str, _: usize) = Parts::new(variant, false);
+    methods! { self -> Result<Parts<IS_FINGERPRINT>, Error>:
+        serialize_seq(_: Option<usize>) = self.parts("seq", "", false);
+        serialize_tuple(_: usize) = self.parts("tuple", "", true);
+        serialize_tuple_struct(name: &str, _: usize) = self.parts(name, "", true);
+        serialize_tuple_variant(name: &str, _: u32, variant: &str, _: usize) = self.parts(name, variant, true);
+        serialize_map(_: Option<usize>) = self.parts("map", "", false);
+        serialize_struct(name: &str, _: usize) = self.parts(name, "", false);
+        serialize_struct_variant(name: &str, _: u32, variant: &str, _: usize) = self.parts(name, variant, false);
     }
 
+    /// No encoding reorders a list, but a type may serialize a hash map as one.
     fn collect_seq<I: IntoIterator<Item: Serialize>>(self, elements: I) -> Hashed {
-        let path = type_name::<I>().split('<').next().unwrap_or_default();
-        let is_list = path.starts_with("&[") || LISTS.iter().any(|list| path.ends_with(list));
-        let mut parts = Parts::new("", is_list)?;
+        let is_list = !IS_FINGERPRINT && {
+            let path = type_name::<I>().split('<').next().unwrap_or_default();
+            path.starts_with("&[") || LISTS.iter().any(|list| path.ends_with(list))
+        };
+        let mut parts = self.parts("seq", "", is_list)?;
         elements.into_iter().try_for_each(|element| parts.add(&element))?;
         Ok(parts.sum)
     }
@@ -114,7 +148,7 @@ impl Serializer for Hashing {
 /// Implements serde's traits for compound values, whose methods add a part with or without a name.
 macro_rules! compounds {
     ($($trait:ident::$method:ident($($name:ident)?);)+) => {
-        $(impl ser::$trait for Parts {
+        $(impl<const IS_FINGERPRINT: bool> ser::$trait for Parts<IS_FINGERPRINT> {
             type Ok = u64;
             type Error = Error;
 
@@ -122,7 +156,7 @@ macro_rules! compounds {
             where
                 T: Serialize + ?Sized,
             {
-                $(self.key = hash(0, $name);)?
+                $(self.key = self.hashing.hash(0, $name);)?
                 self.add(part)
             }
 
@@ -142,12 +176,12 @@ compounds! {
     SerializeStructVariant::serialize_field(name);
 }
 
-impl ser::SerializeMap for Parts {
+impl<const IS_FINGERPRINT: bool> ser::SerializeMap for Parts<IS_FINGERPRINT> {
     type Ok = u64;
     type Error = Error;
 
     fn serialize_key<T: Serialize + ?Sized>(&mut self, key: &T) -> Result<(), Error> {
-        of(key).map(|key| self.key = key)
+        key.serialize(self.hashing).map(|key| self.key = key)
     }
 
     fn serialize_value<T: Serialize + ?Sized>(&mut self, value: &T) -> Result<(), Error> {

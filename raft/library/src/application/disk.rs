@@ -2,12 +2,15 @@
 
 use std::io::{self, Read, Write};
 use std::path::Path;
+use std::sync::Arc;
 use std::time::SystemTime;
 
+use servers::group::apply::disk_machine::{OnDisk, on_disk};
 use servers::machine::disk::{DiskStateMachine, Note, SyncJob};
+use servers::machine::typed::Timer;
 
-use super::{Application, codec};
-use crate::At;
+use super::{Application, Host, codec};
+use crate::{At, Level, LogTime};
 
 /// A deterministic state machine that lives in a directory, such as a database. It may be larger
 /// than memory, and a restart goes on from its last commit. Start it with
@@ -35,6 +38,22 @@ pub trait DiskMachine: Application {
     /// run long reads after a [`read_barrier`](crate::Handle::read_barrier) instead.
     fn query(&self, query: Self::Query) -> io::Result<Self::Answer>;
 
+    /// Like [`query`](Self::query), with both times that [`apply`](Self::apply) gets. The node calls
+    /// only this one, so implement it if answers depend on the time.
+    fn query_at(
+        &self,
+        query: Self::Query,
+        _time: LogTime,
+        _now: SystemTime,
+    ) -> io::Result<Self::Answer> {
+        self.query(query)
+    }
+
+    /// See [`MemoryMachine::next_timer`](super::MemoryMachine::next_timer).
+    fn next_timer(&self) -> io::Result<Option<(LogTime, Self::Command)>> {
+        Ok(None)
+    }
+
     /// Commits the note and the commands since the last commit, if any, in one transaction. It
     /// need not be durable, but a crash may lose only the newest commits.
     fn commit(&mut self, note: Note<'_>) -> io::Result<()>;
@@ -58,19 +77,49 @@ pub trait DiskMachine: Application {
     fn digest(view: Self::View, out: &mut dyn Write) -> io::Result<()>;
 }
 
-pub struct Typed<M>(M);
+/// Returns a factory of machines that are opened and imported by these functions.
+pub fn factory<M: DiskMachine>(
+    open: impl Fn(&Path) -> io::Result<M> + Send + Sync + 'static,
+    import: impl Fn(&Path, &mut dyn Read) -> io::Result<()> + Send + Sync + 'static,
+    host: fn() -> Host,
+) -> impl Fn() -> OnDisk + Send + Sync + 'static {
+    let (open, import) = (Arc::new(open), Arc::new(import));
+    move || {
+        let (open, import, host) = (Arc::clone(&open), Arc::clone(&import), host());
+        let open = move |directory: &Path| {
+            let _entered = host.enter();
+            Ok(Typed { machine: open(directory)?, host: host.clone() })
+        };
+        on_disk(open, move |directory, from| import(directory, from))
+    }
+}
+
+struct Typed<M> {
+    machine: M,
+    host: Host,
+}
 
 impl<M: DiskMachine> DiskStateMachine for Typed<M> {
     type View = M::View;
 
     const STABLE_DIGEST: bool = M::STABLE_DIGEST;
+    const IS_TYPED: bool = true;
 
-    fn open(directory: &Path) -> io::Result<Self> {
-        M::open(directory).map(Typed)
+    fn raise_level(&mut self, level: Level) {
+        self.host.raise_level(level);
+    }
+
+    fn next_timer(&self, version: u32) -> io::Result<Option<Timer>> {
+        let _entered = self.host.enter();
+        Ok(self
+            .machine
+            .next_timer()?
+            .and_then(|it| codec::timer::<M>(it, (self.host.level, version))))
     }
 
     fn notes(&self) -> io::Result<Vec<Vec<u8>>> {
-        self.0.notes()
+        let _entered = self.host.enter();
+        self.machine.notes()
     }
 
     fn apply(
@@ -80,38 +129,39 @@ impl<M: DiskMachine> DiskStateMachine for Typed<M> {
         command: &[u8],
         reply: &mut Vec<u8>,
     ) -> io::Result<()> {
+        let _entered = self.host.enter();
         let command = codec::committed::<M>(at, command).map_err(io::Error::other)?;
-        codec::append(Ok(self.0.apply(at, now, command)?), reply);
+        codec::reply::<M>(&self.machine.apply(at, now, command)?, self.host.level, reply);
         Ok(())
     }
 
-    fn query(&self, query: &[u8], reply: &mut Vec<u8>) -> io::Result<()> {
-        let answer = match codec::decode::<M, _>(query) {
-            Ok(query) => Ok(self.0.query(query)?),
-            Err(why) => Err(why),
-        };
-        codec::append(answer, reply);
-        Ok(())
+    fn query(
+        &self,
+        query: &[u8],
+        (time, now): (LogTime, SystemTime),
+        reply: &mut Vec<u8>,
+    ) -> io::Result<()> {
+        let _entered = self.host.enter();
+        codec::answer::<M, _>(query, reply, |query| self.machine.query_at(query, time, now))
     }
 
     fn commit(&mut self, note: Note<'_>) -> io::Result<()> {
-        self.0.commit(note)
+        let _entered = self.host.enter();
+        self.machine.commit(note)
     }
 
     fn sync(&mut self) -> io::Result<SyncJob> {
-        self.0.sync()
+        let _entered = self.host.enter();
+        self.machine.sync()
     }
 
     fn view(&mut self) -> io::Result<M::View> {
-        self.0.view()
+        let _entered = self.host.enter();
+        self.machine.view()
     }
 
     fn export(view: M::View, out: &mut dyn Write) -> io::Result<()> {
         M::export(view, out)
-    }
-
-    fn import(directory: &Path, from: &mut dyn Read) -> io::Result<()> {
-        M::import(directory, from)
     }
 
     fn digest(view: M::View, out: &mut dyn Write) -> io::Result<()> {

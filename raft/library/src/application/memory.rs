@@ -1,20 +1,17 @@
-//! Typed state machines in memory. A snapshot is the serialized state, cut into chunks that each
-//! end with a byte that says whether more follow.
+//! Typed state machines in memory.
 
-use std::{io, iter, mem};
+use std::convert::Infallible;
+use std::{iter, mem};
 
-use bytes::Bytes;
 use serde::Serialize;
 use serde::de::DeserializeOwned;
 use servers::machine::DigestSteps;
+use servers::machine::typed::Timer;
+use servers::os::log;
 
-use super::{Application, codec, digest};
-use crate::{At, Chunks, StateMachine, Unreadable};
-
-/// Size of a chunk, in bytes.
-const CHUNK: usize = 64 << 10;
-const MORE: u8 = b'+';
-const LAST: u8 = b'.';
+use super::snapshot::{LAST, MORE, Snapshot};
+use super::{Application, Host, codec, digest};
+use crate::{At, Chunks, Level, LogTime, StateMachine, Unreadable};
 
 /// A state machine in memory. Start it with [`Node::builder`](crate::Node::builder).
 ///
@@ -32,6 +29,25 @@ pub trait MemoryMachine: Application + Clone + Serialize + DeserializeOwned {
     /// Answers a query. Commands wait meanwhile.
     fn query(&self, query: Self::Query) -> Self::Answer;
 
+    /// Like [`query`](Self::query), with the time, on the clock of [`At::time`]. The node calls only
+    /// this one, so implement it if answers depend on the time.
+    fn query_at(&self, query: Self::Query, _now: LogTime) -> Self::Answer {
+        self.query(query)
+    }
+
+    /// Returns the command that is due first, and its time on the clock of [`At::time`]. The leader
+    /// proposes it at that time, and asks again after each change of the state.
+    ///
+    /// Other commands may come before it, and a new leader may repeat it. So `apply` must look at
+    /// what is due by [`At::time`], and should handle all of that at once.
+    fn next_timer(&self) -> Option<(LogTime, Self::Command)> {
+        None
+    }
+
+    /// Completes a state that was restored from a snapshot. Its `#[serde(skip)]` fields have their
+    /// defaults: copy settings from `initial`, which the factory has made, and rebuild indexes.
+    fn on_restored(&mut self, _initial: &Self) {}
+
     /// Returns a number by which the nodes compare their states. By default it covers all that is
     /// serialized, except the order within maps and sets.
     fn digest(&self) -> u64 {
@@ -42,37 +58,63 @@ pub trait MemoryMachine: Application + Clone + Serialize + DeserializeOwned {
 pub struct InMemory<M> {
     state: M,
     initial: M,
+    host: Host,
+    /// The host before any level was raised.
+    first_host: Host,
     /// The chunks of a snapshot, until its last one has come.
     restored: Vec<u8>,
     failure: Option<String>,
 }
 
 impl<M: MemoryMachine> InMemory<M> {
-    pub fn new(initial: M) -> InMemory<M> {
-        InMemory { state: initial.clone(), initial, restored: Vec::new(), failure: None }
+    pub fn new(initial: M, host: Host) -> InMemory<M> {
+        let (state, first_host) = (initial.clone(), host.clone());
+        InMemory { state, initial, host, first_host, restored: Vec::new(), failure: None }
     }
 }
 
 impl<M: MemoryMachine> StateMachine for InMemory<M> {
     fn apply(&mut self, at: At, command: &[u8], reply: &mut Vec<u8>) {
         if self.failure.is_none() {
+            let _entered = self.host.enter();
             match codec::committed::<M>(at, command) {
-                Ok(command) => codec::append(Ok(self.state.apply(at, command)), reply),
+                Ok(command) => {
+                    codec::reply::<M>(&self.state.apply(at, command), self.host.level, reply)
+                }
                 Err(why) => self.failure = Some(why),
             }
         }
     }
 
+    fn raise_level(&mut self, level: Level) {
+        self.host.raise_level(level);
+    }
+
+    fn is_typed(&self) -> bool {
+        true
+    }
+
     fn query(&self, query: &[u8], reply: &mut Vec<u8>) {
-        codec::append(codec::decode::<M, _>(query).map(|query| self.state.query(query)), reply);
+        self.query_at(query, LogTime::default(), reply);
+    }
+
+    fn query_at(&self, query: &[u8], now: LogTime, reply: &mut Vec<u8>) {
+        let _entered = self.host.enter();
+        let Ok(()) = codec::answer::<M, Infallible>(query, reply, |query| {
+            Ok(self.state.query_at(query, now))
+        });
+    }
+
+    fn next_timer(&self, version: u32) -> Option<Timer> {
+        codec::timer::<M>(self.state.next_timer()?, (self.host.level, version))
     }
 
     fn fresh(&self) -> InMemory<M> {
-        InMemory::new(self.initial.clone())
+        InMemory::new(self.initial.clone(), self.first_host.clone())
     }
 
     fn snapshot(&mut self) -> Box<dyn Chunks> {
-        Box::new(Frozen { state: Some(self.state.clone()), rest: Bytes::new(), error: None })
+        Box::new(Snapshot::new(self.state.clone(), self.host.level))
     }
 
     fn restore(&mut self, chunk: &[u8]) -> Result<(), Unreadable> {
@@ -82,6 +124,7 @@ impl<M: MemoryMachine> StateMachine for InMemory<M> {
         if *mark == LAST {
             let decoded = codec::decode::<M, M>(&mem::take(&mut self.restored));
             self.state = decoded.inspect_err(|why| log::error!("{why}")).or(Err(unreadable))?;
+            self.state.on_restored(&self.initial);
         }
         Ok(())
     }
@@ -101,29 +144,5 @@ impl<M: MemoryMachine> StateMachine for InMemory<M> {
 
     fn failure(&self) -> Option<String> {
         self.failure.clone()
-    }
-}
-
-/// A copy of the state, which is serialized when its first chunk is wanted.
-struct Frozen<M> {
-    state: Option<M>,
-    rest: Bytes,
-    error: Option<io::Error>,
-}
-
-impl<M: MemoryMachine> Chunks for Frozen<M> {
-    fn next(&mut self) -> Option<Vec<u8>> {
-        match self.state.take().map(codec::encode::<M, M>) {
-            Some(Ok(bytes)) => self.rest = bytes,
-            Some(Err(why)) => self.error = Some(io::Error::other(why)),
-            None => {}
-        }
-        let bytes = self.rest.split_to(self.rest.len().min(CHUNK));
-        let mark = if self.rest.is_empty() { LAST } else { MORE };
-        (!bytes.is_empty()).then(|| [&bytes[..], &[mark]].concat())
-    }
-
-    fn take_read_error(&mut self) -> Option<io::Error> {
-        self.error.take()
     }
 }

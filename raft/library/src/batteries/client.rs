@@ -19,7 +19,7 @@ use crate::{Handle, Node, Outcome, ProposeError, Session, Untyped};
 /// Maximum number of writes under way. Each takes a session, and too many would end others.
 const MAX_WRITES: usize = 64;
 /// Time after which an unused session is given up: long before the cluster ends it, since a write
-/// in a session that has ended has no known outcome.
+/// in a session that has ended may have no known outcome.
 const MAX_IDLE: Duration = Duration::from_secs(600);
 const DEFAULT_TIMEOUT: Duration = Duration::from_secs(10);
 const PAUSE: Duration = Duration::from_millis(50);
@@ -118,6 +118,11 @@ impl Batteries {
                     }
                 }
                 Err(ProposeError::AnswerNotKept) => return Err(Error::NotUnderstood),
+                Err(ProposeError::SessionEnded) => {
+                    self.idle().clear(); // they were unused for longer
+                    session = self.session(begun).await?;
+                    continue;
+                }
                 Err(cause) => cause,
             };
             self.pause_or_give_up(begun, cause).await?;
@@ -166,7 +171,9 @@ impl Batteries {
     }
 
     async fn pause_or_give_up(&self, begun: Instant, cause: ProposeError) -> Result<(), Error> {
-        if cause == ProposeError::Stopped || begun.elapsed() >= self.timeout {
+        let has_ended =
+            matches!(cause, ProposeError::Stopped | ProposeError::Removed | ProposeError::Outdated);
+        if has_ended || begun.elapsed() >= self.timeout {
             return Err(Error::unavailable(cause));
         }
         pause().await

@@ -31,7 +31,7 @@ pub enum Error {
     NameTooLong(usize),
     /// An encoded key or value has this size, which exceeds [`MAX_VALUE`].
     TooLarge(usize),
-    /// A key or value could not be serialized, for this reason.
+    /// A key or value could not be serialized, or would be read back as another, for this reason.
     Unencodable(String),
     /// A stored key or value is not of the handle's type. A call that removes and returns a value
     /// **has removed it**, so that it does not block those behind it.
@@ -63,6 +63,8 @@ impl Error {
         Error::Unavailable(match cause {
             ProposeError::NotApplied(why) => why,
             ProposeError::Stopped => "the node has stopped".to_owned(),
+            ProposeError::Removed => "the node was removed from the cluster".to_owned(),
+            ProposeError::Outdated => "the program is too old for the cluster".to_owned(),
             _ => "no answer in time".to_owned(),
         })
     }

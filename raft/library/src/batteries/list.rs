@@ -5,7 +5,7 @@ use std::marker::PhantomData;
 use bytes::Bytes;
 
 use super::handle::Handle;
-use super::value::{decode, encode};
+use super::value::{decode, storable};
 use super::wire::{ItemPosition, Read, Write};
 use super::{Batteries, EncodesAs, Error, Kind, Value};
 
@@ -29,7 +29,7 @@ impl Batteries {
 impl<T: Value> List<T> {
     /// Appends an item, and returns the new length.
     pub async fn push(&self, item: &(impl EncodesAs<T> + ?Sized)) -> Result<u64, Error> {
-        self.0.write(Write::Push(encode(item)?, None)).await
+        self.0.write(Write::Push(storable::<T>(item)?, None)).await
     }
 
     /// Inserts an item at an index of at most the length, or returns [`Error::OutOfRange`].
@@ -38,12 +38,12 @@ impl<T: Value> List<T> {
         index: u64,
         item: &(impl EncodesAs<T> + ?Sized),
     ) -> Result<(), Error> {
-        self.0.write(Write::Insert(index, encode(item)?)).await
+        self.0.write(Write::Insert(index, storable::<T>(item)?)).await
     }
 
     /// Replaces the item at an index, or returns [`Error::OutOfRange`].
     pub async fn set(&self, index: u64, item: &(impl EncodesAs<T> + ?Sized)) -> Result<(), Error> {
-        self.0.write(Write::Replace(index, encode(item)?)).await
+        self.0.write(Write::Replace(index, storable::<T>(item)?)).await
     }
 
     /// Removes and returns the item at an index.

@@ -5,7 +5,7 @@ use std::marker::PhantomData;
 use bytes::Bytes;
 
 use super::handle::Handle;
-use super::value::{decode, encode};
+use super::value::{decode, encode, storable};
 use super::wire::{Pair, Read, Write};
 use super::{Batteries, EncodesAs, Error, Kind, Value};
 
@@ -33,7 +33,8 @@ impl<K: Value, V: Value> Map<K, V> {
         key: &(impl EncodesAs<K> + ?Sized),
         value: &(impl EncodesAs<V> + ?Sized),
     ) -> Result<bool, Error> {
-        let existed: bool = self.0.write(Write::Put(encode(key)?, Some(encode(value)?))).await?;
+        let existed: bool =
+            self.0.write(Write::Put(storable::<K>(key)?, Some(storable::<V>(value)?))).await?;
         Ok(!existed)
     }
 
@@ -43,7 +44,7 @@ impl<K: Value, V: Value> Map<K, V> {
         key: &(impl EncodesAs<K> + ?Sized),
         value: &(impl EncodesAs<V> + ?Sized),
     ) -> Result<bool, Error> {
-        self.0.write(Write::PutIf(encode(key)?, None, Some(encode(value)?))).await
+        self.0.write(Write::PutIf(storable::<K>(key)?, None, Some(storable::<V>(value)?))).await
     }
 
     /// Atomically replaces a key's value by what `change` makes of it, and returns the new value.
@@ -53,11 +54,12 @@ impl<K: Value, V: Value> Map<K, V> {
         key: &(impl EncodesAs<K> + ?Sized),
         mut change: impl FnMut(Option<V>) -> Option<V>,
     ) -> Result<Option<V>, Error> {
-        let key = encode(key)?;
+        let key = storable::<K>(key)?;
         loop {
             let old: Option<Bytes> = self.0.read(Read::Get(key.clone())).await?;
             let new = change(old.clone().map(decode).transpose()?);
-            let write = Write::PutIf(key.clone(), old, new.as_ref().map(encode).transpose()?);
+            let write =
+                Write::PutIf(key.clone(), old, new.as_ref().map(storable::<V>).transpose()?);
             if self.0.write(write).await? {
                 return Ok(new);
             }

@@ -6,7 +6,7 @@ use std::time::Duration;
 use bytes::Bytes;
 
 use super::handle::{Handle, micros};
-use super::value::{decode, encode};
+use super::value::{decode, storable};
 use super::wire::{ItemPosition, Read, Receipt, Write};
 use super::{Batteries, EncodesAs, Error, Kind, Value};
 
@@ -30,7 +30,7 @@ impl Batteries {
 impl<T: Value> Queue<T> {
     /// Appends an item, and returns the new length.
     pub async fn push(&self, item: &(impl EncodesAs<T> + ?Sized)) -> Result<u64, Error> {
-        self.0.write(Write::Push(encode(item)?, None)).await
+        self.0.write(Write::Push(storable::<T>(item)?, None)).await
     }
 
     /// Appends an item if there are fewer than `capacity`. Returns whether it did.
@@ -39,7 +39,8 @@ impl<T: Value> Queue<T> {
         item: &(impl EncodesAs<T> + ?Sized),
         capacity: u64,
     ) -> Result<bool, Error> {
-        let length: Option<u64> = self.0.write(Write::Push(encode(item)?, Some(capacity))).await?;
+        let length: Option<u64> =
+            self.0.write(Write::Push(storable::<T>(item)?, Some(capacity))).await?;
         Ok(length.is_some())
     }
 

@@ -5,7 +5,7 @@ use std::marker::PhantomData;
 use bytes::Bytes;
 
 use super::handle::Handle;
-use super::value::{decode, encode};
+use super::value::{decode, encode, storable};
 use super::wire::{Pair, Read, Write};
 use super::{Batteries, EncodesAs, Error, Kind, Value};
 
@@ -29,7 +29,7 @@ impl Batteries {
 impl<T: Value> Set<T> {
     /// Adds a member. Returns whether it is new.
     pub async fn insert(&self, member: &(impl EncodesAs<T> + ?Sized)) -> Result<bool, Error> {
-        self.0.write(Write::PutIf(encode(member)?, None, Some(Bytes::new()))).await
+        self.0.write(Write::PutIf(storable::<T>(member)?, None, Some(Bytes::new()))).await
     }
 
     /// Removes a member. Returns whether it was there.

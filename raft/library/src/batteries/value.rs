@@ -7,6 +7,7 @@ use serde::Serialize;
 use serde::de::DeserializeOwned;
 
 use super::{Error, MAX_VALUE};
+use crate::application::codec;
 
 /// A type that objects can hold: any that serde can write and read.
 pub trait Value: Serialize + DeserializeOwned {}
@@ -28,6 +29,12 @@ pub fn encode(value: &(impl Serialize + ?Sized)) -> Result<Bytes, Error> {
         return Err(Error::TooLarge(bytes.len()));
     }
     Ok(bytes.into())
+}
+
+/// Encodes what is to be stored, unless it would be read back as another value.
+pub fn storable<T: Value>(value: &(impl EncodesAs<T> + ?Sized)) -> Result<Bytes, Error> {
+    let bytes = encode(value)?;
+    codec::check::<T>(value, &bytes).map(|()| bytes).map_err(Error::Unencodable)
 }
 
 pub fn decode<T: Value>(bytes: Bytes) -> Result<T, Error> {

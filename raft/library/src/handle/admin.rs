@@ -9,7 +9,6 @@ use admin::members::{Newcomer, Plan, named};
 
 use super::Handle;
 use crate::Error;
-use crate::node::run_blocking;
 
 /// A member of the cluster, from [`Handle::members`].
 #[derive(Clone, Debug, PartialEq, Eq)]
@@ -65,6 +64,9 @@ impl<A> Handle<A> {
                 let new = Newcomer::new(its, &address, || Ok(status.clone()))?;
                 let known = status.members.iter().find(|it| it.id == new.member.id);
                 let is_needed = known.is_none_or(|it| it.voter != votes);
+                if known.is_none() {
+                    admin.settings.dialer.check_program(&address, status)?;
+                }
                 is_needed.then(|| Plan::add(status, &new, votes, None)).transpose()
             })
         })
@@ -83,7 +85,7 @@ impl<A> Handle<A> {
     }
 
     /// Removes a member, which may be down, the leader, or this node. Fails if there is no such
-    /// member.
+    /// member. The removed node soon [ends](Self::ended).
     pub async fn remove_member(&self, member: &str) -> Result<(), Error> {
         let members = [member.to_owned()];
         self.blocking(move |admin| {
@@ -120,7 +122,7 @@ impl<A> Handle<A> {
     /// # Errors
     /// If the file exists or cannot be written, there is no leader, or the snapshot fails.
     pub async fn backup(&self, file: impl AsRef<Path>) -> Result<(), Error> {
-        let file = file.as_ref().to_owned();
+        let file = std::path::absolute(file).map_err(Error::new)?;
         self.blocking(move |admin| admin.write_backup(&file)).await
     }
 
@@ -142,7 +144,8 @@ impl<A> Handle<A> {
         work: impl FnOnce(&Admin) -> Result<(), E> + Send + 'static,
     ) -> Result<(), Error> {
         let admin = self.admin().await?;
-        run_blocking(move || work(&admin)).await.map_err(Error::new)?.map_err(Error::new)
+        let result = admin.settings.dialer.clone().spawn(move |_| work(&admin));
+        result.await.map_err(|_| Error::new("the request's thread has failed"))?.map_err(Error::new)
     }
 }
 

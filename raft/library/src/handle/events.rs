@@ -1,7 +1,5 @@
 //! The commands that a node applies, as a stream.
 
-use std::sync::Arc;
-
 use servers::group::apply::applier::Change;
 use servers::node::feed::Subscription;
 use servers::node::mailbox::Mailbox;
@@ -30,14 +28,15 @@ pub enum Event<C> {
 #[derive(Debug)]
 pub struct Events<A> {
     handle: Handle<A>,
-    source: Option<(Arc<Subscription>, Mailbox)>,
+    source: Option<(Subscription, Mailbox)>,
 }
 
 impl<A: Application> Handle<A> {
     /// Returns the commands that this node applies from now on, in order.
     ///
     /// The first event is a [`Reset`](Event::Reset). Another one comes when the node gets a snapshot
-    /// or heals, or when the reader falls 16 MiB behind: the node never waits for it.
+    /// or heals, or when the reader falls too far behind: the node never waits for it. All readers share
+    /// one buffer of 16 MiB, or an eighth of the [memory](crate::Builder::memory) if that is less.
     pub fn events(&self) -> Events<A> {
         Events { handle: self.clone(), source: self.mailbox().map(subscribe) }
     }
@@ -46,11 +45,27 @@ impl<A: Application> Handle<A> {
 impl<A: Application> Events<A> {
     /// Waits for the next event. Returns `None` when the node has ended. Cancel safe.
     pub async fn next(&mut self) -> Option<Event<A::Command>> {
+        Some(event::<A>(&self.next_change().await?))
+    }
+
+    /// Like [`next`](Self::next), with the command's reply. There is none for a
+    /// [`Reset`](Event::Reset), or if it [cannot be read](crate::ProposeError::UnreadableReply).
+    pub async fn next_with_reply(&mut self) -> Option<(Event<A::Command>, Option<A::Reply>)> {
+        let change = self.next_change().await?;
+        Some(match (event::<A>(&change), change) {
+            (event @ Event::Applied { .. }, Change::Applied { reply, .. }) => {
+                (event, codec::decode::<A, _>(&reply).ok())
+            }
+            _ => (Event::Reset, None),
+        })
+    }
+
+    async fn next_change(&mut self) -> Option<Change> {
         loop {
-            if let Some((subscription, mailbox)) = &self.source {
+            if let Some((subscription, mailbox)) = &mut self.source {
                 tokio::select! {
                     biased;
-                    change = subscription.next() => return Some(event::<A>(change)),
+                    change = subscription.next() => return Some(change),
                     _ = mailbox.ended() => {}
                 }
             }
@@ -59,12 +74,12 @@ impl<A: Application> Events<A> {
     }
 }
 
-fn subscribe(mailbox: Mailbox) -> (Arc<Subscription>, Mailbox) {
+fn subscribe(mailbox: Mailbox) -> (Subscription, Mailbox) {
     (mailbox.feed().subscribe(), mailbox)
 }
 
-fn event<A: Application>(change: Change) -> Event<A::Command> {
-    let Change::Applied { revision, command } = change else { return Event::Reset };
-    codec::decode::<A, _>(&command)
-        .map_or(Event::Reset, |command| Event::Applied { revision, command })
+fn event<A: Application>(change: &Change) -> Event<A::Command> {
+    let Change::Applied { revision, command, .. } = change else { return Event::Reset };
+    codec::decode::<A, _>(command)
+        .map_or(Event::Reset, |command| Event::Applied { revision: *revision, command })
 }

@@ -16,7 +16,8 @@ pub struct Leader<A> {
 
 impl<A: Application> Leader<A> {
     /// Returns the term. A leader that was paused or cut off learns late that another one leads, so
-    /// send the term to outside systems as a fencing token.
+    /// send the term to outside systems as a fencing token. A restored or recovered cluster begins a
+    /// billion terms above its source, so terms only repeat if one source is used twice.
     pub fn term(&self) -> Term {
         self.term
     }

@@ -43,7 +43,7 @@ impl<A: Application> TypedSession<A> {
     ///
     /// # Errors
     /// See [`ProposeError`]. After [`ProposeError::Unresolved`], ask for the
-    /// [`outcome`](Self::outcome).
+    /// [`outcome`](Self::outcome). See [`Session::propose`] for a future that is dropped.
     pub async fn propose(&mut self, command: A::Command) -> Result<A::Reply, ProposeError> {
         let command = self.handle.admit(command).await?;
         Handle::<A>::reply(&self.session.propose(command).await?.reply)

@@ -11,7 +11,7 @@ use messages::{ClusterId, LogPosition};
 use servers::lifecycle::bootstrap::{Bootstrapper, MemberAnswer, Step};
 use servers::storage::{DirectoryDisk, WRONG_DATA};
 
-use crate::cluster::{Counter, Site, assert_has, counter, in_time, read, ready, until, write};
+use crate::cluster::{Counter, Site, assert_has, counter, in_time, read, ready, shut_down, until, write};
 use crate::on_disk::vault::vault;
 
 trait Adder: Application<Command = u64, Reply = u64, Query = (), Answer = u64> {}
@@ -27,6 +27,7 @@ async fn old_cluster(builder: Builder<impl Adder>) -> (Site, PathBuf) {
     node.backup(&file).await.unwrap();
     write(&node, 2).await;
     assert_has(node.backup(&file).await.unwrap_err(), "already exists");
+    node.shutdown().await.unwrap();
     (site, file)
 }
 
@@ -87,7 +88,7 @@ async fn each_restore_yields_another_cluster_that_remembers_sessions() {
         assert_eq!(node.resume_session(session.id(), 0).propose(5).await, Ok(5));
         assert!(!clusters.contains(&cluster(&site)));
         clusters.push(cluster(&site));
-        drop(node);
+        node.shutdown().await.unwrap();
         fs::remove_dir_all(site.data(0)).unwrap();
     }
 }
@@ -98,7 +99,7 @@ async fn a_node_that_loses_its_disk_does_not_restore_again() {
     let ((_old, file), site) = (old_cluster(counter()).await, Site::new(3));
     let mut nodes = site.start_all(|_| counter().restore(&file)).await;
     write(&nodes[0], 1).await;
-    nodes.pop();
+    nodes.pop().unwrap().shutdown().await.unwrap();
     fs::remove_dir_all(site.data(2)).unwrap();
     // The backup of another cluster shows whether the node has used it.
     let other = Site::new(1);
@@ -129,7 +130,7 @@ async fn initial_members_wait_until_all_have_the_same_state() {
 #[tokio::test]
 async fn an_interrupted_restore_begins_again() {
     let ((_old, file), site) = (old_cluster(counter()).await, Site::new(1));
-    drop(site.start_all(|_| counter().restore(&file)).await);
+    shut_down(&site.start_all(|_| counter().restore(&file)).await).await;
     // What a crash leaves just after the snapshot is in place.
     for path in files(&site.data(0)).keys().filter(|it| it.extension() != Some("snap".as_ref())) {
         fs::remove_file(path).unwrap();
@@ -201,4 +202,22 @@ fn a_node_that_restarts_without_the_state_during_the_bootstrap_is_no_initial_mem
         [("b".to_owned(), MemberAnswer::Member(identity.cluster, identity.members.clone()))].into();
     assert_eq!(start().decide(&running), Step::Join(identity.cluster));
     assert_eq!(bootstrapper.decide(&running), Step::Bootstrap(identity));
+}
+
+#[tokio::test]
+async fn terms_rise_across_a_restore_and_a_recovery() {
+    let sites = [(); 3].map(|()| Site::new(1));
+    let backup = sites[0].directory.path().join("backup");
+    let builders = [counter(), counter().restore(&backup), counter().recover(sites[1].data(0))];
+    let mut terms = Vec::new();
+    for (site, builder) in sites.iter().zip(builders) {
+        let node = site.start(0, builder).await;
+        write(&node, 1).await;
+        if terms.is_empty() {
+            node.backup(&backup).await.unwrap();
+        }
+        terms.push(node.status().unwrap().term.0);
+        node.shutdown().await.unwrap();
+    }
+    assert!(terms.is_sorted_by(|old, new| old + 1_000_000_000 <= *new), "{terms:?}");
 }

@@ -99,6 +99,13 @@ impl Site {
     }
 }
 
+/// Nodes whose handles were dropped must not write into a directory that is being deleted.
+impl Drop for Site {
+    fn drop(&mut self) {
+        runtime::stopping::join_below(self.directory.path());
+    }
+}
+
 pub async fn in_time<T>(future: impl Future<Output = T>) -> T {
     tokio::time::timeout(TIMEOUT, future).await.expect("it ends in time")
 }
@@ -119,6 +126,12 @@ pub async fn until<T>(what: &str, mut look: impl AsyncFnMut() -> Option<T>) -> T
 pub async fn ready<A>(nodes: &[Handle<A>]) {
     for node in nodes {
         in_time(node.ready()).await.unwrap();
+    }
+}
+
+pub async fn shut_down<A>(nodes: &[Handle<A>]) {
+    for node in nodes {
+        in_time(node.shutdown()).await.unwrap();
     }
 }
 

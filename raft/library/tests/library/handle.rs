@@ -10,7 +10,7 @@ use library::{
 use serde::{Deserialize, Serialize};
 use tokio::sync::{mpsc, oneshot};
 
-use crate::cluster::{Site, assert_has, counter, in_time, leader, read, until, write};
+use crate::cluster::{Site, assert_has, counter, in_time, leader, read, shut_down, until, write};
 
 #[derive(Clone, Default, Serialize, Deserialize)]
 struct Files(HashMap<u32, File>);
@@ -135,7 +135,7 @@ async fn a_snapshot_from_the_leader_is_a_reset() {
         read(node).await;
         node.snapshot().await.unwrap();
     }
-    drop(nodes); // a restarted node has no entries before its snapshot
+    shut_down(&nodes).await; // a restarted node has no entries before its snapshot
     let behind = site.start(2, counter()).await;
     let mut events = behind.events();
     assert_eq!(next(&mut events).await, None);

@@ -1,6 +1,10 @@
 //! A rolling upgrade of an application never splits its replicas.
 
-use library::{Application, At, Builder, Handle, MemoryMachine, Node, ProposeError};
+use std::time::Duration;
+
+use library::{
+    Application, At, Builder, Consistency, ErrorKind, Handle, MemoryMachine, Node, ProposeError,
+};
 use serde::{Deserialize, Serialize};
 
 use crate::cluster::{Counter, Site, assert_has, counter, in_time, read, ready, until, write};
@@ -91,7 +95,9 @@ async fn an_older_program_stops_and_erases_nothing() {
         }
         drop(node);
         let old = async { site.place(0, counter()).start().await?.ended().await };
-        assert_has(in_time(old).await.unwrap_err(), "has moved to version 2");
+        let error = in_time(old).await.unwrap_err();
+        assert_eq!(error.kind(), ErrorKind::Outdated);
+        assert_has(error, "has moved to version 2");
         assert_eq!(read(&site.start(0, later::<2>()).await).await, 7);
     }
 }
@@ -116,5 +122,149 @@ async fn an_older_program_does_not_recover_the_directory_of_a_later_one() {
     until("the version", async || node.version().filter(|version| *version == 2)).await;
     drop(node);
     let refusal = site.place(0, counter().recover(old.data(0))).start().await.unwrap_err();
+    assert_eq!(refusal.kind(), ErrorKind::Outdated);
     assert_has(refusal, "needs version 2 of the application");
+}
+
+#[tokio::test]
+#[ignore = "slow"]
+async fn an_older_program_never_becomes_a_member() {
+    let mut site = Site::new(1);
+    let node = site.start(0, later::<2>()).await;
+    write(&node, DOUBLE).await;
+    site.listed = 2;
+    let asking = site.start(1, counter()).await;
+    assert_eq!(in_time(asking.ready()).await.unwrap_err().kind(), ErrorKind::Outdated);
+    assert_eq!(asking.propose(1).await, Err(ProposeError::Outdated));
+
+    // The tools and nodes of 0.3.0 do not check, and send only this request.
+    let waiting = site.start(1, counter().wait_to_be_added()).await;
+    let id = format!("{:016x}", until("its start", async || waiting.status()).await.id.0);
+    let [leader, address] = [0, 1].map(|node| site.address(node));
+    let version = node.status().unwrap().membership.version.to_string();
+    let request = ["RAFT.MEMBER", "ADD", &version, &id, "old", "127.0.0.1:1", &address, "votes"];
+    let reply = admin::Dialer::plain().call(&leader, Duration::from_secs(30), &request);
+    assert_has(format!("{reply:?}"), "runs version 1 of the application");
+    assert_eq!(node.members().len(), 1);
+}
+
+/// A counter whose reply has its fields in either order.
+#[derive(Clone, Default, Serialize, Deserialize)]
+struct Ordered<R>(u64, #[serde(skip)] std::marker::PhantomData<R>);
+
+#[derive(Clone, Default, Serialize, Deserialize)]
+struct Forwards {
+    a: u8,
+    b: bool,
+}
+
+#[derive(Clone, Default, Serialize, Deserialize)]
+struct Backwards {
+    b: bool,
+    a: u8,
+}
+
+trait Receipt: Clone + Default + Serialize + serde::de::DeserializeOwned + Send + 'static {}
+impl Receipt for Forwards {}
+impl Receipt for Backwards {}
+
+impl<R: Receipt> Application for Ordered<R> {
+    type Command = ();
+    type Reply = R;
+    type Query = ();
+    type Answer = u64;
+
+    const STABLE_DIGEST: bool = true;
+}
+
+impl<R: Receipt> MemoryMachine for Ordered<R> {
+    fn apply(&mut self, _: At, (): ()) -> R {
+        self.0 += 1;
+        R::default()
+    }
+
+    fn query(&self, (): ()) -> u64 {
+        self.0
+    }
+}
+
+#[tokio::test]
+async fn replicas_agree_although_the_fields_of_a_reply_are_reordered() {
+    let site = Site::new(2);
+    let old =
+        site.start(0, Node::builder("counter", Ordered::<Forwards>::default).priority(1)).await;
+    let new = site.start(1, Node::builder("counter", Ordered::<Backwards>::default)).await;
+    let mut session = until("a session", async || old.session().await.ok()).await;
+    until("a command", async || session.propose(()).await.ok()).await;
+    read(&new).await;
+    let (dialer, address) = (admin::Dialer::plain(), site.address(0));
+    let verify = async || dialer.administer(&dialer.ask(&address).ok()?, &["RAFT.VERIFY"]).ok();
+    assert_has(until("a comparison", verify).await, "all members hold the same data");
+}
+
+/// A counter whose later release applies slowly, and has an offset in its query.
+#[derive(Clone, Default, Serialize, Deserialize)]
+struct Asked<Q>(u64, #[serde(skip)] std::marker::PhantomData<Q>);
+
+#[derive(Clone, Serialize, Deserialize)]
+struct Total {}
+
+#[derive(Clone, Serialize, Deserialize)]
+struct TotalPlus {
+    #[serde(default)]
+    offset: u64,
+}
+
+trait Question: Clone + Serialize + serde::de::DeserializeOwned + Send + 'static {
+    const DELAY: Duration;
+    fn offset(self) -> u64;
+}
+
+impl Question for Total {
+    const DELAY: Duration = Duration::ZERO;
+    fn offset(self) -> u64 {
+        0
+    }
+}
+
+impl Question for TotalPlus {
+    const DELAY: Duration = Duration::from_millis(10);
+    fn offset(self) -> u64 {
+        self.offset
+    }
+}
+
+impl<Q: Question> Application for Asked<Q> {
+    type Command = ();
+    type Reply = ();
+    type Query = Q;
+    type Answer = u64;
+}
+
+impl<Q: Question> MemoryMachine for Asked<Q> {
+    fn apply(&mut self, _: At, (): ()) {
+        std::thread::sleep(Q::DELAY);
+        self.0 += 1;
+    }
+
+    fn query(&self, query: Q) -> u64 {
+        self.0 + query.offset()
+    }
+}
+
+#[tokio::test]
+#[ignore = "slow"]
+async fn a_lagging_node_answers_a_new_query_by_itself() {
+    fn asked<Q: Question>() -> Builder<Asked<Q>> {
+        Node::builder("counter", || Asked(0, std::marker::PhantomData))
+            .timeout(Duration::from_secs(20))
+    }
+    let site = Site::new(3);
+    let old = site.start_all(|_| asked::<Total>()).await;
+    old[2].shutdown().await.unwrap();
+    for _ in 0..200 {
+        write(&old[0], ()).await;
+    }
+    let new = site.start(2, asked::<TotalPlus>()).await;
+    assert_eq!(new.query(TotalPlus { offset: 7 }, Consistency::Linearizable).await, Ok(207));
 }

@@ -6,9 +6,10 @@
 
 use std::collections::BTreeMap;
 
-use log::info;
 use messages::{Level, LogIndex, NodeId, Term};
 use states::{Micros, Raft, Role, Time};
+
+use crate::os::log::info;
 
 /// Interval of a follower's offers. Heartbeats bring enough turns for that.
 const OFFER_EVERY: Micros = Micros(250_000);

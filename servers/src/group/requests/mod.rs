@@ -5,7 +5,7 @@
 //! - `proposals`: passing a request to the rules;
 //! - `forward`: forwarding a request to the leader; `long_replies`: its reply, if that needs parts;
 //! - `read_index`: reads that run here although another node leads;
-//! - `no_ops`: entries that only advance the log time;
+//! - `no_ops`: entries that only advance the log time; `timers`: commands that the machine schedules;
 //! - `holders`: how many nodes have an entry.
 
 pub(super) mod forward;
@@ -15,6 +15,7 @@ pub(super) mod no_ops;
 pub mod pending;
 pub(super) mod proposals;
 pub(super) mod read_index;
+pub(super) mod timers;
 
 use messages::{LogIndex, NodeId, Term};
 use states::{Micros, Time};
@@ -25,6 +26,7 @@ use self::long_replies::Answers;
 use self::no_ops::NoOps;
 use self::pending::Requests;
 use self::read_index::Questions;
+use self::timers::Timers;
 use crate::group::settings::ServerSettings;
 
 /// What a server remembers about requests.
@@ -34,6 +36,7 @@ pub(super) struct RequestTables {
     pub questions: Questions,
     pub long_replies: Answers,
     pub no_ops: NoOps,
+    pub timers: Timers,
     pub holders: Holders,
     /// Leader and term when requests were last placed.
     pub led_by: Option<(NodeId, Term)>,
@@ -55,6 +58,7 @@ impl RequestTables {
             questions: Questions::default(),
             long_replies: Answers::new(settings, heartbeat),
             no_ops: NoOps::default(),
+            timers: Timers::default(),
             holders: Holders::default(),
             led_by: None,
             leader_commit: LogIndex(0),

@@ -4,7 +4,6 @@
 use std::collections::BTreeMap;
 use std::panic::{AssertUnwindSafe, catch_unwind, resume_unwind};
 
-use log::error;
 use messages::health::{Check, Condition, Depth, Digest, Health};
 use messages::{Content, Level, LogIndex, LogPosition, NodeId};
 use states::{Input, Micros, Role, Time, WriteId};
@@ -17,6 +16,7 @@ use crate::group::health::digests::{Comparison, MachineWarnings, NotVerified, Ve
 use crate::group::health::own::{Finding, Reaction};
 use crate::group::health::vitals::Integrity;
 use crate::machine::StateMachine;
+use crate::os::log::error;
 use crate::storage::scrub::Found;
 
 /// Time between two attempts of a wrong leader to transfer leadership.

@@ -2,7 +2,6 @@
 //! rolled back. Peers drop its frames, and the log ignores its writes, so it counts on from there.
 //! Must never displace an incarnation that peers still hear, unless that one does not count.
 
-use log::warn;
 use messages::{Boot, Content, Level, LogIndex, LogPosition, NodeId, Recognition};
 use states::{Input, Micros, Role};
 
@@ -10,6 +9,7 @@ use super::Server;
 use crate::group::health::handshake;
 use crate::group::peers::Heard;
 use crate::machine::StateMachine;
+use crate::os::log::warn;
 use crate::storage::format::record::mix;
 
 /// Extra silence after which an incarnation counts as ended. Followers send each other only one

@@ -1,8 +1,6 @@
 //! Versions of an embedding application. The log states the one whose commands may be proposed.
 //! Must never raise it before every member has reported that version since its last start.
 
-use std::io;
-
 use messages::{Item, Level, NodeId};
 use states::{Input, Role};
 
@@ -22,13 +20,7 @@ impl<M: StateMachine> Server<M> {
         if !self.applier.is_outdated() {
             return WalError::check(self.machine());
         }
-        let (own, needed) = (self.applier.version, self.applier.sessions().version());
-        let why = format!("the cluster has moved to version {needed}; upgrade this node");
-        Err(WalError::new(
-            format!("version {own} of the application"),
-            "run",
-            io::Error::other(why),
-        ))
+        Err(WalError::outdated(self.applier.version, self.applier.sessions().version()))
     }
 
     pub(super) fn versions(&self) -> Versions {

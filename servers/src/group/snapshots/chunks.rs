@@ -42,7 +42,7 @@ pub(crate) fn next_of_database<D: Source>(
     reader: &mut Reader<D>,
     sessions: &mut Sessions,
 ) -> Result<Option<Part>, OpenError> {
-    while let Some(chunk) = reader.next_chunk()? {
+    while let Some(chunk) = reader.next_to_restore()? {
         match chunk.split_first() {
             Some((&SESSIONS, chunk)) => {
                 sessions.restore(chunk).map_err(|Unreadable(wanted)| reader.unreadable(wanted))?
@@ -148,7 +148,7 @@ pub fn restore_by<M: StateMachine, D: Source>(
     mut give: impl FnMut(&mut M, &[u8]) -> Result<(), Unreadable>,
 ) -> Result<(), OpenError> {
     machine.raise_level(reader.meta().level);
-    while let Some(chunk) = reader.next_chunk()? {
+    while let Some(chunk) = reader.next_to_restore()? {
         let taken = match chunk.split_first() {
             Some((&MACHINE, chunk)) => give(machine, chunk),
             Some((&SESSIONS, chunk)) => sessions.restore(chunk),

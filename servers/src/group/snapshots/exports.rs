@@ -4,13 +4,13 @@
 use std::collections::BTreeMap;
 use std::sync::Weak;
 
-use log::{info, warn};
 use messages::{LogIndex, LogPosition, NodeId};
 use states::{Micros, Time};
 
 use super::{LONGEST_RETRY, RETRY};
 use crate::group::api::{NoSnapshot, SnapshotError};
 use crate::group::background::BackgroundTask;
+use crate::os::log::{info, warn};
 use crate::storage::snapshot_files::{Taken, Whole};
 
 /// Time for which an unused export stays, so that an interrupted transfer can resume.

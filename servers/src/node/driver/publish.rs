@@ -1,6 +1,5 @@
 //! What the driver tells people and clients after a turn: status, warnings and log lines.
 
-use log::{Level, debug, info, log, warn};
 use states::Time;
 
 use super::{Driver, Parts};
@@ -11,6 +10,7 @@ use crate::monitoring::election_history::{self, Happened};
 use crate::monitoring::notices;
 use crate::monitoring::warnings::{Facts, Notice};
 use crate::os::clock::wall;
+use crate::os::log::{Level, debug, info, log, warn};
 use crate::storage::retention::Outlook;
 
 impl<M: StateMachine + 'static> Driver<M> {
@@ -33,7 +33,7 @@ impl<M: StateMachine + 'static> Driver<M> {
             self.parts.server.self_check(),
             leadership,
         );
-        self.parts.mailbox.feed().publish(&self.parts.server.changes().take().unwrap_or_default());
+        self.parts.mailbox.feed().publish(self.parts.server.changes().take().unwrap_or_default());
         if leadership != self.leadership {
             (self.parts.on_leadership)(leadership);
             self.log_change(leadership);

@@ -8,6 +8,7 @@ use std::sync::Arc;
 
 use rustix::fs::statvfs;
 
+use crate::os::threads::Interrupt;
 use crate::storage::files::direct_io::Output;
 use crate::storage::files::disk::{Blank, Disk, UNFINISHED, Volume, is_bad_sector, is_no_space};
 use crate::storage::files::spare_files::{self, Freeing, HASTY_CHUNK, Preparation};
@@ -32,6 +33,8 @@ pub struct DirectoryDisk {
     _lock: Option<directory::Lock>,
     /// Reason why the directory could not be locked, if it should be locked.
     unlockable: Option<io::Error>,
+    /// See [`Disk::interrupt`].
+    pub(crate) interrupt: Interrupt,
 }
 
 impl DirectoryDisk {
@@ -96,6 +99,7 @@ impl DirectoryDisk {
             freeing,
             _lock: lock,
             unlockable: None,
+            interrupt: Interrupt::default(),
         }
     }
 
@@ -212,7 +216,13 @@ impl Disk for DirectoryDisk {
     }
 
     fn another(&self) -> DirectoryDisk {
-        DirectoryDisk::unlocked(&self.directory, Arc::clone(&self.freeing), None)
+        let mut disk = DirectoryDisk::unlocked(&self.directory, Arc::clone(&self.freeing), None);
+        disk.interrupt = self.interrupt.clone();
+        disk
+    }
+
+    fn interrupt(&self) -> Option<&Interrupt> {
+        Some(&self.interrupt)
     }
 
     fn create(&mut self, name: &str, length: u64) -> io::Result<Blank> {

@@ -6,6 +6,8 @@ use std::path::PathBuf;
 
 use rustix::io::Errno;
 
+use crate::os::threads::Interrupt;
+
 /// The content of a new file.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub enum Blank {
@@ -49,6 +51,11 @@ pub trait Disk: Send {
 
     /// Describes the file system, if it tells its size.
     fn volume(&self) -> Option<Volume> {
+        None
+    }
+
+    /// Returns what tells a state machine's restore from this disk to give up.
+    fn interrupt(&self) -> Option<&Interrupt> {
         None
     }
 
@@ -125,6 +132,11 @@ pub trait Source {
 
     /// Returns the name of the file for people.
     fn title(&self, name: &str) -> String;
+
+    /// Returns whether the node that reads this is stopping.
+    fn is_interrupted(&self) -> bool {
+        false
+    }
 }
 
 impl<D: Disk> Source for D {
@@ -134,6 +146,10 @@ impl<D: Disk> Source for D {
 
     fn title(&self, name: &str) -> String {
         self.describe(name)
+    }
+
+    fn is_interrupted(&self) -> bool {
+        self.interrupt().is_some_and(Interrupt::is_raised)
     }
 }
 

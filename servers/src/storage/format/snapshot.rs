@@ -248,6 +248,15 @@ impl<'a, D: Source> Reader<'a, D> {
         Ok(Some(chunk))
     }
 
+    /// Like [`next_chunk`](Self::next_chunk), for a state machine, which may take long for each.
+    /// Fails if the node is stopping.
+    pub(crate) fn next_to_restore(&mut self) -> Result<Option<Vec<u8>>, OpenError> {
+        if self.disk.is_interrupted() {
+            return Err(self.error(std::io::Error::other("the node is stopping")).into());
+        }
+        self.next_chunk()
+    }
+
     /// Reads the rest of the file, and checks only its checksums. Needs little memory, however long
     /// a chunk is. `progress` gets the number of bytes that are read.
     ///

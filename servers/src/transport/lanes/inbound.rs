@@ -12,7 +12,6 @@ use std::task::{Context, Poll};
 use std::time::Duration;
 
 use bytes::{Buf, Bytes, BytesMut};
-use log::{debug, warn};
 use messages::NodeId;
 use rustix::net::{Shutdown, shutdown};
 use tokio::time::{Sleep, sleep};
@@ -25,6 +24,7 @@ use super::security::Security;
 use super::{LANES, Record, keep_alive, preamble};
 use crate::net::listen::Listeners;
 use crate::net::socket::Socket;
+use crate::os::log::{debug, warn};
 
 /// Maximum number of connections without a hello. One more replaces the oldest.
 const MOST_UNNAMED: usize = 64;

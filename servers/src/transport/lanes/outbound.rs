@@ -11,7 +11,6 @@ use std::sync::Arc;
 use std::task::{Context, Poll};
 use std::time::Duration;
 
-use log::debug;
 use messages::NodeId;
 use tokio::io::{AsyncReadExt, AsyncWriteExt};
 use tokio::net::{TcpSocket, TcpStream};
@@ -24,6 +23,7 @@ use super::protocol::{Aside, Next, Protocol, Said, Short};
 use super::security::Security;
 use super::{Record, keep_alive};
 use crate::net::socket::Socket;
+use crate::os::log::debug;
 use crate::transport::{Change, Lane, LinkFailure, MAX_FRAME, Sent};
 
 /// Maximum size of the frames that wait for a connection in addition to the kernel's buffer, in

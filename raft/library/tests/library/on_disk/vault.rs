@@ -6,7 +6,7 @@ use std::io::{self, Read, Write};
 use std::path::{Path, PathBuf};
 use std::time::SystemTime;
 
-use library::{Application, At, Builder, DiskMachine, Node, Note, SyncJob};
+use library::{Application, At, Builder, DiskMachine, LogTime, Node, Note, SyncJob};
 use serde::{Deserialize, Serialize};
 
 pub const FILE: &str = "vault";
@@ -19,6 +19,9 @@ pub struct Vault {
     pub notes: BTreeMap<i64, Vec<u8>>,
     #[serde(skip)]
     directory: PathBuf,
+    /// A total that a timer raises the counter to.
+    #[serde(skip)]
+    pub goal: u64,
 }
 
 pub fn vault() -> Builder<Vault> {
@@ -79,6 +82,15 @@ impl DiskMachine for Vault {
 
     fn query(&self, (): ()) -> io::Result<u64> {
         enter(&self.directory, "query").map(|()| self.total)
+    }
+
+    fn query_at(&self, (): (), time: LogTime, now: SystemTime) -> io::Result<u64> {
+        assert!(self.total == 0 || (time > LogTime(0) && now > SystemTime::UNIX_EPOCH));
+        self.query(())
+    }
+
+    fn next_timer(&self) -> io::Result<Option<(LogTime, u64)>> {
+        Ok((self.total < self.goal).then_some((LogTime(0), 1)))
     }
 
     fn commit(&mut self, note: Note<'_>) -> io::Result<()> {

@@ -4,7 +4,8 @@ use bytes::Bytes;
 use messages::{Entry, Item, Origin, Payload, SessionId, split_origin};
 
 use crate::group::apply::disk_machine::OnDisk;
-use crate::group::apply::sessions::Sessions;
+use crate::group::apply::sessions::{SessionAnswer, Sessions};
+use crate::machine::typed::ALTERED;
 use crate::machine::{Applied, StateMachine};
 
 /// A change of the state machine, as subscribers are told.
@@ -16,6 +17,8 @@ pub enum Change {
         revision: u64,
         /// The command.
         command: Bytes,
+        /// The state machine's reply.
+        reply: Bytes,
     },
     /// The state has changed by commands that are not told.
     Reset,
@@ -30,14 +33,21 @@ pub(super) fn apply_item<M: StateMachine>(
     reply: &mut Vec<u8>,
     changes: &mut Option<Vec<Change>>,
 ) {
+    let (first, mut is_altered) = (reply.len(), false);
     let mut apply = |command: &Bytes, reply: &mut Vec<u8>| {
         let begin = reply.len();
         machine.apply(at, command, reply);
+        is_altered = machine.is_typed() && reply[begin..].starts_with(ALTERED);
+        if let Some(changes) = changes {
+            // The command may be a slice of a long frame, which a subscriber must not keep alive.
+            let [command, reply] = [command, &reply[begin..]].map(Bytes::copy_from_slice);
+            changes.push(Change::Applied { revision: at.revision(), command, reply });
+        }
+        if is_altered {
+            reply.drain(begin..begin + ALTERED.len());
+        }
         if let (Item::Session { .. }, Some(disk)) = (item, OnDisk::of(machine)) {
             disk.remember(at, &reply[begin..]);
-        }
-        if let Some(changes) = changes {
-            changes.push(Change::Applied { revision: at.revision(), command: command.clone() });
         }
     };
     match item {
@@ -50,6 +60,13 @@ pub(super) fn apply_item<M: StateMachine>(
         Item::CloseSession(session) => sessions.close(*session, reply),
         Item::Origin(_) => {} // only the first item of a batch has a meaning
         Item::Version(version) => sessions.raise_version(*version),
+    }
+    if is_altered {
+        reply.truncate(first);
+        match item {
+            Item::Session { .. } => SessionAnswer::Reply(ALTERED).write(reply),
+            _ => reply.extend_from_slice(ALTERED),
+        }
     }
 }
 

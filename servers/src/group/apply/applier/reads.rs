@@ -93,6 +93,9 @@ impl<M: StateMachine> Applier<M> {
                 let reply = &mut self.replies.buffer;
                 match (query_of(operation), now) {
                     (Some(query), Some(now)) => self.machine.query_at(query, now, reply),
+                    (Some(query), None) if self.machine.is_typed() => {
+                        self.machine.query_at(query, self.time, reply);
+                    }
                     (Some(query), None) => self.machine.query(query, reply),
                     (None, _) => {}
                 }

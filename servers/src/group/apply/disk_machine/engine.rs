@@ -1,14 +1,16 @@
 //! A [`DiskStateMachine`] without its type. The simulator wraps these traits to lose commits.
 
 use std::io::{self, Read, Write};
-use std::marker::PhantomData;
 use std::path::Path;
 use std::sync::Arc;
 use std::time::SystemTime;
 
+use messages::{Level, LogTime};
+
 use super::OnDisk;
 use crate::machine::Applied;
 use crate::machine::disk::{DiskStateMachine, Note, SyncJob};
+use crate::machine::typed::Timer;
 use crate::storage::files::{directory, machine};
 
 /// Writes what a view shows.
@@ -40,6 +42,9 @@ pub trait Engine: Send + Sync {
 
     /// See [`DiskStateMachine::STABLE_DIGEST`].
     fn has_stable_digest(&self) -> bool;
+
+    /// See [`DiskStateMachine::IS_TYPED`].
+    fn is_typed(&self) -> bool;
 }
 
 /// An open database.
@@ -53,28 +58,50 @@ pub trait Database: Send {
         command: &[u8],
         reply: &mut Vec<u8>,
     ) -> io::Result<()>;
-    fn query(&self, query: &[u8], reply: &mut Vec<u8>) -> io::Result<()>;
+    fn query(
+        &self,
+        query: &[u8],
+        now: (LogTime, SystemTime),
+        reply: &mut Vec<u8>,
+    ) -> io::Result<()>;
+    fn raise_level(&mut self, level: Level);
+    fn next_timer(&self, version: u32) -> io::Result<Option<Timer>>;
     fn commit(&mut self, note: Note<'_>) -> io::Result<()>;
     fn sync(&mut self) -> io::Result<SyncJob>;
     fn view(&mut self, content: Content) -> io::Result<Source>;
 }
 
 /// Returns the state machine that runs a `D` in the node's data directory.
-pub fn on_disk<D: DiskStateMachine>() -> OnDisk {
-    OnDisk::new(Arc::new(EngineOf::<D>(PhantomData)))
+///
+/// `open` opens it at its last commit that has survived, or creates it in an empty directory. An
+/// error of the kind `InvalidData` says that the files are damaged, so that the node heals.
+/// `import` fills an empty directory from an export. The node syncs the files afterwards.
+pub fn on_disk<D: DiskStateMachine>(
+    open: impl Fn(&Path) -> io::Result<D> + Send + Sync + 'static,
+    import: impl Fn(&Path, &mut dyn Read) -> io::Result<()> + Send + Sync + 'static,
+) -> OnDisk {
+    OnDisk::new(Arc::new(EngineOf { open, import }))
 }
 
-struct EngineOf<D>(PhantomData<fn() -> D>);
+struct EngineOf<O, I> {
+    open: O,
+    import: I,
+}
 
-impl<D: DiskStateMachine> Engine for EngineOf<D> {
+impl<D, O, I> Engine for EngineOf<O, I>
+where
+    D: DiskStateMachine,
+    O: Fn(&Path) -> io::Result<D> + Send + Sync,
+    I: Fn(&Path, &mut dyn Read) -> io::Result<()> + Send + Sync,
+{
     fn create(
         &self,
         directory: &Path,
         from: Option<&mut dyn Read>,
     ) -> io::Result<Box<dyn Database>> {
         directory::private_directory(directory)?;
-        from.map_or(Ok(()), |from| D::import(directory, from))?;
-        Ok(Box::new(Erased(D::open(directory)?)))
+        from.map_or(Ok(()), |from| (self.import)(directory, from))?;
+        Ok(Box::new(Erased((self.open)(directory)?)))
     }
 
     fn persist(&self, directory: &Path) -> io::Result<()> {
@@ -86,13 +113,17 @@ impl<D: DiskStateMachine> Engine for EngineOf<D> {
         if machine::is_empty(directory)? {
             return Ok(None);
         }
-        let database = D::open(directory)?;
+        let database = (self.open)(directory)?;
         directory::sync(directory)?; // the database may have created a journal
         Ok(Some(Box::new(Erased(database))))
     }
 
     fn has_stable_digest(&self) -> bool {
         D::STABLE_DIGEST
+    }
+
+    fn is_typed(&self) -> bool {
+        D::IS_TYPED
     }
 }
 
@@ -113,8 +144,21 @@ impl<D: DiskStateMachine> Database for Erased<D> {
         self.0.apply(at, now, command, reply)
     }
 
-    fn query(&self, query: &[u8], reply: &mut Vec<u8>) -> io::Result<()> {
-        self.0.query(query, reply)
+    fn query(
+        &self,
+        query: &[u8],
+        now: (LogTime, SystemTime),
+        reply: &mut Vec<u8>,
+    ) -> io::Result<()> {
+        self.0.query(query, now, reply)
+    }
+
+    fn raise_level(&mut self, level: Level) {
+        self.0.raise_level(level);
+    }
+
+    fn next_timer(&self, version: u32) -> io::Result<Option<Timer>> {
+        self.0.next_timer(version)
     }
 
     fn commit(&mut self, note: Note<'_>) -> io::Result<()> {

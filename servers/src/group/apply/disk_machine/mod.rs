@@ -19,7 +19,7 @@ use std::path::{Path, PathBuf};
 use std::sync::{Arc, OnceLock};
 use std::time::{Duration, SystemTime};
 
-use messages::{LogIndex, LogPosition, LogTime};
+use messages::{Level, LogIndex, LogPosition, LogTime};
 
 pub use self::engine::on_disk;
 use self::engine::{Content, Database, Engine};
@@ -29,6 +29,7 @@ pub use self::opening::directory_of;
 pub(crate) use self::opening::{import, open, open_copy, refuse_directory};
 use self::pipe::Pipe;
 use crate::machine::disk::SyncJob;
+use crate::machine::typed::Timer;
 use crate::machine::{Applied, Chunks, DigestSteps, StateMachine, Unreadable};
 use crate::storage::Damage;
 use crate::storage::files::machine::Scratch;
@@ -145,6 +146,20 @@ impl OnDisk {
         result.map_err(|error| fail(&self.failure, action, &self.directory, &error)).ok()
     }
 
+    /// Like [`run`](Self::run), for a call that changes nothing.
+    fn ask<T>(&self, call: impl FnOnce(&dyn Database) -> io::Result<T>) -> Option<T> {
+        if self.failure.get().is_some() {
+            return None;
+        }
+        let result = call(self.database.as_deref().expect(OPENED));
+        result.map_err(|error| fail(&self.failure, "query", &self.directory, &error)).ok()
+    }
+
+    fn time_of_day(&self, time: LogTime) -> SystemTime {
+        SystemTime::UNIX_EPOCH
+            + Duration::from_micros(time.0.saturating_add_signed(self.wall_ahead))
+    }
+
     fn pipe(&mut self, content: Content) -> Pipe {
         let source = self.run("read", |database| database.view(content));
         let source = source.ok_or_else(|| io::Error::other(self.failure().unwrap_or_default()));
@@ -167,8 +182,7 @@ fn fail(failure: &OnceLock<String>, action: &str, directory: &Path, error: &io::
 
 impl StateMachine for OnDisk {
     fn apply(&mut self, at: Applied, command: &[u8], reply: &mut Vec<u8>) {
-        let wall = Duration::from_micros(at.time.0.saturating_add_signed(self.wall_ahead));
-        let now = SystemTime::UNIX_EPOCH + wall;
+        let now = self.time_of_day(at.time);
         self.run("apply a command to", |database| database.apply(at, now, command, reply));
     }
 
@@ -176,12 +190,24 @@ impl StateMachine for OnDisk {
         self.wall_ahead = at.time.to_wall(wall);
     }
 
+    fn raise_level(&mut self, level: Level) {
+        self.database.iter_mut().for_each(|database| database.raise_level(level));
+    }
+
     fn query(&self, query: &[u8], reply: &mut Vec<u8>) {
-        if self.failure.get().is_none()
-            && let Err(error) = self.database.as_ref().expect(OPENED).query(query, reply)
-        {
-            fail(&self.failure, "query", &self.directory, &error);
-        }
+        self.query_at(query, self.record.time, reply);
+    }
+
+    fn query_at(&self, query: &[u8], now: LogTime, reply: &mut Vec<u8>) {
+        self.ask(|database| database.query(query, (now, self.time_of_day(now)), reply));
+    }
+
+    fn is_typed(&self) -> bool {
+        self.engine.is_typed()
+    }
+
+    fn next_timer(&self, version: u32) -> Option<Timer> {
+        self.ask(|database| database.next_timer(version))?
     }
 
     fn fresh(&self) -> OnDisk {

@@ -5,7 +5,6 @@ use std::io::{self, Cursor, Read};
 use std::path::PathBuf;
 use std::sync::Arc;
 
-use log::{info, warn};
 use messages::{ClusterId, LogIndex, LogPosition, NodeId, SnapshotMeta};
 use states::{Log, Piece};
 
@@ -13,6 +12,7 @@ use super::notes::{self, Misfit, Record};
 use super::{CORRUPT, OnDisk};
 use crate::group::apply::sessions::Sessions;
 use crate::group::snapshots::{Marked, Part, next_of_database};
+use crate::os::log::{info, warn};
 use crate::storage::files::machine::{self, FIRST, MARKER, Scratch};
 use crate::storage::format::snapshot::Reader;
 use crate::storage::snapshot_files::{SnapshotFiles, Whole};

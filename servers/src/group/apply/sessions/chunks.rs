@@ -32,6 +32,7 @@ struct TableChunks {
     sessions: vec_deque::IntoIter<(SessionId, Arc<Session>)>,
     origins: AppliedBatches,
     version: u32,
+    omits_replies: bool,
 }
 
 impl Chunks for TableChunks {
@@ -42,7 +43,10 @@ impl Chunks for TableChunks {
         let mut chunk = vec![SESSIONS];
         while chunk.len() < CHUNK {
             let Some((id, session)) = self.sessions.next() else { break };
-            put_session(id, &session, &mut chunk);
+            match self.omits_replies {
+                true => put_outline(id, &session, &mut chunk),
+                false => put_session(id, &session, &mut chunk),
+            }
         }
         if chunk.len() > 1 {
             return Some(chunk);
@@ -58,9 +62,14 @@ impl Chunks for TableChunks {
 impl Sessions {
     /// Returns a copy of the table at this moment, which can be written while the table changes.
     pub fn snapshot(&self) -> Box<dyn Chunks> {
+        self.chunks(false)
+    }
+
+    /// Like [`snapshot`](Self::snapshot). Without the replies, the chunks are only good for a digest.
+    pub(crate) fn chunks(&self, omits_replies: bool) -> Box<dyn Chunks> {
         let sessions = self.table.clone().into_iter();
         let (origins, version) = (self.origins.clone(), self.version);
-        Box::new(TableChunks { clock: Some(self.clock), sessions, origins, version })
+        Box::new(TableChunks { clock: Some(self.clock), sessions, origins, version, omits_replies })
     }
 
     /// Restores the next chunk of a snapshot. Before the first chunk the table must be
@@ -158,6 +167,16 @@ fn put_session(id: SessionId, session: &Session, chunk: &mut Vec<u8>) {
     }
     chunk.push(session.slots.len());
     chunk.extend_from_slice(session.slots.bytes());
+}
+
+/// Of each number, writes only whether it is unseen, closed or applied.
+fn put_outline(id: SessionId, session: &Session, chunk: &mut Vec<u8>) {
+    chunk.extend([id.0, session.used, session.highest].map(u64::to_le_bytes).as_flattened());
+    chunk.extend(session.slots.iter().map(|slot| match slot {
+        Slot::Unseen => 0,
+        Slot::Closed => 1,
+        Slot::Answered(_) | Slot::NotKept => 2,
+    }));
 }
 
 fn take_session(rest: &mut &[u8]) -> Result<(SessionId, Session), Unreadable> {

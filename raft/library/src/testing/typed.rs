@@ -1,0 +1,107 @@
+//! Nodes of the builder in one process, at free ports of the loopback interface.
+
+use std::net::{Ipv4Addr, TcpListener, UdpSocket};
+use std::ops::Range;
+use std::time::Instant;
+use std::{fmt, thread};
+
+use config::PEER_PORT_OFFSET;
+
+use super::{POLL_INTERVAL, TIMEOUT, TempDir};
+use crate::node::run_blocking;
+use crate::{Application, Builder, Error, Handle, Role};
+
+/// Their ports for replication are below the ephemeral ones, which any connection may take.
+const PORTS: Range<u16> = 22_001..22_768;
+
+/// The result of [`typed_cluster`]. Dropping it stops the nodes, waits for that, and deletes their
+/// directories.
+pub struct TypedCluster<A> {
+    /// The nodes. [`Handle::shutdown`] stops one.
+    pub nodes: Vec<Handle<A>>,
+    builder: Box<dyn Fn() -> Builder<A> + Send + Sync>,
+    /// The UDP port of the same number keeps other tests away, also while a node is down.
+    ports: Vec<(u16, UdpSocket)>,
+    data: TempDir,
+}
+
+/// Starts a cluster of `nodes` nodes, and waits until all are ready. Each is made by `builder`, and gets
+/// an address, the members, and a directory among the system's temporary files.
+///
+/// # Errors
+/// If there are too few free ports, or a node does not start.
+pub async fn typed_cluster<A: Application>(
+    nodes: usize,
+    builder: impl Fn() -> Builder<A> + Send + Sync + 'static,
+) -> Result<TypedCluster<A>, Error> {
+    let ports = Vec::from_iter(PORTS.filter_map(claim).take(nodes));
+    if ports.len() < nodes {
+        return Err(Error::new(format!("too few of the ports {PORTS:?} are free")));
+    }
+    let data = TempDir::new_in(&std::env::temp_dir()).map_err(Error::new)?;
+    let mut cluster = TypedCluster { nodes: Vec::new(), builder: Box::new(builder), ports, data };
+    for node in 0..nodes {
+        let started = cluster.start(node).await?;
+        cluster.nodes.push(started);
+    }
+    for node in &cluster.nodes {
+        node.ready().await?;
+    }
+    Ok(cluster)
+}
+
+fn claim(port: u16) -> Option<(u16, UdpSocket)> {
+    let is_free = |port| TcpListener::bind((Ipv4Addr::LOCALHOST, port)).is_ok();
+    let lock = UdpSocket::bind((Ipv4Addr::LOCALHOST, port)).ok()?;
+    (is_free(port) && is_free(port + PEER_PORT_OFFSET)).then_some((port, lock))
+}
+
+impl<A: Application> TypedCluster<A> {
+    /// Waits until one of the nodes leads, and returns it.
+    ///
+    /// # Panics
+    /// If none does within a minute.
+    pub async fn leader(&self) -> &Handle<A> {
+        let end = Instant::now() + TIMEOUT;
+        loop {
+            let roles = self.nodes.iter().map(|node| (node, *node.watch_role().borrow()));
+            let leaders = roles.filter(|(_, known)| known.role == Role::Leader);
+            if let Some((node, _)) = leaders.max_by_key(|(_, known)| known.term) {
+                return node;
+            }
+            assert!(Instant::now() < end, "no node leads");
+            run_blocking(|| thread::sleep(POLL_INTERVAL)).await.expect("a thread");
+        }
+    }
+
+    /// Stops the node at this index unless it has ended, and starts it again with its data. This does
+    /// not wait until it is [ready](Handle::ready).
+    ///
+    /// # Errors
+    /// If the node has failed, or does not start.
+    pub async fn restart(&mut self, node: usize) -> Result<(), Error> {
+        self.nodes[node].shutdown().await?;
+        self.nodes[node] = self.start(node).await?;
+        Ok(())
+    }
+
+    async fn start(&self, node: usize) -> Result<Handle<A>, Error> {
+        let members =
+            Vec::from_iter(self.ports.iter().map(|(port, _)| format!("127.0.0.1:{port}")));
+        let builder = (self.builder)().address(&members[node]).members(&members);
+        builder.data(self.data.0.join(node.to_string())).start().await
+    }
+}
+
+impl<A> Drop for TypedCluster<A> {
+    fn drop(&mut self) {
+        self.nodes.iter().for_each(|node| node.running.stop());
+        runtime::stopping::join_below(&self.data.0);
+    }
+}
+
+impl<A> fmt::Debug for TypedCluster<A> {
+    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
+        f.debug_struct("TypedCluster").field("nodes", &self.nodes).finish_non_exhaustive()
+    }
+}

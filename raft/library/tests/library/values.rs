@@ -1,0 +1,121 @@
+//! Values that MessagePack would change, on real nodes at this level and that of 0.3.0.
+
+use std::path::Path;
+
+use library::{
+    Application, At, Builder, Consistency, Event, Handle, Level, LogIndex, LogPosition, LogTime,
+    MemoryMachine, Node, ProposeError, Term,
+};
+use messages::{ClusterId, Membership, NodeId, SnapshotMeta};
+use serde::{Deserialize, Serialize};
+
+use crate::cluster::{Site, assert_has, in_time, read};
+
+type Limit = Option<Option<u8>>;
+
+#[derive(Clone, Default, Serialize, Deserialize)]
+struct Setting(Limit);
+
+#[derive(Clone, Debug, PartialEq, Serialize, Deserialize)]
+enum Command {
+    Set(Limit),
+    Clear,
+}
+
+impl Application for Setting {
+    type Command = Command;
+    /// The new value.
+    type Reply = Limit;
+    /// What to answer in place of the value.
+    type Query = Limit;
+    type Answer = Limit;
+}
+
+impl MemoryMachine for Setting {
+    fn apply(&mut self, _: At, command: Command) -> Limit {
+        self.0 = if let Command::Set(limit) = command { limit } else { Some(None) };
+        self.0
+    }
+
+    fn query(&self, instead: Limit) -> Limit {
+        instead.or(self.0)
+    }
+}
+
+fn setting() -> Builder<Setting> {
+    Node::builder("setting", Setting::default)
+}
+
+/// Writes a backup as 0.3.0 does, so that a cluster restored from it is at level 11.
+fn old_backup(file: &Path, state: &impl Serialize) {
+    let meta = SnapshotMeta {
+        position: LogPosition { term: Term(1), index: LogIndex(5) },
+        time: LogTime(1),
+        membership: Membership { voters: [NodeId(1)].into(), ..Membership::default() }.into(),
+        level: Level::ELEVENTH,
+        wall: 0,
+        fences: Vec::new(),
+    };
+    let chunk = [rmp_serde::to_vec_named(state).unwrap(), b".".into()].concat();
+    let snapshot = servers::group::snapshots::file(ClusterId(1), &meta, [chunk].into_iter());
+    std::fs::write(file, [servers::storage::backup::label("setting"), snapshot].concat()).unwrap();
+}
+
+async fn keeps_some_none(site: &Site, node: Handle<Setting>) {
+    let (mut events, mut session) = (node.events(), node.session().await.unwrap());
+    assert_eq!(session.propose(Command::Set(Some(None))).await, Ok(Some(None)));
+    assert_eq!(events.next_with_reply().await, Some((Event::Reset, None)));
+    let (event, reply) = in_time(events.next_with_reply()).await.unwrap();
+    assert!(matches!(event, Event::Applied { command: Command::Set(Some(None)), .. }), "{event:?}");
+    assert_eq!(reply, Some(Some(None)));
+    node.snapshot().await.unwrap();
+    node.shutdown().await.unwrap();
+
+    let node = site.start(0, setting()).await;
+    assert_eq!(read(&node).await, Some(None));
+    assert_eq!(node.resume_session(session.id(), 1).outcome(1).await, Ok(Some(Some(None))));
+}
+
+#[tokio::test]
+async fn some_none_survives_commands_replies_events_and_a_restart() {
+    let site = Site::new(1);
+    keeps_some_none(&site, site.start(0, setting()).await).await;
+}
+
+#[tokio::test]
+async fn at_level_11_it_is_refused_until_the_upgrade() {
+    let site = Site::new(1);
+    let backup = site.directory.path().join("backup");
+    old_backup(&backup, &Setting(Some(Some(3))));
+    let node = site.start(0, setting().restore(backup)).await;
+    assert_eq!(read(&node).await, Some(Some(3)));
+    assert_eq!(node.query(Some(None), Consistency::Linearizable).await, Ok(Some(None)));
+
+    let refused = node.propose(Command::Set(Some(None))).await;
+    assert!(
+        matches!(&refused, Err(ProposeError::Invalid(why)) if why.contains("raft upgrade")),
+        "{refused:?}"
+    );
+    let mut session = node.session().await.unwrap();
+    for applied in [node.propose(Command::Clear).await, session.propose(Command::Clear).await] {
+        let Err(ProposeError::UnreadableReply(why)) = applied else { panic!("{applied:?}") };
+        assert!(why.ends_with("`raft upgrade`"), "{why}");
+    }
+    assert_eq!(session.outcome(1).await, Ok(Some(None)), "it remembers what 0.3.0 does");
+    assert_has(node.snapshot().await.unwrap_err(), "raft upgrade");
+
+    node.raise_level().await.unwrap();
+    keeps_some_none(&site, node).await;
+}
+
+#[tokio::test]
+async fn a_lost_cluster_at_level_11_is_recovered_with_it() {
+    let (old, site) = (Site::new(1), Site::new(1));
+    let backup = old.directory.path().join("backup");
+    old_backup(&backup, &Setting(None));
+    let node = old.start(0, setting().restore(backup)).await;
+    read(&node).await;
+    node.propose(Command::Clear).await.unwrap_err();
+    drop(node);
+    assert_eq!(read(&site.start(0, setting().recover(old.data(0))).await).await, Some(None));
+}
