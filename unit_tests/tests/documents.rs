@@ -125,7 +125,7 @@ fn commands(fits: impl Fn(&Row) -> bool) -> String {
 
 #[test]
 fn only_one_page_tells_users_of_levels() {
-    for level in [Level::FIRST, Level::TENTH] {
+    for level in [Level::FIRST, Level::TENTH, Level::TWELFTH] {
         let listed = commands(|command| command.level == level) + "\n";
         holds_table("docs/levels.md", &format!("level {level}"), &listed);
     }

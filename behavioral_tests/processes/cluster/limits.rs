@@ -258,3 +258,12 @@ fn add_small_nodes(key: &'static str, value: &str) {
     await_limit(&cluster, 2, 16 * MIB);
     await_some("no warning", || (!warns(1) && !warns(added)).then_some(()));
 }
+
+#[test]
+#[cfg_attr(not(target_os = "linux"), ignore = "needs /proc")]
+fn a_node_takes_no_huge_pages() {
+    let mut cluster = Cluster::start_new(1, &[]);
+    let pid = cluster.node(1).pid().expect("it runs");
+    let status = fs::read_to_string(format!("/proc/{pid}/status")).unwrap();
+    assert!(status.contains("THP_enabled:\t0"), "{status}");
+}

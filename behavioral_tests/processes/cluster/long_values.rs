@@ -64,7 +64,70 @@ fn large_requests_work_with_users_databases_sessions_and_tracking() {
 
     assert!(is_error(&ask(&mut client, &["brpoplpush", "a", &value, "1"]), "command): 16.0 MiB"));
     assert_eq!(ask(&mut client, &["config", "set", "maxmemory", "40mb"]), ok());
-    assert!(is_error(&ask(&mut client, &append), "(half of maxmemory): 20.0 MiB"));
+    assert_eq!(ask(&mut client, &append), Reply::Integer(21 << 20), "a retry gets its reply");
+    let next = [&append[..2], &["2"], &append[3..]].concat();
+    for words in [&next, &next, &append[3..]] {
+        assert!(is_error(&ask(&mut client, words), "(half of maxmemory): 20.0 MiB"));
+    }
+}
+
+#[test]
+#[ignore = "slow"]
+fn a_client_that_goes_away_leaves_no_room_reserved() {
+    let mut cluster = Cluster::create(&builder(3, &ROOMY).links());
+    cluster.start_all();
+    cluster.caught_up();
+    await_some("all reports", || (cluster.info(1).number("raft_memory_untold") == 0).then_some(()));
+    let (leader, value) = (cluster.leader(), text(33));
+    let follower = cluster.others(leader)[0];
+    for is_killed in [true, false] {
+        cluster.links.throttle(follower, leader, Some(4 << 20));
+        let (mut client, before) = (cluster.client(follower), cluster.caught_up());
+        let Reply::Integer(id) = ask(&mut client, &["client", "id"]) else { panic!("an id") };
+        // With this reply unread, closing the socket resets the connection.
+        client.send(&["ping"]).unwrap();
+        client.send(&["set", "abandoned", &value]).unwrap();
+        let applied = || cluster.info(follower).number("raft_applied_index");
+        await_some("a part", || (applied() >= before + 2).then_some(()));
+        match is_killed {
+            true => assert_eq!(
+                cluster.ask(follower, &["client", "kill", "id", &id.to_string()]),
+                Reply::Integer(1)
+            ),
+            false => drop(client),
+        }
+        cluster.links.throttle(follower, leader, None);
+        // While it waits for room, a request makes ten entries a second.
+        let before = cluster.caught_up();
+        assert_eq!(cluster.ask(leader, &["set", "next", &value]), ok());
+        assert!(cluster.caught_up() < before + 100);
+    }
+    assert_eq!(cluster.ask(leader, &["exists", "abandoned"]), Reply::Integer(0));
+}
+
+#[test]
+#[ignore = "slow"]
+fn large_writes_to_a_full_cache_wait_for_eviction() {
+    let cluster = Cluster::start_new(1, &ROOMY);
+    let (mut client, value) = (cluster.client(1), text(12));
+    let setting = ["config", "set", "maxmemory", "64mb", "maxmemory-policy", "volatile-ttl"];
+    assert_eq!(ask(&mut client, &setting), ok());
+    let fill = "for i = 1, 64000 do redis.call('setex', i, 999, ARGV[1]) end";
+    assert_eq!(ask(&mut client, &["eval", fill, "0", &"v".repeat(1000)]), Reply::Nil);
+    let requests = [
+        vec!["setrange", "a", "12000000", "x"],
+        vec!["setrange", "b", "12000000", "x"],
+        vec!["set", "small", "1"],
+        vec!["set", "c", &value],
+        vec!["multi"],
+        vec!["copy", "c", "d"],
+        vec!["exec"],
+    ];
+    client.send_all(&requests).unwrap();
+    let replies = requests.map(|_| client.receive().unwrap());
+    assert!(!replies.iter().any(|reply| matches!(reply, Reply::Error(_))), "{replies:?}");
+    assert!(cluster.info(1).number("used_memory") < (64 + 17) * MIB);
+    assert_eq!(cluster.ask(1, &["exists", "a", "b", "small", "c", "d"]), Reply::Integer(5));
 }
 
 #[test]

@@ -20,9 +20,13 @@ const VISIT_ABANDONED: mi_option_t = 29;
 const KEPT_FOR: c_long = 100;
 
 /// Keeps free memory for 100 ms, unless the variable `MIMALLOC_PURGE_DELAY` says otherwise, and lets
-/// [`Heap::Abandoned`] be visited. Call it before a second thread starts.
+/// [`Heap::Abandoned`] be visited. Turns huge pages off for the whole process, unless the variable
+/// `MIMALLOC_ALLOW_THP` decides that. Call it before a second thread starts.
 #[expect(unsafe_code, reason = "mimalloc has no safe way to set an option")]
 pub fn configure() {
+    if std::env::var_os("MIMALLOC_ALLOW_THP").is_none() {
+        os::disable_huge_pages();
+    }
     // SAFETY: Each call checks the option's number and stores one integer, which mimalloc reads anew
     // at each use. It takes no lock, so no other thread may run yet.
     unsafe {

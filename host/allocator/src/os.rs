@@ -1,6 +1,17 @@
-//! Memory and processor time, for systems without `/proc`.
+//! Huge pages on Linux; memory and processor time, for systems without `/proc`.
 
 use std::ptr::null_mut;
+
+/// Keeps Linux from backing this process's memory with transparent huge pages. mimalloc's feature
+/// `no_thp` only does not ask for them, and a host may be set to use them always.
+#[cfg_attr(target_os = "linux", expect(unsafe_code, reason = "libc has no safe form of the call"))]
+pub(crate) fn disable_huge_pages() {
+    #[cfg(target_os = "linux")]
+    // SAFETY: This option takes only numbers. A kernel that refuses it changes nothing.
+    unsafe {
+        libc::prctl(libc::PR_SET_THP_DISABLE, 1_u64, 0_u64, 0_u64, 0_u64);
+    }
+}
 
 /// Returns the machine's RAM in bytes.
 #[expect(unsafe_code, reason = "neither std nor rustix tells this on macOS")]

@@ -1,6 +1,6 @@
 //! The memory that this process may take: the least of its cgroups, its `ulimit` and the RAM.
 
-use std::path::Path;
+use std::path::{Path, PathBuf};
 
 use config::extended::Extended;
 use rustix::process::{Resource, getrlimit};
@@ -61,6 +61,7 @@ fn usable(mapped: u64) -> u64 {
 
 /// Returns the least limit of the process's cgroup and those above it, in version 1 or 2. In a
 /// container the path may be that of the host, while the container's own cgroup is at the top.
+/// Only version 1 tells of limits above that, in its statistics.
 fn cgroups(read: &impl Fn(&Path) -> String) -> Option<u64> {
     let of_line = |line: &str| {
         let (controllers, path) = line.split_once(':')?.1.split_once(":/")?;
@@ -72,8 +73,13 @@ fn cgroups(read: &impl Fn(&Path) -> String) -> Option<u64> {
             _ => return None,
         };
         let groups = Path::new(path).ancestors().map(|group| Path::new(top).join(group));
-        let paths = groups.flat_map(|group| files.iter().map(move |file| group.join(file)));
-        paths.filter_map(|path| read(&path).trim().parse().ok()).min()
+        let paths = groups.clone().flat_map(|group| files.iter().map(move |file| group.join(file)));
+        let visible = paths.filter_map(|path| read(&path).trim().parse().ok());
+        let inherited = |group: PathBuf| {
+            let text = read(&group.join("memory.stat"));
+            text.lines().find_map(|it| it.strip_prefix("hierarchical_memory_limit ")?.parse().ok())
+        };
+        visible.chain(groups.filter(|_| !controllers.is_empty()).find_map(inherited)).min()
     };
     read("/proc/self/cgroup".as_ref()).lines().filter_map(of_line).min()
 }
@@ -106,5 +112,16 @@ mod tests {
             limit(&[own, ("/sys/fs/cgroup/memory/memory.limit_in_bytes", "512")]),
             Some(512)
         );
+    }
+
+    #[test]
+    fn a_container_of_version_1_inherits_limits_that_it_cannot_see() {
+        let own = ("/proc/self/cgroup", "4:memory:/ecs/task/1f");
+        let visible = ("/sys/fs/cgroup/memory/memory.limit_in_bytes", "900");
+        let text = "cache 5\nhierarchical_memory_limit 512\nhierarchical_memsw_limit 300";
+        for group in ["", "/ecs/task/1f"] {
+            let file = format!("/sys/fs/cgroup/memory{group}/memory.stat");
+            assert_eq!(limit(&[own, visible, (&file, text)]), Some(512));
+        }
     }
 }

@@ -13,6 +13,14 @@ pub const CHANGES: &[Change] = &[
     ("lstate.c", "g = &((LG *)L)->g;", "@ g->hashes_all = raft_meter.is_on;"),
     ("lstring.c", "(l>>5)+1", "G(L)->hashes_all ? 1 : @"),
 
+    // That hash decides the order of `pairs`. Another one, which no script can see, finds the string.
+    ("lobject.h", "lu_byte reserved;", "@ unsigned int bucket;"),
+    ("lstring.c", "gco2ts(p)->hash;", "gco2ts(p)->bucket;"),
+    ("lstring.c", "h = lmod(h, tb->size);", "ts->tsv.bucket = bucket; h = lmod(bucket, tb->size);"),
+    ("lstring.c", "unsigned int h) {", "unsigned int h, unsigned int bucket) {"),
+    ("lstring.c", "size_t l1;", "@ unsigned int bucket = raft_bucket(str, l, (size_t)G(L));"),
+    ("lstring.c", "lmod(h, G(L)->strt.size)", "lmod(bucket, G(L)->strt.size)"),
+
     // Memory counts if a coroutine of the run asks for it.
     ("lstate.h", "lu_byte allowhook;", "@ lu_byte is_metered;"),
     ("lstate.c", "L->allowhook = 1;", "@ L->is_metered = 0;"),
@@ -24,7 +32,8 @@ pub const CHANGES: &[Change] = &[
     ("lstring.c", "ts->tsv.reserved = 0;", "@ ts->tsv.run = 0;"),
     ("lstring.c", "changewhite(o);", "@ raft_count_string(L, ts);"),
     ("lstring.c", "return newlstr(L, str, l, h);", "{ TString *made; \
-        raft_uncounted(L, made = newlstr(L, str, l, h)); raft_count_string(L, made); return made; }"),
+        raft_uncounted(L, made = newlstr(L, str, l, h, bucket)); \
+        raft_count_string(L, made); return made; }"),
     ("lstring.c", "u = cast(Udata *, luaM_malloc(L, s + sizeof(Udata)))", "raft_uncounted(L, @)"),
     ("lzio.c", "luaZ_resizebuffer(L, buff, n)", "raft_uncounted(L, @)"),
     // Lua makes room for a key before it asks `__newindex`, also in the sandbox's read-only tables.
@@ -48,6 +57,32 @@ pub const CHANGES: &[Change] = &[
     ("ltable.c", "Node *n = mainposition(t, key);\n      do {", "int met = 0; @ raft_count_key(n, met);"),
     ("ltable.c", "Node *n = mainposition(t, key);\n    do {", "int met = 0; @ raft_count_key(n, met);"),
     ("ltable.c", "Node *nold = t->node;", "@ if (L->is_metered) raft_meter.steps += oldasize + 4 * twoto(oldhsize);"),
+
+    // From level 12 on, large allocations are refused beforehand. A stack cannot be refused while mlua
+    // asks for it, so it counts with the room for its next growth.
+    ("ltable.c", "resize(L, t, nasize, totaluse - na);", "\
+        if (raft_lacks((nasize == t->sizearray ? 0 : nasize * sizeof(TValue)) \
+            + (totaluse == na ? 0 : twoto(ceillog2(totaluse - na)) * sizeof(Node)))) \
+          luaG_runerror(L, \"out of memory\"); @"),
+    ("lstrlib.c", "if (end > (ptrdiff_t)l) end = (ptrdiff_t)l;",
+        "@ if (start <= end && raft_lacks(end - start)) luaL_error(L, \"out of memory\");"),
+    ("ldo.c", "int realsize = newsize + 1 + EXTRA_STACK;", "@ if (raft_meter.is_strict && L->is_metered) \
+        raft_meter.bytes += 2 * (ptrdiff_t)sizeof(TValue) * (realsize - L->stacksize);"),
+
+    // More work counts then, and the limits are checked after each instruction that can be expensive.
+    ("lvm.c", "{x;}; base = L->base; }", "{x;}; base = L->base; raft_check_limits(L); }"),
+    ("lvm.c", "reentry:  /* entry point */", "@ raft_meter.steps += raft_meter.miss; raft_check_limits(L);"),
+    ("lvm.c", "if (nresults >= 0) L->top = L->ci->top;", "@ raft_check_limits(L);"),
+    ("lvm.c", "setnvalue(ra, cast_num(luaH_getn(hvalue(rb))));", "@ raft_check_limits(L);"),
+    ("lvm.c", "setnvalue(ra, luai_numsub(nvalue(ra), nvalue(pstep)));", "@ raft_check_limits(L);"),
+    ("lvm.c", "case OP_GETTABLE: {", "@ raft_meter.steps += raft_meter.miss;"),
+    ("lvm.c", "case OP_SETTABLE: {", "@ raft_meter.steps += raft_meter.miss;"),
+    ("lvm.c", "case OP_SELF: {", "@ raft_meter.steps += raft_meter.miss;"),
+    ("lvm.c", "t = tm;  /* else repeat", "raft_count(3 + 2 * raft_meter.miss); @"),
+    ("lvm.c", "t = &temp;", "raft_count(3 + 2 * raft_meter.miss); @"),
+    ("ltable.c", "j *= 2;", "@ raft_count(2);"),
+    ("ltable.c", "while (!ttisnil(luaH_getnum(t, i))) i++;", "@ raft_count(i * (1 + raft_meter.miss));"),
+    ("lfunc.c", "pp = &p->next;", "@ raft_count(1);"),
 
     // Shortcuts. The new field lies in padding, since the size of a function is replicated state.
     ("lobject.h", "lu_byte nupvalues;", "@ signed char shortcut;"),

@@ -13,14 +13,35 @@ typedef struct {
   ptrdiff_t bytes, most_bytes;
   /* Work besides the instructions, until it is paid for. */
   size_t steps;
+  /* Whether the rules of level 12 hold. The fields below are used only then. */
+  int is_strict;
+  /* Whether Rust code has called Lua. An error must not pass through that. */
+  int is_in_host;
+  /* The room that a table of that code needs for its next growth. */
+  ptrdiff_t reserved;
+  /* The longest string that was joined, and so the size of the buffer for that. */
+  size_t joined;
+  /* The price of reaching a value, which rises once the run's memory exceeds the caches. */
+  size_t miss;
 } raft_Meter;
 
 extern _Thread_local raft_Meter raft_meter;
 
 /* The price of reading a number from a string, without its bytes. */
 #define RAFT_NUMBER 16
-/* The bytes of a string besides its text. */
-#define RAFT_STRING 48
+/* The bytes of a string besides its text; from level 12 on, with its place among all strings. */
+#define RAFT_STRING (raft_meter.is_strict ? 64 : 48)
+/* The unpaid steps at which the limits are checked before the next instruction. */
+#define RAFT_MAX_UNPAID 8192
+
+/* Work that counts from level 12 on. */
+#define raft_count(more) (raft_meter.steps += raft_meter.is_strict ? (more) : 0)
+
+/* The hook alone would let hundreds of expensive instructions pass after a limit is exceeded. */
+#define raft_check_limits(L) \
+  if (raft_meter.is_strict \
+      && (raft_meter.steps > RAFT_MAX_UNPAID || raft_meter.bytes > raft_meter.most_bytes)) \
+    (L)->hookcount = 1
 
 #define raft_count_bytes(L, new, old) \
   if ((L)->is_metered) { \
@@ -44,8 +65,9 @@ extern _Thread_local raft_Meter raft_meter;
     (string)->tsv.run = raft_meter.run; \
   }
 
-/* The tables of mlua and of the sandbox are never traversed in a run if addresses are their keys. */
-#define raft_count_place(L) raft_meter.steps += (L)->is_metered
+/* The tables of mlua and of the sandbox are never traversed in a run if addresses are their keys.
+   The result of a run is traversed outside of its coroutine. */
+#define raft_count_place(L) raft_meter.steps += (L)->is_metered | raft_meter.is_strict
 
 /* Keys that collide. The few numbers and strings in tables with addresses as keys stay free. */
 #define raft_count_key(node, met) \
@@ -55,6 +77,15 @@ extern _Thread_local raft_Meter raft_meter;
    Then the run is over. Short ones pass, since mlua makes some where it expects no error. */
 int raft_refuses(int is_metered, size_t length);
 
+/* Likewise for a string or the parts of a table of this size, from level 12 on. */
+int raft_lacks(size_t size);
+
+void raft_meter_set_in_host(_Bool is_in_host);
+
+/* Returns the place of a string in the table of all strings. Scripts can make Lua's own hashes
+   collide, and the search among those cannot be counted, since it meets strings of earlier runs. */
+unsigned raft_bucket(const char *text, size_t length, size_t secret);
+
 /* Conversions to integers. C leaves open what becomes of a number that does not fit; with the meter
    on, these do what x86-64 does. */
 int raft_int(double number);
@@ -63,6 +94,9 @@ unsigned long raft_unsigned(double number);
 
 /* Gives a NaN the sign that 0/0 has on x86-64. */
 double raft_printed(double number);
+
+/* Counts a product or a quotient of these numbers, and returns it. */
+double raft_counted(double result, double one, double other);
 
 /* `%`, without fusing the product and the difference into one rounding, as compilers do for ARM. */
 double raft_modulo(double dividend, double divisor);
@@ -75,6 +109,10 @@ int raft_take_shortcut(struct lua_State *L, ptrdiff_t function, int wanted);
 #define lua_number2integer(integer, number) ((integer) = raft_long(number))
 
 #if defined(LUA_CORE)
+#undef luai_nummul
+#define luai_nummul(one, other) raft_counted((one) * (other), one, other)
+#undef luai_numdiv
+#define luai_numdiv(one, other) raft_counted((one) / (other), one, other)
 #undef luai_nummod
 #define luai_nummod(dividend, divisor) raft_modulo(dividend, divisor)
 #endif

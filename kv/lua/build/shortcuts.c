@@ -23,8 +23,6 @@ enum {
   ROOM = 40,
   /* The price of a call, in steps. */
   CALL = 4,
-  /* The unpaid steps at which the limits are checked before the next instruction. */
-  MAX_UNPAID = 8192,
   /* The bounds of sandbox/base.lua. */
   MAX_INDEX = 1 << 29,
   MAX_UNPACKED = 8000,
@@ -133,6 +131,7 @@ static int substring(lua_State *L, const TValue *given, int count) {
   long first = position(given + 1, length), last = count > 2 ? position(given + 2, length) : length;
   long begin = first > 1 ? first - 1 : 0, end = last < length ? last : length;
   if (begin > end) begin = end = 0;
+  if (raft_lacks(end - begin)) return DECLINED;
   lua_pushlstring(L, svalue(given) + begin, end - begin);
   raft_meter.steps += 12 + (end - begin) / 8;
   return 1;
@@ -174,7 +173,9 @@ int raft_take_shortcut(lua_State *L, ptrdiff_t function, int wanted) {
   } else if (shortcut < 0 && in_rust) {
     StkId base = L->base;
     L->base = given;
+    raft_meter_set_in_host(1);
     results = in_rust(L, -shortcut, wanted == 0);
+    raft_meter_set_in_host(0);
     L->base = base;
   }
   StkId target = restorestack(L, function);
@@ -186,8 +187,8 @@ int raft_take_shortcut(lua_State *L, ptrdiff_t function, int wanted) {
   if (wanted == LUA_MULTRET) wanted = results;
   L->top = target;
   for (int at = 0; at < wanted; at++) push(L, at < results ? first + at : luaO_nilobject);
-  raft_meter.steps += CALL + wanted;
-  if (raft_meter.steps > MAX_UNPAID) L->hookcount = 1;
+  raft_meter.steps += CALL + wanted + raft_meter.miss;
+  if (raft_meter.steps > RAFT_MAX_UNPAID) L->hookcount = 1;
   return 1;
 }
 

@@ -12,6 +12,8 @@ pub use stack::{Returned, Scalar, Stack};
 #[allow(unsafe_code, reason = "these are in build/meter.c, and only use the thread's own numbers")]
 unsafe extern "C" {
     safe fn raft_meter_reset(is_on: bool, most_bytes: usize);
+    safe fn raft_meter_make_strict(bytes: usize);
+    safe fn raft_meter_set_in_host(is_in_host: bool);
     safe fn raft_meter_bytes() -> usize;
     safe fn raft_meter_take_steps() -> usize;
 }
@@ -22,10 +24,29 @@ pub fn switch(is_on: bool) {
     raft_meter_reset(is_on, 0);
 }
 
+/// The memory of a run, in bytes.
+#[derive(Clone, Copy, Debug)]
+pub struct Memory {
+    /// Joining strings fails if it would take the run beyond this.
+    pub most: usize,
+    /// From level 12 on, what its arguments take. Other large allocations then fail likewise, and
+    /// more work counts.
+    pub of_arguments: Option<usize>,
+}
+
 /// Turns the meter on, and counts from zero what the coroutines do that are made from now on.
-/// Joining strings fails if it would take them beyond `most_bytes`; nothing else does.
-pub fn begin_run(most_bytes: usize) {
-    raft_meter_reset(true, most_bytes.clamp(1, isize::MAX as usize));
+pub fn begin_run(memory: Memory) {
+    raft_meter_reset(true, memory.most.clamp(1, isize::MAX as usize));
+    memory.of_arguments.into_iter().for_each(|bytes| raft_meter_make_strict(bytes));
+}
+
+/// Runs code that Lua has called. Its tables never fail to grow, since the error would pass through
+/// its frames. So [`bytes`] includes the room for their next growth meanwhile.
+pub fn as_host<T>(act: impl FnOnce() -> T) -> T {
+    raft_meter_set_in_host(true);
+    let result = act();
+    raft_meter_set_in_host(false);
+    result
 }
 
 /// Returns the memory of the run, garbage included, in bytes.

@@ -8,7 +8,7 @@ use std::ptr::NonNull;
 
 use mlua::{Error, Function, Lua, MultiValue, RegistryKey, Thread, ffi, lua_State};
 
-use crate::{Returned, Scalar, Stack};
+use crate::{Memory, Returned, Scalar, Stack};
 
 type Shortcuts = unsafe extern "C" fn(*mut lua_State, c_int, bool) -> c_int;
 
@@ -113,7 +113,7 @@ impl Runner {
     /// [`begin_run`](crate::begin_run). Returns its first two results; `None` if it does not return.
     pub fn run(
         &mut self,
-        most_bytes: usize,
+        memory: Memory,
         mut callee: &mut dyn Callee,
         chunk: &RegistryKey,
         scalars: &[Scalar],
@@ -128,7 +128,7 @@ impl Runner {
         scalars.iter().try_for_each(|scalar| stack.push(*scalar))?;
         self.lists.iter().zip(lists).try_for_each(|(key, list)| stack.push_list(key, list))?;
         stack.push_registered(&self.host)?;
-        crate::begin_run(most_bytes);
+        crate::begin_run(memory);
         CALLEE.set(Some(NonNull::from(&mut callee).cast()));
         // SAFETY: the function and its arguments are on the stack. Errors and panics are caught.
         let has_returned = unsafe { raft_run(state, shortcut) };

@@ -19,8 +19,9 @@ const OF_VERSIONS: [(&str, (u32, u32), &str); 4] = [
     (
         "Redis",
         (8, 2),
-        "XDELEX, XACKDEL, XNACK, INCREX and the stream options KEEPREF, DELREF, ACKED and CLAIM \
-         are replicated, but clients cannot use them after the switch.",
+        "XNACK, INCREX and the stream option CLAIM are replicated, but clients cannot use them \
+         after the switch. Below level 12, nor can they use XDELEX, XACKDEL, KEEPREF, DELREF and \
+         ACKED.",
     ),
     (
         "Redis",

@@ -179,7 +179,7 @@ impl<B: Backend> Connection<B> {
             if let Some(barrier) = self.find_barrier() {
                 Box::pin(self.wait_at(barrier)).await?;
             }
-            let outcome = match self.plan_submission() {
+            let mut outcome = match self.plan_submission() {
                 Submission::Ordinary(batch) => Some(self.submit(batch).await?),
                 Submission::NotNeeded => None,
                 Submission::Special(special) => match self.submit_special(special).await? {
@@ -187,6 +187,9 @@ impl<B: Backend> Connection<B> {
                     outcome => outcome,
                 },
             };
+            if self.awaits_eviction(outcome.as_ref()) {
+                Box::pin(self.submit_after_eviction(&mut outcome)).await?;
+            }
 
             self.note_outcome(outcome.as_ref());
             if self.requests.are_for_the_store() {

@@ -96,7 +96,7 @@ impl Once {
         out: &mut Vec<u8>,
     ) {
         match replies.take(out) {
-            // This node has refused a large request, so the session has not seen it.
+            // This node has refused a large request, which the session has never applied.
             Next::Reply(error) if error.starts_with(b"-") => out.extend_from_slice(error),
             Next::Reply(answer) => self.put(answer, user, protocol, out),
             Next::Unknown(position) => self.put_uncertain(position, out),

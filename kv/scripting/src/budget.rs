@@ -16,13 +16,17 @@ pub(crate) const VALUE: usize = 12;
 /// The price of printing a number that is no integer.
 pub(crate) const FRACTION: usize = 80;
 
+/// Bytes that one of `KEYS` or `ARGV` takes besides its own: as a string, and in two lists.
+const OF_ARGUMENT: usize = 96;
+
 /// The level whose rules a run follows.
-#[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
+#[derive(Clone, Copy, Debug, Default, PartialEq, Eq, PartialOrd, Ord)]
 pub(crate) enum Rules {
     #[default]
     Ninth,
     Tenth,
     Eleventh,
+    Twelfth,
 }
 
 /// What a run has left.
@@ -31,6 +35,8 @@ pub struct Budget {
     steps: Cell<i64>,
     /// The limit of memory in bytes; `None` at level 9.
     bytes: Cell<Option<usize>>,
+    /// From level 12 on, the size of the host's reply while it is converted.
+    of_reply: Cell<usize>,
     lacks_memory: Cell<bool>,
     rules: Cell<Rules>,
 }
@@ -57,6 +63,21 @@ impl Budget {
     /// Creates a budget for a run by the rules of level 11.
     pub fn with_shortcuts(steps: u32, bytes: usize) -> Budget {
         Budget { rules: Cell::new(Rules::Eleventh), ..Budget::metered(steps, bytes) }
+    }
+
+    /// Creates a budget for a run by the rules of level 12. Its arguments, and the replies of its
+    /// host, count towards `bytes`.
+    pub fn strict(steps: u32, bytes: usize) -> Budget {
+        Budget { rules: Cell::new(Rules::Twelfth), ..Budget::metered(steps, bytes) }
+    }
+
+    /// Returns the memory that is left, in bytes. Only during a run.
+    pub fn bytes_left(&self) -> usize {
+        self.bytes().map_or(usize::MAX, |most| most.saturating_sub(self.used()))
+    }
+
+    fn used(&self) -> usize {
+        lua::bytes() + self.of_reply.get()
     }
 
     /// Number of steps that are left.
@@ -86,10 +107,30 @@ impl Budget {
 
     /// Checks that there is memory for a buffer outside of Lua, and for a copy of it.
     pub(crate) fn hold(&self, buffer: usize) -> Result<(), Exhausted> {
-        if self.bytes().is_some_and(|most| buffer > most / 2 || lua::bytes() + 2 * buffer > most) {
+        if self.bytes().is_some_and(|most| buffer > most / 2 || self.used() + 2 * buffer > most) {
             self.lacks_memory.set(true);
         }
         if self.is_exhausted() { Err(Exhausted) } else { Ok(()) }
+    }
+
+    /// Checks that there is memory for so many more bytes, from level 12 on.
+    pub(crate) fn reserve(&self, bytes: usize) -> Result<(), Exhausted> {
+        if self.is_strict() && bytes > self.bytes_left() { self.end() } else { Ok(()) }
+    }
+
+    /// Counts a reply of the host in place of the last one, from level 12 on.
+    pub(crate) fn hold_reply(&self, bytes: usize) {
+        self.of_reply.set(if self.is_strict() { bytes } else { 0 });
+    }
+
+    /// Returns the memory for a run with these arguments, if they fit; `None` at level 9.
+    pub(crate) fn memory_for(&self, lists: &[&[&[u8]]]) -> Result<Option<lua::Memory>, Exhausted> {
+        let sizes = lists.iter().copied().flatten().map(|word| OF_ARGUMENT + word.len());
+        let of_arguments = self.is_strict().then(|| sizes.sum());
+        if of_arguments > self.bytes() {
+            self.end()?;
+        }
+        Ok(self.bytes().map(|most| lua::Memory { most, of_arguments }))
     }
 
     /// Pays for the bytes of a string that is made, copied or searched.
@@ -117,6 +158,10 @@ impl Budget {
         self.rules.get()
     }
 
+    pub(crate) fn is_strict(&self) -> bool {
+        self.rules() >= Rules::Twelfth
+    }
+
     pub(crate) fn lacks_memory(&self) -> bool {
         self.lacks_memory.get()
     }
@@ -128,6 +173,7 @@ impl Budget {
     pub(crate) fn adopt(&self, other: &Budget) {
         self.steps.set(other.steps.get());
         self.bytes.set(other.bytes());
+        self.of_reply.set(0);
         self.rules.set(other.rules());
         self.lacks_memory.set(other.lacks_memory());
     }

@@ -78,6 +78,9 @@ const MAX_KEPT: usize = 16 << 20;
 /// Maximum number of frames that the sandbox puts above a script's own.
 const OWN_FRAMES: usize = 24;
 
+/// Maximum size of an error that `locate` copies from level 12 on, in bytes.
+const MAX_REWORDED: usize = 64 << 10;
+
 /// A source, and its function.
 type Compiled = (Arc<[u8]>, Rc<RegistryKey>);
 
@@ -117,9 +120,13 @@ impl Interpreter {
         let (sandbox, long) = match rules {
             Rules::Ninth => (SANDBOX.to_owned(), LONG as f64),
             Rules::Tenth => ([SANDBOX, METERED].concat(), f64::INFINITY),
-            Rules::Eleventh => ([SANDBOX, METERED, SHORTCUTS, VALKEY].concat(), f64::INFINITY),
+            Rules::Eleventh | Rules::Twelfth => {
+                ([SANDBOX, METERED, SHORTCUTS, VALKEY].concat(), f64::INFINITY)
+            }
         };
-        let (locate, attach) = (lua.create_function(locate)?, lua::attacher(&lua)?);
+        let longest = if rules >= Rules::Twelfth { MAX_REWORDED } else { usize::MAX };
+        let locate = lua.create_function(move |lua, problem| locate(lua, problem, longest))?;
+        let attach = lua::attacher(&lua)?;
         let given = (natives, pay, locate, BYTES_A_STEP, FEW, HOOK_PERIOD, long, attach);
         let entry = lua.load(sandbox + "return run").set_name("=sandbox").call(given)?;
         let payer = Rc::clone(&context);
@@ -131,7 +138,7 @@ impl Interpreter {
             },
         )?;
         Ok(Interpreter {
-            runner: (rules == Rules::Eleventh).then(|| Runner::new(&lua, &entry)).transpose()?,
+            runner: (rules >= Rules::Eleventh).then(|| Runner::new(&lua, &entry)).transpose()?,
             entry,
             compiled: BTreeMap::new(),
             sources: 0,
@@ -196,7 +203,7 @@ impl Interpreter {
     /// Returns whether the program succeeded, and its result or the report of its error. A new
     /// coroutine has the same stack and the same count of instructions on every node.
     fn enter(&self, arguments: impl IntoLuaMulti) -> Outcome<(bool, Value)> {
-        self.budget().bytes().into_iter().for_each(lua::begin_run);
+        self.budget().memory_for(&[])?.into_iter().for_each(lua::begin_run);
         self.budget().spend(HOOK_PERIOD as usize)?;
         let ended = self.lua.create_thread(self.entry.clone())?.resume(arguments)?;
         self.budget().spend(0)?;
@@ -243,7 +250,10 @@ impl Interpreter {
         let context @ Context { budget, .. } = &*self.context;
         let mut calls = Calls { context, commands: redis::Commands::new(host) };
         let (size, name) = (run.program.source.len(), run.function);
-        let report = if let Some((runner, bytes)) = self.runner.as_mut().zip(budget.bytes()) {
+        let lists = [run.keys, run.arguments];
+        let report = if let Some((runner, memory)) =
+            self.runner.as_mut().zip(budget.memory_for(&lists)?)
+        {
             lua::switch(true); // compiling must not count
             budget.spend(HOOK_PERIOD as usize)?;
             let scalars = [
@@ -251,7 +261,7 @@ impl Interpreter {
                 Scalar::Boolean(name.is_some()),
                 name.map_or(Scalar::Nil, |name| Scalar::String(name.as_bytes())),
             ];
-            let ended = runner.run(bytes, &mut calls, chunk, &scalars, [run.keys, run.arguments]);
+            let ended = runner.run(memory, &mut calls, chunk, &scalars, lists);
             budget.spend(0)?;
             let (succeeded, result) = ended.ok_or("stack overflow")?;
             if succeeded {
@@ -281,6 +291,7 @@ impl Interpreter {
             text.extend([b" script: ", name, b", on ", &place, b"."].concat());
         }
         self.budget().spend_bytes(text.len())?;
+        self.budget().reserve(2 * text.len())?;
         let names = |limit: &&str| text.windows(limit.len()).any(|part| part == limit.as_bytes());
         if self.rules != Rules::Ninth && OWN_LIMITS.iter().any(names) {
             return Err(Failure::Reply(text));
@@ -322,7 +333,7 @@ fn has_metamethod(call: &mut Call) -> Outcome {
 }
 
 /// Returns an error as if the sandbox's functions were written in C, and its place in the script.
-fn locate(lua: &Lua, problem: Value) -> mlua::Result<(Value, Option<String>)> {
+fn locate(lua: &Lua, problem: Value, longest: usize) -> mlua::Result<(Value, Option<String>)> {
     let frames = (1..OWN_FRAMES).map_while(|level| {
         lua.inspect_stack(level, |frame| {
             let source = frame.source();
@@ -342,9 +353,9 @@ fn locate(lua: &Lua, problem: Value) -> mlua::Result<(Value, Option<String>)> {
             _ => callee = name,
         }
     }
-    let text = problem.as_string().map(|text| text.as_bytes().to_vec()).unwrap_or_default();
-    let own =
-        text.strip_prefix(b"sandbox:").and_then(|rest| rest.splitn(2, |byte| *byte == b' ').nth(1));
+    let text = problem.as_string().map(|text| text.as_bytes()).filter(|text| text.len() <= longest);
+    let own = text.as_deref().and_then(|text| text.strip_prefix(b"sandbox:"));
+    let own = own.and_then(|rest| rest.splitn(2, |byte| *byte == b' ').nth(1));
     let Some(message) = own else { return Ok((problem, place)) };
     let message =
         String::from_utf8_lossy(message).replacen("'original'", &format!("'{callee}'"), 1);

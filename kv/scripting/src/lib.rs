@@ -11,7 +11,8 @@
 //! - `native`: functions in Rust that scripts call, namely those of `redis`, `registration`,
 //!   `strings` with `patterns`, `numbers`, `json`, `msgpack` and `structs`;
 //! - `shortcuts`: the commonest calls without mlua, from level 11 on;
-//! - `replies`: RESP to Lua and back; `words`: a command for the host.
+//! - `replies`: RESP to Lua and back; `words`: a command for the host; `shortest`: the numbers
+//!   in it.
 
 mod budget;
 mod collisions;
@@ -28,6 +29,7 @@ mod redis;
 mod registration;
 mod replies;
 mod shortcuts;
+mod shortest;
 mod strings;
 mod structs;
 mod words;
@@ -40,7 +42,7 @@ pub use budget::{Budget, Exhausted, MAX_STEPS};
 pub use compiler::price as price_of_compiling;
 pub use header::{Flags, library_name, script_flags};
 use interpreter::Interpreter;
-pub use numbers::print_exactly;
+pub use numbers::{price_of_parsing, price_of_printing, print_exactly};
 pub use words::CommandBuffer;
 
 /// A SHA-1 in lower-case hexadecimal digits.

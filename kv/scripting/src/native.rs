@@ -139,7 +139,7 @@ impl Context {
             many: None,
         };
         let paid = budget.spend(CALL + count).map_err(Failure::from);
-        let problem = match (paid.and_then(|()| native(&mut call)), call.many) {
+        let problem = match (paid.and_then(|()| lua::as_host(|| native(&mut call))), call.many) {
             (Ok(()), Some((count, table))) => return lua.pack_multi((count, table)),
             (Ok(()), None) => {
                 call.results.push_front(Value::Boolean(true));
@@ -229,6 +229,7 @@ impl Call<'_> {
 
     pub fn new_string(&self, bytes: &[u8]) -> Outcome<Value> {
         self.budget.spend_bytes(bytes.len())?;
+        self.budget.reserve(bytes.len())?;
         self.settings.intern(self.lua, self.budget, bytes)
     }
 

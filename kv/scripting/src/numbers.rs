@@ -51,6 +51,28 @@ pub fn print_exactly(number: f64) -> String {
     general(number, EXACT)
 }
 
+/// Returns what printing a number can cost beyond its bytes, in steps. Rust may need arithmetic on
+/// as many digits as the exponent says.
+pub fn price_of_printing(number: f64) -> usize {
+    match number.abs() {
+        _ if is_whole(number, EXACT) => 0,
+        1e-40..1e40 => FRACTION / 2,
+        _ => 4 * FRACTION,
+    }
+}
+
+/// Likewise for parsing a text. That takes such arithmetic only beyond 19 digits.
+#[inline]
+pub fn price_of_parsing(text: &[u8]) -> usize {
+    const DECISIVE_DIGITS: usize = 800;
+    let is_numeral = || text.iter().all(|byte| byte.is_ascii_digit() || b"+-.eE ".contains(byte));
+    let is_extreme = || text.len() > 40 || text.iter().any(|byte| matches!(byte, b'e' | b'E'));
+    match text.len() > 19 && is_numeral() && is_extreme() {
+        true => 400 + 8 * text.len().min(DECISIVE_DIGITS),
+        false => 0,
+    }
+}
+
 fn is_whole(number: f64, digits: usize) -> bool {
     let whole = number as i64;
     (whole as f64).to_bits() == number.to_bits() && whole.unsigned_abs() < 10_u64.pow(digits as u32)

@@ -4,7 +4,7 @@ use lua::{Scalar, Stack};
 use mlua::Value;
 
 use super::native::{Call, Failure, Library, Outcome, number_of};
-use super::{Budget, CommandBuffer, ScriptHost, numbers, replies, sha};
+use super::{Budget, CommandBuffer, ScriptHost, numbers, replies, sha, shortest};
 
 pub const REDIS: Library = &[
     ("sha1hex", sha1hex),
@@ -24,6 +24,9 @@ const COMMAND: usize = 40;
 
 /// Size that few commands and replies exceed, in bytes.
 const USUAL: usize = 256;
+
+/// Memory that a buffer keeps for the next command, in bytes.
+const KEPT: usize = 64 << 10;
 
 /// The host of a run, and the memory of its last command and reply.
 pub struct Commands<'a> {
@@ -51,7 +54,9 @@ impl<'a> Commands<'a> {
             let unknown = || Failure::reply("Invalid command passed to redis.acl_check_cmd()");
             return call.push(self.host.permits(&self.words).ok_or_else(unknown)?);
         }
-        match self.execute(call) {
+        let executed = self.execute(call);
+        self.release_reply(call.budget);
+        match executed {
             Err(Failure::Reply(text)) if request == PCALL => {
                 call.push(replies::tagged(call.lua, "err", call.new_string(&text)?)?)
             }
@@ -87,17 +92,33 @@ impl<'a> Commands<'a> {
             _ if is_resp3 => None,
             [b'+' | b':' | b'$', ..] if is_discarded => budget.spend_bytes(self.reply.len()).ok(),
             _ => replies::push(stack, budget, &mut &self.reply[..]),
-        }
+        }?;
+        self.release_reply(budget);
+        Some(())
+    }
+
+    fn release_reply(&mut self, budget: &Budget) {
+        self.reply.clear();
+        self.reply.shrink_to(KEPT);
+        budget.hold_reply(0);
     }
 
     fn append_number(&mut self, number: f64, budget: &Budget) -> Outcome {
-        self.words.bytes.extend(numbers::print(number, numbers::EXACT, budget)?.as_bytes());
+        let text = match budget.is_strict() {
+            true => shortest::print(number, budget),
+            false => numbers::print(number, numbers::EXACT, budget),
+        };
+        self.words.bytes.extend(text?.as_bytes());
         Ok(())
     }
 
     fn send(&mut self, budget: &Budget) -> Outcome {
         self.reply.clear();
-        Ok(self.host.call(&self.words, budget, &mut self.reply)?)
+        self.host.call(&self.words, budget, &mut self.reply)?;
+        self.words.clear();
+        self.words.bytes.shrink_to(KEPT);
+        budget.hold_reply(self.reply.len());
+        Ok(())
     }
 
     fn execute(&mut self, call: &mut Call) -> Outcome<Value> {

@@ -210,8 +210,14 @@ impl Writer<'_> {
     fn line(&mut self, kind: u8, text: &[u8]) -> Outcome {
         self.budget.spend(VALUE + text.len())?;
         self.budget.hold(self.out.len() - self.begin)?;
+        self.reserve(text)?;
         put_line(kind, text, self.out);
         Ok(())
+    }
+
+    /// The buffer may be copied when it grows.
+    fn reserve(&self, more: &[u8]) -> Outcome {
+        Ok(self.budget.reserve(2 * (self.out.len() - self.begin) + more.len())?)
     }
 
     fn header(&mut self, kind: u8, count: usize) -> Outcome {
@@ -221,6 +227,8 @@ impl Writer<'_> {
     fn bulk(&mut self, kind: u8, prefix: &[u8], body: &[u8]) -> Outcome {
         self.budget.spend_bytes(body.len())?;
         self.header(kind, prefix.len() + body.len())?;
+        self.reserve(body)?;
+        self.out.reserve(prefix.len() + body.len() + 2);
         [prefix, body, b"\r\n"].into_iter().for_each(|part| self.out.extend(part));
         Ok(())
     }

@@ -43,7 +43,8 @@ impl Callee for Calls<'_> {
 
 /// Pays for a scalar, and pushes it.
 pub fn push(stack: &mut Stack, budget: &Budget, value: Scalar) -> Option<()> {
-    budget.spend_bytes(if let Scalar::String(bytes) = value { bytes.len() } else { 0 }).ok()?;
+    let size = if let Scalar::String(bytes) = value { bytes.len() } else { 0 };
+    budget.spend_bytes(size).and_then(|()| budget.reserve(size)).ok()?;
     stack.push(value)
 }
 

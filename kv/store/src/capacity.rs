@@ -15,6 +15,8 @@ pub(crate) const MARK: &[u8] = b"capacity";
 const PRESSED: &[u8] = b"pressed";
 /// Precedes each member there whose memory does not count for the limit.
 const UNCOUNTED: &[u8] = b"uncounted";
+/// Precedes the debt there, unless that is 0.
+const DEBT: &[u8] = b"debt";
 
 const MIB: u64 = 1 << 20;
 
@@ -181,9 +183,18 @@ pub struct Capacity {
     /// From level 11 on, memory that limits only the size of requests: that of learners, and of
     /// voters that are too small for the data.
     pub uncounted: BTreeMap<NodeId, u64>,
+    /// From level 12 on, the bytes that requests have added above the limit, and that eviction has
+    /// not made up for yet. Further requests have that much less room.
+    pub(crate) debt: u64,
 }
 
 impl Capacity {
+    /// Returns whether writes may have to wait for eviction.
+    #[doc(hidden)]
+    pub fn is_eviction_behind(&self) -> bool {
+        self.debt > 0
+    }
+
     /// Returns the memory that a member has told last.
     pub fn memory_of(&self, node: NodeId) -> Option<u64> {
         self.uncounted.get(&node).copied().or_else(|| Some(self.hosts.get(&node)?.memory))
@@ -288,6 +299,9 @@ impl Capacity {
         for (node, memory) in &self.uncounted {
             words.extend([UNCOUNTED.to_vec(), word(node.0), word(*memory)]);
         }
+        if self.debt > 0 {
+            words.extend([DEBT.to_vec(), word(self.debt)]);
+        }
         arguments::encode(words.iter().map(Vec::as_slice))
     }
 
@@ -295,17 +309,19 @@ impl Capacity {
     pub(crate) fn take(words: &mut Arguments) -> Option<Capacity> {
         let (floor, evicted) = (number(words.next()?)?, number(words.next()?)?);
         let (setting, mut hosts) = (Setting::take(words)?, BTreeMap::new());
-        let (mut pressed, mut uncounted) = (BTreeSet::new(), BTreeMap::new());
+        let (mut pressed, mut uncounted, mut debt) = (BTreeSet::new(), BTreeMap::new(), 0);
         while let Some(first) = words.next() {
             if first == PRESSED {
                 pressed.insert(node(words.next()?)?);
             } else if first == UNCOUNTED {
                 uncounted.insert(node(words.next()?)?, number(words.next()?)?);
+            } else if first == DEBT {
+                debt = number(words.next()?)?;
             } else {
                 hosts.insert(node(first)?, VoterReport::take(words)?);
             }
         }
-        Some(Capacity { setting, hosts, floor, evicted, pressed, uncounted })
+        Some(Capacity { setting, hosts, floor, evicted, pressed, uncounted, debt })
     }
 }
 
@@ -330,7 +346,8 @@ pub struct Limits {
     pub overshoot: usize,
     /// Maximum size of a string, and of the replies to one request or batch, in bytes.
     pub reply: usize,
-    /// Maximum memory that a command or a script needs while it runs, in bytes.
+    /// Maximum memory that a request needs while it runs, in bytes. Below level 12, its own bytes and
+    /// its reply do not count, and each of its commands may need as much.
     pub scratch: usize,
     /// Maximum work of one request, in steps.
     pub steps: u32,

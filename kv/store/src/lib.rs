@@ -36,7 +36,7 @@ mod types;
 pub mod users;
 
 #[doc(hidden)]
-pub use keyspace::meter::{BATCH_IS_SPENT, OUT_OF_MEMORY};
+pub use keyspace::meter::{BATCH_IS_SPENT, EVICTION_IS_BEHIND, OUT_OF_MEMORY};
 pub use keyspace::store::{EXPIRED_AN_ENTRY, Store};
 pub use memory::table;
 pub use protocol::limits::{MAX_REPLY, MAX_VALUE};

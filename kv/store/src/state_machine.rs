@@ -22,6 +22,7 @@ use messages::{Level, LogTime};
 
 use crate::commands::link::fed;
 use crate::commands::{databases, table};
+use crate::keyspace::meter::EVICTION_IS_BEHIND;
 use crate::keyspace::pair::Pair;
 use crate::keyspace::state::Draws;
 use crate::keyspace::store::{EXPIRED_AN_ENTRY, Store};
@@ -49,7 +50,7 @@ impl StateMachine for Store {
         owner::put(scope, &self.state.users, reply);
         self.begin_notes(self.state.revision);
         let request = self.unsigned(request);
-        self.metered(reply, |store, reply| match Transaction::of(&request) {
+        self.metered(command.len(), reply, |store, reply| match Transaction::of(&request) {
             Some(transaction) => {
                 store.request.allowance.is_in_transaction = true;
                 let begun = store.stopwatch().restart();
@@ -99,9 +100,11 @@ impl StateMachine for Store {
         self.agree_on_hasher(at);
         self.state.staged.expire(at.time);
         self.begin_notes(at.revision());
+        self.note_used();
         self.remove_due(if self.is_metered() { 8 * EXPIRED_AN_ENTRY } else { EXPIRED_AN_ENTRY });
         self.remove_expired_fields(8 * EXPIRED_AN_ENTRY);
         self.evict_some();
+        self.note_debt();
         self.end_notes();
         self.follow_wall();
         self.end_effects();
@@ -224,20 +227,29 @@ impl Store {
         firsts.into_iter().flatten().map(|(deadline, ..)| deadline.over_at(self.state.now)).min()
     }
 
-    /// Runs a request of an entry within the entry's limits, and then makes up for what it has
+    /// Runs a request of `size` bytes within the entry's limits, and then makes up for what it has
     /// added: by removing more expired keys and fields than it gave deadlines, and by evicting.
     #[inline]
-    fn metered(&mut self, reply: &mut Vec<u8>, run: impl FnOnce(&mut Store, &mut Vec<u8>)) {
+    fn metered(
+        &mut self,
+        size: usize,
+        reply: &mut Vec<u8>,
+        run: impl FnOnce(&mut Store, &mut Vec<u8>),
+    ) {
         if !self.is_metered() {
             return run(self, reply);
         }
         let begin = reply.len();
         (self.request.is_applying, self.request.deadlines_set) = (true, 0);
-        self.request.used_before = if self.can_evict() { self.used() } else { 0 };
+        self.request.of_entry.hold(size);
+        self.note_used();
         match self.view().check_batch() {
             Ok(()) => run(self, reply),
             Err(refusal) => reply::error_bytes(reply, refusal.text()),
         }
+        let refusal = self.request.of_entry.refusal();
+        self.request.awaits_eviction |=
+            refusal.is_some_and(|it| it.text() == EVICTION_IS_BEHIND.as_bytes());
         self.set_author(None);
         self.remove_due(2 * self.request.deadlines_set);
         self.remove_expired_fields(2 * self.request.deadlines_set);
@@ -270,6 +282,7 @@ impl View<'_> {
             meter.begin_batch();
             self.store.stopwatch().restart();
         }
+        meter.hold(query.len());
         match self.check_batch() {
             Ok(()) => self.answer(query, false, reply),
             Err(refusal) => reply::error_bytes(reply, refusal.text()),

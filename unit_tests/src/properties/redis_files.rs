@@ -59,8 +59,8 @@ fn check(bytes: &[u8]) -> Marks {
     match kind {
         0 => file(rest, &Drops::default()),
         1 => file(rest, &all),
-        2 => file(&[b"REDIS0014", rest, b"\xff\0\0\0\0\0\0\0\0"].concat(), &all),
-        version => payload(&sealed(rest, [10, 14, 80][version - 3])),
+        2 => file(&[b"REDIS0015", rest, b"\xff\0\0\0\0\0\0\0\0"].concat(), &all),
+        version => payload(&sealed(rest, [10, 15, 80][version - 3])),
     }
 }
 

@@ -53,7 +53,7 @@ fn faults_are_told_with_their_keys() {
     *summed.last_mut().unwrap() = 1;
     let rows: [(Vec<u8>, &[&str]); 11] = [
         (summed, &["checksum is wrong"]),
-        (b"REDIS0015\xff".into(), &["version 15", "newer"]),
+        (b"REDIS0016\xff".into(), &["version 16", "newer"]),
         (b"VALKEY081\xff".into(), &["version 81", "newer"]),
         (b"REDIS0080\xff".into(), &["version 80", "newer"]),
         (b"VALKEY080\xf3".into(), &["slots were moved"]),
@@ -96,6 +96,22 @@ fn what_cannot_be_kept_is_refused_unless_its_flag_drops_it() {
         let (kept, told) = all.split_once(&format!("0 SET z 9; dropped ({kind}): ")).expect(&all);
         assert!(told.contains(what) && (kept != "0 SET a 1; ") == stays, "{all}");
     }
+}
+
+/// Written by hand, after the descriptions of the format in librdb and in other readers.
+#[test]
+fn the_hashes_of_redis_8_10_get_their_fields_from_templates() {
+    let file =
+        |parts: &[&[u8]]| [b"REDIS0015", &parts.concat()[..], b"\xff\0\0\0\0\0\0\0\0"].concat();
+    let templates = b"\xf2\x07\x02\x01a\x01b\xf2\x00\x01\xc0\x09";
+    let (packed, plain) =
+        (b"\x1e\x01p\x0e\x0e\0\0\0\x03\0\x07\x01\x05\x01\x81v\x02\xff", b"\x20\x01q\x00\x01w");
+    let store = filled(&file(&[templates, packed, A, plain])).unwrap();
+    assert_eq!(ask(&store, "hgetall p"), "%2 $1 a $1 5 $1 b $1 v");
+    assert_eq!((ask(&store, "hgetall q"), store.len()), ("%1 $1 9 $1 w".into(), 3));
+    refused(filled(&file(&[plain])), &["key \"q\"", "template is not defined"]);
+    refused(filled(&file(&[templates, templates])), &["defined twice"]);
+    refused(filled(&file(&[b"\x21\x01r\x01"])), &["key \"r\"", "GCRA"]);
 }
 
 #[test]

@@ -104,6 +104,77 @@ fn streams_and_pops_are_those_of_redis_7_4() {
 
 #[test]
 #[ignore = "needs newer servers; `.ci/run newer` installs them and runs this"]
+fn deletions_from_streams_are_those_of_the_newest_redis() {
+    let forms = "hello P; del K; set x V; xadd K NEW f V; xadd K NEW f V; xadd K NEW f V; \
+        xadd K R CUT NEW f V; xgroup create K G 0; xgroup destroy K h; xack K G I I; xpending K G; \
+        xreadgroup group G C count N streams K >; xrange K - +; xtrim K CUT R; xtrim K R R CUT; \
+        xdelex K R ids 2 I I; xdelex K ids N I R; xdelex K R R ids 1 I; xdelex K R R R; \
+        xackdel K G R ids 3 I I I; xackdel K G ids N I R; xackdel K G ids 1 I ids";
+    let own = [("R", "NOTHING keepref DELREF acked acked"), ("CUT", "maxlen,N minid,I maxlen,=,2")];
+    forms::compare_with(Redis::newer(REDIS), forms, &[&own, random_streams::CHOICES].concat());
+}
+
+#[test]
+#[ignore = "needs newer servers; `.ci/run newer` installs them and runs this"]
+fn trims_that_heed_groups_end_in_the_same_block() {
+    let script = "redis.call('del', 'x') for i = 1, 350 do redis.call('xadd', 'x', i, 'f', 1) end
+        redis.call('xgroup', 'create', 'x', 'g', 0)
+        redis.call('xreadgroup', 'group', 'g', 'c', 'count', 320, 'streams', 'x', '>')
+        for i = ARGV[1], 350 do redis.call('xack', 'x', 'g', i) end
+        return {redis.call('xtrim', 'x', unpack(ARGV, 2)), redis.call('xpending', 'x', 'g')}";
+    let trims = "maxlen 300; maxlen 250; maxlen 120; maxlen 0; maxlen ~ 300; maxlen ~ 200; minid 150; \
+        minid ~ 150; minid ~ 50; maxlen ~ 0 limit 150; maxlen ~ 0 limit 99; maxlen ~ 0 limit 0";
+    let mut requests = Vec::new();
+    for (first, trim) in ["1", "91", "101", "230"]
+        .into_iter()
+        .flat_map(|it| trims.split("; ").map(move |trim| (it, trim)))
+    {
+        for option in ["keepref", "delref", "acked"] {
+            let words = ["eval", script, "0", first, option].into_iter().chain(trim.split(' '));
+            requests.push(request(&Vec::from_iter(words)));
+        }
+    }
+    compare(REDIS, &requests);
+}
+
+#[test]
+#[ignore = "needs newer servers; `.ci/run newer` installs them and runs this"]
+fn scripts_pass_numbers_as_in_the_newest_servers() {
+    let script = "local all = {}
+        math.randomseed(ARGV[1])
+        for i = 1, 1000 do
+            local digits = math.random(2^26) * 2^27 + math.random(2^27)
+            for _, number in ipairs({math.ldexp(digits, math.random(-1130, 970)), -digits / 2^math.random(70),
+                tonumber(math.random(10^math.random(9)) .. 'e' .. math.random(-30, 30)), math.ldexp(1, i * 2 - 1075 + ARGV[1] * 3)}) do
+                all[#all + 1] = redis.call('echo', number)
+            end
+        end
+        return all";
+    let requests =
+        Vec::from_iter((0..50).map(|seed| request(&["eval", script, "0", &seed.to_string()])));
+    compare(REDIS, &requests);
+    compare(VALKEY, &requests);
+}
+
+fn compare(program: &str, requests: &[Vec<u8>]) {
+    let (mut redis, server) = (Redis::newer(program), open(|_| {}));
+    let (mut theirs, mut ours) = (redis.connect(), server.connect());
+    for request in requests {
+        theirs.send(request);
+        ours.send(request);
+        let [expected, reply] =
+            [theirs.reply(), ours.reply()].map(|it| String::from_utf8(it).unwrap());
+        let differing = reply.lines().zip(expected.lines()).find(|(one, other)| one != other);
+        assert!(
+            reply == expected && reply.starts_with('*'),
+            "{differing:?}: {}",
+            request.escape_ascii()
+        );
+    }
+}
+
+#[test]
+#[ignore = "needs newer servers; `.ci/run newer` installs them and runs this"]
 fn each_row_that_is_not_as_in_redis_7_0_is_as_in_a_newer_server() {
     let mut left =
         BTreeSet::from_iter(rows::runnable().filter(|row| !row.is_of_link()).map(|row| row.name));

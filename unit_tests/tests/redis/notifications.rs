@@ -123,6 +123,9 @@ const NEWER: &str = "hexpire h 100 fields 1 a => hexpire h
     set k 2 ifeq 1; delex k ifeq 1; delex k; msetex 1 n 1 => set k, del k, new n, set n
     xreadgroup group g c streams x >; xreadgroup group g c streams x > => xgroup-createconsumer x
     xadd x 1 f 1; xreadgroup group g c streams x > => xadd x, xgroup-createconsumer x
+    xadd x 1 f 1; xdelex x acked ids 1 1; xdelex x ids 1 2; xdelex x ids 1 1 => xadd x, xdel x
+    xadd x 1 f 1; xclaim x g c 0 1 force; xackdel x g ids 1 1 => xadd x, xgroup-createconsumer x, xdel x
+    xadd x acked maxlen 0 1 f 1; xtrim x maxlen 0 delref => xadd x, xtrim x
     xautoclaim x g c 0 -; xclaim x g d 0 1 => xgroup-createconsumer x, xgroup-createconsumer x";
 
 pub fn tell_of_newer_commands(clients: [Client<impl Read + Write>; 2]) {

@@ -62,7 +62,11 @@ const COMMANDS: &str = "script|load|return 1
 
 /// Sends the requests to both servers, after `HELLO`.
 fn compare(protocol: u8, requests: &[Vec<u8>]) {
-    let (mut redis, server) = (Redis::start(), open(|_| {}));
+    compare_at(Level::NEWEST, protocol, requests);
+}
+
+fn compare_at(level: Level, protocol: u8, requests: &[Vec<u8>]) {
+    let (mut redis, server) = (Redis::start(), open_at(level, |_| {}));
     let (mut theirs, mut ours) = (redis.connect(), server.connect());
     theirs.call(&format!("hello {protocol}"));
     ours.call(&format!("hello {protocol}"));
@@ -95,6 +99,15 @@ fn scripts_and_functions_reply_as_in_redis() {
     }
     compare(2, &requests);
     compare(3, &requests);
+}
+
+/// `newer.rs` has those of level 12.
+#[test]
+#[ignore = "needs redis-server; .ci/run installs it and runs this"]
+fn at_level_11_scripts_pass_numbers_as_in_redis_7_0() {
+    let script = "local t = {0.1, 1e15, 1e17, 2^53, -1e-5, 1/3, 1e100, 123456.5, 1/0}
+        for i, n in ipairs(t) do t[i] = redis.call('echo', n) end return t";
+    compare_at(Level::ELEVENTH, 2, &[request(&["eval", script, "0"])]);
 }
 
 #[test]

@@ -83,6 +83,9 @@ fn effects_hold_no_chance_and_no_clock() {
         xgroup create x g 0 => XGROUP CREATE x g 0-0 ENTRIESREAD -1 MKSTREAM
         xreadgroup group g c streams x > => MULTI; XCLAIM x g c 0 99999999999999-0 TIME NOW RETRYCOUNT 1 FORCE JUSTID; XGROUP SETID x g 99999999999999-0 ENTRIESREAD 2; EXEC
         xreadgroup group g c streams x > =>
+        xdelex x acked ids 1 99999999999999 =>
+        xackdel x g ids 2 1 99999999999999 => MULTI; XACK x g 99999999999999-0; XDEL x 99999999999999-0; EXEC
+        xadd x delref maxlen 0 99999999999999-1 f 3 => MULTI; XADD x 99999999999999-1 f 3; XACK x g 99999999999999-1; XTRIM x MAXLEN 0; EXEC
         eval redis.call('select',3)redis.call('incr','n')redis.call('publish','c','t') 0 => MULTI; SELECT 3; SET n 1; PUBLISH c t; EXEC
         acl setuser anna on =>";
     check(&mut node, &replica, lines);

@@ -1,5 +1,6 @@
 //! The key-value store and the table of sessions as state machines.
 
+mod budget;
 mod builder;
 mod collections;
 mod commands;

@@ -129,3 +129,46 @@ fn a_small_payload_that_stands_for_much_meets_the_limits() {
     assert_eq!(restore(&mut node, &stream(1), 10), "+OK");
     assert!(restore(&mut node, &stream(4), 10).contains("steps of work"));
 }
+
+/// Written by hand, after the descriptions of the format in librdb and in other readers.
+#[test]
+fn the_hash_templates_of_redis_8_10_are_restored_from_level_12_on() {
+    let (plain, packed) =
+        (b"\x01\x02\x01a\x01b", b"\x00\x0d\x0d\0\0\0\x02\0\x81a\x02\x81b\x02\xff");
+    let values = b"\x0e\x0e\0\0\0\x03\0\x07\x01\x05\x01\x81v\x02\xff";
+    for fields in [&plain[..], packed] {
+        for typed in
+            [[b"\x1d", fields, values].concat(), [b"\x1f", fields, b"\xc0\x05\x01v"].concat()]
+        {
+            let mut old = Node { store: upgraded_to(Level::ELEVENTH, Store::new()), index: 1 };
+            assert!(restore(&mut old, &typed, 15).contains("version or checksum"));
+            let mut node = Node::new();
+            assert!(restore(&mut node, &typed, 14).contains("there is no type"));
+            assert_eq!(restore(&mut node, &typed, 15), "+OK");
+            assert_eq!(node.ask("hgetall|k"), "%2 $1 a $1 5 $1 b $1 v");
+        }
+    }
+    for typed in [
+        &[b"\x1d\x01\x01\x01a", &values[..]].concat()[..],
+        &[b"\x1d\x01\x03\x01a\x01b\x01c", &values[..]].concat(),
+        &[b"\x1e", &values[..]].concat(),
+        b"\x1f\x01\x02\x01a\x01a\x01v\x01v",
+        b"\x1f\x01\x00",
+        b"\x1f\x02\x01\x01a\x01v",
+        b"\x20\x00\x01v",
+    ] {
+        assert_eq!(restore(&mut Node::new(), typed, 15), "-ERR Bad data format");
+    }
+    assert!(restore(&mut Node::new(), b"\0\x01v", 16).contains("version or checksum"));
+}
+
+#[test]
+fn a_payload_needs_no_checksum_from_level_12_on() {
+    let request =
+        arguments::encode([&b"restore"[..], b"k", b"0", b"\0\x01v\x0a\0\0\0\0\0\0\0\0\0"]);
+    for (level, keys) in [(Level::ELEVENTH, 0), (Level::TWELFTH, 1)] {
+        let mut node = Node { store: upgraded_to(level, Store::new()), index: 1 };
+        node.apply(&request);
+        assert_eq!(node.store.len(), keys);
+    }
+}

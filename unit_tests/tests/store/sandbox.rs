@@ -2,6 +2,7 @@
 
 mod metered;
 mod shortcuts;
+mod strict;
 
 use scripting::*;
 
@@ -72,6 +73,7 @@ fn check(lines: &str) {
     check_on(lines, || Budget::new(MAX_STEPS));
     check_on(lines, || Budget::metered(MAX_STEPS, 64 << 20));
     check_on(lines, || Budget::with_shortcuts(MAX_STEPS, 64 << 20));
+    check_on(lines, || Budget::strict(MAX_STEPS, 64 << 20));
 }
 
 #[test]

@@ -1,9 +1,12 @@
 //! Streams in snapshots, in `DUMP` and under the limits. `redis/random_streams.rs` compares their
 //! commands with a running Redis.
 
+use messages::Level;
 use servers::machine::StateMachine;
+use store::Store;
 use store::arguments::{self, Arguments};
 
+use crate::keyspace::upgraded_to;
 use crate::limits::{MIB, Node, request};
 
 const FULL: &str = "xinfo|stream|x|full|count|0";
@@ -117,4 +120,42 @@ fn ids_at_their_borders_never_wrap() {
     assert!(node.run("xadd|x|*|f|v").ends_with(&format!("{most}-{most}")));
     assert!(node.run("xadd|x|*|f|v").contains("exhausted"));
     assert_eq!(node.run(&format!("xread|streams|x|{most}-{most}")), "*-1");
+}
+
+#[test]
+fn deletions_heed_the_groups_that_refer_to_an_entry() {
+    let mut node = Node::new();
+    node.run("eval|for i = 1, 9 do redis.call('xadd', 'x', i, 'f', i) end|0");
+    for (group, count) in [("g", 8), ("h", 7)] {
+        node.run(&format!("xgroup|create|x|{group}|0"));
+        node.run(&format!("xreadgroup|group|{group}|c|count|{count}|streams|x|>"));
+    }
+    for (line, reply) in [
+        ("xackdel|x|g|acked|ids|3|1|2|9", "*3 :2 :2 :-1"),
+        ("xackdel|x|h|acked|ids|2|1|3", "*2 :1 :2"),
+        ("xdelex|x|acked|ids|3|1|2|9", "*3 :-1 :2 :2"),
+        ("xdelex|x|ids|2|2|2", "*2 :1 :-1"),
+        ("xack|x|h|2", ":1"),
+        ("xdelex|x|delref|ids|1|4", "*1 :1"),
+        ("xack|x|g|4|5", ":1"),
+        ("xack|x|h|4|5", ":1"),
+        ("xtrim|x|maxlen|0|acked", ":1"),
+        ("xadd|x|delref|minid|7|10|f|v", "$4 10-0"),
+        ("xpending|x|g", "*4 :2 $3 7-0 $3 8-0 *1 *2 $1 c $1 2"),
+        ("xlen|x", ":4"),
+    ] {
+        assert_eq!(node.run(line), reply, "{line}");
+    }
+    let mut old = Node { store: upgraded_to(Level::ELEVENTH, Store::new()), index: 1 };
+    assert!(old.run("xdelex|x|ids|1|1").starts_with("-ERR unknown command"));
+    assert_eq!(old.run("xtrim|x|maxlen|0|acked"), "-ERR syntax error");
+}
+
+#[test]
+fn an_entry_is_not_added_if_its_trim_is_too_much_work() {
+    let mut node = Node::limited(8 * MIB, "noeviction");
+    node.run("eval|for i = 1, 800 do redis.call('xadd', 'x', i, 'f', 1) redis.call('xgroup', 'create', 'x', i, 0) end|0");
+    let before = node.data();
+    assert!(node.run("xadd|x|delref|maxlen|0|*|f|1").contains("steps of work"));
+    assert!(node.data() == before);
 }

@@ -12,6 +12,7 @@ use super::reading::{Item, Reading, shown_key};
 use crate::quoting::shown;
 
 // The marks.
+const HASH_TEMPLATE: u8 = 242;
 /// Valkey has this number for slots that are being moved to the server.
 const DATA_OF_MODULES_FOR_KEY: u8 = 243;
 const SIZES_OF_SLOT: u8 = 244;
@@ -31,6 +32,7 @@ const END: u8 = 255;
 const OF_EARLY_MODULE: u8 = 6;
 const OF_MODULE: u8 = 7;
 const ARRAY: u8 = 28;
+const RATE_LIMITER: u8 = 33;
 
 /// The types of hashes that KeyDB writes.
 const HASHES: [u8; 2] = [4, 13];
@@ -134,6 +136,9 @@ impl Snapshot<'_, '_, '_> {
             (self.reading.offset, self.is_within_key) = (self.decoder.offset(), false);
             match self.decoder.take()? {
                 [END] => return self.end(),
+                [HASH_TEMPLATE] if self.decoder.has_templates() => {
+                    self.decoder.define_template()?
+                }
                 [mark @ DATA_OF_MODULES_FOR_KEY..END] => self.marked(mark)?,
                 [form] => self.key(form)?,
             }
@@ -153,7 +158,7 @@ impl Snapshot<'_, '_, '_> {
             (Some(newer @ 1..), _) | (_, Some(newer @ OF_VALKEY..)) => {
                 return self.refuse(&format!(
                     "version {newer} of RDB is newer than this program, which reads those up to \
-                     {NEWEST_OF_REDIS} (Redis 8.8), and {OF_VALKEY} (Valkey 9.1)"
+                     {NEWEST_OF_REDIS} (Redis 8.10), and {OF_VALKEY} (Valkey 9.1)"
                 ));
             }
             _ => return self.refuse("it has no RDB header"),
@@ -299,6 +304,11 @@ impl Snapshot<'_, '_, '_> {
             }
             OF_EARLY_MODULE => {
                 let cause = "only the module that has written it can tell where it ends";
+                Err(self.reading.fault(format_args!("{}: {cause}", self.shown_key())).into())
+            }
+            RATE_LIMITER if self.decoder.has_templates() => {
+                let cause = "it is a GCRA rate limiter, which cannot be loaded or skipped; delete \
+                             it, and save the file again";
                 Err(self.reading.fault(format_args!("{}: {cause}", self.shown_key())).into())
             }
             _ => Err(Flaw::UnknownType(form).into()),

@@ -2,6 +2,7 @@
 //! connection"). A batch must never exceed its limits, unless it is a single request.
 
 mod order;
+mod postponed;
 
 use std::rc::Rc;
 
@@ -9,7 +10,6 @@ use bytes::Bytes;
 use messages::{Level, Operation};
 use servers::group::api::Batch;
 use states::{Micros, Time};
-use store::BATCH_IS_SPENT;
 use store::arguments::{self, Arguments};
 use store::scope::Scope;
 use store::waits::Wait;
@@ -388,7 +388,7 @@ impl Pipeline {
         let is_as_it_came =
             |held: &Held| matches!(held, Held { slot: Slot::Store(_), scope: None, .. });
         if self.held[..self.batch].iter().all(|held| is_wanted(held) && is_as_it_came(held)) {
-            return Bytes::copy_from_slice(&self.bytes[..size]);
+            return Bytes::copy_from_slice(&self.encoded()[..size]);
         }
         let mut bytes = Vec::with_capacity(size);
         let requests = self.slots().zip(&self.held).filter(|(_, held)| is_wanted(held));
@@ -396,24 +396,6 @@ impl Pipeline {
             requests.filter_map(|((slot, request), held)| Part::of(slot, request, held.scope));
         parts.for_each(|part| part.encode(&mut bytes));
         bytes.into()
-    }
-
-    /// Leaves to the next batch what the store has put off, since this one had taken too much. Not
-    /// if a later write has run, nor in a session, which remembers the refusal.
-    pub fn keep_put_off(&mut self, replies: &[Bytes]) {
-        let is_put_off = |reply: &Bytes| matches!(&reply[..], [b'-', text @ ..] if text.starts_with(BATCH_IS_SPENT.as_bytes()));
-        let Some(first) = replies.iter().position(is_put_off) else { return };
-        let asked = self.held[..self.batch]
-            .iter()
-            .enumerate()
-            .filter_map(|(at, held)| Some((at, held.kind?)));
-        let mut rest = asked.zip(replies).skip(first).peekable();
-        let Some(&((at, _), _)) = rest.peek() else { return };
-        let had_no_effect =
-            |((_, kind), reply)| kind == Kind::Read || (kind == Kind::Plain && is_put_off(reply));
-        if at > 0 && rest.all(had_no_effect) {
-            self.batch = at;
-        }
     }
 
     /// Removes the batch. Requests that were held beyond it begin the next one.

@@ -46,6 +46,12 @@ impl<B: Backend> Connection<B> {
         if !is_traced && monitors::exist(server) {
             monitors::show(server, &self.state.client, &self.requests, &monitors::Traces::new());
         }
+        self.plan_again(is_traced)
+    }
+
+    /// Likewise, for requests that monitors have seen.
+    #[inline]
+    pub(super) fn plan_again(&mut self, is_traced: bool) -> Submission {
         let stale = self.staleness();
         if self.requests.for_the_hub().is_some() {
             return Submission::Special(SpecialBatch::ForHub);

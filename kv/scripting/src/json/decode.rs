@@ -5,7 +5,7 @@ use mlua::Value;
 use super::{ESCAPED, LETTERS, Switch, expect_one_argument};
 use crate::budget::VALUE;
 use crate::native::{Call, Failure, MAX_DEPTH, Outcome};
-use crate::numbers::canonical;
+use crate::numbers::{canonical, price_of_parsing};
 
 pub fn decode(call: &mut Call) -> Outcome {
     expect_one_argument(call)?;
@@ -173,7 +173,11 @@ impl Parser<'_> {
                 self.skip_any(DIGITS, usize::MAX);
             }
         }
-        str::from_utf8(&self.text[self.start..self.at]).ok()?.parse().ok().map(canonical)
+        let text = &self.text[self.start..self.at];
+        if self.call.budget.is_strict() {
+            self.call.budget.spend(price_of_parsing(text)).ok()?;
+        }
+        str::from_utf8(text).ok()?.parse().ok().map(canonical)
     }
 
     fn string(&mut self) -> Result<Vec<u8>, &'static str> {

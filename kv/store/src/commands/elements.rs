@@ -75,10 +75,17 @@ pub fn put_all<'a>(
             Shape::Members | Shape::Set => {}
             Shape::Values | Shape::Map | Shape::WithValues => reply::bulk(reply, element.value),
             Shape::WithScores | Shape::FlatScores | Shape::NestedScores => {
-                scores::put(reply, Some(element.score()))
+                put_score(view, reply, Some(element.score()))
             }
         }
     })
+}
+
+/// Appends one of many scores, or nil, and counts the work of printing it.
+#[inline]
+pub fn put_score(view: View, reply: &mut Vec<u8>, score: Option<f64>) {
+    view.charge_if_strict(|| score.map_or(0, scripting::price_of_printing));
+    scores::put(reply, score);
 }
 
 /// A first and a last place. Negative ones count from the end.

@@ -7,6 +7,7 @@ use rustc_apfloat::{Float, Round, Status};
 use crate::commands::row::Price::By;
 use crate::commands::row::{Bill, Call, NINTH, Row, row};
 use crate::keyspace::store::{Lifetime, Store};
+use crate::keyspace::view::View;
 use crate::protocol::categories::{FAST, STRING};
 use crate::protocol::error::Result;
 use crate::protocol::key_uses::{CHANGES, key};
@@ -27,18 +28,39 @@ const DECIMALS: usize = 17;
 /// The exponent of a `long double` whose 64 bits of mantissa are its value.
 const EXPONENT_OF_INTEGERS: u32 = 16383 + 63;
 
+/// The price of converting a number that has *n* digits when it is written out: this many steps for
+/// each, and *n*² divided by the other.
+const OF_DIGIT: usize = 20;
+const SQUARED_DIGITS: usize = 64;
+
 pub fn price(bill: Bill) -> usize {
     400 + (bill.lengths().sum::<usize>() + bill.arguments.length()) * 20
 }
 
 fn incrbyfloat(store: &mut Store, call: &mut Call) -> Result {
     let key = call.shift();
-    let numbers = parse(store.string(key)?.unwrap_or(b"0")).zip(parse(call.shift()));
-    let (old, more) = numbers.ok_or(scores::NOT_A_FLOAT)?;
+    let (view, old) = (store.view(), store.string(key)?.unwrap_or(b"0"));
+    let (old, more) = read(view, old)?.zip(read(view, call.shift())?).ok_or(scores::NOT_A_FLOAT)?;
     let text = sum(old, more)?;
     store.set(key, text.as_bytes(), Lifetime::AsBefore);
     reply::bulk(call.reply, text.as_bytes());
     Ok(())
+}
+
+/// Pays for a number's exponent, from level 12 on, and parses the number.
+pub(crate) fn read(view: View, bytes: &[u8]) -> Result<Option<LongDouble>> {
+    if view.store.is_strict() && bytes.len() < TOO_LONG {
+        let digits = bytes.len() + str::from_utf8(bytes).ok().and_then(exponent).unwrap_or(0);
+        view.pay(digits * digits / SQUARED_DIGITS + digits * OF_DIGIT)?;
+    }
+    Ok(parse(bytes))
+}
+
+/// Returns the magnitude of a number's exponent. The library's arithmetic on exponents overflows far
+/// beyond those that a number can have, so these are invalid.
+fn exponent(text: &str) -> Option<usize> {
+    let Some((_, exponent)) = text.split_once(['e', 'E']) else { return Some(0) };
+    Some(exponent.parse::<i16>().ok()?.unsigned_abs().into()).filter(|size| *size < 10_000)
 }
 
 pub fn sum(one: LongDouble, other: LongDouble) -> Result<String> {
@@ -52,10 +74,7 @@ pub fn parse(bytes: &[u8]) -> Option<LongDouble> {
     if !bytes.iter().any(u8::is_ascii_digit) {
         return Some(if roughly < 0.0 { -LongDouble::INFINITY } else { LongDouble::INFINITY });
     }
-    // The library's arithmetic on exponents overflows far beyond those that a number can have.
-    if let Some((_, exponent)) = text.split_once(['e', 'E']) {
-        exponent.parse::<i16>().ok().filter(|exponent| exponent.unsigned_abs() < 10_000)?;
-    }
+    exponent(text)?;
     let parsed = LongDouble::from_str_r(text, Round::NearestTiesToEven).ok()?;
     let has_vanished = parsed.value.is_zero() && parsed.status.contains(Status::INEXACT);
     (parsed.value.is_finite() && !has_vanished).then_some(parsed.value)

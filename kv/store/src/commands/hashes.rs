@@ -160,13 +160,14 @@ fn hincrby(store: &mut Store, call: &mut Call) -> Result {
 
 fn hincrbyfloat(store: &mut Store, call: &mut Call) -> Result {
     let (key, member) = (call.shift(), call.shift());
-    let more = floats::parse(call.shift()).ok_or(scores::NOT_A_FLOAT)?;
+    let more = floats::read(store.view(), call.shift())?.ok_or(scores::NOT_A_FLOAT)?;
     if !more.is_finite() {
         return Err("ERR value is NaN or Infinity".into());
     }
     let old = store.view().present(key, Hash)?.value(member).unwrap_or(b"0");
     store.view().spend(old.len());
-    let sum = floats::sum(floats::parse(old).ok_or("ERR hash value is not a float")?, more)?;
+    let old = floats::read(store.view(), old)?.ok_or("ERR hash value is not a float")?;
+    let sum = floats::sum(old, more)?;
     set(store, key, [Element { member, value: sum.as_bytes() }], Lifetime::AsBefore)?;
     reply::bulk(call.reply, sum.as_bytes());
     Ok(())

@@ -23,6 +23,7 @@ use crate::users::checks::{Claim, Refusal};
 pub const FIRST: Level = Level::FIRST;
 pub const NINTH: Level = Level::NINTH;
 pub const TENTH: Level = Level::TENTH;
+pub const TWELFTH: Level = Level::TWELFTH;
 
 /// A command, or a subcommand. The function `row` begins one.
 #[derive(Clone, Copy, Debug)]
@@ -437,13 +438,17 @@ impl<'a> Call<'a> {
             store.state.link.status.admit(row.categories())?;
         }
         let (count, bytes) = (self.arguments.len(), self.arguments.length());
-        view.check_gathered(count)?;
+        view.check_arguments(count)?;
         if store.request.journal.is_open() && row.is_write() {
             store.check_old_values(self.arguments.clone().shift(), count)?;
         }
         let mut price = Bill { view, row, arguments: self.arguments.clone() }.price();
         if matches!(row.price, Price::PerArgument) && row.is_write() {
             price += count * (self.arguments.clone().shift().len() / OF_LONG_KEY);
+        }
+        // Any argument of these may be parsed as a score, a distance or a time-out.
+        if row.stated.meets(SORTED_SET.and(GEO).and(BLOCKING)) && store.is_strict() {
+            price += self.arguments.clone().map(scripting::price_of_parsing).sum::<usize>();
         }
         view.pay(price.saturating_add((1 + count) * OF_UNIT + bytes / WRITTEN))?;
         if row.needs_memory() {

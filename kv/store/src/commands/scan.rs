@@ -42,6 +42,7 @@ fn with_cursors<'a>(
     view: View<'a>,
     ranked: impl Iterator<Item = (u64, &'a Pair)>,
 ) -> impl Iterator<Item = (u64, &'a Pair)> {
+    view.charge_if_strict(|| view.database().price_of_bucket());
     ranked.map(move |(rank, pair)| {
         view.charge(work::OF_UNIT + pair.key().len() / WRITTEN);
         (rank >> DROPPED_BITS, pair)
@@ -169,10 +170,11 @@ pub fn scan_elements(view: View, call: &mut Call, kind: Kind) -> Result {
         reply::bulk(call.reply, element.member);
         match kind {
             Kind::Hash if scan.has_values => reply::bulk(call.reply, element.value),
-            Kind::SortedSet => reply::bulk(
-                call.reply,
-                scores::print_scanned(element.score(), all.is_large()).as_bytes(),
-            ),
+            Kind::SortedSet => {
+                view.charge_if_strict(|| scripting::price_of_printing(element.score()));
+                let score = scores::print_scanned(element.score(), all.is_large());
+                reply::bulk(call.reply, score.as_bytes());
+            }
             Kind::Hash | Kind::List | Kind::Set => {}
         }
     }

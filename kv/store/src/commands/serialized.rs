@@ -7,7 +7,6 @@ use crate::commands::expiry::{Form, RequestedTtl};
 use crate::commands::row::Price::{By, Growth};
 use crate::commands::row::{Bill, Call, NINTH, Row, row};
 use crate::commands::strings::TOO_LONG;
-use crate::keyspace::limits::NO_ROOM;
 use crate::keyspace::pair::Pair;
 use crate::keyspace::store::{Store, WRITTEN};
 use crate::keyspace::view::View;
@@ -92,7 +91,7 @@ fn decode(store: &Store, key: &[u8], payload: &[u8]) -> Result<Value> {
     }
     view.spend(decoder.work().min(work));
     value.map_err(|flaw| match flaw {
-        Flaw::NoRoom => Error::over_limit(NO_ROOM),
+        Flaw::NoRoom => store.out_of_room(),
         Flaw::TooMuchWork => view.out_of_steps(),
         Flaw::TooLong => Error::over_limit(TOO_LONG),
         Flaw::Producers => format!("{INVALID}: streams keep no ids of XADD IDMP here").into(),

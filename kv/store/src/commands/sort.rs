@@ -143,6 +143,9 @@ impl<'a> Sorting<'a> {
 
 fn number(view: View, weight: Option<&[u8]>) -> Result<f64> {
     let text = weight.unwrap_or_default();
+    if view.store.is_strict() {
+        view.pay(scripting::price_of_parsing(text))?;
+    }
     let number = scores::parse_bound(text).filter(|number| !scores::is_out_of_range(*number, text));
     let number = number.or_else(|| scores::hexadecimal(view.store.state.level, text));
     Ok(number.ok_or("ERR One or more scores can't be converted into double")?)

@@ -183,7 +183,9 @@ fn pop(store: &mut Store, call: &mut Call, end: End) -> Result {
 fn zscore(view: View, call: &mut Call) -> Result {
     let set = view.collection(call.shift(), SortedSet)?;
     let found = call.arguments.by_ref().map(|member| set.score(member));
-    elements::put_each(view, call.reply, found, scores::put)
+    elements::put_each(view, call.reply, found, |reply, score| {
+        elements::put_score(view, reply, score)
+    })
 }
 
 fn zmscore(view: View, call: &mut Call) -> Result {

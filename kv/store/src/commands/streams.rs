@@ -1,5 +1,6 @@
 //! Commands that add entries to a stream, remove them, and list them.
 
+pub mod deletions;
 mod effects;
 pub mod groups;
 pub mod ids;
@@ -9,7 +10,7 @@ pub mod reading;
 pub mod releases;
 mod replies;
 
-use releases::References;
+use deletions::References;
 
 use crate::commands::row::Price::PerArgument;
 use crate::commands::row::{Call, Row, TENTH, row};
@@ -55,18 +56,21 @@ struct Trim {
     is_rough: bool,
     limit: Option<u64>,
     is_fed: bool,
-    references: References,
+    /// Whether clients, too, may say what becomes of references.
+    is_strict: bool,
+    references: Option<References>,
 }
 
 impl Trim {
     fn new(store: &Store) -> Trim {
-        Trim { is_fed: store.is_fed(), ..Trim::default() }
+        Trim { is_fed: store.is_fed(), is_strict: store.is_strict(), ..Trim::default() }
     }
 
     /// Takes an option, and returns whether `word` begins one.
     fn take(&mut self, word: &[u8], rest: &mut Arguments) -> Result<bool> {
-        if let Some(references) = self.is_fed.then(|| References::named(word)).flatten() {
-            self.references = references;
+        let may_name = self.is_fed || (self.is_strict && self.references.is_none());
+        if let Some(references) = may_name.then(|| References::named(word)).flatten() {
+            self.references = Some(references);
             return Ok(true);
         }
         let name = word[..word.len().min(7)].to_ascii_uppercase();
@@ -111,18 +115,30 @@ impl Trim {
         }))
     }
 
-    fn apply(&self, stream: &mut Stream) -> u64 {
+    /// Returns how many entries a trim with `~` may remove.
+    fn rough_limit(&self) -> Option<u64> {
         let limit =
             self.limit.map_or(USUAL_LIMIT, |limit| if limit == 0 { u64::MAX } else { limit });
-        let excess = self.excess.filter(|_| self.references == References::Stay);
-        excess.map_or(0, |excess| stream.trim(excess, self.is_rough.then_some(limit)))
+        self.is_rough.then_some(limit)
+    }
+
+    fn heeded_references(&self) -> Option<References> {
+        self.references.filter(|references| *references != References::Stay)
+    }
+
+    fn apply(&self, stream: &mut Stream) -> u64 {
+        let excess = self.excess.filter(|_| self.heeded_references().is_none());
+        excess.map_or(0, |excess| stream.trim(excess, self.rough_limit()))
     }
 
     /// Does the trim that [`apply`](Trim::apply) leaves out, and tells of either.
     fn finish(&self, store: &mut Store, key: &[u8], mut removed: u64) -> Result<u64> {
-        if let Some(excess) = self.excess.filter(|_| self.references != References::Stay) {
+        if let Some((excess, references)) = self.excess.zip(self.heeded_references()) {
             store.name_changes("");
-            removed = self.references.trim(store, key, excess)?;
+            removed = match self.is_strict {
+                true => deletions::trim(store, key, excess, self.rough_limit(), references),
+                false => releases::trim(store, key, excess, references),
+            }?;
         }
         if removed > 0 {
             store.notify("xtrim", key);
@@ -156,12 +172,16 @@ fn xadd(store: &mut Store, call: &mut Call) -> Result {
     }
     let id = wanted
         .after(last.unwrap_or_default(), store.state.now.millis(Scale::Wall).max(0) as u64)?;
-    let removed = store.edit_stream(key, |stream| {
-        stream.add(id, call.arguments.clone());
-        trim.apply(stream)
-    });
-    effects::entries(store, key, call.arguments.clone(), removed);
-    trim.finish(store, key, removed)?;
+    let add = |store: &mut Store| {
+        let removed = store.edit_stream(key, |stream| {
+            stream.add(id, call.arguments.clone());
+            trim.apply(stream)
+        });
+        effects::entries(store, key, call.arguments.clone(), removed);
+        trim.finish(store, key, removed).inspect_err(|error| store.view().note(error))
+    };
+    // Such a trim can meet a limit once the entry is there.
+    if trim.heeded_references().is_some() { store.whole_or_not(add) } else { add(store) }?;
     replies::put_id(call.reply, id);
     Ok(())
 }

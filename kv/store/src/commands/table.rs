@@ -42,6 +42,7 @@ const TABLES: &[&[Row]] = &[
     streams::info::ROWS,
     streams::pending::ROWS,
     streams::reading::ROWS,
+    streams::deletions::ROWS,
     blocking::ROWS,
     channels::ROWS,
     fields::ROWS,

@@ -92,6 +92,7 @@ impl KeyEvent {
     pub(crate) const EXPIRED: KeyEvent = KeyEvent::new(b'x', "expired");
     pub(crate) const FIELDS_EXPIRED: KeyEvent = KeyEvent::new(b'h', "hexpired");
     pub(crate) const NEW_CONSUMER: KeyEvent = KeyEvent::new(b't', "xgroup-createconsumer");
+    pub(crate) const ACKNOWLEDGED: KeyEvent = KeyEvent { class: Classes::NONE, name: "xack" };
     pub(crate) const EVICTED: KeyEvent = KeyEvent::new(b'e', "evicted");
     pub(crate) const NEW: KeyEvent = KeyEvent::new(b'n', "new");
 

@@ -39,6 +39,17 @@ pub const FEW: usize = 1024;
 /// Bytes that a touch counts for.
 const OF_TOUCH: usize = 32;
 
+/// Length from which on the time for hashing a key matters to those beside it, in bytes.
+const LONG_KEY: usize = 2 << 10;
+
+/// Number of bytes that are hashed in a step, and the most that one bucket is taken to hold.
+const HASHED: usize = 32;
+const MAX_IN_BUCKET: usize = 1 << 30;
+
+fn if_long(key: &[u8]) -> usize {
+    if key.len() < LONG_KEY { 0 } else { key.len() }
+}
+
 /// Returns the bytes that count at a level. They never rise with it, so an upgrade evicts nothing.
 #[inline]
 pub fn counted(memory: usize, overcounted: usize, level: Level) -> usize {
@@ -108,6 +119,8 @@ pub struct Database {
     pub swapped: u64,
     /// The sum of the pairs' [`memory`](Pair::memory).
     pub of_pairs: usize,
+    /// The sum of the lengths of long keys.
+    pub of_long_keys: usize,
     /// The sum of [`Pair::overcounted`]. It is kept at all levels, so an upgrade visits no key.
     pub overcounted: usize,
     /// The wrapping sum of the pairs' [`outline`](Pair::outline).
@@ -122,6 +135,22 @@ impl Database {
         self.of_pairs + self.touches.len() * OF_TOUCH
     }
 
+    /// Returns the price of hashing the long keys of a bucket. Nodes differ in their buckets, so this
+    /// assumes the worst.
+    pub fn price_of_bucket(&self) -> usize {
+        self.of_long_keys.min(MAX_IN_BUCKET) / HASHED
+    }
+
+    /// Returns a new key's share in the price of hashing long keys again, as the table grows and
+    /// shrinks.
+    #[inline]
+    pub fn price_of_growth(&self) -> usize {
+        match self.of_long_keys {
+            0 => 0,
+            bytes => 2 * bytes / HASHED / self.pairs.len().max(1),
+        }
+    }
+
     /// Returns whether a key or a field has expired by the wall clocks but is not removed yet.
     pub fn is_behind_wall(&self, now: Clock) -> bool {
         self.deadlines.is_behind_wall(now) || self.field_deadlines.is_behind_wall(now)
@@ -134,6 +163,7 @@ impl Database {
         self.field_deadlines.change_both(key, pair.field_deadlines(), [None; 2]);
         self.deadlines.change(key, pair.deadline(), None);
         self.of_pairs -= pair.memory();
+        self.of_long_keys -= if_long(key);
         self.overcounted -= pair.overcounted();
         self.outline = self.outline.wrapping_sub(pair.outline(hash, pair.memory()));
         if !self.touches.is_empty() {
@@ -161,6 +191,7 @@ impl Database {
                 (pair, Some(before))
             }
             None => {
+                self.of_long_keys += if_long(key);
                 // So the processor waits for memory once for all their keys.
                 black_box(self.pairs.next_to_move().filter_map(|pair| pair.key().last()).max());
                 (self.pairs.insert(hash, new(), |pair| hasher.hash(pair.key())), None)

@@ -20,8 +20,12 @@ const OF_EACH: usize = 2;
 /// Maximum number of neighbours in the table that are looked at to find them.
 const VISITED: usize = 8 * CANDIDATES;
 
-/// Number of keys that are evicted at a time while the store is above a limit that was lowered.
+/// Number of keys that each entry evicts while the store is above its limit. From level 12 on, its
+/// requests together may evict as many again, besides their own shares.
 const AT_A_TIME: usize = 512;
+
+/// Number of keys that any request may evict.
+const OWN_SHARE: usize = 8;
 
 /// The price of an eviction, in steps.
 const OF_EVICTION: usize = 200;
@@ -44,14 +48,44 @@ impl Store {
         self.used() > self.state.limits.data && self.can_evict()
     }
 
-    /// Makes up for what a request has added above the limit.
+    /// Notes the size of the data before a request, or before what an entry does by itself.
+    #[inline]
+    pub(crate) fn note_used(&mut self) {
+        let debt = self.state.capacity.debt as usize;
+        self.request.used_before =
+            if self.can_evict() { self.used().saturating_sub(debt) } else { 0 };
+    }
+
+    /// The size to which eviction takes the data back after a request. It is above a limit that was
+    /// lowered, so that writes go on while that is approached.
+    #[inline]
+    pub(super) fn eviction_target(&self) -> usize {
+        self.state.limits.data.max(self.request.used_before)
+    }
+
+    /// Makes up for what a request has added above the limit; from level 12 on, for a part of it.
     #[inline]
     pub(crate) fn evict_added(&mut self) {
-        while self.used() > self.state.limits.data.max(self.request.used_before)
+        let mut count = 0;
+        while self.used() > self.eviction_target()
+            && (count < OWN_SHARE
+                || self.request.evicted_in_common < AT_A_TIME
+                || !self.is_strict())
             && self.evict().is_some()
         {
+            self.request.evicted_in_common += usize::from(count >= OWN_SHARE);
+            count += 1;
             self.view().charge(OF_EVICTION);
         }
+        self.note_debt();
+    }
+
+    /// Leaves to later entries what is above the target.
+    #[inline]
+    pub(crate) fn note_debt(&mut self) {
+        let owes = self.is_strict() && self.can_evict();
+        let debt = if owes { self.used().saturating_sub(self.eviction_target()) } else { 0 };
+        self.state.capacity.debt = debt as u64;
     }
 
     /// Evicts some keys, if the store is above its limit.

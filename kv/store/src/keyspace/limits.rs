@@ -2,7 +2,7 @@
 
 use messages::Level;
 
-use crate::keyspace::meter::{BATCH_IS_SPENT, Meter};
+use crate::keyspace::meter::{BATCH_IS_SPENT, EVICTION_IS_BEHIND, Meter};
 use crate::keyspace::store::Store;
 use crate::keyspace::view::View;
 use crate::protocol::error::{Error, Result};
@@ -11,7 +11,7 @@ use crate::protocol::glob;
 /// Bytes that an empty store counts for. So `maxmemory 1` refuses writes, as tests expect of Redis.
 const OF_STORE: usize = 64;
 
-pub const NO_ROOM: &str = "OOM command not allowed when it would take used memory far above \
+const NO_ROOM: &str = "OOM command not allowed when it would take used memory far above \
     'maxmemory'; not applied";
 
 /// Bytes that a command needs for each element or argument that it gathers.
@@ -25,6 +25,13 @@ impl Store {
     #[inline]
     pub(crate) fn is_metered(&self) -> bool {
         self.state.level >= Level::TENTH
+    }
+
+    /// Returns whether the rules of level 12 hold: all memory of a request has one limit, and more
+    /// of its work has a price.
+    #[inline]
+    pub(crate) fn is_strict(&self) -> bool {
+        self.state.level >= Level::TWELFTH
     }
 
     #[inline]
@@ -51,16 +58,20 @@ impl Store {
         if !self.is_metered() {
             return usize::MAX;
         }
-        // After the limit was lowered, eviction takes a while, and writes go on meanwhile.
-        let base = self.state.limits.data.max(self.request.used_before);
-        (base + self.state.limits.overshoot).saturating_sub(self.used() + self.request.journal.held)
+        let most = self.eviction_target() + self.state.limits.overshoot;
+        most.saturating_sub(self.used() + self.request.journal.held)
+    }
+
+    #[cold]
+    pub(crate) fn out_of_room(&self) -> Error {
+        Error::over_limit(if self.state.capacity.debt > 0 { EVICTION_IS_BEHIND } else { NO_ROOM })
     }
 
     /// Refuses to add so many bytes if there is no room for them.
     #[inline]
     pub(crate) fn check_room(&self, bytes: usize) -> Result {
         self.request.journal.note_written(bytes);
-        if bytes > self.room() { Err(Error::over_limit(NO_ROOM)) } else { Ok(()) }
+        if bytes > self.room() { Err(self.out_of_room()) } else { Ok(()) }
     }
 
     /// Likewise for what it takes to empty a queue. From level 11 on, the part that is `present`
@@ -89,13 +100,15 @@ impl View<'_> {
     /// Refuses a request if those before it in its batch have taken too much.
     #[inline]
     pub fn check_batch(self) -> Result {
-        let (meter, limits) = (self.store.meter(), &self.store.state.limits);
+        let (meter, limits, request) =
+            (self.store.meter(), &self.store.state.limits, &self.store.request);
         // A little more than one request may take, so that an endless script stops no other.
         let took_long = meter.earlier_steps() > limits.steps as usize / 8 * 9;
         let reason = match meter.replies() > limits.reply {
             _ if !self.store.is_metered() => return Ok(()),
             true => format!("have replies of more than {} MiB", limits.reply >> 20),
             false if took_long => "took too long".to_owned(),
+            false if request.awaits_eviction && request.is_applying => "await eviction".to_owned(),
             false => return Ok(()),
         };
         Err(format!("{BATCH_IS_SPENT} {reason}; not applied, safe to repeat").into())
@@ -111,6 +124,14 @@ impl View<'_> {
     #[inline]
     pub fn charge(self, steps: usize) {
         self.store.meter().charge(steps);
+    }
+
+    /// Likewise, from level 12 on.
+    #[inline]
+    pub fn charge_if_strict(self, steps: impl FnOnce() -> usize) {
+        if self.store.is_strict() {
+            self.charge(steps());
+        }
     }
 
     /// Returns the steps that the request has left.
@@ -142,10 +163,21 @@ impl View<'_> {
         ))
     }
 
+    /// Begins a command, or refuses it if there is no memory for so many arguments.
+    #[inline]
+    pub fn check_arguments(self, count: usize) -> Result {
+        if !self.store.is_strict() {
+            return self.check_gathered(count);
+        }
+        self.store.meter().begin_command(count * OF_GATHERED);
+        self.check_scratch(0)
+    }
+
     /// Refuses a command that would need this many bytes while it runs.
     #[inline]
     pub fn check_scratch(self, bytes: usize) -> Result {
-        let is_too_much = self.store.is_metered() && bytes > self.store.state.limits.scratch;
+        let needed = if self.store.is_strict() { self.store.meter().gather(bytes) } else { bytes };
+        let is_too_much = self.store.is_metered() && needed > self.store.state.limits.scratch;
         if is_too_much { Err(self.out_of_scratch()) } else { Ok(()) }
     }
 
@@ -172,6 +204,10 @@ impl View<'_> {
                 "ERR reply exceeds {} MiB: {advice}",
                 most >> 20
             )));
+        }
+        let Store { state, .. } = self.store;
+        if self.store.is_strict() && self.store.meter().gather(0) + bytes > state.limits.scratch {
+            return Err(self.out_of_scratch());
         }
         Ok(())
     }

@@ -16,6 +16,10 @@ pub const OUT_OF_MEMORY: &str = "OOM command not allowed when used memory > 'max
 /// Begins the error for a request that was not executed because its batch has taken too much.
 pub const BATCH_IS_SPENT: &str = "ERR the requests before it in this pipeline";
 
+/// The error for a write that fits only once eviction has made up for earlier ones.
+pub const EVICTION_IS_BEHIND: &str =
+    "OOM command not allowed until more keys are evicted; not applied, safe to repeat";
+
 /// The counts of a batch, which is an entry or a row of queries. Only one thread counts; the
 /// numbers are atomic since queries share the store.
 #[derive(Debug, Default)]
@@ -26,6 +30,12 @@ pub struct Meter {
     earlier_steps: AtomicUsize,
     /// Size of their replies, in bytes.
     replies: AtomicUsize,
+    /// Bytes that the present request holds besides its present command: its own, and what its
+    /// transaction or script has made so far.
+    held: AtomicUsize,
+    /// Bytes that this command needs for its arguments, and for what it has gathered.
+    of_arguments: AtomicUsize,
+    gathered: AtomicUsize,
     has_refused: AtomicBool,
     /// The limit that the present request has met.
     refusal: Mutex<Option<Error>>,
@@ -47,6 +57,7 @@ impl Meter {
         add(&self.earlier_steps, self.steps());
         add(&self.replies, reply_bytes);
         self.set_steps(0);
+        self.hold(0);
         self.has_refused.store(false, Relaxed);
     }
 
@@ -73,6 +84,33 @@ impl Meter {
     #[inline]
     pub fn charge(&self, steps: usize) {
         add(&self.steps, steps);
+    }
+
+    /// Sets the bytes that the request holds before its next command.
+    #[inline]
+    pub fn hold(&self, bytes: usize) {
+        self.held.store(bytes, Relaxed);
+        self.begin_command(0);
+    }
+
+    #[inline]
+    pub fn held(&self) -> usize {
+        self.held.load(Relaxed)
+    }
+
+    #[inline]
+    pub fn begin_command(&self, of_arguments: usize) {
+        self.of_arguments.store(of_arguments, Relaxed);
+        self.gathered.store(0, Relaxed);
+    }
+
+    /// Notes that the present command needs so many bytes at once. Returns the most that its
+    /// request has needed during it.
+    #[inline]
+    pub fn gather(&self, bytes: usize) -> usize {
+        let gathered = self.gathered.load(Relaxed).max(bytes);
+        self.gathered.store(gathered, Relaxed);
+        gathered.saturating_add(self.held() + self.of_arguments.load(Relaxed))
     }
 
     /// Size of the replies to the batch's finished requests, in bytes.

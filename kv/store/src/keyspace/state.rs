@@ -73,8 +73,13 @@ pub struct Request {
     pub of_entry: Meter,
     /// Whether a request of an entry runs, and not a query.
     pub is_applying: bool,
-    /// The bytes that were in use when it began, if keys can be evicted; else 0.
+    /// The bytes that were in use when it began, without those that earlier requests have left to
+    /// eviction. It is 0 unless keys can be evicted.
     pub used_before: usize,
+    /// Number of keys that the entry's requests have evicted beyond their own shares.
+    pub evicted_in_common: usize,
+    /// Whether one of them was refused until more are evicted. The later ones must not overtake it.
+    pub awaits_eviction: bool,
     /// Number of deadlines that it has set.
     pub deadlines_set: usize,
     pub journal: Journal,

@@ -176,6 +176,7 @@ impl Store {
                 events.iter().for_each(|event| self.note(*event, key));
                 self.send_command(&[b"DEL", key]);
             }
+            self.view().charge_if_strict(|| self.view().database().price_of_growth());
             self.note_new(key);
         } else {
             self.note_write(key);

@@ -9,11 +9,10 @@ use std::sync::Arc;
 use crate::events;
 use crate::keyspace::database::counted;
 use crate::keyspace::journal::{Before, Journal, Part};
-use crate::keyspace::limits::NO_ROOM;
 use crate::keyspace::pair::Pair;
 use crate::keyspace::store::Store;
 use crate::keyspace::tap::{self, Tap};
-use crate::protocol::error::{Error, Result};
+use crate::protocol::error::Result;
 
 /// Bytes that a record counts for, besides those that it has copied.
 const OF_RECORD: usize = 64;
@@ -156,7 +155,7 @@ impl Store {
         let pairs =
             self.request.journal.of_pairs + self.unrecorded(key).flatten().map_or(0, Pair::memory);
         let fits = written.min(pairs).saturating_sub(OLD_VALUES) <= self.room();
-        if fits { Ok(()) } else { Err(Error::over_limit(NO_ROOM)) }
+        if fits { Ok(()) } else { Err(self.out_of_room()) }
     }
 
     /// Records a key of which at most these bytes, the length and the deadline are about to change.

@@ -80,7 +80,7 @@ impl<'a> Transaction<'a> {
     /// Executes all commands, or none if a watched key has changed. From level 10 on, also none if
     /// one meets a limit.
     pub fn apply(self, store: &mut Store, reply: &mut Vec<u8>) {
-        let begin = reply.len();
+        let (begin, held) = (reply.len(), store.meter().held());
         if store.is_full() && self.calls(store.view()).any(|(_, row, _)| row.needs_memory()) {
             return discard(&OUT_OF_MEMORY.into(), begin, reply);
         }
@@ -90,7 +90,7 @@ impl<'a> Transaction<'a> {
                     let Some((scope, request)) = store.decode(command, reply) else { continue };
                     store.request.scope = scope;
                     store.execute(request, reply);
-                    if has_ended(store.view(), begin, reply) {
+                    if has_ended(store.view(), held, begin, reply) {
                         return;
                     }
                 }
@@ -104,12 +104,12 @@ impl<'a> Transaction<'a> {
     }
 
     pub(crate) fn query_in(self, view: View, reply: &mut Vec<u8>) {
-        let begin = reply.len();
+        let (begin, held) = (reply.len(), view.store.meter().held());
         if self.begin(view, reply) {
             for command in self.commands {
                 let Some((scope, request)) = view.store.decode(command, reply) else { continue };
                 View { scope, ..view }.execute(request, reply);
-                if has_ended(view, begin, reply) {
+                if has_ended(view, held, begin, reply) {
                     return;
                 }
             }
@@ -167,12 +167,15 @@ impl<'a> Transaction<'a> {
 }
 
 /// Returns whether a transaction whose reply starts at `begin` has met a limit. Then an error takes
-/// the place of that reply.
-fn has_ended(view: View, begin: usize, reply: &mut Vec<u8>) -> bool {
-    if let Err(error) = view.check_reply(reply.len() - begin, "send fewer commands at a time") {
+/// the place of that reply. It has `held` so many bytes besides.
+fn has_ended(view: View, held: usize, begin: usize, reply: &mut Vec<u8>) -> bool {
+    let (meter, size) = (view.store.meter(), reply.len() - begin);
+    meter.hold(held);
+    if let Err(error) = view.check_reply(size, "send fewer commands at a time") {
         view.note(&error);
     }
-    view.store.meter().refusal().map(|error| discard(&error, begin, reply)).is_some()
+    meter.hold(held + size);
+    meter.refusal().map(|error| discard(&error, begin, reply)).is_some()
 }
 
 fn discard(reason: &Error, begin: usize, reply: &mut Vec<u8>) {

@@ -1,16 +1,19 @@
 //! Reads the lengths and strings of Redis's RDB format, from a payload of `DUMP` or from a file of
 //! any size. Must never take memory for bytes that a length only claims.
 
+use std::collections::BTreeMap;
 use std::io::{self, BufRead};
+use std::rc::Rc;
 
 use crc::{Digest, Table};
 use messages::Level;
 
 use crate::memory::deadline::Clock;
+use crate::protocol::arguments::put_number;
 use crate::protocol::limits::MAX_VALUE;
 use crate::types::rdb::{
     CHECKSUM, COMPRESSED, INTEGER_8, INTEGER_16, INTEGER_32, LENGTH_14, LENGTH_32, LENGTH_64,
-    OF_VALKEY,
+    OF_VALKEY, WITH_TEMPLATES,
 };
 
 /// Maximum number of bytes that are taken from the source at once.
@@ -74,6 +77,8 @@ pub struct Decoder<'a> {
     /// The version of the format. The meaning of some types depends on it.
     pub version: u16,
     pub(crate) now: Clock,
+    /// The lists of fields that the hashes of a file share, by their ids.
+    templates: BTreeMap<u64, Rc<[u8]>>,
 }
 
 impl Drop for Decoder<'_> {
@@ -96,6 +101,7 @@ impl<'a> Decoder<'a> {
             lack: None,
             version: 0,
             now: Clock { ahead: Some(0), ..Clock::default() },
+            templates: BTreeMap::new(),
         }
     }
 
@@ -108,6 +114,41 @@ impl<'a> Decoder<'a> {
     /// Returns whether the numbers of types and marks are those of Valkey 9.
     pub fn is_of_valkey(&self) -> bool {
         self.version == OF_VALKEY
+    }
+
+    /// Returns whether the version has the hash templates of Redis 8.10.
+    pub fn has_templates(&self) -> bool {
+        self.version >= WITH_TEMPLATES && !self.is_of_valkey()
+    }
+
+    /// Takes the definition of a template in a file: its id, and its fields.
+    pub fn define_template(&mut self) -> Decoded<()> {
+        let (id, fields) = (self.number()?, self.names()?);
+        match self.templates.insert(id, fields.into()) {
+            Some(_) => Err(Flaw::Invalid("a hash template is defined twice")),
+            None => Ok(()),
+        }
+    }
+
+    /// Returns the fields of a template that the file has defined.
+    pub(crate) fn template(&self, id: u64) -> Decoded<Rc<[u8]>> {
+        self.templates.get(&id).cloned().ok_or(Flaw::Invalid("its hash template is not defined"))
+    }
+
+    /// Takes a number of strings, and returns each behind its length.
+    pub(crate) fn names(&mut self) -> Decoded<Vec<u8>> {
+        let mut names = Vec::new();
+        for _ in 0..self.number()? {
+            let name = self.string()?;
+            self.add_name(&mut names, &name)?;
+        }
+        Ok(names)
+    }
+
+    pub(crate) fn add_name(&mut self, names: &mut Vec<u8>, name: &[u8]) -> Decoded<()> {
+        put_number(names, name.len());
+        names.extend_from_slice(name);
+        self.grown(names.len(), names.len())
     }
 
     /// Returns whether only that is read which level 9 reads.

@@ -12,8 +12,10 @@ pub static CHECKSUM: Crc<u64, Table<16>> = Crc::<u64, Table<16>>::new(&CRC_64_RE
 const VERSION: u16 = 10;
 /// The version that Redis 7.4 writes.
 const WITH_EXPIRING_HASHES: u16 = 12;
-/// The newest version of Redis that is read, from level 10 on: that of 8.8.
-pub const NEWEST_OF_REDIS: u16 = 14;
+/// The version that Redis 8.10 writes. Level 10 reads those before it.
+pub const WITH_TEMPLATES: u16 = 15;
+/// The newest version of Redis that is read, from level 12 on.
+pub const NEWEST_OF_REDIS: u16 = WITH_TEMPLATES;
 /// The version of Valkey 9, which is read from level 10 on.
 pub const OF_VALKEY: u16 = 80;
 
@@ -75,9 +77,12 @@ pub fn sealed(mut payload: Vec<u8>) -> Vec<u8> {
 pub fn checked(payload: &[u8], level: Level) -> Option<(&[u8], u16)> {
     let (summed, sum) = payload.split_last_chunk()?;
     let (value, version) = summed.split_last_chunk()?;
-    let is_whole = CHECKSUM.checksum(summed) == u64::from_le_bytes(*sum);
+    // Redis takes 0 for no checksum, and 8.10 sends such payloads to its replicas.
+    let (sum, is_twelfth) = (u64::from_le_bytes(*sum), level >= Level::TWELFTH);
+    let is_whole = (is_twelfth && sum == 0) || CHECKSUM.checksum(summed) == sum;
     let version = u16::from_le_bytes(*version);
     let is_known = version <= VERSION
-        || level >= Level::TENTH && (version <= NEWEST_OF_REDIS || version == OF_VALKEY);
+        || level >= Level::TENTH && (version < WITH_TEMPLATES || version == OF_VALKEY)
+        || is_twelfth && version <= NEWEST_OF_REDIS;
     (is_whole && is_known).then_some((value, version))
 }

@@ -13,6 +13,7 @@ pub fn small() -> Budget {
 fn check_metered(lines: &str) {
     check_on(lines, small);
     check_on(lines, shortcuts::eleventh);
+    check_on(lines, strict::twelfth);
 }
 
 #[test]
@@ -98,7 +99,7 @@ fn work_inside_lua_is_paid_for() {
         ),
     ] {
         let script = format!("{setup} while true do redis.call(':1\\r\\n') {work} end");
-        for level in [Budget::metered, Budget::with_shortcuts] {
+        for level in [Budget::metered, Budget::with_shortcuts, Budget::strict] {
             let budget = level(1 << 25, MEMORY);
             let (ended, rounds, _) = run_on(&Engine::default(), &script, &[], &budget);
             assert!(ended == "Steps" && (1..10_000).contains(&rounds), "{work}: {ended}, {rounds}");
@@ -128,6 +129,10 @@ fn memory_and_steps_do_not_depend_on_earlier_runs() {
     assert_eq!(
         costs(Budget::with_shortcuts),
         [(1, 513), (82_490, 76_170), (13_431, 31_874), (13_984, 2_905), (18_216, 28_783)]
+    );
+    assert_eq!(
+        costs(Budget::strict),
+        [(100, 513), (92_248, 76_176), (13_740, 32_034), (22_659, 2_908), (20_247, 28_795)]
     );
 }
 

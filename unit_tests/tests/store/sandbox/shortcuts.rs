@@ -149,8 +149,11 @@ fn the_coroutine_keeps_nothing_of_earlier_runs() {
         "string.rep('x', 1e9)",
     ];
     let used = Engine::default();
-    for script in QUEUES.iter().chain(&earlier) {
-        let run = |engine, script| run_on(engine, script, &[b"a", b"1"], &eleventh());
+    let levels = [eleventh, strict::twelfth].into_iter();
+    for (level, script) in
+        levels.flat_map(|level| QUEUES.iter().chain(&earlier).map(move |it| (level, it)))
+    {
+        let run = |engine, script| run_on(engine, script, &[b"a", b"1"], &level());
         let new = Engine::default();
         let expected = run(&new, script);
         for before in earlier {

@@ -12,6 +12,8 @@ pub struct Grant {
     pub budget: Budget,
     /// The steps that the request will have taken if the budget is used up.
     end: usize,
+    /// The bytes that it holds besides the run.
+    held: usize,
     is_write: bool,
 }
 
@@ -22,7 +24,8 @@ impl Grant {
             Some(budget) => budget,
             None => store.request.allowance.grant(is_write)?,
         };
-        Ok(Grant { end: store.meter().steps() + budget.left() as usize, budget, is_write })
+        let (end, held) = (store.meter().steps() + budget.left() as usize, store.meter().held());
+        Ok(Grant { end, held, budget, is_write })
     }
 
     /// Returns a number that differs for the runs of one request.
@@ -34,6 +37,7 @@ impl Grant {
     }
 
     pub fn settle(&self, view: View) {
+        view.store.meter().hold(self.held);
         match view.store.is_metered() {
             true => view.store.meter().set_steps(self.end - self.budget.left() as usize),
             false => view.store.request.allowance.settle(self.is_write, &self.budget),
@@ -43,9 +47,12 @@ impl Grant {
 
 /// Returns a budget by the rules of the store's level; `None` at level 9.
 pub fn metered(store: &Store, steps: u32) -> Option<Budget> {
-    let has_shortcuts = store.state.level >= Level::ELEVENTH;
-    let budget = if has_shortcuts { Budget::with_shortcuts } else { Budget::metered };
-    store.is_metered().then(|| budget(steps, store.state.limits.scratch))
+    let bytes = store.state.limits.scratch;
+    store.is_metered().then(|| match store.state.level {
+        _ if store.is_strict() => Budget::strict(steps, bytes.saturating_sub(store.meter().held())),
+        Level::ELEVENTH => Budget::with_shortcuts(steps, bytes),
+        _ => Budget::metered(steps, bytes),
+    })
 }
 
 /// Returns the error for a run that did not get to its end.

@@ -44,6 +44,12 @@ pub const EMULATED: &[&str] = &["ping", "echo", "time", "select"];
 
 const WRONG_ARITY: &str = "ERR Wrong number of args calling Redis command from script";
 
+/// A script's command is in memory as its words, and encoded.
+const COPIES_OF_CALL: usize = 2;
+
+/// Memory that is kept for the next one, in bytes.
+const KEPT: usize = 64 << 10;
+
 /// The store, as a command or as a query has it.
 pub enum Access<'a> {
     Write(&'a mut Store),
@@ -211,6 +217,8 @@ impl<'s> Caller<'s> {
         let store = self.view().store;
         let before = (store.state.limits.steps - budget.left()) as usize;
         store.meter().set_steps(before);
+        let of_run = store.state.limits.scratch.saturating_sub(budget.bytes_left());
+        store.meter().hold(of_run + COPIES_OF_CALL * request.length());
         self.run(call);
         let meter = self.view().store.meter();
         budget.spend(meter.steps() - before)?;
@@ -245,9 +253,10 @@ impl ScriptHost for Caller<'_> {
         reply: &mut Vec<u8>,
     ) -> Result<(), Exhausted> {
         let mut encoded = std::mem::take(&mut self.encoded);
-        encoded.clear();
         arguments::encode_into(words.iter(), &mut encoded);
         let executed = self.execute(Arguments::again(&encoded), budget, reply);
+        encoded.clear();
+        encoded.shrink_to(KEPT);
         self.encoded = encoded;
         executed
     }

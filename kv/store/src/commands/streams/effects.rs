@@ -40,6 +40,39 @@ pub fn entries(store: &mut Store, key: &[u8], words: Arguments, removed: u64) {
     });
 }
 
+/// The stream has lost its first entries, of which some are `acknowledged` in all groups.
+pub fn trim(store: &mut Store, key: &[u8], acknowledged: &[Id]) {
+    state(store, key, |tap, stream| {
+        acknowledge(tap, stream, None, acknowledged);
+        put(tap, "XTRIM", &[key], &format!("MAXLEN {}", stream.len));
+    });
+}
+
+/// Some entries are `acknowledged` in a group, or else in all, and some are `deleted`.
+pub fn deletions(
+    store: &mut Store,
+    key: &[u8],
+    group: Option<&[u8]>,
+    acknowledged: &[Id],
+    deleted: &[Id],
+) {
+    state(store, key, |tap, stream| {
+        acknowledge(tap, stream, group, acknowledged);
+        if !deleted.is_empty() {
+            put(tap, "XDEL", &[key], &listed(deleted.iter()));
+        }
+    });
+}
+
+fn acknowledge(tap: &mut Tap, stream: &Stream, group: Option<&[u8]>, ids: &[Id]) {
+    let mut tell = |name| put(tap, "XACK", &[&stream.key, name], &listed(ids.iter()));
+    match group {
+        _ if ids.is_empty() => {}
+        Some(name) => tell(name),
+        None => stream.groups().for_each(|(name, _)| tell(name)),
+    }
+}
+
 pub fn last_id(store: &mut Store, key: &[u8]) {
     state(store, key, |tap, Stream { last, added, last_deleted, .. }| {
         let last_deleted = last_deleted.min(last);

@@ -1,16 +1,15 @@
-//! What Redis 8.2 and later can do to entries that groups refer to. Clients have none of it here, but
-//! libraries use it once they see such a server, so a link must take it.
+//! What a link takes of the commands with which Redis 8.2 and later treat entries that groups refer
+//! to: `XNACK`, which clients do not have here, and below level 12 the [deletions](super::deletions).
 
+use super::deletions::{References, afford};
 use super::ids;
 use crate::commands::row::Price::PerArgument;
 use crate::commands::row::{Call, Row, TENTH, row};
 use crate::keyspace::store::Store;
-use crate::keyspace::typed::OF_STREAM;
-use crate::keyspace::view::View;
 use crate::memory::deadline::Scale;
 use crate::memory::element::End::Front;
 use crate::memory::stream::groups::{OF_PENDING, Pending};
-use crate::memory::stream::{Excess, Id, Stream};
+use crate::memory::stream::{Excess, Id};
 use crate::protocol::arguments::Arguments;
 use crate::protocol::categories::STREAM;
 use crate::protocol::error::Result;
@@ -29,61 +28,20 @@ pub const ONLY_FED: &[Row] = &[
         .unpublished().writes(xnack),
 ];
 
-/// What a deletion does about the groups that have not acknowledged an entry.
-#[derive(Clone, Copy, Default, PartialEq, Eq)]
-pub enum References {
-    #[default]
-    Stay,
-    Go,
-    /// The entry stays.
-    Prevent,
-}
-
-impl References {
-    pub fn named(word: &[u8]) -> Option<References> {
-        let all = [("KEEPREF", Self::Stay), ("DELREF", Self::Go), ("ACKED", Self::Prevent)];
-        all.into_iter().find(|(name, _)| word.eq_ignore_ascii_case(name.as_bytes())).map(|it| it.1)
-    }
-
-    fn prevent(self, stream: &Stream, id: Id) -> bool {
-        self == References::Prevent
-            && stream.groups().any(|(_, it)| it.last < id || stream.pending(it, id).is_some())
-    }
-
-    fn delete(self, stream: &mut Stream, id: Id) {
-        if self == References::Go {
-            for group in Vec::from_iter(stream.groups().map(|(_, group)| group)) {
-                stream.acknowledge(group, id);
-            }
+/// Trims a stream entry by entry, and returns how many have gone.
+pub fn trim(store: &mut Store, key: &[u8], excess: Excess, references: References) -> Result<u64> {
+    let Some(stream) = store.view().stream(key)? else { return Ok(0) };
+    let mut going = Vec::new();
+    for id in stream.entries(Id::ZERO..=Id::MAX, Front).map(|entry| entry.id) {
+        match excess {
+            Excess::Above(most) if stream.len - going.len() as u64 <= most => break,
+            Excess::Before(first) if id >= first => break,
+            _ => afford(store.view(), stream, 1)?,
         }
-        if !self.prevent(stream, id) {
-            stream.delete(id);
-        }
+        going.extend((!references.prevent(stream, id)).then_some(id));
     }
-
-    /// Trims a stream entry by entry, and returns how many have gone.
-    pub fn trim(self, store: &mut Store, key: &[u8], excess: Excess) -> Result<u64> {
-        let Some(stream) = store.view().stream(key)? else { return Ok(0) };
-        let mut going = Vec::new();
-        for id in stream.entries(Id::ZERO..=Id::MAX, Front).map(|entry| entry.id) {
-            match excess {
-                Excess::Above(most) if stream.len - going.len() as u64 <= most => break,
-                Excess::Before(first) if id >= first => break,
-                _ => afford(store.view(), stream, 1)?,
-            }
-            going.extend((!self.prevent(stream, id)).then_some(id));
-        }
-        store.edit_stream(key, |stream| {
-            let last_deleted = stream.last_deleted;
-            going.iter().for_each(|id| self.delete(stream, *id));
-            stream.last_deleted = last_deleted;
-        });
-        Ok(going.len() as u64)
-    }
-}
-
-fn afford(view: View, stream: &Stream, entries: usize) -> Result {
-    view.afford(entries.saturating_mul((2 + stream.count_groups()) * OF_STREAM))
+    store.edit_stream(key, |stream| references.trim(stream, &going));
+    Ok(going.len() as u64)
 }
 
 /// Takes the ids behind `IDS` and their number. `option` gets each other word.

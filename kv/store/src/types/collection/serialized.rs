@@ -1,9 +1,12 @@
 //! Collections in Redis's RDB format. Writes the plain types, which every Redis reads, and reads
 //! those of all its versions.
 
+use std::rc::Rc;
+
 use crate::memory::collection::Collection;
 use crate::memory::collection::builder::Builder;
 use crate::memory::element::{Element, Kind};
+use crate::protocol::arguments::take_argument;
 use crate::protocol::scores;
 use crate::types::decoder::{Decoded, Decoder, Flaw};
 use crate::types::forms::Type;
@@ -27,16 +30,26 @@ enum Layout {
     Ziplists,
     /// A number of nodes, each of which says what it holds.
     Nodes,
+    /// The fields of a hash, or the id of a template that has them, and then its values. Those that
+    /// are packed begin with such an id in either case.
+    Template {
+        is_shared: bool,
+        is_packed: bool,
+    },
 }
 
 // What a node of a list holds.
 const ONE_MEMBER: u64 = 1;
 const LISTPACK: u64 = 2;
 
+// How a hash states its own template.
+const PACKED_FIELDS: u64 = 0;
+const PLAIN_FIELDS: u64 = 1;
+
 /// The types that level 9 reads.
 const OF_NINTH: [u8; 8] = [LIST, SET, HASH, SORTED_SET, 11, 16, 17, 18];
 
-fn layout(form: u8) -> Option<(Kind, Layout)> {
+fn layout(form: u8, decoder: &Decoder) -> Option<(Kind, Layout)> {
     Some(match form {
         LIST => (Kind::List, Layout::Plain),
         SET => (Kind::Set, Layout::Plain),
@@ -53,6 +66,10 @@ fn layout(form: u8) -> Option<(Kind, Layout)> {
         17 => (Kind::SortedSet, Layout::Packed(Packing::Listpack)),
         18 => (Kind::List, Layout::Nodes),
         20 => (Kind::Set, Layout::Packed(Packing::Listpack)),
+        29..=32 if decoder.has_templates() => (
+            Kind::Hash,
+            Layout::Template { is_shared: matches!(form, 30 | 32), is_packed: form < 31 },
+        ),
         _ => return None,
     })
 }
@@ -78,7 +95,7 @@ pub fn put(collection: &Collection, payload: &mut Vec<u8>) {
 /// Decodes a value of the type with this number; `None` if that is no collection.
 pub fn read(key: &[u8], form: u8, decoder: &mut Decoder) -> Option<Decoded<Collection>> {
     let (kind, layout) =
-        layout(form).filter(|_| !decoder.is_ninth() || OF_NINTH.contains(&form))?;
+        layout(form, decoder).filter(|_| !decoder.is_ninth() || OF_NINTH.contains(&form))?;
     let mut all = Builder::new(kind, key);
     let read = read_all(&mut all, layout, decoder);
     Some(read.and_then(|()| Some(all.finish()).filter(|all| !all.is_empty()).ok_or(Flaw::Empty)))
@@ -87,6 +104,9 @@ pub fn read(key: &[u8], form: u8, decoder: &mut Decoder) -> Option<Decoded<Colle
 fn read_all(all: &mut Builder, layout: Layout, decoder: &mut Decoder) -> Decoded<()> {
     if let Layout::Packed(packing) = layout {
         return read_packed(all, packing, decoder);
+    } else if let Layout::Template { is_shared, is_packed } = layout {
+        let own = (!is_shared).then(|| read_fields(decoder)).transpose()?;
+        return (if is_packed { read_packed_values } else { read_values })(all, own, decoder);
     }
     (0..decoder.number()?).try_for_each(|_| match layout {
         Layout::Ziplists => read_packed(all, Packing::Ziplist, decoder),
@@ -96,6 +116,47 @@ fn read_all(all: &mut Builder, layout: Layout, decoder: &mut Decoder) -> Decoded
             _ => Err(Flaw::Invalid("a node of the list is of no known kind")),
         },
         _ => read_element(all, layout, decoder),
+    })
+}
+
+/// Returns the fields of a template, each behind its length.
+fn read_fields(decoder: &mut Decoder) -> Decoded<Rc<[u8]>> {
+    let mut fields = Vec::new();
+    match decoder.number()? {
+        PACKED_FIELDS => packed::read(decoder, Packing::Listpack, |decoder, words| {
+            Some(decoder.add_name(&mut fields, &words.word()?.text()))
+        })?,
+        PLAIN_FIELDS => fields = decoder.names()?,
+        _ => return Err(Flaw::Invalid("the fields of the hash are in no known form")),
+    }
+    Ok(fields.into())
+}
+
+fn read_values(all: &mut Builder, own: Option<Rc<[u8]>>, decoder: &mut Decoder) -> Decoded<()> {
+    let fields = own.map_or_else(|| decoder.number().and_then(|id| decoder.template(id)), Ok)?;
+    let mut rest = &fields[..];
+    while let Some(member) = take_argument(&mut rest) {
+        add(all, Element { member, value: &decoder.string()? }, decoder)?;
+    }
+    Ok(())
+}
+
+fn read_packed_values(
+    all: &mut Builder,
+    own: Option<Rc<[u8]>>,
+    decoder: &mut Decoder,
+) -> Decoded<()> {
+    packed::read(decoder, Packing::Listpack, |decoder, words| {
+        let id = words.number()? as u64;
+        let fields = match own.clone().map_or_else(|| decoder.template(id), Ok) {
+            Ok(fields) => fields,
+            Err(flaw) => return Some(Err(flaw)),
+        };
+        let (mut rest, mut added) = (&fields[..], Ok(()));
+        while let Some(member) = take_argument(&mut rest).filter(|_| added.is_ok()) {
+            added = add(all, Element { member, value: &words.word()?.text() }, decoder);
+        }
+        (added.is_err() || words.is_empty()).then_some(added)
     })
 }
 

@@ -1,0 +1,104 @@
+//! The text of a number that a script passes to a command, from level 12 on: that of Redis 8 and
+//! Valkey. They find the digits by Grisu2 (Loitsch, "Printing Floating-Point Numbers Quickly and
+//! Accurately with Integers", 2010). For about one number in a thousand, these are not the fewest
+//! possible, which Rust would print.
+
+use std::sync::OnceLock;
+
+use rustc_apfloat::Float;
+use rustc_apfloat::ieee::X87DoubleExtended;
+
+use super::budget::{Budget, FRACTION, VALUE};
+use super::native::Outcome;
+
+/// The magnitude up to which a whole number is printed with all its digits.
+const MAX_WHOLE: f64 = (1_u64 << 62) as f64;
+
+/// The powers of ten that scale a number: the exponent of the first, and the distance between two.
+const FIRST_POWER: i32 = -348;
+const POWER_STEP: i32 = 8;
+
+/// The most bits that the fraction of a scaled number has.
+const MAX_FRACTION: i32 = 60;
+
+pub fn print(number: f64, budget: &Budget) -> Outcome<String> {
+    if number.abs() <= MAX_WHOLE && number as i64 as f64 == number {
+        budget.spend(VALUE)?;
+        return Ok((number as i64).to_string());
+    }
+    budget.spend(FRACTION)?;
+    // Processors differ in the sign of a NaN. This is that of 0/0 on x86-64.
+    let sign = if number > 0.0 { "" } else { "-" };
+    if !number.is_finite() {
+        return Ok(format!("{sign}{}", if number.is_nan() { "nan" } else { "inf" }));
+    }
+    let (digits, last) = digits(number.abs());
+    Ok(format!("{sign}{}", laid_out(&digits.to_string(), last)))
+}
+
+/// Places the point in digits of which the last one counts 10 to the power of `last`.
+fn laid_out(digits: &str, last: i32) -> String {
+    let (count, decimals) = (digits.len() as i32, last.unsigned_abs() as usize);
+    let first = last + count - 1;
+    if (0..8).contains(&last) {
+        format!("{digits}{}", "0".repeat(decimals))
+    } else if last < 0 && (last > -7 || first.abs() < 4) {
+        let padded = format!("{digits:0>width$}", width = decimals + 1);
+        let (whole, fraction) = padded.split_at(padded.len() - decimals);
+        format!("{whole}.{fraction}")
+    } else {
+        let point = if count > 1 { "." } else { "" };
+        format!("{}{point}{}e{first:+}", &digits[..1], &digits[1..])
+    }
+}
+
+/// Returns a power of ten as 64 bits, and the exponent of two by which they are multiplied.
+fn power(index: usize) -> (u128, i32) {
+    static POWERS: [OnceLock<(u128, i32)>; 87] = [const { OnceLock::new() }; 87];
+    *POWERS[index].get_or_init(|| {
+        let text = format!("1e{}", FIRST_POWER + POWER_STEP * index as i32);
+        let power: X87DoubleExtended = text.parse().expect("a number");
+        (u128::from(power.to_bits() as u64), power.ilogb() - 63)
+    })
+}
+
+/// Returns the digits of a positive number, and the exponent of ten of the last one.
+fn digits(number: f64) -> (u128, i32) {
+    const HIDDEN: u64 = 1 << 52;
+    let (stored, biased) = (number.to_bits() % HIDDEN, (number.to_bits() / HIDDEN) as i32);
+    let mantissa = if biased == 0 { stored } else { stored + HIDDEN };
+    // In quarters of the last bit: the number, and the bounds of all that are read as it.
+    let below = if mantissa == HIDDEN { 1 } else { 2 };
+    let bounds = [4 * mantissa - below, 4 * mantissa, 4 * mantissa + 2];
+    let shift = bounds[2].leading_zeros();
+    let exponent = biased.max(1) - 1075 - 2 - shift as i32;
+
+    let fraction_with = |index| -(exponent + power(index).1 + 64);
+    // Each power has 26 or 27 bits more than the one before.
+    let mut index = ((1090 - exponent) / 27) as usize;
+    while fraction_with(index) > MAX_FRACTION {
+        index += 1;
+    }
+    let scaled = |bound: u64| (u128::from(bound << shift) * power(index).0 + (1 << 63)) >> 64;
+    let ([low, exact, high], one) = (bounds.map(scaled), 1_u128 << fraction_with(index));
+
+    // Takes digits of the upper bound until they are above the lower one.
+    let (mut rest, mut width, mut distance) = (high - 1, high - low - 2, high - 1 - exact);
+    let (mut digits, mut unit) = (0, one * 1_000_000_000);
+    let mut last = 9 - FIRST_POWER - POWER_STEP * index as i32;
+    loop {
+        (digits, rest) = (10 * digits + rest / unit, rest % unit);
+        if rest <= width {
+            break;
+        } else if unit > one {
+            unit /= 10;
+        } else {
+            (rest, width, distance) = (10 * rest, 10 * width, 10 * distance);
+        }
+        last -= 1;
+    }
+    while rest + unit <= width && 2 * rest + unit < 2 * distance {
+        (digits, rest) = (digits - 1, rest + unit);
+    }
+    (digits, last)
+}
