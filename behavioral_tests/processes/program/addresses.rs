@@ -161,7 +161,8 @@ fn a_node_that_has_moved_forms_a_majority_before_anybody_knows_of_that() {
 fn a_node_that_has_missed_a_join_finds_the_new_member_after_all_hosts_have_moved() {
     let mut club = renewed_without_node_3();
     club.nodes.fill_with(|| None);
-    for number in [3, 4] {
+    // Node 3 takes the list only from a member that has seen the change.
+    for number in [4, 3] {
         club.list(number, &[2, 3, 4]);
         club.edit(number, |text| text.replace("127.0.0.1:", "127.0.0.2:"));
         club.serve(number);

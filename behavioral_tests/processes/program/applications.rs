@@ -187,7 +187,7 @@ async fn the_tools_of_the_store_refuse_an_application() {
     ] {
         fails(&mut site.tool(line), OWNER);
     }
-    drop(nodes);
+    nodes[0].shutdown().await.unwrap();
     site.assert_refused(OWNER);
     let backup = fs::read(site.path("backup")).unwrap();
     fs::write(site.path("backup"), &backup[..backup.len() - 20]).unwrap();

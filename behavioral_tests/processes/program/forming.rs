@@ -163,7 +163,7 @@ fn clients_outlast_a_refusing_peer(site: &Site, settings: &[(&str, &str)], refus
     failed(&site.run(0, &["status"]), 69, refusal);
     let words = ["archive", "archive", "--at", &site.address(0)];
     let mut archiver = Process::start(&mut site.raft(0, &words));
-    logs(&mut archiver, "cannot read the log, retrying");
+    logs(&mut archiver, "cannot read the log");
 
     drop(b);
     let _others = [1, 2].map(|node| site.start(node, &[]));

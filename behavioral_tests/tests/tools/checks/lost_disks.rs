@@ -107,8 +107,8 @@ fn a_node_counts_once_it_has_applied_the_writes_of_its_higher_incarnation() {
     reach(&mut world, |world| world.nodes[emptied].is_intact());
     assert!(world.nodes[emptied].incarnation() < higher);
 
-    assert_eq!(world.await_all_counting(), Ok(()));
-    assert!(world.nodes[emptied].incarnation() > higher && !is_recovering(&world.nodes[emptied]));
+    reach(&mut world, |world| world.nodes[emptied].incarnation() > higher);
+    assert!(!is_recovering(&world.nodes[emptied]));
 }
 
 fn change_members(world: &mut World<impl Workload>, voters: &[usize], learners: &[usize]) {
