@@ -1,6 +1,10 @@
+# The name of the Service, the pods and all other objects, instead of the release's name. It cannot change later.
+fullnameOverride: ""
+
 image:
   repository: localhost/raft
   tag: ""  # the chart's version
+  pullPolicy: ""
   pullSecrets: []
 
 # Three nodes survive the failure of one, five that of two. Remove members before you lower it.
@@ -9,16 +13,29 @@ replicas: 3
 memory: 4Gi
 cpu: "1"
 # Further requests and limits of all containers, such as { limits: { cpu: 2 } } for a quota.
-resources: {}
+resources: { requests: {}, limits: {} }
 storage:
   size: 20Gi  # to raise it later, see docs/kubernetes.md
   class: ""
 
 # "required" puts each node on a host of its own. With "preferred", nodes may share one.
 spread: required
+# These replace the nodes' preference for different zones. The labelSelector defaults to the nodes.
+topologySpreadConstraints: []
+clusterDomain: cluster.local
+
+# Settings of all pods: nodes, backups and the archiver.
 nodeSelector: {}
 tolerations: []
-clusterDomain: cluster.local
+affinity: {}  # in addition to `spread`
+priorityClassName: ""
+podLabels: {}
+podAnnotations: {}
+serviceAccount:
+  name: ""
+  create: false  # without a name, it is named like the Service
+  annotations: {}  # of the created account, such as a cloud role for the bucket
+  automount: false  # the chart's containers need no API token
 # The uid of all pods, or "assigned" where the platform chooses user and group, as OpenShift does.
 user: 65532
 group: ""  # the same number
@@ -34,6 +51,8 @@ settings:
 filesSecret: ""
 # The pods run no node, so that you can work on their volumes.
 maintenance: false
+# Lets the upgrade to this revision of the release skip the chart's safety checks. A refusal gives the number.
+forceRevision: 0
 
 backup:
   schedule: ""  # such as "0 3 * * *"; empty for no backups
@@ -45,7 +64,7 @@ backup:
   envSecret: ""
   rcloneImage: docker.io/rclone/rclone:1.73
   # Overrides the resources of backups and the archiver: small requests, and the limits of a node.
-  resources: {}
+  resources: { requests: {}, limits: {} }
 
 # The continuous backup of docs/backups.md. It goes to backup.to, or to its own volume of backup.size.
 archive:

@@ -10,55 +10,22 @@ import shutil
 import textwrap
 import time
 from pathlib import Path
-from typing import Any
 
-from common import GATEWAY, PACKAGES, VERSION, Containers, blocks, call, get, run, until, until_now
+from common import VERSION, Containers, blocks, call, get, run, until, until_now
+from control_plane import CHART, ControlPlane, Json
 
-CONTROLLERS = "statefulset-controller,garbage-collector-controller,serviceaccount-controller"
-CONTROLLERS += ",persistentvolumeclaim-protection-controller,resourcequota-controller,disruption-controller"
-CONTROLLERS += ",job-controller,deployment-controller,replicaset-controller"
-CHART = PACKAGES / f"raft-{VERSION}.tgz"
 RELEASED = Path(os.environ["RELEASED_PACKAGES"])
 ASSIGNED_UID = 54321
-STORAGE_CLASS = """
-apiVersion: storage.k8s.io/v1
-kind: StorageClass
-metadata: { name: disks, annotations: { storageclass.kubernetes.io/is-default-class: "true" } }
-provisioner: disks.example
-volumeBindingMode: WaitForFirstConsumer
-allowVolumeExpansion: true
-"""
 INSTALL, PIN, UPGRADE, GROW, SHRINK, ENLARGE, STOP_AND_START, BACKUPS, RESTORE = blocks("kubernetes.md")
-Json = dict[str, Any]
 
 
-class Chart(Containers):
-    def start_control_plane(self):
-        run("openssl", "genrsa", "-out", self.folder / "key.pem")
-        (self.folder / "tokens").write_text("token,admin,1,system:masters\n")
-        os.environ["KUBECONFIG"] = str(self.folder / "kubeconfig")
-        run("kubectl", "config", "set-cluster", "c", "--server=https://127.0.0.1:6443", "--insecure-skip-tls-verify")
-        run("kubectl", "config", "set-credentials", "admin", "--token=token")
-        run("kubectl", "config", "set-context", "c", "--cluster=c", "--user=admin")
-        run("kubectl", "config", "use-context", "c")
-        self.start("etcd", "--data-dir=etcd", "--unsafe-no-fsync", cwd=self.folder)
-        flags = ["--etcd-servers=http://127.0.0.1:2379", "--cert-dir=certificates", "--token-auth-file=tokens"]
-        flags += ["--service-account-key-file=key.pem", "--service-account-signing-key-file=key.pem"]
-        flags += ["--service-account-issuer=test", f"--advertise-address={GATEWAY}"]
-        self.start("kube-apiserver", *flags, "--service-cluster-ip-range=192.0.2.0/24", cwd=self.folder)
-        restricted = "pod-security.kubernetes.io/enforce=restricted"
-        until("the API server", lambda: run("kubectl", "label", "namespace", "default", restricted))
-        flags = [f"--kubeconfig={self.folder}/kubeconfig", "--leader-elect=false", "--secure-port=0"]
-        self.start("kube-controller-manager", *flags, f"--controllers={CONTROLLERS}")
-        until("the controllers", lambda: run("kubectl", "get", "serviceaccount", "default"))
-        run("kubectl", "apply", "-f", "-", input=STORAGE_CLASS)
+class Chart(ControlPlane, Containers):
+    def start_cluster(self) -> None:
+        self.start_control_plane()
         shutil.copy(CHART, self.folder)
         run(*self.podman, "tag", self.image, f"registry.example/raft:{VERSION}")
         self.running = {}
         self.repeat(self.be_the_kubelet, 0.3)
-
-    def fetch(self, *what):
-        return json.loads(run("kubectl", "get", *what, "-o", "json"))
 
     def secret(self, name, key):
         return base64.b64decode(self.fetch("secret", name)["data"][key]).decode()
@@ -182,7 +149,7 @@ class Chart(Containers):
         until("the job is done", lambda: self.fetch("job", job)["status"].get("succeeded"))
 
     def test_the_life_of_a_release_since_0_2_0(self) -> None:
-        self.start_control_plane()
+        self.start_cluster()
         run("helm", "lint", "--strict", CHART)
         others = "spread=preferred,filesSecret=f,existingSecret=e,storage.class=c,settings.RAFT_PRIORITY=3"
         others += ",backup.schedule=@daily,archive.enabled=true,archive.options={--keep,2d},user=1000660000"
@@ -196,6 +163,7 @@ class Chart(Containers):
         self.assertIn("0.2.0", self.shell("kubectl exec raft-0 -- raft --version"))
         password = self.secret("raft", "password")
         check = self.write(lambda: sorted(self.nodes()), password)
+        run("kubectl", "rollout", "status", "statefulset/raft")
         self.shell(UPGRADE)
         self.assertEqual(self.shell("kubectl exec raft-0 -- raft status").count(VERSION), 3)
         upgraded = self.nodes()
@@ -222,7 +190,7 @@ class Chart(Containers):
 
     def test_backups_with_only_ipv6_a_quota_and_an_assigned_uid(self) -> None:
         self.has_only_ipv6 = True
-        self.start_control_plane()
+        self.start_cluster()
         hard = "--hard=requests.cpu=4,requests.memory=13Gi,limits.cpu=16,limits.memory=32Gi"
         run("kubectl", "create", "quota", "all", hard)
         until("the quota counts", lambda: self.fetch("quota", "all")["status"].get("used"))

@@ -2,13 +2,29 @@
 
 {{/* A node's name, which is this and its number, has at most 32 characters. */}}
 {{- define "raft.name" -}}
-{{- if gt (len .Release.Name) 29 }}{{ fail "the name of the release must have at most 29 characters" }}{{ end }}
-{{- .Release.Name }}
+{{- $name := default .Release.Name .Values.fullnameOverride }}
+{{- if gt (len $name) 29 }}{{ fail (printf "the name %s has more than 29 characters: set a shorter fullnameOverride" $name) }}{{ end }}
+{{- $name }}
 {{- end }}
 
+{{/* A value as text. `toString` would write a large number with an exponent. */}}
+{{- define "raft.text" -}}
+{{ kindIs "string" . | ternary . (toJson .) }}
+{{- end }}
+
+{{/* A map as JSON, with its values as text, which Kubernetes requires of labels and annotations. */}}
+{{- define "raft.texts" -}}
+{{- $texts := dict }}
+{{- range $key, $value := . }}
+{{- if not (kindIs "invalid" $value) }}{{ $_ := set $texts $key (include "raft.text" $value) }}{{ end }}
+{{- end }}
+{{- toJson $texts }}
+{{- end }}
+
+{{/* The instance is not the release, which may include this chart twice. */}}
 {{- define "raft.labels" -}}
 app.kubernetes.io/name: raft
-app.kubernetes.io/instance: {{ .Release.Name | quote }}
+app.kubernetes.io/instance: {{ include "raft.name" . | quote }}
 {{- end }}
 
 {{- define "raft.nodeLabels" -}}
@@ -16,12 +32,32 @@ app.kubernetes.io/instance: {{ .Release.Name | quote }}
 app.kubernetes.io/component: node
 {{- end }}
 
+{{/* Takes the root, and the chart's own labels of the pod. */}}
+{{- define "raft.podMetadata" -}}
+{{- $labels := include "raft.texts" .root.Values.podLabels | fromJson }}
+{{- range $key, $_ := include "raft.nodeLabels" .root | fromYaml }}
+{{- if hasKey $labels $key }}{{ fail (printf "remove %s from podLabels: the chart selects its pods by that label" $key) }}{{ end }}
+{{- end -}}
+labels: {{ merge $labels .labels | toJson }}
+annotations: {{ include "raft.texts" .root.Values.podAnnotations }}
+{{- end }}
+
+{{- define "raft.serviceAccount" -}}
+{{- with .Values.serviceAccount }}{{ if .name }}{{ .name }}{{ else if .create }}{{ include "raft.name" $ }}{{ end }}{{ end }}
+{{- end }}
+
 {{/* The pods' settings that nodes and backups share. */}}
 {{- define "raft.pod" -}}
-automountServiceAccountToken: false
+automountServiceAccountToken: {{ default false (.Values.serviceAccount).automount }}
+{{- with include "raft.serviceAccount" . }}
+serviceAccountName: {{ quote . }}
+{{- end }}
+{{- with .Values.priorityClassName }}
+priorityClassName: {{ quote . }}
+{{- end }}
 enableServiceLinks: false
 imagePullSecrets: {{ toJson .Values.image.pullSecrets }}
-nodeSelector: {{ toJson .Values.nodeSelector }}
+nodeSelector: {{ include "raft.texts" .Values.nodeSelector }}
 tolerations: {{ toJson .Values.tolerations }}
 securityContext:
   runAsNonRoot: true
@@ -35,7 +71,11 @@ securityContext:
   seccompProfile: { type: RuntimeDefault }
 {{- end }}
 
-{{- define "raft.confined" -}}
+{{/* The settings that all containers share. */}}
+{{- define "raft.container" -}}
+{{- with .Values.image.pullPolicy -}}
+imagePullPolicy: {{ . }}
+{{ end -}}
 securityContext:
   allowPrivilegeEscalation: false
   readOnlyRootFilesystem: true
@@ -43,7 +83,7 @@ securityContext:
 {{- end }}
 
 {{- define "raft.image" -}}
-{{ printf "%s:%s" .Values.image.repository (default .Chart.AppVersion .Values.image.tag | toString) | quote }}
+{{ printf "%s:%s" .Values.image.repository (default .Chart.AppVersion .Values.image.tag | include "raft.text") | quote }}
 {{- end }}
 
 {{- define "raft.secret" -}}
@@ -53,10 +93,10 @@ securityContext:
 {{/* The variables that nodes and backups share. */}}
 {{- define "raft.env" -}}
 - name: RAFT_CLIENT_PASSWORD
-  valueFrom: { secretKeyRef: { name: {{ include "raft.secret" . }}, key: password } }
+  valueFrom: { secretKeyRef: { name: {{ include "raft.secret" . | toYaml }}, key: password } }
 {{- range $name, $value := .Values.settings }}
-- name: {{ $name }}
-  value: {{ kindIs "string" $value | ternary $value (toJson $value) | quote }}
+- name: {{ toYaml $name }}
+  value: {{ include "raft.text" $value | quote }}
 {{- end }}
 {{- end }}
 
@@ -90,12 +130,15 @@ is used without a bucket. It names the same resources as a node, so that one quo
 {{- $small := dict "requests" (dict "cpu" "50m" "memory" "64Mi") }}
 {{- $resources := mergeOverwrite (include "raft.resources" .root | fromJson) $small (default dict $backup.resources) }}
 {{- include "raft.pod" .root }}
+{{- with .root.Values.affinity }}
+affinity: {{ toJson . }}
+{{- end }}
 {{- if $backup.to }}
 # rclone is one static program, so it runs in our image, too.
 initContainers:
   - name: rclone
     image: {{ quote $backup.rcloneImage }}
-    {{- include "raft.confined" . | nindent 4 }}
+    {{- include "raft.container" .root | nindent 4 }}
     command: [cp, /usr/local/bin/rclone, /etc/ssl/certs/ca-certificates.crt, /tmp]
     resources: {{ toJson $resources }}
     volumeMounts: [{ name: tmp, mountPath: /tmp }]
@@ -103,7 +146,7 @@ initContainers:
 containers:
   - name: {{ .name }}
     image: {{ include "raft.image" .root }}
-    {{- include "raft.confined" . | nindent 4 }}
+    {{- include "raft.container" .root | nindent 4 }}
     command: {{ toJson .command }}
     resources: {{ toJson $resources }}
     {{- with .port }}

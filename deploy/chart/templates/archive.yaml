@@ -16,8 +16,7 @@ spec:
   selector:
     matchLabels: {{ toJson $labels }}
   template:
-    metadata:
-      labels: {{ toJson $labels }}
+    metadata: {{- include "raft.podMetadata" (dict "root" . "labels" $labels) | nindent 6 }}
     spec: {{- include "raft.backupPod" $pod | nindent 6 }}
 {{- if not .Values.backup.to }}
 ---

@@ -2,6 +2,7 @@
 {{- $name := include "raft.name" . }}
 {{- $backup := .Values.backup }}
 {{- $pod := dict "root" . "name" "backup" "command" (list "raft-backup") "claim" (printf "%s-backups" $name) }}
+{{- $metadata := include "raft.podMetadata" (dict "root" . "labels" (include "raft.labels" . | fromYaml)) }}
 apiVersion: batch/v1
 kind: CronJob
 metadata:
@@ -15,8 +16,7 @@ spec:
       backoffLimit: 3
       activeDeadlineSeconds: 21600
       template:
-        metadata:
-          labels: {{- include "raft.labels" . | nindent 12 }}
+        metadata: {{- $metadata | nindent 10 }}
         spec:
           restartPolicy: Never
           {{- include "raft.backupPod" $pod | nindent 10 }}
@@ -26,18 +26,19 @@ spec:
 ---
 {{- $command := ternary (include "raft.idle" .) "[test, -w, /backups]" .Values.maintenance }}
 {{- $spec := include "raft.backupPod" (set $pod "command" (fromYamlArray $command)) }}
+{{- $template := $spec }}
+{{- if or .Values.podLabels .Values.podAnnotations }}{{ $template = print $metadata $spec }}{{ end }}
 # Many storage classes bind a claim only when a pod mounts it, and `helm --wait` waits for that. During
 # maintenance, the pod stays, so that backups can be copied out.
 apiVersion: batch/v1
 kind: Job
 metadata:
   # The pod of a job cannot be changed.
-  name: {{ $name }}-backups-{{ sha256sum $spec | trunc 8 }}
+  name: {{ $name }}-backups-{{ sha256sum $template | trunc 8 }}
   labels: {{- include "raft.labels" . | nindent 4 }}
 spec:
   template:
-    metadata:
-      labels: {{- include "raft.labels" . | nindent 8 }}
+    metadata: {{- $metadata | nindent 6 }}
     spec:
       restartPolicy: Never
       {{- $spec | nindent 6 }}

@@ -1,13 +1,67 @@
+{{- define "raft.nodePod" -}}
+{{- include "raft.pod" . }}
+{{- $selector := dict "matchLabels" (include "raft.nodeLabels" . | fromYaml) }}
+{{- $apart := dict "topologyKey" "kubernetes.io/hostname" "labelSelector" $selector }}
+{{- $spread := default "preferred" .Values.spread }}
+{{- if eq $spread "preferred" }}{{ $apart = dict "weight" 100 "podAffinityTerm" $apart }}{{ end }}
+{{- $kind := printf "%sDuringSchedulingIgnoredDuringExecution" $spread }}
+{{- $affinity := deepCopy (default dict .Values.affinity) }}
+{{- $terms := append (dig "podAntiAffinity" $kind list $affinity) $apart }}
+affinity: {{ mergeOverwrite $affinity (dict "podAntiAffinity" (dict $kind $terms)) | toJson }}
+{{- $zones := dict "topologyKey" "topology.kubernetes.io/zone" "maxSkew" 1 "whenUnsatisfiable" "ScheduleAnyway" }}
+topologySpreadConstraints:
+  {{- range default (list $zones) .Values.topologySpreadConstraints }}
+  - {{ set (deepCopy .) "labelSelector" (default $selector .labelSelector) | toJson }}
+  {{- end }}
+containers:
+  - name: raft
+    image: {{ include "raft.image" . }}
+    {{- include "raft.container" . | nindent 4 }}
+    envFrom: [{ configMapRef: { name: {{ include "raft.name" . | quote }} } }]
+    env:
+      - name: RAFT_NAME
+        valueFrom: { fieldRef: { fieldPath: metadata.name } }
+      - name: RAFT_CLUSTER_SECRET
+        valueFrom: { secretKeyRef: { name: {{ include "raft.secret" . | quote }}, key: secret } }
+      {{- include "raft.env" . | nindent 6 }}
+    ports:
+      - { name: redis, containerPort: 7001 }
+      - { name: http, containerPort: 9001 }
+      - { name: peer, containerPort: 17001 }
+      - { name: sentinel, containerPort: 27001 }
+    resources: {{ include "raft.resources" . }}
+    {{- if .Values.maintenance }}
+    command: {{ include "raft.idle" . }}
+    {{- else }}
+    command: [raft, serve]
+    # A node answers when it has a cluster and has loaded its data: an hour is allowed for that.
+    startupProbe: { httpGet: { path: /livez, port: http }, periodSeconds: 2, failureThreshold: 1800 }
+    livenessProbe: { httpGet: { path: /livez, port: http }, periodSeconds: 10, timeoutSeconds: 5, failureThreshold: 6 }
+    readinessProbe: { httpGet: { path: /readyz, port: http }, periodSeconds: 2, timeoutSeconds: 2, failureThreshold: 2 }
+    {{- end }}
+    volumeMounts:
+      - { name: data, mountPath: /data }
+      {{- include "raft.mounts" . | nindent 6 }}
+volumes: {{- include "raft.volumes" . | nindent 2 }}
+{{- end }}
+
+{{- include "raft.checkValues" . }}
 {{- $name := include "raft.name" . }}
 {{- $members := list }}
 {{- range until (int .Values.replicas) }}
 {{- $members = append $members (printf "%s-%d.%s-nodes.%s.svc.%s" $name . $name $.Release.Namespace $.Values.clusterDomain) }}
 {{- end }}
+{{- $spec := include "raft.nodePod" . }}
+{{- $metadata := include "raft.podMetadata" (dict "root" . "labels" (include "raft.nodeLabels" . | fromYaml)) | fromYaml }}
+{{- /* It ignores comments and layout, since a change of the annotation restarts the pods. */}}
+{{- $checksum := list $metadata (fromYaml $spec) | toJson | sha256sum }}
+{{- $_ := set $metadata.annotations "raft/checksum" $checksum }}
+{{- include "raft.checkUpgrade" (dict "root" . "checksum" $checksum) }}
 # A node needs these only when it starts, so a change restarts no pod.
 apiVersion: v1
 kind: ConfigMap
 metadata:
-  name: {{ $name }}
+  name: {{ quote $name }}
   labels: {{- include "raft.labels" . | nindent 4 }}
 data:
   RAFT_CLUSTER_MEMBERS: {{ join "," $members | quote }}
@@ -20,8 +74,11 @@ data:
 apiVersion: apps/v1
 kind: StatefulSet
 metadata:
-  name: {{ $name }}
+  name: {{ quote $name }}
   labels: {{- include "raft.labels" . | nindent 4 }}
+  annotations:
+    # Where the release keeps this cluster's values. It tells a renamed cluster from a second one.
+    raft/values: {{ print "." (include "raft.prefix" .) | quote }}
 spec:
   replicas: {{ .Values.replicas }}
   serviceName: {{ $name }}-nodes
@@ -31,53 +88,8 @@ spec:
   selector:
     matchLabels: {{- include "raft.nodeLabels" . | nindent 6 }}
   template:
-    metadata:
-      labels: {{- include "raft.nodeLabels" . | nindent 8 }}
-    spec:
-      {{- include "raft.pod" . | nindent 6 }}
-      {{- $apart := dict "topologyKey" "kubernetes.io/hostname" "labelSelector" (dict "matchLabels" (include "raft.nodeLabels" . | fromYaml)) }}
-      affinity:
-        podAntiAffinity:
-          {{- if eq .Values.spread "required" }}
-          requiredDuringSchedulingIgnoredDuringExecution: [{{ toJson $apart }}]
-          {{- else }}
-          preferredDuringSchedulingIgnoredDuringExecution: [{ weight: 100, podAffinityTerm: {{ toJson $apart }} }]
-          {{- end }}
-      topologySpreadConstraints:
-        - topologyKey: topology.kubernetes.io/zone
-          maxSkew: 1
-          whenUnsatisfiable: ScheduleAnyway
-          labelSelector: {{ toJson $apart.labelSelector }}
-      containers:
-        - name: raft
-          image: {{ include "raft.image" . }}
-          {{- include "raft.confined" . | nindent 10 }}
-          envFrom: [{ configMapRef: { name: {{ $name }} } }]
-          env:
-            - name: RAFT_NAME
-              valueFrom: { fieldRef: { fieldPath: metadata.name } }
-            - name: RAFT_CLUSTER_SECRET
-              valueFrom: { secretKeyRef: { name: {{ include "raft.secret" . }}, key: secret } }
-            {{- include "raft.env" . | nindent 12 }}
-          ports:
-            - { name: redis, containerPort: 7001 }
-            - { name: http, containerPort: 9001 }
-            - { name: peer, containerPort: 17001 }
-            - { name: sentinel, containerPort: 27001 }
-          resources: {{ include "raft.resources" . }}
-          {{- if .Values.maintenance }}
-          command: {{ include "raft.idle" . }}
-          {{- else }}
-          command: [raft, serve]
-          # A node answers when it has a cluster and has loaded its data: an hour is allowed for that.
-          startupProbe: { httpGet: { path: /livez, port: http }, periodSeconds: 2, failureThreshold: 1800 }
-          livenessProbe: { httpGet: { path: /livez, port: http }, periodSeconds: 10, timeoutSeconds: 5, failureThreshold: 6 }
-          readinessProbe: { httpGet: { path: /readyz, port: http }, periodSeconds: 2, timeoutSeconds: 2, failureThreshold: 2 }
-          {{- end }}
-          volumeMounts:
-            - { name: data, mountPath: /data }
-            {{- include "raft.mounts" . | nindent 12 }}
-      volumes: {{- include "raft.volumes" . | nindent 8 }}
+    metadata: {{ toJson $metadata }}
+    spec: {{- $spec | nindent 6 }}
   volumeClaimTemplates:
     - metadata: { name: data }
       spec:
@@ -90,7 +102,7 @@ spec:
 apiVersion: policy/v1
 kind: PodDisruptionBudget
 metadata:
-  name: {{ $name }}
+  name: {{ quote $name }}
   labels: {{- include "raft.labels" . | nindent 4 }}
 spec:
   maxUnavailable: 1

@@ -3,7 +3,7 @@
 apiVersion: v1
 kind: Secret
 metadata:
-  name: {{ include "raft.name" . }}
+  name: {{ include "raft.name" . | quote }}
   labels: {{- include "raft.labels" . | nindent 4 }}
   annotations:
     # It stays as the volumes do.

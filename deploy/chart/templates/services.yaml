@@ -2,7 +2,7 @@
 apiVersion: v1
 kind: Service
 metadata:
-  name: {{ include "raft.name" . }}
+  name: {{ include "raft.name" . | quote }}
   labels: {{- include "raft.labels" . | nindent 4 }}
 spec:
   selector: {{- include "raft.nodeLabels" . | nindent 4 }}

@@ -1,0 +1,223 @@
+"""What the chart renders and what it refuses. No container runs: the tests say which pods are ready."""
+
+import json
+import re
+import shutil
+from pathlib import Path
+
+from common import ROOT, attempt, run, until
+from control_plane import CHART, ControlPlane, Json
+
+ALL_PODS = "--set=backup.schedule=@daily,archive.enabled=true"
+VALUES_OF_0_3_0 = {
+    "image": {"repository": "registry.example/raft", "tag": "own", "pullSecrets": [{"name": "pull"}]},
+    "replicas": 5,
+    "memory": "1Gi",
+    "cpu": 0.5,
+    "resources": {"limits": {"cpu": 2}},
+    "storage": {"size": "5Gi", "class": "fast"},
+    "spread": "preferred",
+    "nodeSelector": {"pool": "data"},
+    "tolerations": [{"operator": "Exists"}],
+    "clusterDomain": "cluster.example",
+    "user": 1000660000,
+    "group": "5",
+    "existingSecret": "own",
+    "clusterId": "0123456789abcdef",
+    "settings": {"RAFT_PRIORITY": 3},
+    "filesSecret": "files",
+    "maintenance": True,
+    "backup": {
+        "schedule": "@daily",
+        "keep": 3,
+        "to": "s3:bucket",
+        "size": "9Gi",
+        "envSecret": "s3",
+        "rcloneImage": "registry.example/rclone",
+        "resources": {"requests": {"cpu": 1}},
+    },
+    "archive": {"enabled": True, "options": ["--keep", "2d"]},
+    "prometheus": {"enabled": True, "labels": {"team": "shop"}},
+}
+
+
+def render(chart: Path, *flags: str) -> dict[str, Json]:
+    """Returns the objects of a release `shop` by kind and name, which must be unique."""
+    manifests = run("helm", "template", "shop", chart, *flags)
+    lines = run(
+        "kubectl", "patch", "--local", "-f-", "--type=merge", "-p={}", '-o=jsonpath={@}{"\\n"}', input=manifests
+    )
+    objects = [json.loads(line) for line in lines.splitlines()]
+    names = [f"{it['kind']}/{it['metadata']['name']}" for it in objects]
+    assert len(set(names)) == len(names), names
+    return dict(zip(names, objects, strict=True))
+
+
+def pod_templates(objects: dict[str, Json]) -> dict[str, Json]:
+    specs = {it["kind"]: it["spec"].get("jobTemplate", it)["spec"] for it in objects.values() if "spec" in it}
+    return {kind: spec["template"] for kind, spec in specs.items() if "template" in spec}
+
+
+class Helm(ControlPlane):
+    def chart_of_0_3_0(self) -> Path:
+        git = ("git", "-C", ROOT, "-c", f"safe.directory={ROOT}")
+        run(*git, "archive", f"--output={self.folder}/old.tar", "4d9b2fab", "deploy")
+        run("tar", "-xf", "old.tar", cwd=self.folder)
+        return self.folder / "deploy/chart"
+
+    def parent_chart(self) -> Path:
+        """Returns an application that includes the chart twice, as `cache` and as `queue`."""
+        parent = self.folder / "shop"
+        run("helm", "create", parent)
+        shutil.copy(CHART, parent / "charts")
+        uses = [
+            {"name": "raft", "version": "*", "alias": it, "condition": f"{it}.enabled"} for it in ("cache", "queue")
+        ]
+        with (parent / "Chart.yaml").open("a") as file:
+            file.write(f"dependencies: {json.dumps(uses)}\n")
+        return parent
+
+    def values_file(self, values: Json) -> str:
+        (self.folder / "values.json").write_text(json.dumps(values))
+        return f"--values={self.folder}/values.json"
+
+    def refusal(self, *words: str | Path) -> str:
+        done = attempt("helm", *words)
+        self.assertNotEqual(done.returncode, 0, words)
+        return done.stderr
+
+
+class Values(Helm):
+    def test_values_of_0_3_0_give_the_same_objects(self) -> None:
+        old_chart = self.chart_of_0_3_0()
+        shutil.copy(ROOT / "deploy/chart/alerts.yaml", old_chart)
+        for flags in [ALL_PODS, "--set=existingSecret=own,image.tag=own"], [self.values_file(VALUES_OF_0_3_0)]:
+            old, new = render(old_chart, *flags), render(CHART, *flags)
+            del new["StatefulSet/shop"]["metadata"]["annotations"]
+            for template in pod_templates(new).values():
+                self.assertLessEqual(template["metadata"].pop("annotations").keys(), {"raft/checksum"})
+            self.assertEqual(new, old)
+
+    def test_values_without_an_effect_are_refused(self) -> None:
+        unknown = ["replicaCount", "enabled", "backup.shedule", "backup.resources.limit", "cpu.limit", "image.global"]
+        said = self.refusal("template", CHART, *(f"--set={name}=1" for name in unknown))
+        self.assertEqual(re.findall(r"(?m)^  ([\w.]+)(?: \(|$)", said), sorted(unknown))
+        self.assertRegex(said, r"backup.shedule \(known: .*schedule")
+        for value, advice in {
+            "serviceAccount.annotations.role=backups": "serviceAccount.create=true",
+            r"podLabels.app\.kubernetes\.io/component=node": "from podLabels",
+            f"fullnameOverride={'x' * 30}": "shorter fullnameOverride",
+        }.items():
+            self.assertIn(advice, self.refusal("template", CHART, f"--set={value}"))
+
+    def test_all_pods_get_the_usual_settings_as_text(self) -> None:
+        given = {"on": True, "number": 20270131, "odd": 'a: "b", {{ c }}\n#d', "removed": None}
+        texts = {"on": "true", "number": "20270131", "odd": given["odd"]}
+        term = {"topologyKey": "rack"}
+        required = "requiredDuringSchedulingIgnoredDuringExecution"
+        values = {
+            "fullnameOverride": "no",
+            "image": {"tag": 20270131, "pullPolicy": "Always"},
+            "priorityClassName": "true",
+            "serviceAccount": {"create": True, "annotations": given, "automount": True},
+            "affinity": {"podAntiAffinity": {required: [term]}},
+            "topologySpreadConstraints": [term],
+        } | dict.fromkeys(["podLabels", "podAnnotations", "nodeSelector"], given)
+        objects = render(CHART, ALL_PODS, self.values_file(values))
+        self.assertEqual(objects["ServiceAccount/no"]["metadata"]["annotations"], texts)
+        self.assertEqual([name for name in objects if not re.search("/no($|-)", name)], [])
+        templates = pod_templates(objects)
+        self.assertEqual(templates.keys(), {"StatefulSet", "Deployment", "CronJob", "Job"})
+        for template in templates.values():
+            pod = template["spec"]
+            for found in template["metadata"]["labels"], template["metadata"]["annotations"], pod["nodeSelector"]:
+                self.assertLessEqual(texts.items(), found.items())
+                self.assertNotIn("removed", found)
+            self.assertEqual((pod["serviceAccountName"], pod["priorityClassName"]), ("no", "true"))
+            self.assertIs(pod["automountServiceAccountToken"], True)
+            self.assertIn(term, pod["affinity"]["podAntiAffinity"][required])
+            (container,) = pod["containers"]
+            self.assertEqual((container["image"], container["imagePullPolicy"]), ("localhost/raft:20270131", "Always"))
+        nodes, selector = templates["StatefulSet"]["spec"], objects["StatefulSet/no"]["spec"]["selector"]
+        hosts = {"topologyKey": "kubernetes.io/hostname", "labelSelector": selector}
+        self.assertEqual(nodes["affinity"]["podAntiAffinity"][required], [term, hosts])
+        self.assertEqual(nodes["topologySpreadConstraints"], [term | {"labelSelector": selector}])
+
+    def test_two_subcharts_keep_apart(self) -> None:
+        parent, names = self.parent_chart(), ("cache", "queue")
+        values = {it: {"enabled": True, "fullnameOverride": it, "prometheus": {"enabled": True}} for it in names}
+        objects = render(parent, self.values_file(values | {"global": {"team": "shop"}}))
+        pods = {name: it["spec"]["template"] for name, it in objects.items() if "template" in it.get("spec", {})}
+        for name in names:
+            selector = objects[f"Service/{name}"]["spec"]["selector"].items()
+            selected = [owner for owner, pod in pods.items() if selector <= pod["metadata"]["labels"].items()]
+            self.assertEqual(selected, [f"StatefulSet/{name}"])
+            for kind in "PodMonitor", "PrometheusRule":
+                self.assertNotIn("shop", json.dumps(objects[f"{kind}/{name}"]))
+        self.assertIn("  queue.replicaCount\n", self.refusal("template", parent, "--set=queue.replicaCount=5"))
+
+
+class Upgrades(Helm):
+    def setUp(self) -> None:
+        super().setUp()
+        self.start_control_plane()
+
+    def report(self, **readiness: bool) -> None:
+        """Sets the readiness of pods, such as `raft_0`, once they exist."""
+        for name, is_ready in readiness.items():
+            status = {"status": {"phase": "Running", "conditions": [{"type": "Ready", "status": str(is_ready)}]}}
+            patch = (
+                "kubectl",
+                "patch",
+                "pod",
+                name.replace("_", "-"),
+                "--subresource=status",
+                "-p",
+                json.dumps(status),
+            )
+            until(f"the pod {name}", lambda patch=patch: run(*patch))
+
+    def test_no_pod_is_stopped_while_another_is_down(self) -> None:
+        run("helm", "install", "raft", CHART, "--set=replicas=5")
+        self.report(raft_0=False, raft_1=True, raft_2=True, raft_3=True, raft_4=True)
+        upgrade = ("upgrade", "raft", CHART, "--reuse-values")
+        for value in "image.tag=next", "podAnnotations.a=b", "replicas=3":
+            self.assertIn("Not ready: raft-0.", self.refusal(*upgrade, f"--set={value}"))
+        self.assertEqual(self.fetch("statefulset", "raft")["metadata"]["generation"], 1)
+
+        self.report(raft_3=False, raft_4=False)  # as removed members are
+        run("helm", *upgrade, ALL_PODS, "--set=replicas=3,clusterId=0123456789abcdef")
+        run("kubectl", "delete", "statefulset", "raft", "--cascade=orphan")
+        self.assertIn("Not ready: raft-0.", self.refusal(*upgrade, "--set=image.tag=next"))
+        run("helm", *upgrade, "--set=storage.size=40Gi")
+
+        self.report(raft_0=True)
+        run("helm", *upgrade, "--set=podLabels.a=b")  # the Job's pod is immutable
+        until("a rollout", lambda: "a" in self.fetch("pod", "raft-2")["metadata"]["labels"])
+        run("helm", *upgrade)
+        said = self.refusal(*upgrade, "--set=image.tag=repair")
+        self.assertIn("Not ready: raft-2.", said)
+        run("helm", *upgrade, "--set=image.tag=repair", "--set", re.search(r"--set (\S+)", said)[1])
+        self.assertIn("Not ready: raft-2.", self.refusal(*upgrade, "--set=image.tag=later"))
+        run("helm", *upgrade, "--set=maintenance=true")
+
+    def test_a_release_of_0_3_0_with_values_that_it_ignored(self) -> None:
+        run("helm", "install", "raft", self.chart_of_0_3_0(), "--set=replicaCount=5,fullnameOverride=store")
+        self.report(raft_0=True, raft_1=False, raft_2=True)
+        said = self.refusal("upgrade", "raft", CHART, "--reuse-values")
+        run("sh", "-c", re.search("helm get values .*", said)[0] + " && sed -i /Count/d values.yaml", cwd=self.folder)
+        upgrade = ("upgrade", "raft", CHART, f"--values={self.folder}/values.yaml")
+        upgrade += ("--set", re.search(r"keep the data, add --set (\S+)", self.refusal(*upgrade))[1])
+        self.assertIn("Not ready: raft-1.", self.refusal(*upgrade))
+        self.report(raft_1=True)
+        run("helm", *upgrade)
+        self.assertEqual(run("kubectl", "get", "statefulsets", "-o=name"), "statefulset.apps/raft\n")
+
+    def test_each_subchart_checks_its_own_cluster(self) -> None:
+        parent = self.parent_chart()
+        run("helm", "install", "shop", parent, "--set=cache.fullnameOverride=cache,queue.enabled=false")
+        self.report(cache_0=False, cache_1=True, cache_2=True)
+        upgrade = ("upgrade", "shop", parent, "--set=cache.fullnameOverride=cache,queue.fullnameOverride=queue")
+        run("helm", *upgrade)
+        self.assertIn("--set cache.forceRevision=3", self.refusal(*upgrade, "--set=cache.memory=1Gi"))
+        self.assertIn("--set queue.fullnameOverride=queue", self.refusal(*upgrade, "--set=queue.fullnameOverride=q"))
