@@ -23,12 +23,21 @@ jobs:
       # The checks use Debian 12's packages, and install the binary on a Debian 12, whose glibc is older than the runner's.
       image: rust:1.95-bookworm
       # Tests mount file systems, create namespaces and leave orphans to reap.
-      options: --privileged --init
+      # Some keep clusters in /dev/shm, which has 64 MiB by default.
+      # In a private cgroup namespace, the top cgroup holds the job's processes, so Podman could not limit memory below it.
+      options: --privileged --init --shm-size=4g --cgroupns=host
       volumes:
         - /tmp
+        - /usr/local/lib/android:/unused/android
+        - /usr/share/dotnet:/unused/dotnet
     env:
       CARGO_INCREMENTAL: 0 # it only costs time where nothing is built twice
     steps:
+      # A hosted runner promises only 14 GB, and the checks keep several builds.
+      - name: Free the disk space of unused SDKs
+        if: runner.environment == 'github-hosted'
+        run: find /unused -mindepth 2 -delete
+
       - uses: actions/checkout@v5
         with:
           fetch-depth: 0 # the upgrade tests build the released versions
@@ -62,3 +71,7 @@ jobs:
         run: |
           cargo build --locked --release --bin raft
           target/debug/chaos --minutes 3 --nodes 5 --raft "$PWD/target/release/raft"
+
+      - name: Disk usage
+        if: always()
+        run: df -h . /tmp
