@@ -8,7 +8,7 @@ use std::sync::Arc;
 
 use bytes::Bytes;
 use messages::{Item, Level, LogIndex, LogPosition, Membership, Message, NodeId, Term};
-use states::{Config, Effects, Input, Micros, RequestId, Role, Time};
+use states::{Config, Effects, Input, Micros, Raft, RequestId, Role, Time};
 
 use crate::node::{Node, Outgoing};
 use crate::{inputs, notation};
@@ -26,7 +26,31 @@ pub struct InTransit {
     pub message: Message,
 }
 
+impl InTransit {
+    fn is_between(&self, from: Option<u64>, to: Option<u64>) -> bool {
+        from.is_none_or(|from| self.from.0 == from) && to.is_none_or(|to| self.to.0 == to)
+    }
+}
+
+/// What a node has done in one turn.
+#[derive(Clone)]
+pub struct Turn {
+    /// Its role before the turn.
+    pub role: Role,
+    /// Its last entry before the turn.
+    pub last: LogPosition,
+    /// Its commit index before the turn.
+    pub commit: LogIndex,
+    /// What it was given.
+    pub inputs: Vec<Input>,
+    /// What it asked for.
+    pub effects: Effects,
+    /// Its state after the turn.
+    pub raft: Raft,
+}
+
 /// Nodes n1, n2, … and the messages between them.
+#[derive(Clone)]
 pub struct Cluster {
     /// The virtual time.
     pub now: Time,
@@ -34,10 +58,16 @@ pub struct Cluster {
     pub nodes: BTreeMap<NodeId, Node>,
     /// Messages sent and not yet received, oldest first.
     pub queue: Vec<InTransit>,
+    /// Messages that rejoin the queue at these times.
+    pub delayed: Vec<(Time, InTransit)>,
+    /// If set, the turns are collected here, and checking them is left to the caller.
+    pub turns: Option<Vec<Turn>>,
     /// The trace since the last [`Cluster::take_trace`].
     trace: String,
     /// Nodes whose messages are lost, in both directions.
     cut: BTreeSet<NodeId>,
+    /// Nodes that reach only each other.
+    apart: BTreeSet<NodeId>,
     crashed: BTreeSet<NodeId>,
     /// Inputs gathered for one turn.
     held: BTreeMap<NodeId, Vec<Input>>,
@@ -62,8 +92,11 @@ impl Cluster {
             now,
             nodes,
             queue: Vec::new(),
+            delayed: Vec::new(),
+            turns: None,
             trace: String::new(),
             cut: BTreeSet::new(),
+            apart: BTreeSet::new(),
             crashed: BTreeSet::new(),
             held: BTreeMap::new(),
             last_request: 0,
@@ -82,9 +115,11 @@ impl Cluster {
         std::mem::take(&mut self.trace)
     }
 
-    /// Advances the time; nothing else happens.
+    /// Advances the time; nothing else happens, except that delays end.
     pub fn advance(&mut self, span: Micros) {
         self.now = self.now + span;
+        let due = self.delayed.extract_if(.., |(until, _)| *until <= self.now);
+        self.queue.extend(due.map(|(_, message)| message));
     }
 
     /// Gives the node one input, in a turn of its own. If the node gathers inputs, keeps the input
@@ -116,7 +151,9 @@ impl Cluster {
             let (term, role) = (node.term(), node.role());
             let _ = writeln!(self.trace, "n{id}@{term} {role} ← {}", notation::input(input));
         }
-        let effects = node.turn(self.now, inputs);
+        let replica = &node.raft.replica;
+        let (role, last, commit) = (node.role(), replica.log().last(), replica.commit_index());
+        let effects = node.turn(self.now, inputs.clone());
         let waits = was_writing || effects.write.is_some();
         let term = self.node(id).term();
         self.trace.push_str(&notation::turn(NodeId(id), Term(term), &effects, waits));
@@ -126,20 +163,36 @@ impl Cluster {
                 self.nodes.get_mut(&NodeId(id)).expect("as above").write_one().expect("a job");
             self.post(id, promises);
         }
-        self.check();
+        match &mut self.turns {
+            Some(turns) => {
+                let raft = self.nodes[&NodeId(id)].raft.clone();
+                turns.push(Turn { role, last, commit, inputs, effects: effects.clone(), raft });
+            }
+            None => self.check(),
+        }
         effects
     }
 
     /// Advances the time to the node's deadline and gives the node the timeout.
     pub fn timeout(&mut self, id: u64) -> Effects {
         let deadline = self.node(id).raft.state().deadline().expect("a deadline");
-        self.now = self.now.max(deadline);
+        self.advance(deadline - self.now);
         self.input(id, Input::Timeout)
     }
 
     /// Proposes a command of `bytes` bytes.
     pub fn propose(&mut self, id: u64, bytes: usize, leader_term: Option<Term>) -> Effects {
-        let items = vec![Item::Command(Bytes::from(vec![b'x'; bytes]))];
+        self.propose_command(id, Bytes::from(vec![b'x'; bytes]), leader_term)
+    }
+
+    /// Proposes this command.
+    pub fn propose_command(
+        &mut self,
+        id: u64,
+        command: Bytes,
+        leader_term: Option<Term>,
+    ) -> Effects {
+        let items = vec![Item::Command(command)];
         let request = self.next_request();
         self.input(id, Input::Propose { id: request, leader_term, items })
     }
@@ -236,27 +289,30 @@ impl Cluster {
     /// Delivers the queued messages between these nodes, in order. Messages sent in reply stay
     /// queued.
     pub fn deliver(&mut self, from: Option<u64>, to: Option<u64>) {
-        let is_meant = |message: &InTransit| {
-            from.is_none_or(|from| message.from.0 == from) && to.is_none_or(|to| message.to.0 == to)
-        };
-        let (meant, others) = std::mem::take(&mut self.queue).into_iter().partition(is_meant);
-        self.queue = others;
-        let arriving: Vec<InTransit> = meant;
-        for InTransit { from, to, term, message } in arriving {
-            if self.nodes.contains_key(&to) && !self.crashed.contains(&to) {
-                self.input(to.0, Input::Message { from, term, message });
-            }
+        let arriving = Vec::from_iter(self.queue.extract_if(.., |it| it.is_between(from, to)));
+        arriving.into_iter().for_each(|message| self.arrive(message));
+    }
+
+    /// Gives a message to its receiver, if that runs.
+    pub fn arrive(&mut self, InTransit { from, to, term, message }: InTransit) {
+        if self.is_running(to) {
+            self.input(to.0, Input::Message { from, term, message });
         }
+    }
+
+    /// Whether this node exists, and has not crashed.
+    pub fn is_running(&self, id: NodeId) -> bool {
+        self.nodes.contains_key(&id) && !self.crashed.contains(&id)
+    }
+
+    /// The places in the queue of the messages between these nodes, oldest first.
+    pub fn places(&self, from: Option<u64>, to: Option<u64>) -> impl Iterator<Item = usize> {
+        (0..self.queue.len()).filter(move |place| self.queue[*place].is_between(from, to))
     }
 
     /// Drops the queued messages between these nodes; returns their number.
     pub fn lose(&mut self, from: Option<u64>, to: Option<u64>) -> usize {
-        let before = self.queue.len();
-        self.queue.retain(|message| {
-            from.is_some_and(|from| message.from.0 != from)
-                || to.is_some_and(|to| message.to.0 != to)
-        });
-        before - self.queue.len()
+        self.queue.extract_if(.., |message| message.is_between(from, to)).count()
     }
 
     /// Delivers messages and finishes writes until none is left. No time passes.
@@ -282,18 +338,36 @@ impl Cluster {
     /// Loses all messages from and to this node until [`Cluster::heal`].
     pub fn cut(&mut self, id: u64) {
         self.cut.insert(NodeId(id));
-        self.queue.retain(|message| message.from.0 != id && message.to.0 != id);
+        self.keep(|message| message.from.0 != id && message.to.0 != id);
+    }
+
+    /// Loses all messages between these nodes and the others, until the next partition or
+    /// [`Cluster::heal`].
+    pub fn partition(&mut self, apart: BTreeSet<NodeId>) {
+        self.keep(|message| apart.contains(&message.from) == apart.contains(&message.to));
+        self.apart = apart;
+    }
+
+    /// The nodes that [`Cluster::partition`] has set apart.
+    pub fn apart(&self) -> &BTreeSet<NodeId> {
+        &self.apart
+    }
+
+    fn keep(&mut self, is_kept: impl Fn(&InTransit) -> bool) {
+        self.queue.retain(&is_kept);
+        self.delayed.retain(|(_, message)| is_kept(message));
     }
 
     /// Reconnects all nodes.
     pub fn heal(&mut self) {
         self.cut.clear();
+        self.apart.clear();
     }
 
     /// Stops the node; what was not durable is lost.
     pub fn crash(&mut self, id: u64) {
         self.crashed.insert(NodeId(id));
-        self.queue.retain(|message| message.to.0 != id);
+        self.keep(|message| message.to.0 != id);
         let node = self.nodes.remove(&NodeId(id)).expect("a node of this number");
         let (node, _) = node.restart(self.now);
         self.nodes.insert(NodeId(id), node);
@@ -308,7 +382,7 @@ impl Cluster {
     /// Crashes the node and starts it with an empty disk, or with a copy from when its log ended at
     /// `last`.
     pub fn replace_disk(&mut self, id: u64, last: Option<u64>) {
-        self.queue.retain(|message| message.to.0 != id);
+        self.keep(|message| message.to.0 != id);
         let node = self.nodes.remove(&NodeId(id)).expect("a node of this number");
         let (node, _) = match last {
             None => node.restart_empty(self.now),
@@ -320,7 +394,8 @@ impl Cluster {
     fn post(&mut self, from: u64, messages: Vec<Outgoing>) {
         let from = NodeId(from);
         for (to, term, message) in messages {
-            if !self.cut.contains(&from) && !self.cut.contains(&to) {
+            let is_across = self.apart.contains(&from) != self.apart.contains(&to);
+            if !is_across && !self.cut.contains(&from) && !self.cut.contains(&to) {
                 self.queue.push(InTransit { from, to, term, message });
             }
         }

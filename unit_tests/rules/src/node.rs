@@ -141,6 +141,11 @@ impl Node {
         !self.jobs.is_empty()
     }
 
+    /// The promises that wait for the disk, oldest first.
+    pub fn promises(&self) -> impl Iterator<Item = &Outgoing> {
+        self.jobs.iter().flat_map(|job| &job.promises)
+    }
+
     /// The disk finishes the oldest job. Returns the id of its write and the promises that may
     /// leave.
     pub fn write_one(&mut self) -> Option<(Option<WriteId>, Vec<Outgoing>)> {

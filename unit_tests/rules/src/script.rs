@@ -23,15 +23,17 @@
 //! | `snapshot_failed n1 peer=n2` | the peer accepted no part of its snapshot for too long |
 //! | `disk n1 full`, `disk n1 exhausted`, `disk n1 free` | reports the free space for n1's log |
 //! | `lost n1 peer=n2` | n1 loses its connection to the peer |
-//! | `propose n1 [bytes=1] [leader_term=3]`, `no-op n1`, `read n1`, `raise n1 [level=9]` | a request to n1 |
+//! | `propose n1 [bytes=1] [value=7] [leader_term=3]`, `no-op n1`, `read n1`, `raise n1 [level=9]` | a request to n1; a command is its value, padded to `bytes` |
 //! | `transfer_leadership n1 [to=n2]` | n1 is to let another voter lead |
 //! | `change n1 [voters="n1 n2"] [learners=n3] [joins=n4] [replaces=n2] [version=0]` | n1 is to change the members; what is not given stays |
 //! | `add n4` | creates a node that is no member |
 //! | `write n1 [jobs=1]` | n1's disk finishes all its jobs, or this number of them |
 //! | `deliver [from=n1] [to=n2]` | the queued messages, or those between these nodes, arrive |
 //! | `lose [from=n1] [to=n2]` | the queued messages, or those between these nodes, are lost |
+//! | `deliver nth=2`, `lose nth=2`, `duplicate nth=2`, `delay nth=2` | only the second message, also with `from` and `to`; its copy goes to the end of the queue, and a delay lasts 500 ms |
 //! | `settle` | delivers messages and finishes writes until none is left |
 //! | `cut n1`, `heal` | loses all messages from and to n1, until `heal` |
+//! | `partition n1 n2` | these nodes reach only each other, until the next `partition` or `heal` |
 //! | `crash n1`, `restart n1` | n1 loses what was not durable; after `crash` it receives nothing |
 //! | `empty n1`, `older n1 last=4` | n1 crashes, and starts with an empty disk, or with a copy from when its log ended there |
 //! | `gather n1` … `turn n1` | the inputs between them happen in one turn |
@@ -72,8 +74,14 @@ pub fn assert_complete(directory: &str, listed: &[&str]) {
     }
 }
 
-struct Runner {
-    cluster: Cluster,
+/// For how long `delay` holds a message back: longer than any default election timeout.
+pub const DELAY: Micros = Micros(500_000);
+
+/// Executes commands.
+#[derive(Clone)]
+pub struct Runner {
+    /// The cluster, which the command `cluster` replaces.
+    pub cluster: Cluster,
 }
 
 type Outcome<T> = Result<T, Box<dyn Error>>;
@@ -82,9 +90,31 @@ impl goldenscript::Runner for Runner {
     type Command = Command;
 
     fn run(&mut self, command: &Command, _: &Context) -> Outcome<String> {
+        self.execute(command)
+    }
+}
+
+impl Runner {
+    /// Executes a command, and returns its trace.
+    pub fn execute(&mut self, command: &Command) -> Outcome<String> {
         let mut arguments = command.consume_args();
         let mut output = String::new();
+        let is_single = command.consume_args().take_key("nth").is_some();
         match command.name.as_str() {
+            name @ ("deliver" | "lose" | "duplicate" | "delay") if is_single => {
+                let cluster = &mut self.cluster;
+                let place = place(cluster, &mut arguments)?.ok_or("there is no such message")?;
+                let message = cluster.queue.remove(place);
+                match name {
+                    "deliver" => cluster.arrive(message),
+                    "duplicate" => {
+                        cluster.queue.insert(place, message.clone());
+                        cluster.queue.push(message);
+                    }
+                    "delay" => cluster.delayed.push((cluster.now + DELAY, message)),
+                    _ => writeln!(output, "1 lost")?,
+                }
+            }
             "cluster" => {
                 let voters = arguments.next_pos().ok_or("how many nodes?")?.parse()?;
                 self.cluster = Cluster::with(voters, config(&mut arguments)?);
@@ -103,6 +133,10 @@ impl goldenscript::Runner for Runner {
                 writeln!(output, "{lost} lost")?;
             }
             "settle" => self.cluster.settle(),
+            "partition" => {
+                let apart = std::iter::from_fn(|| arguments.next_pos()).map(notation::node_id);
+                self.cluster.partition(apart.collect::<Result<_, _>>()?);
+            }
             "heal" => self.cluster.heal(),
             name => {
                 let node = arguments.next_pos().ok_or("which node?")?;
@@ -114,9 +148,7 @@ impl goldenscript::Runner for Runner {
         output.insert_str(0, &self.cluster.take_trace());
         Ok(output)
     }
-}
 
-impl Runner {
     /// Executes a command that names a node.
     fn run_on(
         &mut self,
@@ -131,7 +163,9 @@ impl Runner {
             "propose" => {
                 let leader_term = number(arguments, "leader_term")?.map(Term);
                 let bytes = number(arguments, "bytes")?.unwrap_or(1) as usize;
-                cluster.propose(node, bytes, leader_term);
+                let value = arguments.take_key("value").unwrap_or_default();
+                let command = value.to_owned() + &"x".repeat(bytes.saturating_sub(value.len()));
+                cluster.propose_command(node, command.into(), leader_term);
             }
             "no-op" => drop(cluster.no_op(node)),
             "raise" => drop(cluster.raise(node, level(arguments)?)),
@@ -285,6 +319,13 @@ impl Runner {
             node.commit(),
         )
     }
+}
+
+/// The place in the queue of the first message that `from`, `to` and `nth` name, if there is one.
+pub fn place(cluster: &Cluster, arguments: &mut ArgumentConsumer) -> Outcome<Option<usize>> {
+    let (from, to) = (peer(arguments, "from")?, peer(arguments, "to")?);
+    let before = number(arguments, "nth")?.unwrap_or(1).checked_sub(1).ok_or("nth begins at 1")?;
+    Ok(cluster.places(from, to).nth(before as usize))
 }
 
 fn config(arguments: &mut ArgumentConsumer) -> Outcome<Config> {
