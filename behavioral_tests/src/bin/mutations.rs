@@ -101,7 +101,7 @@ fn list(root: &Path, all: &[Defect]) -> Result<()> {
 
 /// Applies the patch without a switch, so that the program needs no environment variable.
 fn build(root: &Path, defect: &Defect) -> Result<()> {
-    let workspace = Workspace::copy(root, &defect.applied(root)?)?;
+    let workspace = Workspace::copy(root, &defect.patch.applied(root)?)?;
     eprintln!("builds raft with a defect: {}", defect.summary);
     println!("{}", workspace.raft(&defect.name)?.display());
     Ok(())

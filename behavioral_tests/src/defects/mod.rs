@@ -18,7 +18,6 @@ pub mod patch;
 pub mod programs;
 pub mod record;
 pub mod run;
-pub mod switches;
 pub mod trial;
 pub mod verdict;
 pub mod workspace;
@@ -31,6 +30,7 @@ use anyhow::{Context, Result, ensure};
 
 pub use detector::Detector;
 pub use patch::Defect;
+pub use switches;
 
 /// Directory of the patches in the workspace.
 pub const DIRECTORY: &str = "behavioral_tests/defects";

@@ -1,15 +1,9 @@
 //! A defect as a file: what is wrong, the rule that it breaks, what finds it, and a unified diff.
-//! If the lines of the diff have changed in the sources, the patch is an error.
 
-use std::collections::BTreeMap;
-use std::path::Path;
-
-use anyhow::{Context, Result, anyhow, ensure};
+use anyhow::{Context, Result, ensure};
+use switches::Patch;
 
 use super::Detector;
-
-/// Directories with production sources, the only ones that a defect may change.
-const SOURCES: [&str; 6] = ["messages/src/", "states/src/", "servers/", "host/", "kv/", "raft/"];
 
 /// A seeded defect.
 #[derive(Clone, Debug)]
@@ -22,8 +16,8 @@ pub struct Defect {
     pub rule: String,
     /// The test or simulation that must find the defect.
     pub detector: Detector,
-    /// The diff of each changed file, by the path of the file in the workspace.
-    diffs: BTreeMap<String, String>,
+    /// The changes to the sources.
+    pub patch: Patch,
 }
 
 impl Defect {
@@ -33,8 +27,7 @@ impl Defect {
     /// If any of these is missing or cannot be understood, or the diff changes anything but
     /// production sources.
     pub fn parse(name: &str, text: &str) -> Result<Defect> {
-        let start = text.find("--- a/").context("no diff: a line that begins with `--- a/`")?;
-        let (header, body) = text.split_at(start);
+        let (header, patch) = Patch::parse(name, text)?;
         let mut summary = Vec::new();
         let (mut rule, mut detector) = (None, None);
         for line in header.lines().filter(|line| !line.is_empty()) {
@@ -53,48 +46,7 @@ impl Defect {
             summary: summary.join(" "),
             rule: rule.context("no line `Rule: …`")?.to_owned(),
             detector: detector.context("no line `Found by: …`")?.parse()?,
-            diffs: split(body)?,
+            patch,
         })
     }
-
-    /// Returns the changed files with the defect, made from those below `root`. Writes nothing.
-    ///
-    /// # Errors
-    /// If the patch no longer applies.
-    pub fn applied(&self, root: &Path) -> Result<BTreeMap<String, String>> {
-        self.diffs
-            .iter()
-            .map(|(file, diff)| {
-                let before = std::fs::read_to_string(root.join(file))
-                    .with_context(|| format!("{}: cannot read {file}", self.name))?;
-                let after = apply_diff(&before, diff).with_context(|| {
-                    format!("{}: the patch no longer applies to {file}: write it anew", self.name)
-                })?;
-                Ok((file.clone(), after))
-            })
-            .collect()
-    }
-}
-
-fn apply_diff(before: &str, diff: &str) -> Result<String> {
-    let patch = diffy::Patch::from_str(diff).map_err(|error| anyhow!("{error}"))?;
-    let after = diffy::apply(before, &patch).map_err(|error| anyhow!("{error}"))?;
-    ensure!(before != after, "it changes nothing");
-    Ok(after)
-}
-
-/// Splits a unified diff into one for each file.
-fn split(body: &str) -> Result<BTreeMap<String, String>> {
-    let mut diffs: BTreeMap<String, String> = BTreeMap::new();
-    let mut file = String::new();
-    for line in body.split_inclusive('\n') {
-        if let Some(path) = line.strip_prefix("--- a/") {
-            file = path.trim_end().to_owned();
-            let is_source = SOURCES.iter().any(|directory| file.starts_with(directory));
-            ensure!(is_source && !file.contains(".."), "{file} is no production source");
-            ensure!(!diffs.contains_key(&file), "two diffs of {file}");
-        }
-        diffs.entry(file.clone()).or_default().push_str(line);
-    }
-    Ok(diffs)
 }

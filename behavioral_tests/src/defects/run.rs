@@ -28,7 +28,7 @@ fn switched_copy(root: &Path, all: &[Defect]) -> Result<(Workspace, BTreeMap<Str
     let mut switches = Switches::default();
     let mut refused = BTreeMap::new();
     for defect in all {
-        if let Err(error) = switches.add(defect, root) {
+        if let Err(error) = switches.add(&defect.patch, root) {
             refused.insert(defect.name.clone(), format!("{error:#}"));
         }
     }

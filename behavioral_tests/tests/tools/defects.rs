@@ -39,8 +39,8 @@ Found by: simulate within 50 seeds
 fn every_patch_applies_to_the_sources_and_can_be_switched() {
     let mut switches = Switches::default();
     for defect in load(&root()).unwrap() {
-        switches.add(&defect, &root()).unwrap();
-        for (file, text) in defect.applied(&root()).unwrap() {
+        switches.add(&defect.patch, &root()).unwrap();
+        for (file, text) in defect.patch.applied(&root()).unwrap() {
             let before = fs::read_to_string(root().join(file)).unwrap();
             let (old, new) = (before.lines().count(), text.lines().count());
             assert!(old.abs_diff(new) <= 6, "{}: a defect is small", defect.name);
@@ -179,7 +179,7 @@ fn a_patch_applies_where_its_lines_are_and_nowhere_else() {
         ("one\ntwo\nfour\n", None),
     ] {
         fs::write(&file, before).unwrap();
-        match (defect.applied(directory.path()), after) {
+        match (defect.patch.applied(directory.path()), after) {
             (Ok(found), Some(after)) => {
                 assert_eq!(found, [("states/src/one.rs".to_owned(), after.to_owned())].into());
             }

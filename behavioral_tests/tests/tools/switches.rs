@@ -74,7 +74,7 @@ fn one_build_behaves_as_the_original_or_as_any_one_patch() {
             &[("trait Count", "const B: u8 = 50;\ntrait Count"), ("(BASE)", "(B)")],
         ),
     ] {
-        switches.add(&defect, root.path()).unwrap();
+        switches.add(&defect.patch, root.path()).unwrap();
     }
     fs::write(root.path().join("switched.rs"), &switches.sources()[FILE]).unwrap();
     let program = root.path().join("switched");
@@ -103,7 +103,7 @@ fn a_patch_that_cannot_be_switched_off_is_refused_and_leaves_nothing_behind() {
     let body = ("self(BASE)", "self(0)");
     let mut switches = Switches::default();
     let first = defect("first", &[("fn secret", "pub fn secret"), body]);
-    switches.add(&first, root.path()).unwrap();
+    switches.add(&first.patch, root.path()).unwrap();
     let before = switches.sources();
     for (replacements, complaint) in [
         (&[("= 10", "= 11"), body][..], "changes `const BASE: u8 = 10;`, which is outside"),
@@ -114,7 +114,7 @@ fn a_patch_that_cannot_be_switched_off_is_refused_and_leaves_nothing_behind() {
         (&[("+ zero()", "+ zero(")], "not valid Rust"),
         (&[("type Step", "use std::fs;\ntype Step")], "changes no function body"),
     ] {
-        let error = switches.add(&defect("bad", replacements), root.path()).unwrap_err();
+        let error = switches.add(&defect("bad", replacements).patch, root.path()).unwrap_err();
         assert!(format!("{error:#}").contains(complaint), "{error:#}, not {complaint}");
         assert_eq!(switches.sources(), before, "{complaint}");
     }

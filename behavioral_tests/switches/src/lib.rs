@@ -2,6 +2,8 @@
 //! of each patched function becomes a `match` with an arm for each defect and one for the original.
 //! Without [`VARIABLE`], the result must behave as the original sources do.
 
+mod patch;
+
 use std::collections::BTreeMap;
 use std::fs;
 use std::ops::Range;
@@ -10,7 +12,7 @@ use std::path::Path;
 use anyhow::{Context, Result, anyhow, ensure};
 use proc_macro2::{Delimiter, TokenStream, TokenTree};
 
-use super::Defect;
+pub use patch::Patch;
 
 /// The environment variable that switches on the defect of that name.
 pub const VARIABLE: &str = "SEEDED_DEFECT";
@@ -44,10 +46,10 @@ impl Switches {
     ///
     /// # Errors
     /// If the patch no longer applies, or cannot be switched off. Nothing is added then.
-    pub fn add(&mut self, defect: &Defect, root: &Path) -> Result<()> {
-        let name = &defect.name;
+    pub fn add(&mut self, patch: &Patch, root: &Path) -> Result<()> {
+        let name = &patch.name;
         let mut changed = BTreeMap::new();
-        for (file, patched) in defect.applied(root)? {
+        for (file, patched) in patch.applied(root)? {
             let switches = self.with_variant(root, &file, name, &patched);
             let switches = switches.with_context(|| format!("{name}: cannot switch {file}"))?;
             changed.insert(file, switches);
@@ -77,7 +79,13 @@ impl Switches {
 
     /// Returns the generated text of each file.
     pub fn sources(&self) -> BTreeMap<String, String> {
-        let text = |switches: &[Switch]| switches.iter().map(Switch::source).collect();
+        self.sources_chosen_by(&format!("std::env::var({VARIABLE:?}).unwrap_or_default()"))
+    }
+
+    /// Like [`Switches::sources`], for a target without environment variables. `choice` is a Rust
+    /// expression that gives the name of the defect as a `String`.
+    pub fn sources_chosen_by(&self, choice: &str) -> BTreeMap<String, String> {
+        let text = |switches: &[Switch]| switches.iter().map(|it| it.source(choice)).collect();
         self.files.iter().map(|(file, switches)| (file.clone(), text(switches))).collect()
     }
 }
@@ -102,7 +110,7 @@ impl Switch {
     }
 
     /// The body has its own static, so that no crate needs another module or dependency.
-    fn source(&self) -> String {
+    fn source(&self, choice: &str) -> String {
         let Switch { original: Section { body, .. }, declarations, variants } = self;
         if variants.is_empty() {
             return format!("{declarations}{body}");
@@ -112,7 +120,7 @@ impl Switch {
         format!(
             "{declarations}{{\n\
              static {VARIABLE}: std::sync::LazyLock<String> =\n\
-             std::sync::LazyLock::new(|| std::env::var({VARIABLE:?}).unwrap_or_default());\n\
+             std::sync::LazyLock::new(|| {choice});\n\
              match {VARIABLE}.as_str() {{\n{arms}\n_ => {body}\n}}\n}}"
         )
     }
