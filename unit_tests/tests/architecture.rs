@@ -12,7 +12,7 @@ const LONGEST_SOURCE: usize = 500;
 const LONGEST_TEST: usize = 700;
 
 /// The top directories with packages, from the bottom of the house to its top.
-const LAYERS: [&str; 11] = [
+const LAYERS: [&str; 12] = [
     "messages",
     "states",
     "servers",
@@ -24,6 +24,7 @@ const LAYERS: [&str; 11] = [
     "examples",
     "unit_tests",
     "behavioral_tests",
+    "learn",
 ];
 
 fn root() -> PathBuf {
