@@ -1,7 +1,7 @@
 step "lints of the scripts and the hosted workflow"
 conda tools/scripts actionlint=1.7.12 shellcheck=0.11.0
 tools=$PWD/target/tools/scripts/bin
-"$tools/shellcheck" .ci/run .ci/*.sh .ci/*/*.sh docs/book deploy/manual examples/run
+"$tools/shellcheck" .ci/run .ci/*.sh .ci/*/*.sh docs/book deploy/manual examples/run learn/run
 "$tools/actionlint" -shellcheck "$tools/shellcheck"
 lint_python .ci
 target/linters/bin/python -m mypy --strict --cache-dir target/mypy .ci/*.py

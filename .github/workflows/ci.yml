@@ -75,3 +75,37 @@ jobs:
       - name: Disk usage
         if: always()
         run: df -h . /tmp
+
+  # To publish the book, set the repository's variable PUBLISH_BOOK to true, and the source of its Pages to GitHub Actions.
+  book:
+    if: github.event_name == 'push' && vars.PUBLISH_BOOK == 'true'
+    needs: check
+    runs-on: ubuntu-24.04
+    timeout-minutes: 30
+    permissions:
+      contents: read
+      pages: write
+      id-token: write
+    environment:
+      name: github-pages
+      url: ${{ steps.publish.outputs.page_url }}
+    steps:
+      - uses: actions/checkout@v5
+        with:
+          persist-credentials: false
+
+      - uses: mamba-org/setup-micromamba@v2
+        with:
+          init-shell: none
+
+      - name: The book, with the page that teaches Raft
+        run: |
+          rustup toolchain install 1.95 --profile minimal --target wasm32-unknown-unknown
+          RUSTUP_TOOLCHAIN=1.95 docs/book
+
+      - uses: actions/upload-pages-artifact@v4
+        with:
+          path: target/book/html
+
+      - id: publish
+        uses: actions/deploy-pages@v4

@@ -1,10 +1,10 @@
-// ESLint's recommended rules, for the page and for this folder. It is run from the project's root.
+// ESLint's recommended rules, for the pages and for this folder. It is run from the project's root.
 
 const { configs } = require("@eslint/js");
 const { browser, node } = require("globals");
 
 module.exports = [
   configs.recommended,
-  { files: ["tools/page/**/*.js"], languageOptions: { globals: browser } },
+  { files: ["tools/page/**/*.js", "learn/**/*.js"], languageOptions: { globals: browser } },
   { files: ["behavioral_tests/**/*.js"], languageOptions: { sourceType: "commonjs", globals: { ...browser, ...node } } },
 ];

@@ -1,0 +1,13 @@
+# paths: learn/* behavioral_tests/browser/*
+
+step "the book, with the page that teaches Raft"
+docs/book
+
+step "lints of that page's build"
+cargo clippy --locked -p learn --features tools --examples -- -D warnings
+
+step "its lessons in a browser"
+debian chromium fonts-dejavu-core
+command -v npm >/dev/null || debian npm
+echo "Installing into target/browser from npm: Playwright and ESLint"
+behavioral_tests/browser/run learn
