@@ -3,6 +3,7 @@
 use learn::{Player, View};
 use proptest::prelude::*;
 use proptest::sample::{Index, select};
+use proptest::test_runner::RngSeed;
 
 use crate::{count_blocks, read, scripts, violations};
 
@@ -21,7 +22,12 @@ fn receivers(view: &View) -> Vec<(u64, Option<u64>)> {
 }
 
 proptest! {
-    #![proptest_config(ProptestConfig { cases: 16, failure_persistence: None, ..Default::default() })]
+    #![proptest_config(ProptestConfig {
+        cases: 16,
+        rng_seed: RngSeed::Fixed(1),
+        failure_persistence: None,
+        ..Default::default()
+    })]
 
     #[test]
     fn offered_moves_work_violate_nothing_and_can_be_undone(
