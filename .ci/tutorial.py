@@ -38,7 +38,9 @@ def package(directory: Path) -> Path:
     lines = subprocess.check_output(tree.split(), cwd=ROOT, text=True)
     crates = dict(re.findall(r"(?m)^(raft-\S+) v(\S+)", lines))
     packages = [f"--package={name}" for name in crates]
-    subprocess.run(["cargo", "package", "--locked", "--allow-dirty", *packages], check=True, cwd=ROOT)
+    subprocess.run(
+        ["cargo", "package", "--locked", "--allow-dirty", *packages], check=True, cwd=ROOT
+    )
     patches = ["[patch.crates-io]"]
     for name, version in crates.items():
         with tarfile.open(TARGET / f"package/{name}-{version}.crate") as crate:

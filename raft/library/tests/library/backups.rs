@@ -11,7 +11,9 @@ use messages::{ClusterId, LogPosition};
 use servers::lifecycle::bootstrap::{Bootstrapper, MemberAnswer, Step};
 use servers::storage::{DirectoryDisk, WRONG_DATA};
 
-use crate::cluster::{Counter, Site, assert_has, counter, in_time, read, ready, shut_down, until, write};
+use crate::cluster::{
+    Counter, Site, assert_has, counter, in_time, read, ready, shut_down, until, write,
+};
 use crate::on_disk::vault::vault;
 
 trait Adder: Application<Command = u64, Reply = u64, Query = (), Answer = u64> {}
