@@ -222,7 +222,7 @@ impl<W: Workload> World<W> {
             Fault::EditList => self.edit_list(node, soon)?,
             Fault::SmallMtu => self.shrink_mtu(node),
             Fault::Pause => self.pause(node),
-            Fault::RestartTwin => self.end_until(Kind::Kill, self.conditions.nodes, soon)?,
+            Fault::RestartTwin => self.restart_twin(soon)?,
             Fault::LongIsolation => self.partition(Kind::Isolated, 0, u64::MAX),
             Fault::Foreign => self.foreign = self.thief.random(),
             Fault::FailDisk if self.nodes[node].is_up() => {

@@ -97,6 +97,15 @@ impl<W: Workload> World<W> {
         }
     }
 
+    /// Restarts the old host, mostly during a pause of the new one, which it would otherwise notice.
+    pub(crate) fn restart_twin(&mut self, at: u64) -> Result<(), Violation> {
+        let Some(Twins { member, .. }) = self.twins else { return Ok(()) };
+        if self.nodes[member].is_awake() && self.thief.random_bool(0.7) {
+            self.pause(member);
+        }
+        self.end_until(Kind::Kill, self.conditions.nodes, at)
+    }
+
     /// Draws the peers that still reach the old host: mostly as many followers as make a majority
     /// with it.
     fn draw_stale(&mut self, member: usize) -> u32 {
