@@ -98,7 +98,8 @@ async fn measure(nodes: &[Handle<Counter>]) -> Outcome<()> {
     );
 
     let (end, mut callers) = (Instant::now() + DURATION, JoinSet::new());
-    for node in nodes.iter().cycle().take(CALLERS).cloned() {
+    for caller in 0..CALLERS {
+        let node = nodes[caller % nodes.len()].clone();
         callers.spawn(async move {
             let mut writes = 0;
             while Instant::now() < end {

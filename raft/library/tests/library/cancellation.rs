@@ -102,7 +102,10 @@ async fn waiting_for_events_leadership_and_the_end_can_be_dropped_at_every_await
 
     let leader = at_every_await(async || {
         let (sender, mut leaders) = tokio::sync::mpsc::unbounded_channel();
-        let task = |leader| std::future::ready(sender.send(leader).unwrap());
+        let task = |leader| {
+            sender.send(leader).unwrap();
+            std::future::ready(())
+        };
         tokio::select! {
             () = node.while_leading(task) => panic!("the node has ended"),
             leader = leaders.recv() => leader.unwrap(),

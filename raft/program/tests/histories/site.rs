@@ -275,7 +275,10 @@ impl Storage for Sender {
         names.iter().try_for_each(|name| {
             self.request(|site| match site.faults.contains(&DeniedDeletion) {
                 true => Err(io::Error::other("AccessDenied")),
-                false => Ok(drop(site.files.remove(&directory.join(name)))),
+                false => {
+                    site.files.remove(&directory.join(name));
+                    Ok(())
+                }
             })
         })
     }
