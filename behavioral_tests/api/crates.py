@@ -111,7 +111,8 @@ class Workspace:
         for feature in library["features"] + FURTHER_FEATURES.get(name, []):
             command += ["--cfg", f'feature="{feature}"']
         for dependency in self.dependencies(name):
-            command += ["--extern", f"{dependency['target']['name']}={dependency['filenames'][0]}"]
+            for extern in {dependency["target"]["name"], *aliases(package(dependency)[0])}:
+                command += ["--extern", f"{extern}={dependency['filenames'][0]}"]
         version = package(library)[1]
         environment = os.environ | {"RUSTC_BOOTSTRAP": "1", "CARGO_PKG_VERSION": version}
         if subprocess.run(command, env=environment, check=False).returncode != 0:
@@ -131,6 +132,13 @@ class Workspace:
             if wanted & {its_name, f"{its_name} {version}"} and preferred:
                 found[its_name] = library
         return list(found.values())
+
+
+def aliases(name: str) -> list[str]:
+    """Returns the other names that the workspace gives to a package."""
+    workspace = tomllib.loads(Path("Cargo.toml").read_text()).get("workspace", {})
+    tables = workspace.get("dependencies", {}).items()
+    return [key for key, it in tables if isinstance(it, dict) and it.get("package") == name]
 
 
 def built_libraries(cargo: list[str]) -> list[Json]:
