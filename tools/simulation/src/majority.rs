@@ -36,15 +36,15 @@ impl<W: Workload> World<W> {
     /// Checks that writes succeed without the absent nodes, and then starts those.
     pub(crate) fn serve_without(&mut self, absent: u32) -> Result<(), Violation> {
         if (absent != 0 || self.small_mtu.is_some()) && self.must_serve_without(absent) {
-            let present = self.members_that(Node::is_intact) & !absent;
-            let present = (0..self.nodes.len()).filter(|node| present >> node & 1 == 1).collect();
-            let asked = std::mem::replace(&mut self.asked, present);
+            let asked = self.asked.clone();
+            self.ask_members(absent);
             // Commands from the time with faults prove nothing.
             self.happen_until(self.under_way_for(), |_| false)?;
-            self.ask_only_members();
+            self.ask_members(absent);
             let wanted = self.checks.length() + COMMANDS;
             let has_served = |world: &World<W>| world.checks.length() >= wanted;
             if self.catch_up_until(SETTLE, has_served)?
+                || (self.ask_members(absent) && self.catch_up_until(SETTLE, has_served)?)
                 || (self.ask_only_faulty_leader() && self.catch_up_until(SETTLE, has_served)?)
             {
                 self.report.coverage.add_extra(SERVED_BY_MAJORITY);
@@ -65,11 +65,16 @@ impl<W: Workload> World<W> {
         host.filter(|host| self.nodes[*host].leads()).map(|host| self.asked = vec![host]).is_some()
     }
 
-    /// Keeps clients from hosts that the newest log has removed, which are no part of the majority.
-    fn ask_only_members(&mut self) {
-        let logs = self.asked.iter().filter_map(|node| Some(self.nodes[*node].replica()?.log()));
-        let Some(newest) = logs.max_by_key(|log| log.last()) else { return };
-        self.asked.retain(|node| newest.membership().is_member(self.nodes[*node].id));
+    /// Sends clients to the intact hosts that are members by the newest log. Returns whether those
+    /// have changed, as they do if a membership change was under way.
+    fn ask_members(&mut self, absent: u32) -> bool {
+        let present = self.members_that(Node::is_intact) & !absent;
+        let mut hosts = Vec::from_iter((0..self.nodes.len()).filter(|it| present >> it & 1 == 1));
+        let logs = hosts.iter().filter_map(|node| Some(self.nodes[*node].replica()?.log()));
+        if let Some(newest) = logs.max_by_key(|log| log.last()) {
+            hosts.retain(|node| newest.membership().is_member(self.nodes[*node].id));
+        }
+        hosts != std::mem::replace(&mut self.asked, hosts.clone())
     }
 
     /// Whether the intact members that are neither absent nor behind a small MTU are a majority, by
