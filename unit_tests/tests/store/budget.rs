@@ -168,6 +168,7 @@ fn extreme_operands_cost_more_from_level_12_on() {
         "sort|l".into(),
         "scan|0|count|1".into(),
         "set|new|1".into(),
+        "flushall".into(),
     ];
     for node in &mut nodes {
         node.run("zadd|z|1e300|a|2e300|b");
@@ -180,5 +181,5 @@ fn extreme_operands_cost_more_from_level_12_on() {
         assert!(old.0 == new.0 && new.1 > 2 * old.1, "{line}: {old:?} {new:?}");
         old.1
     });
-    assert_eq!(steps, [649, 1_314, 115, 154, 220, 1_313, 48]);
+    assert_eq!(steps, [649, 1_314, 115, 154, 220, 1_313, 48, 16]);
 }

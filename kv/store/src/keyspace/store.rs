@@ -24,6 +24,9 @@ pub const EXPIRED_AN_ENTRY: usize = 64;
 /// Number of bytes that are written or moved for one step.
 pub const WRITTEN: usize = 8;
 
+/// The price of noting that a flush has removed a key, besides that of its name, in steps.
+const OF_REMOVAL: usize = 16;
+
 /// Bytes that an amendment counts for in a journal: each has a record of its own, which keeps the
 /// nodes of a tree that it has replaced.
 const OF_AMENDMENT: usize = 8 << 10;
@@ -314,6 +317,8 @@ impl Store {
         let is_large = self.is_metered() && old.pairs.len() > FEW;
         self.database().swapped = if is_large { self.state.revision } else { old.swapped };
         if !is_large {
+            let prices = old.pairs.iter().map(|pair| OF_REMOVAL + pair.key().len() / WRITTEN);
+            self.view().charge_if_strict(|| prices.sum());
             old.pairs.iter().for_each(|pair| self.state.removals.note(pair));
         }
         self.record(Before::Database(Box::new(old)));
