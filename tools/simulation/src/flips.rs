@@ -142,6 +142,7 @@ impl<W: Workload> World<W> {
         if self.heals(are_well)? {
             return Ok(());
         }
+        self.nodes.iter_mut().for_each(Node::forget_removed_rot);
         self.unblock_healing()?;
         match self.heals(are_well)? {
             true => Ok(()),

@@ -94,6 +94,13 @@ impl<M: StateMachine> Node<M> {
         }
     }
 
+    /// Forgets a flip whose file is gone. Turns do so only while nothing at all is unsynced, which
+    /// an abandoned temporary file can prevent.
+    pub(crate) fn forget_removed_rot(&mut self) {
+        let Ok(names) = self.disk.list() else { return };
+        self.flips.rotten.take_if(|(name, ..)| !names.contains(name));
+    }
+
     /// Whether a file of it is damaged, or may be so again after a crash.
     pub fn is_rotten(&self) -> bool {
         self.flips.rotten.is_some() || self.flips.is_unreadable || self.flips.has_bad_sector
