@@ -147,7 +147,10 @@ impl<M: StateMachine> Node<M> {
         if self.paused.is_some() {
             return Ok(false);
         }
-        if let Some(BackgroundTask::Take { meta, .. }) = up.tasks.front() {
+        // An export may repeat the position of a checkpoint, whose age counts.
+        if let Some(BackgroundTask::Take { meta, .. }) = up.tasks.front()
+            && up.server.snapshot().is_none_or(|newest| newest.position != meta.position)
+        {
             up.history.snapshots.insert(meta.position.index, up.history.now);
         }
         let told = match up.tasks.pop_front() {
