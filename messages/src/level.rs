@@ -26,8 +26,11 @@ impl Level {
     /// The level of version 0.4.0.
     pub const TWELFTH: Level = Level(12);
 
+    /// The level of version 0.5.0.
+    pub const THIRTEENTH: Level = Level(13);
+
     /// The highest level that this program supports.
-    pub const NEWEST: Level = Level::TWELFTH;
+    pub const NEWEST: Level = Level::THIRTEENTH;
 
     /// Another name of [`Level::NINTH`].
     pub const SECOND: Level = Level::NINTH;
