@@ -100,7 +100,7 @@ lint_python() {
     env -C "$1" "$PWD/target/linters/bin/ruff" format --no-cache --check .
 }
 
-newest_release() { echo 4d9b2fab; }
+newest_release() { echo 55fd454a; }
 
 build_version() {
     local source=target/released/source

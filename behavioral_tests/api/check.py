@@ -14,7 +14,7 @@ from rules import violations
 from walk import Walk
 
 # Oldest first. Each lists in api_additions.txt what was added between it and the next.
-VERSIONS = ("d0e0c67", "a6e9e4e", "4d9b2fab")
+VERSIONS = ("d0e0c67", "a6e9e4e", "4d9b2fab", "55fd454a")
 RELEASED = [Path("behavioral_tests/released", version) for version in VERSIONS]
 CARGO = ["clippy", "--workspace", "--all-targets"]
 
