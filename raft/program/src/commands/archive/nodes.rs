@@ -58,7 +58,13 @@ impl Nodes {
         let client = client.and_then(|client| client.set_timeout(TIMEOUT).map(|()| client));
         let mut client = client.map_err(|error| unanswered(&address, &reason(&error)))?;
         self.connections += 1;
-        self.ask(&mut client, None)?; // an error would not tell which cluster it is from
+        // An error about `after` would not tell which cluster it is from.
+        if let Err(unread) = self.ask(&mut client, None) {
+            if let Unread::Unavailable(_) | Unread::OtherCluster = unread {
+                self.add_members(&mut client);
+            }
+            return Err(unread);
+        }
         self.serving = address;
         self.learn_members(&mut client);
         let read = self.ask(&mut client, after)?;
@@ -66,12 +72,18 @@ impl Nodes {
         Ok(read)
     }
 
-    /// Learns the members' addresses, if the user has the permission.
+    /// Replaces the members' addresses by those that a serving node knows.
     fn learn_members(&mut self, client: &mut Client) {
-        if let Ok(status) = survey::json::<ClusterStatus>(client, "RAFT.STATUS") {
-            self.members = status.members.into_iter().map(|member| member.address).collect();
-            self.members.retain(|address| !address.is_empty());
+        if let Some(members) = member_addresses(client) {
+            self.members = members;
         }
+    }
+
+    /// Adds the members of a node that cannot be read, such as a witness. Its list may be outdated.
+    fn add_members(&mut self, client: &mut Client) {
+        let mut new = member_addresses(client).unwrap_or_default();
+        new.retain(|address| !self.members.contains(address));
+        self.members.append(&mut new);
     }
 
     fn ask(&mut self, client: &mut Client, after: Option<LogIndex>) -> Result<Read, Unread> {
@@ -123,17 +135,21 @@ impl World for Nodes {
                 return Ok(read);
             }
         }
-        let mut addresses = self.addresses();
-        addresses.sort_by_key(|address| *address == self.serving); // it has just failed
-        let mut reason = Unread::Unreachable(String::new());
-        for address in addresses {
+        let (mut tried, mut reason) = (Vec::new(), Unread::Unreachable(String::new()));
+        // Each attempt may add addresses. The node that has just failed comes last.
+        while let Some(address) = (self.addresses().into_iter())
+            .filter(|address| !tried.contains(address))
+            .min_by_key(|address| *address == self.serving)
+        {
+            tried.push(address.clone());
             match self.connect(address, after) {
                 Ok(read) => return Ok(read),
                 Err(other) => reason = reason.max(other),
             }
         }
         if reason == Unread::OtherCluster {
-            (self.cluster, self.members) = Default::default();
+            // The members stay known: after a takeover, all given addresses may be of the lost site.
+            self.cluster = None;
         }
         Err(reason)
     }
@@ -160,6 +176,12 @@ impl World for Nodes {
     fn spawn(&mut self, work: Box<dyn FnOnce() + Send>) {
         thread::spawn(work);
     }
+}
+
+/// Returns `None` if the user lacks the permission.
+fn member_addresses(client: &mut Client) -> Option<Vec<String>> {
+    let members = survey::json::<ClusterStatus>(client, "RAFT.STATUS").ok()?.members.into_iter();
+    Some(members.map(|member| member.address).filter(|address| !address.is_empty()).collect())
 }
 
 fn unanswered(address: &str, why: &str) -> Unread {

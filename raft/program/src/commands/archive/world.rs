@@ -25,9 +25,10 @@ pub struct Read {
 #[derive(Debug, PartialEq, Eq, PartialOrd, Ord)]
 pub enum Unread {
     Unreachable(String),
-    OtherCluster,
     Denied(String),
     Unavailable(String),
+    /// A node of another cluster serves. That outranks the refusal of a witness or a leftover node.
+    OtherCluster,
     /// The committed log ends before that index.
     Short,
     Trimmed,
