@@ -21,6 +21,7 @@ pub mod error;
 pub mod frame;
 pub mod health;
 pub mod ids;
+pub mod kind;
 pub mod level;
 pub mod membership;
 pub mod message;
@@ -38,6 +39,7 @@ pub use ids::{
     Boot, ClusterId, CommandNumber, GroupId, LogIndex, LogPosition, LogTime, NodeId, Round,
     SessionId, Term,
 };
+pub use kind::{NodeKind, Roster};
 pub use level::Level;
 pub use membership::{Contact, LONGEST_LEASE, Learner, Membership};
 pub use message::{

@@ -3,7 +3,7 @@
 
 use std::collections::BTreeSet;
 
-use crate::{ClusterId, Learner, Membership, NodeId};
+use crate::{ClusterId, Learner, Membership, NodeId, NodeKind};
 
 /// What the log states about members besides their [`Membership`], whose fields
 /// are fixed.
@@ -37,6 +37,17 @@ impl Roles {
     pub fn size(&self) -> usize {
         let nodes = self.witnesses.len() + self.abandoned.len() + self.standbys.len();
         9 * (nodes + self.superseded.len())
+    }
+
+    /// Returns the kind of one of these members.
+    pub fn kind_of(&self, members: &Membership, node: NodeId) -> NodeKind {
+        if self.witnesses.contains(&node) {
+            NodeKind::Witness
+        } else if self.is_standby(members, node) {
+            NodeKind::Standby
+        } else {
+            NodeKind::Data
+        }
     }
 
     /// Returns whether a node is a standby among these members.

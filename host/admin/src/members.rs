@@ -5,13 +5,13 @@ mod plan;
 use config::{Address, Member};
 use console::exit::{self, Failure};
 use console::text;
-use messages::Level;
+use messages::{Level, NodeKind};
 use servers::storage::Identity;
 
 pub use self::plan::{Plan, voters};
 use crate::dialer::{Dialer, SET_UP};
+use crate::report;
 use crate::status::{ClusterStatus, MemberStatus, Name};
-use crate::{report, standby};
 
 /// Returns the members that a data directory names: the listed ones, and then the others.
 pub fn known(identity: &Identity, listed: &[Member]) -> Vec<Name> {
@@ -143,17 +143,20 @@ impl Plan {
             return Err(Failure::new(exit::FAILED, text));
         }
         let MemberStatus { id, name, address, peer, role, .. } = &new.member;
-        let is_standby = role.as_deref() == Some(standby::ROLE);
-        if is_standby && (old.is_some() || status.level < Some(Level::TWELFTH.0)) {
+        let kind = NodeKind::of_reported_role(role.as_deref().unwrap_or_default());
+        if kind == NodeKind::Standby && (old.is_some() || status.level < Some(Level::TWELFTH.0)) {
             let text = format!(
                 "node {name} is a standby, which needs level {}, and replaces no member",
                 Level::TWELFTH
             );
             return Err(Failure::new(exit::FAILED, text));
         }
-        let (peer, votes) = (peer.as_deref().unwrap_or_default(), votes && !is_standby);
-        let learns = if is_standby { standby::ROLE } else { "learns" };
-        let how = if votes { "votes" } else { learns };
+        let (peer, votes) = (peer.as_deref().unwrap_or_default(), votes && kind.can_vote());
+        let how = match kind {
+            NodeKind::Standby => kind.name(),
+            NodeKind::Data | NodeKind::Witness if votes => "votes",
+            NodeKind::Data | NodeKind::Witness => "learns",
+        };
         let words = Vec::from_iter([&**id, name, peer, address, how].into_iter().chain(old));
         Plan::new(status, "ADD", &words, |voters| {
             voters.retain(|voter| Some(voter.as_str()) != old);

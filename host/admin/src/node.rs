@@ -6,7 +6,7 @@ use std::time::Duration;
 
 use config::Unavailable;
 use config::limits::{self, Files, Limit};
-use messages::Level;
+use messages::{Level, NodeKind};
 use servers::background::held::HeldSnapshot;
 use servers::group::admin::levels::NotRaised;
 use servers::group::admin::requests::{Done, NotDone, Order};
@@ -52,8 +52,8 @@ pub struct AdminSettings {
     pub listed: usize,
     /// The configuration lists no members at all.
     pub is_standalone: bool,
-    /// The node joins as a standby.
-    pub is_standby: bool,
+    /// The kind of member as which the node joins.
+    pub kind: NodeKind,
     /// Its driver, if it has one.
     pub takeover: Option<takeover::Requests>,
     /// The node's protection.

@@ -5,7 +5,7 @@ mod client_latency;
 mod host;
 mod ring;
 
-use messages::NodeId;
+use messages::{NodeId, NodeKind};
 use serde_json::{Map, Value, json};
 use servers::group::api::Status;
 use servers::monitoring::observer::{Observer, Stages, Stand, Step};
@@ -153,7 +153,7 @@ impl Sight<'_> {
                 "address": it.address,
                 "voter": it.voter,
                 "change": it.change,
-                "witness": it.role.as_deref() == Some(crate::witness::ROLE),
+                "witness": it.role.as_deref() == Some(NodeKind::Witness.name()),
             })
         });
         let warnings = named.troubles.iter().map(|warning| match &*warning.kind {

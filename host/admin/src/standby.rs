@@ -3,7 +3,7 @@
 use std::collections::{BTreeMap, BTreeSet};
 
 use console::exit::{self, Failure};
-use messages::NodeId;
+use messages::{NodeId, NodeKind};
 use serde::Deserialize;
 use servers::group::api::Status;
 use servers::group::health::vitals::SelfCheck;
@@ -14,9 +14,6 @@ use crate::metrics::Page;
 use crate::node::Admin;
 use crate::report;
 use crate::status::{ClusterStatus, MemberStatus};
-
-/// The role of a standby in a status, unless it is silent.
-pub const ROLE: &str = "standby";
 
 /// Why a cluster with a witness has no planned takeover.
 pub(crate) const HAS_WITNESS: &str =
@@ -60,15 +57,15 @@ impl Admin {
         check: &SelfCheck,
     ) {
         let mut standbys = lags(named, status, check);
-        if self.settings.is_standby && !status.membership.is_member(status.id) {
+        if self.settings.kind == NodeKind::Standby && !status.membership.is_member(status.id) {
             standbys.insert(named.node.clone(), None);
         }
         if standbys.contains_key(&named.node) {
-            ROLE.clone_into(&mut named.role);
+            NodeKind::Standby.name().clone_into(&mut named.role);
         }
         for row in named.members.iter_mut().filter(|row| row.role.as_deref() != Some("silent")) {
             if standbys.contains_key(&row.name) {
-                row.role = Some(ROLE.to_owned());
+                row.role = Some(NodeKind::Standby.name().to_owned());
             }
         }
     }

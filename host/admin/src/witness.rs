@@ -1,33 +1,29 @@
 //! What people and clients are told of a witness.
 
-use std::collections::BTreeSet;
-
 use config::limits::Limit;
-use messages::{Budget, NodeId};
+use messages::{Budget, NodeId, NodeKind};
 use servers::group::api::{AT_WITNESS, Outcome};
 use servers::group::health::vitals::SelfCheck;
 use servers::monitoring::warnings::witness::REMEDIES;
 
 use crate::metrics::Page;
 use crate::node::Admin;
-use crate::status::{ClusterStatus, Name};
-
-/// The role of a witness in a status, unless it is silent.
-pub const ROLE: &str = "witness";
+use crate::status::{ClusterStatus, MemberStatus, Name};
 
 /// The words by which a refusal says that it comes from a witness.
 pub const IS_A_WITNESS: &str = "this node is a witness";
 
 /// Names the witnesses in a status, and adds their budget to its limits.
 pub(crate) fn complete(status: &mut ClusterStatus, check: &SelfCheck) {
-    if check.is_witness {
-        ROLE.clone_into(&mut status.role);
+    let role = NodeKind::Witness.name();
+    if check.kind == NodeKind::Witness {
+        role.clone_into(&mut status.role);
     }
     for row in status.members.iter_mut().filter(|row| row.role.as_deref() != Some("silent")) {
         let is_logged = crate::report::id(&row.id)
             .is_some_and(|id| check.roles.witnesses.contains(&NodeId(id)));
-        if is_logged || (check.is_witness && row.name == status.node) {
-            row.role = Some(ROLE.to_owned());
+        if is_logged || (check.kind == NodeKind::Witness && row.name == status.node) {
+            row.role = Some(role.to_owned());
         }
     }
     status.limits.extend(check.budget.map(|Budget { used, limit, abandon_after }| {
@@ -49,9 +45,11 @@ pub(crate) fn complete(status: &mut ClusterStatus, check: &SelfCheck) {
 }
 
 impl Admin {
-    /// Returns the members that the log calls witnesses.
-    pub fn witnesses(&self) -> BTreeSet<NodeId> {
-        self.mailbox.published().checked_status().1.roles.witnesses.clone()
+    /// Returns the kind of a member, as this node's log states it.
+    pub fn kind_of(&self, member: &MemberStatus) -> NodeKind {
+        let (status, check) = self.mailbox.published().checked_status();
+        let node = NodeId(crate::report::id(&member.id).unwrap_or_default());
+        check.roles.kind_of(&status.membership, node)
     }
 
     /// Returns why a batch was not applied, if a witness is the reason.
@@ -76,8 +74,8 @@ impl Admin {
 
     /// Returns the error for a request for the data, if this node is a witness.
     pub(crate) fn refusal_of_witness(&self) -> Option<String> {
-        let is_witness = self.mailbox.published().checked_status().1.is_witness;
-        is_witness.then(|| format!("ERR {}", self.explain(&AT_WITNESS).unwrap_or_default()))
+        (!self.settings.kind.holds_data())
+            .then(|| format!("ERR {}", self.explain(&AT_WITNESS).unwrap_or_default()))
     }
 
     /// Returns the metrics of the witness's budget, if this node knows it.

@@ -4,7 +4,7 @@ use std::ops::{Deref, DerefMut};
 use std::path::PathBuf;
 use std::time::Duration;
 
-use messages::ClusterId;
+use messages::{ClusterId, NodeKind};
 use servers::group::server::WITNESS_LOG;
 use servers::node::start::VERIFY_EVERY;
 
@@ -86,10 +86,10 @@ pub struct Extended {
     pub forms_itself: bool,
     /// The node is its own list of members.
     pub is_standalone: bool,
-    /// The node is a witness.
-    pub is_witness: bool,
-    /// The node joins as a standby.
-    pub is_standby: bool,
+    /// The value of `node.witness`. Others ask for the [`kind`](Extended::kind).
+    pub(crate) witness: bool,
+    /// The value of `node.standby`, which is checked against the former once all keys are read.
+    pub(crate) standby: bool,
     /// A witness's budget, in bytes.
     pub witness_log: u64,
     /// The time after which a data node may be abandoned once that budget is used up.
@@ -119,8 +119,8 @@ impl From<Config> for Extended {
             mode: ClientMode::default(),
             forms_itself: false,
             is_standalone: false,
-            is_witness: false,
-            is_standby: false,
+            witness: false,
+            standby: false,
             witness_log: WITNESS_LOG,
             abandon_after: None,
         }
@@ -128,6 +128,20 @@ impl From<Config> for Extended {
 }
 
 impl Extended {
+    /// Returns the kind of node that the settings ask for.
+    pub fn kind(&self) -> NodeKind {
+        match (self.witness, self.standby) {
+            (true, _) => NodeKind::Witness,
+            (false, true) => NodeKind::Standby,
+            (false, false) => NodeKind::Data,
+        }
+    }
+
+    /// Overrules the configured kind, as a takeover does.
+    pub fn set_kind(&mut self, kind: NodeKind) {
+        (self.witness, self.standby) = (kind == NodeKind::Witness, kind == NodeKind::Standby);
+    }
+
     /// Returns the id of the cluster, if it is stated.
     pub fn pinned(&self) -> Option<ClusterId> {
         Some(self.cluster).filter(|id| *id != ClusterId(0))

@@ -286,7 +286,7 @@ impl Reading {
             let expected = format!("the name of a member: {}", names.join(", "));
             return Err(self.wrong("node.name", &expected));
         }
-        if config.is_standby && (config.is_witness || config.is_standalone) {
+        if config.standby && (config.witness || config.is_standalone) {
             return Err(self.wrong("node.standby", "false at a witness or a standalone node"));
         }
         let is_exposed = Address::read(&config.peer_listen).is_ok_and(|it| !it.is_loopback());

@@ -12,7 +12,7 @@ use admin::port::{self, Connection};
 use admin::{Dialer, Reply, Unanswered, report};
 use console::exit::Failure;
 use console::text;
-use messages::{ClusterId, Level, NodeId};
+use messages::{ClusterId, Level, NodeId, NodeKind};
 use serde::{Deserialize, Serialize};
 use servers::lifecycle::HostAnswer;
 use servers::lifecycle::bootstrap::Offer;
@@ -43,10 +43,10 @@ struct Written {
     restores: Option<String>,
     #[serde(skip_serializing_if = "Option::is_none")]
     application: Option<String>,
-    #[serde(default, rename = "witness")]
-    is_witness: bool,
-    #[serde(default, rename = "standby")]
-    is_standby: bool,
+    #[serde(default)]
+    witness: bool,
+    #[serde(default)]
+    standby: bool,
 }
 
 /// Asks a host for its report or offer. Those of another application never reach the lifecycle.
@@ -86,19 +86,15 @@ pub fn ask(dialer: &Dialer, own: &Application, address: &str, timeout: Duration)
 /// Returns the offer that a node has answered, if that is one.
 fn offer_in(json: &[u8]) -> Option<Offer> {
     let Written {
-        name,
-        members,
-        level,
-        ticket,
-        seen,
-        objection,
-        restores,
-        is_witness,
-        is_standby,
-        ..
+        name, members, level, ticket, seen, objection, restores, witness, standby, ..
     } = serde_json::from_slice(json).ok()?;
     let (level, ticket, seen) = (Level(level), NodeId(ticket), seen.map(ClusterId));
-    Some(Offer { name, members, level, ticket, seen, objection, restores, is_witness, is_standby })
+    let kind = match (witness, standby) {
+        (true, _) => NodeKind::Witness,
+        (false, true) => NodeKind::Standby,
+        (false, false) => NodeKind::Data,
+    };
+    Some(Offer { name, members, level, ticket, seen, objection, restores, kind })
 }
 
 struct Replies {
@@ -108,17 +104,7 @@ struct Replies {
 
 impl Replies {
     fn new(application: &Application, offer: &Offer, why: &str) -> Replies {
-        let Offer {
-            name,
-            members,
-            level,
-            ticket,
-            seen,
-            objection,
-            restores,
-            is_witness,
-            is_standby,
-        } = offer.clone();
+        let Offer { name, members, level, ticket, seen, objection, restores, kind } = offer.clone();
         let (level, ticket, seen) = (level.0, ticket.0, seen.map(|cluster| cluster.0));
         let application = application.name().map(str::to_owned);
         let json = serde_json::to_string(&Written {
@@ -130,8 +116,8 @@ impl Replies {
             objection,
             restores,
             application,
-            is_witness,
-            is_standby,
+            witness: kind == NodeKind::Witness,
+            standby: kind == NodeKind::Standby,
         });
         let json = json.expect("strings and numbers only");
         Replies {

@@ -127,8 +127,7 @@ impl<S: Service> Driver<S> {
                 false => Origin::Created(config.cluster),
             },
             is_standalone: config.is_standalone,
-            is_witness: config.is_witness,
-            is_standby: config.is_standby,
+            kind: config.kind(),
             has_secret: config.secret.get().is_some(),
             marks: takeover::read_marks(&config.data)?,
             readmits: config.readmit,
@@ -368,7 +367,7 @@ impl<S: Service> Driver<S> {
         let mut unlocked = self.take_disk()?.another();
         let cluster = start.identity.cluster;
         self.settings.config.cluster = cluster;
-        self.settings.config.is_standby = self.lifecycle.settings().is_standby;
+        self.settings.config.set_kind(self.lifecycle.settings().kind);
         let (standing, requests) = (self.standing.subscribe(), self.requests.0.clone());
         match self.service.start_node(&self.settings, start, standing, requests) {
             Ok(node) => {

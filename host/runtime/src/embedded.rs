@@ -11,7 +11,7 @@ use admin::takeover::Requests;
 use config::OFF;
 use config::extended::Extended;
 use console::exit::{self, Failure};
-use messages::Term;
+use messages::{NodeKind, Term};
 use servers::group::status::Leadership;
 use servers::lifecycle::{Directory, Standing, Start};
 use servers::machine::StateMachine;
@@ -217,9 +217,9 @@ impl<M: StateMachine + 'static, F: FnMut() -> M> Service for EmbeddedService<'_,
             (self.published.leadership.clone(), &self.published.interrupt);
         node.on_leadership = Box::new(move |new| tell(&leadership, new));
         (node.is_guest, node.interrupt) = (true, interrupt.lock().clone());
-        let started = match config.is_witness {
-            true => RunningNode::start(node, NoMachine, serve),
-            false => RunningNode::start(node, (self.factory)(), serve),
+        let started = match config.kind() {
+            NodeKind::Witness => RunningNode::start(node, NoMachine, serve),
+            NodeKind::Data | NodeKind::Standby => RunningNode::start(node, (self.factory)(), serve),
         };
         let is_interrupted = std::mem::take(&mut *interrupt.lock()).is_raised();
         self.cause.set(match &started {
@@ -253,7 +253,7 @@ impl<M: StateMachine + 'static, F: FnMut() -> M> Service for EmbeddedService<'_,
         settings: &DriverSettings,
         found: &mut Directory,
     ) -> Result<Option<Restore>, Failure> {
-        let source = self.embedded.source.as_ref().filter(|_| !settings.config.is_witness);
+        let source = self.embedded.source.as_ref().filter(|_| settings.config.kind().holds_data());
         let Some(source) = source else { return Ok(None) };
         source.prepare(settings, found, (self.embedded, self.cause), &mut self.factory)
     }

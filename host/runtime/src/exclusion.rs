@@ -46,7 +46,7 @@ async fn find(embedded: &Embedded, admin: Arc<Admin>) -> Option<Error> {
         let needed = asked
             .await
             .ok()?
-            .filter(|needed| *needed > embedded.version && !embedded.config.is_witness)?;
+            .filter(|needed| *needed > embedded.version && embedded.config.kind().holds_data())?;
         let why = WalError::outdated(embedded.version, needed);
         return Some(Error::of_kind(ErrorKind::Outdated, why));
     }

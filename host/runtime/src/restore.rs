@@ -120,7 +120,7 @@ pub(crate) fn of_survivor(
         return Err(format!("{name} {why}"));
     }
     let superblock = Superblock::read(&disk).map_err(describe)?;
-    if superblock.is_witness {
+    if !superblock.kind.holds_data() {
         return Err(format!(
             "{name} is a witness's, and holds no data. Use a data node's directory"
         ));

@@ -213,11 +213,6 @@ impl RedisServer {
         batch.operations == self.guard.question(batch.arrived).operations
     }
 
-    /// Returns whether a member is known to be a witness.
-    pub(crate) fn is_witness(&self, node: NodeId) -> bool {
-        self.presence.borrow().get(&node).is_some_and(|seen| seen.is_witness)
-    }
-
     /// Tells the server its node's memory, and what the configuration says of the limit.
     #[doc(hidden)]
     #[must_use]

@@ -77,7 +77,7 @@ impl<M: StateMachine> Server<M> {
         wall: WallTime,
     ) -> Server<M> {
         let mut applier = Applier::new(replicated, replica.snapshot());
-        if settings.is_witness {
+        if !settings.kind.holds_data() {
             replica.begin_as_witness(settings.witness_log, settings.abandon_after);
             replica.config.kept_bytes = 0;
             applier.is_stateless = true;

@@ -2,7 +2,7 @@
 
 use std::collections::BTreeSet;
 
-use messages::{Boot, ClusterId, GroupId, NodeId};
+use messages::{Boot, ClusterId, GroupId, NodeId, NodeKind};
 use states::Micros;
 
 use crate::group::apply::sessions::Limits;
@@ -53,8 +53,8 @@ pub struct ServerSettings {
     pub verify_every: Micros,
     /// The data directory says that a majority holds other data.
     pub is_wrong: bool,
-    /// The data directory is a witness's.
-    pub is_witness: bool,
+    /// The kind of the data directory. Whether a data node is a standby is in the log.
+    pub kind: NodeKind,
     /// The node takes no part in its cluster, because of a forced takeover.
     pub is_detached: bool,
     /// A witness's budget, in bytes.
@@ -102,7 +102,7 @@ impl Default for ServerSettings {
             reply_part: 256 << 10,
             verify_every: Micros(0),
             is_wrong: false,
-            is_witness: false,
+            kind: NodeKind::Data,
             is_detached: false,
             witness_log: WITNESS_LOG,
             abandon_after: None,

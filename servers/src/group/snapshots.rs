@@ -76,7 +76,7 @@ impl<M: StateMachine> SnapshotTables<M> {
         SnapshotTables {
             own: Snapshots::new(newest, settings, replica.config.pinned_bytes),
             exports: is_on_disk.then(Exports::default),
-            passed: settings.is_witness.then(|| Passed::new(settings)),
+            passed: (!settings.kind.holds_data()).then(|| Passed::new(settings)),
             obsolete: Obsolete::default(),
             skipping: BTreeMap::new(),
             sending: Sending::new(settings, &replica.config),

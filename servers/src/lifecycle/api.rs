@@ -2,7 +2,7 @@
 
 use std::collections::BTreeSet;
 
-use messages::{Boot, ClusterId, Contact, Level, NodeId};
+use messages::{Boot, ClusterId, Contact, Level, NodeId, NodeKind};
 use states::{Micros, Time};
 
 pub use crate::group::health::report::{PeerReport, Report};
@@ -26,10 +26,8 @@ pub struct LifecycleSettings {
     pub others: Vec<ListedHost>,
     /// The operator wants a node that runs alone.
     pub is_standalone: bool,
-    /// The operator wants a witness.
-    pub is_witness: bool,
-    /// The operator wants it to join as a standby.
-    pub is_standby: bool,
+    /// The kind of node that the operator wants.
+    pub kind: NodeKind,
     /// Only hosts that prove the cluster's secret can answer it.
     pub has_secret: bool,
     /// What its directory records of takeovers.
@@ -147,8 +145,8 @@ pub struct Found {
     pub level: Level,
     /// The last incarnation.
     pub incarnation: Boot,
-    /// Whether the directory is a witness's; `None` until a node has run on it.
-    pub is_witness: Option<bool>,
+    /// The kind of the directory; `None` until a node has run on it.
+    pub kind: Option<NodeKind>,
     /// The directory has replaced a lost one.
     pub is_replacement: bool,
     /// It disagrees with other nodes, and may have the only right data.

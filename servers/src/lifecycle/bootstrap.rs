@@ -19,7 +19,7 @@
 
 use std::collections::{BTreeMap, BTreeSet};
 
-use messages::{ClusterId, Level, LogPosition, NodeId};
+use messages::{ClusterId, Level, LogPosition, NodeId, NodeKind};
 use states::quorum;
 
 use crate::lifecycle::creation;
@@ -46,15 +46,14 @@ pub struct Offer {
     pub objection: Option<String>,
     /// Describes the state with which the node would begin, unless that state is empty.
     pub restores: Option<String>,
-    /// The node would be a witness.
-    pub is_witness: bool,
-    /// The node would join as a standby.
-    pub is_standby: bool,
+    /// The kind of member that the node would be.
+    pub kind: NodeKind,
 }
 
 impl Offer {
+    /// Returns whether the node begins with the cluster's first state. A standby gets it later.
     fn needs_state(&self) -> bool {
-        !self.is_witness && !self.is_standby
+        self.kind == NodeKind::Data
     }
 }
 
@@ -179,15 +178,14 @@ impl Bootstrapper {
             seen: None,
             objection,
             restores: None,
-            is_witness: false,
-            is_standby: false,
+            kind: NodeKind::Data,
         };
         Ok(Bootstrapper { offer, pinned, id_for_joining: NodeId(!random), only_restores: None })
     }
 
-    /// Tells the others whether this node would be a witness or a standby.
-    pub fn offer_role(&mut self, is_witness: bool, is_standby: bool) {
-        (self.offer.is_witness, self.offer.is_standby) = (is_witness, is_standby);
+    /// Tells the others which kind of member this node would be.
+    pub fn offer_kind(&mut self, kind: NodeKind) {
+        self.offer.kind = kind;
     }
 
     /// Bootstraps only a cluster that begins with the state of another after this entry. Must be
@@ -220,7 +218,7 @@ impl Bootstrapper {
     pub fn decide(&mut self, answers: &BTreeMap<String, MemberAnswer>) -> Step {
         match (self.meet_cluster(answers), self.only_restores.clone()) {
             (Some(step @ Step::Bootstrap(_)), _) | (Some(step), None) => step,
-            (Some(step), _) if self.offer.is_standby => step,
+            (Some(step), _) if !self.offer.kind.can_vote() => step,
             (_, advice) => match (self.agree(answers), advice) {
                 (Step::Wait(why), Some(advice)) => Step::Wait(format!("{why}. {advice}")),
                 (step, _) => step,
@@ -240,7 +238,7 @@ impl Bootstrapper {
         if !reasons.is_empty() {
             return Step::Wait(reasons.join("; "));
         }
-        let voters = Vec::from_iter(offers.iter().filter(|offer| !offer.is_standby));
+        let voters = Vec::from_iter(offers.iter().filter(|offer| offer.kind.can_vote()));
         let members = BTreeMap::from_iter(voters.iter().map(|it| (it.ticket, it.name.clone())));
         if members.is_empty() {
             return Step::Wait("all members are standbys; check node.standby".to_owned());
@@ -250,15 +248,16 @@ impl Bootstrapper {
                 "two members have copies of one data directory; empty them".to_owned(),
             );
         }
-        let is_witness = |node| offers.iter().any(|offer| offer.ticket == node && offer.is_witness);
+        let is_witness =
+            |node| offers.iter().any(|it| it.ticket == node && it.kind == NodeKind::Witness);
         if let Some(why) = quorum::why_unsuited(&members.keys().copied().collect(), is_witness) {
             return Step::Wait(format!("{why}; check node.witness on all members"));
         }
-        let data_node = voters.iter().find(|offer| !offer.is_witness);
+        let data_node = voters.iter().find(|offer| offer.needs_state());
         let cluster = cluster_of(&members, data_node.and_then(|offer| offer.restores.as_deref()));
         let is_agreed = offers.iter().all(|offer| offer.seen == Some(cluster));
         self.offer.seen = Some(cluster);
-        match is_agreed && !self.offer.is_standby {
+        match is_agreed && self.offer.kind.can_vote() {
             true => Step::Bootstrap(self.identity(cluster, members)),
             false => Step::Wait("not all members have reached each other yet".to_owned()),
         }
@@ -284,7 +283,7 @@ impl Bootstrapper {
             )));
         }
         let is_initial_member = members.contains_key(&self.offer.ticket)
-            && (self.offer.is_witness
+            && (!self.offer.kind.holds_data()
                 || cluster_of(members, self.offer.restores.as_deref()) == cluster);
         Some(match is_initial_member {
             true => Step::Bootstrap(self.identity(cluster, members.clone())),

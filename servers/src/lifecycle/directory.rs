@@ -4,7 +4,7 @@
 use std::io;
 use std::path::Path;
 
-use messages::Boot;
+use messages::{Boot, NodeKind};
 use states::Config;
 
 use super::{
@@ -40,7 +40,7 @@ pub fn inspect(
             let names = settings.names().into_iter().map(str::to_owned).collect();
             let mut bootstrapper =
                 Bootstrapper::open(disk, (&settings.name, names), pinned, random)?;
-            bootstrapper.offer_role(settings.is_witness, settings.is_standby);
+            bootstrapper.offer_kind(settings.kind);
             return Ok(Directory::Empty(Some(bootstrapper)));
         }
         bootstrap::void_ticket(disk)?;
@@ -61,9 +61,9 @@ pub fn inspect(
     };
     let cluster = settings.origin.pinned().unwrap_or(superblock.identity.cluster);
     superblock.check(disk, &Expected { cluster, name: settings.name.clone() })?;
-    let is_witness = superblock.has_started().then_some(superblock.is_witness);
-    if is_witness.is_none() && superblock.is_witness != settings.is_witness {
-        superblock.assign(disk, settings.is_witness)?;
+    let kind = superblock.has_started().then_some(superblock.kind);
+    if kind.is_none() && superblock.kind != settings.kind.of_directory() {
+        superblock.assign(disk, settings.kind)?;
     }
     let Superblock { identity, first_level, incarnation, began, known_incarnations, .. } =
         superblock;
@@ -82,7 +82,7 @@ pub fn inspect(
         identity,
         level,
         incarnation,
-        is_witness,
+        kind,
         is_replacement,
         is_suspect,
         contradicts_list,
@@ -154,8 +154,7 @@ pub fn prepare_hashed(
         origin: Origin::Hashed(identity.clone()),
         readmits: false,
         is_standalone: false,
-        is_witness: false,
-        is_standby: false,
+        kind: NodeKind::Data,
         has_secret: false,
         marks: Marks::default(),
         replacement_interval: REPLACEMENT_INTERVAL,

@@ -1,7 +1,7 @@
 //! A node with an empty directory bootstraps a cluster, joins one, or returns as the member that it
 //! was. Must never take the place of a member that the leader still hears, nor undo a removal.
 
-use messages::{Boot, Level, NodeId};
+use messages::{Boot, Level, NodeId, NodeKind};
 use states::Micros;
 
 use super::round::Round;
@@ -97,7 +97,8 @@ fn bootstrap(context: &mut Context, bootstrapper: &mut Bootstrapper, mut round: 
     let cluster = match step {
         Step::Wait(why)
             if context.settings.is_standalone
-                && (context.settings.is_witness || bootstrapper.offer().objection.is_some()) =>
+                && (!context.settings.kind.holds_data()
+                    || bootstrapper.offer().objection.is_some()) =>
         {
             return Verdict::Refuse(format!("{}: {why}", context.settings.directory));
         }
@@ -167,14 +168,15 @@ fn join(context: &Context, round: &Round, leader: &Report, node: NodeId) -> Verd
         let why = "it was removed from the cluster. Stop it for good, or restart it to join again";
         return Verdict::Wait(why.to_owned());
     }
-    if let Some(why) = roles::refuse_level("a standby", leader).filter(|_| settings.is_standby) {
+    let refusal = match settings.kind {
+        NodeKind::Data => None,
+        NodeKind::Witness => roles::refuse_witness(leader, node),
+        NodeKind::Standby => roles::refuse_level(NodeKind::Standby, leader),
+    };
+    if let Some(why) = refusal {
         return Verdict::Wait(why);
     }
-    if settings.is_witness {
-        if let Some(why) = roles::refuse_witness(leader, node) {
-            return Verdict::Wait(why);
-        }
-    } else if leader.needed_capacity > settings.capacity {
+    if settings.kind.holds_data() && leader.needed_capacity > settings.capacity {
         return Verdict::Wait(format!(
             "its memory allows only {} MiB of data, and the cluster holds more. Give it more memory",
             settings.capacity >> 20
@@ -203,9 +205,9 @@ fn replace(context: &mut Context, round: &Round, leader: &Report, node: NodeId) 
     }
     // A new leader may not have heard a new witness yet, so this is no reason to exit. A learner may
     // have lost its directory before any leader has heard it.
-    let is_witness = leader.witnesses.contains(&node);
-    if (is_witness || leader.voters.contains(&node) || leader.is_changing)
-        && let Some(why) = roles::refuse_change(name, is_witness, settings.is_witness)
+    let kind = leader.kind_of(node);
+    if (kind == NodeKind::Witness || leader.voters.contains(&node) || leader.is_changing)
+        && let Some(why) = roles::refuse_change(name, kind, settings.kind)
     {
         return Verdict::Wait(why);
     }

@@ -4,7 +4,7 @@
 
 use std::collections::BTreeSet;
 
-use messages::{Level, Term};
+use messages::{Level, NodeKind, Term};
 use states::{Micros, Time};
 
 use super::round::Round;
@@ -114,11 +114,11 @@ impl Intact {
     /// Refuses another role than the directory's. One from `raft init` has none yet.
     fn refuse_role(&self, context: &Context, round: &Round) -> Option<String> {
         let (settings, node) = (&context.settings, self.found.identity.node);
-        match self.found.is_witness {
-            Some(is_witness) => {
-                roles::refuse_change(&settings.name, is_witness, settings.is_witness)
-            }
-            None if settings.is_witness && matches!(settings.origin, Origin::Created(_)) => {
+        match self.found.kind {
+            Some(kind) => roles::refuse_change(&settings.name, kind, settings.kind),
+            None if settings.kind == NodeKind::Witness
+                && matches!(settings.origin, Origin::Created(_)) =>
+            {
                 // Before its first commit, a leader reports the first level.
                 roles::refuse_witness(round.leader().filter(|it| it.commit.0 > 0)?, node)
             }

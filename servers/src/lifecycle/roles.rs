@@ -1,17 +1,18 @@
 //! Whether a node may take part as a witness, a standby or a data node. Must never let an edited setting
 //! change a member's role: a former witness would have an empty state and a log that wins elections.
 
-use messages::{Level, NodeId};
+use messages::{Level, NodeId, NodeKind};
 use states::quorum::why_unsuited;
 
 use super::Report;
 
 /// Returns why a member cannot run with the configured role, if it has the other one.
-pub(super) fn refuse_change(name: &str, is_witness: bool, wants_witness: bool) -> Option<String> {
-    let (role, remedy) = if is_witness { ("a witness", "on") } else { ("a data node", "off") };
-    (is_witness != wants_witness).then(|| {
+pub(super) fn refuse_change(name: &str, present: NodeKind, wanted: NodeKind) -> Option<String> {
+    let kind = present.of_directory();
+    let remedy = if kind == NodeKind::Witness { "on" } else { "off" };
+    (kind != wanted.of_directory()).then(|| {
         format!(
-            "node {name} is {role}, and a member keeps its role: turn node.witness {remedy}. To \
+            "node {name} is a {kind}, and a member keeps its role: turn node.witness {remedy}. To \
              change the role, remove the node with `raft member remove`, and start it with an empty \
              data directory"
         )
@@ -20,7 +21,7 @@ pub(super) fn refuse_change(name: &str, is_witness: bool, wants_witness: bool) -
 
 /// Returns why a node cannot become a witness of this leader's cluster, if that is so.
 pub(super) fn refuse_witness(leader: &Report, node: NodeId) -> Option<String> {
-    if let Some(why) = refuse_level("a witness", leader) {
+    if let Some(why) = refuse_level(NodeKind::Witness, leader) {
         return Some(why);
     }
     let voters = leader.voters.iter().copied().chain([node]).collect();
@@ -28,11 +29,11 @@ pub(super) fn refuse_witness(leader: &Report, node: NodeId) -> Option<String> {
     Some(format!("{why}; correct that first, with `raft member`"))
 }
 
-/// Returns why a cluster cannot have a member with a role yet, if that is so.
-pub(super) fn refuse_level(role: &str, leader: &Report) -> Option<String> {
+/// Returns why a cluster cannot have a member of this kind yet, if that is so.
+pub(super) fn refuse_level(kind: NodeKind, leader: &Report) -> Option<String> {
     (leader.level < Level::TWELFTH).then(|| {
         format!(
-            "{role} needs level {}, and the cluster is at level {}: run this version on all nodes, \
+            "a {kind} needs level {}, and the cluster is at level {}: run this version on all nodes, \
              then `raft upgrade`",
             Level::TWELFTH,
             leader.level

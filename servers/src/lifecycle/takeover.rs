@@ -5,7 +5,7 @@
 
 use std::collections::BTreeMap;
 
-use messages::{ClusterId, NodeId};
+use messages::{ClusterId, NodeId, NodeKind};
 use states::Micros;
 
 use super::round::Round;
@@ -139,7 +139,11 @@ impl Context {
     pub(super) fn adopt_succession(&mut self) {
         let Some(Succession { to, part, .. }) = self.settings.marks.succession else { return };
         self.settings.origin = Origin::Bootstrap(Some(to));
-        self.settings.is_standby = part == Part::Standby;
+        self.settings.kind = match self.settings.kind {
+            NodeKind::Witness => NodeKind::Witness,
+            NodeKind::Data | NodeKind::Standby if part == Part::Standby => NodeKind::Standby,
+            NodeKind::Data | NodeKind::Standby => NodeKind::Data,
+        };
         (self.cluster, self.awaited_commit) = (Some(to), None);
         (self.was_member, self.is_suspect) = (false, false);
     }

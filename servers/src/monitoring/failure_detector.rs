@@ -4,8 +4,8 @@
 
 use std::collections::{BTreeMap, BTreeSet};
 
-use messages::NodeId;
 use messages::health::Condition;
+use messages::{NodeId, NodeKind};
 use states::Micros;
 
 use crate::group::api::{PeerStatus, Status};
@@ -24,10 +24,8 @@ pub type Presence = BTreeMap<NodeId, Seen>;
 pub struct Seen {
     /// The member is not reached, is silent, or has wrong data.
     pub is_down: bool,
-    /// The member is a witness, to which no client is to be sent.
-    pub is_witness: bool,
-    /// The member is a standby, to which only the clients of other standbys are sent.
-    pub is_standby: bool,
+    /// The member's kind, which decides whose clients are sent to it.
+    pub kind: NodeKind,
     /// The member's [`Health::sentinel`](messages::health::Health::sentinel), if it has reported.
     pub sentinel: Option<String>,
 }
@@ -65,21 +63,20 @@ impl FailureDetector {
             let (condition, sentinel) = server.report_of(id).unzip();
             let is_down = condition == Some(Condition::WrongData)
                 || peer.is_some_and(|peer| is_away(peer, condition.is_some()));
-            (id, [is_down, server.is_witness(id), server.replica().is_standby(id)], sentinel)
+            (id, (is_down, server.kind_of(id)), sentinel)
         };
         let all = || status.peers.iter().map(Some).chain([None]).map(see);
-        let is_published = |(id, flags, sentinel): (NodeId, [bool; 3], Option<&str>)| {
+        let is_published = |(id, state, sentinel): (NodeId, (bool, NodeKind), Option<&str>)| {
             let seen = self.published.get(&id);
             seen.is_some_and(|seen| {
-                [seen.is_down, seen.is_witness, seen.is_standby] == flags
-                    && seen.sentinel.as_deref() == sentinel
+                (seen.is_down, seen.kind) == state && seen.sentinel.as_deref() == sentinel
             })
         };
         if self.published.len() == status.peers.len() + 1 && all().all(is_published) {
             return None;
         }
-        let owned = all().map(|(id, [is_down, is_witness, is_standby], sentinel)| {
-            (id, Seen { is_down, is_witness, is_standby, sentinel: sentinel.map(str::to_owned) })
+        let owned = all().map(|(id, (is_down, kind), sentinel)| {
+            (id, Seen { is_down, kind, sentinel: sentinel.map(str::to_owned) })
         });
         self.published = owned.collect();
         Some(self.published.clone())

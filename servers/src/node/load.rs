@@ -121,7 +121,7 @@ pub(super) fn load_preloaded<M: StateMachine, D: Disk>(
         is_remade,
         is_older,
         is_wrong,
-        is_witness,
+        kind,
         mut wal,
         recovered,
     } = opened;
@@ -130,7 +130,7 @@ pub(super) fn load_preloaded<M: StateMachine, D: Disk>(
     let log =
         Log::recovered_with(recovered.snapshot.as_ref(), recovered.evicted, recovered.entries);
     let (mut fetcher, mut size) = (Fetcher::default(), 0);
-    if !is_witness {
+    if kind.holds_data() {
         size =
             load_machine(&mut replicated, &mut wal, &log, recovered.snapshot.as_ref(), preloaded)?;
         let resident = log.slice(log.last_evicted().index.next(), usize::MAX);
@@ -172,7 +172,7 @@ pub(super) fn load_preloaded<M: StateMachine, D: Disk>(
         known_incarnations,
         cluster: identity.cluster,
         is_wrong,
-        is_witness,
+        kind,
         initial_voters,
         address,
         first_members: identity.members.keys().copied().collect(),

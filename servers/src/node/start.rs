@@ -259,14 +259,14 @@ where
         .build_local(LocalOptions::default())
         .map_err(StartError::System)?;
     let _entered = runtime.enter(); // creating sockets requires a runtime
-    let is_witness = settings.server.is_witness;
-    if machine.on_disk().is_some() || is_witness {
+    let kind = settings.server.kind;
+    if machine.on_disk().is_some() || !kind.holds_data() {
         settings.log.segment = settings.log.segment.min(SHORT_SEGMENT);
     }
     settings.log.resident = settings.config.pinned_bytes / 2;
-    if is_witness {
+    if !kind.holds_data() {
         settings.log.resident = settings.log.resident.min(RESIDENT_AT_WITNESS);
-        (settings.log.retention, settings.log.is_witness) = (Policy::NONE, true);
+        (settings.log.retention, settings.log.kind) = (Policy::NONE, kind);
     }
     settings.server.resident_bytes = settings.log.resident;
     let mut disk = DirectoryDisk::open(&settings.directory).map_err(StartError::Storage)?;
@@ -290,7 +290,7 @@ fn open<M: StateMachine>(
         files.size(&snapshot::name(*position)).is_ok_and(|size| size >= PRELOADED * log.segment)
     };
     let newest = snapshot::all(&files).unwrap_or_default().pop();
-    let is_in_memory = machine.on_disk().is_none() && !settings.server.is_witness;
+    let is_in_memory = machine.on_disk().is_none() && settings.server.kind.holds_data();
     let Some(position) = newest.filter(|it| is_in_memory && is_large(it)) else {
         return Ok((open().map_err(StartError::Storage)?, (machine, None)));
     };

@@ -63,7 +63,7 @@ pub use writer::{Done, GroupCommit, Job, Writer};
 
 use std::io;
 
-use messages::{Boot, Level};
+use messages::{Boot, Level, NodeKind};
 
 /// Name of the empty file which says that a majority holds other data than this directory.
 pub const WRONG_DATA: &str = "wrong-data";
@@ -85,8 +85,8 @@ pub struct Opened<D: Disk> {
     pub is_older: bool,
     /// The directory has the file [`WRONG_DATA`].
     pub is_wrong: bool,
-    /// The directory is a witness's.
-    pub is_witness: bool,
+    /// The kind of the directory.
+    pub kind: NodeKind,
     /// The log, ready for the first write.
     pub wal: Wal<D>,
     /// The recovered content of the log.
@@ -123,15 +123,8 @@ pub fn open_at<D: Disk>(
     superblock.synced = wal.synced();
     let superblock = superblock.next_incarnation(wal.disk(), present, random)?;
     wal.manifest.lock().superblock = Some(superblock.clone());
-    let Superblock {
-        identity,
-        first_level,
-        incarnation,
-        began,
-        known_incarnations,
-        is_witness,
-        ..
-    } = superblock;
+    let Superblock { identity, first_level, incarnation, began, known_incarnations, kind, .. } =
+        superblock;
     let is_remade = began != Boot(0);
     Ok(Opened {
         identity,
@@ -141,7 +134,7 @@ pub fn open_at<D: Disk>(
         is_remade,
         is_older: false,
         is_wrong,
-        is_witness,
+        kind,
         wal,
         recovered,
     })

@@ -198,7 +198,7 @@ impl Retention {
         self.manifest.lock().pinned = pinned.map(|(position, _)| position);
         // A base beyond the period is not kept, but serves while its log is live.
         let reach = inventory.live_reach().into_iter().chain(plan.reach).min_by_key(|it| it.index);
-        let reach = reach.filter(|_| !self.options.is_witness);
+        let reach = reach.filter(|_| self.options.kind.holds_data());
         Some(DiskUsage { volume, needed, retained: plan.cost(), budget, reach })
     }
 

@@ -9,7 +9,9 @@ mod seeding;
 use std::io;
 use std::sync::{Arc, Weak};
 
-use messages::{ClusterId, Entry, LogIndex, LogPosition, NodeId, SnapshotMeta, SnapshotPart};
+use messages::{
+    ClusterId, Entry, LogIndex, LogPosition, NodeId, NodeKind, SnapshotMeta, SnapshotPart,
+};
 use states::Piece;
 
 pub use self::checkpoints::Checkpoint;
@@ -109,7 +111,7 @@ pub struct SnapshotFiles<D> {
     manifest: SharedManifest,
     fetcher: Fetcher,
     retention: Retention,
-    is_witness: bool,
+    kind: NodeKind,
 }
 
 struct Taking {
@@ -176,13 +178,13 @@ impl<D: Disk> SnapshotFiles<D> {
             manifest,
             fetcher,
             retention: Retention::new(Options::DEFAULT, cluster, SharedManifest::default()),
-            is_witness: false,
+            kind: NodeKind::Data,
         }
     }
 
     pub(super) fn beside(self, manifest: SharedManifest, options: Options) -> SnapshotFiles<D> {
         let retention = Retention::new(options, self.cluster, manifest.clone());
-        SnapshotFiles { manifest, retention, is_witness: options.is_witness, ..self }
+        SnapshotFiles { manifest, retention, kind: options.kind, ..self }
     }
 
     /// Returns a reader of the whole directory, for any thread. It calls `pause` between two reads,

@@ -7,7 +7,7 @@ use std::collections::BTreeMap;
 use std::fmt;
 
 use crc32c::crc32c;
-use messages::{Boot, ClusterId, Level, Membership, NodeId};
+use messages::{Boot, ClusterId, Level, Membership, NodeId, NodeKind};
 
 use crate::storage::format::record::{get_u32, get_u64, put_u32};
 use crate::storage::{
@@ -21,8 +21,8 @@ pub struct Superblock {
     pub identity: Identity,
     /// The level at which the cluster's first leader begins the log.
     pub first_level: Level,
-    /// The directory is a witness's. That is fixed from its first start on.
-    pub is_witness: bool,
+    /// The [kind of the directory](NodeKind::of_directory). It is fixed from the first start on.
+    pub kind: NodeKind,
     /// The newest incarnation; `began` before the first.
     pub incarnation: Boot,
     /// The incarnation from which on the starts are counted. Zero in a directory that was created
@@ -119,7 +119,7 @@ impl Superblock {
             let superblock = Superblock {
                 identity,
                 first_level,
-                is_witness: false,
+                kind: NodeKind::Data,
                 incarnation,
                 began,
                 known_incarnations,
@@ -192,14 +192,10 @@ impl Superblock {
     }
 
     /// Durably makes a directory on which no node has run that of a witness, or of a data node.
-    pub(crate) fn assign(
-        &mut self,
-        disk: &mut impl Disk,
-        is_witness: bool,
-    ) -> Result<(), WalError> {
+    pub(crate) fn assign(&mut self, disk: &mut impl Disk, kind: NodeKind) -> Result<(), WalError> {
         assert!(!self.has_started(), "the role is fixed");
         self.write_again(disk)?;
-        self.is_witness = is_witness;
+        self.kind = kind.of_directory();
         self.write(disk, 2)
     }
 
@@ -293,7 +289,7 @@ impl Superblock {
         let mut bytes = MAGIC.to_vec();
         bytes.extend_from_slice(&[0; 4]);
         let version = match self.first_level {
-            _ if self.is_witness => VERSION_OF_WITNESS,
+            _ if self.kind == NodeKind::Witness => VERSION_OF_WITNESS,
             _ if identity.joined => VERSION_JOINED,
             Level::FIRST => VERSION_WITHOUT_LEVEL,
             _ => VERSION,
@@ -311,7 +307,7 @@ impl Superblock {
         if version != VERSION_WITHOUT_LEVEL {
             bytes.extend_from_slice(&self.first_level.0.to_le_bytes());
         }
-        if self.is_witness {
+        if version == VERSION_OF_WITNESS {
             bytes.extend_from_slice(&u64::from(identity.joined).to_le_bytes());
         }
         // Older programs do not look at what follows.
@@ -346,8 +342,10 @@ impl Superblock {
             VERSION_WITHOUT_LEVEL => Level::FIRST,
             _ => Level(rest.next().ok_or(SlotFault::Changed)?),
         };
-        let is_witness = version == VERSION_OF_WITNESS;
-        let joined = version == VERSION_JOINED || (is_witness && rest.next() == Some(1));
+        let (kind, joined) = match version {
+            VERSION_OF_WITNESS => (NodeKind::Witness, rest.next() == Some(1)),
+            _ => (NodeKind::Data, version == VERSION_JOINED),
+        };
         let began = Boot(rest.next().unwrap_or(0));
         let known_incarnations = KnownIncarnations::decode(&mut rest);
         let synced = rest.next().unwrap_or(0);
@@ -357,7 +355,7 @@ impl Superblock {
         Ok(Superblock {
             identity,
             first_level,
-            is_witness,
+            kind,
             incarnation,
             began,
             known_incarnations,

@@ -6,7 +6,7 @@
 use std::collections::{BTreeMap, BTreeSet, VecDeque};
 use std::io::ErrorKind;
 
-use messages::{ClusterId, Contact, Level, LogIndex, NodeId, Term};
+use messages::{ClusterId, Contact, Level, LogIndex, NodeId, NodeKind, Term};
 use rand::RngExt;
 use servers::group::health::vitals::Integrity;
 use servers::lifecycle::bootstrap::Offer;
@@ -152,8 +152,7 @@ impl World {
         let Config { heartbeat, election, .. } = Config::default();
         let lifecycle = Lifecycle::new(LifecycleSettings {
             name: name(node),
-            is_witness: false,
-            is_standby: false,
+            kind: NodeKind::Data,
             has_secret: false,
             marks: Default::default(),
             directory: name(node),

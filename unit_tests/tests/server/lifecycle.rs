@@ -2,7 +2,7 @@
 
 use std::collections::{BTreeMap, VecDeque};
 
-use messages::{Boot, ClusterId, Contact, Level, LogIndex, NodeId, Term};
+use messages::{Boot, ClusterId, Contact, Level, LogIndex, NodeId, NodeKind, Term};
 use servers::group::health::vitals::Integrity;
 use servers::lifecycle::*;
 use servers::storage::{self, Damage, Disk, Identity, Options};
@@ -74,10 +74,10 @@ fn remove(report: &mut Report, node: NodeId) {
 
 impl Scene {
     fn new(origin: Origin) -> Scene {
-        Scene::in_role(origin, false)
+        Scene::of_kind(origin, NodeKind::Data)
     }
 
-    fn in_role(origin: Origin, is_witness: bool) -> Scene {
+    fn of_kind(origin: Origin, kind: NodeKind) -> Scene {
         let lifecycle = Lifecycle::new(LifecycleSettings {
             name: "c".into(),
             directory: "data".into(),
@@ -90,8 +90,7 @@ impl Scene {
             capacity: 100 << 20,
             heartbeat: Micros(50_000),
             election: Micros(1_500_000),
-            is_witness,
-            is_standby: false,
+            kind,
             has_secret: false,
             marks: Default::default(),
         });
@@ -155,7 +154,7 @@ impl Scene {
             is_replacement: false,
             is_suspect,
             contradicts_list: false,
-            is_witness: Default::default(),
+            kind: None,
         };
         self.tell(Fact::Directory(Directory::Intact(found)));
     }
@@ -418,7 +417,7 @@ fn a_new_node_joins_only_if_the_data_fits() {
 
 #[test]
 fn a_witness_joins_only_at_its_level_and_needs_no_memory_for_the_data() {
-    let mut scene = Scene::in_role(Origin::Bootstrap(None), true);
+    let mut scene = Scene::of_kind(Origin::Bootstrap(None), NodeKind::Witness);
     remove(scene.at("a"), C);
     (scene.at("a").needed_capacity, scene.at("a").level) = (101 << 20, Level::ELEVENTH);
     scene.finds_empty();

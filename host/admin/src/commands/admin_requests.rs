@@ -4,7 +4,7 @@
 
 use std::collections::BTreeSet;
 
-use messages::{Contact, LONGEST_LEASE, Learner, Membership, NodeId, Roles};
+use messages::{Contact, LONGEST_LEASE, Learner, Membership, NodeId, NodeKind, Roles};
 use servers::group::admin::requests::Order;
 
 use super::{View, not_caught_up};
@@ -43,7 +43,7 @@ fn parse<'a>(
             wanted.contacts.insert(contact);
             wanted.learners.retain(|learner| learner.node != node);
             wanted.learners.insert(match *joins {
-                standby::ROLE => Learner::standby(node),
+                how if how == NodeKind::Standby.name() => Learner::standby(node),
                 _ => Learner { node, joins: *joins == "votes", replaces },
             });
         }

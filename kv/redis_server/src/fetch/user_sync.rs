@@ -35,7 +35,7 @@ pub async fn make_sure(server: &RedisServer, backend: &impl Backend) {
     while guard.is_unsure() && !ask_if_led(guard, backend, clock()).await {
         tokio::time::sleep(POLL_INTERVAL).await;
     }
-    while server.is_witness(server.settings.node) {
+    while !server.kind().holds_data() {
         tokio::time::sleep(WITNESS_INTERVAL).await;
         ask_if_led(guard, backend, clock()).await;
     }

@@ -6,7 +6,7 @@ use std::fmt::Write;
 
 use admin::metrics::process;
 use config::extended::ClientMode;
-use messages::LogIndex;
+use messages::{LogIndex, NodeKind};
 use servers::group::api::Status;
 use states::{Micros, Space};
 use store::arguments::Arguments;
@@ -263,8 +263,10 @@ fn raft(node: &NodeAccess, status: &Status, text: &mut String) -> std::fmt::Resu
     let settings = &node.server.settings;
     let own = node.server.member(status, settings.node);
     let leader = status.leader.and_then(|leader| node.server.member(status, leader));
-    let role =
-        if node.server.is_witness(status.id) { admin::witness::ROLE } else { status.role.name() };
+    let role = match node.server.kind() {
+        NodeKind::Witness => NodeKind::Witness.name(),
+        NodeKind::Data | NodeKind::Standby => status.role.name(),
+    };
     write!(text, "raft_node:{}\r\n", own.as_ref().map_or("", |own| &own.name))?;
     write!(text, "raft_role:{role}\r\n")?;
     write!(text, "raft_term:{}\r\n", status.term)?;

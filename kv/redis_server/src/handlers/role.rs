@@ -49,8 +49,7 @@ pub fn role(_: &mut ConnectionState, call: Call) {
 
 /// Returns whether this node calls itself a master.
 pub(super) fn is_master(server: &RedisServer, status: &Status) -> bool {
-    status.role == Role::Leader
-        || (server.mode == ClientMode::Master && !server.is_witness(status.id))
+    status.role == Role::Leader || (server.mode == ClientMode::Master && server.kind().holds_data())
 }
 
 /// Returns what kind of Redis this node says that it is.

@@ -4,11 +4,12 @@ use std::time::Duration;
 
 use config::create::SENTINEL_PORT_OFFSET;
 use config::extended::ClientMode;
-use messages::{LogIndex, NodeId};
+use messages::{LogIndex, NodeId, NodeKind, Roster};
 use servers::group::api::Status;
 use servers::monitoring::failure_detector::Presence;
 use states::quorum;
 
+use super::RedisServer;
 use super::settings::Member;
 
 /// A host and a port. An IPv6 address has no brackets.
@@ -27,10 +28,7 @@ pub struct TopologyMember {
     /// Whether that is not known yet.
     pub has_to_tell: bool,
     pub votes: bool,
-    /// It has no data, and serves only as a sentinel.
-    pub is_witness: bool,
-    /// It is a standby and this node is none, or the other way round.
-    pub is_remote: bool,
+    pub kind: NodeKind,
     pub is_down: bool,
     /// Time since it was last heard; zero if it never was.
     pub silence: Duration,
@@ -44,6 +42,7 @@ pub struct Topology {
     pub hosts: Vec<TopologyMember>,
     /// This node, which may be no member.
     pub own: NodeId,
+    own_kind: NodeKind,
     leader: Option<NodeId>,
     mode: ClientMode,
     /// Whether the members that are not down can elect a leader.
@@ -60,6 +59,26 @@ pub fn redis_id(node: NodeId) -> String {
     format!("{:040x}", node.0)
 }
 
+impl RedisServer {
+    /// Returns the kind of a member, as far as this node knows it.
+    pub(crate) fn kind_of(&self, node: NodeId) -> NodeKind {
+        self.presence.borrow().get(&node).map_or(NodeKind::Data, |seen| seen.kind)
+    }
+
+    /// Returns the kind of this node.
+    pub(crate) fn kind(&self) -> NodeKind {
+        self.kind_of(self.settings.node)
+    }
+
+    /// Returns the members in a status, with their kinds.
+    pub(crate) fn members<'a>(
+        &'a self,
+        status: &'a Status,
+    ) -> Roster<'a, impl Fn(NodeId) -> NodeKind + Copy> {
+        Roster::new(&status.membership, |node| self.kind_of(node))
+    }
+}
+
 impl Topology {
     /// `is_silent` stands in for members that `presence` lacks.
     pub fn new(
@@ -73,7 +92,8 @@ impl Topology {
         let told = |id| presence.get(&id).and_then(|seen| seen.sentinel.as_deref());
         // Of a node that has not told it, the usual port is assumed only if this one has it, too.
         let assumed = Some("").filter(|_| told(status.id).is_none_or(str::is_empty));
-        let is_standby = |id| presence.get(&id).is_some_and(|seen| seen.is_standby);
+        let kind_of = |id| presence.get(&id).map_or(NodeKind::Data, |seen| seen.kind);
+        let own_kind = kind_of(status.id);
         let host = |id| {
             let Member { client, peer, .. } = member(id)?;
             let address = endpoint(&client)?;
@@ -91,8 +111,7 @@ impl Topology {
                 sentinel,
                 has_to_tell: told(id).or(assumed).is_none(),
                 votes: status.membership.is_voter(id),
-                is_witness: presence.get(&id).is_some_and(|seen| seen.is_witness),
-                is_remote: is_standby(id) != is_standby(status.id),
+                kind: kind_of(id),
                 is_down: is_down(id),
                 silence: Duration::from_micros(other.and_then(|it| it.heard_ago).unwrap_or(0)),
                 offset: offset.unwrap_or(status.last.index),
@@ -100,10 +119,14 @@ impl Topology {
         };
         // A leader that has removed itself leads until that is committed.
         let leaving = status.leader.filter(|leader| !status.membership.is_member(*leader));
-        let known = status.membership.all().filter(|id| !is_standby(*id) || is_standby(status.id));
+        let known = status
+            .membership
+            .all()
+            .filter(|id| kind_of(*id) != NodeKind::Standby || own_kind == NodeKind::Standby);
         Topology {
             hosts: known.chain(leaving).filter_map(host).collect(),
             own: status.id,
+            own_kind,
             leader: status.leader,
             mode,
             has_majority: quorum::agrees(&status.membership, |id| !is_down(id)),
@@ -133,7 +156,7 @@ impl Topology {
 
     /// Returns the members to which clients may be sent, but one.
     pub fn data_nodes(&self, but: Option<NodeId>) -> impl Iterator<Item = &TopologyMember> + Clone {
-        self.others(but).filter(|host| !host.is_witness && !host.is_remote)
+        self.others(but).filter(|host| host.kind.serves_clients_of(self.own_kind))
     }
 
     /// Returns all members but one.

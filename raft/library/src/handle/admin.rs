@@ -6,6 +6,7 @@ use std::sync::Arc;
 
 use admin::Admin;
 use admin::members::{Newcomer, Plan, named};
+use messages::NodeKind;
 
 use super::Handle;
 use crate::Error;
@@ -39,13 +40,12 @@ impl<A> Handle<A> {
     /// there is no [`status`](Self::status).
     pub fn members(&self) -> Vec<Member> {
         let Some(admin) = self.running.admin() else { return Vec::new() };
-        let (status, witnesses) = (admin.cluster(), admin.witnesses());
-        let standbys = admin.standbys();
+        let status = admin.cluster();
         let members = status.members.into_iter().map(|member| Member {
-            is_standby: standbys.contains_key(&member.name),
+            is_standby: admin.kind_of(&member) == NodeKind::Standby,
             is_leader: status.leader.as_ref() == Some(&member.name),
             is_voter: member.voter,
-            is_witness: witnesses.iter().any(|node| admin::report::id(&member.id) == Some(node.0)),
+            is_witness: admin.kind_of(&member) == NodeKind::Witness,
             name: member.name,
             address: member.address,
         });

@@ -81,7 +81,7 @@ pub fn start_store<M: StateMachine + 'static>(
     let sentinel = sentinel.map(|claimed| (claimed, config.sentinel_name.clone()));
     let http = listen::for_http(&config.http_listen)?;
     let (host, timeout, mode) = (host(config), config.client_timeout, config.mode);
-    let (listed, is_witness) = (config.members.len(), config.is_witness);
+    let listed = config.members.len();
     let admin = assembly::admin_settings(config, identity, security, &Application::Store, takeover);
     let serve = move |mailbox: Mailbox| {
         let server = RedisServer::new(server).on_host(host).with_events(events, timeout);
@@ -91,7 +91,7 @@ pub fn start_store<M: StateMachine + 'static>(
         let explaining = Arc::clone(&admin);
         let server = Rc::new(server.explained_by(move |outcome| explaining.explain(outcome)));
         let warning = warning.map(|warning| (warning, clock::now()));
-        let clients = Clients { admin, server, is_witness, warning };
+        let clients = Clients { admin, server, warning };
         serve_clients(listener, sentinel, http, clients, allowance)
     };
     let mut settings =
@@ -192,7 +192,7 @@ async fn serve_clients(
     tokio::task::spawn_local(crate::allowance::watch(allowance, Rc::clone(&server)));
     tokio::task::spawn_local(Rc::clone(&clients).record_frames());
     tokio::task::spawn_local(Rc::clone(&clients).report_data_size());
-    if !clients.is_witness {
+    if clients.admin.settings.kind.holds_data() {
         tokio::task::spawn_local(redis_server::keep_memory_limit(
             Rc::clone(&server),
             Rc::clone(&clients),

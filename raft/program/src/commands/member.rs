@@ -15,6 +15,7 @@ use client::status::{self, ClusterStatus, MemberStatus};
 use comfy_table::{Table, presets};
 use console::exit::{self, Failure};
 use console::{print, text};
+use messages::NodeKind;
 
 use self::moving::Move;
 use super::protection;
@@ -76,7 +77,7 @@ fn part(member: &MemberStatus) -> &'static str {
         (true, Some("leaves")) => "votes, and leaves",
         (true, _) => "votes",
         (false, Some("joins")) => "learns, and will vote",
-        (false, _) if member.role.as_deref() == Some(admin::standby::ROLE) => "stands by",
+        (false, _) if member.role.as_deref() == Some(NodeKind::Standby.name()) => "stands by",
         (false, _) => "learns",
     }
 }

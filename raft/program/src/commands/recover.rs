@@ -9,7 +9,7 @@ use std::path::Path;
 use console::exit::{self, Failure};
 use console::print;
 use console::progress::Progress;
-use messages::{ClusterId, LogPosition};
+use messages::{ClusterId, LogPosition, NodeKind};
 use servers::lifecycle::survivor::{self, Survivor};
 use servers::storage::application::Application;
 use servers::storage::{self, Damage, DirectoryDisk, OpenError, Reach, Verdict};
@@ -46,7 +46,7 @@ struct Left<'a> {
     doubt: Option<&'static str>,
     lost_history: Option<String>,
     terms: Terms,
-    is_witness: bool,
+    kind: NodeKind,
     /// For a witness, the directory that has the state.
     base: Option<Base<'a>>,
 }
@@ -199,7 +199,7 @@ fn look(directory: &Path, until: Option<Until>) -> Result<Left<'_>, OpenError> {
         (found.is_wrong, found.is_suspect(), inspect::doubt(&found));
     let lost_history = inspect::lost_history(&found);
     let name = found.superblock.as_ref().map_or("?", |it| it.identity.name()).to_owned();
-    let is_witness = found.superblock.as_ref().is_ok_and(|it| it.is_witness);
+    let kind = found.superblock.as_ref().map_or(NodeKind::Data, |it| it.kind);
     // Without the superblock, nothing shows whether the log has lost its end.
     let (cluster, lost_superblock) = match (found.superblock, storage::cluster_of(&disk)) {
         (Err(OpenError::Damaged(damage)), Some(cluster)) => (cluster, Some(damage)),
@@ -228,7 +228,7 @@ fn look(directory: &Path, until: Option<Until>) -> Result<Left<'_>, OpenError> {
         doubt,
         lost_history,
         terms,
-        is_witness,
+        kind,
         base: None,
     })
 }
@@ -245,7 +245,7 @@ fn advise(error: OpenError) -> Failure {
 
 fn describe(node: &Left) -> String {
     let (directory, name) = (node.directory.display(), &node.name);
-    if node.is_witness {
+    if !node.kind.holds_data() {
         return format!("{directory}: node {name}, a witness, with entries up to {}\n", node.last);
     }
     let reach = node.reach.map_or_else(String::new, |[(first, begun), (_, ended)]| {

@@ -2,7 +2,7 @@
 
 use std::collections::{BTreeMap, BTreeSet};
 
-use messages::{Boot, ClusterId, Contact, Level, LogIndex, NodeId, Term};
+use messages::{Boot, ClusterId, Contact, Level, LogIndex, NodeId, NodeKind, Term};
 use states::Micros;
 
 use crate::group::api::{PeerStatus, Status};
@@ -126,6 +126,17 @@ impl Report {
             peers: status.peers.iter().map(peer).collect(),
             emptied_ago: check.emptied_ago,
             needed_capacity: 0,
+        }
+    }
+
+    /// Returns the kind of a member.
+    pub fn kind_of(&self, node: NodeId) -> NodeKind {
+        if self.witnesses.contains(&node) {
+            NodeKind::Witness
+        } else if self.standbys.contains(&node) {
+            NodeKind::Standby
+        } else {
+            NodeKind::Data
         }
     }
 

@@ -5,7 +5,7 @@ use std::collections::{BTreeMap, BTreeSet};
 use std::fmt;
 use std::sync::Arc;
 
-use messages::{Boot, Budget, LogIndex, NodeId, Roles, Term};
+use messages::{Boot, Budget, LogIndex, NodeId, NodeKind, Roles, Term};
 use states::{Micros, Replica, Time, WallTime};
 
 /// Time that a member has at least to store an entry after others have committed it.
@@ -104,8 +104,8 @@ pub struct SelfCheck {
     pub one_way: BTreeSet<NodeId>,
     /// The versions of an embedding application.
     pub versions: Versions,
-    /// This node is a witness.
-    pub is_witness: bool,
+    /// The kind of this node.
+    pub kind: NodeKind,
     /// The members' roles, as this node's log states them last.
     pub roles: Arc<Roles>,
     /// From a witness and its leader, the witness's budget.

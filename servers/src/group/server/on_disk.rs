@@ -113,8 +113,8 @@ impl<M: StateMachine> Server<M> {
     }
 
     pub(super) fn queue_for_snapshot(&mut self, mut followers: Vec<NodeId>) {
-        let is_witness = |node: &mut NodeId| self.is_witness(*node);
-        for witness in Vec::from_iter(followers.extract_if(.., is_witness)) {
+        let needs_no_data = |node: &mut NodeId| !self.kind_of(*node).holds_data();
+        for witness in Vec::from_iter(followers.extract_if(.., needs_no_data)) {
             self.skip_witness_ahead(witness);
         }
         let Some(exports) = &mut self.snapshots.exports else {

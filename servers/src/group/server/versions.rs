@@ -34,8 +34,7 @@ impl<M: StateMachine> Server<M> {
     /// Returns the data nodes, except standbys that are away.
     fn data_nodes(&self) -> impl Iterator<Item = NodeId> {
         let is_away = |node| self.replica().is_standby(node) && self.version_of(node).is_none();
-        let all = self.replica().membership().all();
-        all.filter(move |node| !self.is_witness(*node) && !is_away(*node))
+        self.roster().data_holders().filter(move |node| !is_away(*node))
     }
 
     /// Returns the version of a member that is heard.

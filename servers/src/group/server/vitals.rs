@@ -30,7 +30,7 @@ impl<M: StateMachine> Server<M> {
             counted_incarnations: counted_incarnations.collect(),
             one_way: replica.membership().all().filter(|node| self.is_one_way(*node)).collect(),
             versions: self.versions(),
-            is_witness: replica.is_witness(),
+            kind: self.kind(),
             roles: Arc::clone(replica.log().roles()),
             budget: self.budget(),
             awaited: replica.awaited().to_vec(),

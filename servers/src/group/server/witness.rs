@@ -2,7 +2,7 @@
 //! leader of one.
 
 use bytes::Bytes;
-use messages::{Budget, Content, NodeId, SnapshotPart};
+use messages::{Budget, Content, NodeId, NodeKind, Roster, SnapshotPart};
 use states::Input;
 
 use super::Server;
@@ -10,12 +10,24 @@ use crate::group::snapshots::witness_file;
 use crate::machine::StateMachine;
 
 impl<M: StateMachine> Server<M> {
-    /// Returns whether a member is a witness, as far as this node knows.
-    pub(crate) fn is_witness(&self, node: NodeId) -> bool {
+    /// Returns the kind of a member, as far as this node knows it. A witness and its leader know that
+    /// before the log states it.
+    pub(crate) fn kind_of(&self, node: NodeId) -> NodeKind {
         let replica = self.replica();
-        replica.log().roles().witnesses.contains(&node)
-            || (node == replica.id && replica.is_witness())
-            || self.state().is_witness(replica, node)
+        if (node == replica.id && replica.is_witness()) || self.state().is_witness(replica, node) {
+            return NodeKind::Witness;
+        }
+        replica.log().roles().kind_of(replica.membership(), node)
+    }
+
+    /// Returns the kind of this node.
+    pub(crate) fn kind(&self) -> NodeKind {
+        self.kind_of(self.replica().id)
+    }
+
+    /// Returns the members with their kinds.
+    pub(crate) fn roster(&self) -> Roster<'_, impl Fn(NodeId) -> NodeKind + Copy> {
+        Roster::new(self.replica().membership(), |node| self.kind_of(node))
     }
 
     /// Returns the budget of the witness, if this node is that or hears it as its leader.

@@ -1,5 +1,7 @@
 //! The settings of a log.
 
+use messages::NodeKind;
+
 use crate::storage::retention::Policy;
 
 /// Sizes of the log's files, and of its part in memory.
@@ -14,8 +16,8 @@ pub struct Options {
     pub resident: usize,
     /// What is retained of obsolete files.
     pub retention: Policy,
-    /// The log is a witness's: a little space is kept for its snapshots, and it has no history.
-    pub is_witness: bool,
+    /// The kind of the log's node. A witness keeps a little space for its snapshots, and no history.
+    pub kind: NodeKind,
 }
 
 impl Options {
@@ -25,7 +27,7 @@ impl Options {
         segment: 64 << 20,
         resident: 32 << 20,
         retention: Policy::NONE,
-        is_witness: false,
+        kind: NodeKind::Data,
     };
 }
 

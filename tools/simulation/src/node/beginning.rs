@@ -2,7 +2,7 @@
 
 use std::collections::{BTreeMap, VecDeque};
 
-use messages::{Boot, Entry, Level, LogPosition, NodeId};
+use messages::{Boot, Entry, Level, LogPosition, NodeId, NodeKind};
 use servers::group::peers::Heard;
 use servers::group::server::{ServerSettings, WITNESS_LOG};
 use servers::lifecycle::{
@@ -141,8 +141,10 @@ impl<M: StateMachine> Node<M> {
         let Config { heartbeat, election, .. } = config(conditions);
         lifecycle::LifecycleSettings {
             directory: "its directory".to_owned(),
-            is_witness: scenario.witness.is_some_and(|it| cluster.host(self.id) == Some(it.host)),
-            is_standby: false,
+            kind: match scenario.witness {
+                Some(witness) if cluster.host(self.id) == Some(witness.host) => NodeKind::Witness,
+                Some(_) | None => NodeKind::Data,
+            },
             has_secret: false,
             marks: Default::default(),
             others: listed.filter(|host| asks && host.name != name).collect(),

@@ -26,7 +26,6 @@ use states::Time;
 pub struct Clients {
     pub admin: Arc<Admin>,
     pub server: Rc<RedisServer>,
-    pub is_witness: bool,
     /// A warning about the node's settings, and the time since which it holds.
     pub warning: Option<(Trouble, Time)>,
 }
@@ -72,7 +71,8 @@ impl Backend for Clients {
         if let Some(refusal) = self.admin.mailbox.refusal(&self.admin.standing).await {
             return refusal;
         }
-        let is_for_leader = self.is_witness && self.server.asks_for_users(&batch);
+        let is_for_leader =
+            !self.admin.settings.kind.holds_data() && self.server.asks_for_users(&batch);
         let placement = if is_for_leader { Placement::Leader } else { Placement::Anywhere };
         self.admin.mailbox.submit_as(batch, placement, shares).await
     }

@@ -50,14 +50,14 @@ impl Terms {
 /// recent log comes first.
 pub(super) fn attach<'a>(left: Vec<Left<'a>>, say: Say) -> Result<Vec<Left<'a>>, Failure> {
     let (witnesses, mut left): (Vec<_>, Vec<_>) =
-        left.into_iter().partition(|node| node.is_witness);
+        left.into_iter().partition(|node| !node.kind.holds_data());
     let Some(newest) = left.iter().filter(|node| !node.is_wrong).map(|node| node.last).max() else {
         let text = "a witness holds no data: give `raft recover` the directory of a data node too, or \
                     restore a backup; nothing was changed";
         return if left.is_empty() { Err(Failure::new(exit::DATA, text)) } else { Ok(left) };
     };
     for mut witness in witnesses.into_iter().filter(|witness| witness.last > newest) {
-        let usable = left.iter().filter(|node| !node.is_wrong && !node.is_witness);
+        let usable = left.iter().filter(|node| !node.is_wrong && node.kind.holds_data());
         let fitting =
             usable.filter_map(|node| Some((node, node.terms.last_in_common(&witness.terms)?)));
         let Some((node, common)) =

@@ -41,7 +41,7 @@ impl RestoreTarget {
         }
         if data.is_dir() {
             let disk = DirectoryDisk::open_read_only(&data).map_err(refusal)?;
-            if Superblock::read(&disk).is_ok_and(|superblock| superblock.is_witness) {
+            if Superblock::read(&disk).is_ok_and(|superblock| !superblock.kind.holds_data()) {
                 let text = format!(
                     "{} is a witness's, which needs no data: restore on the data nodes, and start the \
                      witness with an empty directory",

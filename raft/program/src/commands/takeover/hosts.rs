@@ -4,12 +4,13 @@ use std::collections::BTreeSet;
 use std::thread;
 use std::time::{Duration, Instant};
 
+use admin::Reply;
 use admin::takeover::{COMMAND, State};
-use admin::{Reply, witness};
 use client::cluster::Cluster;
 use client::login;
 use console::exit::{self, Failure};
 use console::{print, text};
+use messages::NodeKind;
 
 use crate::options::Takeover;
 
@@ -57,7 +58,8 @@ impl Host {
     pub fn is_of_a_site(&self) -> bool {
         let status = &self.state.status;
         let votes = status.members.iter().any(|member| member.name == status.node && member.voter);
-        !self.state.heirs.is_empty() || (votes && status.role != witness::ROLE)
+        !self.state.heirs.is_empty()
+            || (votes && NodeKind::of_reported_role(&status.role).holds_data())
     }
 
     pub fn part_in(&self, successor: &Host) -> &'static str {
