@@ -8,10 +8,24 @@ use servers::monitoring::warnings::witness::REMEDIES;
 
 use crate::metrics::Page;
 use crate::node::Admin;
+use crate::resp::Reply;
 use crate::status::{ClusterStatus, MemberStatus, Name};
 
-/// The words by which a refusal says that it comes from a witness.
-pub const IS_A_WITNESS: &str = "this node is a witness";
+/// The words by which a refusal says that it comes from a witness. Tools of all versions look for
+/// them.
+pub const HAS_NO_DATA: &str = "this node is a witness, and has no data";
+
+/// The words between [`HAS_NO_DATA`] and the addresses of the data nodes.
+const ASK_A_DATA_NODE: &str = "; ask a data node: ";
+
+/// Returns the addresses of the data nodes that a reply names, if it is a witness's refusal.
+pub fn data_nodes_in(reply: &Reply) -> Option<Vec<&str>> {
+    let Reply::Error(text) = reply else { return None };
+    let (_code, text) = text.split_once(' ')?;
+    let listed = text.strip_prefix(HAS_NO_DATA)?.strip_prefix(ASK_A_DATA_NODE)?;
+    let places = listed.split(';').next()?.split(", ");
+    Some(places.filter(|place| config::Address::read(place).is_ok()).collect())
+}
 
 /// Names the witnesses in a status, and adds their budget to its limits.
 pub(crate) fn complete(status: &mut ClusterStatus, check: &SelfCheck) {
@@ -61,7 +75,7 @@ impl Admin {
             let place =
                 |it: Name| if it.has_address() { it.client } else { format!("node {}", it.name) };
             let places = Vec::from_iter(others.map(place)).join(", ");
-            return Some(format!("{IS_A_WITNESS}, and has no data; ask a data node: {places}"));
+            return Some(format!("{HAS_NO_DATA}{ASK_A_DATA_NODE}{places}"));
         }
         let awaited = Vec::from_iter(check.awaited.into_iter().filter_map(find).map(|it| it.name));
         (*outcome == Outcome::Busy && !awaited.is_empty()).then(|| {

@@ -5,6 +5,7 @@
 use std::fmt;
 use std::time::Duration;
 
+use admin::witness;
 use config::Address;
 use config::local::LocalNode;
 use console::exit::{self, Failure};
@@ -30,6 +31,9 @@ pub struct Cluster {
     client: Option<Client>,
     lost: Lost,
     choices: Choices,
+    /// The commands of the open transaction, from `MULTI` on. A witness queues them, and refuses
+    /// only `EXEC`.
+    transaction: Vec<Vec<Vec<u8>>>,
     timeout: Duration,
 }
 
@@ -62,8 +66,9 @@ impl Cluster {
             login::insist_on_tls();
         }
         let (client, lost, timeout) = (None, Lost::default(), CALL_TIMEOUT);
-        let choices = Choices::default();
-        Ok(Cluster { addresses, next: 0, client, lost, choices, timeout }.in_database(database))
+        let (choices, transaction) = (Choices::default(), Vec::new());
+        Ok(Cluster { addresses, next: 0, client, lost, choices, transaction, timeout }
+            .in_database(database))
     }
 
     /// Lets each connection begin in this database, if one is given.
@@ -90,7 +95,7 @@ impl Cluster {
         }
     }
 
-    /// All addresses, in the order given.
+    /// All addresses in the order given, and those of the data nodes that a witness has named.
     pub fn addresses(&self) -> &[String] {
         &self.addresses
     }
@@ -117,6 +122,12 @@ impl Cluster {
     pub fn call<W: AsRef<[u8]>>(&mut self, words: &[W]) -> Result<Reply, ClusterError> {
         let result = self.deliver(words);
         self.choices.note(words, result.as_ref().ok());
+        match self.holds() {
+            Holds::Queue => {
+                self.transaction.push(words.iter().map(|it| it.as_ref().to_vec()).collect())
+            }
+            Holds::Nothing | Holds::Watched => self.transaction.clear(),
+        }
         result
     }
 
@@ -147,10 +158,14 @@ impl Cluster {
         if let Some(refusal) = self.lost.refuse(words) {
             return Ok(refusal);
         }
-        let mut failures = Vec::new();
+        let (mut failures, mut queued) = (Vec::new(), Vec::new());
         if let Some(mut client) = self.client.take() {
             match client.call(words) {
                 Ok(reply) if reply.is_of_outsider() => self.go_on(),
+                Ok(reply) if self.leaves_witness(&mut client, words, &reply) => {
+                    queued = std::mem::take(&mut self.transaction);
+                    self.go_on();
+                }
                 Ok(reply) => return Ok(self.keep(client, reply)),
                 Err(error) => {
                     self.lost.note(client.holds());
@@ -165,11 +180,12 @@ impl Cluster {
                 }
             }
         }
-        for _ in 0..self.addresses.len() {
+        while failures.len() < self.addresses.len() {
             let address = self.addresses[self.next].clone();
             let connected = Client::connect_within(&address, CONNECT_TIMEOUT, self.timeout);
             let called = connected.map_err(CallError::NotSent).and_then(|mut client| {
                 self.choices.repeat(words, |choice| client.call(choice))?;
+                queued.iter().try_for_each(|command| client.call(command).map(drop))?;
                 client.call(words).map(|reply| (client, reply))
             });
             match called {
@@ -177,7 +193,14 @@ impl Cluster {
                     failures.push((address, "no member of the cluster".to_owned()));
                     self.go_on();
                 }
-                Ok((client, reply)) => return Ok(self.keep(client, reply)),
+                Ok((mut client, reply)) => {
+                    if !self.leaves_witness(&mut client, words, &reply) {
+                        self.transaction = queued;
+                        return Ok(self.keep(client, reply));
+                    }
+                    failures.push((address, "a witness, which has no data".to_owned()));
+                    self.go_on();
+                }
                 Err(CallError::NotSent(error)) => {
                     failures.push((address, crate::reason(&error)));
                     self.go_on();
@@ -186,6 +209,29 @@ impl Cluster {
             }
         }
         Err(ClusterError::Unreachable(failures))
+    }
+
+    /// Returns whether a reply is the refusal of a witness. If so, the data nodes that it names are
+    /// tried next, unless they are listed already.
+    fn leaves_witness<W: AsRef<[u8]>>(
+        &mut self,
+        client: &mut Client,
+        words: &[W],
+        reply: &Reply,
+    ) -> bool {
+        let Some(named) = witness::data_nodes_in(reply) else { return false };
+        // A script can return any error. It must not be run again, nor say where the password is sent.
+        let name = words.first().map_or_else(Vec::new, |name| name.as_ref().to_ascii_lowercase());
+        let is_script = name.starts_with(b"eval") || name.starts_with(b"fcall");
+        if is_script && !client.call(&["DBSIZE"]).is_ok_and(|again| again == *reply) {
+            return false;
+        }
+        for address in named {
+            if !self.addresses.iter().any(|known| known == address) {
+                self.addresses.insert(self.next + 1, address.to_owned());
+            }
+        }
+        true
     }
 
     fn keep(&mut self, client: Client, reply: Reply) -> Reply {

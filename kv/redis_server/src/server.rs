@@ -353,8 +353,11 @@ impl RedisServer {
         status: impl FnOnce() -> Status,
     ) -> Option<Outcome> {
         let since = self.leaderless.get().filter(|since| gave_up >= *since)?;
-        let peers = status().peers;
-        let (heard, members) = (1 + self.heard(&peers).count(), peers.len() + 1);
+        let mut peers = status().peers;
+        peers.retain(|peer| self.kind_of(peer.id).can_vote());
+        let own = usize::from(self.kind().can_vote());
+        // Zero nodes heard would stand for wrong data.
+        let (heard, members) = ((own + self.heard(&peers).count()).max(1), own + peers.len());
         let Micros(waited) = (self.settings.clock)() - since;
         (2 * heard <= members).then_some(Outcome::NoLeader { waited, heard, members })
     }

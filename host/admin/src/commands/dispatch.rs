@@ -54,6 +54,11 @@ pub async fn dispatch<'a>(
     arguments: impl IntoIterator<Item = &'a [u8]>,
 ) -> Reply {
     match name {
+        "raft.snapshot"
+            if node.membership_restrictions().roles.witnesses.contains(&node.view().status.id) =>
+        {
+            Reply::Error(format!("ERR {}", crate::witness::HAS_NO_DATA))
+        }
         "raft.snapshot" => {
             let snapshot = node.snapshot().await;
             node.view().tried_snapshot(snapshot)

@@ -87,7 +87,7 @@ impl<B: Backend> Connection<B> {
         self.requests.slots().any(is_paused) || self.requests.executed().any(Transaction::writes)
     }
 
-    /// Returns the number of nodes that hold the connection's last write, when they are as many as
+    /// Returns the number of data nodes that hold the connection's last write, when they are as many as
     /// the batch's `WAIT` asks for, or its time is over. One in a transaction does not wait.
     pub(super) async fn await_holders(&mut self) -> io::Result<Result<usize, Outcome>> {
         let (server, backend) = (Rc::clone(&self.place.server), Rc::clone(&self.backend));
@@ -108,13 +108,14 @@ impl<B: Backend> Connection<B> {
                 Err(outcome) => return Ok(Err(outcome)),
             },
         };
-        let members = backend.status().membership;
-        let is_unsure = members.is_joint() || !server.has_data(|| backend.status());
-        let majority = if is_unsure { 1 } else { members.voters.len() / 2 + 1 };
+        let guaranteed = match server.has_data(|| backend.status()) {
+            true => server.members(&backend.status()).guaranteed_copies(),
+            false => 1,
+        };
         let (mut nap, end) =
             (FIRST_NAP, (wanted.timeout > Micros(0)).then(|| begin + wanted.timeout));
         loop {
-            let (holders, now) = (backend.holders(index).await.max(majority), clock());
+            let (holders, now) = (backend.holders(index).await.max(guaranteed), clock());
             let is_ended =
                 matches!(client.held_up.get(), HeldUp::Unblocked { .. }) || server.stopping.get();
             if holders >= wanted.holders || is_ended || end.is_some_and(|end| now >= end) {

@@ -49,7 +49,11 @@ impl<B: Backend> Connection<B> {
     /// Serves the replica until either side ends the link.
     pub(super) async fn serve_replica(&mut self, handshake: Box<Handshake>) -> io::Result<()> {
         let (server, client) = (Rc::clone(&self.place.server), Rc::clone(&self.state.client));
-        let (replica, copy) = match self.begin_link(&handshake).await {
+        let begun = match server.kind().holds_data() {
+            true => self.begin_link(&handshake).await,
+            false => Err(admin::witness::HAS_NO_DATA.into()),
+        };
+        let (replica, copy) = match begun {
             Ok(begun) => begun,
             Err(why) => {
                 server.replicas.note_problem(&client.address, &why);

@@ -48,14 +48,14 @@ impl SizeLimit {
         }
     }
 
-    /// Returns the limit on what enters the log, or describes a member whose memory is unknown.
+    /// Returns the limit on what enters the log, or describes a data node whose memory is unknown.
     pub fn of_cluster(
         server: &RedisServer,
         status: &Status,
         capacity: &Capacity,
     ) -> Result<SizeLimit, String> {
         let readable = SizeLimit::fixed(Limits::of(capacity.limit()).reply, "half of maxmemory");
-        status.membership.all().try_fold(readable, |limit, node: NodeId| {
+        server.members(status).data_holders().try_fold(readable, |limit, node: NodeId| {
             let name = server.member(status, node).map_or_else(|| node.to_string(), |it| it.name);
             let name = format!("node {name}");
             match capacity.memory_of(node) {

@@ -65,6 +65,8 @@ pub fn bgsave(_: &mut ConnectionState, mut call: Call) {
     let saves = &call.node.server.saves;
     if !is_valid || call.arguments.len() > 0 {
         reply::error(call.out, reply::SYNTAX_ERROR);
+    } else if !call.node.server.kind().holds_data() {
+        reply::error(call.out, &format!("ERR {}", admin::witness::HAS_NO_DATA));
     } else if saves.is_running.replace(true) {
         reply::error(call.out, "ERR Background save already in progress");
     } else {

@@ -113,8 +113,9 @@ fn memory(node: &NodeAccess, status: &Status, text: &mut String) -> std::fmt::Re
     let smallest = capacity.smallest().map_or(0, |(_, host)| host.memory);
     write!(text, "raft_memory_of_smallest_voter:{smallest}\r\n")?;
     write!(text, "raft_memory_pressure:{}\r\n", capacity.pressed.len())?;
-    let untold =
-        status.membership.voters.iter().filter(|voter| !capacity.hosts.contains_key(voter));
+    let untold = node.server.members(status).data_voters().filter(|voter| {
+        status.membership.voters.contains(voter) && !capacity.hosts.contains_key(voter)
+    });
     write!(text, "raft_memory_untold:{}\r\n", untold.count())
 }
 
@@ -216,11 +217,8 @@ fn among_nodes(node: &NodeAccess, status: &Status, text: &mut String) -> std::fm
     write!(text, "master_last_io_seconds_ago:{silence}\r\n")?;
     write!(text, "master_sync_in_progress:{}\r\n", u8::from(!admin::commands::has_data(status)))?;
     write!(text, "slave_repl_offset:{}\r\n", status.last.index)?;
-    write!(
-        text,
-        "slave_priority:{}\r\n",
-        if status.membership.is_voter(status.id) { 100 } else { 0 }
-    )?;
+    let may_lead = node.server.members(status).data_voters().any(|voter| voter == status.id);
+    write!(text, "slave_priority:{}\r\n", if may_lead { 100 } else { 0 })?;
     write!(text, "slave_read_only:0\r\n")?;
     write!(text, "connected_slaves:0\r\nmaster_repl_offset:{}\r\n", status.last.index)
 }

@@ -113,7 +113,11 @@ pub(crate) fn config_get(state: &mut ConnectionState, call: Call) {
     let confirmed = call.node.fetched.gauge.clone();
     let is_known = confirmed.is_some() || server.has_data(call.node.status);
     let Gauge { capacity, telling, .. } = confirmed.unwrap_or_else(|| server.memory.gauge());
-    let of_cluster = [of_memory(capacity.setting), of_telling(telling)].concat();
+    // These settings are part of the replicated state, which a witness does not have.
+    let of_cluster = match server.kind().holds_data() {
+        true => [of_memory(capacity.setting), of_telling(telling)].concat(),
+        false => Vec::new(),
+    };
     if !is_known && !matching(&of_cluster, call.arguments.clone()).is_empty() {
         return reply::error(call.out, &server.not_caught_up());
     }

@@ -87,7 +87,10 @@ pub async fn carry_out(
         return reply::error(out, "ERR ask the leader's sentinel, or run `raft upgrade`");
     }
     let topology = server.topology(&status);
-    if topology.others(status.leader).any(|host| host.votes && !host.is_down) {
+    if topology
+        .others(status.leader)
+        .any(|host| host.votes && host.kind.can_lead() && !host.is_down)
+    {
         backend.ask_for_transfer();
         let is_over =
             leadership.wait_for(|now| now.leader.is_some() && now.leader != status.leader);

@@ -9,7 +9,6 @@ use std::thread;
 use std::time::Duration;
 
 use admin::backup::Target;
-use admin::witness::IS_A_WITNESS;
 use client::cluster::{Cluster, ClusterError};
 use client::{Reply, status};
 use console::exit::{self, Failure};
@@ -128,13 +127,12 @@ fn begin(cluster: &mut Cluster) -> Result<u64, Stopped> {
     cluster.set_timeout(SNAPSHOT_TIMEOUT);
     let mut begun = call(cluster, "BEGIN")?;
     // A follower with a full disk never catches up.
-    let reasons = [("is behind the leader", "is behind"), (IS_A_WITNESS, "is a witness")];
     if let Reply::Error(text) = &begun
-        && let Some((_, why)) = reasons.into_iter().find(|(words, _)| text.contains(words))
+        && text.contains("is behind the leader")
         && let Some(leader) = status::ask_leader(cluster).ok().and_then(|it| it.leader_address)
     {
         let (node, shown) = (cluster.address(), text::plain(&leader));
-        logging::say(&format!("raft: {node} {why}; asking the leader at {shown}"));
+        logging::say(&format!("raft: {node} is behind; asking the leader at {shown}"));
         let others = cluster.addresses().iter().filter(|address| **address != leader);
         let addresses = others.fold(leader.clone(), |list, address| list + "," + address);
         *cluster = Cluster::new(Some(&addresses))?.with_timeout(SNAPSHOT_TIMEOUT);
