@@ -221,11 +221,19 @@ impl Admin {
         let (named, embedded) = (&self.named(&status, limits), self.embedded());
         let (status, archives) = (&status, self.archives().all());
         let recoverable_from = self.mailbox.published().disk_usage().reach.map(|base| base.wall);
-        let standbys =
-            crate::standby::lags(named, status, &self.mailbox.published().checked_status().1);
+        let (_, check) = self.mailbox.published().checked_status();
+        let (roles, standbys) = (&*check.roles, crate::standby::lags(named, status, &check));
         let observer = &mut self.mailbox.published().observer();
-        let mut sight =
-            Sight { status, named, embedded, archives, recoverable_from, standbys, observer };
+        let mut sight = Sight {
+            status,
+            named,
+            embedded,
+            archives,
+            recoverable_from,
+            roles,
+            standbys,
+            observer,
+        };
         act(&mut self.recorder(), &mut sight)
     }
 

@@ -5,7 +5,7 @@ mod client_latency;
 mod host;
 mod ring;
 
-use messages::{NodeId, NodeKind};
+use messages::{NodeId, NodeKind, Roles};
 use serde_json::{Map, Value, json};
 use servers::group::api::Status;
 use servers::monitoring::observer::{Observer, Stages, Stand, Step};
@@ -20,7 +20,7 @@ pub use self::ring::Ring;
 use crate::archives::ArchiveStatus;
 use crate::report::Embedded;
 use crate::standby::Lags;
-use crate::status::ClusterStatus;
+use crate::status::{ClusterStatus, MemberStatus};
 
 /// Maximum size of the record, in bytes.
 const MOST_BYTES: usize = 2 << 20;
@@ -41,6 +41,8 @@ pub(crate) struct Sight<'a> {
     pub archives: Vec<ArchiveStatus>,
     /// The earliest moment that its retained history can recover.
     pub recoverable_from: Option<WallTime>,
+    /// The members' roles in its log.
+    pub roles: &'a Roles,
     /// Its cluster's standbys.
     pub standbys: Lags,
     /// What it has seen of the protocol.
@@ -128,6 +130,11 @@ impl Recorder {
 }
 
 impl Sight<'_> {
+    fn kind_of(&self, member: &MemberStatus) -> NodeKind {
+        let node = NodeId(crate::report::id(&member.id).unwrap_or_default());
+        self.roles.kind_of(&self.status.membership, node)
+    }
+
     fn name(&self, id: NodeId) -> String {
         let id = format!("{:016x}", id.0);
         self.named.members.iter().find(|it| it.id == id).map_or(id, |member| member.name.clone())
@@ -153,7 +160,7 @@ impl Sight<'_> {
                 "address": it.address,
                 "voter": it.voter,
                 "change": it.change,
-                "witness": it.role.as_deref() == Some(NodeKind::Witness.name()),
+                "witness": self.kind_of(it) == NodeKind::Witness,
             })
         });
         let warnings = named.troubles.iter().map(|warning| match &*warning.kind {

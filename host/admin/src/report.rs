@@ -3,7 +3,7 @@
 
 use std::collections::{BTreeMap, BTreeSet};
 
-use messages::{Boot, ClusterId, Contact, Level, LogIndex, NodeId, Term};
+use messages::{Boot, ClusterId, Contact, Level, LogIndex, NodeId, NodeKind, Term};
 use serde::{Deserialize, Serialize};
 use servers::group::api::Status;
 use servers::group::health::vitals::{Integrity, SelfCheck};
@@ -17,6 +17,9 @@ use crate::locks::Locks;
 use crate::standby::{self, Lags};
 use crate::status::{ClusterStatus, MemberStatus, Name, Names, more_failures};
 use crate::takeover;
+
+/// The kinds of the members, by name.
+pub type Kinds = BTreeMap<String, NodeKind>;
 
 #[derive(Serialize, Deserialize)]
 struct Reply {
@@ -192,6 +195,13 @@ pub fn read(json: &[u8]) -> Option<Report> {
             .collect(),
         needed_capacity: extension.needed_capacity,
     })
+}
+
+/// Returns the kind of each member in a reply to `RAFT.STATUS`, by the member's name. Unlike the
+/// role in a member's row, it is also known while the member is silent.
+pub fn kinds(json: &[u8]) -> Kinds {
+    let Some(report) = read(json) else { return Kinds::new() };
+    report.members.iter().map(|member| (member.name.clone(), report.kind_of(member.node))).collect()
 }
 
 /// Parses an id or an incarnation, as a status has it.

@@ -1,5 +1,6 @@
 //! The status of a node and its peers, which is the reply to `RAFT.STATUS`.
 
+use admin::report::{self, Kinds};
 pub use admin::status::{
     ClusterStatus, MemberStatus, Name, Names, Transfer, TroubleStatus, cluster_status,
     more_failures, status_json,
@@ -34,4 +35,13 @@ pub fn ask(cluster: &mut Cluster) -> Result<ClusterStatus, Failure> {
 pub fn ask_leader(cluster: &mut Cluster) -> Result<ClusterStatus, Failure> {
     let first = ask(cluster)?;
     login::dialer().find_leader(Some((cluster.address().to_owned(), first)), cluster.addresses())
+}
+
+/// Asks a cluster for the kinds of its members. The result is empty if no node answers.
+#[doc(hidden)]
+pub fn ask_kinds(cluster: &mut Cluster) -> Kinds {
+    match cluster.call(&["RAFT.STATUS"]) {
+        Ok(Reply::Bulk(json)) => report::kinds(&json),
+        Ok(_) | Err(_) => Kinds::new(),
+    }
 }

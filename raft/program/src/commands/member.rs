@@ -52,6 +52,8 @@ pub fn member(options: Member) -> anyhow::Result<()> {
 
 fn list(options: &MemberList) -> anyhow::Result<()> {
     let status = status::ask_leader(&mut Cluster::new(options.at.as_deref())?)?;
+    let leader = status.leader_address.as_deref().or(options.at.as_deref());
+    let kinds = status::ask_kinds(&mut Cluster::new(leader)?);
     let mut table = Table::new();
     table.load_style(presets::NOTHING);
     table.set_header(["node", "clients at", "nodes at", "part", "entries"]);
@@ -60,7 +62,7 @@ fn list(options: &MemberList) -> anyhow::Result<()> {
             member.name.clone(),
             member.address.clone(),
             member.peer.clone().unwrap_or_default(),
-            part(member).to_owned(),
+            part(member, kinds.get(&member.name).copied().unwrap_or_default()),
             member.matched.map_or_else(|| "-".to_owned(), |matched| matched.to_string()),
         ]);
     }
@@ -72,13 +74,17 @@ fn list(options: &MemberList) -> anyhow::Result<()> {
 }
 
 /// Returns what a member does in its cluster.
-fn part(member: &MemberStatus) -> &'static str {
-    match (member.voter, member.change.as_deref()) {
+fn part(member: &MemberStatus, kind: NodeKind) -> String {
+    let part = match (member.voter, member.change.as_deref()) {
         (true, Some("leaves")) => "votes, and leaves",
         (true, _) => "votes",
         (false, Some("joins")) => "learns, and will vote",
-        (false, _) if member.role.as_deref() == Some(NodeKind::Standby.name()) => "stands by",
         (false, _) => "learns",
+    };
+    match kind {
+        NodeKind::Data => part.to_owned(),
+        NodeKind::Witness => format!("{part} (witness)"),
+        NodeKind::Standby => "stands by".to_owned(),
     }
 }
 

@@ -20,7 +20,7 @@ use console::exit::{self, Failure};
 use console::print;
 use console::{text, units};
 use jiff::{SignedDuration, Timestamp};
-use messages::Level;
+use messages::{Level, NodeKind};
 use serde::Deserialize;
 use servers::monitoring::warnings::space::DISK_FULL;
 use servers::monitoring::warnings::witness::WITNESS_FULL;
@@ -93,13 +93,23 @@ fn show(cluster: &mut Cluster, options: &options::Status) -> anyhow::Result<()> 
         (whole_view(asked.clone(), cluster.address()), open.join().unwrap_or_default())
     });
     status.troubles.extend(open);
-    let lags = standby_lags(&status);
+    let (lags, kinds) = (standby_lags(&status), status::ask_kinds(cluster));
+    let kind_of = |member: &MemberStatus| kinds.get(&member.name).copied();
     if options.output == "json" {
         let mut json = json(&status, &versions)?;
         json["standby_lag_ms"] = serde_json::to_value(lags)?;
+        for (place, member) in status.members.iter().enumerate() {
+            json["members"][place]["kind"] = kind_of(member).map(NodeKind::name).into();
+        }
         print::line(json)?;
     } else {
         print::line(table(&status, &versions))?;
+        // The row of a silent member does not show its kind.
+        for member in status.members.iter().filter(|it| it.role.as_deref() == Some("silent")) {
+            if let Some(kind @ (NodeKind::Witness | NodeKind::Standby)) = kind_of(member) {
+                print::line(format_args!("silent node {} is a {kind}", text::plain(&member.name)))?;
+            }
+        }
         for (name, lag) in lags.iter().filter_map(|(name, lag)| Some((text::plain(name), (*lag)?)))
         {
             print::line(format_args!("standby {name} is {:.1} s behind", lag as f64 / 1e3))?;

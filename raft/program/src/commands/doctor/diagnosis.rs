@@ -99,7 +99,7 @@ fn full(node: &ExaminedNode) -> Option<Finding> {
 
 fn silent(MemberStatus { name, address, role, .. }: &MemberStatus) -> Finding {
     let advice = match role.as_deref() {
-        Some("follower" | "leader" | "witness") => {
+        Some("follower" | "leader" | "witness" | "standby") => {
             "The cluster has heard from it lately. Check that it runs, and that this host can reach it."
         }
         _ => {
