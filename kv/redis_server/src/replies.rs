@@ -7,7 +7,7 @@ use std::slice::Iter;
 use bytes::Bytes;
 use config::Unavailable;
 use messages::LogPosition;
-use servers::group::api::{AT_WITNESS, OTHER_CLUSTER, Outcome};
+use servers::group::api::{AT_WITNESS, NodeRefusal, Outcome};
 use store::reply::{self, parse_decimal};
 use store::scope;
 
@@ -85,28 +85,8 @@ impl<'a> Replies<'a> {
             Outcome::Busy if let Some(why) = &self.explanation => {
                 reply::error(out, &format!("TRYAGAIN {why}; not applied, safe to repeat"));
             }
-            Outcome::NoLeader { heard: 0, .. } => {
-                let word = self.unavailable.word();
-                let text = format!(
-                    "{word} this node's data differs from a majority's; not applied, safe to repeat \
-                     at another"
-                );
-                reply::error(out, &text);
-            }
-            _ if self.outcome == Some(&OTHER_CLUSTER) => {
-                let word = self.unavailable.word();
-                let text = format!(
-                    "{word} a listed host may serve another cluster; not applied. See `raft status`"
-                );
-                reply::error(out, &text);
-            }
-            Outcome::NoLeader { members: 0, .. } => {
-                let word = self.unavailable.word();
-                let text = format!(
-                    "{word} this node is no member of the cluster; not applied, safe to repeat at \
-                     another"
-                );
-                reply::error(out, &text);
+            Outcome::NoLeader { .. } if let Some(why) = self.outcome.and_then(NodeRefusal::of) => {
+                reply::error(out, &format!("{} {}", self.unavailable.word(), describe(why)));
             }
             Outcome::NoLeader { waited, heard, members } => {
                 let (word, waited) = (self.unavailable.word(), waited as f64 / 1e6);
@@ -292,4 +272,21 @@ fn short_strings(replies: &[u8]) -> usize {
 fn body_length(line: &[u8]) -> usize {
     let length = line.get(1..line.len() - 2).and_then(parse_decimal);
     length.and_then(|length| usize::try_from(length).ok()).map_or(0, |length| length + 2)
+}
+
+/// Returns the text of a refusal, after its error code.
+fn describe(refusal: NodeRefusal) -> &'static str {
+    match refusal {
+        NodeRefusal::WrongData => {
+            "this node's data differs from a majority's; not applied, safe to repeat at another"
+        }
+        NodeRefusal::OtherCluster => {
+            "a listed host may serve another cluster; not applied. See `raft status`"
+        }
+        NodeRefusal::Witness => "this node is a witness, and has no data; not applied",
+        // Only the library sends batches that are bound to a term or to a node.
+        NodeRefusal::NoMember | NodeRefusal::Deposed | NodeRefusal::Behind => {
+            "this node is no member of the cluster; not applied, safe to repeat at another"
+        }
+    }
 }

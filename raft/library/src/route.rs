@@ -7,9 +7,7 @@ use std::time::Duration;
 use bytes::Bytes;
 use messages::{LogPosition, Operation};
 use runtime::{ErrorKind, Running};
-use servers::group::api::{
-    ANY_AGE, AT_WITNESS, BEHIND, Batch, DEPOSED, OTHER_CLUSTER, Outcome, WRONG_DATA,
-};
+use servers::group::api::{ANY_AGE, AT_WITNESS, Batch, NodeRefusal, Outcome};
 use servers::group::requests::pending::Placement;
 use servers::node::mailbox::Mailbox;
 use servers::os::clock::now;
@@ -111,11 +109,16 @@ fn result(outcome: Outcome) -> Result<(Vec<Bytes>, Option<LogPosition>), Propose
         Outcome::Done { replies, position } => return Ok((replies, position)),
         Outcome::Uncertain { position } => return Err(ProposeError::Unknown(position)),
         Outcome::Stopped => return Err(ProposeError::Stopped),
-        BEHIND => "this node has not caught up with the leader",
-        DEPOSED => "this node no longer leads that term",
-        WRONG_DATA => "this node's data differs from that of the majority",
-        OTHER_CLUSTER => "the other members belong to another cluster",
-        Outcome::NoLeader { members: 0, .. } => "this node is not a member of the cluster",
+        Outcome::NoLeader { .. } if let Some(refusal) = NodeRefusal::of(&outcome) => {
+            match refusal {
+                NodeRefusal::Behind => "this node has not caught up with the leader",
+                NodeRefusal::Deposed => "this node no longer leads that term",
+                NodeRefusal::WrongData => "this node's data differs from that of the majority",
+                NodeRefusal::OtherCluster => "the other members belong to another cluster",
+                NodeRefusal::NoMember => "this node is not a member of the cluster",
+                NodeRefusal::Witness => admin::witness::HAS_NO_DATA,
+            }
+        }
         Outcome::NoLeader { waited, heard, members } => {
             let waited = Duration::from_micros(waited);
             &format!("no leader for {waited:.1?}; nodes heard: {heard} of {members}")

@@ -54,6 +54,39 @@ pub const BEHIND: Outcome = Outcome::NoLeader { waited: 0, heard: 4, members: 0 
 /// The outcome of a client's batch at a witness.
 pub const AT_WITNESS: Outcome = Outcome::NoLeader { waited: 0, heard: 5, members: 0 };
 
+/// A reason of the node itself to refuse a batch. [`Outcome`] is released and takes no further
+/// variant, so each of these is one of the constants above.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub enum NodeRefusal {
+    /// See [`WRONG_DATA`].
+    WrongData,
+    /// See [`NO_MEMBER`].
+    NoMember,
+    /// See [`OTHER_CLUSTER`].
+    OtherCluster,
+    /// See [`DEPOSED`].
+    Deposed,
+    /// See [`BEHIND`].
+    Behind,
+    /// See [`AT_WITNESS`].
+    Witness,
+}
+
+impl NodeRefusal {
+    /// Returns the reason in an outcome, unless it has none or the node merely found no leader.
+    pub fn of(outcome: &Outcome) -> Option<NodeRefusal> {
+        Some(match *outcome {
+            OTHER_CLUSTER => NodeRefusal::OtherCluster,
+            DEPOSED => NodeRefusal::Deposed,
+            BEHIND => NodeRefusal::Behind,
+            AT_WITNESS => NodeRefusal::Witness,
+            Outcome::NoLeader { heard: 0, .. } => NodeRefusal::WrongData,
+            Outcome::NoLeader { members: 0, .. } => NodeRefusal::NoMember,
+            _ => return None,
+        })
+    }
+}
+
 /// Result of a batch.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub enum Outcome {
