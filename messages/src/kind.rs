@@ -124,9 +124,12 @@ impl<'a, K: Fn(NodeId) -> NodeKind + Copy> Roster<'a, K> {
         (voters / 2 + 1).saturating_sub(witnesses).max(1)
     }
 
-    /// Returns whether a majority of the voters holds the data without this node. If not, no
-    /// majority can ever show that its data is wrong.
-    pub fn can_outvote(self, node: NodeId) -> bool {
-        2 * self.data_voters().filter(|voter| *voter != node).count() > self.voters().count()
+    /// Returns whether this node is a data voter whose data no majority could show to be wrong,
+    /// because every majority without it needs the witness.
+    pub fn cannot_be_outvoted(self, node: NodeId) -> bool {
+        let (voters, data_voters) = (self.voters().count(), self.data_voters().count());
+        self.data_voters().any(|voter| voter == node)
+            && data_voters < voters
+            && 2 * (data_voters - 1) <= voters
     }
 }

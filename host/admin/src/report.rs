@@ -172,6 +172,7 @@ pub fn read(json: &[u8]) -> Option<Report> {
         level: status.level.map_or(Level::FIRST, Level),
         supported: own.and_then(|own| own.level).map_or(Level::FIRST, Level),
         integrity: extension.integrity,
+        is_disputed: false,
         is_recovering: extension.recovering,
         last: LogIndex(own.and_then(|own| own.last).unwrap_or(0)),
         commit: LogIndex(own.and_then(|own| own.commit).unwrap_or(0)),

@@ -29,7 +29,7 @@ use crate::os::threads::{Interrupt, Threads};
 use crate::storage::retention::{DiskUsage, Outlook};
 use crate::storage::scrub::Found;
 use crate::storage::snapshot_files::{SnapshotFiles, Whole};
-use crate::storage::{Disk, OpenError, WalError};
+use crate::storage::{DISPUTED_DATA, Disk, OpenError, WRONG_DATA, WalError};
 
 /// Pause after each step of a digest.
 const REST: Duration = Duration::from_millis(2);
@@ -253,7 +253,8 @@ where
                         BackgroundTask::Fetch(_)
                         | BackgroundTask::Load(_)
                         | BackgroundTask::Probe
-                        | BackgroundTask::MarkAsWrong,
+                        | BackgroundTask::MarkAsWrong
+                        | BackgroundTask::MarkAsDisputed(_),
                         _,
                     )),
                 ) => {
@@ -451,7 +452,10 @@ pub fn perform<D: Disk>(
             let found = snapshot_files.scrubber(|| true).probe();
             Ok((found != Found::default()).then_some(BackgroundEvent::Probed(found)))
         }
-        BackgroundTask::MarkAsWrong => snapshot_files.mark_as_wrong().map(|()| None),
+        BackgroundTask::MarkAsWrong => snapshot_files.mark(WRONG_DATA, true).map(|()| None),
+        BackgroundTask::MarkAsDisputed(is_disputed) => {
+            snapshot_files.mark(DISPUTED_DATA, is_disputed).map(|()| None)
+        }
         BackgroundTask::Restore(_) => Ok(None), // up to the driver, which has the state machine
     }
 }

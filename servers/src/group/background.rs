@@ -67,6 +67,8 @@ pub enum BackgroundTask {
     Probe,
     /// Note in the directory that its data is wrong.
     MarkAsWrong,
+    /// Note in the directory whether its data is [disputed](crate::storage::DISPUTED_DATA).
+    MarkAsDisputed(bool),
 }
 
 /// Result of a [`BackgroundTask`], or of putting a snapshot in place.

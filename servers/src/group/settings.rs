@@ -53,6 +53,8 @@ pub struct ServerSettings {
     pub verify_every: Micros,
     /// The data directory says that a majority holds other data.
     pub is_wrong: bool,
+    /// The data directory says that its data is [disputed](crate::storage::DISPUTED_DATA).
+    pub is_disputed: bool,
     /// The kind of the data directory. Whether a data node is a standby is in the log.
     pub kind: NodeKind,
     /// The node takes no part in its cluster, because of a forced takeover.
@@ -102,6 +104,7 @@ impl Default for ServerSettings {
             reply_part: 256 << 10,
             verify_every: Micros(0),
             is_wrong: false,
+            is_disputed: false,
             kind: NodeKind::Data,
             is_detached: false,
             witness_log: WITNESS_LOG,

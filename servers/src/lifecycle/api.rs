@@ -128,7 +128,8 @@ pub enum Directory {
         /// The damage.
         error: OpenError,
     },
-    /// The node cannot start on it, and its log says that it has diverged.
+    /// The node cannot start on it, and it may have the only true copy: its log says that it has
+    /// diverged, or its data is disputed.
     Diverged(OpenError),
     /// It still has to move to the successor that its marks name.
     Succeeded,

@@ -52,7 +52,8 @@ pub fn inspect(
             return Ok(Directory::Empty(None));
         }
         (Err(error @ (OpenError::Empty { .. } | OpenError::Damaged(_))), _) => {
-            if storage::inspect(disk).is_ok_and(|found| found.hard_state.halted) {
+            let has_halted = storage::inspect(disk).is_ok_and(|found| found.hard_state.halted);
+            if has_halted || storage::is_disputed(disk)? {
                 return Ok(Directory::Diverged(error));
             }
             return Ok(Directory::Damaged { cluster: storage::cluster_of(disk), error });
@@ -68,7 +69,8 @@ pub fn inspect(
     let Superblock { identity, first_level, incarnation, began, known_incarnations, .. } =
         superblock;
     let level = first_level.max(known_incarnations.level());
-    let is_suspect = known_incarnations.is_suspect() && !storage::is_wrong(disk)?;
+    let is_suspect = (known_incarnations.is_suspect() || storage::is_disputed(disk)?)
+        && !storage::is_wrong(disk)?;
     let contradicts_list = if settings.is_standalone {
         has_other_voters(disk, &identity)?
     } else {

@@ -1,5 +1,6 @@
 //! A node with wrong data or a damaged log quarantines its files, and comes back like one that has
-//! lost its disk. Must never do so unless a quorum of healthy voters goes on without it.
+//! lost its disk. Must never do so unless a quorum of healthy voters goes on without it, nor
+//! while its data is disputed.
 //!
 //! A running node reports its damage before it asks the others, and one that cannot start answers
 //! nobody. So of two damaged nodes, at least one does not rely on the other.
@@ -48,6 +49,10 @@ pub(super) fn decide(context: &mut Context, error: &OpenError, round: &Round) ->
 pub(super) fn blocker(context: &Context, round: &Round) -> Option<Blocker> {
     if !context.settings.readmits {
         return Some(Blocker::Permanent("cluster.readmit is off"));
+    }
+    if round.own.as_ref().is_some_and(|own| own.is_disputed) {
+        let why = "its data differs from that of another data node, and may be the correct one";
+        return Some(Blocker::Temporary(why.to_owned()));
     }
     let Some(leader) = round.leader() else {
         return Some(Blocker::Temporary(round.why_no_leader().to_owned()));

@@ -82,6 +82,8 @@ pub struct Facts {
     pub integrity: Integrity,
     /// The nodes whose data differed from this node's when last compared, and at which index.
     pub differing: BTreeMap<NodeId, LogIndex>,
+    /// This node's data is [disputed](crate::storage::DISPUTED_DATA).
+    pub is_disputed: bool,
     /// What the state machine cannot do.
     pub machine: MachineWarnings,
     /// This node has lately stepped down because its entries reached no majority.
@@ -171,6 +173,7 @@ impl Facts {
             conditions: server.conditions(),
             integrity: server.integrity(),
             differing: server.differing().clone(),
+            is_disputed: server.is_disputed(),
             machine: server.machine_warnings(),
             yields: replica.yields(server.now()),
             witness: WitnessFacts {

@@ -68,6 +68,10 @@ use messages::{Boot, Level, NodeKind};
 /// Name of the empty file which says that a majority holds other data than this directory.
 pub const WRONG_DATA: &str = "wrong-data";
 
+/// An empty file by which a directory remembers that its data differed from another data node's, and
+/// that no majority could decide between them. While it exists, the node never replaces its data.
+pub const DISPUTED_DATA: &str = "disputed-data";
+
 /// A node's data directory after opening. Its content may only change through `wal`.
 #[derive(Debug)]
 pub struct Opened<D: Disk> {
@@ -85,6 +89,8 @@ pub struct Opened<D: Disk> {
     pub is_older: bool,
     /// The directory has the file [`WRONG_DATA`].
     pub is_wrong: bool,
+    /// The directory has the file [`DISPUTED_DATA`].
+    pub is_disputed: bool,
     /// The kind of the directory.
     pub kind: NodeKind,
     /// The log, ready for the first write.
@@ -117,7 +123,7 @@ pub fn open_at<D: Disk>(
 ) -> Result<Opened<D>, OpenError> {
     let mut superblock = Superblock::read(&disk)?;
     superblock.check(&disk, expected)?;
-    let is_wrong = is_wrong(&disk)?;
+    let (is_wrong, is_disputed) = (is_wrong(&disk)?, is_disputed(&disk)?);
     let (mut wal, recovered) = Wal::open(disk, superblock.identity.owner(), options, seed)?;
     let random = format::record::mix(seed) as u32;
     superblock.synced = wal.synced();
@@ -134,6 +140,7 @@ pub fn open_at<D: Disk>(
         is_remade,
         is_older: false,
         is_wrong,
+        is_disputed,
         kind,
         wal,
         recovered,
@@ -142,8 +149,17 @@ pub fn open_at<D: Disk>(
 
 /// Returns whether a majority was confirmed to hold other data than this directory.
 pub fn is_wrong(disk: &impl Disk) -> Result<bool, WalError> {
+    has_file(disk, WRONG_DATA)
+}
+
+/// Returns whether this directory's data is [disputed](DISPUTED_DATA).
+pub fn is_disputed(disk: &impl Disk) -> Result<bool, WalError> {
+    has_file(disk, DISPUTED_DATA)
+}
+
+fn has_file(disk: &impl Disk, wanted: &str) -> Result<bool, WalError> {
     let names = disk.list().map_err(|error| WalError::new(disk.describe(""), "list", error))?;
-    Ok(names.iter().any(|name| name == WRONG_DATA))
+    Ok(names.iter().any(|name| name == wanted))
 }
 
 /// Returns whether a file of this name holds the directory's identity.

@@ -23,7 +23,7 @@ use crate::storage::format::snapshot::{self, Encoder, Reader};
 use crate::storage::manifest::SharedManifest;
 use crate::storage::retention::{DiskUsage, Outlook, Retention};
 use crate::storage::scrub::Scrubber;
-use crate::storage::{Disk, OpenError, Options, WRONG_DATA, WalError};
+use crate::storage::{Disk, OpenError, Options, WalError};
 
 /// Maximum number of bytes that are written before a sync, so that the log's own syncs never wait
 /// for more.
@@ -199,13 +199,20 @@ impl<D: Disk> SnapshotFiles<D> {
         self.fetcher.fetch(&self.disk, piece)
     }
 
-    /// Notes in the directory that its data is wrong, unless the disk has no room even for that.
+    /// Durably creates or removes an empty file that marks the directory. Does nothing if the disk has
+    /// no room even for that.
     ///
     /// # Errors
     /// If the disk fails.
-    pub fn mark_as_wrong(&mut self) -> Result<(), WalError> {
-        let marked = self.disk.create(WRONG_DATA, 0).and_then(|_| self.disk.sync_dir());
-        match marked.map_err(|why| WalError::new(self.disk.describe(WRONG_DATA), "create", why)) {
+    pub fn mark(&mut self, name: &str, is_set: bool) -> Result<(), WalError> {
+        let changed = match (is_set, self.disk.size(name).is_ok()) {
+            (true, false) => self.disk.create(name, 0).map(drop),
+            (false, true) => self.disk.remove(name),
+            (true, true) | (false, false) => Ok(()),
+        };
+        let marked = changed.and_then(|()| self.disk.sync_dir());
+        let verb = if is_set { "create" } else { "remove" };
+        match marked.map_err(|why| WalError::new(self.disk.describe(name), verb, why)) {
             Err(error) if error.is_full() => Ok(()),
             marked => marked,
         }

@@ -241,6 +241,7 @@ impl World {
             level: Level::NEWEST,
             supported: Level::NEWEST,
             integrity: Integrity::Intact,
+            is_disputed: false,
             is_recovering: false,
             last: LogIndex(0),
             commit: LogIndex(0),

@@ -42,6 +42,7 @@ fn report(node: NodeId) -> Report {
         level: Level::NEWEST,
         supported: Level::NEWEST,
         integrity: Integrity::Intact,
+        is_disputed: false,
         is_recovering: false,
         last: LogIndex(9),
         commit: LogIndex(9),

@@ -46,7 +46,11 @@ pub(super) struct HealthTables {
 impl HealthTables {
     pub fn new(settings: &ServerSettings, replica: &Replica, now: Time) -> HealthTables {
         HealthTables {
-            own: OwnHealth::new(settings.is_wrong, settings.known_incarnations.is_suspect()),
+            own: OwnHealth::new(
+                settings.is_wrong,
+                settings.known_incarnations.is_suspect(),
+                settings.is_disputed,
+            ),
             digests: Digests::new(settings.verify_every),
             comparison: None,
             scrub: ScrubSchedule::new(settings.verify_every, now),

@@ -27,6 +27,8 @@ pub enum Finding {
     Agreed,
     /// A majority has another digest.
     Contradicted,
+    /// Another data node has another digest, and no majority can decide between the two.
+    Disputed,
     /// A confirmed majority has another digest after this entry.
     Outvoted(LogIndex),
     /// The node's log on disk is damaged.
@@ -48,6 +50,8 @@ pub enum Reaction {
     MarkSuspect(bool),
     /// Store that the directory holds wrong data.
     MarkWrong,
+    /// Store whether the data is [disputed](crate::storage::DISPUTED_DATA).
+    MarkDisputed(bool),
     /// Log an error.
     Log(String),
 }
@@ -57,6 +61,7 @@ pub enum Reaction {
 pub struct OwnHealth {
     condition: Condition,
     is_suspect: bool,
+    is_disputed: bool,
     is_diverged: bool,
     has_caught_up: bool,
     is_connected: bool,
@@ -64,13 +69,21 @@ pub struct OwnHealth {
 
 impl OwnHealth {
     /// Creates the state of a node whose directory has these marks.
-    pub fn new(is_wrong: bool, is_suspect: bool) -> OwnHealth {
+    pub fn new(is_wrong: bool, is_suspect: bool, is_disputed: bool) -> OwnHealth {
         let condition = if is_wrong { Condition::WrongData } else { Condition::Well };
-        OwnHealth { condition, is_suspect, ..OwnHealth::default() }
+        OwnHealth { condition, is_suspect, is_disputed, ..OwnHealth::default() }
     }
 
     pub fn step(&mut self, finding: Finding) -> Vec<Reaction> {
         let (was_suspect, mut reactions) = (self.is_suspect, Vec::new());
+        let is_disputed = match finding {
+            Finding::Disputed => true,
+            Finding::Agreed | Finding::Outvoted(_) => false,
+            _ => self.is_disputed,
+        };
+        if std::mem::replace(&mut self.is_disputed, is_disputed) != is_disputed {
+            reactions.push(Reaction::MarkDisputed(is_disputed));
+        }
         match finding {
             Finding::Agreed => self.is_suspect = self.is_diverged,
             Finding::Contradicted => self.is_suspect = true,
@@ -88,7 +101,7 @@ impl OwnHealth {
                 self.condition = Condition::DamagedLog;
                 reactions.push(Reaction::Log(format!("{damage}: this node would fail to restart")));
             }
-            Finding::Outvoted(_) | Finding::Damaged(_) => {}
+            Finding::Outvoted(_) | Finding::Damaged(_) | Finding::Disputed => {}
             // The mark keeps the files even if the log, which records the halt, is damaged later.
             Finding::Diverged => (self.is_diverged, self.is_suspect) = (true, true),
             Finding::LacksState => self.has_caught_up = false,
@@ -110,6 +123,12 @@ impl OwnHealth {
             Condition::DamagedLog => Integrity::DamagedLog,
             Condition::Well => Integrity::Intact,
         }
+    }
+
+    /// Returns whether the node may have the only correct data, although it goes on serving. It must
+    /// then neither heal from another node nor install its snapshot.
+    pub fn is_disputed(&self) -> bool {
+        self.is_disputed
     }
 
     /// Returns the condition that others are told. Released programs know no finer conditions.

@@ -25,6 +25,8 @@ pub struct Report {
     pub supported: Level,
     /// What the node has found out about its data and files.
     pub integrity: Integrity,
+    /// See [`SelfCheck::is_disputed`]. Only a node's own lifecycle is told that.
+    pub is_disputed: bool,
     /// The node counts for no quorum until it has caught up.
     pub is_recovering: bool,
     /// The index of its last entry.
@@ -110,6 +112,7 @@ impl Report {
             level: status.level,
             supported: Level::NEWEST,
             integrity: check.integrity,
+            is_disputed: check.is_disputed,
             is_recovering: status.forgetful,
             last: status.last.index,
             commit: status.commit_index,

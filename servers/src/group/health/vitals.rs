@@ -92,6 +92,8 @@ impl Integrity {
 pub struct SelfCheck {
     /// What the node has found out about its data and files.
     pub integrity: Integrity,
+    /// The node's data is [disputed](crate::storage::DISPUTED_DATA).
+    pub is_disputed: bool,
     /// Whether the cluster can rely on this node while another node restarts.
     pub readiness: Result<(), Unhealthy>,
     /// From a leader at level 11, how long ago members have returned with an empty directory, in

@@ -115,6 +115,9 @@ impl<M: StateMachine> Server<M> {
             match reaction {
                 Reaction::MarkSuspect(is_suspect) => self.health.handshake.set_suspect(is_suspect),
                 Reaction::MarkWrong => self.outbox.tasks.push(BackgroundTask::MarkAsWrong),
+                Reaction::MarkDisputed(is_disputed) => {
+                    self.outbox.tasks.push(BackgroundTask::MarkAsDisputed(is_disputed))
+                }
                 Reaction::Log(line) => error!("{line}"),
             }
         }
@@ -184,12 +187,26 @@ impl<M: StateMachine> Server<M> {
         while let Some(check) = self.health.digests.take(self.applied(), has_no_state, self.now) {
             self.take_digest(check);
         }
-        if let Some(finding) =
-            self.health.digests.finding(self.replica().id, self.replica().membership())
+        let finding = self.health.digests.finding(self.replica().id, self.replica().membership());
+        if let Some(finding) = finding.or_else(|| self.is_in_dispute().then_some(Finding::Disputed))
             && (is_stable || finding == Finding::Agreed)
         {
             self.find(finding);
         }
+    }
+
+    /// Returns whether this node differs from another data voter, and only an operator can decide
+    /// which of the two is right.
+    fn is_in_dispute(&self) -> bool {
+        let (differing, roster) = (self.differing(), self.roster());
+        !differing.is_empty()
+            && roster.data_voters().any(|voter| differing.contains_key(&voter))
+            && roster.cannot_be_outvoted(self.replica().id)
+    }
+
+    /// Returns whether this node's data is [disputed](crate::storage::DISPUTED_DATA).
+    pub fn is_disputed(&self) -> bool {
+        self.health.own.is_disputed()
     }
 
     fn report(&mut self) {

@@ -25,6 +25,7 @@ impl<M: StateMachine> Server<M> {
         });
         SelfCheck {
             integrity: self.integrity(),
+            is_disputed: self.is_disputed(),
             readiness: self.health.own.readiness(self.own_vitals()),
             emptied_ago: emptied_ago.collect(),
             counted_incarnations: counted_incarnations.collect(),

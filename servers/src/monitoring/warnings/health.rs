@@ -77,9 +77,19 @@ pub(super) fn undecided(view: &View<'_>) -> Vec<Finding> {
             ..Finding::new("differs", Some(*node), UNDECIDED)
         }
     };
+    // After a restart, only the mark in the directory is left until the next comparison.
+    let remembered = (view.facts.is_disputed && view.facts.differing.is_empty()).then(|| Finding {
+        what: "this node has kept data that differed from another node's".to_owned(),
+        why: "it accepts no snapshot and does not heal until the two agree. See \"When two data \
+              nodes differ\" in docs/witness.md"
+            .to_owned(),
+        over: "this node's data is no longer disputed".to_owned(),
+        ..Finding::new("differs", None, UNDECIDED)
+    });
     differing
         .filter(|(node, _)| is_right(*node) && is_right(&view.status.id))
         .map(finding)
+        .chain(remembered)
         .collect()
 }
 

@@ -7,7 +7,9 @@ use std::{fs, io};
 
 use crate::storage::files::directory;
 use crate::storage::files::disk::RETAINED;
-use crate::storage::{OpenError, WRONG_DATA, WalError, application, is_identity, is_ours};
+use crate::storage::{
+    DISPUTED_DATA, OpenError, WRONG_DATA, WalError, application, is_identity, is_ours,
+};
 
 /// Name of the quarantine subdirectory until all files are in it.
 const UNDER_WAY: &str = "aside-under-way";
@@ -35,7 +37,10 @@ pub fn quarantine_locked(data: &Path) -> Result<PathBuf, OpenError> {
     copy_application(data, &under_way).map_err(failed)?;
     // Without its identity, no version of the program takes the data directory for that of a node.
     move_files(data, &under_way, is_identity).map_err(failed)?;
-    move_files(data, &under_way, |name| is_ours(name) || name == WRONG_DATA).map_err(failed)?;
+    move_files(data, &under_way, |name| {
+        is_ours(name) || [WRONG_DATA, DISPUTED_DATA].contains(&name)
+    })
+    .map_err(failed)?;
     move_files(data, &under_way, |name| name.ends_with(RETAINED)).map_err(failed)?;
     let mut names = (1..u32::MAX).map(|number| data.join(format!("aside-{number}")));
     let quarantined = names.find(|name| !name.exists()).expect("fewer folders than numbers");
