@@ -179,6 +179,7 @@ impl Facts {
             witness: WitnessFacts {
                 roles: Arc::clone(replica.log().roles()),
                 budget: server.budget(),
+                unattainable_budget: server.unattainable_budget(),
                 awaited: replica.awaited().to_vec(),
             },
         }

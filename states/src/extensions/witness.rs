@@ -31,6 +31,11 @@ impl Replica {
         self.budget.iter_mut().for_each(|budget| budget.used = used);
     }
 
+    /// Changes the size of a witness's budget, in bytes.
+    pub fn limit_budget(&mut self, limit: u64) {
+        self.budget.iter_mut().for_each(|budget| budget.limit = limit.max(1));
+    }
+
     /// Returns the release index, as far as this node knows it.
     pub fn released(&self) -> LogIndex {
         self.released

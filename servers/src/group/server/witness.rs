@@ -9,6 +9,13 @@ use super::Server;
 use crate::group::snapshots::witness_file;
 use crate::machine::StateMachine;
 
+/// Disk space that a witness needs besides its budget: for uncommitted entries, for the next segment,
+/// and for released entries that it has not deleted yet.
+const DISK_HEADROOM: u64 = 256 << 20;
+
+/// The smallest budget, as in the configuration.
+const SMALLEST_BUDGET: u64 = 1 << 20;
+
 impl<M: StateMachine> Server<M> {
     /// Returns the kind of a member, as far as this node knows it. A witness and its leader know that
     /// before the log states it.
@@ -33,6 +40,21 @@ impl<M: StateMachine> Server<M> {
     /// Returns the budget of the witness, if this node is that or hears it as its leader.
     pub(crate) fn budget(&self) -> Option<Budget> {
         self.replica().budget().or_else(|| self.state().budget(self.replica()))
+    }
+
+    /// Lowers a witness's budget to what its disk can hold, or raises it again, given the free space in
+    /// bytes. A full disk would stop writes without the leader ever applying `witness.abandon_after`.
+    pub fn fit_budget_to_disk(&mut self, available: u64) {
+        let Some(budget) = self.replica().budget() else { return };
+        let room = available.saturating_add(budget.used);
+        let fitting = (room - DISK_HEADROOM.min(room / 2)).max(SMALLEST_BUDGET);
+        self.raft.replica.limit_budget(self.settings.witness_log.min(fitting));
+    }
+
+    /// Returns the configured budget of a witness, if its disk is too small for that.
+    pub(crate) fn unattainable_budget(&self) -> Option<u64> {
+        let configured = self.settings.witness_log;
+        (self.replica().budget()?.limit < configured).then_some(configured)
     }
 
     /// Takes the snapshot that is due, if there is one, and updates a witness's budget.

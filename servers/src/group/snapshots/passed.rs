@@ -16,16 +16,15 @@ const STEPS: u64 = 16;
 
 /// The places in a witness's log at which it can take a snapshot once they are released.
 pub(crate) struct Passed {
-    /// Size of the entries between two places, in bytes.
-    step: u64,
+    /// Maximum size of the entries between two places, in bytes.
+    longest_step: u64,
     /// Oldest first, each with the size of the entries since the one before.
     places: VecDeque<(SnapshotMeta, u64)>,
 }
 
 impl Passed {
     pub fn new(settings: &ServerSettings) -> Passed {
-        let step = settings.snapshot_bytes.min(settings.witness_log / STEPS).max(1);
-        Passed { step, places: VecDeque::new() }
+        Passed { longest_step: settings.snapshot_bytes, places: VecDeque::new() }
     }
 
     /// Remembers the place that the applier has reached, if one is due, and forgets those that a
@@ -33,7 +32,8 @@ impl Passed {
     pub fn advance(&mut self, replica: &Replica, applier: &mut Applier<impl StateMachine>) {
         let covered = replica.snapshot().map_or(LogIndex(0), |meta| meta.position.index);
         while self.places.pop_front_if(|(meta, _)| meta.position.index <= covered).is_some() {}
-        if applier.logged() >= self.step
+        let budget = replica.budget().map_or(u64::MAX, |budget| budget.limit);
+        if applier.logged() >= self.longest_step.min(budget / STEPS).max(1)
             && let Some(meta) = meta_at(replica.log(), applier)
         {
             self.places.push_back((meta, applier.take_logged()));

@@ -54,7 +54,7 @@ pub(super) struct View<'a> {
 
 type Check = fn(&View<'_>) -> Vec<Finding>;
 
-const CHECKS: [Check; 22] = [
+const CHECKS: [Check; 23] = [
     outsider,
     moved,
     no_leader,
@@ -77,6 +77,7 @@ const CHECKS: [Check; 22] = [
     witness::budget,
     witness::abandoned,
     witness::misplaced,
+    witness::small_disk,
 ];
 
 /// Returns the findings of all checks. Of several nodes that are no members, only one is reported

@@ -28,6 +28,8 @@ pub struct WitnessFacts {
     pub roles: Arc<Roles>,
     /// The budget, if this node is the witness or hears it as its leader.
     pub budget: Option<Budget>,
+    /// The configured budget, if this node is the witness and its disk is too small for that.
+    pub unattainable_budget: Option<u64>,
     /// The data nodes for which writes wait.
     pub awaited: Vec<NodeId>,
 }
@@ -66,7 +68,7 @@ fn roughly(seconds: u64) -> String {
 
 /// Finds a leader whose witness may drop nothing, since too few data nodes are healthy.
 pub(super) fn budget(view: &View<'_>) -> Vec<Finding> {
-    let (WitnessFacts { roles, budget, awaited }, members) =
+    let (WitnessFacts { roles, budget, awaited, .. }, members) =
         (&view.facts.witness, &view.status.membership);
     let Some(budget) = budget.filter(|_| view.office().is_some()) else { return Vec::new() };
     if !awaited.is_empty() {
@@ -136,6 +138,23 @@ pub(super) fn misplaced(view: &View<'_>) -> Vec<Finding> {
         why: format!("{why}; correct that with `raft member`"),
         over: "the witness fits the voters".to_owned(),
         ..Finding::new("witness-misplaced", None, LATER)
+    });
+    finding.into_iter().collect()
+}
+
+/// Finds a witness whose disk cannot hold its configured budget.
+pub(super) fn small_disk(view: &View<'_>) -> Vec<Finding> {
+    let WitnessFacts { budget, unattainable_budget, .. } = &view.facts.witness;
+    let finding = budget.zip(*unattainable_budget).map(|(budget, configured)| Finding {
+        what: "this witness has had too little disk space for its budget".to_owned(),
+        why: format!(
+            "witness.log is {} MiB, but it can keep only {} MiB. Free some space, enlarge the volume, \
+             or lower witness.log",
+            configured >> 20,
+            budget.limit >> 20
+        ),
+        over: "this witness has enough disk space for its budget again".to_owned(),
+        ..Finding::new("witness-disk-small", None, Micros(0))
     });
     finding.into_iter().collect()
 }

@@ -70,6 +70,9 @@ impl<M: StateMachine + 'static> Driver<M> {
         let snapshot = server.next_snapshot_size().max(mailbox.data_size());
         facts.disk_usage = worker.survey(Outlook { now: server.now(), snapshot });
         mailbox.published().set_disk_usage(facts.disk_usage);
+        if let Some(volume) = facts.disk_usage.volume {
+            server.fit_budget_to_disk(volume.available);
+        }
         if !facts.disk_usage.is_low() {
             server.on_enough_space();
         }
