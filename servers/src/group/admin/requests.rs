@@ -103,6 +103,8 @@ pub(crate) struct AdminRequests {
 struct Open {
     number: u64,
     order: Order,
+    /// The level that [`Order::RaiseLevel`] is to reach.
+    level: Level,
     stage: AdminStage,
     /// When the admin request ends, whatever came of it.
     until: Time,
@@ -124,14 +126,19 @@ impl AdminRequests {
     /// Adds an admin request that ends at `until`. Returns its number. An admin request to raise
     /// the level joins one that is under way.
     pub fn add(&mut self, order: Order, until: Time) -> u64 {
+        self.add_for_level(order, Level::NEWEST, until)
+    }
+
+    /// Like [`add`](Self::add), with the level that [`Order::RaiseLevel`] is to reach.
+    pub fn add_for_level(&mut self, order: Order, level: Level, until: Time) -> u64 {
         if order == Order::RaiseLevel
-            && let Some(open) = self.open.iter().find(|open| open.order == order)
+            && let Some(open) = self.open.iter().find(|it| it.order == order && it.level == level)
         {
             return open.number;
         }
         let number = self.next;
         self.next += 1;
-        self.open.push_back(Open { number, order, stage: AdminStage::Wanted, until });
+        self.open.push_back(Open { number, order, level, stage: AdminStage::Wanted, until });
         number
     }
 
@@ -161,7 +168,7 @@ impl AdminRequests {
         Some(match &open.order {
             Order::HandOver(to) => Input::Transfer(ADMIN_REQUEST, *to),
             Order::Change(wanted) => Input::Change(ADMIN_REQUEST, Arc::clone(wanted)),
-            Order::RaiseLevel => Input::Raise(ADMIN_REQUEST, Level::NEWEST),
+            Order::RaiseLevel => Input::Raise(ADMIN_REQUEST, open.level),
         })
     }
 
@@ -208,7 +215,7 @@ impl AdminRequests {
 
 impl Open {
     fn is_met_by(&self, level: Level) -> bool {
-        self.order == Order::RaiseLevel && level >= Level::NEWEST
+        self.order == Order::RaiseLevel && level >= self.level
     }
 
     fn result(

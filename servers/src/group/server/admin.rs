@@ -41,6 +41,7 @@ impl<M: StateMachine> Server<M> {
         }
         self.log_members();
         self.step_admin_requests();
+        self.raise_level_for_witness();
         let is_fit = !self.admin.is_retiring
             && !self.replica().is_witness()
             && self.integrity() == Integrity::Intact
@@ -63,6 +64,20 @@ impl<M: StateMachine> Server<M> {
         let rises = self.health.handshake.remembers_rising(is_committed) || record.is_some();
         if rises && self.state().role() == Role::Leader {
             self.administer(Order::RaiseLevel);
+            self.step_admin_requests();
+        }
+    }
+
+    /// Lets a leader that hears a witness raise the log to the first level that knows witnesses. A
+    /// cluster that was restored from an older backup begins below it, and its other nodes would take
+    /// the witness for a data node. Other admin requests must have been stepped, since one of them may
+    /// raise the level further.
+    fn raise_level_for_witness(&mut self) {
+        if self.replica().log().level() < Level::TWELFTH
+            && self.state().budget(self.replica()).is_some()
+        {
+            let until = self.now + self.settings.client_timeout;
+            self.admin.requests.add_for_level(Order::RaiseLevel, Level::TWELFTH, until);
             self.step_admin_requests();
         }
     }
