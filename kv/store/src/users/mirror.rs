@@ -9,7 +9,9 @@ use messages::Level;
 use crate::protocol::arguments::{self, Arguments};
 use crate::protocol::reply;
 use crate::protocol::scope::{self, Scope};
-use crate::users::all::Users;
+use crate::protocol::user_id::UserId;
+use crate::users::all::{DEFAULT_NAME, Users};
+use crate::users::user::User;
 
 /// Name of the query for the users. The version that the asker has follows it.
 const QUESTION: &[u8] = b"raft.users";
@@ -82,6 +84,20 @@ impl Mirror {
         }
         self.known().presumed = None;
         true
+    }
+
+    /// Returns the version of the users in the reply to a [`question`](Mirror::question), or zero if it
+    /// has none. Later users have a higher version.
+    #[doc(hidden)]
+    pub fn version_in(answer: &[u8]) -> u64 {
+        Users::decode(answer).map_or(0, |users| users.version)
+    }
+
+    /// Presumes that no user can log in, until the cluster has answered.
+    #[doc(hidden)]
+    pub fn presume_locked(&self) {
+        let all = [(UserId::DEFAULT, Arc::new(User::new(DEFAULT_NAME)))].into();
+        self.presume(Arc::new(Users { version: u64::MAX, last: UserId::DEFAULT, all }));
     }
 
     pub(crate) fn on_level(&self, level: Level) {

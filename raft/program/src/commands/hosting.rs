@@ -2,6 +2,7 @@
 //! initialize a data directory, and must take addresses and limits only from the configuration.
 
 mod clients;
+mod stored_users;
 
 use std::io;
 use std::net::TcpListener;
@@ -37,6 +38,7 @@ use store::users::mirror::Mirror;
 use tokio::sync::watch;
 
 use self::clients::Clients;
+use self::stored_users::StoredUsers;
 use super::listen;
 use crate::os::ram;
 
@@ -65,6 +67,8 @@ pub fn start_store<M: StateMachine + 'static>(
     let allowance = Allowance::of(&config);
     let (config, identity) = (&config.fitted(allowance.memory(ram())), &start.identity);
     let users = Mirror::default();
+    let stored_users = (!config.kind().holds_data())
+        .then(|| StoredUsers::load(&config.data, identity.cluster, &users));
     let store = Store::mirrored(users.clone());
     let (events, machine) = (store.events(), machine(store));
     let server = server_settings(config, identity, users, security);
@@ -91,7 +95,7 @@ pub fn start_store<M: StateMachine + 'static>(
         let explaining = Arc::clone(&admin);
         let server = Rc::new(server.explained_by(move |outcome| explaining.explain(outcome)));
         let warning = warning.map(|warning| (warning, clock::now()));
-        let clients = Clients { admin, server, warning };
+        let clients = Clients { admin, server, stored_users, warning };
         serve_clients(listener, sentinel, http, clients, allowance)
     };
     let mut settings =

@@ -22,10 +22,14 @@ use servers::os::clock;
 use servers::storage::retention::DiskUsage;
 use states::Time;
 
+use super::stored_users::StoredUsers;
+
 /// The server's access to its node.
 pub struct Clients {
     pub admin: Arc<Admin>,
     pub server: Rc<RedisServer>,
+    /// At a witness, the file with the users.
+    pub stored_users: Option<Arc<StoredUsers>>,
     /// A warning about the node's settings, and the time since which it holds.
     pub warning: Option<(Trouble, Time)>,
 }
@@ -71,10 +75,19 @@ impl Backend for Clients {
         if let Some(refusal) = self.admin.mailbox.refusal(&self.admin.standing).await {
             return refusal;
         }
-        let is_for_leader =
-            !self.admin.settings.kind.holds_data() && self.server.asks_for_users(&batch);
-        let placement = if is_for_leader { Placement::Leader } else { Placement::Anywhere };
-        self.admin.mailbox.submit_as(batch, placement, shares).await
+        let mailbox = &self.admin.mailbox;
+        let stored = self.stored_users.as_ref().filter(|_| self.server.asks_for_users(&batch));
+        let Some(stored) = stored else {
+            return mailbox.submit_as(batch, Placement::Anywhere, shares).await;
+        };
+        let outcome = mailbox.submit_as(batch, Placement::Leader, shares).await;
+        if let Outcome::Done { replies, .. } = &outcome
+            && let Some(answer) = replies.first()
+        {
+            // Boxed, so that the future of every other request stays small.
+            Box::pin(stored.save(answer)).await;
+        }
+        outcome
     }
 
     fn why_not_ready(&self) -> Option<String> {

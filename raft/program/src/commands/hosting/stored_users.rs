@@ -1,0 +1,119 @@
+//! The ACL users of a witness, on disk. A data node finds its users in its log after a restart. A
+//! witness learns them only by asking the leader, so it stores each answer before it acts on it.
+
+use std::fs;
+use std::io::{self, Write};
+use std::path::{Path, PathBuf};
+use std::sync::{Arc, Mutex, PoisonError};
+use std::time::Duration;
+
+use bytes::Bytes;
+use messages::ClusterId;
+use servers::storage;
+use store::users::mirror::Mirror;
+
+/// The file holds a checksum of the rest, the cluster's id, and the leader's answer. Both numbers
+/// are little-endian.
+const FILE: &str = "witness-users";
+/// The file while it is written. Opening a directory removes files with this ending.
+const UNFINISHED: &str = "witness-users.unfinished";
+
+/// Time for which a login waits for a slow disk.
+const WRITE_TIMEOUT: Duration = Duration::from_secs(1);
+
+/// Keeps the file up to date.
+pub struct StoredUsers {
+    directory: PathBuf,
+    cluster: ClusterId,
+    newest: Mutex<Newest>,
+    /// Held while the file is written.
+    writing: Mutex<()>,
+}
+
+#[derive(Default)]
+struct Newest {
+    version: u64,
+    /// The answer with that version, until it is on disk.
+    unsaved: Option<Bytes>,
+    has_warned: bool,
+}
+
+impl StoredUsers {
+    /// Gives the mirror the users that the directory has stored for this cluster. If the file is
+    /// unreadable, only the cluster's secret lets anybody in until a leader has answered.
+    pub fn load(directory: &Path, cluster: ClusterId, mirror: &Mirror) -> Arc<StoredUsers> {
+        let path = directory.join(FILE);
+        let is_readable = match fs::read(&path) {
+            Ok(bytes) => {
+                decode(&bytes).is_some_and(|(owner, users)| owner != cluster || mirror.learn(users))
+            }
+            Err(error) => error.kind() == io::ErrorKind::NotFound,
+        };
+        if !is_readable {
+            log::warn!("{} is damaged: no user can log in until a leader answers", path.display());
+            mirror.presume_locked();
+        }
+        let (directory, newest, writing) =
+            (directory.to_owned(), Mutex::default(), Mutex::default());
+        Arc::new(StoredUsers { directory, cluster, newest, writing })
+    }
+
+    /// Stores the leader's answer to [`Mirror::question`] if it has newer users, or else retries an
+    /// answer that could not be stored.
+    pub async fn save(self: &Arc<Self>, answer: &Bytes) {
+        let version = Mirror::version_in(answer);
+        let is_due = self.with_newest(|newest| {
+            if version > newest.version {
+                (newest.version, newest.unsaved) = (version, Some(answer.clone()));
+            }
+            newest.unsaved.is_some()
+        });
+        if is_due {
+            let stored = Arc::clone(self);
+            let writing = tokio::task::spawn_blocking(move || stored.write_newest());
+            drop(tokio::time::timeout(WRITE_TIMEOUT, writing).await);
+        }
+    }
+
+    fn write_newest(&self) {
+        // While the disk hangs, further attempts must not pile up. The next answer retries.
+        let Ok(_writing) = self.writing.try_lock() else { return };
+        let (version, unsaved) = self.with_newest(|it| (it.version, it.unsaved.clone()));
+        let Some(answer) = unsaved else { return };
+        let written = self.write(&answer);
+        self.with_newest(|newest| match written {
+            Ok(()) => {
+                newest.unsaved.take_if(|_| newest.version == version);
+                newest.has_warned = false;
+            }
+            Err(error) if !std::mem::replace(&mut newest.has_warned, true) => log::warn!(
+                "cannot write {}: {error}. After a restart, this witness would have outdated users \
+                 until a leader answers",
+                self.directory.join(FILE).display()
+            ),
+            Err(_) => {}
+        });
+    }
+
+    fn write(&self, answer: &[u8]) -> io::Result<()> {
+        let unfinished = self.directory.join(UNFINISHED);
+        let content = [&self.cluster.0.to_le_bytes(), answer].concat();
+        let mut file = storage::private_file().create(true).truncate(true).open(&unfinished)?;
+        file.write_all(&[&crc32c::crc32c(&content).to_le_bytes(), &content[..]].concat())?;
+        file.sync_all()?;
+        fs::rename(&unfinished, self.directory.join(FILE))?;
+        storage::sync_directory(&self.directory)
+    }
+
+    fn with_newest<T>(&self, act: impl FnOnce(&mut Newest) -> T) -> T {
+        act(&mut self.newest.lock().unwrap_or_else(PoisonError::into_inner))
+    }
+}
+
+/// Returns the cluster and the answer in an intact file.
+fn decode(bytes: &[u8]) -> Option<(ClusterId, &[u8])> {
+    let (checksum, content) = bytes.split_first_chunk()?;
+    let (cluster, answer) = content.split_first_chunk()?;
+    let is_intact = u32::from_le_bytes(*checksum) == crc32c::crc32c(content);
+    is_intact.then_some((ClusterId(u64::from_le_bytes(*cluster)), answer))
+}
