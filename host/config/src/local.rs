@@ -4,6 +4,8 @@
 use std::collections::BTreeMap;
 use std::path::{Path, PathBuf};
 
+use messages::NodeKind;
+
 use crate::document::Document;
 use crate::environment::variable;
 use crate::reading::{PACKAGE_DATA, Reading};
@@ -92,12 +94,12 @@ impl LocalNode {
         variable(name).or_else(|| self.of_service(name))
     }
 
-    /// Returns the node's data directory, which is empty if no setting names one, and the names of
-    /// the members. Unless told otherwise, it reads the settings as the package's service does.
+    /// Returns the node's data directory, which is empty if no setting names one, its kind, and the
+    /// names of the members. Unless told otherwise, it reads the settings as the package's service does.
     pub fn directory(
         file: Option<&Path>,
         data: Option<&str>,
-    ) -> Result<(PathBuf, Vec<String>), ConfigError> {
+    ) -> Result<(PathBuf, NodeKind, Vec<String>), ConfigError> {
         let file = file.map(Path::to_owned).or_else(|| path_in(CONFIG_VARIABLE));
         let file = file.or_else(|| package_settings().filter(|_| data.is_none()));
         let node = LocalNode::of(file.clone())?;
@@ -108,11 +110,11 @@ impl LocalNode {
         let flags = Vec::from_iter(data.map(|data| ("data", data.to_owned())));
         let environment = |name: &str| node.variable(name);
         let mut reading = Reading::new(&node.file, &node.document);
-        let wanted = |name: &str| ["node.data", "node.standalone"].contains(&name);
+        let wanted = |name: &str| ["node.data", "node.standalone", "node.witness"].contains(&name);
         reading.take_all(wanted, &node.document, &environment, &flags)?;
         reading.take_members(&node.document, &environment)?;
-        let config = reading.config.config;
-        Ok((config.data, config.members.into_iter().map(|member| member.name).collect()))
+        let (kind, config) = (reading.config.kind(), reading.config.config);
+        Ok((config.data, kind, config.members.into_iter().map(|member| member.name).collect()))
     }
 
     fn read(&self, wanted: impl Fn(&str) -> bool) -> Result<Reading, ConfigError> {

@@ -263,9 +263,7 @@ fn recovery_takes_the_state_of_a_data_node_and_the_later_entries_of_the_witness(
         site.awaits(0, &["recover", "--from", "b", "--from", "c", "--save", "saved"], |_| true);
     assert!(told.contains("2 keys"), "{told}");
 
-    failed(&site.run(2, &["restore", "saved"]), 65, "needs no data");
-    site.empty(2);
-    (0..2).for_each(|node| drop(site.awaits(node, &["restore", "saved"], |_| true)));
+    (0..3).for_each(|node| drop(site.awaits(node, &["restore", "saved"], |_| true)));
     let [a, _b, _c] = site.with_witness(&SMALL);
     drop(a);
     site.await_value(1, "kept", "yes");

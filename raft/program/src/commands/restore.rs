@@ -49,6 +49,10 @@ pub fn restore(options: options::Restore) -> anyhow::Result<()> {
         return save(path, || read(open(file)?, &options));
     }
     let node = staging::RestoreTarget::stopped(&options)?;
+    if !node.kind.holds_data() {
+        let next = node.stage(None, options.supersede)?;
+        return Ok(print::line(format_args!("prepared the witness, which needs no data\n{next}"))?);
+    }
     let source = open(file)?;
     if matches!(source, Source::Redis(_)) && node.members.len() > 1 {
         let text = "each member would read a Redis file at another time, and get other data: convert \
@@ -60,7 +64,7 @@ pub fn restore(options: options::Restore) -> anyhow::Result<()> {
         return Err(unchanged(Failure::new(exit::USAGE, text)).into());
     }
     let (mut content, done) = read(source, &options)?;
-    let next = node.stage(&mut content, options.supersede)?;
+    let next = node.stage(Some(&mut content), options.supersede)?;
     std::mem::forget(content);
     Ok(print::line(format_args!("{done}\n{next}"))?)
 }

@@ -17,13 +17,15 @@ use std::path::Path;
 use anyhow::Context;
 use config::extended::Extended;
 use console::exit::{self, Failure};
-use messages::ClusterId;
+use messages::{ClusterId, Level, NodeKind};
 use runtime::{Restore, takeover};
 use servers::group::api::Trouble;
 use servers::lifecycle::bootstrap::{self, Bootstrapper};
 use servers::lifecycle::takeover::Marks;
-use servers::lifecycle::{creation, survivor};
-use servers::storage::{self, DirectoryDisk, Disk, Identity, OpenError, Superblock, WalError};
+use servers::lifecycle::{Creation, creation, directory, survivor};
+use servers::storage::{
+    self, DirectoryDisk, Disk, Identity, OpenError, Options, Superblock, WalError,
+};
 use store::Store;
 
 use crate::commands::backup::content::{Checked, Content, Keys};
@@ -37,7 +39,8 @@ const SUCCESSOR: &str = "restored-";
 
 /// A restore that waits for the other members.
 pub struct Pending {
-    content: Content,
+    /// The state; `None` at a witness.
+    content: Option<Content>,
     file: File,
     path: String,
     pinned: Option<ClusterId>,
@@ -48,7 +51,7 @@ impl Pending {
     pub fn resume(config: &mut Extended) -> anyhow::Result<Option<Pending>> {
         let data = &config.data;
         let found = match [PENDING, UNDER_WAY].into_iter().find(|name| data.join(name).exists()) {
-            Some(name) => Pending::open(data, name, config.pinned())?,
+            Some(name) => Pending::open(data, name, config.kind(), config.pinned())?,
             None => None,
         };
         if found.is_some() {
@@ -59,7 +62,12 @@ impl Pending {
         Ok(found)
     }
 
-    fn open(data: &Path, name: &str, pinned: Option<ClusterId>) -> anyhow::Result<Option<Pending>> {
+    fn open(
+        data: &Path,
+        name: &str,
+        kind: NodeKind,
+        pinned: Option<ClusterId>,
+    ) -> anyhow::Result<Option<Pending>> {
         let (mut disk, path) = (DirectoryDisk::open(data)?, data.join(name));
         let shown = path.display().to_string();
         let failed = || format!("cannot restore {shown}");
@@ -70,8 +78,20 @@ impl Pending {
             return Ok(None);
         }
         let file = File::options().read(true).write(true).open(&path).with_context(failed)?;
-        log::info!("checking {shown}");
-        let content = Checked::read(file.try_clone()?, &shown, Keys::InFile)?.of_store(&shown)?;
+        let content = match kind {
+            NodeKind::Witness => None,
+            NodeKind::Data | NodeKind::Standby if file.metadata()?.len() == 0 => {
+                let text = format!(
+                    "{shown} was prepared for a witness: turn node.witness on, or empty the directory \
+                     and run `raft restore` again"
+                );
+                return Err(Failure::new(exit::DATA, text).into());
+            }
+            NodeKind::Data | NodeKind::Standby => {
+                log::info!("checking {shown}");
+                Some(Checked::read(file.try_clone()?, &shown, Keys::InFile)?.of_store(&shown)?)
+            }
+        };
         let under_way = data.join(UNDER_WAY);
         if name == PENDING {
             if storage::is_half_quarantined(data) || names.iter().any(|name| storage::is_ours(name))
@@ -93,22 +113,29 @@ impl Pending {
     /// Puts the state into the node's offer. Returns what fills the directory once all agree.
     pub fn offer(self, bootstrapper: &mut Bootstrapper, data: &Path) -> Restore {
         let (Pending { mut content, file, path, pinned }, data) = (self, data.to_owned());
-        let rest = content.replicated.1.digest() ^ content.meta.time.0;
-        let is_flagged = content.meta.roles.superseded.contains(&content.cluster);
-        let superseded = BTreeSet::from_iter(is_flagged.then_some(content.cluster));
-        let flag = if is_flagged { " with --supersede" } else { "" };
-        let state =
-            format!("{}-{rest:x} of cluster {:016x}{flag}", content.describe(), content.cluster.0);
+        let state = content.as_ref().map_or_else(|| "as a witness".to_owned(), describe);
         let advice = format!(
-            "Every member needs the same `raft restore`, except that a witness starts with an empty \
-             directory and without cluster.id. To join a running cluster instead, delete \
+            "Every member needs the same `raft restore`. To join a running cluster instead, delete \
              {path} and restart this node"
         );
         bootstrapper.restore_only(state.clone(), advice);
         Box::new(move |disk, identity| {
             let failed = |error| WalError::new(path.clone(), "restore", error);
             note_successor(disk, pinned, identity.cluster).map_err(failed)?;
-            create(&mut content, disk, identity, superseded)?;
+            match &mut content {
+                Some(content) => {
+                    let superseded = supersedes_source(content).then_some(content.cluster);
+                    create(content, disk, identity, BTreeSet::from_iter(superseded))?;
+                }
+                None => {
+                    let new = Creation {
+                        identity: identity.clone(),
+                        level: Level::NEWEST,
+                        replaces: None,
+                    };
+                    directory::create(disk, &new, &Options::default(), creation::seed())?;
+                }
+            }
             remove_staged(&data).map_err(failed)?;
             // A `Content` never closes its file, which would keep its space.
             if file.metadata().is_ok_and(|it| it.nlink() == 0) {
@@ -118,6 +145,18 @@ impl Pending {
             Ok(())
         })
     }
+}
+
+/// Returns whether the content was staged with `--supersede`.
+fn supersedes_source(content: &Content) -> bool {
+    content.meta.roles.superseded.contains(&content.cluster)
+}
+
+/// Returns a text that is equal only for members which restore the same state in the same way.
+fn describe(content: &Content) -> String {
+    let rest = content.replicated.1.digest() ^ content.meta.time.0;
+    let flag = if supersedes_source(content) { " with --supersede" } else { "" };
+    format!("{}-{rest:x} of cluster {:016x}{flag}", content.describe(), content.cluster.0)
 }
 
 fn create(

@@ -9,6 +9,7 @@ use std::path::{Path, PathBuf};
 use config::local::LocalNode;
 use console::exit::{self, Failure};
 use console::units::rounded_size;
+use messages::NodeKind;
 use rustix::fs::fstatvfs;
 use rustix::process::geteuid;
 use servers::storage::{self, DirectoryDisk, OpenError, Superblock};
@@ -24,6 +25,8 @@ const UNFINISHED: &str = "restore.unfinished";
 /// The node on this host.
 pub struct RestoreTarget {
     data: PathBuf,
+    /// The kind of the node, by its directory or else by its settings.
+    pub kind: NodeKind,
     /// The names in its list of members, if the settings have one.
     pub members: Vec<String>,
 }
@@ -32,7 +35,7 @@ impl RestoreTarget {
     /// Reads the node's settings. Fails if it runs, so that nobody waits for that answer.
     pub fn stopped(options: &options::Restore) -> Result<RestoreTarget, Failure> {
         let found = LocalNode::directory(options.config.as_deref(), options.data.as_deref());
-        let (data, members) = found
+        let (data, mut kind, members) = found
             .map_err(|error| unchanged(Failure::new(exit::CONFIGURATION, error.to_string())))?;
         if data.as_os_str().is_empty() {
             let text = "no settings of a node were found: give --config FILE or --data DIR, or \
@@ -41,21 +44,23 @@ impl RestoreTarget {
         }
         if data.is_dir() {
             let disk = DirectoryDisk::open_read_only(&data).map_err(refusal)?;
-            if Superblock::read(&disk).is_ok_and(|superblock| !superblock.kind.holds_data()) {
-                let text = format!(
-                    "{} is a witness's, which needs no data: restore on the data nodes, and start the \
-                     witness with an empty directory",
-                    data.display()
-                );
-                return Err(unchanged(Failure::new(exit::DATA, text)));
+            if let Some(superblock) =
+                Superblock::read(&disk).ok().filter(|it| !it.kind.holds_data())
+            {
+                kind = superblock.kind;
             }
         }
         ownership::require_directory(&data)?;
-        Ok(RestoreTarget { data, members })
+        Ok(RestoreTarget { data, kind, members })
     }
 
-    /// Stages the content, in the place of an earlier one. Returns what the operator does next.
-    pub fn stage(&self, content: &mut Content, supersedes: bool) -> Result<String, Failure> {
+    /// Stages the content, in the place of an earlier one. A witness needs none, and gets an empty file.
+    /// Returns what the operator does next.
+    pub fn stage(
+        &self,
+        content: Option<&mut Content>,
+        supersedes: bool,
+    ) -> Result<String, Failure> {
         let (data, owner) = (&self.data, self.owner());
         let lock = data.join(storage::LOCK);
         let is_missing = |path: &&Path| **path != *"" && !path.exists();
@@ -70,7 +75,7 @@ impl RestoreTarget {
                 }
                 fchown(&file, Some(user), Some(group))?;
             }
-            let size = super::write(content, &file, supersedes)?;
+            let size = content.map_or(Ok(0), |content| super::write(content, &file, supersedes))?;
             file.sync_all()?;
             require_room(&file, size)?;
             fs::rename(&unfinished, &pending)
@@ -85,12 +90,8 @@ impl RestoreTarget {
         storage::sync_directory(data).map_err(failed)?;
         let next = match &self.members[..] {
             [_] => "start the node".to_owned(),
-            [] => "restore the same on every other data node, and start the nodes".to_owned(),
-            all => format!(
-                "restore the same on each of {} (a witness only needs an empty directory), and \
-                 start the nodes",
-                all.join(", ")
-            ),
+            [] => "restore the same on every other node, and start the nodes".to_owned(),
+            all => format!("restore the same on each of {}, and start the nodes", all.join(", ")),
         };
         Ok(format!(
             "next, {next}\nat its start, this node moves any old data to {}\nto cancel before that, \
