@@ -1,4 +1,5 @@
 # paths: tools/simulation/src/* behavioral_tests/src/keys* behavioral_tests/src/bin/simulate.rs
+# paths: messages/src/* states/src/* servers/src/*
 
 defer step "optimized build of the simulator"
 defer cargo build --profile mutations --target-dir target/optimized -p behavioral_tests --no-default-features --bin simulate

@@ -1,4 +1,4 @@
-# paths: behavioral_tests/models/src/*
+# paths: behavioral_tests/models/src/* messages/src/* states/src/*
 
 defer step "optimized build of the models"
 # Not in target/mutations: Cargo would reuse what was built there with a defect.
