@@ -77,6 +77,9 @@ class Due(Project):
             "behavioral_tests/models/src/lib.rs": {"worlds"},
             "behavioral_tests/src/bin/rolling_upgrade.rs": {"releases"},
             "tools/simulation/src/lib.rs": {"seeds"},
+            "messages/src/lib.rs": {"seeds", "worlds"},
+            "states/src/lib.rs": {"seeds", "worlds"},
+            "servers/src/lib.rs": {"seeds"},
         }.items():
             with self.subTest(file):
                 self.assertTrue((ROOT / file).exists())
@@ -84,8 +87,8 @@ class Due(Project):
                 self.assertEqual(self.due(), expected)
             self.doCleanups()
 
-    def test_the_product_the_build_and_prose_make_none_due(self) -> None:
-        product = ["states/src/lib.rs", "servers/src/lib.rs", "kv/store/src/lib.rs"]
+    def test_the_rest_of_the_product_the_build_and_prose_make_none_due(self) -> None:
+        product = ["host/admin/src/lib.rs", "kv/store/src/lib.rs"]
         build = ["Cargo.lock", "examples/Cargo.lock", "unit_tests/fuzz/Cargo.toml"]
         pages = ["README.md", "docs/production.md", "languages/README.md"]
         for file in [*product, *build, *pages, ".ci/run", ".ci/helpers.sh", ".ci/slow/newer.sh"]:
@@ -108,6 +111,15 @@ class Due(Project):
     def test_a_path_that_does_not_exist_is_an_error(self) -> None:
         self.write(".ci/slow/api.sh", "# paths: gone\n")
         self.assertIn("api.sh names gone", self.ci("due", status=1))
+
+    def test_a_committed_failure_is_rejected_even_if_the_file_is_replaced(self) -> None:
+        git = ["git", "-c", "user.name=test", "-c", "user.email=test@example.com"]
+        for outcome, status in [("failed", 1), ("0123", 0)]:
+            self.write(".ci/passed", f"seeds {outcome}\n")
+            for words in [["add", ".ci/passed"], ["commit", "-qm", outcome]]:
+                subprocess.run([*git, *words], cwd=self.root, check=True)
+            self.write(".ci/passed", "")
+            self.assertEqual("as failed: seeds" in self.ci("records", status=status), bool(status))
 
     def test_upgrades_fail_without_the_history(self) -> None:
         self.assertIn("git fetch --unshallow", self.ci("upgrades", status=1))
@@ -172,9 +184,9 @@ class Driver(Project):
         self.ci("faults", status=1)
         self.assertIn("faults", self.due())
 
-    def test_old_fingerprints_fail_nothing_and_never_start_the_defects(self) -> None:
+    def test_old_fingerprints_fail_nothing_and_never_start_the_longest_checks(self) -> None:
         self.write(".ci/passed", "".join(f"{check} old\n" for check in [*SLOW, "removed"]))
-        self.assertEqual(self.ran(), GATE | SLOW - {"defects"})
+        self.assertEqual(self.ran(), GATE | SLOW - {"defects", "shapes"})
 
     def test_checks_build_with_the_developers_settings(self) -> None:
         self.enterContext(mock.patch.dict(os.environ)).pop("CARGO_INCREMENTAL", None)

@@ -1,4 +1,4 @@
-# paths: behavioral_tests/released/* behavioral_tests/src/bin/rolling_upgrade.rs behavioral_tests/processes/program/operator.rs
+# paths: behavioral_tests/released/* behavioral_tests/src/*rolling_upgrade.rs behavioral_tests/processes/program/operator.rs
 
 # Each released version has a directory in behavioral_tests/released, named after its commit.
 mapfile -t versions < <(basename -a behavioral_tests/released/*/ | grep -vx "$(newest_release)")

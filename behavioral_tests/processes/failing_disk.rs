@@ -123,9 +123,8 @@ fn a_leader_whose_disk_fails_is_replaced_and_what_was_acknowledged_is_kept() {
     let least = if matches!(last, Ok(Reply::Integer(21))) { 21 } else { 20 };
     assert!((least..=21).contains(&hits), "{hits}, {last:?}");
     cluster.start(leader);
-    cluster.caught_up();
-    cluster.kill_all();
-    assert_eq!(cluster.entries(leader), cluster.entries(next));
+    let logs = cluster.converged_logs();
+    assert_eq!(logs[leader - 1], logs[next - 1]);
 }
 
 #[test]

@@ -369,8 +369,7 @@ fn a_leader_whose_disk_is_full_lets_another_lead_and_catches_up() {
     fs::remove_file(ballast).expect("it is there");
     cluster.caught_up();
     acknowledged.iter().for_each(|number| check(&mut client, *number));
-    cluster.kill_all();
-    let logs: Vec<_> = cluster.all().iter().map(|node| cluster.entries(*node)).collect();
+    let logs = cluster.converged_logs();
     for log in &logs {
         let shared = log.len().min(logs[0].len());
         assert_eq!(log[log.len() - shared..], logs[0][logs[0].len() - shared..]);

@@ -61,14 +61,14 @@ fn start_two(cluster: &mut Cluster, eager: usize, patient: usize) {
 #[test]
 fn the_preferred_node_leads_and_does_so_again_after_its_death() {
     let mut cluster = Cluster::bootstrap(3, &[]);
-    cluster.set(3, "RAFT_PRIORITY", "1");
+    cluster.set(2, "RAFT_PRIORITY", "1");
     cluster.start(1);
-    cluster.start(2);
+    cluster.start(3);
     for count in 1..=2 {
         assert_eq!(cluster.ask(cluster.leader(), &["incr", "n"]), Reply::Integer(count));
-        cluster.start(3);
-        await_some("node 3 as the leader", || (cluster.leader() == 3).then_some(()));
-        cluster.kill(3);
+        cluster.start(2);
+        await_some("node 2 as the leader", || (cluster.leader() == 2).then_some(()));
+        cluster.kill(2);
     }
 }
 
@@ -100,15 +100,13 @@ fn nor_does_one_whose_log_is_longer_but_of_an_older_term() {
     assert_eq!(cluster.ask(old, &["SET", "key", "old"]), ok());
     let followers = cluster.others(old);
     let mut clients: Vec<Client> = (0..20).map(|_| cluster.client(old)).collect();
-    let last = cluster.caught_up();
+    cluster.caught_up();
     cluster.kill_at_once(&followers);
     for (number, client) in clients.iter_mut().enumerate() {
         // Small writes would share an entry.
         client.send(&["SET", "key", &format!("lost-{number:02000}")]).expect("sent");
     }
-    await_some("twenty entries on its disk alone", || {
-        (cluster.durable(old) == Some(last + 20)).then_some(())
-    });
+    cluster.await_written(old, "lost-", 20);
     cluster.kill(old);
 
     for node in &followers {

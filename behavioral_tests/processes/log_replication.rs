@@ -24,20 +24,13 @@ fn shown(line: &str) -> Shown<'_> {
     Shown { index: number(index), term: number(term), command }
 }
 
-/// Checks that all nodes have the same log, and returns it. No node may be running.
-fn same_log(cluster: &Cluster) -> Vec<String> {
-    let first = cluster.entries(1);
-    for node in cluster.others(1) {
-        assert_eq!(cluster.entries(node), first, "node {node}'s against node 1's");
-    }
-    first
-}
-
 /// Waits until all nodes are up to date, kills them, and compares their logs. Returns the log.
 fn converged(cluster: &mut Cluster) -> Vec<String> {
-    cluster.caught_up();
-    cluster.kill_all();
-    same_log(cluster)
+    let logs = cluster.converged_logs();
+    for (log, node) in logs.iter().zip(1..) {
+        assert_eq!(*log, logs[0], "node {node}'s against node 1's");
+    }
+    logs[0].clone()
 }
 
 /// Returns the positions in a running node's log, as `RAFT.LOG` shows them.
@@ -78,7 +71,8 @@ fn an_entry_has_command_index_and_term_and_is_the_same_on_all_nodes() {
     assert!(acknowledged.len() >= 25, "{acknowledged:?}");
 
     cluster.caught_up();
-    let running: Vec<_> = cluster.all().iter().map(|node| positions(&cluster, *node)).collect();
+    let running: Vec<_> =
+        cluster.data_nodes().iter().map(|node| positions(&cluster, *node)).collect();
     let lines = converged(&mut cluster);
     let log: Vec<Shown> = lines.iter().map(|line| shown(line)).collect();
     for positions in running {
@@ -146,9 +140,7 @@ fn a_log_that_went_its_own_way_is_replaced_from_where_it_did() {
         // Small writes would share an entry.
         client.send(&["SET", "key", &"alone".repeat(400)]).expect("sent");
     }
-    await_some("ten entries on its disk alone", || {
-        (cluster.durable(old) == Some(last + 10)).then_some(())
-    });
+    cluster.await_written(old, &"alone".repeat(400), 10);
     cluster.kill(old);
     for mut client in alone {
         // The connection breaks. An acknowledgement would be wrong: the entry was never committed.

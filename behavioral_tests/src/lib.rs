@@ -5,7 +5,7 @@
 //! - [`soak`]: applications under those faults for any duration, with a check for leaks;
 //! - [`counts`]: a counter that must not lose an increment while nodes are killed;
 //! - [`changes`]: members that come, go and are replaced while clients write;
-//! - [`every_command`], [`same_data`]: load and check for upgrades of a running cluster;
+//! - [`rolling_upgrade`], with [`every_command`] as its load and [`same_data`] as its check;
 //! - [`keys`]: the key-value store in the simulator; [`subject`]: that or a machine on disk;
 //! - [`defects`]: known defects, seeded to check that tests find them;
 //! - [`cluster_options`], [`command_line`], [`directory`], [`operator`], [`program`]: what the
@@ -33,6 +33,8 @@ pub mod keys;
 pub mod operator;
 #[cfg(feature = "processes")]
 pub mod program;
+#[cfg(feature = "processes")]
+pub mod rolling_upgrade;
 #[cfg(feature = "processes")]
 pub mod same_data;
 #[cfg(feature = "processes")]

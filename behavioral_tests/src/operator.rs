@@ -1,5 +1,6 @@
 //! Runs the subcommands of `raft` on a cluster, as its operator would.
 
+use std::ffi::OsString;
 use std::os::unix::process::CommandExt;
 use std::path::PathBuf;
 use std::process::Command;
@@ -20,8 +21,8 @@ pub struct Operator {
     pub program: PathBuf,
     /// The client address of each node.
     pub addresses: Vec<String>,
-    /// The nodes' password.
-    pub password: Option<&'static str>,
+    /// Environment variables for each subcommand, such as the password.
+    pub variables: Vec<(&'static str, OsString)>,
 }
 
 impl Operator {
@@ -31,7 +32,7 @@ impl Operator {
         let others =
             env::vars_os().filter(|(name, _)| !name.to_string_lossy().starts_with("RAFT_"));
         command.env_clear().envs(others).env("RAFT_AT", self.addresses.join(","));
-        command.envs(self.password.map(|password| (config::PASSWORD_VARIABLE, password)));
+        command.envs(self.variables.clone());
         command.arg(subcommand).process_group(0);
         command
     }

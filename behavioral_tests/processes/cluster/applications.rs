@@ -28,7 +28,8 @@ fn only_the_leader_calls_itself_master_and_all_name_the_addresses_for_clients() 
     let mut cluster = Cluster::start_new(3, &SETTINGS);
     cluster.caught_up();
     let leader = cluster.leader();
-    let followers = cluster.others(leader).into_iter().map(|node| {
+    let replicas = Vec::from_iter(cluster.data_nodes().into_iter().filter(|node| *node != leader));
+    let followers = replicas.iter().map(|&node| {
         let (host, port) = address(&cluster, node);
         Reply::Array(vec![host, bulk(&port.to_string()), bulk("0")])
     });
@@ -36,15 +37,17 @@ fn only_the_leader_calls_itself_master_and_all_name_the_addresses_for_clients() 
     let said = role(&mut cluster.client(leader));
     assert_eq!(said[..2], [bulk("master"), Reply::Integer(0)]);
     let Reply::Array(named) = &said[2] else { panic!("no followers: {said:?}") };
-    let all = named.len() == 2 && followers.iter().all(|follower| named.contains(follower));
+    let all =
+        named.len() == followers.len() && followers.iter().all(|follower| named.contains(follower));
     assert!(all, "{named:?} instead of {followers:?}");
     let Reply::Bulk(info) = cluster.ask(leader, &["INFO", "replication"]) else {
         panic!("no text")
     };
     let info = String::from_utf8_lossy(&info);
-    for node in cluster.others(leader) {
+    let last = format!("\nslave{}:", replicas.len() - 1);
+    for node in replicas {
         let line = format!(":ip=127.0.0.1,port={},state=online,offset=", address(&cluster, node).1);
-        assert!(info.contains(&line) && info.contains("\nslave1:"), "{info}");
+        assert!(info.contains(&line) && info.contains(&last), "{info}");
         let (host, port) = address(&cluster, leader);
         let expected = [bulk("slave"), host, Reply::Integer(port), bulk("connected")];
         assert_eq!(role(&mut cluster.client(node))[..4], expected);

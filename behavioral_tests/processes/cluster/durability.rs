@@ -3,26 +3,30 @@
 use client::Reply::{self, Integer};
 
 use crate::common::cluster::{Cluster, ask, await_some, ok};
+use crate::common::shape::Shape;
 
 #[test]
 fn wait_counts_the_followers_that_hold_the_write_and_waits_for_more() {
     let mut cluster = Cluster::start_new(3, &[]);
-    let leader = cluster.leader();
-    let [follower, absent] = cluster.others(leader)[..] else { unreachable!() };
-    for node in [leader, follower] {
+    let [leader, absent, third] = cluster.roles();
+    // A witness is no copy of the data, and a standby is one.
+    let copies = (cluster.data_nodes().len() - 1 + Shape::current().standbys()) as i64;
+    let [fewer, all, more] = [copies - 1, copies, copies + 1].map(|count| count.to_string());
+    for node in cluster.data_nodes().into_iter().filter(|node| [leader, third].contains(node)) {
         let mut client = cluster.client(node);
         assert_eq!(ask(&mut client, &["set", "a", "1"]), ok());
-        assert_eq!(ask(&mut client, &["wait", "2", "0"]), Integer(2));
-        assert_eq!(ask(&mut client, &["wait", "3", "20"]), Integer(2));
+        assert_eq!(ask(&mut client, &["wait", &all, "0"]), Integer(copies));
+        assert_eq!(ask(&mut client, &["wait", &more, "20"]), Integer(copies));
         cluster.kill(absent);
         assert_eq!(ask(&mut client, &["set", "a", "2"]), ok());
-        assert_eq!(ask(&mut client, &["wait", "2", "50"]), Integer(1));
-        client.send(&["waitaof", "1", "2", "0"]).unwrap();
+        assert_eq!(ask(&mut client, &["wait", &fewer, "0"]), Integer(copies - 1));
+        assert_eq!(ask(&mut client, &["wait", &all, "50"]), Integer(copies - 1));
+        client.send(&["waitaof", "1", &all, "0"]).unwrap();
         await_some("the wait", || {
             (cluster.info(node).number("blocked_clients") == 1).then_some(())
         });
         cluster.start(absent);
-        assert_eq!(client.receive().unwrap(), Reply::Array(vec![Integer(1), Integer(2)]));
+        assert_eq!(client.receive().unwrap(), Reply::Array(vec![Integer(1), Integer(copies)]));
     }
 }
 

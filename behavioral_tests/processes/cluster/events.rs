@@ -66,7 +66,9 @@ fn write(addresses: &[String], count: &AtomicU64, is_over: &AtomicBool) {
     const SCRIPT: &str =
         "for _, key in ipairs(redis.call('keys', ARGV[1])) do redis.call('del', key) end";
     while !is_over.load(SeqCst) {
-        let Ok(mut client) = Client::connect(&addresses[below(3)], TIMEOUT) else { continue };
+        let Ok(mut client) = Client::connect(&addresses[below(addresses.len())], TIMEOUT) else {
+            continue;
+        };
         while !is_over.load(SeqCst) {
             let [key, other] = [(); 2].map(|()| format!("k{}", below(300)));
             let (number, pattern) = ((1 + below(900)).to_string(), format!("{key}?"));
@@ -97,7 +99,7 @@ struct Copy {
 impl Copy {
     fn watch(cluster: &Cluster, cursor: &str) -> Process {
         let mut addresses = cluster.addresses();
-        addresses.rotate_left(below(3));
+        addresses.rotate_left(below(cluster.data_nodes().len()));
         let mut watch =
             Process::start(raft().args(["watch", "--at", &addresses.join(","), "--from", cursor]));
         watch.log_where(|line| line.contains("watching from"));
@@ -258,7 +260,8 @@ fn a_cache_at_any_node_ends_with_the_last_value_though_the_leader_dies() {
     cluster.ask(others[1], &["incr", "n"]);
     assert!(!writer.await_end());
     let id = text(&ask(&mut writer.reader, &["client", "id"]));
-    let elsewhere = cluster.ask(others[1], &["client", "tracking", "on", "redirect", &id]);
+    cluster.start(leader);
+    let elsewhere = cluster.ask(leader, &["client", "tracking", "on", "redirect", &id]);
     assert!(text(&elsewhere).contains("does not exist"), "{elsewhere:?}");
 }
 

@@ -2,14 +2,13 @@
 //! Without a majority nothing is acknowledged.
 
 use std::io::{Read, Write};
-use std::net::TcpStream;
-use std::thread;
+
 use std::time::{Duration, Instant};
 
 use client::{Client, Reply};
 
-use crate::common::TIMEOUT;
 use crate::common::cluster::{Cluster, await_some, bulk, is_refused, is_uncertain, ok};
+use crate::common::socket::Socket;
 
 /// Starts a cluster whose timeouts are so long that no reply is uncertain on a slow machine.
 fn unhurried() -> Cluster {
@@ -34,23 +33,18 @@ fn what_was_written_through_any_node_is_read_through_every_node() {
     }
 }
 
-/// Sends all commands in one write, and meanwhile reads `replies` bytes of replies.
+/// Sends all commands in one write, and then reads `replies` bytes of replies.
 fn pipeline(address: &str, commands: &[u8], replies: usize) -> Vec<u8> {
-    let mut stream = TcpStream::connect(address).expect("it listens");
-    stream.set_read_timeout(Some(TIMEOUT)).expect("a time-out");
-    let mut got = vec![0; replies];
-    thread::scope(|scope| {
-        let mut writer = stream.try_clone().expect("a second handle");
-        scope.spawn(move || writer.write_all(commands).expect("it reads"));
-        stream.read_exact(&mut got).expect("all replies");
-    });
+    let (mut stream, mut got) = (Socket::connect(address), vec![0; replies]);
+    stream.write_all(commands).expect("it reads");
+    stream.read_exact(&mut got).expect("all replies");
     got
 }
 
 #[test]
 fn pipelined_commands_are_answered_in_order_with_what_came_before_them() {
     let cluster = unhurried();
-    for node in cluster.all() {
+    for node in cluster.data_nodes() {
         let key = format!("n{node}");
         let requests: [&[&str]; 8] = [
             &["SET", &key, "1"],

@@ -1,7 +1,7 @@
 //! Nothing that a client sends ends a cluster: the memory limit, long requests, slow clients.
 
 use std::io::{BufRead, BufReader, Read, Write};
-use std::net::TcpStream;
+
 use std::os::unix::fs::PermissionsExt;
 use std::time::{Duration, Instant};
 use std::{env, fs, thread};
@@ -12,7 +12,8 @@ use rand::rngs::StdRng;
 use rand::{RngExt, SeedableRng};
 
 use crate::common::cluster::{Cluster, await_some, builder, bulk, ok};
-use crate::common::raft;
+use crate::common::socket::Socket;
+use crate::common::{self, raft};
 
 pub const MIB: u64 = 1 << 20;
 
@@ -31,8 +32,7 @@ pub fn await_limit(cluster: &Cluster, node: usize, bytes: u64) {
 fn capped() -> (Cluster, tempfile::TempDir) {
     let directory = tempfile::tempdir().unwrap();
     let program = directory.path().join("raft");
-    let script =
-        format!("#!/bin/sh\nulimit -d 262144\nexec '{}' \"$@\"\n", env!("CARGO_BIN_EXE_raft"));
+    let script = format!("#!/bin/sh\nulimit -d 262144\nexec '{}' \"$@\"\n", common::program());
     fs::write(&program, script).unwrap();
     fs::set_permissions(&program, fs::Permissions::from_mode(0o755)).unwrap();
     let mut cluster =
@@ -51,9 +51,9 @@ fn a_forgotten_queue_is_refused_before_memory_ends() {
     let refusal =
         (0..60).map(|_| cluster.ask(2, &["rpush", "q", &job])).find(|reply| is_error(reply, ""));
     assert!(is_error(&refusal.expect("a refusal"), "OOM command not allowed"));
-    cluster.log_where(3, |line| line.contains("WARN") && line.contains("raise maxmemory"));
+    cluster.log_where(2, |line| line.contains("WARN") && line.contains("raise maxmemory"));
     assert!(
-        cluster.status(3)["troubles"]
+        cluster.status(2)["troubles"]
             .as_array()
             .unwrap()
             .iter()
@@ -140,7 +140,7 @@ fn a_pipeline_that_is_read_late_gets_all_its_replies() {
         Cluster::start_new(1, &[("RAFT_CLIENT_TIMEOUT", "700ms"), ("RAFT_MAXMEMORY", "8MiB")]);
     await_limit(&cluster, 1, 8 * MIB);
     cluster.ask(1, &["setrange", "page", "39999", "x"]);
-    let mut stream = TcpStream::connect(cluster.address(1)).unwrap();
+    let mut stream = Socket::connect(&cluster.address(1));
     stream.write_all(&b"GETEX page\r\nINCR n\r\n".repeat(1_500)).unwrap();
     thread::sleep(Duration::from_secs(1));
     let mut replies = BufReader::new(stream).lines().map(Result::unwrap);
@@ -156,7 +156,7 @@ fn clients_that_leave_their_replies_unread_are_disconnected_when_buffers_are_ful
     let mut cluster = Cluster::start_new(1, &[("RAFT_MEMORY", "256MiB")]);
     cluster.ask(1, &["setrange", "page", "11999999", "x"]);
     let ask = |_| {
-        let mut stream = TcpStream::connect(cluster.address(1)).unwrap();
+        let mut stream = Socket::connect(&cluster.address(1));
         stream.write_all(b"GET page\r\nQUIT\r\n").unwrap();
         stream
     };
@@ -166,7 +166,7 @@ fn clients_that_leave_their_replies_unread_are_disconnected_when_buffers_are_ful
         (cluster.info(1).number("connected_clients") <= 4).then_some(())
     });
     assert!(cluster.info(1).number("used_memory_peak") < 200 * MIB);
-    let whole = |mut stream: TcpStream| {
+    let whole = |mut stream: Socket| {
         stream.read_to_end(&mut Vec::new()).is_ok_and(|bytes| bytes > 12_000_000)
     };
     assert_eq!(streams.into_iter().map(whole).filter(|is_whole| *is_whole).count(), 3);

@@ -77,7 +77,7 @@ fn a_client_that_goes_away_leaves_no_room_reserved() {
     let mut cluster = Cluster::create(&builder(3, &ROOMY).links());
     cluster.start_all();
     cluster.caught_up();
-    await_some("all reports", || (cluster.info(1).number("raft_memory_untold") == 0).then_some(()));
+    cluster.await_memory_reports();
     let (leader, value) = (cluster.leader(), text(33));
     let follower = cluster.others(leader)[0];
     for is_killed in [true, false] {
@@ -144,12 +144,12 @@ fn a_small_learner_keeps_large_requests_out_of_the_log_until_it_is_removed() {
     };
     change(&["add", &cluster.address(learner), "--learner"]);
     let value = text(60);
-    for (node, whose) in [(1, "node 2"), (learner, "this node")] {
+    for (node, whose) in [(1, &*format!("node {learner}")), (learner, "this node")] {
         let reply = cluster.ask(node, &["set", "k", &value]);
         assert!(is_error(&reply, &format!("of the memory of {whose}): 16.0 MiB")), "{reply:?}");
     }
     assert!(cluster.info(learner).number("raft_log_bytes") < MIB);
-    change(&["remove", "2"]);
+    change(&["remove", &learner.to_string()]);
     assert_eq!(cluster.ask(1, &["set", "k", &value]), ok());
     assert!(cluster.ask(1, &["get", "k"]) == Reply::Bulk(value.into()));
 }
@@ -166,8 +166,8 @@ fn the_longest_string_reaches_a_node_that_was_away_and_outlives_a_restart() {
     ];
     let mut cluster = Cluster::start_new(3, &settings);
     cluster.caught_up();
-    await_some("all reports", || (cluster.info(1).number("raft_memory_untold") == 0).then_some(()));
-    let [follower, away] = cluster.others(cluster.leader())[..] else { panic!("two followers") };
+    cluster.await_memory_reports();
+    let [_, away, follower] = cluster.roles();
     cluster.kill(away);
     let (mut whole, longest) = (String::new(), (16 << 20) - 16);
     for (letter, length) in [("a", longest), ("b", 3 * longest), ("e", 64)] {

@@ -27,12 +27,12 @@ fn with_names(head: &str, count: usize, name: &str, tail: &str) -> Vec<String> {
     format!("{head}{names} {tail}").split_whitespace().map(String::from).collect()
 }
 
-/// Fills a cache until its third node, which is too small for `maxmemory`, is under pressure.
+/// Fills a cache until its second node, which is too small for `maxmemory`, is under pressure.
 fn under_pressure() -> Cluster {
     let limit =
         [("RAFT_MAXMEMORY", "1GiB"), ("RAFT_MAXMEMORY_POLICY", "allkeys-random"), LONG_TIMEOUTS];
     let mut cluster = Cluster::bootstrap(3, &limit);
-    cluster.set(3, "RAFT_MEMORY", "96MiB");
+    cluster.set(2, "RAFT_MEMORY", "96MiB");
     cluster.start_all();
     await_limit(&cluster, 1, 1024 * MIB);
     cluster.ask(1, &["rpush", "queue", "a", "b"]);
@@ -53,26 +53,26 @@ fn await_writes(cluster: &Cluster) {
 #[ignore = "slow"]
 fn one_voters_pressure_stops_growth_until_data_is_deleted() {
     let cluster = under_pressure();
-    assert!(cluster.status(3)["troubles"].to_string().contains("memory-pressure"));
+    assert!(cluster.status(2)["troubles"].to_string().contains("memory-pressure"));
     let before = cluster.caught_up();
     (0..50).for_each(|_| assert!(is_error(&cluster.ask(1, &["set", "a", "1"]), "OOM")));
     assert!(cluster.caught_up() < before + 50, "they have entered the log");
-    assert!(is_error(&cluster.ask(2, &["eval", "redis.call('set', 'a', 1)", "0"]), "OOM"));
+    assert!(is_error(&cluster.ask(3, &["eval", "redis.call('set', 'a', 1)", "0"]), "OOM"));
     let moves = "return redis.call('rpush', 'busy', redis.call('lpop', 'queue'))";
-    assert_eq!(cluster.ask(3, &["eval", moves, "0"]), Reply::Integer(1));
-    assert_eq!(cluster.ask(3, &["dbsize"]), Reply::Integer(102));
+    assert_eq!(cluster.ask(2, &["eval", moves, "0"]), Reply::Integer(1));
+    assert_eq!(cluster.ask(2, &["dbsize"]), Reply::Integer(102));
 
-    let mut large = cluster.client(3);
+    let mut large = cluster.client(2);
     await_some("a watched key", || {
         let reply = large.call(&["watch", &"k".repeat(6 << 20)]);
         (!matches!(reply, Ok(Reply::Error(_)))).then_some(())
     });
     await_some("a closed connection", || {
-        (cluster.info(3).number("connected_clients") == 1).then_some(())
+        (cluster.info(2).number("connected_clients") == 1).then_some(())
     });
-    let mut crowd = Vec::from_iter((0..80).map(|_| cluster.client(3)));
+    let mut crowd = Vec::from_iter((0..80).map(|_| cluster.client(2)));
     assert!(crowd[79].call(&["ping"]).ok().is_none_or(|it| is_error(&it, "max number of clients")));
-    assert_eq!(cluster.ask(3, &["flushall"]), ok());
+    assert_eq!(cluster.ask(2, &["flushall"]), ok());
     await_writes(&cluster);
 }
 
@@ -80,7 +80,7 @@ fn one_voters_pressure_stops_growth_until_data_is_deleted() {
 #[ignore = "slow"]
 fn the_pressure_of_a_dead_node_ends() {
     let mut cluster = under_pressure();
-    cluster.kill(3);
+    cluster.kill(2);
     await_writes(&cluster);
 }
 

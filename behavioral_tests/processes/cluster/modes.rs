@@ -31,7 +31,7 @@ fn owners(cluster: &Cluster, node: usize) -> Vec<String> {
 #[ignore = "slow"]
 fn every_node_calls_itself_master_if_it_is_to() {
     let cluster = Cluster::start_new(3, &[("RAFT_CLIENT_MODE", "Master")]);
-    for node in cluster.all() {
+    for node in cluster.data_nodes() {
         assert_eq!(cluster.info(node).text("role"), "master");
         assert_eq!(list(cluster.ask(node, &["ROLE"]))[0], bulk("master"));
         let hello = list(cluster.ask(node, &["HELLO"]));
@@ -46,10 +46,12 @@ fn the_nodes_are_one_shard_whose_master_is_the_leader() {
     let cluster = Cluster::start_new(3, &[("RAFT_CLIENT_MODE", "cluster")]);
     let leader = cluster.leader();
     let master = text(cluster.ask(leader, &["CLUSTER", "MYID"]));
-    for node in cluster.all() {
+    let data_nodes = cluster.data_nodes();
+    for &node in &data_nodes {
         let ask = |line: &str| cluster.ask(node, &Vec::from_iter(line.split(' ')));
-        let owners =
-            await_some("all nodes", || Some(owners(&cluster, node)).filter(|all| all.len() == 3));
+        let owners = await_some("all nodes", || {
+            Some(owners(&cluster, node)).filter(|all| all.len() == data_nodes.len())
+        });
         assert_eq!(owners[0], cluster.address(leader));
         let info = cluster.info(node);
         assert_eq!([info.text("cluster_enabled"), info.text("redis_mode")], ["1", "cluster"]);
@@ -63,7 +65,7 @@ fn the_nodes_are_one_shard_whose_master_is_the_leader() {
             true => assert_eq!([own[2], own[3], own[8]], ["myself,master", "-", "0-16383"]),
             false => assert_eq!([own[2], own[3], own[7]], ["myself,slave", &master, "connected"]),
         }
-        assert_eq!(list(ask(&format!("CLUSTER REPLICAS {master}"))).len(), 2);
+        assert_eq!(list(ask(&format!("CLUSTER REPLICAS {master}"))).len(), data_nodes.len() - 1);
         let shard = list(list(ask("CLUSTER SHARDS")).remove(0));
         assert_eq!(list(list(shard[3].clone()).remove(0))[..2], [bulk("id"), bulk(&master)]);
         assert_eq!(ask("MSET a 1 b 2"), ok(), "keys of two slots, at any node");
@@ -142,7 +144,7 @@ fn the_counts_of_subscribers_add_up_over_all_nodes_and_over_the_masters() {
     for command in ["SUBSCRIBE", "SSUBSCRIBE", "PSUBSCRIBE"] {
         ask(&mut subscriber, &[command, "c"]);
     }
-    for node in cluster.all() {
+    for node in cluster.data_nodes() {
         let share = i64::from(node == cluster.leader());
         for count in ["NUMSUB", "SHARDNUMSUB"] {
             assert_eq!(

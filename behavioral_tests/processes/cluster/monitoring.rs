@@ -17,7 +17,7 @@ fn metrics_follow_requests_and_leaders() {
     for node in cluster.all() {
         assert_eq!(metric(http(node), "etcd_server_is_leader"), f64::from(node == leader));
         assert!(metric(http(node), "etcd_server_proposals_applied_total") >= last);
-        assert_eq!(metric(http(node), r#"raft_keys{db="0"}"#), 1.0);
+        assert!(cluster.is_witness(node) || metric(http(node), r#"raft_keys{db="0"}"#) == 1.0);
         assert_eq!(metric(http(node), "raft_members_listed"), 3.0);
     }
     assert_eq!(metric(http(follower), r#"raft_commands_total{command="set"}"#), 1.0);

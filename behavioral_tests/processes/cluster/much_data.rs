@@ -2,13 +2,14 @@
 
 use std::fs;
 use std::io::Write;
-use std::net::TcpStream;
+
 use std::os::unix::fs::FileExt;
 use std::process::Command;
 
 use client::Reply;
 
 use crate::common::cluster::{Cluster, ask, await_some, bulk, ok};
+use crate::common::socket::Socket;
 use crate::common::{Ports, raft};
 use crate::program::encryption::outcome;
 
@@ -155,7 +156,7 @@ fn a_copy_for_a_replica_that_reads_nothing_ends_before_the_memory_does() {
     let mut cluster = Cluster::start_new(1, &[("RAFT_MEMORY", "192MiB")]);
     assert_eq!(cluster.ask(1, &["CONFIG", "SET", "maxmemory", "128mb"]), ok());
     fill(&cluster, 1, 96);
-    let mut stream = TcpStream::connect(cluster.address(1)).unwrap();
+    let mut stream = Socket::connect(&cluster.address(1));
     stream.write_all(b"REPLCONF rdb-only 1\r\nSYNC\r\n").unwrap();
     cluster.log_where(1, |line| line.contains("sending a copy"));
     fill(&cluster, 1, 96);

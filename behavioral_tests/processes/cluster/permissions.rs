@@ -1,18 +1,17 @@
 //! Connections that only listen follow the permissions of their user.
 
 use std::io::{ErrorKind, Read, Write};
-use std::net::TcpStream;
 
 use super::limits::is_error;
-use crate::common::TIMEOUT;
-use crate::common::cluster::{Cluster, ask, ok};
 
-struct Listener(TcpStream);
+use crate::common::cluster::{Cluster, ask, ok};
+use crate::common::socket::Socket;
+
+struct Listener(Socket);
 
 impl Listener {
     fn new(cluster: &Cluster, node: usize, user: &str) -> Listener {
-        let mut listener = Listener(TcpStream::connect(cluster.address(node)).unwrap());
-        listener.0.set_read_timeout(Some(TIMEOUT)).unwrap();
+        let mut listener = Listener(Socket::connect(&cluster.address(node)));
         listener.send(&format!("hello 3 auth {user} pw"), "modules");
         listener
     }
@@ -27,7 +26,7 @@ impl Listener {
         let (mut heard, mut byte) = (String::new(), [0]);
         while !heard.ends_with(until) {
             match self.0.read(&mut byte).map_err(|error| error.kind()) {
-                Ok(0) | Err(ErrorKind::ConnectionReset) => break,
+                Ok(0) | Err(ErrorKind::ConnectionReset | ErrorKind::UnexpectedEof) => break,
                 Ok(_) => heard.push(byte[0].into()),
                 Err(kind) => panic!("{kind} after {heard}"),
             }

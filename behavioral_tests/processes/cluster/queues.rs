@@ -33,8 +33,7 @@ fn await_count(cluster: &Cluster, node: usize, count: i64) {
 #[test]
 fn a_waiter_sleeps_through_the_death_of_the_leader() {
     let mut cluster = Cluster::start_new(3, &[]);
-    let leader = cluster.leader();
-    let [one, other] = cluster.others(leader)[..] else { unreachable!() };
+    let [leader, one, other] = cluster.roles();
     let mut waiter = cluster.client(one);
     waiter.send(&["brpop", "q", "0"]).unwrap();
     await_sleepers(&cluster, one, 1);
@@ -49,7 +48,7 @@ fn the_nodes_take_turns_at_a_token_that_all_want() {
     let cluster = Cluster::start_new(3, &[]);
     let is_over = &AtomicBool::new(false);
     let counts = thread::scope(|scope| {
-        let workers = [1, 2, 3].map(|node| {
+        let start_worker = |node| {
             let mut client = cluster.client(node);
             scope.spawn(move || {
                 let mut count = 0;
@@ -61,10 +60,11 @@ fn the_nodes_take_turns_at_a_token_that_all_want() {
                 }
                 count
             })
-        });
-        cluster.all().into_iter().for_each(|node| await_sleepers(&cluster, node, 1));
+        };
+        let workers = Vec::from_iter(cluster.data_nodes().into_iter().map(start_worker));
+        cluster.data_nodes().into_iter().for_each(|node| await_sleepers(&cluster, node, 1));
         cluster.ask(1, &["rpush", "token", "1"]);
-        workers.map(|worker| worker.join().unwrap())
+        Vec::from_iter(workers.into_iter().map(|worker| worker.join().unwrap()))
     });
     assert!(counts.iter().all(|count| *count > 30), "{counts:?}");
 }
@@ -102,7 +102,7 @@ fn subscribers_at_living_nodes_get_each_message_once_and_in_order_while_leaders_
             }
         })
     });
-    for (round, victim) in (0..kills).zip([2, 3].into_iter().cycle()) {
+    for (round, victim) in (0..kills).zip(cluster.data_nodes().split_off(1).into_iter().cycle()) {
         await_some("a hand-over", || {
             let at = cluster.address(1);
             raft()

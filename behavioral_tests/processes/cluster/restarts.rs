@@ -36,10 +36,10 @@ fn every_node_is_restarted_in_turn_and_no_client_is_left_in_doubt() {
                 let (client, key, is_over) = (cluster.client(at), key(at), &is_over);
                 (at, scope.spawn(move || count_up(client, &key, is_over)))
             };
-            let clients: Vec<_> = cluster.all().into_iter().map(counting).collect();
+            let clients: Vec<_> = cluster.data_nodes().into_iter().map(counting).collect();
             await_some("counts of all", || {
                 let is_counted = |at: usize| cluster.ask(node, &["GET", &key(at)]) != Reply::Nil;
-                cluster.all().into_iter().all(is_counted).then_some(())
+                cluster.data_nodes().into_iter().all(is_counted).then_some(())
             });
             cluster.node(node).stop().expect("it ends well");
             cluster.start(node);

@@ -2,12 +2,13 @@
 
 use std::collections::BTreeMap;
 use std::io::{BufRead, BufReader, Write};
-use std::net::TcpStream;
+
 use std::time::{Duration, Instant};
 
 use client::{Client, Reply};
 
 use crate::common::cluster::{Cluster, ask, await_some, bulk, ok};
+use crate::common::socket::Socket;
 use crate::common::{Ports, TIMEOUT};
 
 /// The address at which a node answers as a sentinel.
@@ -56,8 +57,7 @@ fn described(address: &str, which: &str) -> BTreeMap<String, BTreeMap<String, St
 
 /// Subscribes to channels, and returns the lines that follow.
 fn subscribe(address: &str, command: &str) -> impl Iterator<Item = String> + use<> {
-    let mut stream = TcpStream::connect(address).expect("it listens");
-    stream.set_read_timeout(Some(TIMEOUT)).expect("a time-out");
+    let mut stream = Socket::connect(address);
     stream.write_all(format!("{command}\r\n").as_bytes()).expect("sent");
     let mut lines = BufReader::new(stream).lines().map(|line| line.expect("a line in time"));
     assert_eq!(lines.by_ref().take(6).last().as_deref(), Some(":1"), "subscribed");
@@ -74,7 +74,7 @@ fn leave_alone(cluster: &mut Cluster, leader: usize) {
 #[ignore = "slow"]
 fn every_node_names_the_leader_and_the_others() {
     let cluster = Cluster::start_new(3, &[]);
-    let leader = cluster.leader();
+    let (leader, replicas) = (cluster.leader(), cluster.data_nodes().len() - 1);
     for node in cluster.all() {
         let mut client = Client::connect(&sentinel(&cluster, node), TIMEOUT).expect("it listens");
         let mut says = |words: &[&str]| ask(&mut client, words);
@@ -87,15 +87,15 @@ fn every_node_names_the_leader_and_the_others() {
             names,
             [&bulk("name"), &bulk("ip"), &bulk("port"), &bulk("flags"), &bulk("master")]
         );
-        for others in ["replicas", "sentinels"] {
+        for (others, count) in [("replicas", replicas), ("sentinels", 2)] {
             let Reply::Array(others) = says(&["SENTINEL", others, "mymaster"]) else { panic!() };
-            assert_eq!(others.len(), 2);
+            assert_eq!(others.len(), count);
         }
         let no_master = Reply::Error("ERR No such master with that name".to_owned());
         assert_eq!(says(&["SENTINEL", "sentinels", "another"]), no_master);
         assert!(matches!(says(&["GET", "a"]), Reply::Error(_)), "it is no server");
         let master = format!(
-            "master0:name=mymaster,status=ok,address={},slaves=2,sentinels=3\r\n",
+            "master0:name=mymaster,status=ok,address={},slaves={replicas},sentinels=3\r\n",
             cluster.address(leader)
         );
         assert!(text(&says(&["INFO", "sentinel"])).contains(&master));
@@ -168,7 +168,7 @@ fn a_client_that_came_while_nobody_led_hears_of_the_leader() {
 fn a_follower_knows_and_announces_that_another_one_is_down() {
     let mut cluster =
         Cluster::start_new(3, &[("RAFT_STORAGE_VERIFY", "0s"), ("RAFT_PEER_TRANSPORT", "tcp")]);
-    let [asked, other] = cluster.others(cluster.leader())[..] else { panic!("two followers") };
+    let [_, other, asked] = cluster.roles();
     let (at, address) = (sentinel(&cluster, asked), cluster.address(other));
     let replica = || described(&at, "replicas").remove(&address).expect("a replica");
     let quorum = || says(&at, "SENTINEL CKQUORUM mymaster");

@@ -50,7 +50,8 @@ fn a_node_says_whom_it_misses_and_when_they_are_back() {
     });
     assert!(told.trim_end().ends_with("survives 0 more failures"), "{told}");
     let info = cluster.info(leader);
-    assert_eq!((info.number("raft_troubles"), info.number("raft_survives")), (1, 0));
+    let expected = 1 + u64::from(cluster.is_witness(3)); // its budget is being used
+    assert_eq!((info.number("raft_troubles"), info.number("raft_survives")), (expected, 0));
     assert!(info.text("raft_trouble0").starts_with("silent: "), "{}", info.text("raft_trouble0"));
     assert_eq!(cluster.status(leader)["troubles"][0]["about"], lost.to_string());
 

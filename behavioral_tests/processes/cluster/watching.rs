@@ -50,7 +50,7 @@ fn a_transaction_through_any_node_is_one_entry_and_seen_through_all() {
     }
     cluster.caught_up();
     cluster.kill_all();
-    for node in cluster.all() {
+    for node in cluster.data_nodes() {
         let entries = cluster.entries(node);
         let transactions: Vec<_> = entries.iter().filter(|line| line.contains("SET at")).collect();
         assert_eq!(transactions.len(), 3, "{entries:?}");

@@ -1,9 +1,9 @@
 //! The test bed's cluster as tests use it: errors panic, and a failed test prints the end of each
-//! node's log.
+//! node's log. It has the current [`Shape`].
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::ffi::OsString;
-use std::ops::{Deref, DerefMut};
+use std::ops::{Deref, DerefMut, Range};
 use std::path::Path;
 use std::thread;
 use std::time::{Duration, Instant};
@@ -12,19 +12,30 @@ use client::{Client, Reply};
 use testbed::{Builder, view};
 
 use super::application::{self, data_address, is_embedded};
-use super::{TIMEOUT, raft};
+use super::shape::{Additions, Shape, Variables, log_in_as_user};
+use super::{TIMEOUT, program, raft};
 
 /// The timing of every cluster that asks for no other: a busy machine causes no election.
 pub const CALM: [(&str, &str); 2] = [("RAFT_HEARTBEAT", "100ms"), ("RAFT_ELECTION", "1s")];
 
-/// Interval between two checks of an awaited condition.
-const POLL_INTERVAL: Duration = Duration::from_millis(10);
+/// Returns the pause between two checks of a condition that has been awaited since `start`. It grows,
+/// so that long waits leave the cores to other tests.
+fn poll_interval(start: Instant) -> Duration {
+    (start.elapsed() / 25).clamp(Duration::from_millis(10), Duration::from_millis(250))
+}
 
 /// A cluster whose nodes are numbered from 1.
 pub struct Cluster {
     cluster: testbed::Cluster,
     /// For each node, the number of log lines that [`Cluster::log_where`] has gone through.
     seen: Vec<usize>,
+    /// The nodes that the shape needs beyond those that the test has asked for. They start and are
+    /// killed together with the test's nodes, and [`Cluster::all`] leaves them out.
+    extra: Range<usize>,
+    /// The settings that all nodes were created with.
+    shared_settings: Variables,
+    /// Set once all nodes have been started.
+    additions: Option<Additions>,
 }
 
 /// A node's reply to `INFO`.
@@ -33,8 +44,11 @@ pub struct Info(view::Info);
 /// Returns a builder for a cluster that runs the program under test, with [`CALM`] timing unless
 /// the settings say otherwise.
 pub fn builder(nodes: usize, settings: &[(&'static str, &'static str)]) -> Builder {
-    let program = Path::new(env!("CARGO_BIN_EXE_raft"));
-    Builder::new(nodes as u16).program(program).patience(TIMEOUT).settings(&CALM).settings(settings)
+    Builder::new(nodes as u16)
+        .program(Path::new(&program()))
+        .patience(TIMEOUT)
+        .settings(&CALM)
+        .settings(settings)
 }
 
 impl Cluster {
@@ -45,9 +59,22 @@ impl Cluster {
 
     /// Creates a cluster from a builder, without starting its nodes.
     pub fn create(builder: &Builder) -> Cluster {
+        let (shape, wanted) = (Shape::current(), builder.size());
+        let builder = match shape {
+            Shape::Witness => builder.clone().resize(wanted.max(3)).witness(true),
+            Shape::Plain | Shape::Standby | Shape::Secure => builder.clone(),
+        };
         let mut cluster = builder.create().unwrap_or_else(|error| panic!("{error:#}"));
+        let shared_settings = Vec::from_iter(cluster.nodes[0].settings.clone());
+        for node in &mut cluster.nodes {
+            for (variable, value) in shape.node_variables(&node.name) {
+                node.settings.entry(variable).or_insert(value);
+            }
+        }
         application::adopt(&mut cluster);
-        Cluster { seen: vec![0; cluster.nodes.len()], cluster }
+        let size = cluster.nodes.len();
+        let extra = usize::from(wanted) + 1..size + 1;
+        Cluster { seen: vec![0; size], cluster, extra, shared_settings, additions: None }
     }
 
     /// Creates a cluster, starts all nodes, and waits for a leader and for the entries that the nodes
@@ -55,15 +82,37 @@ impl Cluster {
     pub fn start_new(nodes: usize, settings: &[(&'static str, &'static str)]) -> Cluster {
         let mut cluster = Cluster::bootstrap(nodes, settings);
         cluster.start_all();
-        await_some("the memory of all nodes in the log", || {
-            let info = cluster.info(cluster.leader());
-            (is_embedded() || info.number("raft_memory_untold") == 0).then_some(())
-        });
+        cluster.await_memory_reports();
         cluster
     }
 
+    /// Waits until the log has the memory of every data node, which large requests need.
+    pub fn await_memory_reports(&self) {
+        await_some("the memory of all nodes in the log", || {
+            let info = self.info(self.leader());
+            (is_embedded() || info.number("raft_memory_untold") == 0).then_some(())
+        });
+    }
+
+    /// Returns the nodes that the test has asked for. A witness is the last of the initial ones.
     pub fn all(&self) -> Vec<usize> {
-        (1..=self.nodes.len()).collect()
+        (1..=self.nodes.len()).filter(|node| !self.extra.contains(node)).collect()
+    }
+
+    /// Returns those of [`Cluster::all`] that hold the data.
+    pub fn data_nodes(&self) -> Vec<usize> {
+        self.all().into_iter().filter(|node| !self.is_witness(*node)).collect()
+    }
+
+    pub fn is_witness(&self, node: usize) -> bool {
+        self.nodes[node - 1].is_witness()
+    }
+
+    /// Returns the leader, a follower that holds the data, and the third node of a cluster of three.
+    pub fn roles(&self) -> [usize; 3] {
+        let leader = self.leader();
+        let [follower, third] = self.others(leader)[..] else { panic!("not three nodes") };
+        [leader, follower, third]
     }
 
     pub fn others(&self, node: usize) -> Vec<usize> {
@@ -85,9 +134,15 @@ impl Cluster {
         self.nodes[node - 1].address.clone()
     }
 
-    /// Returns where a node takes reads and writes, which differs for an application.
+    /// Returns where a node takes reads and writes, which differs for an application. A witness takes
+    /// none, so its clients go to a running data node, and prefer a follower.
     pub fn data_address(&self, node: usize) -> String {
-        data_address(&self.address(node))
+        if !self.is_witness(node) {
+            return data_address(&self.address(node));
+        }
+        let awake = self.awake().into_iter().filter(|other| !self.is_witness(*other));
+        let serving = awake.min_by_key(|other| self.info(*other).leader() == Some(*other));
+        data_address(&self.address(serving.unwrap_or(node)))
     }
 
     /// Returns a node's address for other nodes, `HOST:PORT`.
@@ -99,6 +154,46 @@ impl Cluster {
     pub fn start(&mut self, node: usize) {
         self.start_node(node).expect("the node starts");
         self.log_where(node, |line| line.contains(" ready: "));
+        if !self.extra.is_empty() && !self.extra.contains(&node) {
+            self.start_extra_nodes();
+        }
+        if self.additions.is_none() && self.awake().len() == self.nodes.len() {
+            let voters = self.nodes.iter().map(|node| (node.name.clone(), node.address.clone()));
+            let voters = Vec::from_iter(voters);
+            self.additions = Some(Shape::current().complete(&voters, &self.shared_settings));
+        }
+    }
+
+    /// Starts the witness of a small cluster. If the test has only one node, it expects that one to
+    /// lead, so the second data node starts after the election.
+    fn start_extra_nodes(&mut self) {
+        let (second, witness) = (2, 3);
+        let has_one_node = self.extra.contains(&second);
+        if has_one_node {
+            self.cluster.kill_at_once(&[second]).expect("it can be killed");
+        }
+        if self.node(witness).pid().is_none() {
+            self.start(witness);
+        }
+        if has_one_node {
+            await_some("node 1 as the leader", || {
+                let log = self.log(1).into_iter().rev();
+                let mut this_run = log.take_while(|line| !line.contains(" starts with term "));
+                this_run.find(|line| line.contains(" leader in term "))
+            });
+            self.start(second);
+        }
+    }
+
+    /// Starts a new node with the settings of the first, as [`testbed::Cluster::join`] does.
+    pub fn join(&mut self) -> Result<usize, String> {
+        let own = Shape::current().node_variables(&(self.nodes.len() + 1).to_string());
+        let of_first = self.node(1).settings.clone();
+        self.node(1).settings.extend(own);
+        let joined = self.cluster.join().map_err(|error| format!("{error:#}"));
+        self.node(1).settings = of_first;
+        self.seen.push(0);
+        joined
     }
 
     /// Starts all nodes that do not run.
@@ -117,7 +212,12 @@ impl Cluster {
 
     /// Sends SIGKILL to several nodes, as nearly at the same moment as possible.
     pub fn kill_at_once(&mut self, nodes: &[usize]) {
-        self.cluster.kill_at_once(nodes).expect("the nodes can be killed");
+        let survives = |node: &usize| !nodes.contains(node) && self.nodes[node - 1].pid().is_some();
+        let mut victims = nodes.to_vec();
+        if !self.all().iter().any(survives) {
+            victims.extend(self.extra.clone());
+        }
+        self.cluster.kill_at_once(&victims).expect("the nodes can be killed");
     }
 
     /// Sends SIGKILL to all running nodes.
@@ -164,29 +264,39 @@ impl Cluster {
             assert_eq!(ended, None);
             let log = log.join("\n");
             assert!(start.elapsed() < TIMEOUT, "node {node} never logs the expected line:\n{log}");
-            thread::sleep(POLL_INTERVAL);
+            thread::sleep(poll_interval(start));
         }
     }
 
-    /// Opens a client connection to a node.
+    /// Opens a connection for reads and writes, to the node's [`Cluster::data_address`].
     pub fn client(&self, node: usize) -> Client {
-        Client::connect(&self.data_address(node), TIMEOUT).expect("it listens")
+        log_in_as_user(Client::connect(&self.data_address(node), TIMEOUT).expect("it listens"))
+    }
+
+    /// Opens a connection to the node itself, even if it is a witness.
+    pub fn admin(&self, node: usize) -> Client {
+        Client::connect(&data_address(&self.address(node)), TIMEOUT).expect("it listens")
     }
 
     /// Returns a node's `INFO`.
     pub fn info(&self, node: usize) -> Info {
-        Info::ask(&mut self.client(node))
+        Info::ask(&mut self.admin(node))
     }
 
     /// Returns a node's `RAFT.STATUS`.
     pub fn status(&self, node: usize) -> serde_json::Value {
-        let reply = self.client(node).call(&["RAFT.STATUS"]).expect("an answer");
+        let reply = self.admin(node).call(&["RAFT.STATUS"]).expect("an answer");
         serde_json::from_slice(&bytes(reply)).expect("JSON")
     }
 
-    /// Returns the last index that a leader has on its own disk, `None` if the node does not lead.
-    pub fn durable(&self, leader: usize) -> Option<u64> {
-        self.status(leader)["members"][leader - 1]["match"].as_u64()
+    /// Waits until a node's log files contain `text` this many times.
+    pub fn await_written(&self, node: usize, text: &str, count: usize) {
+        await_some("the entries in the log", || {
+            let files = self.data(node).read_dir().ok()?.flatten().map(|file| file.path());
+            let segments = files.filter(|path| path.extension() == Some("log".as_ref()));
+            let log = Vec::from_iter(segments.flat_map(std::fs::read)).concat();
+            (memchr::memmem::find_iter(&log, text).count() == count).then_some(())
+        });
     }
 
     /// Waits for a leader that a majority of all nodes agrees on, the leader included.
@@ -245,12 +355,16 @@ impl Cluster {
         let output = raft().arg("inspect").arg(self.data(node)).output().expect("it runs");
         let text = String::from_utf8(output.stdout).expect("text");
         assert!(output.status.success(), "node {node}: {text}");
-        let is_entry = |line: &&str| {
-            line.split_once("  ").is_some_and(|(position, _)| {
-                position.split_once('@').is_some_and(|(index, _)| index.parse::<u64>().is_ok())
-            })
-        };
-        text.lines().filter(is_entry).map(str::to_owned).collect()
+        text.lines().filter(|line| index_of(line).is_some()).map(str::to_owned).collect()
+    }
+
+    /// Waits until all nodes are up to date, kills them, and returns the log of each data node up to
+    /// that point. The logs may differ after it, since a leader also appends entries of its own.
+    pub fn converged_logs(&mut self) -> Vec<Vec<String>> {
+        let last = self.caught_up();
+        self.kill_all();
+        let log_of = |node| self.entries(node).into_iter().filter(|it| index_of(it) <= Some(last));
+        self.data_nodes().into_iter().map(|node| log_of(node).collect()).collect()
     }
 }
 
@@ -272,7 +386,7 @@ impl DerefMut for Cluster {
 impl Drop for Cluster {
     fn drop(&mut self) {
         if thread::panicking() {
-            for node in self.all() {
+            for node in 1..=self.nodes.len() {
                 let log = self.log(node);
                 eprintln!("node {node}:\n{}", log[log.len().saturating_sub(40)..].join("\n"));
             }
@@ -302,6 +416,11 @@ impl Info {
     }
 }
 
+/// Returns the index in a line of `raft inspect`, if the line shows an entry.
+fn index_of(line: &str) -> Option<u64> {
+    line.split_once("  ")?.0.split_once('@')?.0.parse().ok()
+}
+
 /// Calls `look` until it returns a value. Panics after [`TIMEOUT`], naming `what`.
 pub fn await_some<T>(what: &str, mut look: impl FnMut() -> Option<T>) -> T {
     let start = Instant::now();
@@ -310,7 +429,7 @@ pub fn await_some<T>(what: &str, mut look: impl FnMut() -> Option<T>) -> T {
             return found;
         }
         assert!(start.elapsed() < TIMEOUT, "never: {what}");
-        thread::sleep(POLL_INTERVAL);
+        thread::sleep(poll_interval(start));
     }
 }
 
@@ -323,6 +442,7 @@ pub fn ask(client: &mut Client, words: &[&str]) -> Reply {
             return reply;
         }
         assert!(start.elapsed() < TIMEOUT, "refused all the time: {reply:?}");
+        thread::sleep(poll_interval(start));
     }
 }
 

@@ -6,6 +6,8 @@ pub mod cluster;
 pub mod http;
 pub mod load;
 pub mod namespace;
+pub mod shape;
+pub mod socket;
 pub mod terminal;
 
 use std::io::{BufRead, BufReader, PipeReader, PipeWriter, Read, Write};
@@ -28,10 +30,17 @@ pub const TIMEOUT: Duration = Duration::from_secs(30);
 /// The end of the line that `raft --version` prints.
 pub const BUILD: &str = if cfg!(debug_assertions) { " (debug build)" } else { "" };
 
+/// Returns the program under test. `$TEST_RAFT` names another one, such as a released version.
+pub fn program() -> String {
+    std::env::var("TEST_RAFT").unwrap_or_else(|_| env!("CARGO_BIN_EXE_raft").to_owned())
+}
+
 /// Returns a command for the program. Linux kills the process when the thread that started it
 /// ends, so that a killed test leaves no process behind.
 pub fn raft() -> Command {
-    raft_at(env!("CARGO_BIN_EXE_raft"))
+    let mut command = raft_at(&program());
+    command.envs(shape::tool_variables());
+    command
 }
 
 /// Like [`raft`], for the program of any version.
@@ -177,6 +186,11 @@ impl Process {
     pub fn kill(&mut self) {
         self.child.kill().expect("it runs or has ended");
         self.child.wait().expect("it is a child");
+    }
+
+    /// Returns whether the process has ended, without waiting.
+    pub fn has_ended(&mut self) -> bool {
+        self.child.try_wait().expect("it is a child").is_some()
     }
 
     /// Sends a signal.

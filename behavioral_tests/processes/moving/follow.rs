@@ -115,7 +115,9 @@ fn every_node_tells_when_the_link_was_last_fed() {
     let silence = |node| metric(http(node), "raft_link_silence_seconds");
     cluster.caught_up();
     await_some("a pause", || (silence(1) >= 3.0).then_some(()));
-    await_some("a heartbeat", || (1..=3).all(|node| silence(node) < 3.0).then_some(()));
+    await_some("a heartbeat", || {
+        cluster.data_nodes().into_iter().all(|node| silence(node) < 3.0).then_some(())
+    });
     redis.kill();
     await_some("a silence", || (silence(1) >= 10.0).then_some(()));
     cluster.ask(2, &["RAFT.SNAPSHOT"]);
@@ -123,7 +125,7 @@ fn every_node_tells_when_the_link_was_last_fed() {
     cluster.start(2);
     cluster.caught_up();
     assert!(cluster.info(2).number("link_silence_seconds") >= 10);
-    for node in cluster.all() {
+    for node in cluster.data_nodes() {
         cluster.log_where(node, |line| line.contains("may be stale"));
     }
     let (_, status) = outcome(raft().args(["status", "--at", &cluster.address(1)]));

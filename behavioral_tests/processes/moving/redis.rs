@@ -1,6 +1,7 @@
 //! A real Redis or Valkey of the test's own. Errors panic.
 
 use std::fs;
+use std::net::TcpStream;
 use std::path::{Path, PathBuf};
 
 use client::{Client, Reply};
@@ -71,7 +72,8 @@ impl Redis {
 
     /// Opens a connection, and does not log in.
     pub fn stranger(&self) -> Client {
-        Client::connect(&self.address(), TIMEOUT).expect("it listens")
+        let without_tls = |_: &str, socket: TcpStream| Ok(socket.into());
+        Client::open_with(&self.address(), TIMEOUT, without_tls).expect("it listens")
     }
 
     /// Opens a connection, and logs in if the server was started with `--requirepass`.

@@ -5,8 +5,8 @@ use std::fs;
 
 use client::{Client, Reply};
 
-use crate::common::cluster::{CALM, Cluster, ask, await_some, bulk, ok};
-use crate::common::{Ports, Process, TIMEOUT, raft};
+use crate::common::cluster::{Cluster, ask, await_some, bulk, ok};
+use crate::common::{Ports, Process, TIMEOUT};
 use crate::program::members::Club;
 use crate::program::output::{done, failed, run};
 
@@ -167,7 +167,7 @@ fn a_node_that_has_missed_a_join_finds_the_new_member_after_all_hosts_have_moved
         club.edit(number, |text| text.replace("127.0.0.1:", "127.0.0.2:"));
         club.serve(number);
     }
-    let at = club.address(3).replace("127.0.0.1:", "127.0.0.2:");
+    let at = club.address(4).replace("127.0.0.1:", "127.0.0.2:");
     await_some("a write", || (ask(&mut connect(&at), &["SET", "a", "1"]) == ok()).then_some(()));
 }
 
@@ -182,10 +182,9 @@ fn an_initial_member_without_its_directory_finds_those_that_joined_it() {
     assert_eq!(ask(&mut club.client(1), &["SET", "a", "1"]), ok());
     club.nodes[0] = None;
     fs::remove_dir_all(club.file(1).with_extension("")).expect("a folder");
-    let file = club.file(1);
-    failed(&run(&["serve", "--config", file.to_str().expect("text")]), 65, "--join");
-    let mut serve = raft();
-    serve.arg("serve").arg("--config").arg(&file).args(["--join", &club.address(2)]).envs(CALM);
+    failed(&club.serve_command(1).output().expect("it runs"), 65, "--join");
+    let mut serve = club.serve_command(1);
+    serve.args(["--join", &club.address(2)]);
     Process::start(&mut serve).log_where(|line| line.contains("has everything, and votes"));
     club.serve(1);
     assert_eq!(ask(&mut club.client(1), &["GET", "a"]), bulk("1"));
@@ -226,8 +225,7 @@ fn all_hosts_get_new_addresses_by_their_files() {
 #[ignore = "slow"]
 fn a_node_that_nobody_reaches_does_not_count_until_it_is_moved() {
     let mut club = Club::start();
-    let leader = club.leader();
-    let (moved, third) = (leader % 3 + 1, (leader + 1) % 3 + 1);
+    let [leader, moved, third] = club.roles();
     let (name, new, at) = (moved.to_string(), club.address(5), club.address(leader));
     failed(&club.member(&["move", &name, &new]), 69, "First start node");
     failed(

@@ -4,7 +4,7 @@
 
 use std::fs;
 use std::io::{Read, Write};
-use std::net::TcpStream;
+
 use std::path::{Path, PathBuf};
 use std::process::{Command, Stdio};
 use std::sync::atomic::{AtomicBool, AtomicU64, Ordering::SeqCst};
@@ -20,7 +20,9 @@ use crate::common::application::{self, also_embedded, data_address, is_embedded}
 use crate::common::cluster::{
     CALM, Cluster, Info, ask, await_some, builder, bulk, is_uncertain, ok,
 };
-use crate::common::{Ports, Process, TIMEOUT, namespace, raft};
+use crate::common::shape::{Additions, Shape, WITNESS, tool_variables};
+use crate::common::socket::Socket;
+use crate::common::{Ports, Process, TIMEOUT, init, namespace, program, raft};
 use crate::program::output::{done, failed, run};
 
 fn names(directory: &Path) -> Vec<String> {
@@ -33,6 +35,7 @@ struct Restored {
     nodes: Vec<Process>,
     ports: Ports,
     _directory: TempDir,
+    _additions: Option<Additions>,
 }
 
 impl Restored {
@@ -53,21 +56,35 @@ impl Restored {
                 nodes: ["1", "2", "3"].map(start).into(),
                 ports,
                 _directory: directory,
+                _additions: None,
             };
         }
-        let mut command = raft();
-        command.arg("restore").arg(file).arg(directory.path()).args(["--members", &members]);
-        let said = done(&command.args(options).output().expect("it runs"));
-        assert!(said.starts_with("restored ") && said.contains("\ncreated cluster "), "{said}");
-        let start = |number| {
-            let mut serve = raft();
-            serve
-                .arg("serve")
-                .arg("--config")
-                .arg(directory.path().join(format!("n{number}.toml")));
-            Process::start(serve.envs(CALM))
+        let shape = Shape::current();
+        let at_node = |number: usize, subcommand| {
+            let (mut command, config) = (raft(), directory.path().join(format!("n{number}.toml")));
+            command.arg(subcommand).arg("--config").arg(config).envs(CALM);
+            command.envs(shape.node_variables(&number.to_string()));
+            command.envs(Some(WITNESS).filter(|_| shape == Shape::Witness && number == 3));
+            command
         };
-        Restored { nodes: [1, 2, 3].map(start).into(), ports, _directory: directory }
+        if shape == Shape::Witness {
+            // `--members` would give every node the data, so each one restores in place.
+            init(directory.path(), &ports, 3);
+            for number in 1..=3 {
+                done(
+                    &at_node(number, "restore").arg(file).args(options).output().expect("it runs"),
+                );
+            }
+        } else {
+            let mut command = raft();
+            command.arg("restore").arg(file).arg(directory.path()).args(["--members", &members]);
+            let said = done(&command.args(options).output().expect("it runs"));
+            assert!(said.starts_with("restored ") && said.contains("\ncreated cluster "), "{said}");
+        }
+        let nodes = [1, 2, 3].map(|number| Process::start(&mut at_node(number, "serve"))).into();
+        let voters = [0, 1, 2].map(|at| ((at + 1).to_string(), ports.address(at).to_string()));
+        let additions = Some(shape.complete(&voters, &Vec::new()));
+        Restored { nodes, ports, _directory: directory, _additions: additions }
     }
 
     /// Connects to a node, by its number from 0.
@@ -162,7 +179,7 @@ fn a_backup_under_load_has_all_that_was_answered_as_it_was_at_one_moment() {
             scope.spawn(move || add(&mut client, number, count, over, embedded));
         }
         await_some("load", || (counts[0].answered.load(SeqCst) > 100).then_some(()));
-        for node in cluster.all() {
+        for node in cluster.data_nodes() {
             let file = directory.path().join(node.to_string());
             let taken = || cluster.info(node).number("raft_snapshot_index");
             let answered: Vec<u64> = counts.iter().map(|one| one.answered.load(SeqCst)).collect();
@@ -179,7 +196,7 @@ fn a_backup_under_load_has_all_that_was_answered_as_it_was_at_one_moment() {
     });
     for (file, answered, begun) in backups {
         let mut restored = Restored::start(&file, &[]);
-        let mut client = restored.client(2);
+        let mut client = restored.client(1);
         for number in 0..counts.len() {
             let value = |reply| match reply {
                 Reply::Bulk(digits) => String::from_utf8(digits).expect("text").parse().ok(),
@@ -281,7 +298,7 @@ fn dump(cluster: &Cluster, directory: &Path) -> PathBuf {
 /// Sends a file of commands to a cluster, and returns the replies.
 fn send(file: &Path, cluster: &Cluster) -> String {
     let commands = fs::read(file).expect("a file");
-    let mut stream = TcpStream::connect(cluster.address(1)).expect("it listens");
+    let mut stream = Socket::connect(&cluster.address(1));
     stream.write_all(&[&commands[..], b"*1\r\n$4\r\nQUIT\r\n"].concat()).expect("it reads");
     let mut replies = String::new();
     stream.read_to_string(&mut replies).expect("text");
@@ -457,8 +474,8 @@ fn a_backup_can_have_a_temporary_name() {
     let backup = |name: &str, options: &[&str]| {
         let mut command = Command::new("unshare");
         let script = r#"mount -t tmpfs none /proc && exec "$0" "$@""#;
-        command.args(["--mount", "sh", "-c", script, env!("CARGO_BIN_EXE_raft"), "backup"]);
-        command.arg(directory.path().join(name)).args(options);
+        command.args(["--mount", "sh", "-c", script, &program(), "backup"]);
+        command.arg(directory.path().join(name)).args(options).envs(tool_variables());
         command.output().expect("it runs")
     };
     let at = cluster.address(1);

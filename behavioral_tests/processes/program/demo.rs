@@ -360,10 +360,13 @@ fn nothing_is_linearizable_that_was_not_checked() {
 
 #[test]
 fn every_log_shows_positions() {
-    let played = play("incr hits\nlog 1\n", &["--nodes", "1"]);
+    let played = play("incr hits\nraft.position\nlog 100\n", &["--nodes", "1"]);
     assert_eq!(played.code, Some(0), "{played:?}");
-    // The leader's no-op entry is 1@1, the command 2@1.
-    assert!(answers(&played).contains(&"node 1  2@1*".to_owned()), "{played:?}");
+    let answers = answers(&played);
+    let written = answers.iter().find_map(|line| line.strip_prefix('"')?.strip_suffix('"'));
+    let committed = format!("{}*", written.expect("the position of the command"));
+    let log = answers.iter().find_map(|line| line.strip_prefix("node 1  ")).expect("a log");
+    assert!(log.split(' ').any(|entry| entry == committed), "{played:?}");
 }
 
 #[test]

@@ -6,6 +6,7 @@ mod restoring;
 mod sites;
 mod witness;
 
+use std::cell::OnceCell;
 use std::fs;
 use std::os::unix::net::UnixDatagram;
 use std::path::PathBuf;
@@ -16,10 +17,12 @@ use tls::testing::CertificateAuthority;
 
 use crate::common::application::{also_embedded, data_address, failure_code, is_embedded, serve};
 use crate::common::cluster::{CALM, await_some};
+use crate::common::shape::{Additions, Shape, WITNESS};
 use crate::common::{Ports, Process, TIMEOUT, raft};
 use crate::program::output::{done, failed};
 
 const NAMES: [&str; 5] = ["a", "b", "c", "d", "e"];
+const SECRET: &str = "the secret of all five nodes";
 
 /// Ports and directories for five nodes, of which the first `listed` are in the list of members.
 struct Site {
@@ -28,6 +31,8 @@ struct Site {
     listed: usize,
     /// With it, all ports require TLS.
     authority: Option<CertificateAuthority>,
+    /// Set by [`Site::bootstrap`].
+    additions: OnceCell<Additions>,
 }
 
 impl Site {
@@ -38,6 +43,15 @@ impl Site {
             directory: tempfile::tempdir().expect("a folder"),
             listed: 3,
             authority: None,
+            additions: OnceCell::new(),
+        }
+    }
+
+    /// Returns the current shape, unless the test sets up TLS itself. Node `c` is the witness.
+    fn shape(&self) -> Shape {
+        match Shape::current() {
+            Shape::Secure if self.authority.is_some() => Shape::Plain,
+            shape => shape,
         }
     }
 
@@ -65,7 +79,7 @@ impl Site {
         }
         command.envs(CALM).current_dir(self.directory.path()).envs([
             ("RAFT_CLUSTER_MEMBERS", &*self.members(self.listed)),
-            ("RAFT_CLUSTER_SECRET", "the secret of all five nodes"),
+            ("RAFT_CLUSTER_SECRET", SECRET),
             ("RAFT_NAME", NAMES[node]),
             ("RAFT_DATA", NAMES[node]),
         ]);
@@ -75,6 +89,11 @@ impl Site {
             command.envs([("RAFT_TLS_CERTIFICATE", &own), ("RAFT_TLS_KEY", &own)]);
             command.env("RAFT_TLS_AUTHORITY", trusted);
         }
+        match self.shape() {
+            Shape::Witness if node == 2 => command.envs([WITNESS]),
+            Shape::Secure => command.envs(Shape::Secure.node_variables(NAMES[node])),
+            Shape::Plain | Shape::Witness | Shape::Standby => &mut command,
+        };
         command
     }
 
@@ -97,9 +116,10 @@ impl Site {
     }
 
     fn await_voters(&self, count: usize) {
-        let votes = |line: &&str| line.contains(" votes ");
+        let votes = |line: &&str| line.contains(" votes ") || line.contains(" witness ");
         self.awaits(0, &["member", "list"], |list| {
-            list.lines().filter(votes).count() == count && list.lines().count() == count + 1
+            let rows = list.lines().skip(1).filter(|line| !line.contains(" stands by "));
+            rows.clone().filter(votes).count() == count && rows.count() == count
         });
     }
 
@@ -111,10 +131,20 @@ impl Site {
     fn bootstrap(&self) -> ([Process; 3], String) {
         let nodes = [0, 1, 2].map(|node| self.start(node, &[]));
         self.awaits(0, &["cli", "set", "kept", "yes"], |reply| reply == "OK\n");
-        (0..3).for_each(|node| self.await_key(node));
+        self.additions.get_or_init(|| self.complete_shape());
+        let data_nodes = if self.shape() == Shape::Witness { 2 } else { 3 };
+        (0..data_nodes).for_each(|node| self.await_key(node));
         let status = self.awaits(0, &["status", "-o", "json"], |_| true);
         let status: serde_json::Value = serde_json::from_str(&status).expect("JSON");
         (nodes, status["cluster"].as_str().expect("an id").to_owned())
+    }
+
+    fn complete_shape(&self) -> Additions {
+        let voters = [0, 1, 2].map(|node| (NAMES[node].to_owned(), self.address(node)));
+        let mut settings = vec![("RAFT_CLUSTER_SECRET", SECRET.into())];
+
+        settings.extend((!is_embedded()).then(|| ("RAFT_CLIENT_PASSWORD", "hush".into())));
+        self.shape().complete(&voters, &settings)
     }
 
     fn empty(&self, node: usize) {

@@ -9,7 +9,7 @@ use rustix::process::Signal;
 use servers::storage::{DirectoryDisk, Superblock};
 
 use crate::common::application::{also_embedded, failure_code, is_embedded, serve};
-use crate::common::cluster::{CALM, Cluster, ask, await_some, builder, bulk, ok};
+use crate::common::cluster::{Cluster, ask, await_some, builder, bulk, ok};
 use crate::common::{Ports, Process, raft};
 use crate::program::output::{done, failed};
 
@@ -55,8 +55,7 @@ fn a_node_whose_directory_was_removed_gets_everything_again() {
     let mut cluster = Cluster::start_new(3, &[]);
     fill(&cluster, 0..200);
     cluster.caught_up();
-    let lost = cluster.leader() % 3 + 1;
-    let other = cluster.others(lost).into_iter().find(|node| *node != cluster.leader());
+    let [_, lost, other] = cluster.roles();
     cluster.kill(lost);
     fs::remove_dir_all(cluster.data(lost)).expect("a folder");
     cluster.start(lost);
@@ -68,7 +67,7 @@ fn a_node_whose_directory_was_removed_gets_everything_again() {
         });
     }
     // With another node gone, nothing is written without it.
-    let other = other.expect("a third node");
+
     cluster.kill(other);
     fill(&cluster, 200..210);
     for key in [0, 199, 209] {
@@ -124,8 +123,8 @@ fn filled() -> (Cluster, [usize; 3]) {
     let cluster = Cluster::start_new(3, &[]);
     fill(&cluster, 0..10);
     cluster.caught_up();
-    let leader = cluster.leader();
-    (cluster, [leader, leader % 3 + 1, (leader + 1) % 3 + 1])
+    let roles = cluster.roles();
+    (cluster, roles)
 }
 
 /// Copies the directory of a node that runs.
@@ -137,8 +136,8 @@ fn copy_running(cluster: &mut Cluster, node: usize) -> Directories {
     (data, copied)
 }
 
-/// Waits until the disk of `witness` knows that `node` has all entries so far.
-fn remembered(cluster: &Cluster, witness: usize, node: usize) {
+/// Waits until the disk of `observer` knows that `node` has all entries so far.
+fn remembered(cluster: &Cluster, observer: usize, node: usize) {
     let last = cluster.caught_up();
     // The directories themselves are locked.
     let beside = tempfile::tempdir().expect("a folder");
@@ -147,7 +146,7 @@ fn remembered(cluster: &Cluster, witness: usize, node: usize) {
         Superblock::read(&DirectoryDisk::open_read_only(beside.path()).ok()?).ok()
     };
     await_some("a disk that remembers another", || {
-        let (own, other) = (read(node)?, read(witness)?);
+        let (own, other) = (read(node)?, read(observer)?);
         let known = other.known_incarnations.of(own.identity.node);
         (known.incarnation == own.incarnation && known.kept.index.0 >= last).then_some(())
     });
@@ -236,7 +235,8 @@ fn a_node_keeps_answered_writes_from_a_leader_that_a_copy_has_elected() {
 /// A second process for a node, with another directory and other ports.
 fn serve_beside(cluster: &Cluster, node: usize, data: &Path, ports: &Ports) -> Command {
     let mut serve = serve();
-    serve.arg("--config").arg(cluster.folder().join(format!("n{node}.toml"))).envs(CALM);
+    serve.arg("--config").arg(cluster.folder().join(format!("n{node}.toml")));
+    serve.envs(&cluster.nodes[node - 1].settings);
     serve.arg("--data").arg(data);
     let [client, peer] = [0, 1].map(|number| ports.address(number).to_string());
     serve.args(["--client-listen", &client, "--peer-listen", &peer]);
@@ -263,8 +263,7 @@ fn an_empty_directory_does_not_take_the_name_of_a_living_voter() {
 fn late_frames_of_its_last_run_do_not_make_a_node_a_copy() {
     let mut cluster = Cluster::create(&builder(3, &[]).links());
     cluster.start_all();
-    let leader = cluster.leader();
-    let slow = leader % 3 + 1;
+    let [leader, slow, _] = cluster.roles();
     cluster.caught_up();
     cluster.links.throttle(slow, leader, Some(2_000));
     fill(&cluster, 0..100);
@@ -287,7 +286,8 @@ fn a_copy_of_a_node_refuses_to_run_beside_it() {
         failed(&serve.output().expect("it runs"), failure_code(65), "is already running");
     }
     fill(&cluster, 10..20);
-    assert_eq!(cluster.caught_up(), cluster.info(1).number("raft_last_index"));
+    cluster.caught_up();
+    assert_eq!(cluster.ask(1, &["GET", "key19"]), bulk("19"));
 }
 
 #[test]
@@ -305,7 +305,7 @@ fn two_emptied_directories_of_three_elect_nobody() {
         cluster.start_node(node).expect("it starts");
         cluster.log_where(node, |line| line.contains("this node waits: the others have no leader"));
     }
-    let reply = cluster.client(3).call(&["GET", "key1"]).expect("an answer");
+    let reply = cluster.admin(3).call(&["GET", "key1"]).expect("an answer");
     assert!(reply.is_unavailable(), "{reply:?}");
     cluster.signal(1, Signal::TERM);
     assert_eq!(cluster.exit_code(1), Some(0));

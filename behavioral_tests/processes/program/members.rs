@@ -3,6 +3,7 @@
 
 use std::fs;
 use std::path::PathBuf;
+use std::process::Command;
 use std::sync::atomic::{AtomicBool, Ordering::SeqCst};
 use std::thread;
 
@@ -14,6 +15,7 @@ use crate::common::application::{
     adopt_directory, also_embedded, data_address, is_embedded, serve,
 };
 use crate::common::cluster::{CALM, ask, await_some, ok};
+use crate::common::shape::{Additions, Shape, WITNESS, log_in_as_user};
 use crate::common::{Ports, Process, TIMEOUT, init, raft};
 use crate::program::output::{done, failed, run};
 
@@ -22,6 +24,9 @@ pub struct Club {
     pub nodes: Vec<Option<Process>>,
     pub ports: Ports,
     directory: TempDir,
+    /// The number of the witness, if the shape has one.
+    pub witness: Option<usize>,
+    additions: Option<Additions>,
 }
 
 impl Club {
@@ -33,9 +38,16 @@ impl Club {
         let (directory, ports) = (tempfile::tempdir().expect("a folder"), Ports::claim(6));
         let ports = ports.expect("free ports");
         init(directory.path(), &ports, initial_members as u16);
-        let mut club = Club { nodes: (0..6).map(|_| None).collect(), ports, directory };
+        let shape = Shape::current();
+        let witness = Some(initial_members).filter(|last| shape == Shape::Witness && *last >= 3);
+        let nodes = (0..6).map(|_| None).collect();
+        let mut club = Club { nodes, ports, directory, witness, additions: None };
         (1..=initial_members).for_each(|number| club.serve_new(number));
         club.leader();
+        if shape != Shape::Witness || witness.is_some() {
+            let voters = (1..=initial_members).map(|it| (it.to_string(), club.address(it)));
+            club.additions = Some(shape.complete(&Vec::from_iter(voters), &Vec::new()));
+        }
         club
     }
 
@@ -44,11 +56,17 @@ impl Club {
         self.serve(number);
     }
 
-    /// Starts a node, and waits until it listens.
-    pub fn serve(&mut self, number: usize) {
+    pub fn serve_command(&self, number: usize) -> Command {
         let mut serve = serve();
         serve.arg("--config").arg(self.file(number)).envs(CALM);
-        let mut node = Process::start(&mut serve);
+        serve.envs(Shape::current().node_variables(&number.to_string()));
+        serve.envs(Some(WITNESS).filter(|_| self.witness == Some(number)));
+        serve
+    }
+
+    /// Starts a node, and waits until it listens.
+    pub fn serve(&mut self, number: usize) {
+        let mut node = Process::start(&mut self.serve_command(number));
         node.log_where(|line| line.contains(" ready: "));
         self.nodes[number - 1] = Some(node);
     }
@@ -77,7 +95,10 @@ impl Club {
         }
         let (directory, address) =
             (self.directory.path().to_str().expect("text"), self.address(number));
-        let told = done(&run(&["init", directory, "--join", &self.all(), "--member", &address]));
+        let mut init = raft();
+        init.args(["init", directory, "--join", &self.all(), "--member", &address]);
+        init.envs(Shape::current().node_variables(&number.to_string()));
+        let told = done(&init.output().expect("it runs"));
         assert!(told.starts_with(&format!("created node {number} of cluster ")), "{told}");
         self.serve_new(number);
     }
@@ -94,15 +115,27 @@ impl Club {
         })
     }
 
+    /// Connects to a node. The clients of a witness go to a running data node.
     pub fn client(&self, number: usize) -> Client {
-        Client::connect(&data_address(&self.address(number)), TIMEOUT).expect("it listens")
+        let connect = |node| Client::connect(&data_address(&self.address(node)), TIMEOUT);
+        let client = match self.witness == Some(number) {
+            true => (1..=6).filter(|node| *node != number).find_map(|node| connect(node).ok()),
+            false => connect(number).ok(),
+        };
+        log_in_as_user(client.expect("it listens"))
+    }
+
+    /// Returns the leader of the three initial nodes, a follower that holds the data, and the third.
+    pub fn roles(&self) -> [usize; 3] {
+        let leader = self.leader();
+        let others = Vec::from_iter((1..=3).filter(|number| *number != leader));
+        [leader, others[0], others[1]]
     }
 
     /// The number of the leader.
     pub fn leader(&self) -> usize {
         await_some("a leader", || {
-            (1..=6).find(|number| {
-                let role = self.nodes[number - 1].as_ref().map(|_| ask(&mut self.client(*number), &["ROLE"]));
+            (1..=6).filter(|number| Some(*number) != self.witness).find(|number| { let role = self.nodes[number - 1].as_ref().map(|_| ask(&mut self.client(*number), &["ROLE"]));
                 matches!(role, Some(Reply::Array(words)) if words[0] == Reply::Bulk(b"master".into()))
             })
         })
@@ -191,8 +224,7 @@ fn a_leader_that_stops_transfers_leadership() {
 #[test]
 fn another_node_leads_when_told_to() {
     let club = Club::start();
-    let (leader, all) = (club.leader(), club.all());
-    let other = leader % 3 + 1;
+    let ([leader, other, _], all) = (club.roles(), club.all());
     let said = done(&run(&["transfer", &other.to_string(), "--at", &all]));
     assert_eq!(said, format!("node {other} leads, in place of node {leader}\n"));
     let again = done(&run(&["transfer", &other.to_string(), "--at", &all]));
@@ -237,10 +269,9 @@ fn bad_input_changes_no_member() {
     failed(&member(&["add", &other.address(1)]), 1, "belongs to cluster");
 
     // A majority must be left that answers.
-    let leader = club.leader();
-    let silent = leader % 3 + 1;
+    let [_, silent, third] = club.roles();
     club.nodes[silent - 1] = None;
-    let third = (silent % 3 + 1).to_string();
+    let third = third.to_string();
     await_some("a refusal", || {
         let output = member(&["remove", &third]);
         let error = String::from_utf8_lossy(&output.stderr).into_owned();
@@ -254,8 +285,8 @@ fn bad_input_changes_no_member() {
 /// Stops a follower, and begins to remove the other. Returns the command once it was refused, and
 /// the stopped node.
 fn refused_removal(club: &mut Club) -> (Process, usize) {
-    let stopped = club.leader() % 3 + 1;
-    let (removed, all) = ((stopped % 3 + 1).to_string(), club.all());
+    let [_, stopped, removed] = club.roles();
+    let (removed, all) = (removed.to_string(), club.all());
     let remove = |flag| ["member", "remove", &removed, flag, "--at", &all];
     let await_plan = |text: &str| {
         let plan = || String::from_utf8(run(&remove("--plan")).stdout).expect("text");
@@ -272,10 +303,11 @@ fn refused_removal(club: &mut Club) -> (Process, usize) {
 #[test]
 fn a_change_waits_for_a_voter_that_returns_and_follows_a_new_leader() {
     let mut club = Club::start();
+    let leader = club.leader();
     let (mut removal, stopped) = refused_removal(&mut club);
     done(&run(&["transfer", "--at", &club.all()]));
     club.serve(stopped);
-    let mut voters = [stopped, (stopped + 1) % 3 + 1];
+    let mut voters = [stopped, leader];
     voters.sort();
     let said = removal.line_where(|line| line.starts_with("done after"));
     assert!(said.ends_with(&format!(": {}, {} vote", voters[0], voters[1])), "{said}");

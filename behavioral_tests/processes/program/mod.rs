@@ -33,5 +33,6 @@ mod serve;
 mod shell;
 mod snapshot_command;
 mod three_terminals;
+mod upgrade;
 mod versions;
 mod why;

@@ -133,6 +133,12 @@ fn sigkill_loses_nothing_that_was_answered() {
     assert_eq!(ask(&mut cluster.client(1), &["GET", "hits"]), expected);
 }
 
+/// Returns the term that the message of a new leader names.
+fn term_in(line: &str) -> u64 {
+    let (_, rest) = line.split_once("leader in term ").expect("a new leader");
+    rest.split(|c: char| !c.is_ascii_digit()).next().and_then(|it| it.parse().ok()).expect("a term")
+}
+
 #[test]
 fn a_log_line_has_utc_milliseconds_node_term_and_role() {
     let cluster = Cluster::bootstrap(1);
@@ -141,7 +147,8 @@ fn a_log_line_has_utc_milliseconds_node_term_and_role() {
     let words: Vec<&str> = line.split_whitespace().collect();
     let form: String = words[0].chars().map(|c| if c.is_ascii_digit() { '0' } else { c }).collect();
     assert_eq!(form, "0000-00-00T00:00:00.000Z");
-    assert_eq!(words[1..5], ["INFO", "node=1", "term=1", "role=leader"], "{line}");
+    let term = format!("term={}", term_in(&line));
+    assert_eq!(words[1..5], ["INFO", "node=1", &term, "role=leader"], "{line}");
 }
 
 #[test]
@@ -152,7 +159,7 @@ fn log_lines_as_json_are_objects_with_the_same_facts() {
     let json: serde_json::Value = serde_json::from_str(&line).expect("JSON");
     assert_eq!(json["level"], "info");
     assert_eq!(json["node"], "1");
-    assert_eq!(json["term"], 1);
+    assert_eq!(json["term"], term_in(&line));
     assert_eq!(json["role"], "leader");
     assert!(json["time"].as_str().expect("a time").ends_with('Z'));
 }
@@ -241,9 +248,11 @@ fn a_stopped_nodes_log_can_be_read_and_damage_in_it_exits_65() {
     let cluster = Cluster::bootstrap(1);
     let mut node = cluster.start(1);
     let mut client = cluster.client(1);
-    for value in ["a b", "2", "3"] {
+    let lines = [("a b", "\"a b\""), ("2", "2"), ("3", "3")].map(|(value, shown)| {
         assert_eq!(ask(&mut client, &["SET", "key", value]), Reply::Status("OK".into()));
-    }
+        let Reply::Bulk(position) = ask(&mut client, &["RAFT.POSITION"]) else { panic!("no text") };
+        format!("{}  SET key {shown}", String::from_utf8_lossy(&position))
+    });
     node.signal(Signal::TERM);
     assert_eq!(node.exit_code(), Some(0));
 
@@ -251,7 +260,7 @@ fn a_stopped_nodes_log_can_be_read_and_damage_in_it_exits_65() {
     let output = inspect();
     let text = String::from_utf8_lossy(&output.stdout).into_owned();
     assert_eq!(output.status.code(), Some(0), "{text}");
-    for line in ["2@1  SET key \"a b\"", "3@1  SET key 2", "4@1  SET key 3"] {
+    for line in lines {
         assert!(text.lines().any(|shown| shown == line), "{line} in {text}");
     }
 

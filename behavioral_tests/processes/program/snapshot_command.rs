@@ -42,15 +42,17 @@ fn a_snapshot_is_taken_when_asked_for_and_started_from() {
         assert_eq!(cluster.ask(1 + number % 3, &["SET", &key, &value]), ok());
     }
     let applied = cluster.caught_up();
-    for node in cluster.all() {
+    for node in cluster.data_nodes() {
         assert_eq!(cluster.info(node).number("raft_snapshot_index"), 0, "none is due by itself");
         let (covered, line) = told(&snapshot(&cluster, node));
         assert!(covered >= applied, "{line}");
         assert!(line.starts_with(&format!("node {node} has a snapshot up to ")), "{line}");
         assert_eq!(cluster.info(node).number("raft_snapshot_index"), covered);
         assert_eq!(files(&cluster, node).len(), 1, "{:?}", files(&cluster, node));
+        // A leader may append entries of its own, and only those justify another snapshot.
         let (again, same) = told(&snapshot(&cluster, node));
-        assert!((again, same) == (covered, line), "nothing was applied since");
+        assert!(again <= cluster.info(node).number("raft_applied_index"), "{same}");
+        assert!(again > covered || same == line, "{same} after {line}");
     }
     cluster.kill(2);
     let before = cluster.log(2).len();
@@ -105,7 +107,7 @@ fn what_a_node_holds_stays_within_its_limits() {
     let output = raft().args(["cli", "--at", &at, "incr", "hits"]).output().expect("it runs");
     assert_eq!(output.stdout, b"1\n", "and its session is closed: it is not counted below");
     cluster.caught_up();
-    for node in cluster.all() {
+    for node in cluster.data_nodes() {
         let limit = |name: &str| limit(&cluster, node, name);
         assert_eq!(limit("sessions"), (sessions.len() as u64, Some(10_000)));
         assert_eq!(limit("session_answers"), (0, Some(64 << 20)));

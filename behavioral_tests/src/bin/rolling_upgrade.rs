@@ -1,29 +1,15 @@
-//! Checks that a cluster can be moved from an older release to the current program node by node,
-//! under a load of all commands. After each step all nodes must hold the same data, and
-//! `raft status` must name the version of each. If the release has a lower level, `raft upgrade`
-//! must fail until the last node is moved; else it must have nothing to do. Exits 1 and keeps the
-//! data if a check fails. Builds `raft` first, or takes `--raft PATH`.
+//! Checks that a cluster can be upgraded from an older release, as [`rolling_upgrade`] describes.
+//! Exits 1 and keeps the data if a check fails. Builds `raft` first, or takes `--raft PATH`.
 
-use std::path::{Path, PathBuf};
-use std::process::{Command, ExitCode};
-use std::time::{Duration, Instant};
+use std::path::PathBuf;
+use std::process::ExitCode;
 
-use anyhow::{Context, Result, ensure};
-use behavioral_tests::cluster_options::{ClusterOptions, TIMEOUT};
-use behavioral_tests::command_line;
-use behavioral_tests::operator::{Operator, run_to_end};
-use behavioral_tests::{every_command, same_data};
-use client::cluster::Cluster as Addresses;
-use client::status;
-use library::Level;
+use anyhow::Result;
+use behavioral_tests::cluster_options::ClusterOptions;
+use behavioral_tests::operator::Operator;
+use behavioral_tests::{command_line, rolling_upgrade};
 use structopt::StructOpt;
 use structopt::clap::AppSettings;
-use testbed::Cluster;
-use testbed::history::History;
-use testbed::load::Load;
-
-/// How long the load continues after each change.
-const UNDER_LOAD: Duration = Duration::from_secs(2);
 
 /// Checks that a running cluster of an older program can be upgraded to this one, node by node
 #[derive(StructOpt)]
@@ -56,103 +42,12 @@ fn run(options: &Options) -> Result<()> {
         ClusterOptions { raft: Some(options.from.clone()), data: options.cluster.data.clone() };
     let (cluster, directory) = given.cluster(3, "rolling_upgrade-")?;
     println!("data          {}", directory.path().display());
-    let moved = cluster.start().and_then(|cluster| {
-        let operator = Operator { program, addresses: cluster.addresses(), password: None };
-        Move { operator, cluster, load: 0 }.run()
+    let moved = cluster.start().and_then(|mut cluster| {
+        let operator = Operator { program, addresses: cluster.addresses(), variables: Vec::new() };
+        rolling_upgrade::run(&mut cluster, operator)
     });
     if moved.is_err() {
         directory.keep();
     }
     moved
-}
-
-/// A cluster that is being moved from one program to another.
-struct Move {
-    /// Has the new program.
-    operator: Operator,
-    cluster: Cluster,
-    /// Number of loads so far. It is the seed of each, so that each draws other commands.
-    load: u64,
-}
-
-impl Move {
-    fn run(mut self) -> Result<()> {
-        self.under_load("the old program everywhere", |_| Ok(()))?;
-        let has_newest_level = self.level()? == Level::NEWEST;
-        for node in 1..=self.cluster.nodes.len() {
-            if has_newest_level {
-                let said = self.upgrade()?;
-                ensure!(said.contains("nothing to do"), "the level is the newest, and: {said}");
-            } else {
-                let refused = run_to_end(&mut self.operator.raft("upgrade"));
-                ensure!(refused.is_err(), "node {node} is old, and the level raised");
-            }
-            self.under_load(&format!("node {node} moved"), |moving| moving.replace(node))?;
-        }
-        if has_newest_level {
-            return Ok(());
-        }
-        self.under_load("the level raised", |moving| moving.upgrade().map(drop))?;
-        self.under_load("at the new level", |_| Ok(()))
-    }
-
-    fn level(&self) -> Result<Level> {
-        let status = status::ask(&mut Addresses::new(Some(&self.operator.addresses.join(",")))?)?;
-        Ok(status.level.map_or(Level::FIRST, Level))
-    }
-
-    /// Stops a node as a service manager would, and starts it with the new program.
-    fn replace(&mut self, node: usize) -> Result<()> {
-        self.cluster.node(node).stop()?;
-        self.cluster.node(node).program = self.operator.program.clone();
-        self.cluster.start_node(node)
-    }
-
-    fn upgrade(&self) -> Result<String> {
-        self.operator.insist("upgrade")
-    }
-
-    /// Checks that `raft status` names the version of each node's program, and returns these.
-    fn versions(&self) -> Result<Vec<String>> {
-        let programs = self.cluster.nodes.iter().map(|node| version(&node.program));
-        let running: Vec<String> = programs.collect::<Result<_>>()?;
-        let start = Instant::now();
-        // A busy node may answer too late to be shown.
-        loop {
-            let json = self.operator.raft("status").args(["-o", "json"]).output()?.stdout;
-            let status: serde_json::Value = serde_json::from_slice(&json)?;
-            let shown = |place: usize| &status["members"][place]["version"];
-            if running.iter().enumerate().all(|(place, version)| shown(place) == version) {
-                return Ok(running);
-            }
-            ensure!(start.elapsed() < TIMEOUT, "{running:?} run, and the status is {status}");
-        }
-    }
-
-    /// Makes a change while clients send all kinds of commands to all nodes, then checks that all
-    /// nodes hold the same data.
-    fn under_load(
-        &mut self,
-        what: &str,
-        change: impl FnOnce(&mut Self) -> Result<()>,
-    ) -> Result<()> {
-        self.load += 1;
-        let plan = every_command::plan(self.operator.addresses.len(), self.load);
-        let load = Load::start(&History::new(), self.operator.addresses.clone(), plan);
-        let changed = change(self);
-        std::thread::sleep(UNDER_LOAD);
-        let commands = load.stop().outcomes.into_values().sum::<u64>();
-        changed?;
-        self.cluster.wait_for_leader(Instant::now())?;
-        let keys = same_data::check(&self.operator.addresses)?;
-        let versions = self.versions()?.join(" ");
-        println!("{what:27} {versions}, {commands:6} commands, {keys} keys, the same everywhere");
-        Ok(())
-    }
-}
-
-fn version(program: &Path) -> Result<String> {
-    let said = String::from_utf8(Command::new(program).arg("--version").output()?.stdout)?;
-    let version = said.split_whitespace().nth(1);
-    Ok(version.with_context(|| format!("{} names no version", program.display()))?.to_owned())
 }

@@ -140,7 +140,11 @@ impl Soak<'_> {
         let (program, addresses) = (plan.program.clone(), cluster.addresses());
         Ok(Soak {
             plan,
-            operator: Operator { program, addresses, password: Some(PASSWORD) },
+            operator: Operator {
+                program,
+                addresses,
+                variables: vec![(config::PASSWORD_VARIABLE, PASSWORD.into())],
+            },
             workloads: Workloads::default(),
             timeline: Arc::new(Mutex::new(Timeline::new())),
             interrupt: signals::end_at_first()?,

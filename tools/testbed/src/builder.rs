@@ -137,6 +137,18 @@ impl Builder {
         Builder { has_witness, ..self }
     }
 
+    /// Returns the number of nodes that the cluster begins with.
+    #[doc(hidden)]
+    pub fn size(&self) -> u16 {
+        self.nodes
+    }
+
+    /// Sets the number of nodes that the cluster begins with.
+    #[doc(hidden)]
+    pub fn resize(self, nodes: u16) -> Builder {
+        Builder { nodes, ..self }
+    }
+
     /// Sets how many nodes [`start`](Builder::start) does not start: the last ones.
     pub fn absent(self, absent: u16) -> Builder {
         Builder { absent, ..self }

@@ -181,7 +181,7 @@ impl Cluster {
         let directory = self.directory.join(format!("joined{number}"));
         let Node { program, settings, .. } = &self.nodes[0];
         let mut init = Command::new(program);
-        init.arg("init").arg(&directory).args(["--join", &self.members().join(",")]);
+        init.envs(settings).arg("init").arg(&directory).args(["--join", &self.members().join(",")]);
         let told = builder::run_init(init.args(["--member", &address]))?;
         let name = told.strip_prefix("created node ").and_then(|rest| rest.split(' ').next());
         let name = name.with_context(|| format!("raft init names no node: {told}"))?.to_owned();

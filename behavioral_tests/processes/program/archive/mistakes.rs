@@ -8,7 +8,7 @@ use client::Reply;
 use rustix::process::Signal;
 
 use super::Archive;
-use crate::common::cluster::{Cluster, await_some};
+use crate::common::cluster::{Cluster, ask, await_some};
 use crate::common::raft;
 use crate::program::output::{done, failed};
 
@@ -16,6 +16,15 @@ fn call(cluster: &Cluster, line: &str) -> Reply {
     let reply = cluster.ask(1, &Vec::from_iter(line.split('|')));
     assert!(!matches!(reply, Reply::Error(_)), "{line}: {reply:?}");
     reply
+}
+
+/// Sends a write to the leader, and returns the index of its entry.
+fn write(cluster: &Cluster, line: &str) -> u64 {
+    let mut client = cluster.client(cluster.leader());
+    let reply = ask(&mut client, &Vec::from_iter(line.split('|')));
+    assert!(!matches!(reply, Reply::Error(_)), "{line}: {reply:?}");
+    let Reply::Bulk(position) = ask(&mut client, &["raft.position"]) else { panic!("no text") };
+    String::from_utf8(position).unwrap().split_once('@').unwrap().0.parse().unwrap()
 }
 
 fn on(command: &str, source: &Path, options: &str) -> Output {
@@ -34,14 +43,13 @@ fn changes(source: &Path, options: &str) -> Vec<(String, String)> {
 fn a_deleted_key_is_found_and_brought_back_with_its_ttl() {
     let (mut cluster, archive) = (Cluster::start_new(1, &[]), Archive::new());
     let mut archiver = archive.start(&cluster, &[]);
-    for line in [
-        "mset|kunde:müller|1||empty|other|2",
-        "eval|redis.call('del', 'kunde:' .. 'müller')|0",
-        "eval|redis.call('hset', 'cart', 'a', 1, 'b', 2) redis.call('hpexpire', 'cart', 900, 'fields', 1, 'a') redis.call('set', 'code', 7, 'px', 900)|0",
-    ] {
+    for line in
+        ["mset|kunde:müller|1||empty|other|2", "eval|redis.call('del', 'kunde:' .. 'müller')|0"]
+    {
         call(&cluster, line);
     }
-    let with_ttls = cluster.info(1).number("raft_commit_index");
+    let expiring = "eval|redis.call('hset', 'cart', 'a', 1, 'b', 2) redis.call('hpexpire', 'cart', 900, 'fields', 1, 'a') redis.call('set', 'code', 7, 'px', 900)|0";
+    let with_ttls = write(&cluster, expiring);
     await_some("the expiry", || (call(&cluster, "exists|code") == Reply::Integer(0)).then_some(()));
     for line in ["set|kunde:meier|3", "swapdb|0|2", "flushall", "set|other|new"] {
         call(&cluster, line);
@@ -97,13 +105,13 @@ fn a_deleted_key_is_found_and_brought_back_with_its_ttl() {
 fn a_typed_time_is_shown_with_its_entry_and_half_an_import_is_refused() {
     let (mut cluster, archive) = (Cluster::start_new(1, &[]), Archive::new());
     let mut archiver = archive.start(&cluster, &[]);
-    let before = archive.set(&cluster, "a");
+    archive.set(&cluster, "a");
     let moment = UNIX_EPOCH.elapsed().unwrap().as_secs_f64() + 0.3; // the log's clock may lag
     await_some("a later time", || {
         (UNIX_EPOCH.elapsed().unwrap().as_secs_f64() > moment + 0.3).then_some(())
     });
-    call(&cluster, "raft.link|begin|monday.raft|replace");
-    let during = cluster.info(1).number("raft_commit_index");
+    let during = write(&cluster, "raft.link|begin|monday.raft|replace");
+    let before = during - 1;
     call(&cluster, "raft.link|end|discard");
     call(&cluster, "raft.link|begin|tuesday.raft|replace");
     archiver.signal(Signal::TERM);
@@ -127,10 +135,9 @@ fn a_typed_time_is_shown_with_its_entry_and_half_an_import_is_refused() {
             &format!("half loaded; --until {before}@"),
         );
         let report = done(&save(&format!("|--until|@{moment:.3}")));
-        assert!(
-            report.contains(": 2 keys") && report.contains(&format!("give --until {before}@")),
-            "{report}"
-        );
+        let named = report.split_once("give --until ").and_then(|(_, rest)| rest.split_once('@'));
+        let named = named.and_then(|(index, _)| index.parse::<u64>().ok()).expect(&report);
+        assert!(report.contains(": 2 keys") && named <= before, "{report}");
     }
     failed(&archive.restore(Some(&format!("{moment:.0}"))), 65, "for seconds since 1970, give @");
     failed(&archive.restore(Some("3 days ago")), 65, "Z is too early");
