@@ -237,6 +237,9 @@ impl Content {
             Content::Raft { message: Message::AppendEntries(append), .. } => {
                 append.entries.iter().map(Entry::size).sum()
             }
+            Content::Raft { message: Message::LentEntries(lent), .. } => {
+                lent.entries.iter().map(Entry::size).sum()
+            }
             Content::Raft { .. }
             | Content::ForwardReplyAck(_)
             | Content::SnapshotPartReply(_)

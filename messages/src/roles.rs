@@ -93,6 +93,12 @@ impl Learner {
 }
 
 impl Budget {
+    /// Returns the kind of data directory that the sender of this budget has. A heartbeat reply has
+    /// no field for the kind, so a data node sends a budget without a limit.
+    pub fn kind_of_sender(&self) -> NodeKind {
+        if self.limit == 0 { NodeKind::Data } else { NodeKind::Witness }
+    }
+
     /// Returns whether the witness holds as much as it should.
     pub fn is_used_up(&self) -> bool {
         self.used >= self.limit

@@ -75,7 +75,7 @@ impl Candidate {
             }
             Message::RequestVoteReply(reply) => self.on_request_vote_reply(replica, from, reply),
             Message::AskForEntries(after) => {
-                lending::lend(replica, from, after);
+                lending::on_ask_for_entries(replica, from, after);
                 State::Candidate(self)
             }
             // Replies to earlier pre-votes or to an earlier leadership.

@@ -98,7 +98,7 @@ impl Follower {
                 }
             }
             Message::AskForEntries(_) if self.hears_leader(replica) => {} // the leader sends them
-            Message::AskForEntries(after) => lending::lend(replica, from, after),
+            Message::AskForEntries(after) => lending::on_ask_for_entries(replica, from, after),
             Message::LentEntries(_) if self.leader.is_some() && !self.hints.suspects_leader() => {}
             Message::LentEntries(lent) => {
                 let term = replica.term();
@@ -180,7 +180,7 @@ impl Follower {
         replica.on_released(heartbeat.released);
         let full = replica.space != Space::Enough;
         let (round, level, wall) = (heartbeat.round, Level::NEWEST, replica.wall.0);
-        let budget = replica.budget.unwrap_or_default();
+        let budget = replica.budget;
         let reply = HeartbeatReply { round, full, level, wall, budget };
         replica.send(from, Message::HeartbeatReply(reply));
         if heartbeat.commit > replica.log.last().index {
@@ -253,7 +253,7 @@ impl Follower {
 
     fn put_off_election(&mut self, replica: &mut Replica) {
         // A standby or a witness only gives up its leader then, so that it knows when it is cut off.
-        let only_forgets = replica.is_standby(replica.id) || replica.is_witness();
+        let only_forgets = !replica.kind().can_lead();
         let times_out = replica.may_stand() || (self.leader.is_some() && only_forgets);
         self.deadline = times_out.then(|| replica.election_deadline());
     }

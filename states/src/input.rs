@@ -107,6 +107,15 @@ pub enum Input {
     /// Sending a snapshot to this follower failed: it accepted no part for too long, or a newer
     /// snapshot has replaced the one being sent.
     SnapshotFailed(NodeId),
+    /// A follower has stored a part of the snapshot that it is sent.
+    SnapshotAccepted {
+        /// The follower.
+        by: NodeId,
+        /// The last position that the snapshot covers.
+        position: LogPosition,
+        /// The number of bytes that the follower has of the snapshot.
+        bytes: u64,
+    },
     /// Entries were read from the disk; none if they could not be.
     Fetched(Fetch, Vec<Entry>),
 }

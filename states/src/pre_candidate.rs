@@ -56,7 +56,7 @@ impl PreCandidate {
             }
             Message::PreVoteReply(reply) => self.on_pre_vote_reply(replica, from, reply),
             Message::AskForEntries(after) => {
-                lending::lend(replica, from, after);
+                lending::on_ask_for_entries(replica, from, after);
                 State::PreCandidate(self)
             }
             Message::LentEntries(lent) => {

@@ -1,15 +1,17 @@
 //! Facts of a node that do not depend on its role: term, vote, log, members, commit index; and the
 //! present turn. Must never contain a field that not all roles use.
 
+use std::collections::BTreeMap;
 use std::sync::Arc;
 
 use messages::{
-    Budget, Entry, LogIndex, LogPosition, LogTime, Membership, Message, NodeId, Payload,
+    Budget, Entry, LogIndex, LogPosition, LogTime, Membership, Message, NodeId, NodeKind, Payload,
     SnapshotMeta, Term, WrongClock,
 };
 use rand::RngExt;
 
 use crate::extensions::cut_tail::CutTail;
+use crate::extensions::lending::Loan;
 use crate::random::SplitMix64;
 use crate::{
     Answer, Config, Decision, Effects, HardState, Log, Micros, RequestId, Space, Time, WallTime,
@@ -49,8 +51,10 @@ pub struct Replica {
     pub(crate) released: LogIndex,
     /// Data nodes for which writes wait, according to the leader.
     pub(crate) awaited: Vec<NodeId>,
-    /// Set if this node is a witness.
-    pub(crate) budget: Option<Budget>,
+    /// The kind of this node's data directory. Only the log says whether a node is a standby.
+    pub(crate) directory_kind: NodeKind,
+    /// The budget that this node reports in its heartbeat replies.
+    pub(crate) budget: Budget,
     pub(crate) random: SplitMix64,
     pub(crate) hard_state: HardState,
     /// Identifies this recovery of the node while that lasts.
@@ -59,6 +63,8 @@ pub struct Replica {
     pub(crate) was_empty: bool,
     /// Set after a start that cut a tail off the log, until the node has caught up with a leader.
     pub(crate) cut_tail: Option<CutTail>,
+    /// The entries that this node is lending, by borrower.
+    pub(crate) loans: BTreeMap<NodeId, Loan>,
     /// The log of the present term's leader contradicts what is committed here.
     pub(crate) rejects_leader: bool,
     /// The newest snapshot on this node's disk.
@@ -115,7 +121,8 @@ impl Replica {
             wrong_clocks: Vec::new(),
             released: LogIndex(0),
             awaited: Vec::new(),
-            budget: None,
+            directory_kind: NodeKind::Data,
+            budget: Budget::default(),
             snapshot,
             space: Space::Enough,
             slow_disk: false,
@@ -127,6 +134,7 @@ impl Replica {
             reset: None,
             was_empty: hard_state.recovering && log.last() == LogPosition::ZERO,
             cut_tail: None,
+            loans: BTreeMap::new(),
             rejects_leader: false,
             log,
             random: SplitMix64::new(seed),

@@ -107,9 +107,18 @@ impl State {
                 }
                 self
             }
+            Input::SnapshotAccepted { by, position, bytes } => {
+                if let State::Leader(leader) = &mut self {
+                    leader.on_snapshot_accepted(replica, by, position, bytes);
+                }
+                self
+            }
             Input::Fetched(fetch, entries) => {
                 match &mut self {
-                    State::Leader(leader) => leader.on_fetched(replica, fetch, entries),
+                    State::Leader(leader) => {
+                        lending::cancel(replica, fetch.to); // a borrower gets appends instead
+                        leader.on_fetched(replica, fetch, entries);
+                    }
                     State::Follower(_) | State::PreCandidate(_) | State::Candidate(_) => {
                         lending::on_fetched(replica, fetch, entries);
                     }
@@ -409,6 +418,7 @@ impl State {
     /// Handles a lost connection. This is only a hint: the peer may still be running, and may be
     /// reachable by another connection.
     fn on_peer_lost(mut self, replica: &mut Replica, peer: NodeId) -> State {
+        lending::cancel(replica, peer);
         match &mut self {
             State::Follower(follower) => follower.on_peer_lost(replica, peer),
             State::Leader(leader) => leader.on_peer_lost(replica, peer),

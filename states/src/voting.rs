@@ -33,7 +33,7 @@ pub(crate) fn answer_pre_vote(replica: &mut Replica, from: NodeId, request: PreV
     // After a hint, a node that may stand does so at once, and need not lend.
     let lends = round == Round(0) || last == LogPosition::ZERO || !replica.may_stand();
     if refusal == Some(Refusal::LogBehind) && lends {
-        lending::lend(replica, from, last);
+        lending::on_pre_vote_refused(replica, from, last);
     }
     refusal.is_none()
 }

@@ -14,7 +14,7 @@
 //! the witness only follows. Then the nodes restart from their disks, and run without faults:
 //!
 //! - *failover*: each smallest quorum of nodes that are neither recovering nor abandoned elects a
-//!   leader, which commits;
+//!   leader, which commits, and ends or reverts a membership change;
 //! - *repair*: if there is such a quorum, all members come to count and to hold the whole log, and
 //!   no write waits.
 //!

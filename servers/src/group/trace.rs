@@ -57,6 +57,9 @@ impl Display for InputLine<'_> {
                 write!(f, "n{from}@{term} {what} of snapshot {}", meta.position)
             }
             Input::SnapshotRestored(meta) => write!(f, "snapshot {} restored", meta.position),
+            Input::SnapshotAccepted { by, position, bytes } => {
+                write!(f, "n{by} has {bytes} bytes of snapshot {position}")
+            }
             Input::SnapshotFailed(peer) => write!(f, "snapshot to n{peer} failed"),
         }
     }

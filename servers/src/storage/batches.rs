@@ -4,12 +4,15 @@ use std::io;
 
 use messages::{Entry, LogPosition};
 
+use crate::machine::disposal;
 use crate::storage::format::record::{HEADER, Header, decode_records};
 use crate::storage::format::segment::{HEAD, Head, SegmentId};
 use crate::storage::{Damage, Disk, OpenError, WalError};
 
 /// Number of bytes that are read at once, unless a batch is longer.
 pub(super) const READ: usize = 256 << 10;
+/// Size of a batch, in bytes, above which free memory is returned to the system before it is read.
+const LONG_BATCH: usize = 4 << 20;
 
 /// Where a batch begins: its offset in the file, and the chain before it.
 pub(super) type BatchStart = (u64, u64);
@@ -79,6 +82,12 @@ impl<'a, D: Disk, P: FnMut() -> bool> Batches<'a, D, P> {
     /// Returns the bytes from `at` on: at least `length`, if the file has them.
     fn peek(&mut self, at: u64, length: usize) -> Result<&[u8], WalError> {
         if self.ahead.0 + (self.ahead.1.len() as u64) < at + length as u64 {
+            self.ahead = (at, Vec::new());
+            if length > LONG_BATCH {
+                // Other threads have freed the entries of earlier batches, but the allocator keeps
+                // their memory for this one. A few such batches would exceed a witness's memory.
+                disposal::trim();
+            }
             let read = match (self.pause)() {
                 true => self.disk.read_at(&self.id.name(), at, length.max(READ)),
                 false => Err(io::ErrorKind::Interrupted.into()),

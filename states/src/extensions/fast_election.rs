@@ -8,7 +8,7 @@
 
 use std::ops::RangeInclusive;
 
-use messages::{NodeId, PreVote, Round};
+use messages::{NodeId, PreVote, Roster, Round};
 use rand::RngExt;
 
 use crate::{
@@ -202,8 +202,8 @@ impl Hinted {
 /// other, in the order of their ids.
 fn hinted_deadline(replica: &mut Replica, leader: NodeId) -> Time {
     let Micros(step) = scaled(&replica.config, RANK_STEP);
-    let witnesses = &replica.log.roles().witnesses;
-    let others = replica.membership().others(leader).filter(|voter| !witnesses.contains(voter));
+    let roster = Roster::new(replica.membership(), |node| replica.kind_of(node));
+    let others = roster.data_voters().filter(|voter| *voter != leader);
     let rank = others.take_while(|voter| *voter < replica.id).count() as u64;
     replica.now + Micros(rank * step + replica.random.random_range(0..step.max(1)))
 }

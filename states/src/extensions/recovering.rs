@@ -36,7 +36,7 @@ impl Replica {
 
     /// Returns whether this node may stand for election.
     pub(crate) fn may_stand(&self) -> bool {
-        self.is_voter() && !self.is_witness() && !self.stands_back && !self.must_follow()
+        self.is_voter() && self.kind().can_lead() && !self.stands_back && !self.must_follow()
     }
 
     /// Returns whether this node may have no other role than that of a follower. A blank node may

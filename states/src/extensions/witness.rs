@@ -5,7 +5,7 @@
 //! The rules for votes and commits are the usual ones. If only the witness has the newest entries,
 //! a data node borrows them (`lending`). The leader's part is in `leader/extensions/witnesses.rs`.
 
-use messages::{Budget, LogIndex, NodeId};
+use messages::{Budget, LogIndex, NodeId, NodeKind};
 
 use crate::{Micros, Replica};
 
@@ -13,27 +13,46 @@ impl Replica {
     /// Begins as a witness with a budget of `limit` bytes. Must be called before the first turn.
     pub fn begin_as_witness(&mut self, limit: u64, abandon_after: Option<Micros>) {
         let abandon_after = abandon_after.map_or(0, |time| time.0.max(1));
-        self.budget = Some(Budget { used: 0, limit: limit.max(1), abandon_after });
+        self.directory_kind = NodeKind::Witness;
+        self.budget = Budget { used: 0, limit: limit.max(1), abandon_after };
+    }
+
+    /// Returns this node's kind.
+    pub fn kind(&self) -> NodeKind {
+        match self.directory_kind {
+            NodeKind::Witness => NodeKind::Witness,
+            NodeKind::Data | NodeKind::Standby if self.is_standby(self.id) => NodeKind::Standby,
+            NodeKind::Data | NodeKind::Standby => NodeKind::Data,
+        }
+    }
+
+    /// Returns a member's kind according to this node's log.
+    pub(crate) fn kind_of(&self, node: NodeId) -> NodeKind {
+        self.log.roles().kind_of(self.membership(), node)
     }
 
     /// Returns whether this node is a witness.
     pub fn is_witness(&self) -> bool {
-        self.budget.is_some()
+        self.directory_kind == NodeKind::Witness
     }
 
     /// Returns the budget of a witness.
     pub fn budget(&self) -> Option<Budget> {
-        self.budget
+        self.is_witness().then_some(self.budget)
     }
 
     /// Tells a witness how many bytes of its log it may not drop yet.
     pub fn use_budget(&mut self, used: u64) {
-        self.budget.iter_mut().for_each(|budget| budget.used = used);
+        if self.is_witness() {
+            self.budget.used = used;
+        }
     }
 
     /// Changes the size of a witness's budget, in bytes.
     pub fn limit_budget(&mut self, limit: u64) {
-        self.budget.iter_mut().for_each(|budget| budget.limit = limit.max(1));
+        if self.is_witness() {
+            self.budget.limit = limit.max(1);
+        }
     }
 
     /// Returns the release index, as far as this node knows it.

@@ -3,11 +3,14 @@
 //! another is under way, nor before this leader has committed an entry of its own term: only then
 //! does it know whether a change that it has found in its log is committed.
 
+mod stalled;
+
 use std::collections::BTreeSet;
 use std::sync::Arc;
 
 use messages::{LONGEST_LEASE, Learner, Level, LogIndex, Membership, NodeId, Payload};
 
+use self::stalled::Stalled;
 use super::Leader;
 use super::progress::Progress;
 use crate::{Answer, Decision, Micros, Replica, Time, quorum};
@@ -32,6 +35,8 @@ pub(super) struct Changes {
     rest: Time,
     /// Set while former members are told that they are none: the time until which that is tried.
     farewell: Option<Time>,
+    /// Set while a committed change cannot end, because it waits for data nodes.
+    stalled: Option<Stalled>,
 }
 
 /// A change of the voters that nobody has committed.
@@ -163,15 +168,16 @@ impl Leader {
     /// Ends a change that both majorities have committed. A leader that is no voter afterwards lets
     /// one of the next voters do that.
     fn end_change(&mut self, replica: &mut Replica) {
+        // A witness may have dropped entries that only the leaving voters hold.
+        let (next, begun) = (&replica.membership().next_voters, replica.log.membership_index());
+        if !self.data_nodes_hold(replica, next, begun) {
+            return self.revert_if_stalled(replica);
+        }
+        self.changes.stalled = None;
         if !replica.membership().next_voters.contains(&replica.id) {
             if self.transfer.is_none() {
                 self.on_transfer(replica, None);
             }
-            return;
-        }
-        // A witness may have dropped entries that only the leaving voters hold.
-        let (next, begun) = (&replica.membership().next_voters, replica.log.membership_index());
-        if !self.data_nodes_hold(replica, next, begun) {
             return;
         }
         let members = replica.membership().changed();

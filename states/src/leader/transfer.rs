@@ -62,10 +62,9 @@ impl Leader {
     /// Returns whether this voter is a data node, answers, has room on its disk, has forgotten
     /// nothing, and stays a voter.
     fn could_lead(&self, replica: &Replica, peer: NodeId) -> bool {
-        let members = replica.membership();
-        let stays = !members.is_joint() || members.next_voters.contains(&peer);
+        let stays = self.remaining_voters(replica.membership()).contains(&peer);
         let counts = self.progress.get(&peer).is_some_and(Progress::counts);
-        let is_able = counts && !self.is_full(peer) && !self.is_witness(replica, peer);
+        let is_able = counts && !self.is_full(peer) && self.kind_of(replica, peer).can_lead();
         stays && is_able && self.hears(replica, peer)
     }
 

@@ -145,6 +145,9 @@ pub fn input(input: &Input) -> String {
         }
         Input::SnapshotRestored(meta) => format!("snapshot {} restored", meta.position),
         Input::Fetched(fetch, all) => format!("{} fetched for {}", all.len(), node(fetch.to)),
+        Input::SnapshotAccepted { by, position, bytes } => {
+            format!("{} has {bytes} bytes of snapshot {position}", node(*by))
+        }
         Input::SnapshotFailed(peer) => format!("snapshot to {} failed", node(*peer)),
     }
 }

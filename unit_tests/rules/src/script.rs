@@ -21,6 +21,7 @@
 //! | `restored n2 snapshot=4@3` | n2 has restored a received snapshot into a second state machine |
 //! | `transfer n2 from=n1 [at=4]` | n2 receives and restores n1's newest snapshot, or the one up to this index, if it wants it |
 //! | `snapshot_failed n1 peer=n2` | the peer accepted no part of its snapshot for too long |
+//! | `accepted n1 peer=n2 snapshot=4@3 bytes=100` | the peer has stored so many bytes of its snapshot |
 //! | `disk n1 full`, `disk n1 exhausted`, `disk n1 free` | reports the free space for n1's log |
 //! | `lost n1 peer=n2` | n1 loses its connection to the peer |
 //! | `propose n1 [bytes=1] [value=7] [leader_term=3]`, `no-op n1`, `read n1`, `raise n1 [level=9]` | a request to n1; a command is its value, padded to `bytes` |
@@ -236,6 +237,12 @@ impl Runner {
             "snapshot_failed" => {
                 let peer = peer(arguments, "peer")?.ok_or("to whom?")?;
                 cluster.input(node, Input::SnapshotFailed(NodeId(peer)));
+            }
+            "accepted" => {
+                let by = NodeId(peer(arguments, "peer")?.ok_or("by whom?")?);
+                let position = position(arguments, "snapshot")?;
+                let bytes = number(arguments, "bytes")?.ok_or("how many bytes?")?;
+                cluster.input(node, Input::SnapshotAccepted { by, position, bytes });
             }
             "write" => match number(arguments, "jobs")? {
                 Some(jobs) => (0..jobs).for_each(|_| drop(cluster.write_one(node))),

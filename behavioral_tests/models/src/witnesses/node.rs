@@ -3,7 +3,7 @@
 use std::hash::{Hash, Hasher};
 
 use messages::{
-    Entry, Level, LogIndex, LogPosition, Membership, Message, NodeId, Payload, PreVote, Round,
+    Entry, LogIndex, LogPosition, Membership, Message, NodeId, Payload, PreVote, Round,
     SnapshotMeta, Term,
 };
 use states::{
@@ -65,7 +65,7 @@ impl Node {
             append_bytes: 1,
             kept_bytes: 0,
             pinned_bytes: 0,
-            first_level: Level::TWELFTH,
+            first_level: scenario.level,
             ..Config::default()
         };
         let log = Log::recovered_with(snapshot.as_ref(), Default::default(), entries);

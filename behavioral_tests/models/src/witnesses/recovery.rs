@@ -4,7 +4,7 @@ use std::collections::HashSet;
 use std::hash::{Hash, Hasher};
 use std::sync::Mutex;
 
-use messages::{Membership, NodeId};
+use messages::{Level, Membership, NodeId};
 use states::Replica;
 
 use super::Scenario;
@@ -32,6 +32,8 @@ impl Recovered {
             run(scenario, restarted.clone(), ids, |cluster, leader| {
                 let replica = cluster.replica(leader);
                 replica.log().term_at(replica.commit_index()) == Some(replica.term())
+                    && !(replica.membership().is_joint()
+                        && must_leave_joint(scenario, replica, ids))
             })
             .map_err(|why| format!("failover to {ids:?}: {why}"))?;
         }
@@ -66,6 +68,15 @@ fn smallest_quorums(cluster: &Cluster) -> Vec<Vec<u64>> {
     let is_smallest = |set: u32| ids(set).all(|id| !is_quorum(set & !(1 << (id - 1))));
     let sets = (0..1 << cluster.nodes.len()).filter(|set| ids(*set).all(is_sound));
     sets.filter(|set| is_quorum(*set) && is_smallest(*set)).map(|set| ids(set).collect()).collect()
+}
+
+/// Returns whether these nodes must end or revert the leader's membership change by themselves.
+/// At level 12, that takes a majority of data nodes among either the old or the new voters.
+fn must_leave_joint(scenario: &Scenario, leader: &Replica, ids: &[u64]) -> bool {
+    let is_data_node = |id: &&NodeId| ids.contains(&id.0) && !scenario.witnesses.contains(&id.0);
+    let halves = [&leader.membership().voters, &leader.membership().next_voters];
+    scenario.level >= Level::THIRTEENTH
+        || halves.iter().any(|half| 2 * half.iter().filter(is_data_node).count() > half.len())
 }
 
 /// Runs these nodes without faults until they have a leader for which `is_done` holds.

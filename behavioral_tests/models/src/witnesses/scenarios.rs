@@ -1,8 +1,8 @@
 //! The scenarios and their bounds.
 
-use messages::{NodeId, Term};
+use messages::{Level, NodeId, Term};
 
-use super::cluster::Action::{self, Exchange, Wait, Write};
+use super::cluster::Action::{self, Campaign, Change, Exchange, Wait, Write};
 use super::cluster::Cluster;
 
 /// A cluster, and the bounds of what happens to it.
@@ -12,6 +12,7 @@ pub struct Scenario {
     pub name: &'static str,
     /// What it is about.
     pub about: &'static str,
+    pub(super) level: Level,
     pub(super) voters: u64,
     /// Number of nodes after the voters, which are learners.
     pub(super) learners: u64,
@@ -69,6 +70,7 @@ const ONCE: Bounds =
 const BASE: Scenario = Scenario {
     name: "",
     about: "",
+    level: Level::NEWEST,
     voters: 3,
     learners: 0,
     witnesses: &[3],
@@ -187,7 +189,32 @@ pub static SCENARIOS: &[Scenario] = &[
         goal: has_readmitted,
         ..BASE
     },
+    Scenario {
+        name: "W13",
+        about: "n4 joins 2+1, and the change is reverted while a data node is silent",
+        learners: 1,
+        next_voters: &[1, 2, 3, 4],
+        bounds: Bounds { waits: 2, ..ONCE },
+        goal: has_reverted,
+        ..BASE
+    },
+    Scenario {
+        name: "W14",
+        about: "n4 replaces a data node of 2+1: one leader ends the change, and another reverts it",
+        ..STALLED
+    },
+    Scenario { name: "W15", about: "the same at level 12", level: Level::TWELFTH, ..STALLED },
 ];
+
+/// n4 is to replace n2. Only n1 has the entry that ends the change, and n2 stands for election.
+const STALLED: Scenario = Scenario {
+    learners: 1,
+    next_voters: &[1, 3, 4],
+    prelude: &[Change(1), Exchange(1, 4), Exchange(1, 2), Campaign(2)],
+    bounds: Bounds { writes: 0, waits: 2, ..ONCE },
+    goal: has_reverted_an_ended_change,
+    ..BASE
+};
 
 const FIVE: Scenario = Scenario { voters: 5, witnesses: &[5], ..BASE };
 
@@ -220,4 +247,18 @@ fn has_readmitted(cluster: &Cluster) -> bool {
 fn has_changed(cluster: &Cluster) -> bool {
     let members = &cluster.members;
     members.version >= 2 && members.learners.is_empty() && !members.is_joint()
+}
+
+/// Whether the first voters are back after a joint configuration. Version 1 has added the learner.
+fn has_reverted(cluster: &Cluster) -> bool {
+    let members = &cluster.members;
+    members.version == 3 && !members.voters.contains(&NodeId(4))
+}
+
+/// Whether one log ends the change, and another reverts it.
+fn has_reverted_an_ended_change(cluster: &Cluster) -> bool {
+    let members = || cluster.nodes.iter().map(|node| node.replica().membership());
+    let after_joint = || members().filter(|members| members.version == 3);
+    after_joint().any(|members| members.voters.contains(&NodeId(4)))
+        && after_joint().any(|members| !members.voters.contains(&NodeId(4)))
 }

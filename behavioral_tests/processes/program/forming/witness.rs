@@ -93,6 +93,23 @@ fn each_node_can_fail_with_the_newest_write_on_the_witness() {
 
 #[test]
 #[ignore = "slow"]
+fn the_witness_lends_the_largest_entries_within_its_memory() {
+    let site = Site::new();
+    let [a, b, c] = site.with_witness(&WITNESS);
+    drop(b);
+    (0..6).for_each(|_| site.set(0, "filler", &"x".repeat(16_000_000)));
+    site.set(0, "kept", "by a and c");
+    drop(a);
+    let _b = site.start(1, &[]);
+    site.await_value(1, "kept", "by a and c");
+
+    let status = std::fs::read_to_string(format!("/proc/{}/status", c.pid())).unwrap();
+    let peak = status.split_whitespace().skip_while(|word| *word != "VmHWM:").nth(1).unwrap();
+    assert!(peak.parse::<u64>().unwrap() <= 128 << 10, "{peak} KiB");
+}
+
+#[test]
+#[ignore = "slow"]
 fn tools_and_clients_know_the_witness() {
     let site = Site::new();
     let _nodes = site.with_witness(&SMALL);

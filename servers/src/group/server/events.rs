@@ -155,7 +155,8 @@ impl<M: StateMachine> Server<M> {
                     self.snapshots.own.doubt();
                     self.discard_export(reply.position);
                 }
-                self.snapshots.sending.on_reply(from, reply, self.now);
+                let accepted = self.snapshots.sending.on_reply(from, reply, self.now);
+                self.step(accepted);
             }
         }
     }

@@ -188,10 +188,14 @@ impl Sending {
         self.transfer.take().map(|transfer| Input::SnapshotFailed(transfer.to))
     }
 
-    /// Handles a follower's reply, which tells how much it has.
-    pub fn on_reply(&mut self, from: NodeId, reply: SnapshotPartReply, now: Time) {
-        let Some(transfer) = self.transfer_to(from, reply.position) else { return };
+    /// Handles a follower's reply, which tells how much it has. Returns what the rules are to be
+    /// told if that is more than before.
+    pub fn on_reply(&mut self, from: NodeId, reply: SnapshotPartReply, now: Time) -> Option<Input> {
+        let transfer = self.transfer_to(from, reply.position)?;
         let wanted = reply.wanted.min(transfer.size);
+        let accepted =
+            Input::SnapshotAccepted { by: from, position: reply.position, bytes: wanted };
+        let accepted = (wanted > transfer.taken).then_some(accepted);
         if wanted > transfer.taken || wanted == transfer.size {
             transfer.progress = now;
         }
@@ -204,6 +208,7 @@ impl Sending {
         }
         transfer.taken = wanted;
         transfer.sent = transfer.sent.max(wanted);
+        accepted
     }
 }
 

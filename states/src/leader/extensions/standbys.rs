@@ -25,7 +25,7 @@ impl Leader {
             return Err(Answer::Outdated(replica.id, replica.log.level()));
         }
         // A witness has no data to stand by with.
-        if new.iter().any(|node| self.is_witness(replica, *node)) {
+        if new.iter().any(|node| !self.kind_of(replica, *node).holds_data()) {
             return Err(Answer::InvalidMembers);
         }
         let mut roles = Roles::clone(replica.log.roles());

@@ -9,7 +9,9 @@
 use std::collections::{BTreeMap, BTreeSet};
 use std::sync::Arc;
 
-use messages::{Budget, Level, LogIndex, NodeId, Payload, Roles, Round};
+use messages::{
+    Budget, Level, LogIndex, LogPosition, NodeId, NodeKind, Payload, Roles, Roster, Round,
+};
 
 use crate::leader::Leader;
 use crate::{Micros, Replica, Time, quorum};
@@ -19,23 +21,40 @@ use crate::{Micros, Replica, Time, quorum};
 pub(in crate::leader) struct Witnesses {
     /// The followers that have called themselves witnesses in this term.
     budgets: BTreeMap<NodeId, Budget>,
-    /// What each data node had when it last made progress, and when that was.
-    progress: BTreeMap<NodeId, (LogIndex, Time)>,
+    /// When each follower last made progress.
+    progress: BTreeMap<NodeId, LastProgress>,
+}
+
+/// How far a follower has come, and when it last came further.
+#[derive(Clone, Copy, Debug, PartialEq, Eq, Hash)]
+struct LastProgress {
+    matched: LogIndex,
+    /// The newest snapshot of which the follower has accepted a part, and the most bytes that it has
+    /// had of that one. A transfer that fails and starts over is no progress until it gets further.
+    snapshot: (LogPosition, u64),
+    at: Time,
 }
 
 impl Witnesses {
     /// Notes the budget in an echo.
     pub fn note(&mut self, follower: NodeId, budget: Budget) {
-        if budget.limit > 0 {
-            self.budgets.insert(follower, budget);
+        match budget.kind_of_sender() {
+            NodeKind::Witness => drop(self.budgets.insert(follower, budget)),
+            NodeKind::Data | NodeKind::Standby => {}
         }
     }
 }
 
 impl Leader {
-    /// Returns whether a member is a witness, by the log or by its own word.
+    /// Returns a member's kind. A witness is known from its heartbeat replies before the log states it.
+    pub(crate) fn kind_of(&self, replica: &Replica, node: NodeId) -> NodeKind {
+        let has_budget = self.witnesses.budgets.contains_key(&node);
+        if has_budget { NodeKind::Witness } else { replica.kind_of(node) }
+    }
+
+    /// Returns whether a member is a witness.
     pub(crate) fn is_witness(&self, replica: &Replica, node: NodeId) -> bool {
-        replica.log.roles().witnesses.contains(&node) || self.witnesses.budgets.contains_key(&node)
+        self.kind_of(replica, node) == NodeKind::Witness
     }
 
     /// Returns the budget of the fullest witness that is heard.
@@ -50,7 +69,7 @@ impl Leader {
     pub(in crate::leader) fn is_data_node(&self, replica: &Replica, node: NodeId) -> bool {
         let has_echoed = self.progress.get(&node).is_some_and(|it| it.echoed() > Round(0));
         let is_known = has_echoed || node == replica.id || replica.log.level() < Level::TWELFTH;
-        is_known && !self.is_witness(replica, node)
+        is_known && self.kind_of(replica, node).holds_data()
     }
 
     /// Returns how far a voter has the log on its disk, if it is known to be a data node.
@@ -100,13 +119,16 @@ impl Leader {
     }
 
     fn data_voters(&self, replica: &Replica) -> impl Iterator<Item = NodeId> {
-        let members = replica.membership();
-        members.all().filter(|node| members.is_voter(*node) && !self.is_witness(replica, *node))
+        Roster::new(replica.membership(), move |node| self.kind_of(replica, node)).data_voters()
     }
 
     /// Advances the release index like the commit index, but without the witnesses. As there, an
     /// entry of an earlier term may be replaced although it was acknowledged.
     fn release(&self, replica: &mut Replica) {
+        // Until the members are committed, another leader may still go on with other voters.
+        if replica.log.membership_index() > replica.commit_index {
+            return;
+        }
         let counted = self.data_voters(replica).filter(|node| !self.is_left_behind(replica, *node));
         let of_the_rest = counted.map(|node| self.held_as_data(replica, node)).min();
         let reached = quorum::reached(replica.membership(), |voter| match of_the_rest {
@@ -129,16 +151,36 @@ impl Leader {
             && !self.gets_all_up_to(replica, node, replica.commit_index)
     }
 
+    /// Notes which followers have stored more entries, or need none. Answering heartbeats is no
+    /// progress by itself, since a node with a hanging disk does that too.
     fn note_progress(&mut self, replica: &Replica) {
-        let known = &self.witnesses.progress;
-        let now = self.progress.iter().map(|(node, progress)| {
+        let now = replica.now;
+        let updated = self.progress.iter().map(|(node, progress)| {
             let matched = progress.matched();
-            let is_served = progress.needs_snapshot() || matched >= replica.commit_index;
-            let is_busy = is_served && !progress.is_full() && self.hears(replica, *node);
-            let unchanged = known.get(node).filter(|(before, _)| *before >= matched && !is_busy);
-            (*node, (matched, unchanged.map_or(replica.now, |(_, since)| *since)))
+            let first = LastProgress { matched, snapshot: (LogPosition::ZERO, 0), at: now };
+            let before = self.witnesses.progress.get(node).copied().unwrap_or(first);
+            let is_up_to_date = progress.acknowledged() >= replica.commit_index
+                && !progress.is_full()
+                && self.hears(replica, *node);
+            let at = if matched > before.matched || is_up_to_date { now } else { before.at };
+            (*node, LastProgress { matched, at, ..before })
         });
-        self.witnesses.progress = now.collect();
+        self.witnesses.progress = updated.collect();
+    }
+
+    /// Notes that a follower has stored this many bytes of the snapshot that ends at `position`.
+    pub(crate) fn on_snapshot_accepted(
+        &mut self,
+        replica: &Replica,
+        follower: NodeId,
+        position: LogPosition,
+        bytes: u64,
+    ) {
+        if let Some(progress) = self.witnesses.progress.get_mut(&follower)
+            && (position, bytes) > progress.snapshot
+        {
+            (progress.snapshot, progress.at) = ((position, bytes), replica.now);
+        }
     }
 
     /// Returns the roles as the log should state them now.
@@ -149,7 +191,7 @@ impl Leader {
 
         let timeout = self.budget(replica).map_or(0, |budget| budget.abandon_after);
         let has_stalled = |node: &&NodeId| {
-            let since = self.witnesses.progress.get(node).map(|(_, since)| *since);
+            let since = self.witnesses.progress.get(node).map(|progress| progress.at);
             timeout > 0 && since.is_some_and(|since| replica.now >= since + Micros(timeout))
         };
         roles.abandoned.extend(replica.awaited.iter().filter(has_stalled));

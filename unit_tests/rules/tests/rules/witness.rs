@@ -1,3 +1,3 @@
 //! Golden scripts of the rules for a witness ("A witness" in docs/internals/design.md).
 
-scripts!("witness": following release budget abandoning members lost_disks);
+scripts!("witness": following release budget abandoning stuck_snapshot members stalled_change lost_disks);
