@@ -42,7 +42,8 @@ class Cluster:
 
     def start(self, node: Server) -> None:
         role = {"RAFT_WITNESS": "true", "RAFT_MEMORY": "128MiB"} if self.has_witness and node.name == "3" else {}
-        node.pid = self.bed.start([self.bed.raft, "serve", "--config", self.folder / f"n{node.name}.toml"], role)
+        command = [self.bed.raft, "serve", "--config", self.folder / f"n{node.name}.toml"]
+        node.pid = self.bed.start([*command], role | node.variables)
 
     def leader(self) -> Server:
         """Waits until all nodes are healthy."""
@@ -106,4 +107,5 @@ def main() -> None:
     much_data(raft)
 
 
-main()
+if __name__ == "__main__":
+    main()
