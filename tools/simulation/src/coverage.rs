@@ -239,6 +239,9 @@ pub(crate) const ASKED_TO_LOG: &str = "older leader asked to log the members";
 pub(crate) const REPAIRED: &str = "damaged node emptied by a person";
 
 pub(crate) const LENT_FROM_DISK: &str = "entries lent from disk";
+pub(crate) const LENT_SLOWLY: &str = "failover by entries lent over a slow link";
+pub(crate) const STUCK_IN_SNAPSHOT: &str = "data node stuck in a snapshot transfer";
+pub(crate) const LOST_IN_PROMOTION: &str = "data node lost during a promotion, and removed";
 pub(crate) const BUDGET_HELD: &str = "writes refused at the witness's budget";
 pub(crate) const ABANDONED: &str = "writes continued without a data node";
 pub(crate) const WITNESS_SKIPPED: &str = "witness skipped to a snapshot";

@@ -44,6 +44,7 @@ mod faults;
 mod figure8;
 mod flips;
 mod guards;
+mod hanging_disks;
 mod inside;
 #[doc(hidden)]
 pub mod journal;

@@ -212,10 +212,12 @@ impl Profile {
             Profile::Sites => {
                 &[Takeover, Takeover, Takeover, Takeover, Crash, Restart, Split, Isolate, Empty]
             }
-            Profile::Witness => &[Crash, Crash, Crash, Restart, Isolate, Blackout, Transfer],
+            Profile::Witness => {
+                &[Crash, Crash, Crash, Restart, Isolate, Blackout, Transfer, HangDisk]
+            }
             Profile::WitnessDisks => &[Empty, Empty, Replace, Rot, Crash, Crash, Restart, Isolate],
             Profile::WitnessMembers => {
-                &[Change, Change, Change, Change, Empty, Crash, Crash, Split]
+                &[Change, Change, Change, Change, Empty, Crash, Crash, Split, HangDisk]
             }
             Profile::WitnessJoins => &[Remove, Remove, Rejoin, Rejoin, Rejoin, Empty, Crash],
             Profile::Mixed => &[],
@@ -272,9 +274,18 @@ impl Profile {
             Profile::OldHosts => &[SERVED_BESIDE_TWIN],
             Profile::Renewals => &[JOINED, REMOVED],
             Profile::Sites => &[crate::sites::TAKEN_OVER],
-            Profile::Witness => &[BUDGET_HELD, ABANDONED, LENT_FROM_DISK, WITNESS_SKIPPED],
+            Profile::Witness => &[
+                BUDGET_HELD,
+                ABANDONED,
+                LENT_FROM_DISK,
+                LENT_SLOWLY,
+                STUCK_IN_SNAPSHOT,
+                WITNESS_SKIPPED,
+            ],
             Profile::WitnessDisks => &[BUDGET_HELD, ABANDONED, WITNESS_SKIPPED, QUARANTINED],
-            Profile::WitnessMembers => &[BUDGET_HELD, ABANDONED, WITNESS_SKIPPED],
+            Profile::WitnessMembers => {
+                &[BUDGET_HELD, ABANDONED, WITNESS_SKIPPED, LOST_IN_PROMOTION]
+            }
             Profile::WitnessJoins => &[JOINED, REMOVED, WITNESS_SKIPPED],
             _ => &[],
         }

@@ -53,6 +53,7 @@ impl<W: Workload> World<W> {
             (3.., 5..8) => self.play_flaps()?,
             _ => {}
         }
+        self.lose_node_during_promotion()?;
         self.use_up_budget()?;
         self.await_leader()?;
         let begun = self.now;
@@ -170,6 +171,7 @@ impl<W: Workload> World<W> {
         while self.events.values().any(is_planned) {
             self.happen()?;
         }
+        self.hanging_disks.clear();
         self.repair_links();
         self.keep_fenced_twin()?;
         let absent = self.stop_minority()?;

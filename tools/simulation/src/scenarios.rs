@@ -223,6 +223,7 @@ impl<W: Workload> World<W> {
                 let followers = self.nodes.iter_mut().filter(|it| it.is_intact() && !it.leads());
                 followers.for_each(|it| it.gray_until(ends));
             }
+            Fault::HangDisk => self.hang_disk(node, ends),
             Fault::EditList => self.edit_list(node, soon)?,
             Fault::SmallMtu => self.shrink_mtu(node),
             Fault::Pause => self.pause(node),

@@ -518,6 +518,7 @@ fn first_level(mut random: SplitMix64) -> Level {
         true => Level::FIRST,
         false if random.random_bool(0.3) => Level::NINTH,
         false if random.random_bool(0.3) => Level::ELEVENTH,
+        false if random.random_bool(0.3) => Level::TWELFTH,
         false => Level::NEWEST,
     }
 }

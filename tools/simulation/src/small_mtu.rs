@@ -4,7 +4,7 @@
 
 use std::collections::BTreeMap;
 
-use messages::{Content, Envelope, Message};
+use messages::Envelope;
 use rand::RngExt;
 use servers::transport::Lane;
 
@@ -85,9 +85,5 @@ impl<W: Workload> World<W> {
 }
 
 fn data_size(envelopes: &[Envelope]) -> usize {
-    let lent = envelopes.iter().flat_map(|envelope| match &envelope.content {
-        Content::Raft { message: Message::LentEntries(lent), .. } => &lent.entries[..],
-        _ => &[],
-    });
-    lent.map(|entry| entry.size()).chain(pieces(envelopes).iter().map(|(_, size)| *size)).sum()
+    pieces(envelopes).iter().map(|(_, size)| *size).sum()
 }

@@ -41,9 +41,14 @@ impl<W: Workload> World<W> {
         if !self.nodes[link.1].is_up() {
             return Ok(()); // without a connection, nothing leaves
         }
+        // The random faults of the profiles with a witness lose frames, which is a reason for copies.
+        let is_lossy = self.conditions.scenario.witness.is_some() && self.flipping;
         for (piece, size) in pieces(envelopes) {
             let until =
                 self.network.occupy(link, lane, self.now, size as u64 * 1_000_000 / bandwidth);
+            if is_lossy {
+                continue;
+            }
             self.traffic.on_sent(
                 (link, self.nodes[link.1].run()),
                 (piece, size),
@@ -62,6 +67,11 @@ pub(crate) fn pieces(envelopes: &[Envelope]) -> Vec<(Piece, usize)> {
             Content::Raft { term, message: Message::AppendEntries(append) } => {
                 for entry in &append.entries {
                     pieces.push((("entries", *term, entry.position.index.0, 0), entry.size()));
+                }
+            }
+            Content::Raft { term, message: Message::LentEntries(lent) } => {
+                for entry in &lent.entries {
+                    pieces.push((("lent entries", *term, entry.position.index.0, 0), entry.size()));
                 }
             }
             Content::SnapshotPart(part) if !part.bytes.is_empty() => {

@@ -12,6 +12,7 @@ use states::Role;
 
 use crate::checks::Violation;
 use crate::coverage::Mark;
+use crate::hanging_disks::DiskThread;
 use crate::node::TurnEnd;
 use crate::settings::Kind;
 use crate::trace;
@@ -166,6 +167,9 @@ impl<W: Workload> World<W> {
 
     /// Lets the background worker do one task, or write one chunk of a snapshot.
     pub(crate) fn on_keep(&mut self, node: usize, run: u32) -> Result<(), Violation> {
+        if self.postpone_if_hanging(node, run, DiskThread::Worker) {
+            return Ok(());
+        }
         match self.nodes[node].go_on_keeping(run) {
             Ok(told) => {
                 if let Some(policy) = self.conditions.scenario.retention {
@@ -231,6 +235,9 @@ impl<W: Workload> World<W> {
     }
 
     pub(crate) fn on_sync(&mut self, node: usize, run: u32) -> Result<(), Violation> {
+        if self.postpone_if_hanging(node, run, DiskThread::Writer) {
+            return Ok(());
+        }
         let promises = match self.nodes[node].sync(run) {
             Ok(None) => return Ok(()),
             Ok(Some(promises)) => promises,

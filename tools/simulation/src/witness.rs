@@ -1,6 +1,9 @@
 //! A cluster with a witness: its settings, the checks of each of its turns, and a last outage in
 //! which its budget is used up.
 
+mod outages;
+mod promotion;
+
 use messages::{Content, LogIndex};
 use rand::RngExt;
 use servers::group::api::Outcome;
@@ -12,7 +15,7 @@ use crate::coverage::{ABANDONED, BUDGET_HELD, WITNESS_SKIPPED};
 use crate::node::{Node, TurnEnd};
 use crate::profiles::Witness;
 use crate::recovery::SETTLE;
-use crate::settings::{Conditions, Kind};
+use crate::settings::Conditions;
 use crate::workload::Workload;
 use crate::world::World;
 
@@ -22,11 +25,17 @@ const OUTAGE: u64 = 60_000_000;
 const WATCHED: u64 = 1_500_000;
 
 impl Conditions {
-    /// Draws 2+1 or 4+1, with a budget that an outage of a second or a few uses up.
+    /// Draws 2+1 or 4+1, with a budget that an outage of a second or a few uses up, and sometimes
+    /// with slow links.
     pub(crate) fn draw_witness(&mut self, random: &mut SplitMix64) {
         self.nodes = [3, 3, 5][random.random_range(0..3)];
         (self.think, self.batch) = (100_000, 3);
         self.resident_bytes = [0, 1_000, usize::MAX][random.random_range(0..3)];
+        if random.random_bool(0.5) {
+            self.kept_bytes = 0; // so that a short outage is enough to need a snapshot
+        }
+        self.scenario.bandwidth =
+            random.random_bool(0.3).then(|| random.random_range(2_000..20_000));
         self.scenario.witness = Some(Witness {
             host: random.random_range(0..self.nodes),
             budget: random.random_range(1_000..10_000),
@@ -111,26 +120,16 @@ impl<W: Workload> World<W> {
             && self.witness().is_some_and(|it| !self.are_majority(present, it.log()))
     }
 
-    /// Stops half of the data nodes until the budget is used up. Then the witness's log must stop
+    /// Takes half of the data nodes out until the budget is used up. Then the witness's log must stop
     /// growing: either writes are refused while reads continue, or it drops entries again.
     pub(crate) fn use_up_budget(&mut self) -> Result<(), Violation> {
         let Some(witness) = self.conditions.scenario.witness else { return Ok(()) };
-        self.await_all_counting()?;
-        let is_whole = |world: &World<W>| {
-            world.nodes.iter().all(|node| {
-                node.has_recovered()
-                    && node.replica().is_some_and(|it| it.log().roles().abandoned.is_empty())
-            })
-        };
-        if !self.catch_up_until(SETTLE, is_whole)? {
-            return Err("liveness: a data node stays abandoned".to_owned());
-        }
+        self.await_whole_cluster()?;
         let mut data_nodes = Vec::from_iter((0..self.nodes.len()).filter(|it| *it != witness.host));
         data_nodes.rotate_left(self.thief.random_range(0..self.nodes.len() - 1));
         let (absent, present) = data_nodes.split_at(data_nodes.len() / 2);
-        let back = self.now + 2 * OUTAGE;
-        absent.iter().try_for_each(|node| self.end_until(Kind::Crash, *node, back))?;
         let asked = std::mem::replace(&mut self.asked, present.to_vec());
+        self.take_out(absent)?;
 
         let first = self.longest_log();
         let is_over = |world: &World<W>| {
@@ -148,14 +147,26 @@ impl<W: Workload> World<W> {
         }
         // Then only the witness has what the absent nodes lack.
         if witness.abandon_after.is_none() && self.thief.random_bool(0.5) {
-            present.iter().try_for_each(|node| self.end_until(Kind::Crash, *node, back))?;
-            absent.iter().try_for_each(|node| self.restart(*node))?;
-            if !self.happen_until(SETTLE, |world| world.nodes.iter().any(Node::leads))? {
-                return Err("liveness: no leader by the entries of the witness".to_owned());
-            }
+            self.fail_over_by_lending(present, absent)?;
         }
+        self.hanging_disks.clear();
         self.asked = asked;
         data_nodes.into_iter().try_for_each(|node| self.restart(node))
+    }
+
+    /// Waits until all nodes count, and none is abandoned.
+    fn await_whole_cluster(&mut self) -> Result<(), Violation> {
+        self.await_all_counting()?;
+        let is_whole = |world: &World<W>| {
+            world.nodes.iter().all(|node| {
+                node.has_recovered()
+                    && node.replica().is_some_and(|it| it.log().roles().abandoned.is_empty())
+            })
+        };
+        if !self.catch_up_until(SETTLE, is_whole)? {
+            return Err("liveness: a data node stays abandoned".to_owned());
+        }
+        Ok(())
     }
 
     fn check_refusal(&mut self) -> Result<(), Violation> {

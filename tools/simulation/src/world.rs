@@ -17,6 +17,7 @@ use crate::checks::{Checks, Violation};
 use crate::clients::{AGE, Asked, Clients, Floor, Outcomes};
 use crate::coverage::{Coverage, STRANDED, THINNED, least_commits};
 use crate::damage::Verdict;
+use crate::hanging_disks::HangingDisks;
 use crate::lifecycle::{Omissions, Question};
 use crate::network::{self, Handed, LinkId, Network};
 use crate::node::{Cluster, Node};
@@ -161,6 +162,7 @@ pub struct World<W: Workload> {
     pub network: Network,
     pub(crate) small_mtu: Option<SmallMtu>,
     pub(crate) traffic: Traffic,
+    pub(crate) hanging_disks: HangingDisks,
     pub(crate) clients: Clients<W>,
     /// The batches under way that nodes have submitted themselves, and how many have ended.
     pub(crate) own_batches: BTreeMap<usize, Asked>,
@@ -236,6 +238,7 @@ impl<W: Workload> World<W> {
             network,
             small_mtu: None,
             traffic: Traffic::default(),
+            hanging_disks: HangingDisks::new(),
             clients,
             own_batches: BTreeMap::new(),
             own_outcomes: 0,

@@ -59,6 +59,8 @@ named! {
         FailDisk = "failing disk",
         /// The syncs of the intact followers take seconds for a while.
         SlowDisks = "slow disks",
+        /// The disk finishes no operation for a while.
+        HangDisk = "hanging disk",
         /// The node restarts with another member list.
         EditList = "edited member list",
         /// The node's links lose large frames from now on.
