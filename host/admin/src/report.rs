@@ -66,6 +66,8 @@ enum IntegrityName {
     Intact,
     Suspect,
     DamagedLog,
+    #[serde(rename(serialize = "damaged-log"))]
+    RemovedDamage,
     WrongData,
     Diverged,
 }

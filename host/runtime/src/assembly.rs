@@ -60,6 +60,7 @@ pub fn node_settings(config: &Extended, start: &Start, network: Network) -> Node
         configured: config.members.iter().map(configured).collect(),
         config: config.rules(),
         server: ServerSettings {
+            may_be_quarantined: true,
             client_timeout: Micros::from(config.client_timeout),
             waiting_bytes: usize::try_from(config.max_waiting).unwrap_or(usize::MAX),
             max_busy: Micros::from(config.max_busy),

@@ -269,6 +269,9 @@ impl<S: Service> Driver<S> {
             }
             Action::Publish(standing) => drop(self.standing.send_replace(standing)),
             Action::Stop => self.stop_node().await?,
+            Action::ClearRemovedDamage => {
+                self.node.iter().for_each(|node| node.mailbox().clear_removed_damage());
+            }
             Action::Quarantine => {
                 self.disk = None;
                 let quarantine = storage::quarantine(&self.settings.config.data)?;

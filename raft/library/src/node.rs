@@ -361,6 +361,7 @@ where
     config.rises = true;
     let mut settings = runtime::assembly::node_settings(&config, &start, network);
     settings.is_guest = true;
+    settings.server.may_be_quarantined = false;
     servers::node::start::RunningNode::start(settings, machine, |mailbox: Mailbox| async move {
         mailbox.stopping().await;
     })

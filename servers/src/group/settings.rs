@@ -53,6 +53,8 @@ pub struct ServerSettings {
     pub verify_every: Micros,
     /// The data directory says that a majority holds other data.
     pub is_wrong: bool,
+    /// A lifecycle watches the running node, and may quarantine its files.
+    pub may_be_quarantined: bool,
     /// The data directory says that its data is [disputed](crate::storage::DISPUTED_DATA).
     pub is_disputed: bool,
     /// The kind of the data directory. Whether a data node is a standby is in the log.
@@ -104,6 +106,7 @@ impl Default for ServerSettings {
             reply_part: 256 << 10,
             verify_every: Micros(0),
             is_wrong: false,
+            may_be_quarantined: false,
             is_disputed: false,
             kind: NodeKind::Data,
             is_detached: false,

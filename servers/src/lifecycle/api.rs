@@ -202,6 +202,8 @@ pub enum Action {
     Publish(Standing),
     /// Stop the node, and wait until it has released its directory.
     Stop,
+    /// Let the node count as intact again, since compaction has removed its damaged segments.
+    ClearRemovedDamage,
     /// Move the node's files into a subdirectory.
     Quarantine,
     /// Record these marks durably, and detach a running node if they stop it.

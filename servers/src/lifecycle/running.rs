@@ -12,6 +12,7 @@ use super::{
     Action, Context, HostAnswer, ListedHost, Origin, Phase, Report, Service, Standing, Warning,
     quarantine,
 };
+use crate::group::health::vitals::Integrity;
 use crate::os::log::Level::Warn;
 use crate::storage::Identity;
 use crate::storage::identity::has_hashed_ids;
@@ -111,6 +112,9 @@ impl Running {
             self.started = Some(context.now);
         }
         self.publish(context, &own);
+        if own.integrity == Integrity::RemovedDamage {
+            context.actions.push(Action::ClearRemovedDamage); // no earlier round is open any more
+        }
         let checks_removal = own.leader.is_none() && context.now >= self.next_removal_check;
         if checks_removal || own.integrity.needs_quarantine() {
             self.next_removal_check = context.now + REMOVAL_INTERVAL;

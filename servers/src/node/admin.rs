@@ -44,6 +44,8 @@ pub enum AdminRequest {
     Transfer,
     /// See [`Server::detach`].
     Detach(bool),
+    /// See [`Server::clear_removed_damage`].
+    ClearRemovedDamage,
     /// A deep check of all nodes.
     Verify(Sender<Result<Verified, NotVerified>>),
     /// A step of so many visits. The pass comes back unless it is complete.
@@ -105,6 +107,7 @@ impl OpenAdminRequests {
             }
             AdminRequest::Transfer => server.ask_for_transfer(),
             AdminRequest::Detach(is_detached) => server.detach(is_detached),
+            AdminRequest::ClearRemovedDamage => server.clear_removed_damage(),
             AdminRequest::Verify(to) => match server.verify() {
                 Ok(asked) => self.checks.push((asked, to)),
                 Err(why) => send(to, Err(why)),

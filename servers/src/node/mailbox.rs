@@ -251,6 +251,13 @@ impl Mailbox {
         self.wake();
     }
 
+    /// Lets the node count as intact again if compaction has removed its damaged segments.
+    #[doc(hidden)]
+    pub fn clear_removed_damage(&self) {
+        lock(&self.shared.queue).admin_requests.push(AdminRequest::ClearRemovedDamage);
+        self.wake();
+    }
+
     /// Has all nodes compare their data and read their files, and waits for what they find.
     ///
     /// # Errors

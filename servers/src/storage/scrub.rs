@@ -3,6 +3,7 @@
 //! replaced, and the log grows.
 
 use std::io;
+use std::path::Path;
 
 use messages::{ClusterId, LogPosition};
 
@@ -23,6 +24,16 @@ pub struct Found {
     pub snapshots: Vec<(LogPosition, Damage)>,
     /// Damage that would keep the node from starting.
     pub log: Option<Damage>,
+    /// The number of the oldest segment that the directory holds or should hold, if that is known.
+    pub first_segment: Option<u64>,
+}
+
+impl Damage {
+    /// Returns the number of the damaged segment; `None` if the file is no segment.
+    pub(crate) fn segment(&self) -> Option<u64> {
+        let name = Path::new(&self.file).file_name()?.to_str()?;
+        SegmentId::parse(name).map(|id| id.sequence)
+    }
 }
 
 /// A reader of a running node's directory. `P` pauses, and returns whether to go on.
@@ -46,14 +57,14 @@ impl<D: Disk, P: FnMut() -> bool> Scrubber<D, P> {
         let log = only.is_none().then(|| self.check_log().err()).flatten();
         let missing = self.missing();
         snapshots.extend(missing.snapshots);
-        Found { snapshots, log: missing.log.or(log) }
+        Found { snapshots, log: missing.log.or(log), ..missing }
     }
 
     /// Checks, with a few small reads, that no file is missing and that the writer's open files
     /// still have their names. Writes to a deleted or replaced file succeed.
     pub fn probe(mut self) -> Found {
-        let Found { snapshots, log } = self.missing();
-        Found { snapshots, log: log.or_else(|| self.open_files().err()) }
+        let missing = self.missing();
+        Found { log: missing.log.or_else(|| self.open_files().err()), ..missing }
     }
 
     /// Returns the files that were needed both before and after a listing that lacks them.
@@ -82,7 +93,9 @@ impl<D: Disk, P: FnMut() -> bool> Scrubber<D, P> {
         let database =
             before.database.filter(|it| Some(it) == after.database.as_ref()).map(|(name, _)| name);
         let log = segments.map(|id| id.name()).chain(superblock).chain(database).find_map(missing);
-        Found { snapshots: Vec::from_iter(newest), log }
+        let listed = names.iter().filter_map(|name| SegmentId::parse(name));
+        let first_segment = listed.chain(before.segments).map(|id| id.sequence).min();
+        Found { snapshots: Vec::from_iter(newest), log, first_segment }
     }
 
     /// The page cache is enough while all is well, so an idle node does not read its disk.

@@ -150,7 +150,7 @@ impl<W: Workload> World<W> {
         }
     }
 
-    /// No node heals without a healthy majority. If intact nodes that count as unhealthy prevent
+    /// No node heals without a healthy majority. If an intact node that is suspect prevents
     /// one, a person helps ("When a node cannot heal" in `docs/backups.md`).
     pub(crate) fn unblock_healing(&mut self) -> Result<(), Violation> {
         if 2 * self.members_that(Node::has_recovered).count_ones() as usize > self.nodes.len() {
@@ -159,14 +159,8 @@ impl<W: Workload> World<W> {
         let is_outnumbered = |it: &Node<_>| it.is_suspect() && it.is_intact();
         let heals_by_hand = self.nodes.iter().any(is_outnumbered) && !self.is_stranded();
         for node in 0..self.nodes.len() {
-            if !self.nodes[node].is_unwell() {
-                continue;
-            }
-            if self.nodes[node].is_intact() {
-                // A node calls its log damaged until it restarts, even if the segment is gone.
-                self.report.coverage.add_extra("node with outdated damage restarted by a person");
-                self.kill(node)?;
-            } else if heals_by_hand && !self.risks_blank_majority(node) {
+            let is_damaged = self.nodes[node].is_unwell() && !self.nodes[node].is_intact();
+            if is_damaged && heals_by_hand && !self.risks_blank_majority(node) {
                 self.report.coverage.add_extra("node beside a suspect one emptied by a person");
                 self.empty_disk(node, self.now)?;
             }

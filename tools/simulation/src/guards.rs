@@ -62,8 +62,9 @@ impl<W: Workload> World<W> {
         self.conditions.scenario.has_hashed_ids && 2 * blank > self.conditions.nodes
     }
 
-    /// Liveness: an empty voter counts as a data node unless the log calls it a witness. The log
-    /// forgets the role of a removed member, whom random changes may make a voter again.
+    /// Liveness: an empty voter counts as a data node unless the log calls it a witness ("before
+    /// a leader has recorded its role" in `docs/guarantees.md`). The log forgets the role of a removed
+    /// member, whom random changes may make a voter again.
     fn risks_unknown_role(&self, node: usize) -> bool {
         let roles = self.stated.committed_roles(|index| self.checks.committed_term(index));
         let is_logged = roles.is_some_and(|it| it.witnesses.contains(&self.nodes[node].id));

@@ -10,6 +10,7 @@ use std::collections::VecDeque;
 use admin::status::Names;
 use messages::{ClusterId, Term};
 use rand::RngExt;
+use servers::group::server::Server;
 use servers::lifecycle::bootstrap::Offer;
 use servers::lifecycle::{Action, Directory, Fact, HostAnswer, Lifecycle, Origin, Report, Service};
 use states::Micros;
@@ -155,6 +156,10 @@ impl<W: Workload> World<W> {
                 Beginning::Failed(error) => return Ok(Err(error)),
             },
             Action::Stop => self.kill(node)?,
+            Action::ClearRemovedDamage => {
+                self.report.coverage.add_extra("damaged segment removed by compaction");
+                self.nodes[node].server_mut().into_iter().for_each(Server::clear_removed_damage);
+            }
             Action::Quarantine => {
                 self.check_interval(id, &evidence.round)?;
                 if !evidence.round.has_majority_without(id) {

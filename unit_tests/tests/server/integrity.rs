@@ -1,7 +1,9 @@
 //! What a node concludes from findings about its own data.
 
 use messages::LogIndex;
-use servers::group::health::own::Finding::{Agreed, Contradicted, Diverged, Outvoted};
+use servers::group::health::own::Finding::{
+    Agreed, Contradicted, Diverged, FirstSegment, Outvoted, QuarantineCalledOff,
+};
 use servers::group::health::own::{Finding, OwnHealth, Reaction};
 use servers::group::health::vitals::Integrity;
 use servers::storage::Damage;
@@ -25,5 +27,33 @@ fn only_suspicion_ends_and_a_possibly_true_copy_is_never_given_up() {
         let reactions = Vec::from_iter(findings.into_iter().flat_map(|it| health.step(it)));
         assert_eq!(reactions.contains(&Reaction::MarkWrong), integrity == Integrity::WrongData);
         assert_eq!((health.integrity(), health.withholds_data()), (integrity, withholds), "{name}");
+    }
+}
+
+#[test]
+fn damage_ends_once_its_segments_are_removed_and_no_quarantine_can_follow() {
+    let in_segment = |number: u64| {
+        let file = format!("/data/{number:010}-00000000000000ab.log");
+        Finding::Damaged(Damage { file, offset: 0, what: "garbage" })
+    };
+    let outvoted = || Outvoted(LogIndex(5));
+    for (findings, integrity) in [
+        (vec![in_segment(2), FirstSegment(2), QuarantineCalledOff], Integrity::DamagedLog),
+        (vec![in_segment(2), FirstSegment(3)], Integrity::RemovedDamage),
+        (vec![in_segment(2), FirstSegment(3), QuarantineCalledOff], Integrity::Intact),
+        (vec![in_segment(4), in_segment(2), FirstSegment(3)], Integrity::DamagedLog),
+        (
+            vec![in_segment(2), FirstSegment(3), damaged(), QuarantineCalledOff],
+            Integrity::DamagedLog,
+        ),
+        (vec![damaged(), FirstSegment(3), QuarantineCalledOff], Integrity::DamagedLog),
+        (
+            vec![in_segment(2), outvoted(), FirstSegment(3), QuarantineCalledOff],
+            Integrity::WrongData,
+        ),
+    ] {
+        let (mut health, name) = (OwnHealth::default(), format!("{findings:?}"));
+        findings.into_iter().for_each(|finding| drop(health.step(finding)));
+        assert_eq!(health.integrity(), integrity, "{name}");
     }
 }

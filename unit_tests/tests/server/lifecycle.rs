@@ -234,6 +234,15 @@ fn files_are_quarantined_only_beside_a_quorum_that_is_known_to_be_healthy() {
 }
 
 #[test]
+fn damage_that_compaction_has_removed_is_cleared_without_a_quarantine() {
+    let mut scene = Scene::created();
+    scene.own.integrity = Integrity::RemovedDamage;
+    scene.finds_intact();
+    scene.pass(4);
+    assert!(last!(scene, Action::ClearRemovedDamage => ()).is_some() && !has_quarantined(&scene));
+}
+
+#[test]
 fn a_node_that_may_have_the_only_true_copy_keeps_its_files() {
     for integrity in [Integrity::Suspect, Integrity::Diverged] {
         let mut scene = Scene::created();

@@ -48,10 +48,7 @@ fn a_silent_member_is_not_healthy_although_it_has_everything() {
 
 fn damage_log(bench: &mut Bench, node: u64) {
     let log = Some(Damage { file: "log".into(), offset: 0, what: "garbage" });
-    bench.tell(
-        node,
-        Event::Background(BackgroundEvent::Probed(Found { log, snapshots: Vec::new() })),
-    );
+    bench.tell(node, Event::Background(BackgroundEvent::Probed(Found { log, ..Found::default() })));
     bench.run_for(1);
 }
 

@@ -72,7 +72,7 @@ fn an_unreadable_sector_is_damage_at_a_start_as_for_the_scrubber() {
         let last = storage::inspect(&disk).unwrap().segments.pop().unwrap().file;
         let file = [last, "superblock".to_owned(), name(at(3, 1))][place].clone();
         disk.break_sector(&file, 0);
-        let Found { snapshots, log } = wal.snapshot_files().scrubber(|| true).read(None);
+        let Found { snapshots, log, .. } = wal.snapshot_files().scrubber(|| true).read(None);
         match open(disk.fork()) {
             Err(OpenError::Damaged(damage)) => assert_eq!(Some(damage), log),
             Ok(opened) => assert_eq!(opened.recovered.lost, [snapshots[0].1.to_string()]),
@@ -182,7 +182,8 @@ fn replace_by_copy(path: &Path) {
 
 #[test]
 fn a_running_node_notices_lost_segments_and_superblocks() {
-    assert_eq!(found_after("0", |_| ()), [Found::default(), Found::default()]);
+    let intact = Found { first_segment: Some(1), ..Found::default() };
+    assert_eq!(found_after("0", |_| ()), [intact.clone(), intact]);
     let names = |found: &Found, prefix: &str| {
         found.log.as_ref().is_some_and(|damage| damage.file.contains(&format!("/{prefix}")))
     };
@@ -194,7 +195,9 @@ fn a_running_node_notices_lost_segments_and_superblocks() {
         }
     }
     let oldest = "0000000001";
-    assert!(found_after(oldest, delete).iter().all(|found| names(found, oldest)));
+    assert!(found_after(oldest, delete).iter().all(|found| {
+        names(found, oldest) && found.first_segment == Some(1) // a lost segment is not compacted
+    }));
     assert!(names(&found_after(oldest, truncate)[1], oldest));
 }
 
@@ -204,7 +207,7 @@ fn a_running_node_notices_a_lost_snapshot() {
     let [probed, scrubbed] = found_after("snapshot", delete);
     let [[_, truncated], [_, replaced]] =
         [truncate, by_older].map(|harm| found_after("snapshot", harm));
-    for Found { snapshots, log } in [probed, scrubbed, truncated, replaced] {
+    for Found { snapshots, log, .. } in [probed, scrubbed, truncated, replaced] {
         assert!(matches!(snapshots[..], [(position, _)] if position == at(2, 1)), "{snapshots:?}");
         assert_eq!(log, None);
     }

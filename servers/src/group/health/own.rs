@@ -11,8 +11,9 @@
 //!    └───────────────────────────────────────▶ Diverged ──────▶ a person decides
 //! ```
 //!
-//! Must never take back wrong data or damage: another node could rely on this node while its
-//! quarantine is under way.
+//! Must never take back wrong data or damage while a quarantine may be under way, since another
+//! node could then rely on this one. So if compaction removes the damaged segments, the node first
+//! reports `RemovedDamage`. It is intact again only when the lifecycle has seen that.
 
 use messages::LogIndex;
 use messages::health::Condition;
@@ -33,6 +34,10 @@ pub enum Finding {
     Outvoted(LogIndex),
     /// The node's log on disk is damaged.
     Damaged(Damage),
+    /// The node's log now begins with the segment of this number.
+    FirstSegment(u64),
+    /// No quarantine can follow any more from damage that was removed.
+    QuarantineCalledOff,
     /// A leader has committed another history.
     Diverged,
     /// The node is recovering, or has dropped its state for a snapshot.
@@ -52,6 +57,8 @@ pub enum Reaction {
     MarkWrong,
     /// Store whether the data is [disputed](crate::storage::DISPUTED_DATA).
     MarkDisputed(bool),
+    /// Read all files again. The damage that was removed may have hidden more.
+    ScrubAgain,
     /// Log an error.
     Log(String),
 }
@@ -60,11 +67,23 @@ pub enum Reaction {
 #[derive(Debug, Default)]
 pub struct OwnHealth {
     condition: Condition,
+    damage: Option<DamagedPart>,
     is_suspect: bool,
     is_disputed: bool,
     is_diverged: bool,
     has_caught_up: bool,
     is_connected: bool,
+}
+
+/// The part of a node's files that is known to be damaged. A greater value lasts longer.
+#[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord)]
+enum DamagedPart {
+    /// Only segments that compaction has removed since.
+    Removed,
+    /// The segment of this number, and perhaps older ones.
+    Segment(u64),
+    /// Another file, which compaction does not remove.
+    Other,
 }
 
 impl OwnHealth {
@@ -97,11 +116,25 @@ impl OwnHealth {
                      serving clients"
                 )));
             }
-            Finding::Damaged(damage) if self.condition == Condition::Well => {
-                self.condition = Condition::DamagedLog;
-                reactions.push(Reaction::Log(format!("{damage}: this node would fail to restart")));
+            Finding::Damaged(damage) => {
+                let part = damage.segment().map_or(DamagedPart::Other, DamagedPart::Segment);
+                self.damage = self.damage.max(Some(part));
+                if self.condition == Condition::Well {
+                    self.condition = Condition::DamagedLog;
+                    let line = format!("{damage}: this node would fail to restart");
+                    reactions.push(Reaction::Log(line));
+                }
             }
-            Finding::Outvoted(_) | Finding::Damaged(_) | Finding::Disputed => {}
+            Finding::FirstSegment(first) => {
+                if matches!(self.damage, Some(DamagedPart::Segment(number)) if number < first) {
+                    self.damage = Some(DamagedPart::Removed);
+                }
+            }
+            Finding::QuarantineCalledOff if self.has_removed_damage() => {
+                (self.condition, self.damage) = (Condition::Well, None);
+                reactions.push(Reaction::ScrubAgain);
+            }
+            Finding::Outvoted(_) | Finding::Disputed | Finding::QuarantineCalledOff => {}
             // The mark keeps the files even if the log, which records the halt, is damaged later.
             Finding::Diverged => (self.is_diverged, self.is_suspect) = (true, true),
             Finding::LacksState => self.has_caught_up = false,
@@ -114,12 +147,17 @@ impl OwnHealth {
         reactions
     }
 
+    fn has_removed_damage(&self) -> bool {
+        self.condition == Condition::DamagedLog && self.damage == Some(DamagedPart::Removed)
+    }
+
     pub fn integrity(&self) -> Integrity {
         match self.condition {
             _ if self.is_diverged => Integrity::Diverged,
             Condition::WrongData => Integrity::WrongData,
             // Before `DamagedLog`: a suspect node may have the only correct data, so it keeps its log.
             _ if self.is_suspect => Integrity::Suspect,
+            _ if self.has_removed_damage() => Integrity::RemovedDamage,
             Condition::DamagedLog => Integrity::DamagedLog,
             Condition::Well => Integrity::Intact,
         }

@@ -74,6 +74,9 @@ pub enum Integrity {
     Suspect,
     /// The log on disk is damaged, so the node could not start again.
     DamagedLog,
+    /// Compaction has removed the damaged segments. To the other nodes the log is still damaged,
+    /// until the lifecycle has confirmed that it will not quarantine the files for that.
+    RemovedDamage,
     /// A confirmed majority holds other data.
     WrongData,
     /// The node holds committed entries that its leader lacks, and may have the only true copy.

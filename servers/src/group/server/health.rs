@@ -16,7 +16,7 @@ use crate::group::health::digests::{Comparison, MachineWarnings, NotVerified, Ve
 use crate::group::health::own::{Finding, Reaction};
 use crate::group::health::vitals::Integrity;
 use crate::machine::StateMachine;
-use crate::os::log::error;
+use crate::os::log::{error, info};
 use crate::storage::scrub::Found;
 
 /// Time between two attempts of a wrong leader to transfer leadership.
@@ -117,6 +117,10 @@ impl<M: StateMachine> Server<M> {
                 Reaction::MarkWrong => self.outbox.tasks.push(BackgroundTask::MarkAsWrong),
                 Reaction::MarkDisputed(is_disputed) => {
                     self.outbox.tasks.push(BackgroundTask::MarkAsDisputed(is_disputed))
+                }
+                Reaction::ScrubAgain => {
+                    info!("compaction has removed the damaged part of the log");
+                    self.health.scrub.want();
                 }
                 Reaction::Log(line) => error!("{line}"),
             }
@@ -256,5 +260,17 @@ impl<M: StateMachine> Server<M> {
         if let Some(damage) = found.log {
             self.find(Finding::Damaged(damage));
         }
+        if let Some(first) = found.first_segment {
+            self.find(Finding::FirstSegment(first));
+        }
+        if !self.settings.may_be_quarantined {
+            self.clear_removed_damage();
+        }
+    }
+
+    /// Makes the node intact again if compaction has removed all damage that it has found. No
+    /// quarantine may be under way.
+    pub fn clear_removed_damage(&mut self) {
+        self.find(Finding::QuarantineCalledOff);
     }
 }

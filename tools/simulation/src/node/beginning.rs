@@ -262,6 +262,7 @@ impl<M: StateMachine> Node<M> {
             snapshot_part: conditions.snapshot_part,
             reply_part: conditions.snapshot_part as usize,
             verify_every: Micros(conditions.verify_every),
+            may_be_quarantined: conditions.scenario.asks_peers,
             rises: conditions.scenario.has_hashed_ids,
             priority: if conditions.scenario.has_priorities { self.id.0 % 3 } else { 0 },
             ..ServerSettings::default()

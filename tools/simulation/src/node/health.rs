@@ -172,8 +172,10 @@ impl<M: StateMachine> Node<M> {
             || tasks.iter().chain(&up.tasks).any(|it| matches!(it, BackgroundTask::MarkAsWrong));
         let fault = match up.server.integrity() {
             Integrity::Diverged => "halts, since a leader contradicts what it has committed",
-            Integrity::DamagedLog if !flips.in_log => "takes its whole log for damaged",
-            Integrity::Intact | Integrity::DamagedLog => {
+            Integrity::DamagedLog | Integrity::RemovedDamage if !flips.in_log => {
+                "takes its whole log for damaged"
+            }
+            Integrity::Intact | Integrity::DamagedLog | Integrity::RemovedDamage => {
                 flips.wrong_in = None;
                 return Ok(());
             }
