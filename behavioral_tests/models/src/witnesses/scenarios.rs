@@ -203,7 +203,13 @@ pub static SCENARIOS: &[Scenario] = &[
         about: "n4 replaces a data node of 2+1: one leader ends the change, and another reverts it",
         ..STALLED
     },
-    Scenario { name: "W15", about: "the same at level 12", level: Level::TWELFTH, ..STALLED },
+    Scenario {
+        name: "W15",
+        about: "the same at level 12, where the old data nodes must first hold the log",
+        level: Level::TWELFTH,
+        goal: has_reverted,
+        ..STALLED
+    },
 ];
 
 /// n4 is to replace n2. Only n1 has the entry that ends the change, and n2 stands for election.
