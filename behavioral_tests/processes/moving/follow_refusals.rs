@@ -1,11 +1,13 @@
 //! What `raft follow` refuses, with masters whose answers the test chooses.
 
+use std::sync::{Arc, Mutex};
+
 use client::{Reply, request};
 use testbed::fake::Fake;
 
 use super::follow::{arrives, caught_up, fails, follow};
 use crate::common::cluster::{Cluster, bulk, ok};
-use crate::common::{Ports, raft};
+use crate::common::{Ports, Process, raft};
 
 /// An RDB file with the string `a`, without a checksum.
 const COPY: &[u8] = b"REDIS0009\xfe\0\0\x01a\x011\xff\0\0\0\0\0\0\0\0";
@@ -104,4 +106,51 @@ fn a_command_that_fails_breaks_the_link_until_a_new_copy() {
     }
     let _follower = caught_up(follow(&master(COPY, "incr a").address, &cluster).arg("--replace"));
     arrives(&cluster, "0", "a", "2");
+}
+
+#[test]
+#[ignore = "slow"]
+fn a_source_that_was_followed_is_retried_unless_it_needs_an_operator() {
+    // The source answers one command with this, and closes the connection at each acknowledgement.
+    let fault = Arc::new(Mutex::new(("PSYNC", "-ERR BGSAVE failed, replication can't continue")));
+    let shared = Arc::clone(&fault);
+    let source = Fake::start(move |words| {
+        let (failing, reply) = *shared.lock().unwrap();
+        Some(match Vec::from_iter(words.iter().map(String::as_str))[..] {
+            ["REPLCONF", "ACK", _] if failing.is_empty() => Vec::new(),
+            ["REPLCONF", "ACK", _] => return None,
+            [name, ..] if name == failing => format!("{reply}\r\n").into_bytes(),
+            ["INFO", _] => text("redis_mode:standalone\r\n"),
+            ["PSYNC", "?", _] => {
+                [format!("+FULLRESYNC abc 0\r\n${}\r\n", COPY.len()).as_bytes(), COPY].concat()
+            }
+            ["PSYNC", ..] => b"+CONTINUE\r\n".to_vec(),
+            _ => b"+OK\r\n".to_vec(),
+        })
+    });
+    let fail = |command, reply| *fault.lock().unwrap() = (command, reply);
+    let retries = |follower: &mut Process, why: &str| {
+        follower.log_where(|line| line.contains(why) && line.ends_with("; trying again"));
+    };
+    let cluster = Cluster::start_new(1, &[]);
+    let mut follower = Process::start(&mut follow(&source.address, &cluster));
+    retries(&mut follower, "BGSAVE failed");
+    fail("", "");
+    arrives(&cluster, "0", "a", "1");
+    for (command, reply) in [
+        ("PSYNC", "-ERR Can't SYNC while failing over"),
+        ("PSYNC", "+no backend"),
+        ("REPLCONF", "-OOM of a proxy"),
+        ("PING", "-MISCONF cannot save"),
+    ] {
+        fail(command, reply);
+        retries(&mut follower, &reply[1..]);
+    }
+    follower.kill();
+    follower = Process::start(&mut follow(&source.address, &cluster));
+    retries(&mut follower, "MISCONF");
+    fail("", "");
+    follower.log_where(|line| line.contains("resumes at offset 0"));
+    fail("PSYNC", "-NOPERM this user may not");
+    assert_eq!(follower.exit_code(), Some(1));
 }

@@ -84,16 +84,11 @@ pub fn follow(request: FollowRequest) -> anyhow::Result<()> {
     if admission::is_over(&status, server.address(), replace) {
         return Ok(());
     }
-    let start = match examine(server) {
+    let was_followed = status.phase.is_fed() && status.source == server.address();
+    let start = match examine(&if was_followed { server.followed() } else { server.clone() }) {
         Ok(master) => admission::admit(&status, keys(at)? > 0, server.address(), &master, replace)?,
         // It has been followed, so its address is no mistake.
-        Err(failure)
-            if failure.code() == exit::UNAVAILABLE
-                && status.phase.is_fed()
-                && status.source == server.address() =>
-        {
-            Start::Resume
-        }
+        Err(failure) if failure.code() == exit::UNAVAILABLE && was_followed => Start::Resume,
         Err(failure) => bail!(failure),
     };
     if matches!(start, Start::Begin { .. })
@@ -185,10 +180,11 @@ struct Follower<'a> {
 
 impl Follower<'_> {
     fn run(&mut self, start: Start) -> anyhow::Result<Infallible> {
-        let mut resumed = None;
+        let (mut server, mut resumed) = (self.request.server.clone(), None);
         match start {
             Start::Begin { replaces } => self.begins = Some(replaces),
             Start::Resume => {
+                server = server.followed();
                 // Only now does the position stand still: an earlier follower may have fed on.
                 self.status = self.link.resume(self.status.run)?;
                 let is_whole = self.status.phase == Phase::Following;
@@ -201,7 +197,7 @@ impl Follower<'_> {
         }
         let (sender, copies) = mpsc::sync_channel(1);
         let receiver = Receiver {
-            server: self.request.server.clone(),
+            server,
             directory: self.directory.clone(),
             report: self.report.clone(),
             spool: resumed.as_ref().map(|(_, spool)| Arc::clone(spool)),

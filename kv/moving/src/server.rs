@@ -27,8 +27,24 @@ const SYSTEM_CA_FILES: [&str; 4] = [
     "/etc/ssl/cert.pem",
 ];
 /// The errors of a server that cannot serve now, but will.
-const PASSING: [&str; 5] =
-    ["LOADING", "BUSY", "NOMASTERLINK", "MASTERDOWN", "ERR max number of clients"];
+const PASSING: [&str; 6] = [
+    "LOADING",
+    "BUSY",
+    "NOMASTERLINK",
+    "MASTERDOWN",
+    "ERR max number of clients",
+    "ERR BGSAVE failed",
+];
+/// The errors that last until an operator changes credentials, permissions or settings.
+const NEEDING_OPERATOR: [&str; 7] = [
+    "NOAUTH",
+    "WRONGPASS",
+    "NOPERM",
+    "DENIED",
+    "ERR invalid password",
+    "ERR unknown command",
+    "ERR wrong number of arguments",
+];
 
 // A doc comment would replace the help of the subcommand.
 #[allow(missing_docs)]
@@ -56,6 +72,8 @@ pub struct Server {
     user: Option<Vec<u8>>,
     password: Option<Vec<u8>>,
     tls: Option<Foreign>,
+    /// It has replicated to our cluster before.
+    was_followed: bool,
 }
 
 impl Options {
@@ -78,7 +96,7 @@ impl Options {
         let password = password.or(variable.map(OsStringExt::into_vec));
         let tls = needs_tls.then(|| self.tls()).transpose();
         let tls = tls.map_err(|why| Failure::new(exit::CONFIGURATION, why))?;
-        Ok(Server { address, user, password, tls })
+        Ok(Server { address, user, password, tls, was_followed: false })
     }
 
     fn tls(&self) -> Result<Foreign, String> {
@@ -94,6 +112,12 @@ impl Server {
     /// Returns `HOST:PORT`.
     pub fn address(&self) -> &str {
         &self.address
+    }
+
+    /// Returns this server as one that has been followed. Its address and settings are then known
+    /// to work, so its errors count as temporary unless they are known to need an operator.
+    pub(crate) fn followed(&self) -> Server {
+        Server { was_followed: true, ..self.clone() }
     }
 
     pub(crate) fn uses_tls(&self) -> bool {
@@ -156,7 +180,7 @@ impl Server {
     pub fn info(&self, client: &mut Client, section: &str) -> Result<Info, Failure> {
         match self.call(client, &["INFO", section])? {
             Reply::Error(error) => Err(self.refusal("INFO", &error)),
-            reply => Info::of(&reply).ok_or_else(|| self.failure("sent an invalid reply to INFO")),
+            reply => Info::of(&reply).ok_or_else(|| self.invalid_reply("INFO")),
         }
     }
 
@@ -200,6 +224,12 @@ impl Server {
         Failure::new(exit::FAILED, format!("the old server {self} {rest}"))
     }
 
+    /// Returns the failure for a reply that no Redis gives, such as that of a proxy without a backend.
+    pub(crate) fn invalid_reply(&self, to: impl fmt::Display) -> Failure {
+        let code = if self.was_followed { exit::UNAVAILABLE } else { exit::FAILED };
+        Failure::new(code, format!("the old server {self} sent an invalid reply to {to}"))
+    }
+
     /// Returns the failure for an error with which the server has answered.
     pub(crate) fn refusal(&self, what: &str, error: &str) -> Failure {
         let advice = match error.split(' ').next() {
@@ -207,14 +237,17 @@ impl Server {
             Some("WRONGPASS") => format!(" Check the URL and ${PASSWORD_VARIABLE}"),
             _ => String::new(),
         };
-        let passes = PASSING.iter().any(|start| error.starts_with(start));
+        let is_among = |errors: &[&str]| errors.iter().any(|start| error.starts_with(start));
+        let passes = is_among(&PASSING) || (self.was_followed && !is_among(&NEEDING_OPERATOR));
         let text = format!("the old server {self} refuses {what}: {}{advice}", text::plain(error));
         Failure::new(if passes { exit::UNAVAILABLE } else { exit::FAILED }, text)
     }
 
     /// Returns the failure for an error of the connection.
     pub(crate) fn lost(&self, error: &io::Error) -> Failure {
-        let is_of_tls = error.kind() == io::ErrorKind::PermissionDenied;
+        // With a code of the system, a denial comes from a local firewall.
+        let is_of_tls =
+            error.kind() == io::ErrorKind::PermissionDenied && error.raw_os_error().is_none();
         let reason = client::reason(error).replace("$RAFT_CERT and $RAFT_KEY", "--old-cert");
         let advice = match () {
             () if reason.contains("unknown CA") => " (--old-ca)",

@@ -165,7 +165,7 @@ impl Master<'_> {
 
     fn strange(&self, line: &str) -> Failure {
         let line = text::quoted(line.as_bytes());
-        self.server.failure(format!("sent an invalid reply to PSYNC: {line}"))
+        self.server.invalid_reply(format!("PSYNC: {line}"))
     }
 }
 

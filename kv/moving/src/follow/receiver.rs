@@ -73,6 +73,7 @@ impl Receiver {
                     ),
                 });
                 let file = master.copy(&self.directory, &self.report)?;
+                self.server = server.followed();
                 let reach = Reach { id, received: offset, committed: None };
                 let spool = Arc::new(Spool::new(&self.directory, reach)?);
                 self.deliver(Ok(Copy { file, offset, spool: Arc::clone(&spool) }));
