@@ -67,6 +67,27 @@ fn moves_with_users_and_functions(name: &str, rules: &str, lua: Option<&str>) {
 
 #[test]
 #[ignore = "needs redis-server"]
+fn a_renamed_write_is_reported_and_blocks_the_plan_once_it_is_used() {
+    let renames = [("flushdb", "wipe"), ("xgroup", "groups"), ("keys", "find"), ("flushall", "")];
+    let arguments = renames.map(|(name, new)| ["--rename-command", name, new]).concat();
+    let (redis, cluster) = (Redis::start(&arguments), Cluster::start_new(1, &[]));
+    run(&mut redis.client(), &["find *"]);
+    let expected = [
+        ": flushdb, keys, xgroup. After the switch",
+        "Give users the rules -flushall\n",
+        "FLUSHDB is renamed there",
+        "XGROUP is renamed there",
+    ];
+    plan(&redis.url(), &cluster, &[], 0, &expected);
+    run(&mut redis.client(), &["groups create x g 0 mkstream", "wipe", "wipe"]);
+    plan(&redis.url(), &cluster, &[], 1, &["in use (calls: 1)", "in use (calls: 2)"]);
+
+    let silent = Redis::start(&["--rename-command", "command", ""]);
+    plan(&silent.url(), &cluster, &[], 0, &["That was not checked"]);
+}
+
+#[test]
+#[ignore = "needs redis-server"]
 fn users_and_functions_move_there_and_back() {
     moves_with_users_and_functions("", "", Some("redis"));
 }

@@ -11,6 +11,7 @@ pub mod link;
 pub mod plan;
 mod quoting;
 pub mod rehearsal;
+mod renamed;
 pub mod server;
 mod survey;
 pub mod switch;

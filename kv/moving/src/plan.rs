@@ -19,6 +19,7 @@ use crate::files::Loss;
 use crate::follow::admission::{self, Start};
 use crate::follow::{FollowRequest, SMALL_BACKLOG};
 use crate::link::Link;
+use crate::renamed;
 use crate::server::Info;
 use crate::survey::{self, Ours};
 use crate::talk::{self, Scan, bytes, items, number, request};
@@ -56,6 +57,7 @@ pub fn plan(request: FollowRequest) -> anyhow::Result<()> {
     plan.keys()?;
     plan.memory()?;
     plan.commands()?;
+    plan.renamed_commands();
     plan.functions();
     plan.users(&ours)?;
     plan.left_behind();
@@ -232,12 +234,17 @@ impl Plan<'_> {
         Ok(())
     }
 
-    fn commands(&mut self) -> anyhow::Result<()> {
-        let used = self.info.fields().filter_map(|(name, counts)| {
+    /// Returns the commands that the old server has executed, with the number of calls.
+    fn used(info: &Info) -> Vec<(&str, u64)> {
+        let used = info.fields().filter_map(|(name, counts)| {
             let calls = counts.split(',').find_map(|count| count.strip_prefix("calls="))?;
             Some((name.strip_prefix("cmdstat_")?, calls.parse::<u64>().ok().filter(|it| *it > 0)?))
         });
-        let used = Vec::from_iter(used);
+        Vec::from_iter(used)
+    }
+
+    fn commands(&mut self) -> anyhow::Result<()> {
+        let used = Plan::used(&self.info);
         let requests =
             Vec::from_iter(used.iter().map(|(name, _)| request!["COMMAND", "INFO", name]));
         let known = talk::ask_all(&mut self.node, &requests)?;
@@ -257,6 +264,33 @@ impl Plan<'_> {
             ));
         }
         Ok(())
+    }
+
+    /// The old server replicates a renamed command under its new name, which the cluster lacks.
+    fn renamed_commands(&mut self) {
+        let renamed = match renamed::list(&mut self.old) {
+            Ok(renamed) => renamed,
+            Err(error) => {
+                let text = "A write command that has another name there would break the link";
+                return self.warnings.push(format!("{text}. That was not checked, since {error}."));
+            }
+        };
+        let used = Plan::used(&self.info);
+        for command in renamed.iter().filter(|command| command.is_replicated) {
+            let is_it = |name: &str| name.split('|').next() == Some(&command.name);
+            let calls: u64 = used.iter().filter(|it| is_it(it.0)).map(|(_, calls)| calls).sum();
+            let text = format!(
+                "{} is renamed there, and may be replicated under its new name, which breaks the link",
+                command.name.to_uppercase()
+            );
+            match calls {
+                0 => self.warnings.push(format!("{text}. Do not use it during the migration.")),
+                _ => self.obstacles.push(format!(
+                    "{text}. It is in use (calls: {calls}). Undo the rename-command, or stop using \
+                     it and send the old server CONFIG RESETSTAT."
+                )),
+            }
+        }
     }
 
     fn left_behind(&mut self) {

@@ -7,6 +7,7 @@ use console::exit::Failure;
 use console::text;
 use store::scope::DATABASES;
 
+use crate::renamed;
 use crate::server::{Info, Server, TIMEOUT};
 use crate::talk::{self, bytes, items, number, request};
 
@@ -82,7 +83,16 @@ pub fn settings(from: &mut Client, to: &mut Client) -> Vec<String> {
             format!("Settings are not migrated. Send {}: config set {name} {wanted}", to.address())
         })
     }));
-    let disabled = Vec::from_iter(DANGEROUS.into_iter().filter(|name| lacks(from, name)));
+    let renamed = Vec::from_iter(renamed::list(from).into_iter().flatten().map(|it| it.name));
+    if !renamed.is_empty() {
+        let (from, names) = (from.address(), renamed.join(", "));
+        all.push(format!(
+            "Commands are renamed only at {from}: {names}. After the switch, clients must use the \
+             original names. Restrict those with ACL rules"
+        ));
+    }
+    let is_disabled = |name: &&str| !renamed.iter().any(|it| it == name) && lacks(from, name);
+    let disabled = Vec::from_iter(DANGEROUS.into_iter().filter(is_disabled));
     if !disabled.is_empty() {
         let (from, rules) = (from.address(), disabled.join(" -"));
         all.push(format!("Commands are disabled only at {from}. Give users the rules -{rules}"));
