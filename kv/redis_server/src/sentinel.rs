@@ -88,6 +88,8 @@ struct Talk<B> {
     sentinel: Rc<Sentinel<B>>,
     leadership: watch::Receiver<Leadership>,
     client: Option<SocketAddr>,
+    /// The host under which this client is told of the node, if that is not the member's.
+    own_host: Option<String>,
     protocol: Protocol,
     id: u64,
     channels: Channels,
@@ -119,13 +121,17 @@ impl<B: Backend> Sentinel<B> {
                 continue;
             };
             let Some(place) = server.admit() else { continue };
+            let own_host = server
+                .own_ip_for(stream.local_addr().ok().map(|at| at.ip()))
+                .map(|ip| ip.to_string());
             let talk = Talk {
                 sentinel: Rc::clone(&sentinel),
                 leadership: leadership.clone(),
                 client: stream.peer_addr().ok(),
                 protocol: Protocol::Resp2,
                 id: place.id,
-                channels: Channels::new(sentinel.topology()),
+                channels: Channels::new(sentinel.topology().with_own_host(own_host.clone())),
+                own_host,
                 credentials: None,
                 has_said_hello: false,
                 ends: false,
@@ -161,10 +167,10 @@ impl<B: Backend> Sentinel<B> {
     }
 
     /// Describes the cluster, after an election that has just begun.
-    async fn describe(&self, protocol: Protocol) -> Description<'_> {
+    async fn describe(&self, protocol: Protocol, own_host: Option<String>) -> Description<'_> {
         self.server.await_election(|| self.backend.status()).await;
         let (status, down_after) = (self.backend.status(), self.server.settings.silent_after);
-        let topology = self.server.topology(&status);
+        let topology = self.server.topology(&status).with_own_host(own_host);
         Description {
             name: &self.name,
             topology,
@@ -219,8 +225,8 @@ impl<B: Backend> Talk<B> {
     }
 
     fn announce(&mut self) {
-        let (name, now) = (&self.sentinel.name, self.sentinel.topology());
-        self.channels.announce(name, now, self.protocol, &mut self.out);
+        let now = self.sentinel.topology().with_own_host(self.own_host.clone());
+        self.channels.announce(&self.sentinel.name, now, self.protocol, &mut self.out);
     }
 
     async fn read(&mut self, parser: &mut Parser, request: &mut Vec<u8>, mut input: &[u8]) {
@@ -256,7 +262,7 @@ impl<B: Backend> Talk<B> {
                 reply::array(out, 1);
                 reply::bulk(out, self.sentinel.name.as_bytes());
             }
-            b"info" => self.sentinel.describe(protocol).await.put_info(out),
+            b"info" => self.sentinel.describe(protocol, self.own_host.clone()).await.put_info(out),
             // Most clients send no password to a sentinel, so only `FAILOVER` looks at it.
             b"auth" => {
                 self.credentials = Credentials::read(arguments);
@@ -330,7 +336,7 @@ impl<B: Backend> Talk<B> {
             "sentinels" => sentinel.await_ports().await,
             _ => {}
         }
-        let described = sentinel.describe(self.protocol).await;
+        let described = sentinel.describe(self.protocol, self.own_host.clone()).await;
         // redis-rb 4 asks the next sentinel after nil, but not after an error. go-redis 9 takes nil
         // for "no such key", and Predis for an address. Of these, only the first writes in lower
         // case without having said `HELLO`.

@@ -79,6 +79,8 @@ pub struct RedisServer {
     pub(crate) mode: ClientMode,
     /// Number of hosts that the configuration lists, members or not.
     pub(crate) listed: usize,
+    /// The node is standalone and listens at all addresses, so it has no one address for clients.
+    lacks_address: bool,
     /// Empty if the node does not tell it.
     pub(crate) presence: watch::Receiver<Presence>,
     pub(crate) guard: Rc<Guard>,
@@ -151,6 +153,7 @@ impl RedisServer {
             guard: Rc::new(Guard::new(&settings.access)),
             mode: ClientMode::default(),
             listed: settings.members.len(),
+            lacks_address: false,
             presence: watch::channel(Presence::new()).1,
             started: (settings.clock)(),
             started_at: (settings.wall)(),

@@ -1,6 +1,7 @@
 //! The state of a connection, and the short commands that read or change it.
 
 use std::cell::Cell;
+use std::net::IpAddr;
 use std::rc::Rc;
 
 use admin::backup::Backup;
@@ -93,6 +94,8 @@ pub struct NodeAccess<'a> {
     pub history: &'a dyn Fn() -> Option<String>,
     /// Returns the record of its last minutes in JSON, from the item with this number on.
     pub record: &'a dyn Fn(u64) -> Option<String>,
+    /// The address of this host at which the client has connected.
+    pub local_ip: Option<IpAddr>,
     /// Information that was fetched for the batch.
     pub fetched: &'a Fetched,
     /// Time from the batch's arrival to its outcome.

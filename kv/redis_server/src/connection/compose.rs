@@ -28,6 +28,7 @@ impl<B: Backend> Connection<B> {
         let took = now - self.state.client.active.get();
         let (status, describe, history, record) = (&status, &describe, &history, &record);
         let node = NodeAccess {
+            local_ip: self.state.client.local_ip,
             server,
             status,
             describe,

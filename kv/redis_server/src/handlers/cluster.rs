@@ -52,7 +52,11 @@ impl Shard {
             return None;
         }
         let status = (call.node.status)();
-        let topology = call.node.server.topology(&status);
+        // As in Redis, an empty host stands for the one that the client has used. Unlike this end of
+        // the connection, that is also right behind a forwarded port.
+        let own_ip = call.node.server.own_ip_for(call.node.local_ip);
+        let topology =
+            call.node.server.topology(&status).with_own_host(own_ip.map(|_| String::new()));
         let Some(master) = topology.master().or_else(|| keep_alive(&topology)).cloned() else {
             reply::error(call.out, "CLUSTERDOWN this node does not know the members yet");
             return None;

@@ -3,6 +3,7 @@
 
 use std::env::consts::{ARCH, OS};
 use std::fmt::Write;
+use std::net::SocketAddr;
 
 use admin::metrics::process;
 use config::extended::ClientMode;
@@ -272,11 +273,13 @@ fn raft(node: &NodeAccess, status: &Status, text: &mut String) -> std::fmt::Resu
     write!(text, "raft_recovering:{}\r\n", u8::from(status.forgetful))?;
     write!(text, "raft_wrong_clocks:{}\r\n", status.wrong_clocks.len())?;
     write!(text, "raft_leader:{}\r\n", leader.as_ref().map_or("", |leader| &leader.name))?;
-    write!(
-        text,
-        "raft_leader_address:{}\r\n",
-        leader.as_ref().map_or("", |leader| &leader.client)
-    )?;
+    let address = match node.server.own_ip_for(node.local_ip) {
+        Some(ip) if status.leader == Some(status.id) => {
+            SocketAddr::new(ip, settings.port).to_string()
+        }
+        _ => leader.map(|leader| leader.client).unwrap_or_default(),
+    };
+    write!(text, "raft_leader_address:{address}\r\n")?;
     write!(text, "raft_commit_index:{}\r\n", status.commit_index)?;
     write!(text, "raft_applied_index:{}\r\n", status.applied_index)?;
     write!(text, "raft_last_index:{}\r\n", status.last.index)?;

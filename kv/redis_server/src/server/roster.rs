@@ -2,7 +2,7 @@
 
 use std::cell::{Cell, RefCell};
 use std::collections::BTreeMap;
-use std::net::SocketAddr;
+use std::net::{IpAddr, SocketAddr};
 use std::os::fd::{AsRawFd, RawFd};
 use std::rc::{Rc, Weak};
 
@@ -74,6 +74,7 @@ pub struct Client {
     pub inbox: Rc<Inbox>,
     pub address: String,
     pub local_address: String,
+    pub local_ip: Option<IpAddr>,
     descriptor: RawFd,
     pub opened: Time,
     /// Name that the client gave to the connection.
@@ -156,13 +157,14 @@ impl Client {
     pub fn new(id: u64, stream: &TcpStream, guard: &Rc<Guard>, now: Time) -> Client {
         let unmapped = |at: SocketAddr| SocketAddr::new(at.ip().to_canonical(), at.port());
         let text = |at: Option<SocketAddr>| at.map_or("?:0".into(), |at| unmapped(at).to_string());
-        let peer = stream.peer_addr().ok();
+        let (peer, local) = (stream.peer_addr().ok(), stream.local_addr().ok());
         Client {
             id,
             login: Rc::new(Login::new(Rc::clone(guard), peer)),
             inbox: Rc::new(Inbox::new(id)),
             address: text(peer),
-            local_address: text(stream.local_addr().ok()),
+            local_address: text(local),
+            local_ip: local.map(|at| at.ip()),
             descriptor: stream.as_raw_fd(),
             opened: now,
             name: RefCell::default(),

@@ -1,5 +1,6 @@
 //! The members as Redis clients are told of them, by `ROLE`, `INFO`, `CLUSTER` and Sentinel alike.
 
+use std::net::IpAddr;
 use std::time::Duration;
 
 use config::create::SENTINEL_PORT_OFFSET;
@@ -79,6 +80,23 @@ impl RedisServer {
     }
 }
 
+impl RedisServer {
+    /// Tells the server whether it is a standalone node that listens at all addresses. Its member's
+    /// address is then a loopback address, which only clients on this host can use.
+    #[doc(hidden)]
+    #[must_use]
+    pub fn lacking_address(self, lacks_address: bool) -> RedisServer {
+        RedisServer { lacks_address, ..self }
+    }
+
+    /// Returns the address of this host at which a client has connected, if the client could not use
+    /// the member's address instead.
+    pub(crate) fn own_ip_for(&self, local: Option<IpAddr>) -> Option<IpAddr> {
+        let ip = local?.to_canonical();
+        (self.lacks_address && !ip.is_loopback()).then_some(ip)
+    }
+}
+
 impl Topology {
     /// `is_silent` stands in for members that `presence` lacks.
     pub fn new(
@@ -131,6 +149,14 @@ impl Topology {
             mode,
             has_majority: quorum::agrees(&status.membership, |id| !is_down(id)),
         }
+    }
+
+    /// Returns the topology with another host for this node, if there is one.
+    pub fn with_own_host(mut self, host: Option<String>) -> Topology {
+        if let Some((own, host)) = self.hosts.iter_mut().find(|it| it.id == self.own).zip(host) {
+            own.address.0 = host;
+        }
+        self
     }
 
     pub fn host(&self, id: NodeId) -> Option<&TopologyMember> {

@@ -5,6 +5,7 @@ mod clients;
 mod stored_users;
 
 use std::io;
+use std::net::SocketAddr;
 use std::net::TcpListener;
 use std::rc::Rc;
 use std::sync::Arc;
@@ -86,10 +87,13 @@ pub fn start_store<M: StateMachine + 'static>(
     let http = listen::for_http(&config.http_listen)?;
     let (host, timeout, mode) = (host(config), config.client_timeout, config.mode);
     let listed = config.members.len();
+    let is_wildcard =
+        config.client_listen.parse().is_ok_and(|at: SocketAddr| at.ip().is_unspecified());
+    let lacks_address = config.is_standalone && is_wildcard;
     let admin = assembly::admin_settings(config, identity, security, &Application::Store, takeover);
     let serve = move |mailbox: Mailbox| {
         let server = RedisServer::new(server).on_host(host).with_events(events, timeout);
-        let server = server.with_listed(listed).with_unique_ids();
+        let server = server.with_listed(listed).lacking_address(lacks_address).with_unique_ids();
         let server = server.appearing(mode, mailbox.published().presence());
         let admin = admin::Admin::new(admin, mailbox, standing);
         let explaining = Arc::clone(&admin);
