@@ -15,6 +15,7 @@ pub mod threads;
 use std::io;
 use std::num::NonZeroU64;
 use std::os::fd::AsFd;
+use std::os::unix::net::SocketAddr;
 use std::path::Path;
 use std::sync::LazyLock;
 use std::time::Duration;
@@ -44,6 +45,29 @@ pub fn kernel_file(path: impl AsRef<Path>) -> Option<String> {
 /// Returns the name of this host.
 pub fn host_name() -> String {
     rustix::system::uname().nodename().to_string_lossy().into_owned()
+}
+
+/// Returns the address of a Unix socket in the abstract namespace, which only Linux has.
+pub fn abstract_socket(name: &[u8]) -> io::Result<SocketAddr> {
+    #[cfg(target_os = "linux")]
+    if is_linux() {
+        use std::os::linux::net::SocketAddrExt;
+        return SocketAddr::from_abstract_name(name);
+    }
+    Err(io::ErrorKind::Unsupported.into())
+}
+
+/// Returns whether a process that this one may inspect has a deleted file open that had this
+/// canonical path. Reads the descriptors of all processes, so it is slow. Other systems cannot tell.
+pub(crate) fn is_open_though_deleted(path: &Path) -> bool {
+    let mut deleted = path.as_os_str().to_owned();
+    deleted.push(" (deleted)"); // proc_pid_fd(5)
+    let entries = |directory: &Path| directory.read_dir().into_iter().flatten().flatten();
+    is_linux()
+        && entries(Path::new("/proc"))
+            .filter(|entry| entry.file_name().to_str().is_some_and(|it| it.parse::<u32>().is_ok()))
+            .flat_map(|process| entries(&process.path().join("fd")))
+            .any(|descriptor| descriptor.path().read_link().is_ok_and(|file| file == deleted))
 }
 
 /// Raises the limit of open files on macOS, where it starts at 256: too few for a process that

@@ -44,10 +44,11 @@ pub use error::{Cut, Damage, OpenError, WalError};
 pub use fetcher::Fetcher;
 pub use files::directory::sync as sync_directory;
 #[doc(hidden)]
-pub use files::directory::{LOCK, make as create_directory, private_directory, private_file};
+pub use files::directory::{make as create_directory, private_directory, private_file};
 pub use files::directory_disk::DirectoryDisk;
 pub use files::disk::Disk;
 pub use files::in_place::needs_room_to_overwrite;
+pub use files::lock::LOCK;
 #[doc(hidden)]
 pub use files::quarantine::quarantine_locked;
 pub use files::quarantine::{is_half_quarantined, quarantine};

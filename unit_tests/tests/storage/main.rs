@@ -6,6 +6,7 @@ mod child_processes;
 mod committed;
 mod damage;
 mod full_disk;
+mod locking;
 mod log;
 mod log_format;
 mod log_on_disk;

@@ -21,7 +21,9 @@ pub fn lock(directory: &Path) -> Result<Option<File>, Failure> {
         Ok((Ok(()), file)) => Ok(Some(file)),
         Ok((Err(TryLockError::WouldBlock), _)) => {
             let directory = directory.display();
-            let text = format!("another raft init is running in {directory}; wait until it ends");
+            let text = format!(
+                "another raft init is running in {directory}, or a node has its data there"
+            );
             Err(Failure::new(exit::CANNOT_CREATE, text))
         }
         // Some network file systems cannot lock directories.

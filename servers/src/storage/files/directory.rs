@@ -1,5 +1,4 @@
-//! The data directory itself: creating it, locking it, and making its file names durable. Must
-//! never let two processes write to one directory.
+//! The data directory itself: creating it, and making its file names durable.
 
 use std::fs::{self, DirBuilder, File, OpenOptions, Permissions};
 use std::io;
@@ -7,14 +6,10 @@ use std::os::unix::fs::{DirBuilderExt, OpenOptionsExt, PermissionsExt};
 use std::path::Path;
 use std::sync::Arc;
 
-use rustix::fs::{FlockOperation, flock};
 use rustix::io::Errno;
 
 use crate::storage::files::disk::is_refusal;
 use crate::storage::{OpenError, is_ours, retention};
-
-/// Name of the file whose lock says that a process has the directory open.
-pub const LOCK: &str = "lock";
 
 /// Returns options that write, and create a file that only its owner can read.
 pub fn private_file() -> OpenOptions {
@@ -81,61 +76,6 @@ pub fn sync(directory: &Path) -> io::Result<()> {
     }
 }
 
-/// The lock of a directory, until it is dropped.
-#[derive(Debug)]
-pub(in crate::storage) struct Lock(File);
-
-impl Drop for Lock {
-    fn drop(&mut self) {
-        // Closing is not enough: a child process shares the lock until its exec (flock(2)).
-        let _ = flock(&self.0, FlockOperation::Unlock);
-    }
-}
-
-/// Locks a directory for the only process that may write to it.
-pub(in crate::storage) fn lock(directory: &Path) -> Result<Lock, OpenError> {
-    let path = directory.join(LOCK);
-    let file = private_file().create(true).truncate(false).open(&path);
-    let file = file.map_err(|error| cannot_create(&path, error))?;
-    match try_lock(directory, &file, FlockOperation::NonBlockingLockExclusive)? {
-        Ok(()) => Ok(Lock(file)),
-        Err(error) => {
-            let why = format!("it cannot be locked: {error}");
-            Err(cannot_create(&path, io::Error::new(error.kind(), why)))
-        }
-    }
-}
-
-/// Keeps other processes from writing to a directory. Returns no lock if
-/// the directory was never opened. The inner error is the reason why it is unknown whether another
-/// process has the directory open.
-pub(in crate::storage) fn lock_to_read(
-    directory: &Path,
-) -> Result<io::Result<Option<Lock>>, OpenError> {
-    let file = match File::open(directory.join(LOCK)) {
-        Ok(file) => file,
-        Err(error) if error.kind() == io::ErrorKind::NotFound => return Ok(Ok(None)),
-        Err(error) => return Ok(Err(error)),
-    };
-    // A shared lock: on NFS an exclusive one requires write access (flock(2)).
-    let locked = try_lock(directory, &file, FlockOperation::NonBlockingLockShared)?;
-    Ok(locked.map(|()| Some(Lock(file))))
-}
-
-fn try_lock(
-    directory: &Path,
-    file: &File,
-    kind: FlockOperation,
-) -> Result<io::Result<()>, OpenError> {
-    match flock(file, kind) {
-        // POSIX allows both errors for a lock that another process holds.
-        Err(Errno::WOULDBLOCK | Errno::ACCESS) => {
-            Err(OpenError::Locked { folder: directory.display().to_string() })
-        }
-        locked => Ok(locked.map_err(io::Error::from)),
-    }
-}
-
-fn cannot_create(path: &Path, error: io::Error) -> OpenError {
+pub(super) fn cannot_create(path: &Path, error: io::Error) -> OpenError {
     OpenError::CannotCreate { file: path.display().to_string(), error: Arc::new(error) }
 }

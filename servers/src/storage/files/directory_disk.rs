@@ -3,7 +3,7 @@
 use std::fs::{self, File};
 use std::io;
 use std::path::{Path, PathBuf};
-use std::sync::Arc;
+use std::sync::{Arc, Weak};
 
 use rustix::buffer::spare_capacity;
 use rustix::fs::statvfs;
@@ -14,6 +14,7 @@ use crate::storage::files::direct_io::Output;
 use crate::storage::files::disk::{
     Blank, Disk, Inodes, UNFINISHED, Volume, is_bad_sector, is_no_space,
 };
+use crate::storage::files::lock::Lock;
 use crate::storage::files::spare_files::{self, Freeing, HASTY_CHUNK, Preparation};
 use crate::storage::files::{directory, in_place, machine};
 use crate::storage::{OpenError, WalError, retention};
@@ -33,7 +34,9 @@ pub struct DirectoryDisk {
     /// Shared by all handles to the directory.
     freeing: Arc<Freeing>,
     /// Holds the lock. The system releases it when the process ends, however that happens.
-    _lock: Option<directory::Lock>,
+    _lock: Option<Arc<Lock>>,
+    /// The lock of this handle, or of the one that it was made from.
+    shared_lock: Weak<Lock>,
     /// Reason why the directory could not be locked, if it should be locked.
     unlockable: Option<io::Error>,
     /// See [`Disk::interrupt`].
@@ -52,7 +55,7 @@ impl DirectoryDisk {
         if !directory.is_dir() {
             return Err(OpenError::Empty { file: directory.display().to_string() });
         }
-        let lock = directory::lock(directory)?;
+        let lock = Lock::to_write(directory)?;
         directory::close_files(directory);
         let disk = DirectoryDisk::unlocked(directory, Arc::default(), Some(lock));
         let failed =
@@ -68,11 +71,8 @@ impl DirectoryDisk {
         if !directory.is_dir() {
             return Err(OpenError::Empty { file: directory.display().to_string() });
         }
-        let (lock, unlockable) = match directory::lock_to_read(directory)? {
-            Ok(lock) => (lock, None),
-            Err(error) => (None, Some(error)),
-        };
-        let mut disk = DirectoryDisk::unlocked(directory, Arc::default(), lock);
+        let (lock, unlockable) = Lock::to_read(directory)?;
+        let mut disk = DirectoryDisk::unlocked(directory, Arc::default(), Some(lock));
         disk.unlockable = unlockable;
         Ok(disk)
     }
@@ -89,21 +89,23 @@ impl DirectoryDisk {
         self.unlockable.as_ref()
     }
 
-    fn unlocked(
-        directory: &Path,
-        freeing: Arc<Freeing>,
-        lock: Option<directory::Lock>,
-    ) -> DirectoryDisk {
-        let directory = directory.to_owned();
+    fn unlocked(directory: &Path, freeing: Arc<Freeing>, lock: Option<Lock>) -> DirectoryDisk {
+        let (directory, lock) = (directory.to_owned(), lock.map(Arc::new));
         DirectoryDisk {
             directory,
             handles: Vec::new(),
             preparation: None,
             freeing,
+            shared_lock: lock.as_ref().map_or_else(Weak::new, Arc::downgrade),
             _lock: lock,
             unlockable: None,
             interrupt: Interrupt::default(),
         }
+    }
+
+    /// Fails if another process may have taken the directory over.
+    fn verify_lock(&self) -> io::Result<()> {
+        self.shared_lock.upgrade().map_or(Ok(()), |lock| lock.verify())
     }
 
     fn remove_unfinished(&self) -> io::Result<()> {
@@ -226,6 +228,7 @@ impl Disk for DirectoryDisk {
     fn another(&self) -> DirectoryDisk {
         let mut disk = DirectoryDisk::unlocked(&self.directory, Arc::clone(&self.freeing), None);
         disk.interrupt = self.interrupt.clone();
+        disk.shared_lock = Weak::clone(&self.shared_lock);
         disk
     }
 
@@ -234,6 +237,7 @@ impl Disk for DirectoryDisk {
     }
 
     fn create(&mut self, name: &str, length: u64) -> io::Result<Blank> {
+        self.verify_lock()?;
         let target = self.directory.join(name);
         if target.try_exists()? {
             return Err(io::ErrorKind::AlreadyExists.into());
@@ -310,12 +314,15 @@ impl Disk for DirectoryDisk {
     }
 
     fn write_at(&mut self, name: &str, offset: u64, bytes: &[u8]) -> io::Result<()> {
+        self.verify_lock()?;
         self.freeing.make_room(bytes.len() as u64);
         self.with_room(|disk| disk.handle(name)?.write_at(offset, bytes))
     }
 
     fn sync(&mut self, name: &str) -> io::Result<()> {
-        self.handle(name)?.sync().inspect_err(|error| _ = self.makes_way(error))
+        self.handle(name)?.sync().inspect_err(|error| _ = self.makes_way(error))?;
+        // A process that has started meanwhile may not have read this, so it must not be acknowledged.
+        self.verify_lock()
     }
 
     fn uncache(&mut self, name: &str, end: u64) {
@@ -329,12 +336,14 @@ impl Disk for DirectoryDisk {
     }
 
     fn rename(&mut self, from: &str, to: &str) -> io::Result<()> {
+        self.verify_lock()?;
         self.forget_handle(from);
         self.forget_handle(to);
         self.with_room(|disk| fs::rename(disk.directory.join(from), disk.directory.join(to)))
     }
 
     fn remove(&mut self, name: &str) -> io::Result<()> {
+        self.verify_lock()?;
         self.forget_handle(name);
         let path = self.directory.join(name);
         if machine::is_directory(name) {

@@ -2,7 +2,7 @@
 //! [`outgoing`](crate::net::ephemeral_ports), which reads the system's settings.
 //!
 //! In reading order: [`disk`], the operations that the log needs, which the simulator provides,
-//! too; `directory_disk`, the real implementation, and its parts `directory`, `in_place`,
+//! too; `directory_disk`, the real implementation, and its parts `directory`, `lock`, `in_place`,
 //! `direct_io` and `spare_files`; [`loose`], a file outside of the directory; `quarantine`,
 //! emptying the directory; [`machine`], the directories of a state machine on disk.
 
@@ -13,6 +13,7 @@ pub(crate) mod directory;
 pub(crate) mod directory_disk;
 pub mod disk;
 pub(crate) mod in_place;
+pub(crate) mod lock;
 pub mod loose;
 pub mod machine;
 pub(super) mod quarantine;

@@ -7,6 +7,7 @@ use std::{fs, io};
 
 use crate::storage::files::directory;
 use crate::storage::files::disk::RETAINED;
+use crate::storage::files::lock::Lock;
 use crate::storage::{
     DISPUTED_DATA, OpenError, WRONG_DATA, WalError, application, is_identity, is_ours,
 };
@@ -24,7 +25,7 @@ pub fn is_half_quarantined(data: &Path) -> bool {
 /// # Errors
 /// If a process has the data directory open, or the disk fails.
 pub fn quarantine(data: &Path) -> Result<PathBuf, OpenError> {
-    let _lock = directory::lock(data)?;
+    let _lock = Lock::to_write(data)?;
     quarantine_locked(data)
 }
 
