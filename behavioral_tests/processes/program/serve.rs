@@ -168,14 +168,53 @@ fn log_lines_as_json_are_objects_with_the_same_facts() {
 fn a_second_process_on_a_data_directory_exits_73() {
     let cluster = Cluster::bootstrap(1);
     let _node = cluster.start(1);
-    let (code, line) = cluster.refused(1, &[]);
     let directory = cluster.data(1);
     let expected =
         format!("raft: {} is in use by another process. Stop that one first", directory.display());
-    assert_eq!((code, line), (Some(73), expected));
+    let is_refused = || {
+        assert_eq!(cluster.refused(1, &[]), (Some(73), expected.clone()));
+        let output = raft().arg("inspect").arg(&directory).output().expect("it runs");
+        assert_eq!(output.status.code(), Some(73));
+    };
+    is_refused();
+    fs::remove_file(directory.join("lock")).expect("a lock file");
+    is_refused();
+    assert_eq!(ask(&mut cluster.client(1), &["SET", "a", "1"]), cluster::ok());
+}
 
-    let output = raft().arg("inspect").arg(&directory).output().expect("it runs");
-    assert_eq!(output.status.code(), Some(73));
+/// An older version, or another host on a network file system, creates a new lock file.
+#[test]
+fn a_node_whose_lock_file_was_replaced_acknowledges_no_write_and_exits() {
+    let cluster = Cluster::bootstrap(1);
+    let mut node = cluster.start(1);
+    let mut client = cluster.client(1);
+    assert_eq!(ask(&mut client, &["SET", "a", "1"]), cluster::ok());
+    let lock = cluster.data(1).join("lock");
+    fs::remove_file(&lock).and_then(|()| fs::write(&lock, "")).expect("a lock file");
+    assert_ne!(client.call(&["SET", "a", "2"]).ok(), Some(cluster::ok()));
+    node.log_where(|line| line.contains("lock was replaced, so another process may be using"));
+    assert_eq!(node.exit_code(), Some(74));
+    let _node = cluster.start(1);
+    assert_eq!(ask(&mut cluster.client(1), &["GET", "a"]), bulk("1"));
+}
+
+#[test]
+#[cfg(target_os = "linux")]
+fn readiness_is_reported_at_an_abstract_socket() {
+    use std::os::linux::net::SocketAddrExt;
+    use std::os::unix::net::{self, UnixDatagram};
+
+    let cluster = Cluster::bootstrap(1);
+    let name = format!("raft-test-{}", cluster.port());
+    let address = net::SocketAddr::from_abstract_name(&name).expect("a short name");
+    let socket = UnixDatagram::bind_addr(&address).expect("a free name");
+    socket.set_read_timeout(Some(TIMEOUT)).expect("a socket");
+    let mut serve = cluster.serve(1);
+    serve.env("NOTIFY_SOCKET", format!("@{name}")).env_remove(servers::os::PORTABLE_VARIABLE);
+    let _node = Process::start(&mut serve);
+    let mut message = [0; 256];
+    socket.recv(&mut message).expect("a notification");
+    assert!(message.starts_with(b"READY=1\nSTATUS=node 1 of cluster"));
 }
 
 #[test]

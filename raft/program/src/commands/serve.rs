@@ -28,6 +28,8 @@ use crate::options;
 
 /// Runs the subcommand.
 pub fn serve(options: options::Serve) -> anyhow::Result<()> {
+    // First of all, since reading the configuration may wait for a name server.
+    let mut stop = signals::take_over(Hangup::GoOn).context("cannot install signal handlers")?;
     if let Some(parent) = options.guarded {
         guard::die_with_parent(parent)?;
     }
@@ -45,7 +47,9 @@ pub fn serve(options: options::Serve) -> anyhow::Result<()> {
     warn_of_members(&config);
     let readable = listen::readable_secrets(&config, &loaded);
     readable.iter().for_each(|line| log::warn!("{line}"));
-    let mut stop = signals::take_over(Hangup::GoOn).context("cannot install signal handlers")?;
+    if stop.is_requested() {
+        return Ok(());
+    }
     let pinned = config.pinned();
     let pending = Pending::resume(&mut config)?;
     if let Some(cluster) = &options.join {
