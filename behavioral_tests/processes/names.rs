@@ -2,20 +2,22 @@
 //! stops answering, names that become known only later, and names whose address changes. Each test
 //! has a network and a hosts file of its own, and a name server if it needs one.
 
+mod slow;
+
 use std::fs;
 use std::net::UdpSocket;
 use std::path::PathBuf;
 use std::process::Command;
 use std::sync::Arc;
-use std::sync::atomic::{AtomicBool, Ordering};
+use std::sync::atomic::{AtomicBool, AtomicU64, Ordering};
 use std::thread;
 use std::time::Duration;
 
 use client::{Client, Reply};
 use rustix::process::Signal;
 
-use crate::common::cluster::{Cluster, ask, await_some, bulk, ok};
-use crate::common::{TIMEOUT, namespace};
+use crate::common::cluster::{Cluster, Info, ask, await_some, bulk, ok};
+use crate::common::{Process, TIMEOUT, namespace, raft};
 
 const TRANSPORTS: [&str; 2] = ["zeromq", "tcp"];
 
@@ -48,12 +50,19 @@ impl Names {
     }
 }
 
-/// Starts a name server that resolves all names to 127.0.0.1. It stops answering while the returned
-/// flag is set.
-fn name_server() -> Arc<AtomicBool> {
-    let is_silent = Arc::new(AtomicBool::new(false));
-    let socket = UdpSocket::bind("127.0.0.1:53").expect("a port");
-    let silent = Arc::clone(&is_silent);
+/// A name server that resolves all names to 127.0.0.1.
+#[derive(Default)]
+struct NameServer {
+    is_silent: AtomicBool,
+    /// Time until each answer, in milliseconds.
+    delay: AtomicU64,
+    queries: AtomicU64,
+}
+
+fn name_server() -> Arc<NameServer> {
+    let shared = Arc::new(NameServer::default());
+    let socket = Arc::new(UdpSocket::bind("127.0.0.1:53").expect("a port"));
+    let server = Arc::clone(&shared);
     thread::spawn(move || {
         let mut query = [0; 512];
         while let Ok((length, from)) = socket.recv_from(&mut query) {
@@ -64,12 +73,32 @@ fn name_server() -> Arc<AtomicBool> {
             let address = b"\xc0\x0c\0\x01\0\x01\0\0\0\x01\0\x04\x7f\0\0\x01";
             let address = if wants_ipv4 { &address[..] } else { &[] };
             let answer = [&query[..2], b"\x81\x80", &counts, &query[12..end], address].concat();
-            if !silent.load(Ordering::Relaxed) {
-                let _ = socket.send_to(&answer, from);
+            server.queries.fetch_add(1, Ordering::Relaxed);
+            if !server.is_silent.load(Ordering::Relaxed) {
+                let (socket, delay) = (Arc::clone(&socket), server.delay.load(Ordering::Relaxed));
+                thread::spawn(move || {
+                    thread::sleep(Duration::from_millis(delay));
+                    socket.send_to(&answer, from)
+                });
             }
         }
     });
-    is_silent
+    shared
+}
+
+/// Waits until the node at this address accepts a write.
+fn await_write(address: &str) {
+    await_some("a write succeeds", || {
+        let reply = Client::connect(address, TIMEOUT).ok()?.call(&["SET", "key", "value"]);
+        (reply.ok()? == ok()).then_some(())
+    });
+}
+
+fn ip(commands: &[&str]) {
+    for words in commands {
+        let status = Command::new("ip").args(words.split(' ')).status();
+        assert!(status.expect("ip runs").success(), "ip {words}");
+    }
 }
 
 /// Creates a cluster, and rewrites each node's configuration.
@@ -120,7 +149,7 @@ fn a_silent_name_server_and_a_dead_follower_stop_no_majority() {
         return;
     }
     let _names = Names::new("127.0.0.1 localhost\n");
-    let is_silent = name_server();
+    let is_silent = &name_server().is_silent;
     for transport in TRANSPORTS {
         is_silent.store(false, Ordering::Relaxed);
         let mut cluster = bootstrap("store.test", transport);
@@ -235,4 +264,45 @@ fn sentinel_lists_no_name_that_has_gone_with_its_host() {
     cluster.kill(1);
     cluster.start(1);
     await_hosts(&["n2.test"]);
+}
+
+#[test]
+#[ignore = "needs the right to make namespaces"]
+fn a_standalone_node_sends_no_remote_client_to_a_loopback_address() {
+    if !namespace::is_inside(&["--net"]) {
+        return;
+    }
+    ip(&["link set lo up", "address add 192.0.2.1/32 dev lo"]);
+    let directory = tempfile::tempdir().expect("a directory");
+    let mut serve = raft();
+    serve.args(["serve", "--standalone"]).current_dir(directory.path()).envs([
+        ("RAFT_CLIENT_MODE", "cluster"),
+        ("RAFT_CLIENT_PROTECTED", "false"),
+        ("RAFT_CLIENT_SENTINEL", "0.0.0.0:26379"),
+    ]);
+    let _node = Process::start(&mut serve);
+    await_write("127.0.0.1:6379");
+    let ask_at = |address: String, words: &[&str]| {
+        ask(&mut Client::connect(&address, TIMEOUT).expect("it listens"), words)
+    };
+    for (host, told) in [("192.0.2.1", ""), ("127.0.0.1", "127.0.0.1")] {
+        let cluster = |word| ask_at(format!("{host}:6379"), &["CLUSTER", word]);
+        let master = [bulk(told), Reply::Integer(6379)];
+        assert!(flatten(cluster("SLOTS")).windows(2).any(|pair| pair == master));
+        let endpoint = [bulk("ip"), bulk(told), bulk("endpoint"), bulk(told)];
+        assert!(flatten(cluster("SHARDS")).windows(4).any(|fields| fields == endpoint));
+        let Reply::Bulk(nodes) = cluster("NODES") else { panic!("no text") };
+        assert!(String::from_utf8_lossy(&nodes).contains(&format!(" {told}:6379@")));
+        let question = ["SENTINEL", "GET-MASTER-ADDR-BY-NAME", "mymaster"];
+        assert_eq!(flatten(ask_at(format!("{host}:26379"), &question)), [bulk(host), bulk("6379")]);
+        let info = Info::ask(&mut Client::connect(&format!("{host}:6379"), TIMEOUT).unwrap());
+        assert_eq!(info.text("raft_leader_address"), format!("{host}:6379"));
+    }
+}
+
+fn flatten(reply: Reply) -> Vec<Reply> {
+    match reply {
+        Reply::Array(items) => items.into_iter().flat_map(flatten).collect(),
+        other => vec![other],
+    }
 }

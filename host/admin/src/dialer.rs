@@ -1,6 +1,8 @@
 //! Sends one command to one node, as members ask each other. Must never send it twice, and never
 //! report a full port or a timeout as a denial.
 
+mod connecting;
+
 use std::fmt;
 use std::io::{self, BufReader, Read, Write};
 use std::net::{Shutdown, TcpStream};
@@ -9,15 +11,14 @@ use std::time::Duration;
 
 use console::exit::{self, Failure};
 use console::text;
-use servers::net::names;
+use servers::net::SLOW_CONNECTION;
 use servers::os::threads::Threads;
 use tokio::sync::oneshot;
 
+pub use self::connecting::connect;
 use crate::resp::{self, CallError, Reply, reason};
 use crate::status::ClusterStatus;
 
-/// Maximum time to resolve a name. A name server may be slow, and then another one is asked.
-const LOOK_UP: Duration = Duration::from_secs(6);
 /// Maximum time to connect, however long the reply may take.
 pub(crate) const SET_UP: Duration = Duration::from_secs(2);
 /// Maximum time to wait for a reply. A node's `client.timeout` is shorter, except in unusual
@@ -33,6 +34,8 @@ pub struct Dialer {
     explain: fn(&str) -> String,
     connections: Arc<Mutex<Connections>>,
     threads: Threads,
+    /// Maximum time to connect.
+    set_up: Duration,
 }
 
 /// The connections of the calls under way.
@@ -52,8 +55,7 @@ impl Connections {
             let all = all.lock().unwrap_or_else(PoisonError::into_inner);
             (!all.is_closed).then_some(all).ok_or_else(|| io::Error::other("this node has stopped"))
         };
-        drop(lock()?);
-        let socket = Arc::new(connect(address, set_up)?);
+        let socket = Arc::new(connecting::connect_while(address, set_up, || lock().map(drop))?);
         let open = &mut lock()?.open;
         open.retain(|socket| socket.strong_count() > 0);
         open.push(Arc::downgrade(&socket));
@@ -90,7 +92,7 @@ impl Dialer {
         + 'static,
     ) -> Dialer {
         let (connections, threads) = Default::default();
-        Dialer { call: Arc::new(call), explain, connections, threads }
+        Dialer { call: Arc::new(call), explain, connections, threads, set_up: SET_UP }
     }
 
     /// Creates a dialer without credentials.
@@ -118,6 +120,14 @@ impl Dialer {
             resp::read(&mut BufReader::new(stream)).map_err(CallError::Unknown)
         });
         Dialer { connections, ..dialer }
+    }
+
+    /// Returns a clone that waits longer for a connection, for calls that a node repeats until they
+    /// succeed.
+    #[doc(hidden)]
+    #[must_use]
+    pub fn patient(&self) -> Dialer {
+        Dialer { set_up: SLOW_CONNECTION, ..self.clone() }
     }
 
     /// Runs work that makes calls on a thread of its own. The receiver fails if the work panics, or
@@ -149,7 +159,7 @@ impl Dialer {
         words: &[impl AsRef<[u8]>],
     ) -> Result<Reply, CallError> {
         let words = Vec::from_iter(words.iter().map(AsRef::as_ref));
-        (self.call)(address, timeout.min(SET_UP), timeout, &words)
+        (self.call)(address, timeout.min(self.set_up), timeout, &words)
     }
 
     /// Returns the JSON with which a node answers `RAFT.STATUS`: its status, or its offer during
@@ -184,18 +194,6 @@ impl Dialer {
             Failure::new(exit::UNAVAILABLE, format!("the node at {address} has no cluster yet"))
         })
     }
-}
-
-/// Connects to `HOST:PORT`, at the first of the host's addresses that answers within `timeout`.
-pub fn connect(address: &str, timeout: Duration) -> io::Result<TcpStream> {
-    let mut last = io::Error::from(io::ErrorKind::NotFound);
-    for socket in names::resolve_within(address, LOOK_UP)? {
-        match TcpStream::connect_timeout(&socket, timeout) {
-            Ok(stream) => return Ok(stream),
-            Err(error) => last = error,
-        }
-    }
-    Err(last)
 }
 
 /// Sets the maximum time of each read and write.

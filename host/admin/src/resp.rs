@@ -202,6 +202,8 @@ impl std::error::Error for CallError {}
 /// unavailable".
 pub fn reason(error: &io::Error) -> String {
     match error.kind() {
+        // It says what has not answered.
+        io::ErrorKind::TimedOut if error.get_ref().is_some() => error.to_string(),
         io::ErrorKind::WouldBlock | io::ErrorKind::TimedOut => "no answer in time".into(),
         io::ErrorKind::ConnectionRefused => "connection refused".into(),
         _ => error.to_string(),

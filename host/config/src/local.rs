@@ -3,6 +3,7 @@
 
 use std::collections::BTreeMap;
 use std::path::{Path, PathBuf};
+use std::time::Duration;
 
 use messages::NodeKind;
 
@@ -132,7 +133,8 @@ impl LocalNode {
             reading.config.name =
                 members::line::on_this_host(&reading.config.members).unwrap_or_default();
         }
-        reading.complete_addresses();
+        // The node is reached at 127.0.0.1 either way, so a subcommand need not wait long.
+        reading.complete_addresses(Duration::from_secs(2));
         let config = &reading.config;
         // A certificate that only clients see may name nothing but the member's host.
         let needs_name = config.tls.clients != Mode::Off && config.tls.peers == Mode::Off;

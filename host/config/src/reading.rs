@@ -2,6 +2,9 @@
 
 use std::cell::LazyCell;
 use std::path::{Path, PathBuf};
+use std::time::Duration;
+
+use servers::net::names;
 
 use crate::address::SENTINEL_PORT_OFFSET;
 use crate::document::{Document, Value};
@@ -64,7 +67,7 @@ impl Reading {
         if self.config.forms_itself {
             self.complete_forming(own)?;
         }
-        self.complete_addresses();
+        self.complete_addresses(names::SLOW_LOOKUP);
         self.check_required()?;
         self.check_relations()
     }
@@ -194,14 +197,16 @@ impl Reading {
     }
 
     /// Makes the node listen at its own addresses among the members, as far as no others were given.
-    pub fn complete_addresses(&mut self) {
+    /// Waits at most `timeout` for the members' names.
+    pub fn complete_addresses(&mut self, timeout: Duration) {
         let Some(Member { mut client, mut peer, .. }) = self.config.me().cloned() else { return };
         if self.config.is_standalone {
             [client, peer] = standalone::listen_addresses(&self.config);
         } else if self.config.forms_itself {
             let is_open = self.is_unsaid("client.listen") || self.is_unsaid("peer.listen");
             let (own, all) = (client.clone(), &self.config.members);
-            let needs_ipv6 = LazyCell::new(|| is_open && members::line::has_only_ipv6(&own, all));
+            let needs_ipv6 =
+                LazyCell::new(|| is_open && members::line::has_only_ipv6(&own, all, timeout));
             [client, peer] =
                 [&client, &peer].map(|at| members::line::listening_for(at, || *needs_ipv6));
         }

@@ -16,6 +16,7 @@ use servers::lifecycle::{
     self, Action, Directory, Exit, Fact, Lifecycle, ListedHost, Origin, REPLACEMENT_INTERVAL,
     Report, Standing, Start, creation, directory,
 };
+use servers::net::SLOW_CONNECTION;
 use servers::node::start::RunningNode;
 use servers::os::clock;
 use servers::os::log;
@@ -215,14 +216,11 @@ impl<S: Service> Driver<S> {
                     self.service.on_stage(DriverStage::NeedsOthers);
                 }
                 let (dialer, own) =
-                    (self.settings.security.dialer.clone(), self.settings.application.clone());
+                    (self.settings.security.dialer.patient(), self.settings.application.clone());
+                // An answer that misses its round still tells the lifecycle that the host is slow.
+                let timeout = Duration::from_micros(timeout.0).max(SLOW_CONNECTION);
                 self.in_background(move || {
-                    let answer = bootstrap_port::ask(
-                        &dialer,
-                        &own,
-                        &address,
-                        Duration::from_micros(timeout.0),
-                    );
+                    let answer = bootstrap_port::ask(&dialer, &own, &address, timeout);
                     Fact::Answer { round, address, answer }
                 });
             }
@@ -256,7 +254,7 @@ impl<S: Service> Driver<S> {
                     self.lifecycle.settings().marks.succession.clone().map(|it| it.hosts);
                 let told = successor.or_else(|| self.settings.join.clone());
                 let cluster = told.unwrap_or_else(|| others.collect());
-                let dialer = self.settings.security.dialer.clone();
+                let dialer = self.settings.security.dialer.patient();
                 let own =
                     self.settings.config.me().map(|own| own.client.clone()).unwrap_or_default();
                 self.in_background(move || {
@@ -265,7 +263,13 @@ impl<S: Service> Driver<S> {
             }
             Action::LogMembers(leader) => {
                 // The next round shows the result.
-                drop(self.settings.security.dialer.spawn(move |it| it.log_members(&leader)));
+                drop(
+                    self.settings
+                        .security
+                        .dialer
+                        .patient()
+                        .spawn(move |it| it.log_members(&leader)),
+                );
             }
             Action::Publish(standing) => drop(self.standing.send_replace(standing)),
             Action::Stop => self.stop_node().await?,

@@ -185,7 +185,7 @@ pub enum Action {
         round: u64,
         /// The host's address.
         address: String,
-        /// The time after which the answer is of no use.
+        /// The time for which the round waits. A later answer only makes later rounds wait longer.
         timeout: Micros,
     },
     /// Until the directory is created, answer nodes with this offer and clients with this text.

@@ -12,7 +12,8 @@
 //! ```
 //!
 //! In reading order: `api`, the facts and actions; `round`, one round of questions to the other
-//! nodes; `empty`, `intact`, `running` and `quarantine`, the decisions in each phase; `bootstrap`,
+//! nodes; `hosts`, how long these take to answer;
+//! `empty`, `intact`, `running` and `quarantine`, the decisions in each phase; `bootstrap`,
 //! how empty nodes agree on a new cluster; `members`, which members a new directory begins with;
 //! `roles`, who may be a witness or a standby; `takeover`, how a cluster gets a successor.
 //!
@@ -27,6 +28,7 @@ pub mod checks;
 pub mod creation;
 pub mod directory;
 mod empty;
+mod hosts;
 mod intact;
 mod members;
 mod quarantine;
@@ -41,6 +43,7 @@ use messages::{ClusterId, LogIndex, Term};
 use states::{Micros, Time, WallTime};
 
 pub use self::api::*;
+use self::hosts::Hosts;
 use self::intact::Intact;
 use self::round::Round;
 use self::running::Running;
@@ -90,6 +93,7 @@ struct Context {
     wall: WallTime,
     round: Option<Round>,
     rounds: u64,
+    hosts: Hosts,
     /// When the next tick is due, unless a round is open.
     wakes: Option<Time>,
     /// When the phase began, or another node last answered in it.
@@ -113,6 +117,7 @@ impl Lifecycle {
             wall: WallTime(0),
             round: None,
             rounds: 0,
+            hosts: Hosts::default(),
             wakes: None,
             answered: Time(0),
             waits: Default::default(),
@@ -140,10 +145,9 @@ impl Lifecycle {
             Fact::Directory(directory) => self.on_directory(directory),
             Fact::Tick(own) if self.context.round.is_none() => self.on_tick(own),
             Fact::Tick(_) => {}
-            Fact::Answer { round, address, answer } if round == self.context.rounds => {
-                self.context.on_answer(address, answer);
+            Fact::Answer { round, address, answer } => {
+                self.context.on_answer(round, address, answer)
             }
-            Fact::Answer { .. } => {}
             Fact::Joined(result) => {
                 if let Phase::Running(running) = &mut self.phase {
                     running.on_joined(&mut self.context, result);
@@ -195,7 +199,8 @@ impl Lifecycle {
             round.is_over(context.now)
                 || matches!(&self.phase, Phase::Intact(intact) if intact.has_heard_enough(round))
         };
-        let Some(round) = context.round.take_if(is_over) else { return };
+        let Some(mut round) = context.round.take_if(is_over) else { return };
+        round.explain_silence(&context.hosts);
         context.wake_in(RETRY_INTERVAL);
         let next = match &mut self.phase {
             Phase::Empty(bootstrapper) => empty::decide(context, bootstrapper.as_mut(), round),
@@ -218,6 +223,7 @@ impl Context {
     /// Returns whether nobody has answered for so long that waiting seems pointless.
     fn has_waited_too_long(&self) -> bool {
         self.now >= self.answered + GIVE_UP_AFTER + Micros(2 * self.settings.election.0)
+            && !self.hosts.is_any_pending(self.now)
     }
 
     /// Logs why the node waits, once, and only if the reason lasts.

@@ -6,10 +6,12 @@ use std::collections::BTreeMap;
 use messages::{Boot, ClusterId, Contact, Level, NodeId};
 use states::{Micros, Time};
 
+use super::hosts::Hosts;
 use super::{Action, Context, HostAnswer, Report};
 use crate::os::log::Level::Warn;
 
-/// Bounds of the time for an answer. With TLS and the secret, one takes five round trips.
+/// Bounds of the time for an answer, unless its host is known to be slower. With TLS and the secret,
+/// one takes five round trips.
 const TIMEOUTS: (Micros, Micros) = (Micros(1_500_000), Micros(10_000_000));
 
 /// The questions of a round, and the answers so far.
@@ -33,6 +35,13 @@ impl Round {
 
     pub fn is_over(&self, now: Time) -> bool {
         now >= self.deadline || self.answers.values().all(Option::is_some)
+    }
+
+    /// Fills in why the hosts that have not answered in time are silent, as far as that is known.
+    pub fn explain_silence(&mut self, hosts: &Hosts) {
+        for (address, answer) in &mut self.answers {
+            answer.get_or_insert_with(|| HostAnswer::Silent(hosts.why_silent(address)));
+        }
     }
 
     pub fn answer(&self, address: &str) -> Option<&HostAnswer> {
@@ -143,8 +152,10 @@ impl Context {
             |round: &&mut Round| !address.is_empty() && !round.answers.contains_key(&address);
         let Some(round) = self.round.as_mut().filter(is_new) else { return };
         round.answers.insert(address.clone(), None);
-        round.deadline = self.now + round.timeout;
-        self.actions.push(Action::Ask { round: self.rounds, address, timeout: round.timeout });
+        let timeout = round.timeout.max(self.hosts.time_needed(&address));
+        round.deadline = round.deadline.max(self.now + timeout);
+        self.hosts.on_question(self.now, self.rounds, &address);
+        self.actions.push(Action::Ask { round: self.rounds, address, timeout });
     }
 
     /// Adds this node's report to the round.
@@ -170,8 +181,18 @@ impl Context {
         }
     }
 
-    pub(super) fn on_answer(&mut self, address: String, answer: HostAnswer) {
-        let Some(round) = &self.round else { return };
+    /// Handles the answer to a question of this round or an earlier one.
+    pub(super) fn on_answer(&mut self, asked_in: u64, address: String, answer: HostAnswer) {
+        self.hosts.on_answer(self.now, asked_in, &address, &answer);
+        let Some(round) = self.round.as_ref().filter(|_| asked_in == self.rounds) else {
+            // The content may be out of date, but the next round will wait long enough.
+            if let HostAnswer::Report(report) = &answer
+                && self.cluster.is_none_or(|cluster| cluster == report.cluster)
+            {
+                self.answered = self.now;
+            }
+            return;
+        };
         match &answer {
             HostAnswer::Report(report) if round.is_ours(report) => {
                 self.answered = self.now;

@@ -11,9 +11,10 @@ use std::time::Duration;
 
 use rustix::io::Errno;
 use tokio::net::{TcpListener, TcpStream};
+use tokio::sync::oneshot;
 use tokio::time::sleep;
 
-use crate::net::names;
+use crate::net::names::{self, Found, Lookup};
 use crate::os::log::{info, warn};
 
 /// Maximum time that a start waits for a name.
@@ -34,6 +35,8 @@ pub struct Claimed {
     prepare: Prepare,
     /// Empty while the name cannot be looked up.
     sockets: Vec<net::TcpListener>,
+    /// The first lookup, if it is still in progress.
+    lookup: Option<oneshot::Receiver<Found>>,
 }
 
 /// Accepts connections at every address of a name, once that is known.
@@ -54,11 +57,40 @@ impl Claimed {
     /// `InvalidInput` if `address` is not `host:port`. Otherwise the system's error if another
     /// program has the port, or if no address can be used.
     pub fn claim(address: &str, prepare: Prepare) -> io::Result<Claimed> {
+        Claimed::claim_by(address, prepare, bind_with_retries)
+    }
+
+    /// Like [`Claimed::claim`], but does not wait for a port in use.
+    ///
+    /// # Errors
+    /// As there.
+    pub fn claim_if_free(address: &str) -> io::Result<Claimed> {
+        Claimed::claim_by(address, |_| Ok(()), bind)
+    }
+
+    /// Like [`Claimed::claim_if_free`], but waits for the name, so that it listens when it returns.
+    ///
+    /// # Errors
+    /// As there, and if the name cannot be looked up.
+    pub fn claim_at_once(address: &str) -> io::Result<Claimed> {
+        let prepare: Prepare = |_| Ok(());
+        let sockets = bind(&names::resolve_within(address, names::SLOW_LOOKUP)?, prepare)?;
+        Ok(Claimed { address: address.to_owned(), prepare, sockets, lookup: None })
+    }
+
+    fn claim_by(
+        address: &str,
+        prepare: Prepare,
+        bind: fn(&[SocketAddr], Prepare) -> io::Result<Vec<net::TcpListener>>,
+    ) -> io::Result<Claimed> {
         if !names::is_address(address) {
             return Err(io::ErrorKind::InvalidInput.into());
         }
-        let sockets = match names::resolve_within(address, AT_START) {
-            Ok(addresses) => bind_with_retries(&addresses, prepare)?,
+        let mut lookup = Lookup::start(address);
+        let found = lookup.wait(AT_START);
+        let lookup = found.is_none().then(|| lookup.into_answer());
+        let sockets = match found.unwrap_or_else(|| Err(names::silent())) {
+            Ok(addresses) => bind(&addresses, prepare)?,
             Err(error) => {
                 warn!(
                     "cannot look up {address} to listen there: {error}; retrying until it resolves"
@@ -66,17 +98,7 @@ impl Claimed {
                 Vec::new()
             }
         };
-        Ok(Claimed { address: address.to_owned(), prepare, sockets })
-    }
-
-    /// Like [`Claimed::claim`], but does not wait for a port in use.
-    ///
-    /// # Errors
-    /// As there, and if the name cannot be looked up.
-    pub fn claim_at_once(address: &str) -> io::Result<Claimed> {
-        let prepare: Prepare = |_| Ok(());
-        let sockets = bind(&names::resolve_within(address, AT_START)?, prepare)?;
-        Ok(Claimed { address: address.to_owned(), prepare, sockets })
+        Ok(Claimed { address: address.to_owned(), prepare, sockets, lookup })
     }
 
     /// Moves the sockets to a tokio runtime.
@@ -87,8 +109,8 @@ impl Claimed {
     /// # Panics
     /// Outside a tokio runtime with I/O and time enabled.
     pub fn listen(self) -> io::Result<Listeners> {
-        let Claimed { address, prepare, sockets } = self;
-        let opening = sockets.is_empty().then(|| Box::pin(open(address, prepare)) as _);
+        let Claimed { address, prepare, sockets, lookup } = self;
+        let opening = sockets.is_empty().then(|| Box::pin(open(address, prepare, lookup)) as _);
         Ok(Listeners { sockets: adopt(sockets)?, turn: 0, opening })
     }
 }
@@ -135,10 +157,15 @@ impl From<TcpListener> for Listeners {
 }
 
 /// Tries until the name is known and its addresses can be used.
-async fn open(address: String, prepare: Prepare) -> Vec<TcpListener> {
+async fn open(
+    address: String,
+    prepare: Prepare,
+    mut lookup: Option<oneshot::Receiver<Found>>,
+) -> Vec<TcpListener> {
     let mut last = String::new();
     loop {
-        let found = names::ask(&address).await.unwrap_or_else(|_| Err(names::silent()));
+        let lookup = lookup.take().unwrap_or_else(|| names::ask(&address));
+        let found = lookup.await.unwrap_or_else(|_| Err(names::silent()));
         match found.and_then(|addresses| adopt(bind(&addresses, prepare)?)) {
             Ok(sockets) => {
                 info!("listening at {address}, which now resolves");

@@ -5,3 +5,9 @@ pub mod ephemeral_ports;
 pub mod listen;
 pub mod names;
 pub mod socket;
+
+use std::time::Duration;
+
+/// Maximum time that a node allows for opening a connection to another node, and again for the
+/// handshake on it.
+pub const SLOW_CONNECTION: Duration = Duration::from_secs(10);

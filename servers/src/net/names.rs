@@ -1,12 +1,17 @@
 //! Looking up host names, on threads of their own, since a silent name server can block for long.
 //! Must never wait longer than the caller allows.
 
+use std::convert::Infallible;
 use std::io;
 use std::net::{SocketAddr, ToSocketAddrs};
-use std::sync::mpsc;
+use std::sync::mpsc::{self, RecvTimeoutError};
 use std::time::Duration;
 
 use tokio::sync::oneshot;
+
+/// Maximum time to wait for a lookup whose result is needed. By default, the system's resolver waits
+/// 5 s for each name server that is down, tries up to three of them, and does all that twice.
+pub const SLOW_LOOKUP: Duration = Duration::from_secs(30);
 
 /// Result of a look-up: at least one address, none twice.
 pub type Found = io::Result<Vec<SocketAddr>>;
@@ -21,16 +26,42 @@ pub fn is_address(address: &str) -> bool {
 
 /// Looks up the addresses of `host:port` without blocking.
 pub fn ask(address: &str) -> oneshot::Receiver<Found> {
-    let (sender, answer) = oneshot::channel();
-    look_up(address, move |found| drop(sender.send(found))); // the receiver may be gone
-    answer
+    Lookup::start(address).into_answer()
 }
 
 /// Looks up the addresses of `host:port`, and blocks for at most `timeout`.
 pub fn resolve_within(address: &str, timeout: Duration) -> Found {
-    let (sender, answer) = mpsc::channel();
-    look_up(address, move |found| drop(sender.send(found)));
-    answer.recv_timeout(timeout).unwrap_or_else(|_| Err(silent()))
+    Lookup::start(address).wait(timeout).unwrap_or_else(|| Err(silent()))
+}
+
+/// A lookup that continues when a wait for it has timed out.
+pub struct Lookup {
+    answer: oneshot::Receiver<Found>,
+    /// Disconnects when the lookup has ended.
+    end: mpsc::Receiver<Infallible>,
+}
+
+impl Lookup {
+    /// Begins to look up the addresses of `host:port`.
+    pub fn start(address: &str) -> Lookup {
+        let ((sender, answer), (running, end)) = (oneshot::channel(), mpsc::channel());
+        look_up(address, move |found| {
+            drop(sender.send(found)); // the receiver may be gone
+            drop(running);
+        });
+        Lookup { answer, end }
+    }
+
+    /// Blocks for at most `timeout`. Returns `None` if the lookup is still in progress.
+    pub fn wait(&mut self, timeout: Duration) -> Option<Found> {
+        let has_ended = self.end.recv_timeout(timeout) == Err(RecvTimeoutError::Disconnected);
+        has_ended.then(|| self.answer.try_recv().unwrap_or_else(|_| Err(silent())))
+    }
+
+    /// Returns a future for the result, which [`wait`](Lookup::wait) must not have returned yet.
+    pub fn into_answer(self) -> oneshot::Receiver<Found> {
+        self.answer
+    }
 }
 
 /// Returns the error for a name server that does not answer.

@@ -135,10 +135,10 @@ impl Addresses {
         self.nodes.values_mut().for_each(|callee| callee.told.clear());
     }
 
-    /// Notes that a connection to a node was made.
+    /// Notes that a connection to a node was made. Only now can the node be expected to answer.
     pub fn note_reached(&mut self, node: NodeId) {
         if let Some(callee) = self.nodes.get_mut(&node) {
-            callee.trust = TRUST;
+            (callee.trust, callee.unanswered) = (TRUST, 0);
             callee.is_overruled = callee.stated.as_ref().is_some_and(|it| it.peer != callee.called)
                 && callee.configured.as_ref().is_some_and(|it| it.peer == callee.called);
         }

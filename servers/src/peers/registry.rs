@@ -14,6 +14,17 @@ use crate::peers::addresses::Addresses;
 /// limit prevents invented ones from filling the memory.
 const MAX_NODES: usize = 4096;
 
+/// What the transport knows of its connection to a node, at the present address.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub enum LinkState {
+    /// No failure is known.
+    Up,
+    /// An attempt is in progress that must not be abandoned.
+    Trying,
+    /// The last attempt has failed, or the connection was lost.
+    Failed,
+}
+
 /// The nodes that the data directory or the log has named, or that have sent a frame.
 #[derive(Debug, Default)]
 pub struct Directory {
@@ -46,16 +57,17 @@ impl Directory {
     pub fn redial<M: StateMachine>(
         &mut self,
         server: &Server<M>,
-        is_unreachable: impl Fn(NodeId) -> bool,
+        link: impl Fn(NodeId) -> LinkState,
     ) -> BTreeMap<NodeId, String> {
         let mut calls = BTreeMap::new();
         let mut wanted = BTreeSet::from_iter(server.replica().membership().all());
         self.addresses.forget_told();
-        for caller in server.callers() {
+        for mut caller in server.callers() {
+            caller.is_deaf &= link(caller.node) != LinkState::Trying;
             wanted.insert(caller.node);
             calls.extend(self.addresses.hear(caller).map(|it| (caller.node, it.to_owned())));
         }
-        wanted.retain(|node| !calls.contains_key(node) && is_unreachable(*node));
+        wanted.retain(|node| !calls.contains_key(node) && link(*node) == LinkState::Failed);
         for node in wanted {
             calls.extend(self.addresses.note_failure(node).map(|it| (node, it.to_owned())));
         }

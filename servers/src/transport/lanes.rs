@@ -21,18 +21,20 @@
 //!
 //! **Lost peers.** When a peer's process ends, its connections close, which this node notices at
 //! once because it also reads from them. A host that falls silent is given up when it acknowledges
-//! nothing for the limit in `outbound`, or no keep-alive. A process that hangs takes nothing from
+//! nothing for the limit in `attempt`, or no keep-alive. A process that hangs takes nothing from
 //! a backlog, and answers no PING if the protocol has one. Until it is given up, frames for it wait
 //! in its kernel. It reads them when it continues: late, but in order.
 //!
 //! **Host names** are looked up again when a connection has failed, never on the caller's thread.
-//! All addresses of a name are tried, and all of this node's own are listened at.
+//! All addresses of a name are tried, and all of this node's own are listened at. A lookup or a
+//! connection that is slow counts as failed, but continues, so that a later attempt succeeds.
 //!
 //! **Limits**, whatever a peer does: outbound `BACKLOG_BYTES` and the kernel's buffer for each
 //! lane; inbound one frame and one read for each connection, and few connections of unknown nodes.
 
 pub mod admission;
 mod arrival;
+mod attempt;
 mod bell;
 mod inbound;
 mod outbound;
@@ -53,13 +55,12 @@ use messages::NodeId;
 use rand::Rng;
 use rustix::net::sockopt;
 use tokio::net::TcpStream;
-use tokio::sync::Mutex;
 use tokio::time::{Interval, MissedTickBehavior, interval};
 
 use self::bell::Bell;
 use self::inbound::Inbound;
 use self::outbound::Link;
-use self::place::PeerAddress;
+use self::place::RecentAddresses;
 use self::preamble::Preamble;
 use self::protocol::Protocol;
 use self::security::Security;
@@ -79,8 +80,8 @@ pub struct Lanes<P> {
     node: NodeId,
     /// Random number in the preambles of this transport's connections.
     start: u64,
-    /// The address of each peer.
-    addresses: BTreeMap<NodeId, String>,
+    /// The addresses of each peer.
+    addresses: BTreeMap<NodeId, RecentAddresses>,
     security: Security,
     inbound: Inbound<P>,
     links: BTreeMap<(Lane, NodeId), Link<P>>,
@@ -249,25 +250,31 @@ impl<P: Protocol> Transport for Lanes<P> {
     }
 
     fn connect(&mut self, peer: NodeId, address: &str) {
-        let is_new = self.addresses.get(&peer).is_none_or(|known| known != address);
-        if !is_new || peer == self.node || !can_be_called(address) {
-            return;
-        }
-        self.addresses.insert(peer, address.to_owned());
-        self.bell.ring();
-        let place = Arc::new(Mutex::new(PeerAddress::new(address.to_owned())));
-        for lane in LANES {
-            let number = self.links.get(&(lane, peer)).map_or(0, Link::next_number);
-            let preamble = Preamble { lane, from: self.node, to: peer, start: self.start, number };
-            let link = Link::new(Arc::clone(&place), self.security.clone(), preamble);
-            self.links.insert((lane, peer), link);
-            self.inbound.know(preamble::name(peer, lane));
+        if !self.addresses.get(&peer).is_some_and(|recent| recent.is_present(address)) {
+            self.reconnect(peer, address);
         }
     }
 
     fn reconnect(&mut self, peer: NodeId, address: &str) {
-        self.addresses.remove(&peer);
-        self.connect(peer, address);
+        if peer == self.node || !can_be_called(address) {
+            return;
+        }
+        let place = self.addresses.entry(peer).or_default().select(address);
+        // The preferred address may be that of a replaced host. The lock is only taken while a
+        // connection is being attempted, and the caller repeats this if it does not help.
+        if let Ok(mut place) = place.try_lock() {
+            place.prefer(None);
+        }
+        self.bell.ring();
+        for lane in LANES {
+            let (from, start) = (self.node, self.start);
+            let preamble = Preamble { lane, from, to: peer, start, number: 0 };
+            self.links
+                .entry((lane, peer))
+                .and_modify(|link| link.reconnect(&place))
+                .or_insert_with(|| Link::new(Arc::clone(&place), self.security.clone(), preamble));
+            self.inbound.know(preamble::name(peer, lane));
+        }
     }
 
     fn learn_members(&mut self, members: &[NodeId]) {
@@ -281,6 +288,10 @@ impl<P: Protocol> Transport for Lanes<P> {
 
     fn link_failure(&self, peer: NodeId) -> Option<LinkFailure> {
         self.links.get(&(Lane::Control, peer))?.failure().cloned()
+    }
+
+    fn is_trying(&self, peer: NodeId) -> bool {
+        self.links.get(&(Lane::Control, peer)).is_some_and(Link::is_trying)
     }
 
     fn counts(&self) -> Counts {

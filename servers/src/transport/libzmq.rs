@@ -59,7 +59,6 @@ use std::collections::BTreeMap;
 use std::io;
 use std::net::SocketAddr;
 use std::task::{Context, Poll, ready};
-use std::time::Duration;
 
 use bytes::Bytes;
 use messages::NodeId;
@@ -70,8 +69,6 @@ use self::link::{Descriptor, Link, Names, set_common_options, watch};
 use super::{Change, Counts, Lane, MAX_FRAME, Network, OpenError, Record, Sent, Transport};
 use crate::net::names;
 
-/// Maximum time to look up the name to listen at.
-const LOOK_UP: Duration = Duration::from_millis(5_000);
 /// Maximum number of frames that ZeroMQ holds for one inbound connection.
 const INBOUND_HIGH_WATER: i32 = 1_024;
 /// Maximum number of malformed messages that one call of `receive` skips, so that a flood of them
@@ -247,7 +244,7 @@ impl Transport for LibZmq {
 
 fn open_router(context: &zmq::Context, listen: &str) -> Result<Socket, OpenError> {
     let resolve = |error| OpenError::Resolve { address: listen.to_owned(), error };
-    let addresses = names::resolve_within(listen, LOOK_UP).map_err(resolve)?;
+    let addresses = names::resolve_within(listen, names::SLOW_LOOKUP).map_err(resolve)?;
     let router = context.socket(SocketType::ROUTER).map_err(sockets)?;
     router_options(&router).map_err(sockets)?;
     for address in addresses {

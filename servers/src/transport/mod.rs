@@ -106,7 +106,8 @@ pub trait Transport: Send {
     }
 
     /// Like [`connect`](Transport::connect), but also gives up connections to the same address, and
-    /// looks its name up again.
+    /// looks its name up again. A lookup in progress continues, and a known
+    /// [failure](Transport::link_failure) stays until a connection is established.
     fn reconnect(&mut self, peer: NodeId, address: &str) {
         self.connect(peer, address);
     }
@@ -127,6 +128,14 @@ pub trait Transport: Send {
     fn link_failure(&self, peer: NodeId) -> Option<LinkFailure> {
         let _ = peer;
         None
+    }
+
+    /// Returns whether an attempt to reach this peer is in progress about which earlier failures say
+    /// nothing: the first at its present address, or one that waits longer for a slow address. It is
+    /// then too early to try another address.
+    fn is_trying(&self, peer: NodeId) -> bool {
+        let _ = peer;
+        false
     }
 
     /// Returns the numbers of frames dropped so far.

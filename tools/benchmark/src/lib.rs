@@ -54,8 +54,8 @@ use self::machine::Processes;
 use self::options::Kind;
 use self::requests::Operation;
 
-/// Time limit for resolving a name, and for connecting to each of its addresses.
-const LOOK_UP: Duration = Duration::from_secs(6);
+/// Time limit for connecting to each address of a name.
+const CONNECT_TIMEOUT: Duration = Duration::from_secs(6);
 
 /// Runs the subcommand.
 pub fn bench(options: Bench) -> anyhow::Result<()> {
@@ -128,8 +128,8 @@ fn measure(options: &Bench, load: Load, cluster: Option<&str>) -> anyhow::Result
 
 /// Returns the first address of a host that accepts connections, or else the first one.
 fn resolve(address: &str) -> Result<SocketAddr, Failure> {
-    let found = names::resolve_within(address, LOOK_UP)
+    let found = names::resolve_within(address, names::SLOW_LOOKUP)
         .map_err(|error| Failure::new(exit::UNAVAILABLE, format!("{address}: {error}")))?;
-    let answers = |found: &&SocketAddr| TcpStream::connect_timeout(found, LOOK_UP).is_ok();
+    let answers = |found: &&SocketAddr| TcpStream::connect_timeout(found, CONNECT_TIMEOUT).is_ok();
     Ok(*found.iter().find(answers).unwrap_or(&found[0]))
 }

@@ -88,6 +88,15 @@ fn a_node_that_is_heard_and_does_not_answer_is_called_anew() {
 }
 
 #[test]
+fn the_time_that_a_connection_took_does_not_count_against_the_answer() {
+    let mut addresses = listed();
+    for _ in 0..2 {
+        assert!((1..PATIENCE).all(|_| hear(&mut addresses, NODE, false, true).is_none()));
+        addresses.note_reached(NODE);
+    }
+}
+
+#[test]
 fn invented_nodes_cause_a_bounded_number_of_calls() {
     let mut addresses = Addresses::default();
     let calls = (0..5_000).filter_map(|node| hear(&mut addresses, NodeId(node), true, false));

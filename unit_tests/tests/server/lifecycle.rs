@@ -182,6 +182,7 @@ macro_rules! last {
 }
 
 mod members;
+mod slow_hosts;
 mod takeover;
 
 fn has_quarantined(scene: &Scene) -> bool {

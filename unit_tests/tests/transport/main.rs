@@ -5,6 +5,7 @@
 //! - `sockets`: cases that only occur with sockets;
 //! - `changes`: reports of lost and restored connections;
 //! - `failures`: reports of unreachable peers;
+//! - `retries`: slow connections, and what a retry keeps;
 //! - `zeromq` and `tcp`: cases of one protocol only;
 //! - `libzmq`: the same promises with ZeroMQ's own library at one end or both
 //!   (`--features libzmq`).
@@ -14,6 +15,7 @@ mod changes;
 mod failures;
 #[cfg(feature = "libzmq")]
 mod libzmq;
+mod retries;
 mod sockets;
 mod tcp;
 mod zeromq;

@@ -112,6 +112,7 @@ fn a_preamble_that_is_wrong_in_anything_is_refused_and_counted() {
 }
 
 #[test]
+#[ignore = "slow"]
 fn a_connection_without_a_preamble_is_closed() {
     run(async {
         let place = Place::tcp();

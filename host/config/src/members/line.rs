@@ -1,18 +1,14 @@
 //! The members in one line, such as `a.example, b.example, c.example`, which is the same on all
 //! nodes. A name must follow from its own entry alone, so that it stays when the list changes.
 
-use std::io::ErrorKind;
 use std::net::{IpAddr, SocketAddr, UdpSocket};
-use std::time::Duration;
+use std::time::{Duration, Instant};
 
-use servers::net::names;
+use servers::net::names::{self, Lookup};
 
 use crate::address::PEER_PORT_OFFSET;
 use crate::document::Value;
 use crate::{Address, Member, values};
-
-/// Maximum time to look up the address of one member.
-const LOOK_UP: Duration = Duration::from_secs(2);
 
 /// Parses the line. The error names the entry, and what was expected.
 pub(crate) fn parse(line: &str) -> Result<Vec<Member>, String> {
@@ -59,11 +55,26 @@ pub(crate) fn on_this_host(members: &[Member]) -> Option<String> {
         fitting.next().filter(|_| fitting.next().is_none()).map(|member| member.name.clone())
     };
     let host = short(&servers::os::host_name());
-    let has_address = |member: &Member| {
-        let found = names::resolve_within(&member.client, LOOK_UP).unwrap_or_default();
-        found.iter().any(|address| UdpSocket::bind((address.ip(), 0)).is_ok())
-    };
-    only(&|member| member.name.eq_ignore_ascii_case(&host)).or_else(|| only(&has_address))
+    only(&|member| member.name.eq_ignore_ascii_case(&host)).or_else(|| {
+        let addresses = members.iter().map(|member| &*member.client);
+        let is_own = |address: &SocketAddr| UdpSocket::bind((address.ip(), 0)).is_ok();
+        let found = members.iter().zip(resolve_all(addresses, names::SLOW_LOOKUP));
+        let own = Vec::from_iter(found.filter(|(_, found)| found.iter().any(is_own)));
+        only(&|member| own.iter().any(|(own, _)| own.name == member.name))
+    })
+}
+
+/// Looks up addresses concurrently, and yields their results in order, as each is needed. A result
+/// is empty if its lookup fails or takes longer than `timeout`.
+fn resolve_all<'a>(
+    addresses: impl Iterator<Item = &'a str>,
+    timeout: Duration,
+) -> impl Iterator<Item = Vec<SocketAddr>> {
+    let (lookups, began) = (Vec::from_iter(addresses.map(Lookup::start)), Instant::now());
+    lookups.into_iter().map(move |mut lookup| {
+        let found = lookup.wait(timeout.saturating_sub(began.elapsed()));
+        found.and_then(Result::ok).unwrap_or_default()
+    })
 }
 
 /// Returns where a node listens that is reached at this address: at all addresses of its host, since
@@ -81,13 +92,9 @@ pub(crate) fn listening_for(reached: &str, needs_ipv6: impl Fn() -> bool) -> Str
 
 /// Returns whether a node's name has only IPv6 addresses. If it tells nothing, because it is not
 /// registered yet or is Debian's `127.0.1.1`, the first other member decides whose name does.
-pub(crate) fn has_only_ipv6(own: &str, members: &[Member]) -> bool {
+pub(crate) fn has_only_ipv6(own: &str, members: &[Member], timeout: Duration) -> bool {
     let others = members.iter().map(|member| &*member.client).filter(|it| *it != own);
-    for address in [own].into_iter().chain(others) {
-        let mut found = match names::resolve_within(address, LOOK_UP) {
-            Err(error) if error.kind() == ErrorKind::TimedOut => break,
-            found => found.unwrap_or_default(),
-        };
+    for mut found in resolve_all([own].into_iter().chain(others), timeout) {
         found.retain(|it| it.is_ipv6() || !it.ip().is_loopback());
         if !found.is_empty() {
             return found.iter().all(SocketAddr::is_ipv6);

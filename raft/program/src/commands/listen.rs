@@ -32,7 +32,7 @@ pub fn for_sentinel(config: &Config) -> Option<Claimed> {
     if config.sentinel == OFF {
         return None;
     }
-    let claimed = Claimed::claim_at_once(&config.sentinel);
+    let claimed = Claimed::claim_if_free(&config.sentinel);
     let told = |error: &io::Error| {
         log::warn!(
             "cannot answer clients of Redis Sentinel at {}: {error}; change client.sentinel",

@@ -11,6 +11,7 @@ use crate::monitoring::notices;
 use crate::monitoring::warnings::{Facts, Notice};
 use crate::os::clock::wall;
 use crate::os::log::{Level, debug, info, log, warn};
+use crate::peers::registry::LinkState;
 use crate::storage::retention::Outlook;
 
 /// Time after a status in which turns may leave the next one to a later turn.
@@ -77,8 +78,15 @@ impl<M: StateMachine + 'static> Driver<M> {
             server.on_enough_space();
         }
         mailbox.published().observer().exchange_facts(&mut facts);
-        let is_unreachable = |peer| transport.lock().link_failure(peer).is_some();
-        for (peer, address) in gate.directory.redial(server, is_unreachable) {
+        let link = |peer| {
+            let transport = transport.lock();
+            match transport.link_failure(peer) {
+                _ if transport.is_trying(peer) => LinkState::Trying,
+                Some(_) => LinkState::Failed,
+                None => LinkState::Up,
+            }
+        };
+        for (peer, address) in gate.directory.redial(server, link) {
             transport.lock().reconnect(peer, &address);
         }
         for notice in self.warnings.look(server.now(), status, &facts, &gate.directory) {

@@ -3,7 +3,6 @@
 use std::io;
 use std::net::SocketAddr;
 use std::pin::{Pin, pin};
-use std::time::Duration;
 
 use tokio::io::AsyncReadExt;
 use tokio::net::TcpStream;
@@ -11,10 +10,8 @@ use tokio::time::{Sleep, sleep};
 
 use super::protocol::{Hello, Protocol, Said};
 use super::security::Security;
+use crate::net::SLOW_CONNECTION;
 use crate::net::socket::{Handshake, Socket};
-
-/// Maximum time until a connection has sent its hello.
-const HELLO_LIMIT: Duration = Duration::from_millis(2_000);
 
 /// A connection that has not sent its whole hello.
 pub struct Arrival {
@@ -43,7 +40,7 @@ impl Arrival {
 }
 
 async fn hear_hello<P: Protocol>(handshake: Handshake) -> Arrived {
-    let mut limit = pin!(sleep(HELLO_LIMIT));
+    let mut limit = pin!(sleep(SLOW_CONNECTION));
     let mut socket = match before(limit.as_mut(), handshake).await {
         Some(Ok(socket)) => socket,
         Some(Err(error)) if error.kind() == io::ErrorKind::PermissionDenied => {

@@ -1,7 +1,7 @@
 //! The connection that carries one lane to one peer. Must never send a frame over a later
 //! connection than the one that existed when it was passed in, and never wait for the peer.
 
-use std::collections::VecDeque;
+use std::collections::{BTreeMap, VecDeque};
 use std::future::Future;
 use std::io::{self, IoSlice};
 use std::marker::PhantomData;
@@ -11,17 +11,14 @@ use std::sync::Arc;
 use std::task::{Context, Poll};
 use std::time::Duration;
 
-use messages::NodeId;
-use tokio::io::{AsyncReadExt, AsyncWriteExt};
-use tokio::net::{TcpSocket, TcpStream};
-use tokio::sync::Mutex;
-use tokio::time::{Sleep, sleep, timeout};
+use tokio::time::{Sleep, sleep};
 
-use super::place::{self, PeerAddress};
+use super::Record;
+use super::attempt::{self, Attempt, Failed, Probe};
+use super::place::{self, SharedAddress};
 use super::preamble::Preamble;
-use super::protocol::{Aside, Next, Protocol, Said, Short};
+use super::protocol::{Aside, Next, Protocol, Short};
 use super::security::Security;
-use super::{Record, keep_alive};
 use crate::net::socket::Socket;
 use crate::os::log::debug;
 use crate::transport::{Change, Lane, LinkFailure, MAX_FRAME, Sent};
@@ -31,21 +28,13 @@ use crate::transport::{Change, Lane, LinkFailure, MAX_FRAME, Sent};
 const BACKLOG_BYTES: usize = MAX_FRAME;
 /// Memory that a waiting frame takes in addition to its bytes.
 const FRAME_OVERHEAD: usize = 64;
-/// Size of the kernel's buffer for the control lane, in bytes. The kernel fits those of the other
-/// lanes to the link, unless a size is set.
-const CONTROL_BUFFER: u32 = 256 << 10;
 /// Maximum number of frames that are passed to the kernel at once.
 const GATHERED: usize = 32;
 
-const CONNECT_LIMIT: Duration = Duration::from_millis(1_000);
-/// Maximum time until the peer has answered the hello.
-const ANSWER_LIMIT: Duration = Duration::from_millis(2_000);
 /// Pause before the first reconnect. It doubles with each failure.
 const REST: Duration = Duration::from_millis(50);
 /// Maximum pause between two attempts to connect.
 const LONGEST_REST: Duration = Duration::from_millis(500);
-/// Time after which a host that acknowledges nothing counts as dead.
-const HOST_LIMIT: Duration = Duration::from_millis(3_000);
 /// Time after which a peer that takes nothing from a backlog is given up.
 const STALL_LIMIT: Duration = Duration::from_millis(5_000);
 /// Number of unanswered beats after which a peer is given up.
@@ -56,22 +45,24 @@ const LONGEST_ASIDE: usize = 256;
 /// One lane to one peer.
 pub struct Link<P> {
     /// The peer's address.
-    place: Arc<Mutex<PeerAddress>>,
+    place: SharedAddress,
     security: Security,
     /// The preamble of the present or next connection.
     preamble: Preamble,
     state: State<P>,
+    /// The oldest overdue step at each IP address, which shows whether that is merely slow.
+    probes: BTreeMap<SocketAddr, Probe>,
     /// Pause after the next attempt that fails.
     rest: Duration,
     /// Reason why there is no connection.
     failure: Option<LinkFailure>,
+    /// No attempt has ended since the address was set, or was found to be slow.
+    is_untried: bool,
     /// Whether the peer is called even if there is nothing to send.
     pub is_member: bool,
     /// Whether a frame was dropped since the last attempt began or succeeded.
     is_wanted: bool,
 }
-
-type Attempt = Pin<Box<dyn Future<Output = Result<(Socket, String), LinkFailure>> + Send>>;
 
 enum State<P> {
     /// Waiting for the next attempt.
@@ -106,19 +97,34 @@ struct QueuedFrame {
 
 impl<P: Protocol> Link<P> {
     /// Creates a link to the peer that the preamble names, at the address in `place`.
-    pub fn new(place: Arc<Mutex<PeerAddress>>, security: Security, preamble: Preamble) -> Link<P> {
-        let state = State::Connecting(Box::pin(attempt::<P>(
-            Arc::clone(&place),
-            security.clone(),
+    pub fn new(place: SharedAddress, security: Security, preamble: Preamble) -> Link<P> {
+        Link {
+            state: State::Connecting(attempt::begin::<P>(&place, &security, preamble)),
+            place,
+            security,
             preamble,
-        )));
-        let (is_member, is_wanted) = (true, false);
-        Link { place, security, preamble, state, rest: REST, failure: None, is_member, is_wanted }
+            probes: BTreeMap::new(),
+            rest: REST,
+            failure: None,
+            is_untried: true,
+            is_member: true,
+            is_wanted: false,
+        }
     }
 
-    /// Returns the number of the next connection of this lane.
-    pub fn next_number(&self) -> u64 {
-        self.preamble.number + 1
+    /// Gives up the present connection, and connects at this address. If that is the present one,
+    /// an attempt in progress continues. A known failure stays until a connection is established.
+    pub fn reconnect(&mut self, place: &SharedAddress) {
+        self.is_member = true;
+        if !Arc::ptr_eq(&self.place, place) || matches!(self.state, State::Standing(_)) {
+            (self.place, self.rest, self.is_untried) = (Arc::clone(place), REST, true);
+            self.begin_attempt();
+        }
+    }
+
+    /// Returns whether an attempt is in progress about which earlier failures say nothing.
+    pub fn is_trying(&self) -> bool {
+        self.is_untried
     }
 
     /// Returns the reason why the peer cannot be reached, as far as is known.
@@ -148,30 +154,55 @@ impl<P: Protocol> Link<P> {
 
     /// Continues everything that is ready, and has the task woken when more is.
     pub fn poll(&mut self, context: &mut Context<'_>, record: &mut Record) {
+        self.poll_state(context, record);
+        if self.poll_probes(context) {
+            self.is_untried = true;
+            self.begin_attempt();
+            context.waker().wake_by_ref();
+        }
+    }
+
+    /// Returns whether a probe has just found the present address to be slow.
+    fn poll_probes(&mut self, context: &mut Context<'_>) -> bool {
+        let mut is_slow = false;
+        self.probes.retain(|_, probe| {
+            let Poll::Ready(slow) = probe.as_mut().poll(context) else { return true };
+            is_slow |= slow.is_some_and(|slow| Arc::ptr_eq(&slow, &self.place));
+            false
+        });
+        is_slow
+    }
+
+    fn begin_attempt(&mut self) {
+        self.preamble.number += 1;
+        self.is_wanted = false;
+        let attempt = attempt::begin::<P>(&self.place, &self.security, self.preamble);
+        self.state = State::Connecting(attempt);
+    }
+
+    fn poll_state(&mut self, context: &mut Context<'_>, record: &mut Record) {
         loop {
             match &mut self.state {
                 State::Resting(_) if !self.is_member && !self.is_wanted => return,
                 State::Resting(rest) => match rest.as_mut().poll(context) {
-                    Poll::Ready(()) => {
-                        self.preamble.number += 1;
-                        self.is_wanted = false;
-                        let attempt = attempt::<P>(
-                            Arc::clone(&self.place),
-                            self.security.clone(),
-                            self.preamble,
-                        );
-                        self.state = State::Connecting(Box::pin(attempt));
-                    }
+                    Poll::Ready(()) => self.begin_attempt(),
                     Poll::Pending => return,
                 },
                 State::Connecting(attempt) => match attempt.as_mut().poll(context) {
                     Poll::Ready(Ok((stream, address))) => {
                         self.state = State::Standing(Connection::new(stream, address));
                         self.rest = REST;
-                        (self.failure, self.is_wanted) = (None, false);
+                        (self.failure, self.is_wanted, self.is_untried) = (None, false, false);
+                        self.probes.clear();
                         self.tell(Change::Found(self.preamble.to), record);
                     }
-                    Poll::Ready(Err(failure)) => self.rest(failure),
+                    Poll::Ready(Err(Failed { failure, probes })) => {
+                        for (address, probe) in probes {
+                            self.probes.entry(address).or_insert(probe);
+                        }
+                        self.is_untried = false;
+                        self.rest(failure);
+                    }
                     Poll::Pending => return,
                 },
                 State::Standing(connection) => match connection.poll(context) {
@@ -382,99 +413,5 @@ fn write(stream: &mut Socket, slices: &[IoSlice<'_>]) -> io::Result<usize> {
     match stream.try_write_vectored(slices) {
         Err(error) if error.kind() == io::ErrorKind::WouldBlock => Ok(0),
         result => result,
-    }
-}
-
-/// Tries once to connect to the peer at any of its addresses.
-async fn attempt<P: Protocol>(
-    place: Arc<Mutex<PeerAddress>>,
-    security: Security,
-    preamble: Preamble,
-) -> Result<(Socket, String), LinkFailure> {
-    let addresses = place.lock().await.addresses(preamble.lane).await;
-    let mut telling = None;
-    for address in addresses {
-        let words = place.lock().await.words(address);
-        match connect::<P>(address, &words, &security, preamble).await {
-            Ok(stream) => {
-                place.lock().await.met(address);
-                return Ok((stream, words));
-            }
-            // An answer from the wrong node or service says more than no answer.
-            Err(failure) if telling.is_none() || was_answered(&failure) => telling = Some(failure),
-            Err(_) => {}
-        }
-    }
-    Err(place.lock().await.failure(telling))
-}
-
-fn was_answered(failure: &LinkFailure) -> bool {
-    matches!(failure, LinkFailure::AnotherNode { .. } | LinkFailure::AnotherService { .. })
-}
-
-async fn connect<P: Protocol>(
-    address: SocketAddr,
-    words: &str,
-    security: &Security,
-    preamble: Preamble,
-) -> Result<Socket, LinkFailure> {
-    let failed = |error: io::Error| place::failure(words.to_owned(), &error);
-    let stream = open(address, preamble.lane).await.map_err(failed)?;
-    let greeting = async {
-        let mut stream = security.connect(stream, preamble.to).await?;
-        greet::<P>(&mut stream, &preamble).await.map(|answer| (stream, answer))
-    };
-    let greeted = timeout(ANSWER_LIMIT, greeting).await.map_err(io::Error::from);
-    let (stream, answer) = greeted.flatten().map_err(failed)?;
-    match answer {
-        // Nodes of other programs do not tell their ids.
-        Said::Whole(node) if node.is_none_or(|node| node == preamble.to) => Ok(stream),
-        Said::Whole(Some(node)) => {
-            Err(LinkFailure::AnotherNode { address: words.to_owned(), node })
-        }
-        _ => Err(LinkFailure::AnotherService { address: words.to_owned() }),
-    }
-}
-
-async fn open(address: SocketAddr, lane: Lane) -> io::Result<TcpStream> {
-    let socket = match address {
-        SocketAddr::V4(_) => TcpSocket::new_v4(),
-        SocketAddr::V6(_) => TcpSocket::new_v6(),
-    }?;
-    if lane == Lane::Control {
-        socket.set_send_buffer_size(CONTROL_BUFFER)?;
-    }
-    let stream = timeout(CONNECT_LIMIT, socket.connect(address)).await??;
-    // If nobody listens, the kernel may have connected the socket to itself.
-    if stream.local_addr()? == stream.peer_addr()? {
-        return Err(io::ErrorKind::ConnectionRefused.into());
-    }
-    stream.set_nodelay(true)?;
-    keep_alive(&stream)?;
-    crate::os::limit_unacknowledged(&stream, HOST_LIMIT)?;
-    Ok(stream)
-}
-
-/// Sends the hello and reads the answer.
-async fn greet<P: Protocol>(
-    stream: &mut Socket,
-    preamble: &Preamble,
-) -> io::Result<Said<Option<NodeId>>> {
-    stream.write_all(&P::hello(preamble)).await?;
-    stream.flush().await?;
-    let mut said = Vec::new();
-    loop {
-        let missing = match P::hear_answer(&said) {
-            Said::Missing(missing) => missing,
-            whole => return Ok(whole),
-        };
-        // Reads no more than the answer, since other code handles what follows.
-        let heard = said.len();
-        said.resize(heard + missing, 0);
-        let count = stream.read(&mut said[heard..]).await?;
-        if count == 0 {
-            return Err(io::ErrorKind::UnexpectedEof.into());
-        }
-        said.truncate(heard + count);
     }
 }

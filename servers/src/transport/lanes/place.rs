@@ -1,11 +1,13 @@
 //! A peer's address by its host name. Must never have more than one look-up under way, nor forget
 //! the last known addresses because no name server answers.
 
+use std::collections::BTreeSet;
 use std::io;
 use std::net::SocketAddr;
+use std::sync::Arc;
 use std::time::Duration;
 
-use tokio::sync::oneshot;
+use tokio::sync::{Mutex, oneshot};
 use tokio::time::timeout;
 
 use crate::net::names::{self, Found};
@@ -16,11 +18,43 @@ use crate::transport::{Lane, LinkFailure};
 const SHORT: Duration = Duration::from_millis(200);
 const LONG: Duration = Duration::from_millis(1_000);
 
+/// Number of addresses of one peer whose lookups are remembered.
+const REMEMBERED: usize = 8;
+
+/// An address that the lanes to a peer share.
+pub type SharedAddress = Arc<Mutex<PeerAddress>>;
+
+/// The addresses at which a peer was called lately, the present one last. A node may try several in
+/// turn, and a slow lookup must not start over each time.
+#[derive(Default)]
+pub struct RecentAddresses(Vec<(String, SharedAddress)>);
+
+impl RecentAddresses {
+    /// Returns whether the peer is called at this address now.
+    pub fn is_present(&self, address: &str) -> bool {
+        self.0.last().is_some_and(|(present, _)| present == address)
+    }
+
+    /// Makes an address the present one, and returns what is known of it.
+    pub fn select(&mut self, address: &str) -> SharedAddress {
+        let known = self.0.extract_if(.., |(known, _)| known == address).next();
+        let new = || Arc::new(Mutex::new(PeerAddress::new(address.to_owned())));
+        let shared = known.map_or_else(new, |(_, shared)| shared);
+        self.0.push((address.to_owned(), Arc::clone(&shared)));
+        self.0.drain(..self.0.len().saturating_sub(REMEMBERED));
+        shared
+    }
+}
+
 /// A peer's address, `host:port`, and the result of looking it up.
 pub struct PeerAddress {
     address: String,
-    /// The last known addresses. The one at which the peer was reached comes first.
+    /// The last known addresses.
     known: Vec<SocketAddr>,
+    /// The one at which the peer was last reached.
+    preferred: Option<SocketAddr>,
+    /// Those that have answered, but late.
+    slow: BTreeSet<SocketAddr>,
     asked: Option<oneshot::Receiver<Found>>,
     /// Reason why the last look-up found nothing.
     failure: Option<LinkFailure>,
@@ -28,8 +62,9 @@ pub struct PeerAddress {
 
 impl PeerAddress {
     /// Creates a place that was not looked up yet.
-    pub fn new(address: String) -> PeerAddress {
-        PeerAddress { address, known: Vec::new(), asked: None, failure: None }
+    fn new(address: String) -> PeerAddress {
+        let (known, slow) = Default::default();
+        PeerAddress { address, known, preferred: None, slow, asked: None, failure: None }
     }
 
     /// Returns the addresses to try; there may be none. The control lane also looks them up for the
@@ -38,7 +73,9 @@ impl PeerAddress {
         if lane == Lane::Control || self.known.is_empty() {
             self.look_up().await;
         }
-        self.known.clone()
+        let mut addresses = self.known.clone();
+        addresses.sort_by_key(|address| Some(*address) != self.preferred);
+        addresses
     }
 
     async fn look_up(&mut self) {
@@ -54,10 +91,8 @@ impl PeerAddress {
         self.failure = None;
         match found {
             Ok(addresses) => {
-                let (mut known, new): (Vec<_>, Vec<_>) =
-                    addresses.into_iter().partition(|address| self.known.first() == Some(address));
-                known.extend(new);
-                self.known = known;
+                self.slow.retain(|address| addresses.contains(address));
+                self.known = addresses;
             }
             Err(error) => {
                 let (address, why) = (self.address.clone(), error.to_string());
@@ -66,9 +101,23 @@ impl PeerAddress {
         }
     }
 
-    /// Notes that the peer was reached at this address, which is tried first from now on.
-    pub fn met(&mut self, address: SocketAddr) {
-        self.known.sort_by_key(|known| *known != address);
+    /// Sets the address that is tried first.
+    pub fn prefer(&mut self, address: Option<SocketAddr>) {
+        self.preferred = address;
+    }
+
+    /// Returns whether an attempt should wait longer at this address.
+    pub fn is_slow(&self, address: SocketAddr) -> bool {
+        self.slow.contains(&address)
+    }
+
+    /// Notes whether an address answers late.
+    pub fn set_slow(&mut self, address: SocketAddr, is_slow: bool) {
+        if is_slow {
+            self.slow.insert(address);
+        } else {
+            self.slow.remove(&address);
+        }
     }
 
     /// Returns the reason why the peer was not reached. If its name cannot be looked up now, that

@@ -2,6 +2,7 @@
 
 use messages::NodeId;
 use servers::machine::StateMachine;
+use servers::peers::registry::LinkState;
 use servers::transport::Lane;
 use servers::transport::lanes::admission::{Admission, Caller};
 use servers::transport::lanes::preamble;
@@ -32,7 +33,7 @@ impl<M: StateMachine> Node<M> {
             return Vec::new();
         }
         up.redials_at = now + REDIAL_EVERY;
-        up.gate.directory.redial(&up.server, |_| false).into_keys().collect()
+        up.gate.directory.redial(&up.server, |_| LinkState::Up).into_keys().collect()
     }
 
     /// The address at which it calls a node, if it has one.

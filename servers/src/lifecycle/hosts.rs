@@ -1,0 +1,76 @@
+//! What earlier questions have shown about the way to each host. An answer that misses its round is
+//! not used, but it shows that its host is slow rather than dead, so later rounds wait longer for
+//! that host. Must never make a round wait longer for a host that does not answer at all.
+
+use std::collections::BTreeMap;
+
+use states::{Micros, Time};
+
+use super::HostAnswer;
+
+/// Maximum time that a round waits for a slow host. It covers a slow lookup and a slow connection.
+const LONGEST_WAIT: Micros = Micros(60_000_000);
+
+/// The hosts that were asked, by address.
+#[derive(Debug, Default)]
+pub(super) struct Hosts(BTreeMap<String, Host>);
+
+#[derive(Debug)]
+struct Host {
+    /// When each open question was asked, by round.
+    open: BTreeMap<u64, Time>,
+    last: Outcome,
+}
+
+/// What the last question to a host has come to.
+#[derive(Debug)]
+enum Outcome {
+    /// Nothing has come back yet since the first question, at this time.
+    Pending(Time),
+    /// The answer took this long.
+    Answered(Micros),
+    /// There was no answer, for this reason.
+    Silent(String),
+}
+
+impl Hosts {
+    pub fn on_question(&mut self, now: Time, round: u64, address: &str) {
+        let new = || Host { open: BTreeMap::new(), last: Outcome::Pending(now) };
+        let host = self.0.entry(address.to_owned()).or_insert_with(new);
+        host.open.retain(|_, asked| now < *asked + LONGEST_WAIT);
+        host.open.insert(round, now);
+    }
+
+    pub fn on_answer(&mut self, now: Time, round: u64, address: &str, answer: &HostAnswer) {
+        let Some(host) = self.0.get_mut(address) else { return };
+        let Some(asked) = host.open.remove(&round) else { return };
+        // Earlier questions that are still open can only report an older state of the host.
+        host.open.retain(|other, _| *other > round);
+        host.last = match answer {
+            HostAnswer::Silent(why) => Outcome::Silent(why.clone()),
+            _ => Outcome::Answered(now - asked),
+        };
+    }
+
+    /// Returns how long a round must wait for a host, judging by its last answer.
+    pub fn time_needed(&self, address: &str) -> Micros {
+        match self.0.get(address).map(|host| &host.last) {
+            Some(Outcome::Answered(took)) => Micros(2 * took.0).min(LONGEST_WAIT),
+            _ => Micros(0),
+        }
+    }
+
+    /// Returns why a host has not answered in time.
+    pub fn why_silent(&self, address: &str) -> String {
+        match self.0.get(address).map(|host| &host.last) {
+            Some(Outcome::Silent(why)) => why.clone(),
+            _ => "no answer in time".to_owned(),
+        }
+    }
+
+    /// Returns whether the first question to some host may still be answered.
+    pub fn is_any_pending(&self, now: Time) -> bool {
+        let is_pending = |host: &Host| matches!(host.last, Outcome::Pending(since) if now < since + LONGEST_WAIT);
+        self.0.values().any(is_pending)
+    }
+}
