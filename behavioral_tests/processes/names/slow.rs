@@ -9,7 +9,7 @@ use crate::common::of_a_terminal;
 
 /// Longer than a round of questions and than the interval at which a node redials, but shorter than
 /// the resolver's own timeout. In milliseconds.
-const SLOW: u64 = 4_000;
+const SLOW: u64 = 4_500;
 
 /// Returns the command for a node that bootstraps a cluster with two others. Each test has a network
 /// of its own, so the ports are free.
@@ -49,6 +49,9 @@ fn a_restarted_node_rejoins_although_lookups_are_slow() {
     cluster.caught_up();
     cluster.kill(follower);
     server.delay.store(SLOW, Ordering::Relaxed);
+    // It hears its peers at once, and so redials them while its lookups are in progress.
+    let listen = cluster.peer_address(follower);
+    cluster.set(follower, "RAFT_PEER_LISTEN", listen);
     cluster.start(follower);
     await_write(&cluster.address(follower));
 }
