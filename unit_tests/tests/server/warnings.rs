@@ -421,6 +421,29 @@ fn a_follower_says_whom_it_cannot_reach() {
 }
 
 #[test]
+fn a_node_that_loses_its_leader_does_not_call_a_dead_node_reachable() {
+    let mut scene = Scene::follower();
+    let address = "127.0.0.1:17003".to_owned();
+    scene.facts_of(THIRD).unreachable =
+        Some(transport::LinkFailure::AnotherNode { address, node: SECOND });
+    assert!(scene.tells(30).starts_with("! node 3 has been unreachable"));
+    scene.status.leader = None;
+    assert!(scene.tells(30).starts_with("! no leader"));
+}
+
+#[test]
+fn a_node_without_a_leader_names_the_open_membership_change() {
+    let mut scene = Scene::follower();
+    scene.status.leader = None;
+    scene.status.membership = scene.status.membership.towards([OWN, THIRD].into()).into();
+    scene.silent_since.insert(THIRD, Time(0));
+    let told = scene.tells(30);
+    let counts = "nodes heard: 2 of 3, needed: 2; a membership change is open, and of its new \
+                  voters: 1 of 2, needed: 2; node 3: silent";
+    assert!(told.ends_with(counts), "{told}");
+}
+
+#[test]
 fn refused_frames_are_told_with_the_reason() {
     let cases = [
         (Refusal::Garbage, "the peer port has received invalid data"),

@@ -141,7 +141,7 @@ impl Finding {
     pub(super) fn new(kind: &'static str, about: Option<NodeId>, timeout: Micros) -> Finding {
         let (what, why, over) = Default::default();
         let (calm, since, office) = (STEADY, None, None);
-        Finding { kind, about, timeout, calm, since, office, what, why, over }
+        Finding { kind, about, timeout, calm, since, office, is_superseded: false, what, why, over }
     }
 }
 
@@ -187,12 +187,17 @@ fn no_leader(view: &View<'_>) -> Vec<Finding> {
     if view.status.leader.is_some() || !view.is_member() {
         return Vec::new();
     }
-    let counts = |node| !view.facts.witness.roles.is_standby(&view.status.membership, node);
-    let members = view.status.membership.all().filter(|node| counts(*node)).count();
-    let heard = view.peers(true).map(|peer| peer.id).chain([view.status.id]);
-    let heard = heard.filter(|node| counts(*node)).count();
-    let needed = members / 2 + 1;
-    let mut why = format!("nodes heard: {heard} of {members}, needed: {needed}");
+    let members = &view.status.membership;
+    let count = |voters: &BTreeSet<NodeId>| {
+        let heard = view.peers(true).map(|peer| peer.id).chain([view.status.id]);
+        let heard = heard.filter(|node| voters.contains(node)).count();
+        format!("{heard} of {}, needed: {}", voters.len(), voters.len() / 2 + 1)
+    };
+    let mut why = format!("nodes heard: {}", count(&members.voters));
+    if members.is_joint() {
+        let next = count(&members.next_voters);
+        why += &format!("; a membership change is open, and of its new voters: {next}");
+    }
     let mut reasons = 0;
     for peer in &view.status.peers {
         let silent = (!view.is_heard(peer)).then(|| "silent".to_owned());
@@ -273,12 +278,10 @@ fn unreached(view: &View<'_>) -> Vec<Finding> {
     let mut findings = Vec::new();
     for peer in &view.status.peers {
         let told_otherwise = view.office().is_some() && !view.is_heard(peer);
-        if view.status.leader.is_none() || told_otherwise {
-            continue;
-        }
         if let Some(why) = view.unreachable(peer.id) {
             let node = view.node(peer.id);
             findings.push(Finding {
+                is_superseded: view.status.leader.is_none() || told_otherwise,
                 what: format!("{node} has been unreachable"),
                 why: why + &view.survives(),
                 over: format!("{node} is reachable again"),

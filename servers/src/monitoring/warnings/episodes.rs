@@ -29,6 +29,9 @@ pub(super) struct Finding {
     pub since: Option<Time>,
     /// The term whose leader alone can see the problem, and its end.
     pub office: Option<Term>,
+    /// Another warning reports the problem at the moment. This one then ends without a line, which
+    /// would wrongly say that the problem is over.
+    pub is_superseded: bool,
     /// The problem, in words that fit a duration: "no leader".
     pub what: String,
     /// The cause and the consequences.
@@ -98,6 +101,10 @@ impl Episode {
     }
 
     fn see(&mut self, now: Time, finding: Finding) -> Option<Notice> {
+        if finding.is_superseded {
+            self.stage = EpisodeStage::Over;
+            return None;
+        }
         if self.stage == EpisodeStage::Over {
             (self.stage, self.first) = (EpisodeStage::Begun, now);
         }
