@@ -3,7 +3,7 @@
 
 use std::collections::BTreeMap;
 
-use messages::{Level, Message, NodeId, RequestVote, RequestVoteReply};
+use messages::{Level, LogPosition, Message, NodeId, RequestVote, RequestVoteReply, Term};
 
 use crate::extensions::lending;
 use crate::voting::{self, Ballot};
@@ -30,6 +30,41 @@ enum OwnVote {
     Writing(WriteId),
     /// Durable and counted. The election fails at the deadline.
     Durable { deadline: Time },
+}
+
+/// An election that has timed out while votes were missing. The voters' disks may only be slow, so
+/// the votes still count when they arrive, until the node begins another term.
+#[derive(Clone, Debug, PartialEq, Eq, Hash)]
+pub(crate) struct OverdueElection {
+    candidate: Candidate,
+    term: Term,
+    /// The end of the log for which the votes were requested.
+    last: LogPosition,
+}
+
+impl OverdueElection {
+    /// Counts a late vote, and returns the leader if the election is won now.
+    pub fn on_vote(
+        &mut self,
+        replica: &mut Replica,
+        from: NodeId,
+        reply: RequestVoteReply,
+    ) -> Option<Leader> {
+        // Lent entries or a snapshot may have changed the members, or fenced a voter.
+        if (self.term, self.last) != (replica.term(), replica.log.last()) {
+            return None;
+        }
+        match self.candidate.clone().on_request_vote_reply(replica, from, reply) {
+            State::Leader(leader) => return Some(leader),
+            State::Candidate(candidate) => self.candidate = candidate,
+            State::Follower(_) | State::PreCandidate(_) => {}
+        }
+        None
+    }
+
+    pub fn on_peer_lost(&mut self, peer: NodeId) {
+        self.candidate.on_peer_lost(peer);
+    }
 }
 
 impl Candidate {
@@ -98,9 +133,18 @@ impl Candidate {
             OwnVote::Writing(_) => State::Candidate(self),
             OwnVote::Durable { .. } => {
                 replica.decide(Decision::ElectionFailed(replica.term()));
-                PreCandidate::probe(replica)
+                let is_undecided = !self.ballot.is_lost(replica);
+                PreCandidate::probe_again(replica, is_undecided.then(|| self.suspend(replica)))
             }
         }
+    }
+
+    fn suspend(self, replica: &Replica) -> Box<OverdueElection> {
+        Box::new(OverdueElection {
+            candidate: self,
+            term: replica.term(),
+            last: replica.log.last(),
+        })
     }
 
     pub(crate) fn on_written(mut self, replica: &mut Replica, id: WriteId) -> State {

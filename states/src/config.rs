@@ -20,7 +20,7 @@ pub struct Config {
     /// it.
     pub window_bytes: usize,
     /// Maximum size of the entries that are uncommitted or not yet durable on the leader, in bytes.
-    /// Proposals beyond it are answered with `Busy`.
+    /// Proposals beyond it are answered with `Busy`. Members, roles and fences are exempt.
     pub uncommitted_bytes: usize,
     /// Size of the entries that stay in memory although a snapshot covers them, in bytes. They
     /// spare followers that are a little behind a snapshot.

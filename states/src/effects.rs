@@ -128,8 +128,8 @@ pub enum Decision {
     VoteGranted(NodeId, Term),
     /// This node refused a vote or pre-vote.
     VoteRefused(NodeId, Refusal),
-    /// This node led and stepped down: it heard no quorum for an election timeout, or its entries
-    /// were lost on the way to a quorum again and again.
+    /// This node led and stepped down: it heard no quorum for an election timeout, or it could not
+    /// serve writes while the other voters could, and no transfer succeeded.
     LostQuorum,
     /// This node removed its entries from this index on, because they conflict with the leader's
     /// (paper, section 5.3).
@@ -176,10 +176,9 @@ pub enum Decision {
     Suspects(NodeId),
     /// This node heard its leader again, so the hint was false.
     HeardAgain(NodeId),
-    /// This node lets another one go first: it would stand for election only because of a hint, or
-    /// it leads and its disk is full.
+    /// This node lets another one go first: it would stand for election only because of a hint.
     MadeWay(NodeId),
-    /// The disk is full, so a leader steps down or a follower does not append.
+    /// The disk is full, so a leader gives way or a follower does not append.
     NoSpace,
     /// This node has begun, or has ceased, to leave the lead to others because its disk is slow.
     SlowDisk(bool),
@@ -216,7 +215,8 @@ pub enum Refusal {
     HearsLeader,
     /// The request belongs to an older term.
     OldTerm,
-    /// This node voted for another candidate in this term.
+    /// This node voted for another candidate in this term. A pre-vote is only refused while that
+    /// vote is being written.
     VotedForOther,
     /// The candidate's log is less up-to-date than this node's (paper, section 5.4.1).
     LogBehind,

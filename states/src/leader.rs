@@ -21,6 +21,8 @@ use std::collections::{BTreeMap, BTreeSet};
 use messages::{Level, LogIndex, LogTime, Message, NodeId, Payload, Term};
 
 use self::extensions::clock::LogClock;
+use self::extensions::give_way::GiveWay;
+pub use self::extensions::give_way::Observations;
 use self::extensions::leases::Leases;
 use self::extensions::levels;
 use self::extensions::wall_clocks::WallClocks;
@@ -49,6 +51,9 @@ pub struct Leader {
     leases: Leases,
     /// Set while another node is to take the leadership over.
     transfer: Option<Box<Transfer>>,
+    /// The voters to which a transfer has failed in this term, the most recent failure last.
+    failed_successors: Vec<NodeId>,
+    give_way: Box<GiveWay>,
     changes: Changes,
     clock: LogClock,
     wall_clocks: WallClocks,
@@ -86,6 +91,8 @@ impl Leader {
             reads: Reads::default(),
             leases: Leases::start(replica, is_successor),
             transfer: None,
+            failed_successors: Vec::new(),
+            give_way: Box::default(),
             changes: Changes::default(),
             clock,
             wall_clocks: WallClocks::start(replica, walls),
@@ -191,12 +198,8 @@ impl Leader {
             self.roll_back(replica);
             self.count_echoes(replica);
         }
-        self.excuse_losses(replica);
-        if self.reaches_no_quorum(replica) {
-            return self.yield_to_others(replica);
-        }
         if self.hears_quorum(replica) {
-            return self.yield_if_full(replica);
+            return self.give_way_if_stalled(replica);
         }
         // "a leader steps down if an election timeout elapses without a successful round of
         // heartbeats to a majority of its cluster" (thesis, section 6.2).
@@ -229,7 +232,11 @@ impl Leader {
         if !self.can_be_appended(replica, payload) {
             return Some(Answer::Full);
         }
-        let busy = self.unsettled_bytes > 0
+        // The cluster needs these few entries in order to recover, so the limit must not block them.
+        let is_exempt =
+            matches!(payload, Payload::Members(_) | Payload::Roles(_) | Payload::Fence { .. });
+        let busy = !is_exempt
+            && self.unsettled_bytes > 0
             && self.unsettled_bytes + payload.size() > replica.config.uncommitted_bytes;
         let awaits_data_node = matches!(payload, Payload::Batch(_)) && !replica.awaited.is_empty();
         (busy || awaits_data_node).then_some(Answer::Busy)

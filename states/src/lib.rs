@@ -70,7 +70,7 @@ pub use config::Config;
 pub use effects::{Decision, Effects, Fetch, HardState, Refusal, Role, Write};
 pub use follower::Follower;
 pub use input::{Answer, Input, RequestId, Space, WriteId};
-pub use leader::Leader;
+pub use leader::{Leader, Observations};
 pub use log::{EvictedEntries, Log, Piece};
 pub use pre_candidate::PreCandidate;
 pub use raft::Raft;

@@ -1,8 +1,9 @@
 //! The pre-candidate: asks whether the others would vote for it, before it disturbs them with a new
 //! term (thesis, section 9.6). Must never raise its term, nor vote for itself.
 
-use messages::{Message, NodeId, PreVote, PreVoteReply, RequestVote, Round};
+use messages::{Message, NodeId, PreVote, PreVoteReply, RequestVote, RequestVoteReply, Round};
 
+use crate::candidate::OverdueElection;
 use crate::extensions::fast_election::Hinted;
 use crate::extensions::lending;
 use crate::voting::{self, Ballot};
@@ -16,6 +17,8 @@ pub struct PreCandidate {
     /// Set if this node asks because of a hint that its leader is gone; `None` if it asks after an
     /// election timeout.
     hinted: Option<Hinted>,
+    /// This node's election in the present term, if late votes can still win it.
+    overdue: Option<Box<OverdueElection>>,
 }
 
 impl PreCandidate {
@@ -30,6 +33,18 @@ impl PreCandidate {
         PreCandidate::ask(replica, replica.usual_round(), deadline, None)
     }
 
+    /// Like [`probe`](Self::probe), for a node whose last election may still be won.
+    pub(crate) fn probe_again(
+        replica: &mut Replica,
+        overdue: Option<Box<OverdueElection>>,
+    ) -> State {
+        let mut state = PreCandidate::probe(replica);
+        if let State::PreCandidate(candidate) = &mut state {
+            candidate.overdue = overdue;
+        }
+        state
+    }
+
     /// Sends pre-votes and counts this node's own answer.
     pub(crate) fn ask(
         replica: &mut Replica,
@@ -40,7 +55,7 @@ impl PreCandidate {
         send_pre_votes(replica, round);
         let mut ballot = Ballot::default();
         ballot.record(replica.id, true, replica.wall); // no promise, so it needs no disk
-        PreCandidate { ballot, deadline, hinted }.count(replica)
+        PreCandidate { ballot, deadline, hinted, overdue: None }.count(replica)
     }
 
     pub(crate) fn deadline(&self) -> Time {
@@ -49,6 +64,7 @@ impl PreCandidate {
 
     pub(crate) fn on_message(self, replica: &mut Replica, from: NodeId, message: Message) -> State {
         match message {
+            Message::RequestVoteReply(reply) => self.on_late_vote(replica, from, reply),
             Message::PreVote(request) => self.on_pre_vote(replica, from, request),
             Message::RequestVote(request) => self.on_request_vote(replica, from, request),
             Message::AppendEntries(_) | Message::Heartbeat(_) => {
@@ -74,7 +90,6 @@ impl PreCandidate {
             | Message::Remind(_)
             | Message::Fenced(_)
             | Message::Trust(_)
-            | Message::RequestVoteReply(_)
             | Message::AppendEntriesReply(_)
             | Message::HeartbeatReply(_)
             | Message::SnapshotReply(_)
@@ -86,12 +101,28 @@ impl PreCandidate {
     pub(crate) fn on_timeout(mut self, replica: &mut Replica) -> State {
         let Some(hinted) = &mut self.hinted else {
             replica.decide(Decision::ElectionFailed(replica.term().next()));
-            return PreCandidate::probe(replica);
+            return PreCandidate::probe_again(replica, self.overdue);
         };
         match hinted.ask_again(replica) {
             Some(deadline) => State::PreCandidate(PreCandidate { deadline, ..self }),
             None => State::Follower(self.into_follower(replica)),
         }
+    }
+
+    pub(crate) fn on_peer_lost(&mut self, peer: NodeId) {
+        if let Some(election) = &mut self.overdue {
+            election.on_peer_lost(peer);
+        }
+    }
+
+    fn on_late_vote(
+        mut self,
+        replica: &mut Replica,
+        from: NodeId,
+        vote: RequestVoteReply,
+    ) -> State {
+        let leader = self.overdue.as_mut().and_then(|it| it.on_vote(replica, from, vote));
+        leader.map_or(State::PreCandidate(self), State::Leader)
     }
 
     /// Turns this node back into a follower. If it asked because of a hint, the follower keeps what
@@ -146,7 +177,11 @@ impl PreCandidate {
     }
 
     fn count(self, replica: &mut Replica) -> State {
-        if self.ballot.is_won(replica) && !replica.may_have_promised_more(replica.log.last()) {
+        // While this node's vote is being written, the candidate that gets it may still win.
+        if self.ballot.is_won(replica)
+            && !replica.is_writing_vote()
+            && !replica.may_have_promised_more(replica.log.last())
+        {
             return State::Candidate(Candidate::stand(replica, false));
         }
         State::PreCandidate(self)

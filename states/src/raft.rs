@@ -2,7 +2,7 @@
 
 use messages::{LogTime, NodeId};
 
-use crate::{Effects, Input, Replica, State, Time, WallTime};
+use crate::{Effects, Input, Observations, Replica, State, Time, WallTime};
 
 /// A state object with its replica. A turn consists of [`begin`](Raft::begin), any number of
 /// [`step`](Raft::step)s, and [`finish`](Raft::finish).
@@ -53,6 +53,13 @@ impl Raft {
     pub fn defer_promotion(&mut self, learners: Vec<NodeId>) {
         if let Some(State::Leader(leader)) = &mut self.state {
             leader.defer_promotion(learners);
+        }
+    }
+
+    /// Tells a leader what its server knows about the other voters, until the next call.
+    pub fn observe(&mut self, observations: Observations) {
+        if let Some(State::Leader(leader)) = &mut self.state {
+            leader.observe(observations);
         }
     }
 

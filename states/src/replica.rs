@@ -73,8 +73,7 @@ pub struct Replica {
     pub(crate) space: Space,
     /// The disk lags behind those of a majority.
     pub(crate) slow_disk: bool,
-    /// Time until which the node lets others go first, because its entries reached no quorum when
-    /// it led.
+    /// Time until which the node lets others go first, because it made no progress when it led.
     pub(crate) yields_until: Time,
     /// Number of election timeouts by which the node puts off its elections until then.
     pub(crate) yield_delay: u64,
@@ -89,6 +88,8 @@ pub struct Replica {
     reset: Option<LogPosition>,
     /// The hard state in the last write.
     handed_out: HardState,
+    /// The write with this node's latest vote, until it is durable.
+    vote_write: Option<WriteId>,
     next_write: WriteId,
 }
 
@@ -141,6 +142,7 @@ impl Replica {
             run: SplitMix64::new(!seed).random(),
             hard_state,
             handed_out: hard_state,
+            vote_write: None,
             next_write: WriteId(1),
         }
     }
@@ -230,8 +232,7 @@ impl Replica {
         self.slow_disk
     }
 
-    /// Returns whether this node lets others go first, because its entries reached no quorum when
-    /// it led.
+    /// Returns whether this node lets others go first, because it made no progress when it led.
     pub fn yields(&self, now: Time) -> bool {
         now < self.yields_until
     }
@@ -299,7 +300,20 @@ impl Replica {
     pub(crate) fn vote_for(&mut self, candidate: NodeId) {
         let vote = self.hard_state.voted_for;
         assert!(vote.is_none() || vote == Some(candidate), "one vote a term");
-        self.hard_state.voted_for = Some(candidate);
+        if self.hard_state.voted_for.replace(candidate).is_none() {
+            self.vote_write = Some(self.next_write);
+        }
+    }
+
+    /// Returns whether this node has cast a vote that is not durable yet, and so has not been sent.
+    pub(crate) fn is_writing_vote(&self) -> bool {
+        self.vote_write.is_some()
+    }
+
+    /// Records that this write and all earlier ones are durable.
+    pub(crate) fn on_written(&mut self, id: WriteId) {
+        self.log.written(id);
+        self.vote_write.take_if(|write| *write <= id);
     }
 
     /// Appends an entry of the present term. Returns its position.
@@ -399,7 +413,7 @@ impl Replica {
 
     /// Returns when to start an election if no leader is heard: `[election, 1.5 × election)` from
     /// now. A node with a full or slow disk waits two election timeouts longer, so that others go
-    /// first. A node whose entries were lost waits at least four, since its longer log would win
+    /// first. A node that had to give way waits at least four, since its longer log would win
     /// every election that it starts in time. Both do stand then, as the others may be no better.
     pub(crate) fn election_deadline(&mut self) -> Time {
         if self.is_quorum_alone() {

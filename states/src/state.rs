@@ -424,13 +424,13 @@ impl State {
             State::Leader(leader) => leader.on_peer_lost(replica, peer),
             // A candidate continues to ask for votes.
             State::Candidate(candidate) => candidate.on_peer_lost(peer),
-            State::PreCandidate(_) => {}
+            State::PreCandidate(candidate) => candidate.on_peer_lost(peer),
         }
         self
     }
 
     fn on_written(self, replica: &mut Replica, id: WriteId) -> State {
-        replica.log.written(id);
+        replica.on_written(id);
         match self {
             State::Candidate(candidate) => candidate.on_written(replica, id),
             // A follower's promises leave without the rules when the write is durable. A leader

@@ -21,6 +21,9 @@ pub(crate) fn answer_pre_vote(replica: &mut Replica, from: NodeId, request: PreV
         Some(Refusal::LogBehind)
     } else if replica.may_have_promised_more(request.last) {
         Some(Refusal::Forgetful)
+    } else if replica.is_writing_vote() {
+        // The last election is undecided. With slow disks, each new one would abort the one before.
+        Some(Refusal::VotedForOther)
     } else {
         None
     };

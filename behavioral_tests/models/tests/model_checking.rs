@@ -109,6 +109,7 @@ fn no_field_of_a_replica_is_forgotten_in_the_digest() {
         "covered",
         "reset",
         "handed_out",
+        "vote_write", // follows from the writes under way
         "next_write",
     ];
     assert_eq!(fields, known);

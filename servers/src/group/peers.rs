@@ -43,6 +43,8 @@ struct Peer {
     copy: Option<AdmittedCopy>,
     /// What it has last reported, and in which incarnation.
     report: Option<(Boot, Health)>,
+    /// When that report arrived.
+    reported_at: Time,
     /// When an older incarnation of it may next be told of this one.
     reminds_at: Time,
 }
@@ -86,9 +88,10 @@ impl Peers {
     }
 
     /// Remembers what a peer reports of itself.
-    pub fn note_report(&mut self, peer: NodeId, report: &Health) {
+    pub fn note_report(&mut self, peer: NodeId, report: &Health, now: Time) {
         if let Some(peer) = self.0.get_mut(&peer) {
             peer.report = Some((peer.incarnation, report.clone()));
+            peer.reported_at = now;
         }
     }
 
@@ -105,6 +108,11 @@ impl Peers {
             .as_ref()
             .filter(|(incarnation, _)| *incarnation == peer.incarnation)
             .map(|(_, report)| report)
+    }
+
+    /// Returns when the last report of a peer arrived.
+    pub fn reported_at(&self, peer: NodeId) -> Option<Time> {
+        self.0.get(&peer).filter(|peer| peer.report.is_some()).map(|peer| peer.reported_at)
     }
 
     /// Returns a peer's newest incarnation, at most once in each interval.

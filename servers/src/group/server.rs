@@ -12,6 +12,7 @@ mod events;
 mod health;
 mod incarnation;
 mod memory;
+mod observations;
 mod on_disk;
 mod requests;
 mod snapshots;
@@ -182,6 +183,7 @@ impl<M: StateMachine> Server<M> {
         self.send_answers();
         self.look_after_health();
         self.update_vitals();
+        self.update_observations();
         self.follow_standbys();
         self.update_timer();
         let (log, commit) = (self.raft.replica.log(), self.raft.replica.commit_index());

@@ -86,7 +86,7 @@ pub struct Facts {
     pub is_disputed: bool,
     /// What the state machine cannot do.
     pub machine: MachineWarnings,
-    /// This node has lately stepped down because its entries reached no majority.
+    /// This node has lately stepped down because it made no progress as the leader.
     pub yields: bool,
     /// What is known of a witness.
     pub witness: WitnessFacts,

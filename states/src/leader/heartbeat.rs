@@ -142,6 +142,13 @@ impl Leader {
         replica.is_quorum_alone() || replica.now < self.rounds.step_down_at(&replica.config)
     }
 
+    /// Returns whether a follower has answered within an election timeout. Signs of life count, since
+    /// a leader that is busy sends nothing else.
+    pub(super) fn is_answering(&self, replica: &Replica, follower: NodeId) -> bool {
+        let is_recent = |at: &Time| replica.now < *at + replica.config.election;
+        self.hears(replica, follower) || self.rounds.signs.get(&follower).is_some_and(is_recent)
+    }
+
     pub(super) fn on_heartbeat_reply(
         &mut self,
         replica: &mut Replica,

@@ -224,7 +224,7 @@ impl Leader {
     /// the leader that has begun the change, in the same term, and only until it is committed: a
     /// later leader would go on with it.
     pub(super) fn roll_back(&mut self, replica: &mut Replica) {
-        let Some(joint) = self.changes.open.take() else { return };
+        let Some(joint) = &self.changes.open else { return };
         if joint.index <= replica.commit_index || joint.index != replica.log.membership_index() {
             return;
         }
@@ -232,8 +232,17 @@ impl Leader {
         let before = Membership { version, ..(*joint.before).clone() };
         if let Answer::Appended(position) = self.append_members(replica, before) {
             replica.decide(Decision::TakesChangeBack(position.index));
+            self.changes.open = None; // only now: without disk space, the next turn tries again
             self.changes.rest = after(replica, REST);
         }
+    }
+
+    /// Returns whether this leader has begun a change that is neither committed nor overdue. It must
+    /// keep leading until then, because no other leader may roll the change back.
+    pub(super) fn may_still_roll_back(&self, replica: &Replica) -> bool {
+        let is_open =
+            |joint: &Joint| joint.index > replica.commit_index && replica.now < joint.until;
+        self.changes.open.as_deref().is_some_and(is_open)
     }
 
     /// Appends an entry that states the members, if there is room for it.

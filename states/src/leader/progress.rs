@@ -152,6 +152,12 @@ impl Progress {
         matches!(self.flow, Flow::Snapshot { .. })
     }
 
+    /// Returns whether the follower waits for entries or a snapshot that the leader has to read from
+    /// its own disk.
+    pub fn awaits_leaders_disk(&self) -> bool {
+        self.needs_snapshot() || matches!(self.fetched, Fetched::Awaited)
+    }
+
     /// Returns the index after which the follower needs entries next; `None` if none are kept for
     /// it. One that is probed may only have had a slow moment, so it keeps those that take no
     /// memory, as long as it is heard.

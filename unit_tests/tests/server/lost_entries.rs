@@ -47,6 +47,18 @@ fn a_leader_whose_long_entries_are_lost_is_replaced_by_one_election() {
 }
 
 #[test]
+fn such_a_leader_also_gives_way_if_its_link_to_one_follower_is_down() {
+    let mut bench = Bench::newest(3);
+    bench.cut(1, 3);
+    bench.cut(3, 1);
+    lose_long_entries(&mut bench);
+    bench.run_for(7_000);
+    let write = bench.submit(2, vec![command("a")]);
+    bench.run_for(100);
+    assert!(matches!(bench.outcome(write), Some(Outcome::Done { .. })));
+}
+
+#[test]
 fn such_a_leader_lets_others_go_first_despite_its_priority() {
     let mut bench = Bench::newest(3);
     bench.node(1).setup.settings.priority = 1;

@@ -13,6 +13,7 @@ mod disk_lag;
 mod dropped_state;
 mod due;
 mod embedding;
+mod giving_way;
 mod half_networks;
 mod handed_on;
 mod handshake;

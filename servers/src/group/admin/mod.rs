@@ -21,8 +21,10 @@ pub(super) struct AdminTables {
     pub requests: AdminRequests,
     pub preference: Preference,
     pub slow_disk: SlowDisk,
-    /// When a leader with wrong data or failing snapshots next tries to transfer the leadership.
+    /// When a leader that its snapshots hold up next tries to transfer the leadership.
     pub resigns_at: Time,
+    /// Since when backpressure has kept this node from applying entries, if it does.
+    pub throttled_since: Option<Time>,
     /// When this node may next propose a version of the application.
     pub raises_version_at: Time,
     /// When this node may next try to log the initial members.
@@ -40,6 +42,7 @@ impl AdminTables {
             preference: Preference::new(priority),
             slow_disk: SlowDisk::default(),
             resigns_at: now,
+            throttled_since: None,
             raises_version_at: now,
             logs_members_at: now,
             is_retiring: false,

@@ -39,6 +39,8 @@ pub(super) struct HealthTables {
     pub watermark: Watermark,
     /// Since when this node leads, if it does.
     pub led_since: Option<Time>,
+    /// When a leader next tells the rules what it knows about the other voters.
+    pub next_observation: Time,
     /// At a leader, the time of the oldest entry that each standby lacks.
     pub lacks_since: BTreeMap<NodeId, LogTime>,
 }
@@ -62,6 +64,7 @@ impl HealthTables {
             ),
             watermark: Watermark::default(),
             led_since: None,
+            next_observation: now,
             lacks_since: BTreeMap::new(),
         }
     }

@@ -4,7 +4,7 @@
 use std::sync::Arc;
 
 use messages::{Content, Level, LogIndex, NodeId};
-use states::Role;
+use states::{Micros, Role};
 
 use super::Server;
 use crate::group::admin::levels;
@@ -14,6 +14,8 @@ use crate::machine::StateMachine;
 
 /// The priority of an offer that passes on a person's wish. No configuration allows it.
 const ASKED_FOR: u64 = u64::MAX;
+/// Time between two transfers of a leader that its snapshots hold up. The next leader may be no better.
+const RETRY_WHILE_HELD_UP: Micros = Micros(10_000_000);
 
 impl<M: StateMachine> Server<M> {
     /// Submits an admin request. Returns its number, under which
@@ -39,6 +41,7 @@ impl<M: StateMachine> Server<M> {
         if self.state().role() == Role::Leader && self.admin.slow_disk.should_transfer(self.now) {
             self.administer(Order::HandOver(None));
         }
+        self.transfer_if_held_up();
         self.log_members();
         self.step_admin_requests();
         self.raise_level_for_witness();
@@ -49,6 +52,28 @@ impl<M: StateMachine> Server<M> {
             && !self.admin.slow_disk.is_in_doubt();
         if let Some(leader) = self.admin.preference.offer(self.now, &self.raft, is_fit) {
             self.send(leader, Content::Offer(self.settings.priority));
+        }
+    }
+
+    /// Transfers leadership if this node refuses writes because its snapshots fail, or has applied
+    /// nothing for too long because it waits for one.
+    fn transfer_if_held_up(&mut self) {
+        let since = self.admin.throttled_since.unwrap_or(self.now);
+        self.admin.throttled_since = self.snapshots.has_backpressure.then_some(since);
+        let Some(led_since) = self.health.led_since else { return };
+        // If all nodes are throttled, each leader waits twice as long as the one before.
+        let elected_after = Micros(led_since.0.saturating_sub(since.0));
+        let patience = self.settings.max_busy.max(elected_after);
+        let is_throttled =
+            self.snapshots.has_backpressure && self.now > since.max(led_since) + patience;
+        let lacks_snapshots = self.snapshots.own.failure().is_some()
+            && self.snapshots.own.is_overdue(self.applier.logged());
+        if (is_throttled || lacks_snapshots)
+            && !self.admin.requests.has_transfer()
+            && self.now >= self.admin.resigns_at
+        {
+            self.admin.resigns_at = self.now + RETRY_WHILE_HELD_UP;
+            self.administer(Order::HandOver(None));
         }
     }
 

@@ -10,7 +10,6 @@ use states::{Input, Micros, Role, Time, WriteId};
 
 use super::Server;
 use super::incarnation::REPORT_GAP;
-use crate::group::admin::requests::Order;
 use crate::group::background::BackgroundTask;
 use crate::group::health::digests::{Comparison, MachineWarnings, NotVerified, Verified};
 use crate::group::health::own::{Finding, Reaction};
@@ -18,11 +17,6 @@ use crate::group::health::vitals::Integrity;
 use crate::machine::StateMachine;
 use crate::os::log::{error, info};
 use crate::storage::scrub::Found;
-
-/// Time between two attempts of a wrong leader to transfer leadership.
-const RETRY: Micros = Micros(250_000);
-/// The same if it refuses writes because its snapshots fail. Those of the next leader may fail too.
-const RETRY_WITHOUT_SNAPSHOTS: Micros = Micros(10_000_000);
 
 impl<M: StateMachine> Server<M> {
     /// Returns what this node and those that it hears have found out about themselves.
@@ -50,7 +44,8 @@ impl<M: StateMachine> Server<M> {
         if !self.replica().membership().is_member(from) {
             return; // it is repeated
         }
-        self.peers.note_report(from, &report);
+        self.peers.note_report(from, &report, self.now);
+        self.health.next_observation = self.now;
         if self.replica().is_witness() {
             report.digests.clear();
         }
@@ -138,7 +133,7 @@ impl<M: StateMachine> Server<M> {
         self.settings.sentinel.is_some() || self.settings.version > 0
     }
 
-    /// Returns whether this node reports once a second. Otherwise it only does if it is not intact.
+    /// Returns whether nodes with this node's settings report once a second in every released version.
     fn sends_reports(&self) -> bool {
         self.health.comparison.is_some()
             || (self.applier.level() >= Level::TENTH && self.has_more_to_tell())
@@ -162,23 +157,12 @@ impl<M: StateMachine> Server<M> {
             });
             self.compare(comparison);
         }
-        if self.sends_reports() || self.integrity() != Integrity::Intact {
+        // Even without digests, a report tells the leader which voters this node hears.
+        if self.applier.level() >= Level::TENTH || self.integrity() != Integrity::Intact {
             self.report();
         }
         self.outbox.tasks.extend(self.health.scrub.task(self.now));
         self.outbox.tasks.extend(self.snapshots.own.scrub_if_doubted());
-        let leads = self.state().role() == Role::Leader;
-        let is_stuck = self.snapshots.own.failure().is_some()
-            && self.snapshots.own.is_overdue(self.applier.logged());
-        if leads
-            && (self.health.own.withholds_data() || is_stuck)
-            && !self.admin.requests.has_transfer()
-            && self.now >= self.admin.resigns_at
-        {
-            self.admin.resigns_at = self.now
-                + if self.health.own.withholds_data() { RETRY } else { RETRY_WITHOUT_SNAPSHOTS };
-            self.administer(Order::HandOver(None));
-        }
     }
 
     fn compare(&mut self, Comparison { is_quick, is_stable }: Comparison) {

@@ -47,16 +47,17 @@ pub(super) fn behind(view: &View<'_>) -> Vec<Finding> {
     view.peers(true).filter(is_behind).map(finding).collect()
 }
 
-/// Finds this node if it has stepped down because its entries reached no majority.
+/// Finds this node if it has stepped down because it made no progress as the leader.
 pub(super) fn entries_lost(view: &View<'_>) -> Vec<Finding> {
     if !view.facts.yields || view.office().is_some() {
         return Vec::new();
     }
     vec![Finding {
         what: "this node has left the leadership to others".to_owned(),
-        why: "its heartbeats reached a majority, but its entries were lost again and again: check \
+        why:
+            "its heartbeats reached a majority, but it could not commit writes: check its disk and \
               the network, especially the MTU of this host's links"
-            .to_owned(),
+                .to_owned(),
         over: "this node may lead again".to_owned(),
         ..Finding::new("entries-lost", None, AT_ONCE)
     }]

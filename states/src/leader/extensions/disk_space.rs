@@ -1,10 +1,10 @@
-//! Full disks, of the leader or its followers. A leader must never step down because of a full disk
-//! while no other node can do better: it still answers reads.
+//! Full disks, of the leader or its followers. A leader refuses what no quorum could store. If its
+//! own disk is full, it [gives way](super::give_way) to a node with space.
 
 use messages::{NodeId, Payload};
 
 use crate::leader::Leader;
-use crate::{Decision, Replica, Space, State, quorum};
+use crate::{Replica, quorum};
 
 impl Leader {
     /// Returns whether this node has space for an entry with this payload, and enough others for a
@@ -25,35 +25,5 @@ impl Leader {
     /// Returns whether this voter's disk was full by its latest heartbeat reply.
     pub(crate) fn is_full(&self, voter: NodeId) -> bool {
         self.progress.get(&voter).is_some_and(|progress| progress.is_full())
-    }
-
-    /// Steps down if the disk is full and a follower with space has the whole log, so that it can
-    /// be elected. Unlike in the thesis (section 3.10), the follower is not asked to start an
-    /// election at once.
-    pub(in crate::leader) fn yield_if_full(self, replica: &mut Replica) -> State {
-        let last = replica.log.last().index;
-        let can_lead = |peer: &NodeId| {
-            let progress = &self.progress[peer];
-            !progress.is_full()
-                && !self.is_witness(replica, *peer)
-                && progress.acknowledged() == last
-                && progress.echoed() >= self.rounds.confirmed()
-        };
-        let other = match replica.space {
-            Space::Enough => None,
-            Space::Full | Space::Exhausted => replica
-                .peers()
-                .into_iter()
-                .filter(|peer| self.progress.contains_key(peer))
-                .find(can_lead),
-        };
-        match other {
-            None => State::Leader(self),
-            Some(other) => {
-                replica.decide(Decision::NoSpace);
-                replica.decide(Decision::MadeWay(other));
-                State::Follower(self.into_follower(replica))
-            }
-        }
     }
 }

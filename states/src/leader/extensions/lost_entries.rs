@@ -1,23 +1,14 @@
-//! A leader whose heartbeats arrive and whose entries do not, as behind a link with too small an
-//! MTU, steps down and lets the others go first. Must never take silence for a loss: a follower that
-//! is busy, or has a slow disk or link, is silent too. Must never step down unless the others are a
-//! quorum by themselves: until then, this leader still answers reads.
+//! Evidence that a link carries heartbeats and loses entries, as one with too small an MTU does. A
+//! leader may then [give way](super::give_way). Silence is never taken for a loss: a follower that is
+//! busy, or has a slow disk or link, is silent too.
 
 use messages::NodeId;
 
 use crate::leader::Leader;
-use crate::{Decision, Micros, Replica, State, Time, quorum};
+use crate::{Micros, Replica, Time};
 
 /// Number of election timeouts over which losses must recur, without any progress in between.
 const TIMEOUT: u64 = 3;
-/// Number of election timeouts for which the former leader lets the others go first. Several nodes
-/// may have the same fault, and each needs seconds to find that out.
-const YIELD: u64 = 200;
-/// Number of election timeouts by which the former leader puts off its elections meanwhile. It
-/// doubles with each further failure: the others may have failed once too, and have slower clocks.
-const FIRST_DELAY: u64 = 4;
-/// Upper limit of that number.
-const LONGEST_DELAY: u64 = 32;
 
 /// The first and the last time that data for a follower was certainly lost since its last progress.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq, Hash)]
@@ -32,10 +23,14 @@ impl Losses {
         self.0 = None;
     }
 
-    /// Returns the time of the last loss if losses have recurred for too long.
-    fn persistent(self, replica: &Replica) -> Option<Time> {
-        let (first, last) = self.0?;
-        (last > first + Micros(TIMEOUT * replica.config.election.0)).then_some(last)
+    pub fn has_any(self) -> bool {
+        self.0.is_some()
+    }
+
+    /// Returns whether losses have recurred for too long.
+    pub fn are_persistent(self, replica: &Replica) -> bool {
+        let timeout = Micros(TIMEOUT * replica.config.election.0);
+        self.0.is_some_and(|(first, last)| last > first + timeout)
     }
 }
 
@@ -54,31 +49,15 @@ impl Leader {
         }
     }
 
-    /// Returns whether losses keep this leader's entries from a quorum that is otherwise well.
-    pub(in crate::leader) fn reaches_no_quorum(&self, replica: &Replica) -> bool {
-        let last_loss = |voter| self.progress.get(&voter)?.losses.persistent(replica);
-        // After an older loss, the next attempt may be slow and still succeed.
-        let is_recent = |at| replica.now < at + replica.config.election;
-        let is_well = |voter| self.can_store(replica, voter) && self.counts(voter) == Some(true);
-        let is_reached =
-            |voter| voter == replica.id || (is_well(voter) && last_loss(voter).is_none());
-        replica.peers().into_iter().filter_map(last_loss).any(is_recent)
-            && !quorum::agrees(replica.membership(), is_reached)
-            && quorum::agrees(replica.membership(), is_well)
-    }
-
-    /// Steps down. No transfer is possible, since a successor would need the whole log.
-    pub(in crate::leader) fn yield_to_others(self, replica: &mut Replica) -> State {
-        replica.decide(Decision::LostQuorum);
-        replica.yield_delay = match replica.yields(replica.now) {
-            true => (2 * replica.yield_delay).min(LONGEST_DELAY),
-            false => FIRST_DELAY,
-        };
-        replica.yields_until = replica.now + Micros(YIELD * replica.config.election.0);
-        State::Follower(self.into_follower(replica))
+    /// Returns whether a voter with persistent losses has had one within an election timeout. After
+    /// an older loss, the next attempt may be slow and still succeed.
+    pub(in crate::leader) fn has_recent_persistent_loss(&self, replica: &Replica) -> bool {
+        let is_recent = |(_, last): (Time, Time)| replica.now < last + replica.config.election;
+        let mut voters = replica.peers().into_iter().filter_map(|voter| self.progress.get(&voter));
+        voters.any(|it| it.losses.are_persistent(replica) && it.losses.0.is_some_and(is_recent))
     }
 
     fn can_store(&self, replica: &Replica, follower: NodeId) -> bool {
-        self.hears(replica, follower) && !self.is_full(follower)
+        self.is_answering(replica, follower) && !self.is_full(follower)
     }
 }

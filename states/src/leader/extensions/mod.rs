@@ -6,12 +6,14 @@
 //! - `levels`: members whose programs differ;
 //! - `leases`: reads without a round of heartbeats;
 //! - `clock`: log time; `wall_clocks`: the median of the nodes' wall clocks;
+//! - `give_way`: a leader that cannot serve writes lets another node lead;
 //! - `lost_entries`: links that carry heartbeats and lose entries;
 //! - `disk_space`: full disks; `fetched`: entries that a follower gets from the leader's disk.
 
 pub mod clock;
 mod disk_space;
 pub mod fetched;
+pub mod give_way;
 pub mod leases;
 pub mod levels;
 pub mod lost_entries;

@@ -142,7 +142,7 @@ fn advice(kind: &str) -> &'static str {
         archives::SILENT | archives::FAILING => {
             "Read the archiver's log. `raft inspect` on the archive shows what can be restored."
         }
-        "disk-hangs" => "Check the disk and the kernel log. If the node is the leader, stop it.",
+        "disk-hangs" => "Check the disk and the kernel log.",
         "silent" | "unreached" | "no-leader" => {
             "Check firewalls and the network between the nodes."
         }

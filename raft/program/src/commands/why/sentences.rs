@@ -65,13 +65,13 @@ fn end_of(old: &str, began: u64, accounts: &[Account], status: &ClusterStatus) -
             "node {old} transferred leadership to it, as its own disk was much slower than the \
              others"
         )
-    } else if own(What::HandsOver) {
-        format!(
-            "node {old} transferred leadership to it: on request, at shutdown, or before being \
-             removed"
-        )
     } else if own(What::NoSpace) {
         format!("the disk of node {old}, which led before, was full")
+    } else if own(What::HandsOver) {
+        format!(
+            "node {old} transferred leadership to it: on request, at shutdown, before being \
+             removed, or because it could not serve writes"
+        )
     } else if own(What::LostMajority) {
         format!("node {old}, which led before, lost contact with the majority")
     } else if !lost.is_empty() {

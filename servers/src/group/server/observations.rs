@@ -1,0 +1,53 @@
+//! Tells a leader's rules what the server knows about the other voters: which of them may not lead,
+//! and which are running although they do not answer the leader.
+
+use messages::NodeId;
+use messages::health::Condition;
+use states::{Micros, Observations, Role, Time};
+
+use super::Server;
+use super::incarnation::REPORT_GAP;
+use crate::machine::StateMachine;
+
+impl<M: StateMachine> Server<M> {
+    /// Updates a leader's observations: when it is elected, after each health report, and otherwise
+    /// once in each heartbeat interval.
+    pub(super) fn update_observations(&mut self) {
+        if self.state().role() != Role::Leader {
+            self.health.next_observation = Time(0);
+        } else if self.now >= self.health.next_observation {
+            let replica = self.replica();
+            let voters = || replica.membership().others(replica.id);
+            let observations = Observations {
+                cannot_lead: voters().filter(|voter| self.reports_wrong_data(*voter)).collect(),
+                cut_off: voters().filter(|voter| self.is_cut_off(*voter)).collect(),
+            };
+            self.health.next_observation = self.now + replica.config.heartbeat;
+            self.raft.observe(observations);
+        }
+    }
+
+    fn reports_wrong_data(&self, voter: NodeId) -> bool {
+        self.peers.present_report(voter).is_some_and(|it| it.condition == Condition::WrongData)
+    }
+
+    /// Returns whether a voter has stopped answering this leader, and has been heard since then,
+    /// either here or by another voter.
+    fn is_cut_off(&self, voter: NodeId) -> bool {
+        let replica = self.replica();
+        let led_since = self.health.led_since.unwrap_or(self.now);
+        let last_answer = self.peers.answered(voter).unwrap_or_default().max(led_since);
+        let silent_from = last_answer + replica.config.election;
+        if self.peers.heard(voter) > Some(silent_from) && self.hears(voter, REPORT_GAP) {
+            return true;
+        }
+        // A report lists the voters that its sender has heard within this time. So it can list a voter
+        // that has just died, but not for long.
+        let memory = Micros(replica.config.election.0 * 3 / 2 + REPORT_GAP.0);
+        let is_conclusive = |at: Time| at > silent_from + memory && self.now < at + memory;
+        replica.membership().others(replica.id).any(|reporter| {
+            self.peers.reported_at(reporter).is_some_and(is_conclusive)
+                && self.peers.present_report(reporter).is_some_and(|it| it.heard.contains(&voter))
+        })
+    }
+}

@@ -1,0 +1,151 @@
+//! A leader that cannot serve writes gives way if the other voters could serve them, and only then.
+
+use messages::health::{Condition, Health};
+use messages::{Content, Message, NodeId, Term};
+use servers::group::admin::requests::{Done, NotDone, Order};
+use servers::group::api::Outcome;
+use servers::group::server::Event;
+use states::{Role, Space};
+
+use crate::bench::{Bench, command, query};
+
+fn term(bench: &Bench, node: u64) -> Term {
+    bench.server(node).replica().term()
+}
+
+fn cut_both_ways(bench: &mut Bench, one: u64, other: u64) {
+    bench.cut(one, other);
+    bench.cut(other, one);
+}
+
+/// Asserts that a write at node 2 succeeds within ten seconds.
+fn assert_serves(bench: &mut Bench) {
+    let has_served = (0..10).any(|_| {
+        let write = bench.submit(2, vec![command("a")]);
+        bench.run_for(1_000);
+        matches!(bench.outcome(write), Some(Outcome::Done { .. }))
+    });
+    assert!(has_served);
+}
+
+/// Runs for a minute in which the last of these nodes gets writes. Each of their disks takes four
+/// seconds for a sync, and they finish at different moments.
+fn run_with_equally_slow_disks(bench: &mut Bench, nodes: &[u64]) {
+    bench.slow_disks(nodes);
+    for _ in 0..15 {
+        for node in nodes {
+            bench.submit(nodes[nodes.len() - 1], vec![command("a")]);
+            bench.run_for(4_000 / nodes.len() as u64);
+            bench.complete_writes(*node);
+        }
+    }
+}
+
+#[test]
+fn a_leader_with_a_hanging_disk_gives_way_to_a_follower_that_it_cannot_reach() {
+    let mut bench = Bench::newest(3);
+    bench.slow_disks(&[1]);
+    cut_both_ways(&mut bench, 1, 3);
+    assert_serves(&mut bench);
+}
+
+#[test]
+fn a_leader_with_a_hanging_disk_stays_if_a_follower_has_just_died() {
+    let mut bench = Bench::newest(3);
+    bench.run_for(2_000);
+    let before = term(&bench, 1);
+    bench.slow_disks(&[1]);
+    bench.stop(3);
+    bench.submit(1, vec![command("a")]);
+    bench.run_for(10_000);
+    let read = bench.submit(1, vec![query("q")]);
+    bench.run_for(100);
+    assert!(matches!(bench.outcome(read), Some(Outcome::Done { .. })));
+    assert_eq!(term(&bench, 1), before);
+}
+
+/// The leader hears a majority, but one of its two followers has a hanging disk.
+#[test]
+fn a_leader_that_reaches_too_few_working_disks_gives_way() {
+    let mut bench = Bench::newest(5);
+    cut_both_ways(&mut bench, 1, 3);
+    cut_both_ways(&mut bench, 1, 4);
+    bench.slow_disks(&[5]);
+    assert_serves(&mut bench);
+}
+
+#[test]
+fn a_full_leader_gives_way_although_it_reaches_too_few_nodes_with_space() {
+    let mut bench = Bench::newest(5);
+    bench.tell(1, Event::Space(Space::Full));
+    bench.tell(5, Event::Space(Space::Full));
+    cut_both_ways(&mut bench, 1, 3);
+    cut_both_ways(&mut bench, 1, 4);
+    assert_serves(&mut bench);
+}
+
+#[test]
+fn throttled_leaders_take_turns_at_growing_intervals() {
+    let mut bench = Bench::newest(3);
+    let before = term(&bench, 1);
+    (1..=3).for_each(|node| bench.server_mut(node).apply_backpressure(true));
+    bench.run_for(9_000);
+    assert_eq!(term(&bench, 1), before);
+    bench.run_for(2_000);
+    assert_eq!(term(&bench, 1), before.next());
+    bench.run_for(60_000); // the next transfers come after 20, 40 and 80 seconds
+    assert_eq!(term(&bench, 1), Term(before.0 + 3));
+}
+
+/// The leader needs its own disk for every commit, and a follower's disk is always ahead of it.
+#[test]
+fn equally_slow_disks_depose_no_leader() {
+    let mut bench = Bench::newest(3);
+    let before = term(&bench, 1);
+    cut_both_ways(&mut bench, 1, 3);
+    run_with_equally_slow_disks(&mut bench, &[1, 2]);
+    assert_eq!((bench.server(1).leadership().role, term(&bench, 1)), (Role::Leader, before));
+    assert!(bench.machine(1).commands.len() > 10);
+}
+
+#[test]
+fn a_leader_is_elected_although_votes_take_longer_than_the_election_timeout() {
+    let mut bench = Bench::newest(3);
+    bench.stop(1);
+    run_with_equally_slow_disks(&mut bench, &[2, 3]);
+    assert!(bench.leader_among(&[2, 3]).is_some());
+    assert!(bench.machine(3).commands.len() > 10);
+}
+
+/// Node 3 would be chosen among followers with equal logs.
+#[test]
+fn leadership_is_not_offered_to_a_node_with_wrong_data() {
+    let mut bench = Bench::newest(3);
+    bench.run_for(100);
+    let report = Health { condition: Condition::WrongData, ..Health::default() };
+    bench.deliver(3, 1, vec![Content::Health(report)]);
+    bench.turn(1);
+    let named = bench.server_mut(1).administer(Order::HandOver(Some(NodeId(3))));
+    let any = bench.server_mut(1).administer(Order::HandOver(None));
+    bench.run_for(100);
+    assert_eq!(
+        bench.server_mut(1).finished_admin_requests(),
+        [(named, Err(NotDone::NoSuccessor)), (any, Ok(Done::LedBy(NodeId(2))))]
+    );
+}
+
+#[test]
+fn a_transfer_goes_on_with_another_voter_unless_it_names_one() {
+    for (to, result) in
+        [(None, Ok(Done::LedBy(NodeId(2)))), (Some(NodeId(3)), Err(NotDone::LeadsOn(NodeId(3))))]
+    {
+        let mut bench = Bench::newest(3);
+        bench.run_for(100);
+        bench.lose(|it| matches!(it, Content::Raft { message: Message::TimeoutNow, .. }));
+        let request = bench.server_mut(1).administer(Order::HandOver(to));
+        bench.run_for(400);
+        bench.lose(|_| false);
+        bench.run_for(400);
+        assert_eq!(bench.server_mut(1).finished_admin_requests(), [(request, result)]);
+    }
+}
