@@ -217,12 +217,14 @@ pub(crate) const RETIRED: Mark = Mark::ReadInherited;
 /// Situations that need a missing feature, and that feature: none at present.
 pub const NOT_YET: [(&str, &str); 0] = [];
 
-/// A seed committed too little until its faults were thinned out.
-pub(crate) const THINNED: &str = "faults thinned out";
+/// A seed had so many outages that it committed too little before they ended.
+pub(crate) const STARVED: &str = "too few commits under faults";
 /// A seed ended without a majority of intact voters, so only its safety was checked.
 pub(crate) const STRANDED: &str = "no intact majority at the end";
 /// A majority served while the other nodes were down, or behind a small MTU.
 pub(crate) const SERVED_BY_MAJORITY: &str = "served by a majority";
+/// A majority served while the other nodes had lasting faults.
+pub(crate) const SERVED_BESIDE_SICK: &str = "served beside a sick minority";
 /// A replacement served while its fenced twin kept running.
 pub(crate) const SERVED_BESIDE_TWIN: &str = "served beside a fenced twin";
 

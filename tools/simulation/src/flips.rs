@@ -59,6 +59,10 @@ impl<W: Workload> World<W> {
     /// if all nodes were right before, they must heal that too.
     #[doc(hidden)]
     pub fn heal_flips(&mut self) -> Result<(), Violation> {
+        // Episodes with a sick minority corrupt only memory, and that has healed.
+        if self.conditions.scenario.has_sick_minority && self.are_right() {
+            return Ok(());
+        }
         let think = std::mem::replace(&mut self.conditions.think, SELDOM);
         // A node that has healed may show another to be wrong.
         for _ in 0..self.nodes.len() / 2 + 1 {

@@ -13,7 +13,7 @@
 //! - what a seed draws: [`settings`], [`profiles`]
 //! - what happens: [`world`], `turns`, `crashes`, `connections`, `faults`, `lost_disks`,
 //!   `operator`, `scenarios`, `twins`, `small_mtu`, `lifecycle`, `majority`, `recovery`, `figure8`,
-//!   `witness`, `sites`
+//!   `witness`, `sites`, `sick_minority`
 //! - what is avoided or excused: `guards`
 //! - who takes part: `node`, `network`, `clients`, `inside`, `numbered`, [`disk`], [`recorder`]
 //! - what is checked: [`checks`], [`stated`], [`durable_state`], [`node_checks`],
@@ -71,6 +71,7 @@ mod scenarios;
 pub mod seeds;
 pub mod settings;
 pub mod shrink;
+mod sick_minority;
 mod sites;
 mod small_mtu;
 pub mod stated;

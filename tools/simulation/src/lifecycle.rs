@@ -22,6 +22,7 @@ use crate::coverage::{POSTPONED, QUARANTINED, REMOVED, STAYED_OUT, YIELDED};
 use crate::network::LinkId;
 use crate::node::Beginning;
 use crate::profiles::{Profile, Trigger};
+use crate::sick_minority::Ailment;
 use crate::workload::Workload;
 use crate::world::{Event, World};
 
@@ -259,6 +260,10 @@ impl<W: Workload> World<W> {
     }
 
     fn ask_member(&mut self, from: usize, question: Question) {
+        // Without answers, the node never learns that it may give up its data and heal.
+        if self.sickness.has(from, Ailment::WrongData) {
+            return;
+        }
         let member = question.member % self.conditions.nodes;
         // An unanswered question delays the start of a new twin by seconds.
         let is_direct = self.conditions.scenario.profile == Some(Profile::Fences);

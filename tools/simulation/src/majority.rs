@@ -3,17 +3,27 @@
 
 use rand::RngExt;
 use states::Replica;
+use states::random::SplitMix64;
 
 use crate::checks::Violation;
 use crate::coverage::SERVED_BY_MAJORITY;
 use crate::node::Node;
-use crate::recovery::SETTLE;
-use crate::settings::Kind;
+use crate::settings::{Conditions, Kind, QUICK_SYNC};
 use crate::workload::Workload;
 use crate::world::{Event, World};
 
 /// Number of commands that the majority must commit.
 const COMMANDS: u64 = 5;
+
+impl Conditions {
+    /// Draws syncs that outlast the election timeout, at all nodes or at all but one.
+    pub(crate) fn draw_slow_disks(&mut self, random: &mut SplitMix64) {
+        self.scenario.slow_disks = Some(if random.random_bool(0.7) { u32::MAX } else { !1 });
+        (self.sync, self.scenario.interval) = (random.random_range(300_000..900_000), 6_000_000);
+        (self.loss, self.window, self.append_bytes) = (0, 16, 64 << 10);
+        (self.snapshot_bytes, self.snapshot_part) = (20_000, 256 << 10);
+    }
+}
 
 impl<W: Workload> World<W> {
     /// Draws the nodes that stay down, one bit each, and stops those that still run.
@@ -33,38 +43,55 @@ impl<W: Workload> World<W> {
         Ok(absent)
     }
 
-    /// Checks that writes succeed without the absent nodes, and then starts those.
+    /// Checks that writes succeed without the absent nodes, and then starts those. Disks are still as
+    /// slow as the seed drew them, since that must not prevent an election.
     pub(crate) fn serve_without(&mut self, absent: u32) -> Result<(), Violation> {
-        if (absent != 0 || self.small_mtu.is_some()) && self.must_serve_without(absent) {
-            let asked = self.asked.clone();
-            self.ask_members(absent);
-            // Commands from the time with faults prove nothing.
-            self.happen_until(self.under_way_for(), |_| false)?;
-            self.ask_members(absent);
-            let wanted = self.checks.length() + COMMANDS;
-            let has_served = |world: &World<W>| {
-                world.checks.length() >= wanted || world.must_refuse_writes(absent)
-            };
-            if self.catch_up_until(SETTLE, has_served)?
-                || (self.ask_members(absent) && self.catch_up_until(SETTLE, has_served)?)
-                || (self.ask_only_faulty_leader() && self.catch_up_until(SETTLE, has_served)?)
-            {
-                self.report.coverage.add_extra(SERVED_BY_MAJORITY);
-            } else if self.must_serve_without(absent) {
-                return Err("liveness: an intact majority runs, and commits no writes".to_owned());
-            }
-            self.asked = asked;
+        let has_faults =
+            absent != 0 || self.small_mtu.is_some() || self.conditions.sync > QUICK_SYNC;
+        if has_faults && self.check_majority_serves(absent)? {
+            self.report.coverage.add_extra(SERVED_BY_MAJORITY);
         }
         self.small_mtu = None;
+        self.conditions.sync = self.conditions.sync.min(QUICK_SYNC);
         let mut absent = (0..self.nodes.len()).filter(|node| absent >> node & 1 == 1);
         absent.try_for_each(|node| self.restart(node))
     }
 
-    /// Sends all clients to a leader behind a small MTU, which may get no forwarded commands. Returns
-    /// whether there is one.
-    fn ask_only_faulty_leader(&mut self) -> bool {
-        let host = self.small_mtu.as_ref().map(|mtu| mtu.host);
-        host.filter(|host| self.nodes[*host].leads()).map(|host| self.asked = vec![host]).is_some()
+    /// Checks that writes succeed without the help of the excluded nodes, one bit each. Returns false
+    /// if the other nodes are no intact majority.
+    pub(crate) fn check_majority_serves(&mut self, excluded: u32) -> Result<bool, Violation> {
+        if !self.must_serve_without(excluded) {
+            return Ok(false);
+        }
+        let asked = self.asked.clone();
+        self.ask_members(excluded);
+        // Commands from the time with faults prove nothing.
+        self.happen_until(self.under_way_for(), |_| false)?;
+        self.ask_members(excluded);
+        let wanted = self.checks.length() + COMMANDS;
+        let has_served = |world: &World<W>| {
+            world.checks.length() >= wanted || world.must_refuse_writes(excluded)
+        };
+        let served = self.await_progress(has_served)?
+            || (self.ask_members(excluded) && self.await_progress(has_served)?);
+        if !served && self.must_serve_without(excluded) {
+            return Err("liveness: an intact majority runs, and commits no writes".to_owned());
+        }
+        self.asked = asked;
+        Ok(served)
+    }
+
+    /// Returns a leader that works, but that writes cannot reach through any of these hosts: it loses
+    /// large frames from them, or is cut off from all but a witness. Its own clients then have to do,
+    /// as "Limits of availability" in `docs/guarantees.md` states.
+    fn leader_out_of_reach(&self, hosts: &[usize]) -> Option<usize> {
+        let is_out_of_reach = |leader: &usize| {
+            let is_cut =
+                |host| self.network.is_cut((host, *leader)) || self.network.is_cut((*leader, host));
+            self.small_mtu.as_ref().is_some_and(|mtu| mtu.is_symmetric && mtu.host == *leader)
+                || hosts.iter().all(|host| self.is_witness(*host) || is_cut(*host))
+        };
+        (0..self.nodes.len()).filter(|node| self.nodes[*node].leads()).find(is_out_of_reach)
     }
 
     /// Sends clients to the intact hosts that are members by the newest log. Returns whether those
@@ -76,12 +103,13 @@ impl<W: Workload> World<W> {
         if let Some(newest) = logs.max_by_key(|log| log.last()) {
             hosts.retain(|node| newest.membership().is_member(self.nodes[*node].id));
         }
+        hosts.extend(self.leader_out_of_reach(&hosts));
         hosts != std::mem::replace(&mut self.asked, hosts.clone())
     }
 
     /// Whether the intact members that are neither absent nor behind a small MTU are a majority, by
     /// the logs of all running nodes that have not missed a committed change.
-    fn must_serve_without(&self, absent: u32) -> bool {
+    pub(crate) fn must_serve_without(&self, absent: u32) -> bool {
         let faulty = self.small_mtu.as_ref().map_or(0, |mtu| 1 << mtu.host);
         let present = self.members_that(Node::is_intact) & !absent & !faulty;
         let replicas = || self.nodes.iter().filter_map(Node::replica);

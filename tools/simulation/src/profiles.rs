@@ -92,6 +92,12 @@ named! {
         WitnessMembers = "witness-members",
         /// The witness and data nodes are removed, and their hosts join again under new ids.
         WitnessJoins = "witness-joins",
+        /// A minority has lasting faults, while other nodes restart and the members change.
+        SickMinority = "sick-minority",
+        /// The same in a cluster with a witness.
+        SickWitness = "sick-witness",
+        /// Syncs take longer than an election timeout, while leaders fail.
+        SlowDisks = "slow-disks",
     }
 }
 
@@ -136,6 +142,10 @@ pub struct Scenario {
     pub restore_time: u64,
     /// Whether the nodes with odd ids take no snapshots.
     pub has_long_logs: bool,
+    /// Whether the run consists of episodes in which a minority has lasting faults.
+    pub has_sick_minority: bool,
+    /// The hosts whose syncs always take about the longest time, one bit each. The others are quick.
+    pub slow_disks: Option<u32>,
     /// The witness, if there is one.
     pub witness: Option<Witness>,
 }
@@ -220,7 +230,8 @@ impl Profile {
                 &[Change, Change, Change, Change, Empty, Crash, Crash, Split, HangDisk]
             }
             Profile::WitnessJoins => &[Remove, Remove, Rejoin, Rejoin, Rejoin, Empty, Crash],
-            Profile::Mixed => &[],
+            Profile::SlowDisks => &[Crash, Restart, Transfer],
+            Profile::Mixed | Profile::SickMinority | Profile::SickWitness => &[],
         }
     }
 
@@ -237,6 +248,7 @@ impl Profile {
             Profile::WrongClocks => &[Elected],
             Profile::BadSectors => &[Lagging],
             Profile::TornWrites | Profile::Renewals => &[],
+            Profile::SickMinority | Profile::SickWitness | Profile::SlowDisks => &[],
             Profile::Restores => &[Restoring],
             Profile::SmallMtu => &[Lagging],
             Profile::Priorities => &[Forwarded, Elected],
@@ -270,7 +282,8 @@ impl Profile {
             Profile::RepeatedLosses => &[POSTPONED],
             Profile::HashedDamage => &[REPAIRED],
             Profile::Lists => &[QUARANTINED],
-            Profile::SmallMtu => &[SERVED_BY_MAJORITY],
+            Profile::SmallMtu | Profile::SlowDisks => &[SERVED_BY_MAJORITY],
+            Profile::SickMinority | Profile::SickWitness => &[SERVED_BESIDE_SICK],
             Profile::OldHosts => &[SERVED_BESIDE_TWIN],
             Profile::Renewals => &[JOINED, REMOVED],
             Profile::Sites => &[crate::sites::TAKEN_OVER],
@@ -405,6 +418,12 @@ impl Profile {
                 (conditions.think, scenario.interval) = (100_000, 3_000_000);
             }
             Profile::SmallMtu => scenario.interval *= 4,
+            Profile::SickMinority => conditions.draw_sick_minority(random),
+            Profile::SickWitness => {
+                conditions.draw_sick_minority(random);
+                conditions.draw_witness(random);
+            }
+            Profile::SlowDisks => conditions.draw_slow_disks(random),
             Profile::Restores => {
                 (scenario.restore_time, scenario.has_long_logs) = (400_000, true);
                 conditions.delay = 30_000; // the restore must end within one round trip of a probe

@@ -13,6 +13,7 @@ use crate::checks::Violation;
 use crate::coverage::Mark;
 use crate::network::LinkId;
 use crate::node::Node;
+use crate::settings::Conditions;
 use crate::tally::Named;
 use crate::workload::Workload;
 use crate::world::{Event, World};
@@ -102,6 +103,24 @@ impl<W: Workload> World<W> {
         Ok(false)
     }
 
+    /// Runs until `done` holds, and returns whether it does. The wait goes on while nodes make progress
+    /// on the entries that exist now, or on snapshots in their place.
+    pub(crate) fn await_progress(
+        &mut self,
+        done: impl Fn(&World<W>) -> bool,
+    ) -> Result<bool, Violation> {
+        let target = self.longest_log();
+        loop {
+            let before = self.backlog(target);
+            if self.catch_up_until(SETTLE, &done)? {
+                return Ok(true);
+            }
+            if self.backlog(target) >= before {
+                return Ok(false);
+            }
+        }
+    }
+
     /// How far the nodes are from `target`: the entries left to append and to apply, and then the
     /// bytes that have arrived of snapshots in their place.
     fn backlog(&self, target: u64) -> (u64, Reverse<usize>) {
@@ -160,7 +179,8 @@ impl<W: Workload> World<W> {
 
     pub(crate) fn end_faults(&mut self) -> Result<(), Violation> {
         let has_backlogs = self.conditions.scenario.bandwidth.is_some();
-        self.conditions = self.conditions.calm();
+        // Slow syncs end later, in `serve_without`.
+        self.conditions = Conditions { sync: self.conditions.sync, ..self.conditions.calm() };
         if has_backlogs {
             self.happen_until(self.under_way_for(), |_| false)?;
         }

@@ -14,7 +14,7 @@ use std::thread;
 
 use servers::machine::StateMachine;
 
-use crate::coverage::{BATCH, Mark, OF_TIME, RETIRED, STRANDED, THINNED};
+use crate::coverage::{BATCH, Mark, OF_TIME, RETIRED, STARVED, STRANDED};
 use crate::profiles::Profile;
 use crate::settings::Kind;
 use crate::shrink::shrink;
@@ -30,16 +30,18 @@ const PROFILE_BATCH: u64 = 100;
 /// What a large batch may lack.
 struct Allowance {
     impossible: &'static [Mark],
-    /// Percentage of the seeds that may need fewer faults to commit enough, and the name of the rest.
-    thinned: (u64, &'static str),
+    /// Percentage of the seeds that may commit too little under faults, and the name of the rest.
+    starved: (u64, &'static str),
 }
 
-const IN_MEMORY: Allowance =
-    Allowance { impossible: &[RETIRED], thinned: (3, "97 % of seeds with all their faults") };
+const IN_MEMORY: Allowance = Allowance {
+    impossible: &[RETIRED],
+    starved: (3, "97 % of seeds that commit enough under faults"),
+};
 /// Such a machine applies whole entries, has nothing due by time, and waits for its own node's disk.
 const ON_DISK: Allowance = Allowance {
     impossible: &[RETIRED, Mark::InParts, Mark::ReadHeld, Mark::Aged],
-    thinned: (4, "96 % of seeds with all their faults"),
+    starved: (4, "96 % of seeds that commit enough under faults"),
 };
 
 /// Possible sizes of a simulated cluster.
@@ -196,7 +198,7 @@ impl Seeds {
     }
 
     fn check_batch(&self, allowance: Allowance, total: Report) -> Result<Report, Failed> {
-        let Allowance { impossible, thinned } = allowance;
+        let Allowance { impossible, starved } = allowance;
         let timeless = OF_TIME.iter().all(|mark| total.coverage.of(*mark) == 0);
         let asked = |name: &&str| !timeless || OF_TIME.iter().all(|mark| mark.name() != *name);
         let situations = total
@@ -205,7 +207,7 @@ impl Seeds {
             .filter(asked)
             .filter(|name| impossible.iter().all(|mark| mark.name() != *name));
         let excused = [
-            self.exceeds(&total, THINNED, thinned.0).then_some(thinned.1),
+            self.exceeds(&total, STARVED, starved.0).then_some(starved.1),
             self.exceeds(&total, STRANDED, 5).then_some("95 % of seeds that recover"),
         ];
         let missed = situations.chain(total.faults.missed()).chain(excused.into_iter().flatten());

@@ -151,7 +151,7 @@ pub const DAMAGES: [Kind; 5] = [
 
 /// Longest time of a frame or sync that does not count as slow, microseconds.
 const QUICK_FRAME: u64 = 2_000;
-const QUICK_SYNC: u64 = 5_000;
+pub(crate) const QUICK_SYNC: u64 = 5_000;
 
 /// Largest difference between the rates of clocks that leases allow for, out of 10,000.
 const LEASED_DRIFT: u32 = 200;

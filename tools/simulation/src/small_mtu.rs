@@ -23,7 +23,7 @@ pub(crate) struct SmallMtu {
     /// Size of the data from which a frame is large, in bytes.
     limit: usize,
     /// Whether large frames to the host are lost, too.
-    is_symmetric: bool,
+    pub is_symmetric: bool,
     aftermath: Aftermath,
     /// When each lane last met a large frame.
     hit_at: BTreeMap<(LinkId, Lane), u64>,
@@ -68,12 +68,18 @@ impl SmallMtu {
 }
 
 impl<W: Workload> World<W> {
-    /// Gives the leader a small MTU as a rule, or else this node, and repairs the previous host.
+    /// Gives the leader a small MTU as a rule, or else this node.
     pub(crate) fn shrink_mtu(&mut self, node: usize) {
+        let leader =
+            self.nodes.iter().position(Node::leads).filter(|_| self.thief.random_bool(0.8));
+        self.shrink_mtu_of(leader.unwrap_or(node));
+    }
+
+    /// Gives this host a small MTU, and repairs the previous host.
+    pub(crate) fn shrink_mtu_of(&mut self, host: usize) {
         let random = &mut self.thief;
-        let leader = self.nodes.iter().position(Node::leads).filter(|_| random.random_bool(0.8));
         let aftermaths = [Aftermath::None, Aftermath::Timeout, Aftermath::NoConnection];
-        let (host, limit) = (leader.unwrap_or(node), random.random_range(40..150));
+        let limit = random.random_range(40..150);
         let (is_symmetric, aftermath) =
             (random.random_bool(0.5), aftermaths[random.random_range(0..aftermaths.len())]);
         self.note(|| {

@@ -14,7 +14,7 @@ use crate::checks::Violation;
 use crate::coverage::Mark;
 use crate::hanging_disks::DiskThread;
 use crate::node::TurnEnd;
-use crate::settings::Kind;
+use crate::settings::{Kind, QUICK_SYNC};
 use crate::trace;
 use crate::workload::Workload;
 use crate::world::{Event, World};
@@ -83,6 +83,7 @@ impl<W: Workload> World<W> {
         self.report.steps += turn.inputs;
         self.check(node, &turn)?;
         self.check_sites(node)?;
+        self.check_rollback(node, &turn)?;
         self.pull_triggers(node, &turn);
         let pauses = self.happens(self.conditions.pause_in_turn);
         let interruption = if pauses { Kind::PauseInTurn } else { Kind::CrashInTurn };
@@ -205,11 +206,15 @@ impl<W: Workload> World<W> {
                 if self.nodes[node].take_waited_for_room() {
                     self.report.coverage.add(Mark::FullWaited);
                 }
-                let longest = match self.nodes[node].is_gray(self.now) {
-                    true => LONGEST_SYNC,
-                    false => self.conditions.sync.max(21),
+                let (least, longest) = match self.conditions.scenario.slow_disks {
+                    _ if self.nodes[node].is_gray(self.now) => (20, LONGEST_SYNC),
+                    Some(slow) if slow >> node & 1 == 1 => {
+                        (self.conditions.sync * 4 / 5, self.conditions.sync)
+                    }
+                    Some(_) => (20, QUICK_SYNC),
+                    None => (20, self.conditions.sync.max(21)),
                 };
-                let least = if self.nodes[node].is_stalled() { POLL_INTERVAL } else { 20 };
+                let least = if self.nodes[node].is_stalled() { POLL_INTERVAL } else { least };
                 let at = self.now + self.random.random_range(least..=longest.max(least));
                 self.schedule(at, Event::Sync { node, run });
             }

@@ -15,15 +15,17 @@ use states::random::SplitMix64;
 use crate::Plan;
 use crate::checks::{Checks, Violation};
 use crate::clients::{AGE, Asked, Clients, Floor, Outcomes};
-use crate::coverage::{Coverage, STRANDED, THINNED, least_commits};
+use crate::coverage::{Coverage, STARVED, STRANDED, least_commits};
 use crate::damage::Verdict;
 use crate::hanging_disks::HangingDisks;
 use crate::lifecycle::{Omissions, Question};
 use crate::network::{self, Handed, LinkId, Network};
 use crate::node::{Cluster, Node};
 use crate::observe::Observed;
+use crate::recovery::SETTLE;
 use crate::scenarios::LATE_START;
 use crate::settings::{Conditions, Kind};
+use crate::sick_minority::{OpenChange, Sickness};
 use crate::small_mtu::{Passage, SmallMtu};
 use crate::stated::Stated;
 use crate::tally::Tally;
@@ -53,6 +55,7 @@ pub(crate) enum Event {
     Restart { node: usize },
     Resume { node: usize },
     KeepAlive { node: usize },
+    LongCommand { node: usize },
     Free { node: usize },
     Keep { node: usize, run: u32 },
     Inject { near: Option<usize> },
@@ -161,6 +164,8 @@ pub struct World<W: Workload> {
     #[doc(hidden)]
     pub network: Network,
     pub(crate) small_mtu: Option<SmallMtu>,
+    pub(crate) sickness: Sickness,
+    pub(crate) open_change: Option<OpenChange>,
     pub(crate) traffic: Traffic,
     pub(crate) hanging_disks: HangingDisks,
     pub(crate) clients: Clients<W>,
@@ -237,6 +242,8 @@ impl<W: Workload> World<W> {
             omissions: Omissions::default(),
             network,
             small_mtu: None,
+            sickness: Sickness::default(),
+            open_change: None,
             traffic: Traffic::default(),
             hanging_disks: HangingDisks::new(),
             clients,
@@ -298,7 +305,10 @@ impl<W: Workload> World<W> {
     pub fn run(&mut self, steps: u64) -> Result<Report, Violation> {
         self.checks.reference.check()?;
         self.bootstrap()?;
-        self.happen_up_to(steps)?;
+        match self.conditions.scenario.has_sick_minority {
+            true => self.run_sick_episodes(steps)?,
+            false => self.happen_up_to(steps)?,
+        }
         let least = least_commits(&self.conditions, steps);
         let is_starved = |world: &World<W>| {
             world.checks.committed() < least
@@ -310,13 +320,13 @@ impl<W: Workload> World<W> {
                 self.happen_up_to(times * steps)?;
             }
         }
-        if is_starved(self) {
-            // A seed may draw so many faults at once that a majority is hardly ever there.
-            self.conditions.fault_every *= 8;
-            self.report.coverage.add_extra(THINNED);
-            self.happen_up_to(MAX_EXTENSION * steps + steps / 2)?;
-        }
+        // A seed may draw so many outages that a majority is hardly ever connected.
+        let was_starved = is_starved(self);
         self.end_faults()?;
+        if was_starved {
+            self.report.coverage.add_extra(STARVED);
+            self.happen_until(SETTLE, |world| world.checks.committed() >= least)?;
+        }
         if !self.recovers()? {
             self.report.coverage.add_extra(STRANDED);
             (0..self.conditions.clients).try_for_each(|client| self.clients.lose(client))?;
@@ -377,6 +387,7 @@ impl<W: Workload> World<W> {
             Event::Restart { node } => self.restart(node)?,
             Event::Resume { node } => self.resume(node)?,
             Event::KeepAlive { node } => self.keep_alive(node)?,
+            Event::LongCommand { node } => self.keep_busy(node),
             Event::Free { node } => {
                 self.nodes[node].free_disk();
                 self.begin_sync(node)?;

@@ -10,6 +10,7 @@ use servers::group::outbox::{Job, Parcel};
 use servers::group::server::Event;
 use servers::machine::StateMachine;
 use servers::storage::Disk;
+use states::Space;
 use states::random::SplitMix64;
 
 use super::Node;
@@ -68,6 +69,13 @@ impl<M: StateMachine> Node<M> {
             },
             false => Room::Operations(random.random_range(0..20)),
         });
+    }
+
+    /// Tells its server how much space the log has, as the writer does.
+    pub fn report_space(&mut self, space: Space) {
+        if let Some(up) = &mut self.up {
+            up.mailbox.push(Event::Space(space));
+        }
     }
 
     /// Ends the limit on its disk's space.
