@@ -66,7 +66,8 @@ impl Leader {
 
     /// Returns whether a voter would stand for election, as far as this leader knows.
     pub(super) fn stands_for_election(&self, replica: &Replica, voter: NodeId) -> bool {
-        self.kind_of(replica, voter).can_lead() && !self.give_way.observations.cannot_lead.contains(&voter)
+        self.kind_of(replica, voter).can_lead()
+            && !self.give_way.observations.cannot_lead.contains(&voter)
     }
 
     /// Returns the refusal that names a voter whose program may not know what a leadership transfer
