@@ -422,6 +422,7 @@ impl Profile {
             Profile::SickWitness => {
                 conditions.draw_sick_minority(random);
                 conditions.draw_witness(random);
+                conditions.scenario.bandwidth = None; // its check of copies allows no lost frames
             }
             Profile::SlowDisks => conditions.draw_slow_disks(random),
             Profile::Restores => {
