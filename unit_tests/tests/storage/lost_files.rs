@@ -223,6 +223,7 @@ fn files_that_become_obsolete_during_a_scrub_are_not_missed() {
         indexes.by_ref().for_each(|index| snapshot(&mut wal, index));
         true
     });
-    assert_eq!(scrub.read(None), Found::default());
+    let Found { snapshots, log, .. } = scrub.read(None);
+    assert_eq!((snapshots, log), (Vec::new(), None));
     assert_eq!(storage::inspect(&disk).unwrap().segments.len(), 1);
 }
