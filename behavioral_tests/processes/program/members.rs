@@ -5,16 +5,19 @@ use std::fs;
 use std::path::PathBuf;
 use std::process::Command;
 use std::sync::atomic::{AtomicBool, Ordering::SeqCst};
+use std::sync::{Arc, OnceLock};
 use std::thread;
 
 use client::{Client, Reply};
 use rustix::process::Signal;
+use serde_json::json;
 use tempfile::TempDir;
+use testbed::fake::Fake;
 
 use crate::common::application::{
     adopt_directory, also_embedded, data_address, is_embedded, serve,
 };
-use crate::common::cluster::{CALM, ask, await_some, ok};
+use crate::common::cluster::{CALM, Cluster, ask, await_some, builder, ok};
 use crate::common::shape::{Additions, Shape, WITNESS, log_in_as_user};
 use crate::common::{Ports, Process, TIMEOUT, init, raft};
 use crate::program::output::{done, failed, run};
@@ -43,11 +46,11 @@ impl Club {
         let nodes = (0..6).map(|_| None).collect();
         let mut club = Club { nodes, ports, directory, witness, additions: None };
         (1..=initial_members).for_each(|number| club.serve_new(number));
-        club.leader();
         if shape != Shape::Witness || witness.is_some() {
             let voters = (1..=initial_members).map(|it| (it.to_string(), club.address(it)));
             club.additions = Some(shape.complete(&Vec::from_iter(voters), &Vec::new()));
         }
+        club.leader();
         club
     }
 
@@ -323,6 +326,43 @@ fn a_waiting_change_ends_when_another_changes_the_members() {
     assert_eq!(removal.exit_code(), Some(69));
     let list = done(&run(&["member", "list", "--at", &club.all()]));
     assert_eq!(list.matches("votes").count(), 2, "{list}");
+}
+
+#[test]
+#[ignore = "slow"]
+fn adding_a_node_beside_a_witness_and_a_dead_data_node_says_why_it_does_not_vote() {
+    let mut cluster = Cluster::create(&builder(3, &[]).witness(true).room(1));
+    cluster.start_all();
+    cluster.caught_up();
+    cluster.kill(2);
+    cluster.leader();
+    let new = cluster.join().expect("a new node");
+    let (new, at) = (cluster.address(new), cluster.address(1));
+    let mut addition = Process::start(raft().args(["member", "add", &new, "--yes", "--at", &at]));
+    addition.log_where(|line| line.contains("cannot vote yet") && line.contains("or behind: 2."));
+    assert_eq!(addition.exit_code(), Some(69));
+    let replaced = done(&run(&["member", "replace", "2", &new, "--yes", "--at", &at]));
+    assert!(replaced.ends_with(": 1, 3, 4 vote\n"), "{replaced}");
+}
+
+#[test]
+fn a_command_that_reaches_a_deposed_leader_may_be_repeated() {
+    let address = Arc::new(OnceLock::<String>::new());
+    let own = Arc::clone(&address);
+    let deposed = Fake::start(move |words| {
+        let row = json!({"name": "1", "id": "0", "address": own.wait(), "voter": true});
+        let status = json!({
+            "cluster": "ours", "node": "1", "role": "leader", "leader_address": own.wait(),
+            "term": 1, "refused_frames": 0, "members": [row],
+        });
+        let reply = match &*words[0] {
+            "RAFT.STATUS" => format!("${}\r\n{status}\r\n", status.to_string().len()),
+            _ => "-ERR ask the leader, node 2\r\n".to_owned(),
+        };
+        Some(reply.into_bytes())
+    });
+    address.set(deposed.address.clone()).expect("set once");
+    failed(&run(&["transfer", "--at", &deposed.address]), 69, "ask the leader");
 }
 
 #[test]

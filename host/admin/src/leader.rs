@@ -105,7 +105,9 @@ impl Dialer {
             reply @ Reply::Error(_) => {
                 let unavailable = reply.is_unavailable();
                 let Reply::Error(error) = reply else { unreachable!("an error") };
-                let later = error.starts_with("TRYAGAIN") || unavailable;
+                // The node led when the status was read, and has stepped down since.
+                let is_deposed = error.starts_with("ERR ask the leader, ");
+                let later = error.starts_with("TRYAGAIN") || unavailable || is_deposed;
                 let code = if later { exit::UNAVAILABLE } else { exit::FAILED };
                 Err(Failure::new(code, text::plain(&error)))
             }

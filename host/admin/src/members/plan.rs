@@ -4,6 +4,7 @@
 use console::exit::{self, Failure};
 use messages::Level;
 
+use crate::report::Kinds;
 use crate::status::{ClusterStatus, MemberStatus, more_failures};
 
 /// A change of the voters.
@@ -109,6 +110,16 @@ impl Plan {
             return Err(Failure::new(exit::UNAVAILABLE, text));
         }
         Ok(is_done)
+    }
+
+    /// Returns the silent voters if the change cannot begin without them. A leader needs a majority of
+    /// the future voters that hold the data, so a witness does not help.
+    #[doc(hidden)]
+    pub fn awaited_voters(&self, status: &ClusterStatus, kinds: &Kinds) -> Vec<String> {
+        let silent = names(status, |it| it.voter && is_silent(it) && self.after.contains(&it.name));
+        let holds_data = |name: &String| kinds.get(name).is_none_or(|kind| kind.holds_data());
+        let ready = self.after.iter().filter(|name| holds_data(name) && !silent.contains(name));
+        if 2 * ready.count() > self.after.len() { Vec::new() } else { silent }
     }
 
     /// Returns the member that is to become a voter, if there is one.

@@ -6,8 +6,11 @@ use std::time::{Duration, Instant};
 use admin::members::{self, Plan};
 use client::cluster::Cluster;
 use client::status::{self, ClusterStatus, MemberStatus};
+use console::exit::{self, Failure};
 use console::print;
 use console::units::rounded_size;
+
+use super::RETRY_TIMEOUT;
 
 /// Interval between two checks.
 const POLL_INTERVAL: Duration = Duration::from_millis(100);
@@ -17,11 +20,12 @@ const TOLD: Duration = Duration::from_secs(2);
 /// Shows how a change goes on, until it has ended.
 ///
 /// # Errors
-/// If the leader has taken the change back.
+/// If the leader has taken the change back, or a new member cannot be promoted for a long time.
 pub fn until_it_ends(before: &ClusterStatus, plan: &Plan) -> anyhow::Result<()> {
     let mut cluster = Cluster::new(Some(&plan.addresses(before).join(",")))?;
     let (begun, mut told) = (Instant::now(), Instant::now());
     let mut first: Option<(Instant, Progress)> = None;
+    let mut blocked_since = None;
     loop {
         thread::sleep(POLL_INTERVAL);
         // While a leader is removed, there may be none for a moment.
@@ -32,6 +36,18 @@ pub fn until_it_ends(before: &ClusterStatus, plan: &Plan) -> anyhow::Result<()> 
         }
         let joins = |member: &&MemberStatus| member.change.as_deref() == Some("joins");
         let Some(new) = status.members.iter().find(joins) else { continue };
+        let awaited = plan.awaited_voters(&status, &status::ask_kinds(&mut cluster));
+        blocked_since = blocked_since.or(Some(Instant::now())).filter(|_| !awaited.is_empty());
+        if blocked_since.is_some_and(|since| since.elapsed() >= RETRY_TIMEOUT) {
+            let text = format!(
+                "node {} cannot vote yet, because too few data nodes are healthy; silent or behind: \
+                 {}. It stays a learner, and is promoted when they return. If a node is lost, use \
+                 `raft member replace`",
+                new.name,
+                awaited.join(", ")
+            );
+            return Err(Failure::new(exit::UNAVAILABLE, text).into());
+        }
         let now = Progress::read(&status, new);
         let same = first.filter(|(_, first)| first.is_snapshot == now.is_snapshot);
         let (since, begin) = *first.insert(same.unwrap_or_else(|| (Instant::now(), now)));
