@@ -108,7 +108,10 @@ def execute(program: str, test: str, shape: str, log: Path) -> bool:
     """Runs one test, ends all processes that it has left, and returns whether it has passed."""
     # With a single thread, libtest would run the test on one that does not have the test's name.
     command = [program, "--exact", test, "--include-ignored", "--nocapture", "--test-threads=2"]
-    with log.open("w") as output, tempfile.TemporaryDirectory(ignore_cleanup_errors=True) as scratch:
+    with (
+        log.open("w") as output,
+        tempfile.TemporaryDirectory(ignore_cleanup_errors=True) as scratch,
+    ):
         process = subprocess.Popen(
             command,
             cwd=ROOT / "raft",
@@ -202,7 +205,9 @@ def main() -> None:
     results = run(program, table, tests, shapes, options.jobs)
     failures = [key for key, outcome in results.items() if outcome == Outcome.FAILED]
     for test, shape in failures:
-        print(f"\n---- {shape} {test}\n{(LOGS / shape / f'{test}.log').read_text(errors='replace')}")
+        print(
+            f"\n---- {shape} {test}\n{(LOGS / shape / f'{test}.log').read_text(errors='replace')}"
+        )
     for reason, count in Counter(reasons[it] for it in chosen if it not in tests).items():
         print(f"Not run, {count} tests: {reason}")
     report(table, results, shapes)

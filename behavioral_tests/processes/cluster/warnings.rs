@@ -48,7 +48,8 @@ fn a_node_says_whom_it_misses_and_when_they_are_back() {
         let told = status(&cluster, leader);
         told.contains(&format!("node {leader} says: {silent}")).then_some(told)
     });
-    assert!(told.trim_end().ends_with("survives 0 more failures"), "{told}");
+    let summary = told.lines().find(|line| line.starts_with("term ")).expect("a summary");
+    assert!(summary.contains("survives 0 more failures"), "{told}");
     let info = cluster.info(leader);
     let expected = 1 + u64::from(cluster.is_witness(3)); // its budget is being used
     assert_eq!((info.number("raft_troubles"), info.number("raft_survives")), (expected, 0));

@@ -244,13 +244,13 @@ fn a_node_that_nobody_reaches_does_not_count_until_it_is_moved() {
     let unreached = format!("node {leader} says: node {moved} has been unreachable");
     club.await_status(&at, |told| {
         assert!(!told.contains("disk hangs"), "{told}");
-        told.contains(&unreached) && told.trim_end().ends_with("survives 0 more failures")
+        told.contains(&unreached) && told.contains("; survives 0 more failures")
     });
     let wrong = club.peer(6);
     failed(&club.member(&["move", &name, &new, "--peer", &wrong]), 69, "nothing listens for nodes");
     let told = club.change(&["move", &name, &new]);
     assert!(told.contains(&format!("from {} to {new}", club.address(moved))), "{told}");
-    club.await_status(&at, |told| told.trim_end().ends_with("survives 1 more failure"));
+    club.await_status(&at, |told| told.contains("; survives 1 more failure"));
 
     // The files of the others still have the old addresses, and the log wins.
     assert_eq!(ask(&mut club.client(third), &["SET", "a", "2"]), ok());
@@ -281,6 +281,8 @@ fn a_removed_node_serves_nothing_even_if_it_was_away() {
     club.nodes[2] = None;
     club.leader();
     club.change(&["remove", "3"]);
+    // For ten election timeouts, the leader that has removed it would still send it that entry.
+    done(&run(&["transfer", "--at", &club.all()]));
     club.serve(3);
     club.await_status(&club.address(3), |told| told.contains("removed while it was offline"));
     assert!(is_sent_away(&reads_locally(&mut club.client(3))));

@@ -107,7 +107,9 @@ fn a_rotated_password_is_read_again_and_a_refused_one_ends_the_archiver() {
         let rules =
             ["acl", "setuser", "keeper", "on", "resetpass", &format!(">{password}"), "+@all"];
         assert_eq!(cluster.ask(1, &rules), ok());
-        cluster.ask(1, &["client", "kill", "user", "keeper"]);
+        for node in 1..=cluster.nodes.len() {
+            cluster.admin(node).call(&["client", "kill", "user", "keeper"]).expect("an answer");
+        }
     };
     rotate("old");
     fs::write(&file, "old\n").unwrap();
