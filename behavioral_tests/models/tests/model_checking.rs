@@ -89,6 +89,7 @@ fn no_field_of_a_replica_is_forgotten_in_the_digest() {
         // Only the model of witnesses has one, and its digest includes these.
         "released",
         "awaited",
+        "directory_kind",
         "budget",
         "random",
         "hard_state",
@@ -96,6 +97,7 @@ fn no_field_of_a_replica_is_forgotten_in_the_digest() {
         "was_empty", // only a fence records it, and these worlds have none
         // No tail is cut here, and no commit is contradicted.
         "cut_tail",
+        "loans", // lent entries are left to the simulator
         "rejects_leader",
         // Small worlds have no snapshots, no full or slow disks, no lasting losses and no wrong
         // data, so these never change.
