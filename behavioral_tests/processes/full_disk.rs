@@ -63,9 +63,12 @@ fn key(number: usize) -> String {
     format!("key:{number}")
 }
 
+fn value(number: usize) -> String {
+    format!("{number:0width$}", width = VALUE)
+}
+
 fn set(client: &mut Client, number: usize) -> Reply {
-    let value = format!("{number:0width$}", width = VALUE);
-    ask(client, &["SET", &key(number), &value])
+    ask(client, &["SET", &key(number), &value(number)])
 }
 
 fn check(client: &mut Client, number: usize) {
@@ -111,8 +114,8 @@ fn a_cluster_of_one_refuses_writes_while_its_disk_is_full() {
     assert_eq!(cluster.info(1).number("raft_disk_full"), 0);
 }
 
-/// The witness's own entries fill its disk while a data node is down. It can only make room by a
-/// snapshot, for which it needs room.
+/// The witness lowers its budget, so that its own entries do not fill its disk while a data node is
+/// down. If another program then does, it can only make room by a snapshot, for which it needs room.
 #[test]
 #[ignore = "needs the right to mount"]
 fn a_witness_frees_its_full_disk_when_the_data_node_returns() {
@@ -125,14 +128,22 @@ fn a_witness_frees_its_full_disk_when_the_data_node_returns() {
     cluster.start_all();
     cluster.kill(2);
     fill(&cluster, 3);
+    await_some("a smaller budget", || {
+        let status = cluster.status(3);
+        let mut limits = status["limits"].as_array()?.iter();
+        let budget = limits.find(|limit| limit["key"] == "witness.log")?;
+        (budget["limit"].as_u64()? < LEFT).then_some(())
+    });
     await_some("a leader", || (set(&mut cluster.client(1), 0) == ok()).then_some(()));
     let mut client = cluster.client(1);
     let mut acknowledged = 0;
     while cluster.info(3).number("raft_disk_full") == 0 {
-        acknowledged += usize::from(set(&mut client, acknowledged) == ok());
+        match client.call(&["SET", &key(acknowledged), &value(acknowledged)]).expect("a reply") {
+            Reply::Error(text) if text.contains("budget") => break,
+            reply => acknowledged += usize::from(reply == ok()),
+        }
     }
-    assert_ne!(set(&mut client, acknowledged), ok());
-    assert!(!cluster.log(3).concat().contains("an old copy"), "the full disk is the cause");
+    assert_eq!(cluster.info(3).number("raft_disk_full"), 0);
     fs::write(cluster.data(3).join("rest"), vec![1; LEFT as usize]).expect_err("no room");
 
     cluster.start(2);

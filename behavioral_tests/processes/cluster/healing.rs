@@ -1,6 +1,8 @@
 //! Bytes that flip in a node's memory, log or snapshot are found, and healed without a command if
 //! that is safe. Otherwise nothing is erased, and the node says why.
 
+mod disputes;
+
 use std::fs::{self, File, OpenOptions};
 use std::os::unix::fs::FileExt;
 use std::path::{Path, PathBuf};
@@ -21,12 +23,16 @@ const IN_THE_LOG: &str = "a value that lies in the log";
 /// Starts a cluster with some data, and waits until its nodes have compared it.
 fn filled(nodes: usize, settings: &[(&'static str, &'static str)]) -> Cluster {
     let cluster = Cluster::start_new(nodes, settings);
+    fill(&cluster);
+    cluster
+}
+
+fn fill(cluster: &Cluster) {
     let (first, second) = VALUE.split_at(VALUE.len() / 2);
     assert_eq!(cluster.ask(1, &["SET", "logged", IN_THE_LOG]), ok());
     assert_eq!(cluster.ask(1, &["SET", "account", first]), ok());
     cluster.ask(1, &["APPEND", "account", second]);
-    await_some("all are well", || run(&cluster, 1, &["verify"]).status.success().then_some(()));
-    cluster
+    await_some("all are well", || run(cluster, 1, &["verify"]).status.success().then_some(()));
 }
 
 fn run(cluster: &Cluster, node: usize, words: &[&str]) -> Output {

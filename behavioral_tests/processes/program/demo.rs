@@ -492,3 +492,12 @@ fn a_transaction_is_one_command_and_one_that_is_lost_lets_nothing_through() {
     assert!(after.trim_end().ends_with("\"2\""), "{after}");
     assert_eq!(played.code, Some(1));
 }
+
+#[test]
+#[ignore = "slow"]
+fn a_demonstration_with_a_witness_survives_its_leader() {
+    let played = play("incr hits\nkill leader\nincr hits\nstatus\n", &["--witness"]);
+    assert_eq!(played.code, Some(0), "{played:?}");
+    let shows = |text| answers(&played).iter().any(|line| line.contains(text));
+    assert!(shows("(integer) 2") && shows("witness"), "{played:?}");
+}

@@ -20,6 +20,7 @@ mod handshake;
 mod incarnations;
 mod initial_members;
 mod integrity;
+mod kinds;
 mod leases;
 mod lifecycle;
 mod local_reads;

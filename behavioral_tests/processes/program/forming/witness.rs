@@ -1,5 +1,7 @@
 //! Two data nodes, `a` and `b`, and the witness `c`, as `docs/witness.md` promises.
 
+mod features;
+
 use client::{Client, Reply};
 
 use super::{Site, logs};
