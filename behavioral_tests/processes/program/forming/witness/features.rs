@@ -3,6 +3,7 @@
 use std::fs;
 use std::io::Write;
 use std::path::Path;
+use std::process::Stdio;
 
 use client::{Client, Reply};
 
@@ -91,7 +92,8 @@ fn tools_continue_from_the_witness_to_a_data_node() {
     assert_eq!(done(&cli(&["CONFIG", "SET", "changes-max-bytes", "1mb"])), "OK\n");
     let mut watch = Process::start(&mut site.raft(2, &["watch", "--at", &witness]));
     logs(&mut watch, "watching from");
-    let mut session = Process::start(&mut site.raft(2, &["cli", "--at", &witness]));
+    let mut session =
+        Process::start(site.raft(2, &["cli", "--at", &witness]).stdin(Stdio::piped()));
     session.input().write_all(b"MULTI\nINCR hits\nINCR hits\nEXEC\n").expect("it reads");
     session.end_input();
     assert_eq!(session.exit_code(), Some(0));
