@@ -72,8 +72,16 @@ impl<W: Workload> World<W> {
         let has_served = |world: &World<W>| {
             world.checks.length() >= wanted || world.must_refuse_writes(excluded)
         };
-        let served = self.await_progress(has_served)?
-            || (self.ask_members(excluded) && self.await_progress(has_served)?);
+        let served = loop {
+            let before = self.checks.length();
+            let served = self.await_progress(has_served)?
+                || (self.ask_members(excluded) && self.await_progress(has_served)?);
+            // "The leader is slow, but makes progress" in `docs/guarantees.md`: each command then gets
+            // the whole time.
+            if served || self.checks.length() == before || !self.has_slow_leader() {
+                break served;
+            }
+        };
         if !served && self.must_serve_without(excluded) {
             return Err("liveness: an intact majority runs, and commits no writes".to_owned());
         }

@@ -256,6 +256,12 @@ impl<W: Workload> World<W> {
         self.schedule(next, Event::LongCommand { node });
     }
 
+    /// Returns whether a node with a slow state machine leads.
+    pub(crate) fn has_slow_leader(&self) -> bool {
+        let mut leaders = (0..self.nodes.len()).filter(|node| self.nodes[*node].leads());
+        leaders.any(|node| self.sickness.has(node, Ailment::SlowMachine))
+    }
+
     fn cure(&mut self) -> Result<(), Violation> {
         self.note(|| "all sick nodes are repaired".to_owned());
         let Sickness { ailments, partitions } = std::mem::take(&mut self.sickness);
