@@ -173,6 +173,13 @@ impl<W: Workload> World<W> {
                 self.report.coverage.add_extra(QUARANTINED);
                 self.pull_trigger(node, Trigger::Quarantined);
                 self.discard_files(node);
+                // Random faults too seldom remove a node just while its directory is empty.
+                if self.conditions.scenario.profile == Some(Profile::Joins)
+                    && self.flipping
+                    && self.thief.random_bool(0.5)
+                {
+                    self.remove_member(node);
+                }
             }
             Action::Log(_, line) => self.note(|| format!("n{id}: {line}")),
             Action::Exit(why) => return Ok(Err(format!("{why:?}"))),
