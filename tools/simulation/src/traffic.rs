@@ -14,7 +14,8 @@ use crate::world::World;
 
 /// Maximum number of bytes sent for 100 that had to be. A restart may cause a few copies.
 const MOST_PERCENT: u64 = 120;
-/// Number of bytes below which that share says nothing.
+/// Number of bytes that may be sent besides that share. A late acknowledgement ends a probe, whose
+/// entries the leader then sends again, and early in a run that alone can exceed the share.
 const FEW: u64 = 2_000;
 
 /// A piece of data: its kind, the term in which it is sent, and two numbers that name it there.
@@ -101,7 +102,7 @@ impl Traffic {
         let (needed, sent) = self.bytes.entry(kind).or_default();
         *needed += if is_copy { 0 } else { size };
         *sent += size;
-        if *sent > FEW && 100 * *sent > MOST_PERCENT * *needed {
+        if 100 * sent.saturating_sub(FEW) > MOST_PERCENT * *needed {
             return Err(format!("flood: {sent} bytes of {kind} were sent where {needed} would do"));
         }
         Ok(())
