@@ -149,6 +149,10 @@ impl<W: Workload> World<W> {
         }
         self.note(|| format!("n{}: {change:?}", self.nodes[node].id));
         self.wake(node);
+        if let Change::Lost(peer) = change {
+            let nodes = &self.nodes;
+            self.traffic.forget(|(from, to)| from == node && nodes[to].id == peer);
+        }
         match (change, self.conditions.scenario.profile) {
             (Change::Found(peer), Some(_)) => self.send(node, (peer, Lane::Control, Vec::new())),
             _ => Ok(()),

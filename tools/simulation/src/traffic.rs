@@ -90,6 +90,12 @@ pub(crate) fn pieces(envelopes: &[Envelope]) -> Vec<(Piece, usize)> {
 }
 
 impl Traffic {
+    /// Forgets what is on its way over these links. Their sender was told that the connection is lost,
+    /// so it has to send that again.
+    pub(crate) fn forget(&mut self, is_lost: impl Fn(LinkId) -> bool) {
+        self.passed.retain(|(link, ..), _| !is_lost(*link));
+    }
+
     /// Notes a piece that is on a link from `now` until `until`.
     fn on_sent(
         &mut self,
