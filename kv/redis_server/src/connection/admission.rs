@@ -168,6 +168,7 @@ impl Admission {
                     guard.is_mirrored.then_some(Ask::BeforeAdminRequest)
                 }
                 Kind::Fetch(Fetch::Snapshot | Fetch::Verified | Fetch::Takeover)
+                | Kind::Fetch(Fetch::StaleBackup | Fetch::Digests)
                 | Kind::Others
                 | Kind::Flow
                 | Kind::Listen(..) => in_doubt.then_some(Ask::UnlessAlone),
