@@ -10,6 +10,7 @@ pub mod requests;
 #[doc(hidden)]
 pub mod slow_disk;
 
+use messages::NodeId;
 use states::Time;
 
 use self::preference::Preference;
@@ -25,6 +26,8 @@ pub(super) struct AdminTables {
     pub resigns_at: Time,
     /// Since when backpressure has kept this node from applying entries, if it does.
     pub throttled_since: Option<Time>,
+    /// The last other node that this node has known as the leader.
+    pub previous_leader: Option<NodeId>,
     /// When this node may next propose a version of the application.
     pub raises_version_at: Time,
     /// When this node may next try to log the initial members.
@@ -43,6 +46,7 @@ impl AdminTables {
             slow_disk: SlowDisk::default(),
             resigns_at: now,
             throttled_since: None,
+            previous_leader: None,
             raises_version_at: now,
             logs_members_at: now,
             is_retiring: false,

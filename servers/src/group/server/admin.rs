@@ -60,7 +60,11 @@ impl<M: StateMachine> Server<M> {
     fn transfer_if_held_up(&mut self) {
         let since = self.admin.throttled_since.unwrap_or(self.now);
         self.admin.throttled_since = self.snapshots.has_backpressure.then_some(since);
-        let Some(led_since) = self.health.led_since else { return };
+        let Some(led_since) = self.health.led_since else {
+            let leader = self.state().leader(self.replica()).filter(|it| *it != self.replica().id);
+            self.admin.previous_leader = leader.or(self.admin.previous_leader);
+            return;
+        };
         // If all nodes are throttled, each leader waits twice as long as the one before.
         let elected_after = Micros(led_since.0.saturating_sub(since.0));
         let patience = self.settings.max_busy.max(elected_after);
@@ -73,8 +77,22 @@ impl<M: StateMachine> Server<M> {
             && self.now >= self.admin.resigns_at
         {
             self.admin.resigns_at = self.now + RETRY_WHILE_HELD_UP;
-            self.administer(Order::HandOver(None));
+            // Two throttled nodes must not pass the leadership back and forth.
+            let successor = self.next_in_rotation().filter(|_| since < led_since);
+            self.administer(Order::HandOver(successor));
         }
+    }
+
+    /// Returns the healthy data voter with the next higher id, wrapping around, and passing over the
+    /// previous leader.
+    fn next_in_rotation(&self) -> Option<NodeId> {
+        let own = self.replica().id;
+        let others = self.roster().data_voters().filter(|voter| {
+            *voter != own
+                && Some(*voter) != self.admin.previous_leader
+                && self.is_healthy(*voter) == Some(true)
+        });
+        others.min_by_key(|voter| (*voter < own, *voter))
     }
 
     /// Raises the level of a new cluster as soon as the rules allow it. Requests that have waited
