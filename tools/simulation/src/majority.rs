@@ -47,11 +47,11 @@ impl<W: Workload> World<W> {
     /// slow as the seed drew them, since that must not prevent an election.
     pub(crate) fn serve_without(&mut self, absent: u32) -> Result<(), Violation> {
         let has_faults =
-            absent != 0 || self.small_mtu.is_some() || self.conditions.sync > QUICK_SYNC;
+            absent != 0 || !self.small_mtus.is_empty() || self.conditions.sync > QUICK_SYNC;
         if has_faults && self.check_majority_serves(absent)? {
             self.report.coverage.add_extra(SERVED_BY_MAJORITY);
         }
-        self.small_mtu = None;
+        self.small_mtus.clear();
         self.conditions.sync = self.conditions.sync.min(QUICK_SYNC);
         let mut absent = (0..self.nodes.len()).filter(|node| absent >> node & 1 == 1);
         absent.try_for_each(|node| self.restart(node))
@@ -94,12 +94,15 @@ impl<W: Workload> World<W> {
     /// as "Limits of availability" in `docs/guarantees.md` states.
     fn leader_out_of_reach(&self, hosts: &[usize]) -> Option<usize> {
         let is_out_of_reach = |leader: &usize| {
-            let is_cut =
-                |host| self.network.is_cut((host, *leader)) || self.network.is_cut((*leader, host));
-            self.small_mtu.as_ref().is_some_and(|mtu| mtu.is_symmetric && mtu.host == *leader)
-                || hosts.iter().all(|host| self.is_witness(*host) || is_cut(*host))
+            self.small_mtus.iter().any(|mtu| mtu.is_symmetric && mtu.host == *leader)
+                || !hosts.iter().any(|host| self.can_forward(*host, *leader))
         };
         (0..self.nodes.len()).filter(|node| self.nodes[*node].leads()).find(is_out_of_reach)
+    }
+
+    fn can_forward(&self, host: usize, leader: usize) -> bool {
+        let is_cut = self.network.is_cut((host, leader)) || self.network.is_cut((leader, host));
+        !self.is_witness(host) && !is_cut
     }
 
     /// Sends clients to the intact hosts that are members by the newest log. Returns whether those
@@ -111,14 +114,19 @@ impl<W: Workload> World<W> {
         if let Some(newest) = logs.max_by_key(|log| log.last()) {
             hosts.retain(|node| newest.membership().is_member(self.nodes[*node].id));
         }
-        hosts.extend(self.leader_out_of_reach(&hosts));
+        if let Some(leader) = self.leader_out_of_reach(&hosts) {
+            hosts.push(leader);
+        } else if let Some(leader) = self.nodes.iter().position(Node::leads) {
+            // Clients leave a node that is cut off from the leader, since it rejects their requests.
+            hosts.retain(|host| self.is_witness(*host) || self.can_forward(*host, leader));
+        }
         hosts != std::mem::replace(&mut self.asked, hosts.clone())
     }
 
     /// Whether the intact members that are neither absent nor behind a small MTU are a majority, by
     /// the logs of all running nodes that have not missed a committed change.
     pub(crate) fn must_serve_without(&self, absent: u32) -> bool {
-        let faulty = self.small_mtu.as_ref().map_or(0, |mtu| 1 << mtu.host);
+        let faulty = self.small_mtus.iter().fold(0, |bits, mtu| bits | 1 << mtu.host);
         let present = self.members_that(Node::is_intact) & !absent & !faulty;
         let replicas = || self.nodes.iter().filter_map(Node::replica);
         let has_committed = |it: &&Replica| it.log().membership_index() <= it.commit_index();

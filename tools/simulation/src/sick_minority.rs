@@ -266,7 +266,7 @@ impl<W: Workload> World<W> {
         self.note(|| "all sick nodes are repaired".to_owned());
         let Sickness { ailments, partitions } = std::mem::take(&mut self.sickness);
         partitions.into_iter().for_each(|partition| self.network.heal(partition));
-        self.small_mtu = None;
+        self.small_mtus.clear();
         self.hanging_disks.clear();
         for (node, ailment) in ailments {
             match ailment {

@@ -17,7 +17,7 @@ use crate::world::World;
 /// Time after which a connection whose data is not acknowledged is replaced, in microseconds.
 const CONNECTION_TIMEOUT: u64 = 3_000_000;
 
-/// The links of one host, which stay faulty until another host is chosen or the run ends.
+/// The links of one host, which stay faulty until they are repaired or the run ends.
 pub(crate) struct SmallMtu {
     pub host: usize,
     /// Size of the data from which a frame is large, in bytes.
@@ -50,7 +50,7 @@ pub(crate) enum Passage {
 }
 
 impl SmallMtu {
-    pub fn pass(&mut self, link: LinkId, lane: Lane, envelopes: &[Envelope], now: u64) -> Passage {
+    fn pass(&mut self, link: LinkId, lane: Lane, envelopes: &[Envelope], now: u64) -> Passage {
         if link.0 != self.host && !(self.is_symmetric && link.1 == self.host) {
             return Passage::Open;
         }
@@ -68,14 +68,21 @@ impl SmallMtu {
 }
 
 impl<W: Workload> World<W> {
-    /// Gives the leader a small MTU as a rule, or else this node.
+    /// Decides what becomes of a frame. Both ends of its link may have a small MTU.
+    pub(crate) fn passage(&mut self, link: LinkId, lane: Lane, envelopes: &[Envelope]) -> Passage {
+        let now = self.now;
+        let mut passages = self.small_mtus.iter_mut().map(|it| it.pass(link, lane, envelopes, now));
+        passages.find(|it| *it != Passage::Open).unwrap_or(Passage::Open)
+    }
+
+    /// Gives the leader a small MTU as a rule, or else this node. Repairs the previous host.
     pub(crate) fn shrink_mtu(&mut self, node: usize) {
+        self.small_mtus.clear();
         let leader =
             self.nodes.iter().position(Node::leads).filter(|_| self.thief.random_bool(0.8));
         self.shrink_mtu_of(leader.unwrap_or(node));
     }
 
-    /// Gives this host a small MTU, and repairs the previous host.
     pub(crate) fn shrink_mtu_of(&mut self, host: usize) {
         let random = &mut self.thief;
         let aftermaths = [Aftermath::None, Aftermath::Timeout, Aftermath::NoConnection];
@@ -86,7 +93,7 @@ impl<W: Workload> World<W> {
             format!("n{} loses frames of {limit} bytes: {aftermath:?}", self.nodes[host].id)
         });
         let hit_at = BTreeMap::new();
-        self.small_mtu = Some(SmallMtu { host, limit, is_symmetric, aftermath, hit_at });
+        self.small_mtus.push(SmallMtu { host, limit, is_symmetric, aftermath, hit_at });
     }
 }
 

@@ -163,7 +163,7 @@ pub struct World<W: Workload> {
     pub(crate) omissions: Omissions,
     #[doc(hidden)]
     pub network: Network,
-    pub(crate) small_mtu: Option<SmallMtu>,
+    pub(crate) small_mtus: Vec<SmallMtu>,
     pub(crate) sickness: Sickness,
     pub(crate) open_change: Option<OpenChange>,
     pub(crate) traffic: Traffic,
@@ -241,7 +241,7 @@ impl<W: Workload> World<W> {
             foreign: 0,
             omissions: Omissions::default(),
             network,
-            small_mtu: None,
+            small_mtus: Vec::new(),
             sickness: Sickness::default(),
             open_change: None,
             traffic: Traffic::default(),
@@ -475,8 +475,8 @@ impl<W: Workload> World<W> {
         };
         self.report.frames += u64::from(!envelopes.iter().all(parts));
         let link = (from, target);
-        let passage = self.small_mtu.as_mut().map(|mtu| mtu.pass(link, lane, &envelopes, self.now));
-        if passage == Some(Passage::Refused)
+        let passage = self.passage(link, lane, &envelopes);
+        if passage == Passage::Refused
             || (self.network.is_cut(link) && self.random.random_bool(0.5))
         {
             // The transport reports that there is no connection.
@@ -488,7 +488,7 @@ impl<W: Workload> World<W> {
         for envelope in &envelopes {
             self.check_promise(link, &envelope.content)?;
         }
-        if passage == Some(Passage::Lost) {
+        if passage == Passage::Lost {
             return Ok(());
         }
         self.connect(link, lane)?;
