@@ -2,7 +2,6 @@
 
 use std::fs;
 use std::io::Write;
-
 use std::os::unix::fs::FileExt;
 use std::process::Command;
 
@@ -39,11 +38,15 @@ fn damage_second_segment(cluster: &Cluster, node: usize) {
     file.write_all_at(b"rot", 200_000).and_then(|()| file.sync_all()).unwrap();
 }
 
-/// Returns the most memory that a process has had, unless it has ended.
+/// Returns the most memory that a process has had, unless it has ended. The pages of the program
+/// itself do not count, since a debug build has tens of megabytes of them.
 fn peak_of(id: u32) -> Option<u64> {
     let status = fs::read_to_string(format!("/proc/{id}/status")).ok()?;
-    let line = status.lines().find_map(|line| line.strip_prefix("VmHWM:"))?;
-    Some(line.trim_end_matches("kB").trim().parse::<u64>().ok()? << 10)
+    let bytes = |name: &str| {
+        let line = status.lines().find_map(|line| line.strip_prefix(name))?;
+        Some(line.trim_end_matches("kB").trim().parse::<u64>().ok()? << 10)
+    };
+    Some(bytes("VmHWM:")?.saturating_sub(bytes("RssFile:")?))
 }
 
 /// Runs a command. Returns its output, and the most memory that it had.
