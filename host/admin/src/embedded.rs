@@ -15,8 +15,8 @@ use crate::port::{self, Connection};
 use crate::resp::Reply;
 use crate::{locks, metrics};
 
-/// Maximum size of a request, in bytes. The longest have a few names and addresses.
-const MAX_REQUEST: usize = 4 << 10;
+/// Maximum size of a request, in bytes. The longest has the names and addresses of two sites.
+const MAX_REQUEST: usize = 16 << 10;
 
 const DENIED: &str =
     "DENIED this node answers only those who know its secret. Set $RAFT_CLUSTER_SECRET";

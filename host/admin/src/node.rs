@@ -168,7 +168,7 @@ impl Admin {
         locks.insert(locks::USERS.to_owned(), is_locked_by_users);
         report::write(
             self.named(&status, limits),
-            (&status, &check),
+            (&status, &check, self.takeover_summary(&status)),
             needed_capacity,
             locks,
             self.embedded(),

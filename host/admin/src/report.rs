@@ -7,6 +7,7 @@ use messages::{Boot, ClusterId, Contact, Level, LogIndex, NodeId, NodeKind, Term
 use serde::{Deserialize, Serialize};
 use servers::group::api::Status;
 use servers::group::health::vitals::{Integrity, SelfCheck};
+use servers::lifecycle::takeover::{Sites, Summary};
 use servers::lifecycle::{PeerReport, Report};
 use servers::monitoring::warnings::health::{DAMAGED_LOG, WRONG_DATA};
 use states::Micros;
@@ -16,7 +17,7 @@ use crate::disk::DiskStatus;
 use crate::locks::Locks;
 use crate::standby::{self, Lags};
 use crate::status::{ClusterStatus, MemberStatus, Name, Names, more_failures};
-use crate::takeover;
+use crate::takeover::recorded::{Id, ids};
 
 /// The kinds of the members, by name.
 pub type Kinds = BTreeMap<String, NodeKind>;
@@ -56,8 +57,21 @@ struct Extension {
     #[serde(default, skip_serializing_if = "Vec::is_empty")]
     witnesses: Vec<String>,
     /// The ids of the clusters that this one has replaced.
-    #[serde(default, skip_serializing_if = "Vec::is_empty")]
-    superseded: Vec<String>,
+    #[serde(default, skip_serializing_if = "BTreeSet::is_empty")]
+    superseded: BTreeSet<Id>,
+    /// Missing up to version 0.4.0.
+    #[serde(default)]
+    takeover: Takeover,
+}
+
+/// A [`Summary`] in JSON.
+#[derive(Default, Serialize, Deserialize)]
+struct Takeover {
+    tentative: bool,
+    stopped: bool,
+    configured_standby: bool,
+    abandoned: BTreeSet<Id>,
+    sites: Sites,
 }
 
 #[derive(Serialize, Deserialize)]
@@ -104,7 +118,7 @@ pub fn application(json: &[u8]) -> Option<String> {
 /// Returns the reply to `RAFT.STATUS`.
 pub fn write(
     named: ClusterStatus,
-    (status, check): (&Status, &SelfCheck),
+    (status, check, summary): (&Status, &SelfCheck, Summary),
     needed_capacity: u64,
     protection: Locks,
     embedded: Option<Embedded>,
@@ -123,7 +137,14 @@ pub fn write(
         needed_capacity,
         voters: Some(status.membership.voters.iter().map(|node| hex(node.0)).collect()),
         witnesses: check.roles.witnesses.iter().map(|node| hex(node.0)).collect(),
-        superseded: check.roles.superseded.iter().copied().map(takeover::hex).collect(),
+        superseded: ids(&check.roles.superseded),
+        takeover: Takeover {
+            tentative: summary.is_tentative,
+            stopped: summary.is_superseded,
+            configured_standby: summary.is_configured_standby,
+            abandoned: ids(&summary.abandoned),
+            sites: summary.sites,
+        },
     });
     let standby_lag_ms = standby::lags(&named, status, check);
     let reply =
@@ -183,7 +204,14 @@ pub fn read(json: &[u8]) -> Option<Report> {
         witnesses: nodes(&|row| extension.witnesses.contains(&row.id)),
         standbys: nodes(&|row| standby_lag_ms.contains_key(&row.name)),
         heirs: BTreeSet::new(),
-        superseded: extension.superseded.iter().filter_map(|it| takeover::cluster(it)).collect(),
+        superseded: ids(&extension.superseded),
+        takeover: Summary {
+            is_tentative: extension.takeover.tentative,
+            is_superseded: extension.takeover.stopped,
+            is_configured_standby: extension.takeover.configured_standby,
+            abandoned: ids(&extension.takeover.abandoned),
+            sites: extension.takeover.sites.clone(),
+        },
         has_stored_voters: extension.voters.is_some(),
         members_version: status.members_version.unwrap_or(0),
         is_changing: status.changing,

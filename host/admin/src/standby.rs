@@ -9,7 +9,7 @@ use servers::group::api::Status;
 use servers::group::health::vitals::SelfCheck;
 
 use crate::dialer::{Dialer, TIMEOUT};
-use crate::members::Plan;
+use crate::members::{Plan, named};
 use crate::metrics::Page;
 use crate::node::Admin;
 use crate::report;
@@ -21,6 +21,10 @@ pub(crate) const HAS_WITNESS: &str =
 
 /// Why a cluster without standbys has none.
 pub(crate) const HAS_NONE: &str = "the cluster has no standby; see docs/sites.md";
+
+/// Why a cluster has none while a voter is being added: that would later vote at the wrong site.
+pub(crate) const HAS_JOINING: &str = "a node is still being added as a voter: wait for that, or \
+                                      remove it; see `raft member list`";
 
 /// The names of the standbys. A leader tells by how many milliseconds each is behind.
 pub type Lags = BTreeMap<String, Option<u64>>;
@@ -89,8 +93,39 @@ impl Admin {
 }
 
 impl Dialer {
-    /// Plans to swap the voters and the standbys of the cluster whose leader's status this is.
-    pub fn plan_takeover(&self, status: &ClusterStatus) -> Result<Plan, Failure> {
+    /// Plans to swap the voters and the standbys of the cluster whose leader's status this is. If
+    /// the site of the member `to` votes already, there is nothing to do.
+    pub fn plan_takeover(
+        &self,
+        status: &ClusterStatus,
+        to: Option<&str>,
+    ) -> Result<Option<Plan>, Failure> {
+        let to = to.map(|to| named(status, to)).transpose()?;
+        if status.changing {
+            return Err(Failure::new(exit::UNAVAILABLE, "a membership change is in progress"));
+        }
+        if to.is_some_and(|to| to.voter) {
+            return Ok(None);
+        }
+        let standbys = self.standbys_for_takeover(status)?;
+        if let Some(to) = to.filter(|to| !standbys.contains(&to.name)) {
+            let text = format!("node {} is neither a voter nor a standby", to.name);
+            return Err(Failure::new(exit::FAILED, text));
+        }
+        if status.members.iter().any(|it| !it.voter && it.change.as_deref() == Some("joins")) {
+            return Err(Failure::new(exit::FAILED, HAS_JOINING));
+        }
+        let plan = Plan::new(status, "SWAP", &[], |voters| *voters = standbys)?;
+        Ok(Some(plan.doubting_new_voters(status)))
+    }
+
+    /// Returns the name of a standby, which stands for the site that does not vote now.
+    pub fn first_standby(&self, status: &ClusterStatus) -> Result<String, Failure> {
+        Ok(self.standbys_for_takeover(status)?.swap_remove(0))
+    }
+
+    /// Asks the leader for its standbys, of which there is at least one.
+    fn standbys_for_takeover(&self, status: &ClusterStatus) -> Result<Vec<String>, Failure> {
         let leader = status.leader_address.as_deref().unwrap_or_default();
         let json = self.status(leader, TIMEOUT).map_err(|why| {
             Failure::new(
@@ -98,17 +133,17 @@ impl Dialer {
                 format!("the leader, at {leader}, does not answer: {why}"),
             )
         })?;
-        let Standbys { lags } = serde_json::from_slice(&json).unwrap_or_default();
-        if report::read(&json).is_some_and(|report| !report.witnesses.is_empty()) {
+        let (Standbys { lags }, now) =
+            (serde_json::from_slice(&json).unwrap_or_default(), report::read(&json));
+        if now.as_ref().is_some_and(|now| !now.witnesses.is_empty()) {
             return Err(Failure::new(exit::FAILED, HAS_WITNESS));
         }
-        if status.changing {
+        if now.is_some_and(|now| now.is_changing) {
             return Err(Failure::new(exit::UNAVAILABLE, "a membership change is in progress"));
         }
         if lags.is_empty() {
             return Err(Failure::new(exit::FAILED, HAS_NONE));
         }
-        let plan = Plan::new(status, "SWAP", &[], |voters| *voters = lags.into_keys().collect())?;
-        Ok(plan.doubting_new_voters(status))
+        Ok(lags.into_keys().collect())
     }
 }

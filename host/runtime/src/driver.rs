@@ -12,6 +12,7 @@ use console::exit::{self, Failure};
 use console::text;
 use messages::ClusterId;
 use servers::lifecycle::bootstrap::Offer;
+use servers::lifecycle::takeover::Plan;
 use servers::lifecycle::{
     self, Action, Directory, Exit, Fact, Lifecycle, ListedHost, Origin, REPLACEMENT_INTERVAL,
     Report, Standing, Start, creation, directory,
@@ -59,11 +60,16 @@ pub trait Service {
         takeover: Requests,
     ) -> Result<RunningNode, NotStarted>;
 
-    /// Returns the state in the directory of a stopped node, for a cluster that supersedes its own.
+    /// Returns the state in the directory of a stopped node, for the successor in this plan.
     ///
     /// # Errors
     /// If that state is unusable.
-    fn inherit(&mut self, settings: &DriverSettings, source: &Path) -> Result<Restore, Failure>;
+    fn inherit(
+        &mut self,
+        settings: &DriverSettings,
+        source: &Path,
+        plan: Option<Plan>,
+    ) -> Result<Restore, Failure>;
 
     /// Returns the state with which a node that has found this would bootstrap a cluster, unless
     /// that is empty.
@@ -104,6 +110,8 @@ pub struct Driver<S> {
     /// Keeps the directory locked while no node has it.
     disk: Option<DirectoryDisk>,
     is_intact: bool,
+    /// The marks have more than their file, which an older version has written.
+    has_unstored_marks: bool,
     restore: Option<Restore>,
     bootstrap_port: Option<BootstrapPort>,
     node: Option<RunningNode>,
@@ -119,6 +127,7 @@ impl<S: Service> Driver<S> {
         let others = config.members.iter().filter(|member| member.name != config.name);
         let host =
             |it: &config::Member| ListedHost { name: it.name.clone(), address: it.client.clone() };
+        let (marks, has_unstored_marks) = takeover::read_marks(&config.data)?;
         let lifecycle = Lifecycle::new(lifecycle::LifecycleSettings {
             name: config.name.clone(),
             directory: config.data.display().to_string(),
@@ -130,7 +139,7 @@ impl<S: Service> Driver<S> {
             is_standalone: config.is_standalone,
             kind: config.kind(),
             has_secret: config.secret.get().is_some(),
-            marks: takeover::read_marks(&config.data)?,
+            marks,
             readmits: config.readmit,
             replacement_interval: REPLACEMENT_INTERVAL,
             joins: settings.join.is_some(),
@@ -148,6 +157,7 @@ impl<S: Service> Driver<S> {
             standing,
             disk: None,
             is_intact: false,
+            has_unstored_marks,
             restore: None,
             bootstrap_port: None,
             node: None,
@@ -162,6 +172,10 @@ impl<S: Service> Driver<S> {
         let mut stop = pin!(stop);
         self.refuse_foreign(application::at(&self.settings.config.data))?;
         self.perform(Action::Inspect).await?;
+        if self.has_unstored_marks {
+            // Only now does this process hold the directory's lock.
+            self.perform(Action::Mark(self.lifecycle.settings().marks.clone())).await?;
+        }
         loop {
             let deadline = self.lifecycle.deadline();
             let span = Duration::from_micros(deadline.map_or(0, |at| (at - clock::now()).0));
@@ -185,8 +199,9 @@ impl<S: Service> Driver<S> {
 
     /// Carries out a step of a takeover, and answers as soon as it is durable.
     async fn answer(&mut self, (request, to): Asked) -> Result<(), Failure> {
-        let Some(own) = self.report() else { return Ok(()) };
-        let mut actions = match request.map(|request| self.lifecycle.request(request, &own)) {
+        let (Some(own), Some(node)) = (self.report(), &self.node) else { return Ok(()) };
+        let last = node.mailbox().published().status().last;
+        let mut actions = match request.map(|request| self.lifecycle.request(request, &own, last)) {
             Some(Err(why)) => {
                 drop(to.send(Err(why)));
                 return Ok(());
@@ -197,7 +212,7 @@ impl<S: Service> Driver<S> {
         if let Some(mark) = actions.next() {
             self.perform(mark).await?;
         }
-        drop(to.send(Ok(self.lifecycle.settings().marks.clone())));
+        drop(to.send(Ok(self.lifecycle.settings().clone())));
         for action in actions {
             self.perform(action).await?;
         }
@@ -292,6 +307,11 @@ impl<S: Service> Driver<S> {
                 }
             }
             Action::Found(old, identity) => self.found(old, &identity)?,
+            Action::Return(cluster) => {
+                (self.disk, self.bootstrap_port) = (None, None);
+                takeover::return_to(&self.settings.config.data, cluster)?;
+                log::warn!("this node returns to its files of cluster {:016x}", cluster.0);
+            }
             Action::Log(level, line) => {
                 log::log!(level, "{line}");
                 if self.bootstrap_port.is_some() {
@@ -308,8 +328,10 @@ impl<S: Service> Driver<S> {
     fn found(&mut self, old: ClusterId, identity: &Identity) -> Result<(), Failure> {
         self.disk = None;
         let data = self.settings.config.data.clone();
-        let read =
-            takeover::source(&data, old).and_then(|it| self.service.inherit(&self.settings, &it));
+        let plan =
+            self.lifecycle.settings().marks.plan.clone().filter(|it| it.to == identity.cluster);
+        let read = takeover::source(&data, old)
+            .and_then(|it| self.service.inherit(&self.settings, &it, plan));
         let restore = read.map_err(|failure| takeover::with_advice(&failure, &data))?;
         let quarantine = storage::quarantine(&data)?;
         log::warn!(
@@ -328,6 +350,7 @@ impl<S: Service> Driver<S> {
     }
 
     fn inspect(&mut self) -> Result<Directory, Failure> {
+        self.disk = None; // it is opened again, which needs its lock
         let data = &self.settings.config.data;
         let disk = match self.settings.config.forms_itself {
             _ if storage::is_half_quarantined(data) => return Ok(Directory::HalfQuarantined),
@@ -404,7 +427,8 @@ impl<S: Service> Driver<S> {
         let node = self.node.as_ref()?;
         let names = assembly::names(&self.settings.config, node.identity());
         let (status, check) = node.mailbox().published().checked_status();
-        Some(admin::report::own(&names, &status, check))
+        let takeover = self.lifecycle.settings().marks.summary(names.cluster, status.last.index);
+        Some(Report { takeover, ..admin::report::own(&names, &status, check) })
     }
 }
 

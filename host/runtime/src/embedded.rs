@@ -13,6 +13,7 @@ use config::extended::Extended;
 use console::exit::{self, Failure};
 use messages::{NodeKind, Term};
 use servers::group::status::Leadership;
+use servers::lifecycle::takeover::Plan;
 use servers::lifecycle::{Directory, Standing, Start};
 use servers::machine::StateMachine;
 use servers::net::listen::Claimed;
@@ -242,9 +243,15 @@ impl<M: StateMachine + 'static, F: FnMut() -> M> Service for EmbeddedService<'_,
         Ok(node)
     }
 
-    fn inherit(&mut self, settings: &DriverSettings, source: &Path) -> Result<Restore, Failure> {
+    fn inherit(
+        &mut self,
+        settings: &DriverSettings,
+        source: &Path,
+        plan: Option<Plan>,
+    ) -> Result<Restore, Failure> {
         let (embedded, machine) = ((self.embedded, self.cause), (self.factory)());
-        let read = restore::of_survivor(source, &settings.application, embedded, machine, true);
+        let purpose = restore::Purpose::Takeover(plan);
+        let read = restore::of_survivor(source, &settings.application, embedded, machine, purpose);
         read.map(|(.., restore)| restore).map_err(|why| Failure::new(exit::DATA, why))
     }
 

@@ -11,6 +11,7 @@ use std::path::{Path, PathBuf};
 use console::exit::{self, Failure};
 use messages::{Boot, ClusterId, Level, SnapshotMeta};
 use servers::group::snapshots::all_chunks;
+use servers::lifecycle::takeover::Plan;
 use servers::lifecycle::{Directory, bootstrap, creation, survivor};
 use servers::machine::{Chunks, StateMachine};
 use servers::os::log;
@@ -60,7 +61,7 @@ impl Source {
                 let read = match self {
                     Source::Backup(_) => of_backup(path, application),
                     Source::Survivor(_) => {
-                        of_survivor(path, application, embedded, machine(), false)
+                        of_survivor(path, application, embedded, machine(), Purpose::Recovery)
                     }
                 };
                 let (cluster, meta, restore) = read.map_err(refuse)?;
@@ -106,13 +107,20 @@ fn of_backup(path: &Path, own: &Application) -> Read {
     Ok((cluster, meta, Box::new(restore)))
 }
 
-/// Reads the directory of a stopped node, for a cluster that perhaps `supersedes` its own.
+/// Why a new cluster begins with the state of a stopped node.
+pub(crate) enum Purpose {
+    Recovery,
+    /// The new cluster supersedes the node's own.
+    Takeover(Option<Plan>),
+}
+
+/// Reads the directory of a stopped node.
 pub(crate) fn of_survivor(
     path: &Path,
     own: &Application,
     (embedded, cause): (&Embedded, &Cell<Option<Cause>>),
     machine: impl StateMachine + 'static,
-    supersedes: bool,
+    purpose: Purpose,
 ) -> Read {
     let (name, disk) = (path.display(), DirectoryDisk::open_read_only(path).map_err(describe)?);
     let owner = application::of(&disk).map_err(describe)?;
@@ -148,9 +156,15 @@ pub(crate) fn of_survivor(
     let meta = found.meta.clone();
     let restore = move |disk: &mut DirectoryDisk, identity: &Identity| {
         let mut chunks = all_chunks(&mut found.state);
-        let replaced = found.meta.roles.superseded.iter().copied().chain([cluster]);
-        let superseded = replaced.filter(|_| supersedes).collect();
-        creation::create_restored(disk, identity, &found.meta, &mut *chunks, superseded)
+        let (meta, chunks) = (&found.meta, &mut *chunks);
+        match purpose {
+            Purpose::Recovery => {
+                creation::create_restored(disk, identity, meta, chunks, BTreeSet::new())
+            }
+            Purpose::Takeover(plan) => {
+                creation::create_successor(disk, identity, meta, chunks, (cluster, plan.as_ref()))
+            }
+        }
     };
     Ok((cluster, meta, Box::new(restore)))
 }

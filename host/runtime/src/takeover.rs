@@ -1,5 +1,5 @@
-//! The files of a [forced takeover](servers::lifecycle::takeover): its marks, and the state with
-//! which a successor begins.
+//! The files of a [forced takeover](servers::lifecycle::takeover): its marks, and the quarantined
+//! files from which a successor begins or to which a node returns.
 
 use std::fs;
 use std::io::{self, Write};
@@ -7,23 +7,46 @@ use std::path::{Path, PathBuf};
 
 use admin::takeover::Recorded;
 use console::exit::{self, Failure};
-use messages::ClusterId;
-use servers::lifecycle::takeover::Marks;
-use servers::storage::{self, DirectoryDisk};
+use messages::{ClusterId, LogPosition};
+use servers::lifecycle::takeover::{Marks, Stage, Succession};
+use servers::storage::{self, DirectoryDisk, Superblock};
 
 const FILE: &str = "takeover";
 /// The file while it is written. Opening a directory removes files with this ending.
 const UNFINISHED: &str = "takeover.unfinished";
 
-pub(crate) fn read_marks(data: &Path) -> Result<Marks, Failure> {
+/// Returns the marks of a data directory, and whether they were completed and should be stored.
+pub(crate) fn read_marks(data: &Path) -> Result<(Marks, bool), Failure> {
     let path = data.join(FILE);
     if !path.exists() {
-        return Ok(Marks::default());
+        return Ok((Marks::default(), false));
     }
     let failed = |code, why| Failure::new(code, format!("cannot read {}: {why}", path.display()));
     let json = fs::read(&path).map_err(|error| failed(exit::STORAGE, error.to_string()))?;
-    let marks = serde_json::from_slice(&json).ok().and_then(Recorded::marks);
-    marks.ok_or_else(|| failed(exit::DATA, "it is damaged; see docs/sites.md".to_owned()))
+    let recorded: Recorded = serde_json::from_slice(&json)
+        .map_err(|_| failed(exit::DATA, "it is damaged; see docs/sites.md".to_owned()))?;
+    let (is_incomplete, mut marks) = (recorded.lacks_stage(), Marks::from(recorded));
+    if let Some(succession) = marks.succession.as_mut().filter(|_| is_incomplete) {
+        complete(succession, data);
+    }
+    Ok((marks, is_incomplete))
+}
+
+/// Finds out from the files what version 0.4.0 has not recorded of a move.
+fn complete(succession: &mut Succession, data: &Path) {
+    let present = find(data, succession.to);
+    if succession.stage == Stage::Settled && present.is_none() {
+        succession.stage = Stage::Joining;
+    }
+    // After healing, the node may have stored entries that its present directory lacks.
+    if present.is_some() && quarantines(data).any(|it| incarnation(&it, succession.to).is_some()) {
+        return;
+    }
+    let last = |path: PathBuf| {
+        let found = storage::inspect(&DirectoryDisk::open_read_only(&path).ok()?).ok()?;
+        Some(found.last())
+    };
+    succession.left_at = find(data, succession.from).and_then::<LogPosition, _>(last);
 }
 
 /// Replaces the marks of a data directory, durably and at once.
@@ -47,28 +70,54 @@ pub fn write_marks(data: &Path, marks: Marks) -> Result<(), Failure> {
     write().map_err(|error| Failure::new(exit::STORAGE, failed(error)))
 }
 
-/// Returns the directory that has a node's newest files of a cluster: its own, or a quarantine.
-pub(crate) fn source(data: &Path, cluster: ClusterId) -> Result<PathBuf, Failure> {
+fn quarantines(data: &Path) -> impl Iterator<Item = PathBuf> {
     let number = |name: &str| name.strip_prefix("aside-")?.parse::<u32>().ok();
     let files = data.read_dir().into_iter().flatten().flatten();
-    let aside = files.filter(|file| file.file_name().to_str().and_then(number).is_some());
-    let is_of_cluster = |path: &PathBuf| {
-        let disk = DirectoryDisk::open_read_only(path).ok()?;
-        let superblock = storage::Superblock::read(&disk).ok()?;
-        (superblock.identity.cluster == cluster).then_some(superblock.incarnation)
-    };
+    files.filter(move |it| it.file_name().to_str().and_then(number).is_some()).map(|it| it.path())
+}
+
+/// Returns the last incarnation that has run on a directory, if that belongs to this cluster.
+fn incarnation(path: &Path, cluster: ClusterId) -> Option<messages::Boot> {
+    let superblock = Superblock::read(&DirectoryDisk::open_read_only(path).ok()?).ok()?;
+    (superblock.identity.cluster == cluster).then_some(superblock.incarnation)
+}
+
+/// Returns the directory that has a node's newest files of a cluster: its own, or a quarantine.
+fn find(data: &Path, cluster: ClusterId) -> Option<PathBuf> {
     // Numbers are used again after a person has deleted a quarantine, but incarnations rise.
-    let all = aside.map(|file| file.path()).chain([data.to_owned()]);
-    let found = all.filter_map(|path| Some((path == data, is_of_cluster(&path)?, path))).max();
-    found.map(|(.., path)| path).ok_or_else(|| {
+    let all = quarantines(data).chain([data.to_owned()]);
+    let found = all.filter_map(|path| Some((path == data, incarnation(&path, cluster)?, path)));
+    found.max().map(|(.., path)| path)
+}
+
+/// Returns the directory from which a founder reads its state.
+pub(crate) fn source(data: &Path, cluster: ClusterId) -> Result<PathBuf, Failure> {
+    find(data, cluster).ok_or_else(|| {
         let text = format!("{} has no files of cluster {:016x}", data.display(), cluster.0);
         Failure::new(exit::DATA, text)
     })
 }
 
+/// Quarantines a stopped node's files, and brings back those of this cluster. If a person has
+/// deleted these, the directory stays empty. It may be repeated after a crash.
+pub(crate) fn return_to(data: &Path, cluster: ClusterId) -> Result<(), Failure> {
+    if storage::finish_unquarantine(data)? {
+        return Ok(());
+    }
+    match find(data, cluster) {
+        Some(path) if path == data => {}
+        Some(path) => storage::unquarantine(data, &path)?,
+        None => drop(storage::quarantine(data)?),
+    }
+    Ok(())
+}
+
 /// Says how to give up a takeover whose founder cannot read its state.
 pub(crate) fn with_advice(failure: &Failure, data: &Path) -> Failure {
-    let advice =
-        format!("To give the takeover up on this node, delete {}", data.join(FILE).display());
+    let advice = format!(
+        "Repeat `raft takeover --force` with --without this node; or, to give the takeover up here, \
+         delete {}",
+        data.join(FILE).display()
+    );
     Failure::new(failure.code(), format!("cannot take over: {failure}. {advice}"))
 }

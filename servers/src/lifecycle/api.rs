@@ -2,7 +2,7 @@
 
 use std::collections::BTreeSet;
 
-use messages::{Boot, ClusterId, Contact, Level, NodeId, NodeKind};
+use messages::{Boot, ClusterId, Contact, Level, LogIndex, NodeId, NodeKind};
 use states::{Micros, Time};
 
 pub use crate::group::health::report::{PeerReport, Report};
@@ -131,8 +131,9 @@ pub enum Directory {
     /// The node cannot start on it, and it may have the only true copy: its log says that it has
     /// diverged, or its data is disputed.
     Diverged(OpenError),
-    /// It still has to move to the successor that its marks name.
-    Succeeded,
+    /// Its files have yet to move as its marks say. If that depends on the end of its log, this is
+    /// the last index.
+    Succeeded(LogIndex),
     /// A crash has interrupted [`Action::Quarantine`].
     HalfQuarantined,
 }
@@ -159,6 +160,7 @@ pub struct Found {
 
 /// What has come of asking a host.
 #[derive(Clone, Debug)]
+#[expect(clippy::large_enum_variant, reason = "most answers are reports")]
 pub enum HostAnswer {
     /// A node runs there, of any cluster.
     Report(Report),
@@ -211,6 +213,8 @@ pub enum Action {
     /// Quarantine the node's files, and create this identity with the state that it had in that
     /// cluster. After a crash, that state may be in quarantine already.
     Found(ClusterId, Identity),
+    /// Quarantine the node's files, and bring back those that it had in this cluster.
+    Return(ClusterId),
     /// Log a line.
     Log(log::Level, String),
     /// End the process.
@@ -260,6 +264,8 @@ pub struct Standing {
     pub warning: Option<Warning>,
     /// The first members of a cluster of `Node::start` that are not known to use the builder.
     pub unmigrated: Vec<String>,
+    /// What its directory records of takeovers.
+    pub marks: Marks,
 }
 
 impl Standing {

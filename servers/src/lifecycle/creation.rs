@@ -9,6 +9,7 @@ use std::{io, slice};
 use messages::{Boot, ClusterId, Level, LogIndex, LogPosition, LogTime, Membership, NodeId, Term};
 use rand::Rng;
 
+use crate::lifecycle::takeover::Plan;
 use crate::machine::Chunks;
 use crate::os::clock;
 use crate::storage::format::snapshot;
@@ -134,11 +135,45 @@ pub fn create_restored(
     chunks: &mut dyn Chunks,
     superseded: BTreeSet<ClusterId>,
 ) -> Result<(), OpenError> {
-    let mut meta = SnapshotMeta::of(meta).for_members(identity.membership().into());
+    create_with_state(disk, (identity, identity.membership()), meta, chunks, superseded)
+}
+
+/// Like [`create_restored`], for the founder of a successor to the cluster `from`. A takeover by
+/// the command of version 0.4.0 has no plan.
+#[doc(hidden)]
+pub fn create_successor(
+    disk: &mut impl Disk,
+    identity: &Identity,
+    meta: &messages::SnapshotMeta,
+    chunks: &mut dyn Chunks,
+    (from, plan): (ClusterId, Option<&Plan>),
+) -> Result<(), OpenError> {
+    let (mut members, mut superseded) = (identity.membership(), meta.roles.superseded.clone());
+    superseded.insert(from);
+    if let Some(plan) = plan {
+        // The log states the addresses, since the founder's list may lack a participant.
+        (members.version, members.contacts) = (1, plan.voters.iter().cloned().collect());
+        superseded.extend(&plan.replaces);
+    }
+    create_with_state(disk, (identity, members), meta, chunks, superseded)
+}
+
+fn create_with_state(
+    disk: &mut impl Disk,
+    (identity, members): (&Identity, Membership),
+    meta: &messages::SnapshotMeta,
+    chunks: &mut dyn Chunks,
+    superseded: BTreeSet<ClusterId>,
+) -> Result<(), OpenError> {
+    let mut meta = SnapshotMeta::of(meta).for_members(members.into());
     Arc::make_mut(&mut meta.roles).superseded = superseded;
-    let beyond = (meta.position.index.0 / GAP + 2).saturating_mul(GAP);
-    meta.position.index = LogIndex(beyond.saturating_add(identity.cluster.0 % GAP));
+    meta.position.index = restored_index(meta.position.index, identity.cluster);
     fill(slice::from_mut(disk), slice::from_ref(identity), &meta, chunks, &Options::default())
+}
+
+/// Returns the index at which a cluster begins with the state of another after the entry `last`.
+pub(super) fn restored_index(last: LogIndex, cluster: ClusterId) -> LogIndex {
+    LogIndex((last.0 / GAP + 2).saturating_mul(GAP).saturating_add(cluster.0 % GAP))
 }
 
 /// Removes the snapshot of an interrupted [`create_restored`], which its position identifies. The

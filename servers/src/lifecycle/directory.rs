@@ -4,7 +4,7 @@
 use std::io;
 use std::path::Path;
 
-use messages::{Boot, NodeKind};
+use messages::{Boot, LogIndex, NodeKind};
 use states::Config;
 
 use super::{
@@ -13,7 +13,7 @@ use super::{
 };
 use crate::lifecycle::bootstrap::{self, Bootstrapper};
 use crate::lifecycle::creation;
-use crate::lifecycle::takeover::{Marks, Part};
+use crate::lifecycle::takeover::{Marks, Stage};
 use crate::os::clock;
 use crate::storage::application::{self, Application};
 use crate::storage::{
@@ -31,9 +31,10 @@ pub fn inspect(
     random: u64,
 ) -> Result<Directory, OpenError> {
     if let Some(succession) = &settings.marks.succession
-        && (succession.part == Part::Founder || storage::cluster_of(disk) == Some(succession.from))
+        && (succession.is_under_way() || storage::cluster_of(disk) == Some(succession.from))
     {
-        return Ok(Directory::Succeeded);
+        let last = if succession.stage == Stage::Leaving { end_of_log(disk) } else { LogIndex(0) };
+        return Ok(Directory::Succeeded(last));
     }
     if let Origin::Bootstrap(pinned) = settings.origin {
         if bootstrap::is_empty(disk)? {
@@ -89,6 +90,14 @@ pub fn inspect(
         is_suspect,
         contradicts_list,
     }))
+}
+
+/// Returns the index of the last entry. A log that cannot be read may have any.
+fn end_of_log(disk: &impl Disk) -> LogIndex {
+    match storage::inspect(disk) {
+        Ok(found) if !matches!(found.verdict, storage::Verdict::Damaged(_)) => found.last().index,
+        _ => LogIndex(u64::MAX),
+    }
 }
 
 /// Returns whether a directory holds at most the files of an interrupted creation.

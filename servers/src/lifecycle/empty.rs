@@ -50,6 +50,9 @@ pub(super) fn decide(
     mut bootstrapper: Option<&mut Bootstrapper>,
     round: Round,
 ) -> Option<Phase> {
+    if let Some(phase) = context.give_up_joining(&round) {
+        return Some(phase);
+    }
     let verdict = match &mut bootstrapper {
         Some(bootstrapper) => bootstrap(context, bootstrapper, round),
         None => come_back(context, &round),
@@ -57,6 +60,7 @@ pub(super) fn decide(
     match verdict {
         Verdict::Create(creation, log) => {
             context.actions.push(log);
+            context.note_admission(false);
             Some(context.change_directory(Action::Create(creation)))
         }
         Verdict::Refuse(why) => Some(context.exit(Exit::Refused(why))),
@@ -127,7 +131,10 @@ fn bootstrap(context: &mut Context, bootstrapper: &mut Bootstrapper, mut round: 
     };
     match members::named(&round, leader, &context.settings.name) {
         Some(node) => replace(context, &round, leader, node),
-        None => join(context, &round, leader, bootstrapper.id_for_joining()),
+        None => {
+            context.adopt_role_of_site(&round, leader);
+            join(context, &round, leader, bootstrapper.id_for_joining())
+        }
     }
 }
 

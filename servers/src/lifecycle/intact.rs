@@ -38,6 +38,7 @@ impl Intact {
         context.cluster = Some(found.identity.cluster);
         context.was_member |= !found.identity.joined || found.is_replacement;
         context.is_suspect = found.is_suspect;
+        context.note_admission(true);
         Intact { found, twin: None }
     }
 
@@ -90,7 +91,9 @@ impl Intact {
             true => round.newest_incarnation(identity.node).max(context.clock_bound(level)),
             false => incarnation,
         };
-        let members = round.leader().map(|leader| leader.members.clone()).unwrap_or_default();
+        let members = round.leader().map(|leader| leader.members.clone());
+        let members = members.unwrap_or_else(|| context.planned_members(identity.cluster));
+        context.learn_from_peers(identity.cluster, round);
         let running = Running::new(context, &identity, round);
         let is_detached = context.settings.marks.detaches(identity.cluster);
         let start = Start { identity, above, is_rolled_back, is_detached, members };

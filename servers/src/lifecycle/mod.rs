@@ -98,6 +98,8 @@ struct Context {
     wakes: Option<Time>,
     /// When the phase began, or another node last answered in it.
     answered: Time,
+    /// When the phase began, or a node that is to join a successor last found its leader.
+    leaderless_since: Time,
     /// Why the node waits, and since when; no time once that is logged.
     waits: (String, Option<Time>),
     has_logged_denial: bool,
@@ -120,6 +122,7 @@ impl Lifecycle {
             hosts: Hosts::default(),
             wakes: None,
             answered: Time(0),
+            leaderless_since: Time(0),
             waits: Default::default(),
             has_logged_denial: false,
             actions: Vec::new(),
@@ -168,7 +171,7 @@ impl Lifecycle {
                 context.exit(Exit::Storage(error))
             }
             Directory::Damaged { cluster, error } => quarantine::enter(context, cluster, error),
-            Directory::Succeeded => context.succeed(),
+            Directory::Succeeded(last) => context.succeed(last),
             Directory::HalfQuarantined => context.change_directory(Action::Quarantine),
         };
         self.enter(phase);
@@ -179,6 +182,7 @@ impl Lifecycle {
         let context = &mut self.context;
         context.wakes = matches!(phase, Phase::Running(_)).then_some(context.now);
         (context.round, context.answered, context.waits) = (None, context.now, Default::default());
+        context.leaderless_since = context.now;
         self.phase = phase;
     }
 
@@ -222,8 +226,11 @@ impl Context {
 
     /// Returns whether nobody has answered for so long that waiting seems pointless.
     fn has_waited_too_long(&self) -> bool {
-        self.now >= self.answered + GIVE_UP_AFTER + Micros(2 * self.settings.election.0)
-            && !self.hosts.is_any_pending(self.now)
+        self.now >= self.answered + self.patience() && !self.hosts.is_any_pending(self.now)
+    }
+
+    fn patience(&self) -> Micros {
+        Micros(GIVE_UP_AFTER.0 + 2 * self.settings.election.0)
     }
 
     /// Logs why the node waits, once, and only if the reason lasts.

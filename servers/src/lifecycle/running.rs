@@ -10,7 +10,7 @@ use states::{Micros, Time};
 use super::round::Round;
 use super::{
     Action, Context, HostAnswer, ListedHost, Origin, Phase, Report, Service, Standing, Warning,
-    quarantine,
+    bootstrap, quarantine, takeover,
 };
 use crate::group::health::vitals::Integrity;
 use crate::os::log::Level::Warn;
@@ -47,8 +47,10 @@ pub(super) struct Running {
     /// A round has ended that began when this node answered others. So of two clusters that start
     /// at the same time, at least one finds the other.
     has_asked: bool,
-    /// Before the node started, a host has called its cluster superseded.
+    /// Before the node started, it has found a cluster that may have replaced its own.
     was_warned: bool,
+    /// Its cluster began with an empty state, and so is not one of several restored copies.
+    began_empty: bool,
     next_successor_check: Time,
     /// See [`Standing::unmigrated`]. Only nodes of the builder answer questions.
     unmigrated: BTreeMap<NodeId, String>,
@@ -60,6 +62,8 @@ enum Neighbour {
     /// It is of this cluster, empty, or down.
     Harmless,
     Foreign(ClusterId),
+    /// It is of another cluster, but is configured as a standby, so its clients expect no voter.
+    ForeignStandby(ClusterId),
     /// A node runs there, and has not told its cluster, for this reason. A harmless host never
     /// becomes unknown: a node that starts there later has to ask before it serves.
     Unknown(String),
@@ -85,8 +89,12 @@ impl Running {
             matches!(context.settings.origin, Origin::Bootstrap(_)) && has_hashed_ids(identity);
         let mut unmigrated = identity.members.clone();
         unmigrated.retain(|node, _| migrates && *node != identity.node);
-        let standing =
-            Standing { service, warning: None, unmigrated: unmigrated.values().cloned().collect() };
+        let standing = Standing {
+            service,
+            warning: None,
+            unmigrated: unmigrated.values().cloned().collect(),
+            marks: context.settings.marks.clone(),
+        };
         context.actions.push(Action::Publish(standing.clone()));
         Running {
             started: None,
@@ -97,7 +105,8 @@ impl Running {
             members_at_start: BTreeSet::new(),
             neighbours: BTreeMap::new(),
             has_asked: false,
-            was_warned: round.is_superseded(identity.cluster),
+            was_warned: context.may_be_replaced(identity.cluster, round),
+            began_empty: bootstrap::began_empty(identity),
             next_successor_check: context.now,
             unmigrated,
             standing,
@@ -169,7 +178,7 @@ impl Running {
     pub fn decide(&mut self, context: &mut Context, round: &Round) -> Option<Phase> {
         context.wake_in(POLL_INTERVAL);
         let own = round.own.as_ref()?;
-        self.has_asked = true;
+        let has_served = std::mem::replace(&mut self.has_asked, true);
         for report in round.reports() {
             self.unmigrated.retain(|node, _| *node != report.node && report.members_version == 0);
         }
@@ -177,6 +186,11 @@ impl Running {
         for ListedHost { name, address } in &context.settings.others {
             let is_new = !self.neighbours.contains_key(name);
             let neighbour = match (round.foreign(address), round.answer(address)) {
+                (Some(cluster), Some(HostAnswer::Report(its)))
+                    if its.takeover.is_configured_standby && !own.superseded.contains(&cluster) =>
+                {
+                    Neighbour::ForeignStandby(cluster)
+                }
                 (Some(cluster), _) => Neighbour::Foreign(cluster),
                 (_, Some(HostAnswer::Report(_) | HostAnswer::Empty(_) | HostAnswer::Down)) => {
                     Neighbour::Harmless
@@ -193,7 +207,7 @@ impl Running {
             };
             self.neighbours.insert(name.clone(), neighbour);
         }
-        context.yield_to_successor(own, round);
+        context.yield_to_successor(own, round, has_served);
         self.publish(context, own);
         let has_stopped = context.settings.marks.stop_of(own.cluster).is_some();
         if !own.integrity.needs_quarantine() || has_stopped {
@@ -208,7 +222,7 @@ impl Running {
     }
 
     /// Publishes the standing if it has changed, and logs a new warning.
-    fn publish(&mut self, context: &mut Context, own: &Report) {
+    pub fn publish(&mut self, context: &mut Context, own: &Report) {
         self.leader.take_if(|_| own.leader.is_some());
         let members = context.settings.others.iter().filter(|host| host.member_in(own).is_some());
         self.seen_members.extend(members.map(|it| it.name.clone()));
@@ -221,7 +235,8 @@ impl Running {
             Warning { kind, since: known.map_or(context.now, |known| known.since), text }
         });
         let unmigrated = self.unmigrated.values().cloned().collect();
-        let standing = Standing { service, warning, unmigrated };
+        let standing =
+            Standing { service, warning, unmigrated, marks: context.settings.marks.clone() };
         if standing != self.standing {
             self.standing = standing.clone();
             context.actions.push(Action::Publish(standing));
@@ -230,9 +245,9 @@ impl Running {
 
     /// Returns whether the node serves, and the kind and text of its gravest problem.
     fn assess(&self, context: &Context, own: &Report) -> (Service, Option<(&'static str, String)>) {
-        if let Some(stop) = context.settings.marks.stop_of(own.cluster) {
-            let service = stop.successor.map_or(Service::Open, |_| Service::OtherCluster);
-            return (service, Some(stop.warning()));
+        if let Some(warning) = context.takeover_warning(own) {
+            let successor = context.settings.marks.successor_of(own.cluster);
+            return (successor.map_or(Service::Open, |_| Service::OtherCluster), Some(warning));
         }
         let is_member = own.member(own.node).is_some();
         let has_removed = |leader: &Report| {
@@ -243,17 +258,22 @@ impl Running {
         }
         let serves = has_precedence(context, own);
         let others = || context.settings.others.iter();
-        if let Some(text) = others().find_map(|host| self.conflict(host, own, serves)) {
-            let service = if serves { Service::Open } else { Service::OtherCluster };
-            return (service, Some(("other-cluster", text)));
+        let conflicts = others().filter_map(|host| self.conflict(host, own, serves));
+        if let Some(Conflict { stops, kind, text }) = conflicts.min_by_key(|it| !it.stops) {
+            return (if stops { Service::OtherCluster } else { Service::Open }, Some((kind, text)));
         }
         let names = others().map(|host| host.name.as_str());
         let absent = Vec::from_iter(names.filter(|name| !self.seen_members.contains(*name)));
         let is_late = self.started.is_some_and(|started| context.now >= started + JOIN_GRACE);
         let problem = (is_member && is_late && !absent.is_empty()).then(|| {
+            let sites = &context.settings.marks.sites;
+            let advice = match absent.iter().all(|name| sites.iter().any(|it| it.contains(*name))) {
+                true => "The forced takeover is complete. Next, start them, and run `raft takeover --rejoin`",
+                false => "Their logs say why they have not joined",
+            };
             let text = format!(
                 "cluster.members lists hosts that are not members, and so hold no copy of the data: \
-                 {}. Their logs say why they have not joined; if they were removed, correct the list",
+                 {}. {advice}; if they were removed, correct the list",
                 absent.join(", ")
             );
             ("listed-no-member", text)
@@ -287,33 +307,64 @@ impl Running {
     }
 
     /// Describes why a listed host may serve the same clients for another cluster, if it may.
-    fn conflict(&self, host: &ListedHost, own: &Report, serves: bool) -> Option<String> {
-        let (name, is_member) = (&host.name, host.member_in(own).is_some());
-        match self.neighbours.get(name)? {
-            Neighbour::Foreign(cluster) if own.superseded.contains(cluster) && !is_member => {
-                Some(format!(
-                    "listed host {name} belongs to the cluster that this one has superseded: make it \
-                     a standby with `raft takeover --rejoin --at {}`",
-                    host.address
-                ))
-            }
-            Neighbour::Foreign(cluster) if !(serves && is_member) => Some(format!(
+    fn conflict(&self, host: &ListedHost, own: &Report, serves: bool) -> Option<Conflict> {
+        let (name, member) = (&host.name, host.member_in(own));
+        let other = |stops, text| Some(Conflict { stops, kind: "other-cluster", text });
+        let foreign = |cluster: &ClusterId, stops: bool| {
+            let text = format!(
                 "listed host {name} belongs to cluster {:016x}, and this node to {:016x}{}. Stop the \
                  nodes of the wrong cluster, and empty their data directories",
                 cluster.0,
                 own.cluster.0,
-                if serves { "" } else { ", so it serves no client" }
-            )),
-            // A node that joins knows no members yet.
-            Neighbour::Unknown(why) if !serves && !is_member && !own.voters.is_empty() => {
-                Some(format!(
+                if stops { ", so it serves no client" } else { "" }
+            );
+            other(stops, text)
+        };
+        match (self.neighbours.get(name)?, member) {
+            (Neighbour::Foreign(cluster), None) if own.superseded.contains(cluster) => {
+                let text = format!(
+                    "listed host {name} belongs to the cluster that this one has superseded: make it \
+                     a standby with `raft takeover --rejoin --at {}`",
+                    host.address
+                );
+                other(false, text)
+            }
+            (Neighbour::Foreign(cluster), Some(node))
+                if own.superseded.contains(cluster) && !own.has_heard(node, takeover::SILENCE) =>
+            {
+                let text = format!(
+                    "forced takeover, step 3 of 3: node {name} has not joined the new cluster yet. \
+                     If no command runs, repeat `raft takeover --force`"
+                );
+                Some(Conflict { stops: false, kind: "takeover", text })
+            }
+            (Neighbour::Foreign(cluster), _) if !serves || member.is_none() => {
+                foreign(cluster, !serves)
+            }
+            (Neighbour::ForeignStandby(cluster), None) => foreign(cluster, false),
+            // Only `raft restore --members` makes a cluster of one voter on each listed host. In any
+            // other cluster, a new standby with a mistyped secret must not stop the voters.
+            (Neighbour::Unknown(why), None)
+                if !serves && own.voters.len() == 1 && !self.began_empty =>
+            {
+                let text = format!(
                     "listed host {name} may belong to another cluster, so this node serves no client \
-                 until that host answers: {why}. If you turn it off, restart this node"
-                ))
+                     until that host answers: {why}. If you turn it off, restart this node"
+                );
+                other(true, text)
             }
             _ => None,
         }
     }
+}
+
+/// A listed host that belongs to another cluster, or may.
+struct Conflict {
+    /// This node serves no client because of it.
+    stops: bool,
+    /// The kind of the warning.
+    kind: &'static str,
+    text: String,
 }
 
 /// Returns whether this node may serve beside another cluster from its list: an operator has pinned

@@ -1,167 +1,171 @@
-//! A forced takeover, as each node takes part in it. The standbys *stop* following. The newest one
-//! *founds* a successor with its state, and the others *join* that. A node of the old cluster stops
-//! when it finds the successor. Must never act on a step before it is durable in the [`Marks`], nor
-//! give up a node's files for any cluster but the one that a request names.
+//! A forced takeover. The standbys stop following, and all accept one [`Plan`]. The one with the
+//! newest log then *founds* the successor with its state, and the others enter that as voters with
+//! empty logs. So Raft itself lets the successor serve only once most of them have the data. A node
+//! of the old cluster stops when it finds the successor.
+//!
+//! All decisions are pure functions, which a model explores: those of a node are methods of
+//! [`Marks`], and those of `raft takeover` are in [`command`]. This file connects the first to the
+//! lifecycle. Must never act on a step before it is durable in the marks.
 
-use std::collections::BTreeMap;
+pub mod command;
+mod marks;
+mod neighbours;
+mod plan;
 
-use messages::{ClusterId, NodeId, NodeKind};
+use messages::{ClusterId, Contact, Level, LogIndex, LogPosition, NodeKind};
 use states::Micros;
 
+pub use self::marks::{Marks, Move, Receiver, Request, Stage, Stop, Succession};
+pub use self::neighbours::Neighbour;
+pub use self::plan::{Plan, Sites, site_votes};
 use super::round::Round;
-use super::{Action, Context, HostAnswer, Lifecycle, Origin, Phase, Report};
-use crate::storage::Identity;
+use super::{Action, Context, Creation, HostAnswer, Lifecycle, Origin, Phase, Report};
+pub use crate::group::health::report::TakeoverSummary as Summary;
+use crate::os::log::Level::Warn;
 
 /// Silence after which a member's host may run a successor. Members report once a second.
-const SILENCE: Micros = Micros(1_500_000);
-
-/// What a data directory records of takeovers, beside the node's files.
-#[derive(Clone, Debug, Default, PartialEq, Eq)]
-pub struct Marks {
-    /// Why the node takes no part in its cluster.
-    pub stop: Option<Stop>,
-    /// The node's last move to a successor. It stays, and overrules a pinned id.
-    pub succession: Option<Succession>,
-}
-
-/// A node ignores the other members, and keeps its files.
-#[derive(Clone, Copy, Debug, PartialEq, Eq)]
-pub struct Stop {
-    /// The node's cluster.
-    pub cluster: ClusterId,
-    /// The cluster that has superseded it; `None` while a forced takeover is being prepared.
-    pub successor: Option<ClusterId>,
-}
-
-/// A node leaves its cluster for a successor.
-#[derive(Clone, Debug, PartialEq, Eq)]
-pub struct Succession {
-    /// The old cluster.
-    pub from: ClusterId,
-    /// The successor.
-    pub to: ClusterId,
-    /// What the node is there.
-    pub part: Part,
-    /// Addresses that the node's list may lack: for a founder those of the old members, and
-    /// otherwise those of the successor.
-    pub hosts: Vec<String>,
-}
-
-/// How a node enters a successor.
-#[derive(Clone, Copy, Debug, PartialEq, Eq)]
-pub enum Part {
-    /// It has yet to create the successor, on which no node has run.
-    Founder,
-    /// It joins as a voter, or has founded it.
-    Voter,
-    /// It joins as a standby.
-    Standby,
-}
-
-/// A step that an operator asks of a running node.
-#[derive(Clone, Debug, PartialEq, Eq)]
-pub enum Request {
-    /// Stop following this cluster.
-    Stop(ClusterId),
-    /// Take part in this cluster again.
-    Resume(ClusterId),
-    /// Found or join a successor.
-    Succeed(Succession),
-}
-
-impl Marks {
-    /// Returns the stop, if it is that of this cluster.
-    pub(super) fn stop_of(&self, cluster: ClusterId) -> Option<Stop> {
-        self.stop.filter(|stop| stop.cluster == cluster)
-    }
-
-    /// Returns whether a node of this cluster must ignore the others: it has stopped, or is leaving.
-    pub fn detaches(&self, cluster: ClusterId) -> bool {
-        self.stop_of(cluster).is_some()
-            || self.succession.as_ref().is_some_and(|it| it.from == cluster)
-    }
-
-    /// Returns the marks after a request, or why it is refused.
-    fn after(&self, request: Request, own: &Report) -> Result<Marks, &'static str> {
-        let (Request::Stop(cluster)
-        | Request::Resume(cluster)
-        | Request::Succeed(Succession { from: cluster, .. })) = request;
-        if cluster != own.cluster {
-            return Err("this node belongs to another cluster");
-        }
-        let stop = self.stop_of(cluster);
-        match request {
-            Request::Stop(_) if stop.is_some() => Ok(self.clone()),
-            Request::Stop(_) if own.heirs.is_empty() => Err("this node is no standby"),
-            Request::Stop(_) if own.leader.is_some() => Err("this node follows a leader"),
-            Request::Stop(_) => {
-                Ok(Marks { stop: Some(Stop { cluster, successor: None }), ..self.clone() })
-            }
-            Request::Resume(_) => Ok(Marks { stop: None, ..self.clone() }),
-            Request::Succeed(succession) => match (succession.part, stop) {
-                _ if succession.to == cluster => Err("a cluster cannot succeed itself"),
-                _ if own.witnesses.contains(&own.node) => Err("this node is a witness"),
-                (Part::Founder, None) => Err("this node has not stopped following"),
-                (Part::Founder, Some(Stop { successor: Some(_), .. })) => {
-                    Err("this node's cluster has a successor already")
-                }
-                _ => Ok(Marks { stop: None, succession: Some(succession) }),
-            },
-        }
-    }
-}
+pub(super) const SILENCE: Micros = Micros(1_500_000);
 
 impl Lifecycle {
-    /// Handles a request to the running node whose report this is. The first action makes it durable.
+    /// Handles a request to the running node whose report and last entry these are. The first action
+    /// makes it durable.
     ///
     /// # Errors
     /// Why it is refused.
-    pub fn request(&mut self, request: Request, own: &Report) -> Result<Vec<Action>, &'static str> {
-        let leaves = matches!(request, Request::Succeed(_));
-        let marks = self.context.settings.marks.after(request, own)?;
-        self.context.mark(marks);
-        if leaves {
+    pub fn request(
+        &mut self,
+        request: Request,
+        own: &Report,
+        last: LogPosition,
+    ) -> Result<Vec<Action>, &'static str> {
+        let settings = &self.context.settings;
+        let receiver = Receiver {
+            name: &settings.name,
+            cluster: own.cluster,
+            last,
+            has_leader: own.leader.is_some(),
+            is_standby: !own.heirs.is_empty(),
+            is_witness: own.witnesses.contains(&own.node),
+            hosts: addresses(own),
+        };
+        let marks = settings.marks.after(request, &receiver)?;
+        self.context.actions.push(Action::Mark(marks.clone()));
+        self.context.settings.marks = marks;
+        if self.context.settings.marks.is_moving(own.cluster) {
             self.context.adopt_succession();
             let phase = self.context.change_directory(Action::Stop);
             self.enter(phase);
+        } else if let Phase::Running(running) = &mut self.phase {
+            running.publish(&mut self.context, own);
         }
         Ok(std::mem::take(&mut self.context.actions))
     }
 }
 
+fn addresses(report: &Report) -> Vec<String> {
+    report.members.iter().map(|member| member.client.clone()).filter(|it| !it.is_empty()).collect()
+}
+
+fn neighbour(report: &Report, has_leader: bool, is_at_member: bool) -> Neighbour<'_> {
+    let Report { cluster, superseded, voters, takeover: summary, .. } = report;
+    Neighbour {
+        cluster: *cluster,
+        superseded,
+        voters: voters.len(),
+        has_leader,
+        is_at_member,
+        summary,
+    }
+}
+
 impl Context {
     fn mark(&mut self, marks: Marks) {
-        self.settings.marks = marks.clone();
-        self.actions.push(Action::Mark(marks));
+        if marks != self.settings.marks {
+            self.settings.marks = marks.clone();
+            self.actions.push(Action::Mark(marks));
+        }
     }
 
     /// Lets a succession overrule the configuration, and forgets what was known of the old cluster.
     pub(super) fn adopt_succession(&mut self) {
-        let Some(Succession { to, part, .. }) = self.settings.marks.succession else { return };
+        let Some(Succession { to, votes, .. }) = self.settings.marks.succession else { return };
         self.settings.origin = Origin::Bootstrap(Some(to));
         self.settings.kind = match self.settings.kind {
             NodeKind::Witness => NodeKind::Witness,
-            NodeKind::Data | NodeKind::Standby if part == Part::Standby => NodeKind::Standby,
-            NodeKind::Data | NodeKind::Standby => NodeKind::Data,
+            NodeKind::Data | NodeKind::Standby if votes => NodeKind::Data,
+            NodeKind::Data | NodeKind::Standby => NodeKind::Standby,
         };
         (self.cluster, self.awaited_commit) = (Some(to), None);
         (self.was_member, self.is_suspect) = (false, false);
     }
 
-    /// Handles a directory whose succession is still to be carried out.
-    pub(super) fn succeed(&mut self) -> Phase {
-        let mut marks = self.settings.marks.clone();
-        let Some(founded) = marks.succession.as_mut().filter(|it| it.part == Part::Founder) else {
-            return self.change_directory(Action::Quarantine);
-        };
-        let node = NodeId(!founded.to.0);
-        let members = BTreeMap::from([(node, self.settings.name.clone())]);
-        let identity = Identity { cluster: founded.to, node, members, joined: false };
-        self.actions.push(Action::Found(founded.from, identity));
-        founded.part = Part::Voter;
+    /// Handles a directory whose files have yet to move, and whose log ends at `last`.
+    pub(super) fn succeed(&mut self, last: LogIndex) -> Phase {
+        let (work, marks) = self.settings.marks.next_move(&self.settings.name, last);
+        match work {
+            None => {}
+            Some(Move::Found(from, identity)) => self.actions.push(Action::Found(from, identity)),
+            Some(Move::Enter(identity)) => {
+                // A cluster with standbys has at least this level.
+                let creation = Creation { identity, level: Level::TWELFTH, replaces: None };
+                self.actions.extend([Action::Quarantine, Action::Create(creation)]);
+            }
+            Some(Move::Quarantine) => self.actions.push(Action::Quarantine),
+            Some(Move::Return(cluster)) => self.actions.push(Action::Return(cluster)),
+        }
         self.mark(marks);
+        self.adopt_succession();
         self.actions.push(Action::Inspect);
         Phase::Inspecting
+    }
+
+    /// Records that an empty node creates its directory, or that a joining one has done so.
+    pub(super) fn note_admission(&mut self, has_directory: bool) {
+        let is_joining =
+            self.settings.marks.succession.as_ref().map(|it| it.stage == Stage::Joining);
+        if is_joining == Some(has_directory) {
+            self.mark(self.settings.marks.after_admission());
+        }
+    }
+
+    /// Lets an empty node go back to its quarantined files, if it was told to join a cluster that
+    /// has had no leader for a while.
+    pub(super) fn give_up_joining(&mut self, round: &Round) -> Option<Phase> {
+        if round.leader().is_some() {
+            self.leaderless_since = self.now;
+        }
+        let is_late = self.now >= self.leaderless_since + self.patience();
+        let marks = self.settings.marks.after_failed_join().filter(|_| is_late)?;
+        let text = "the cluster that this node was to join has no leader, so the node returns to \
+                    its earlier files";
+        self.actions.push(Action::Log(Warn, text.to_owned()));
+        self.mark(marks);
+        self.adopt_succession();
+        self.actions.push(Action::Inspect);
+        Some(Phase::Inspecting)
+    }
+
+    /// Gives a new node the role that its site has since a forced takeover, whatever its setting.
+    pub(super) fn adopt_role_of_site(&mut self, round: &Round, leader: &Report) {
+        let is_voter =
+            |name: &str| leader.named(name).is_some_and(|it| leader.voters.contains(&it.node));
+        let by_sites = |it: &Report| site_votes(&it.takeover.sites, &self.settings.name, is_voter);
+        if self.settings.marks.succession.is_none()
+            && self.settings.kind.holds_data()
+            && let Some(votes) = round.reports().find_map(by_sites)
+            && let Some(&from) = leader.superseded.first()
+        {
+            let (to, stage, hosts) = (leader.cluster, Stage::Settled, addresses(leader));
+            let succession = Some(Succession { from, to, votes, stage, left_at: None, hosts });
+            self.mark(Marks { succession, ..self.settings.marks.clone() });
+            self.adopt_succession();
+        }
+    }
+
+    /// Returns the first voters of a cluster, if this node is one of them by a plan.
+    pub(super) fn planned_members(&self, cluster: ClusterId) -> Vec<Contact> {
+        let plan = self.settings.marks.plan.as_ref().filter(|plan| plan.to == cluster);
+        plan.map(|plan| plan.voters.clone()).unwrap_or_default()
     }
 
     /// Returns whether this node must ask before it serves, since a standby may have taken over.
@@ -169,48 +173,83 @@ impl Context {
         self.settings.has_secret && !(own.standbys.is_empty() && own.heirs.is_empty())
     }
 
+    /// Returns whether a round before the start has found a cluster that may stop this one.
+    pub(super) fn may_be_replaced(&self, cluster: ClusterId, round: &Round) -> bool {
+        let left = self.settings.marks.succession.as_ref().map(|it| it.from);
+        round.answers().any(|answer| {
+            let HostAnswer::Report(its) = answer else { return false };
+            let may_be_rival = left.is_some_and(|left| its.superseded.contains(&left));
+            its.superseded.contains(&cluster)
+                || (its.cluster != cluster
+                    && (may_be_rival || its.takeover.abandoned.contains(&cluster)))
+        })
+    }
+
     /// Asks the silent members that may have taken over by force, or `all` silent members.
     pub(super) fn ask_for_successor(&mut self, own: &Report, all: bool) {
+        if !self.settings.has_secret {
+            return;
+        }
         for member in &own.members {
             let is_wanted = all || !own.heirs.is_empty() || own.standbys.contains(&member.node);
-            if self.settings.has_secret && is_wanted && !own.has_heard(member.node, SILENCE) {
+            if is_wanted && !own.has_heard(member.node, SILENCE) {
                 self.ask(member.client.clone());
             }
         }
     }
 
-    /// Stops this node if a successor has answered at a member's address. With a secret, all answers
-    /// come from hosts that have proved it.
-    pub(super) fn yield_to_successor(&mut self, own: &Report, round: &Round) {
-        let successor =
-            own.members.iter().find_map(|member| match round.answer(&member.client)? {
-                HostAnswer::Report(its) if its.superseded.contains(&own.cluster) => {
-                    Some(its.cluster)
-                }
-                _ => None,
-            });
-        let stop = Some(Stop { cluster: own.cluster, successor });
-        let marks = &self.settings.marks;
-        let is_known = marks.stop_of(own.cluster).is_some_and(|stop| stop.successor.is_some());
-        if self.settings.has_secret && successor.is_some() && !is_known {
-            self.mark(Marks { stop, ..marks.clone() });
+    /// Learns from the other nodes of this cluster what an operator has told them.
+    pub(super) fn learn_from_peers(&mut self, cluster: ClusterId, round: &Round) {
+        if self.settings.has_secret {
+            let peers = round.reports().map(|report| &report.takeover);
+            self.mark(self.settings.marks.after_peers(cluster, peers));
         }
     }
-}
 
-impl Stop {
-    /// Returns the kind and the text of the node's warning.
-    pub(super) fn warning(self) -> (&'static str, String) {
-        let Some(successor) = self.successor else {
-            let text = "this node has stopped following, for a forced takeover: finish that with \
-                        `raft takeover --force`, or use `raft takeover --cancel`";
-            return ("takeover", text.to_owned());
+    /// Stops this node if another cluster has taken the place of its own. With a secret, all
+    /// answers come from hosts that have proved it.
+    pub(super) fn yield_to_successor(&mut self, own: &Report, round: &Round, has_served: bool) {
+        if !self.settings.has_secret {
+            return;
+        }
+        let at_members = own.members.iter().filter_map(|member| round.answer(&member.client));
+        let answers = at_members.map(|it| (it, true)).chain(round.answers().map(|it| (it, false)));
+        let others = Vec::from_iter(answers.filter_map(|(answer, is_at_member)| match answer {
+            HostAnswer::Report(its) => Some(neighbour(its, its.leader.is_some(), is_at_member)),
+            _ => None,
+        }));
+        let own = neighbour(own, has_served && own.leader.is_some(), true);
+        self.mark(self.settings.marks.after_round(own, &others));
+    }
+
+    /// Returns the kind and the text of the warning of a node that is stopped, or whose successor
+    /// does not serve yet. It names the step that the takeover has reached, and the next one.
+    pub(super) fn takeover_warning(&self, own: &Report) -> Option<(&'static str, String)> {
+        let marks = &self.settings.marks;
+        let text = match marks.stop_of(own.cluster) {
+            Some(Stop { successor: Some(successor), .. }) => {
+                let text = format!(
+                    "cluster {:016x} has superseded this one, so this node has stopped, and keeps \
+                     its files. Next, `raft takeover --rejoin` makes it a member there; see \
+                     docs/sites.md",
+                    successor.0
+                );
+                return Some(("superseded", text));
+            }
+            Some(_) => "forced takeover, step 1 of 3: this node has stopped following. Next, \
+                        finish with `raft takeover --force`, or use `raft takeover --cancel`"
+                .to_owned(),
+            None => {
+                let plan = marks.plan.as_ref().filter(|plan| plan.to == own.cluster);
+                let plan = plan.filter(|plan| own.last <= plan.first_index())?;
+                format!(
+                    "forced takeover, step 2 of 3: this node is in the new cluster, which serves \
+                     once most of {} have its data. If no command runs, repeat `raft takeover \
+                     --force`",
+                    Vec::from_iter(plan.names()).join(", ")
+                )
+            }
         };
-        let text = format!(
-            "cluster {:016x} has superseded this one, so this node has stopped, and keeps its \
-             files. `raft takeover --rejoin` makes it a standby there; see docs/sites.md",
-            successor.0
-        );
-        ("superseded", text)
+        Some(("takeover", text))
     }
 }

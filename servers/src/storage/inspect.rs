@@ -54,6 +54,13 @@ impl Inspection {
         Some([first, self.entries.last().map(|entry| entry.position).or(self.evicted.last())?])
     }
 
+    /// Returns the position of the last entry, which the snapshot may cover.
+    #[doc(hidden)]
+    pub fn last(&self) -> LogPosition {
+        let covered = self.snapshot.as_ref().map(|meta| meta.position);
+        self.span().map(|[_, last]| last).or(covered).unwrap_or_default()
+    }
+
     /// Returns the members that the log states last.
     pub(crate) fn logged_members(&self) -> Option<&Membership> {
         self.evicted.facts().iter().chain(&self.entries).rev().find_map(|entry| {

@@ -52,6 +52,8 @@ pub use files::lock::LOCK;
 #[doc(hidden)]
 pub use files::quarantine::quarantine_locked;
 pub use files::quarantine::{is_half_quarantined, quarantine};
+#[doc(hidden)]
+pub use files::unquarantine::{finish_unquarantine, unquarantine};
 pub use identity::{Expected, Identity, Owner};
 pub use inspect::{
     Inspection, SegmentReport, Verdict, cluster_of, inspect, inspect_from, snapshot,

@@ -251,6 +251,7 @@ impl World {
             standbys: BTreeSet::new(),
             heirs: BTreeSet::new(),
             superseded: BTreeSet::new(),
+            takeover: Default::default(),
             has_stored_voters: true,
             members_version: 0,
             is_changing: false,

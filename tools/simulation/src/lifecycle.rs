@@ -193,7 +193,7 @@ impl<W: Workload> World<W> {
                     _ => {}
                 }
             }
-            Action::Mark(_) | Action::Found(..) => {
+            Action::Mark(_) | Action::Found(..) | Action::Return(_) => {
                 return Err(format!("lifecycle: {id} acts on a forced takeover that nobody began"));
             }
             Action::LogMembers(leader) => self.ask_to_log_members(node, &leader),

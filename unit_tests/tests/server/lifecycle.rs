@@ -59,6 +59,7 @@ fn report(node: NodeId) -> Report {
         standbys: Default::default(),
         heirs: Default::default(),
         superseded: Default::default(),
+        takeover: Default::default(),
     }
 }
 

@@ -1,11 +1,15 @@
 //! Two sites, as `docs/sites.md` promises: the voters a and b, and the standbys c, d and e.
 
+mod cycles;
+mod failures;
+
 use std::fs;
 
 use serde_json::{Value, json};
 
 use super::{NAMES, Site, logs};
-use crate::common::Process;
+use crate::common::cluster::await_some;
+use crate::common::{Process, raft};
 use crate::program::output::failed;
 
 impl Site {
@@ -17,9 +21,36 @@ impl Site {
         serde_json::from_str(&self.awaits(node, &["status", "-o", "json"], |_| true)).expect("JSON")
     }
 
-    /// Starts both sites, and waits until all nodes have a key. Also returns the cluster's id.
+    /// Sends a command to a node's administrative port until it succeeds.
+    fn admin(&self, node: usize, words: &[&str]) -> String {
+        self.admin_until(node, words, |_| true)
+    }
+
+    fn admin_until(&self, node: usize, words: &[&str], fits: impl Fn(&str) -> bool) -> String {
+        await_some(&words.join(" "), || {
+            let reply = self.call_admin(node, words)?;
+            fits(&reply).then_some(reply)
+        })
+    }
+
+    /// Returns the text with which a node's administrative port answers, unless that is an error.
+    fn call_admin(&self, node: usize, words: &[&str]) -> Option<String> {
+        // With `cli` first, an application would be asked at its port for data.
+        let of_node = self.raft(node, &["status"]);
+        let mut command = raft();
+        command.envs(of_node.get_envs().filter_map(|(name, value)| Some((name, value?))));
+        let output =
+            command.args(["cli", "--at", &self.address(node)]).args(words).output().ok()?;
+        String::from_utf8(output.stdout).ok().filter(|_| output.status.success())
+    }
+
     fn two() -> (Site, Vec<Process>, String) {
-        let site = Site { listed: 5, ..Site::new() };
+        Site { listed: 5, ..Site::new() }.start_both()
+    }
+
+    /// Starts both sites, and waits until all nodes have a key. Also returns the cluster's id.
+    fn start_both(self) -> (Site, Vec<Process>, String) {
+        let site = self;
         let nodes = (0..5).map(|node| site.start_at_its_site(node)).collect();
         for count in 0..=3 {
             site.awaits(0, &["member", "list"], |list| list.matches("stands by").count() >= count);
@@ -37,7 +68,7 @@ impl Site {
     }
 
     fn await_own_status(&self, node: usize, words: &str) {
-        self.awaits(node, &["cli", "raft.status"], |status| status.contains(words));
+        self.admin_until(node, &["raft.status"], |status| status.contains(words));
     }
 }
 
@@ -49,6 +80,8 @@ fn the_sites_trade_places_and_clients_stay_at_their_own() {
     assert!(site.ok(0, "takeover --plan").contains("after:  c, d, e vote; survives 1 failure"));
     for (voters, replicas) in [("c, d, e vote", 2), ("a, b vote", 1)] {
         assert!(site.ok(0, "takeover --yes").ends_with(&format!("{voters}\n")));
+        let again = site.ok(0, &format!("takeover --to {} --yes", &voters[..1]));
+        assert_eq!(again, format!("nothing to do: {voters}\n"));
         let status = site.status(0);
         assert_eq!(status["cluster"], cluster);
         let leader = NAMES.iter().position(|name| status["leader"] == *name).expect("a leader");
@@ -90,7 +123,7 @@ fn the_first_site_stops_for_its_successor_and_becomes_its_standby() {
 
 #[test]
 #[ignore = "slow"]
-fn a_forced_takeover_is_cancelled_or_repeated_after_a_crash_at_each_step() {
+fn a_takeover_that_version_0_4_has_begun_is_cancelled_or_finished_from_each_step() {
     let steps = ["one stopped", "all stopped", "chosen", "quarantined", "created", "one told"];
     for step in steps {
         let (site, mut nodes, old) = Site::two();
@@ -159,7 +192,13 @@ fn only_a_restore_with_the_flag_supersedes_and_a_person_can_undo_that() {
     site.await_own_status(1, "has superseded this one");
     site.ok(2, "backup newer");
     drop(successor);
-    let _plain = restored("restore newer");
+    let later = restored("restore newer --supersede");
+    let status: Value = serde_json::from_str(&site.admin(2, &["raft.status"])).expect("JSON");
+    assert_eq!(status["lifecycle"]["superseded"].as_array().map(Vec::len), Some(2));
+    drop(later);
+    assert!(site.ok(2, "restore newer").contains("Without --supersede"));
+    let _plain = site.start(2, &[("RAFT_CLUSTER_MEMBERS", &alone)]);
+    site.await_key(2);
     assert!(!site.ok(2, "cli raft.status").contains("superseded"));
     site.ok(0, "takeover --resume --yes");
     site.await_key(0);

@@ -48,6 +48,9 @@ fn parse<'a>(
             });
         }
         ("raft.member|swap", []) => {
+            if wanted.learners.iter().any(|learner| learner.joins) {
+                return Err(format!("ERR {}", standby::HAS_JOINING));
+            }
             wanted = roles.swapped(&wanted);
             if !roles.witnesses.is_empty() {
                 return Err(format!("ERR {}", standby::HAS_WITNESS));

@@ -167,6 +167,9 @@ impl Admission {
                 Kind::Fetch(Fetch::Order | Fetch::Level) => {
                     guard.is_mirrored.then_some(Ask::BeforeAdminRequest)
                 }
+                // A forced takeover is for when the cluster is lost, and no change of the users
+                // can lock out who has the secret or the node's password.
+                Kind::Fetch(Fetch::Takeover) if login.is_operator() => None,
                 Kind::Fetch(Fetch::Snapshot | Fetch::Verified | Fetch::Takeover)
                 | Kind::Others
                 | Kind::Flow

@@ -79,6 +79,11 @@ impl Login {
         *self.who.borrow() == Who::Anonymous
     }
 
+    /// Returns whether the client has proved the cluster's secret or this node's own password.
+    pub fn is_operator(&self) -> bool {
+        *self.who.borrow() == Who::User(UserId::OPERATOR)
+    }
+
     pub fn is_unconfirmed(&self) -> bool {
         matches!(*self.who.borrow(), Who::Unconfirmed(..))
     }

@@ -101,10 +101,26 @@ impl<A> Handle<A> {
     }
 
     /// Makes the [standbys](crate::Builder::standby) the voters, and the voters standbys, as
-    /// `raft takeover` does. No command is lost. Another call swaps them back.
+    /// `raft takeover` does. No command is lost. Another call swaps them back, so after an error
+    /// prefer [`make_site_vote`](Self::make_site_vote), which is safe to repeat.
     pub async fn take_over(&self) -> Result<(), Error> {
         self.blocking(|admin| {
-            admin.change_members(|status| admin.settings.dialer.plan_takeover(status).map(Some))
+            // The site is chosen once, so that a retry after a lost reply does not swap back.
+            let dialer = &admin.settings.dialer;
+            let standby = admin.at_leader(|status| dialer.first_standby(status))?;
+            admin.change_members(|status| dialer.plan_takeover(status, Some(&standby)))
+        })
+        .await
+    }
+
+    /// Makes the site of this member vote, and the other site [stand by](crate::Builder::standby),
+    /// as `raft takeover --to` does. No command is lost. If the member votes already, this does
+    /// nothing.
+    pub async fn make_site_vote(&self, member: &str) -> Result<(), Error> {
+        let member = member.to_owned();
+        self.blocking(move |admin| {
+            admin
+                .change_members(|status| admin.settings.dialer.plan_takeover(status, Some(&member)))
         })
         .await
     }

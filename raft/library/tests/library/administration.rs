@@ -59,6 +59,10 @@ async fn a_standby_takes_over() {
     until("the standby", async || (standbys() == [false, true]).then_some(())).await;
     nodes[1].take_over().await.unwrap();
     assert_eq!((read(&nodes[1]).await, standbys()), (7, vec![true, false]));
+    for _ in 0..2 {
+        nodes[1].make_site_vote(&site.address(0)).await.unwrap();
+        assert_eq!((read(&nodes[1]).await, standbys()), (7, vec![false, true]));
+    }
 }
 
 #[tokio::test]

@@ -150,7 +150,7 @@ pub(super) fn is_confirmed(change: &Change) -> anyhow::Result<bool> {
 ///
 /// # Errors
 /// If there is nobody to ask.
-fn confirm() -> anyhow::Result<bool> {
+pub(super) fn confirm() -> anyhow::Result<bool> {
     if !io::stdin().is_terminal() {
         let text = "there is no terminal to confirm on: add --yes, or --plan to change nothing";
         return Err(Failure::new(exit::USAGE, text).into());

@@ -64,7 +64,11 @@ pub fn restore(options: options::Restore) -> anyhow::Result<()> {
         return Err(unchanged(Failure::new(exit::USAGE, text)).into());
     }
     let (mut content, done) = read(source, &options)?;
-    let next = node.stage(Some(&mut content), options.supersede)?;
+    let mut next = node.stage(Some(&mut content), options.supersede)?;
+    if !options.supersede && !content.meta.roles.superseded.is_empty() {
+        next += "\nthe backup's cluster had replaced others. Without --supersede, the restored one \
+                 does not stop those if their hosts return";
+    }
     std::mem::forget(content);
     Ok(print::line(format_args!("{done}\n{next}"))?)
 }

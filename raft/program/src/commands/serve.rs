@@ -16,6 +16,7 @@ use console::logging;
 use console::signals::{self, Hangup};
 use messages::ClusterId;
 use runtime::{Driver, DriverSettings, DriverStage, NotStarted, Restore, Security, Service};
+use servers::lifecycle::takeover::Plan;
 use servers::lifecycle::{Directory, Standing, Start};
 use servers::node::start::RunningNode;
 use servers::storage::application::Application;
@@ -119,8 +120,13 @@ impl Service for Store {
         Ok(node)
     }
 
-    fn inherit(&mut self, _: &DriverSettings, source: &Path) -> Result<Restore, Failure> {
-        pending::inherit(source)
+    fn inherit(
+        &mut self,
+        _: &DriverSettings,
+        source: &Path,
+        plan: Option<Plan>,
+    ) -> Result<Restore, Failure> {
+        pending::inherit(source, plan)
     }
 
     fn restore(

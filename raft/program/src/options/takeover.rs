@@ -8,14 +8,18 @@ use super::Change;
 /// Lets the standby site take over
 #[derive(Debug, StructOpt)]
 #[structopt(group = ArgGroup::with_name("mode"), after_help = "\
-Without a flag, the voters and the standbys trade places, and no write is lost.
+With --to, that node's site votes and the other stands by. No write is lost, and it is safe to repeat.
+Without a flag, the voters and the standbys trade places each time.
 Each form shows what it will do, and asks. See docs/sites.md.
 
 EXAMPLES:
-    raft takeover
+    raft takeover --to d.example
     raft takeover --force --at d.example:7001
     raft takeover --rejoin --at a.example:7001")]
 pub struct Takeover {
+    /// Makes the site of this node vote, while both sites run
+    #[structopt(long, value_name = "NODE", conflicts_with = "mode")]
+    pub to: Option<String>,
     /// Starts a new cluster from the newest standby, when the voters are gone; writes may be lost
     #[structopt(long, group = "mode")]
     pub force: bool,

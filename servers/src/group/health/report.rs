@@ -45,6 +45,8 @@ pub struct Report {
     pub heirs: BTreeSet<NodeId>,
     /// The clusters that the node's cluster has replaced.
     pub superseded: BTreeSet<ClusterId>,
+    /// What the node tells of takeovers.
+    pub takeover: TakeoverSummary,
     /// The voters are those that the node has stored. Older versions report only the members whose
     /// addresses they know.
     pub has_stored_voters: bool,
@@ -60,6 +62,21 @@ pub struct Report {
     pub emptied_ago: BTreeMap<NodeId, Micros>,
     /// The amount of data that a new member must be able to hold, in bytes; 0 if unknown.
     pub needed_capacity: u64,
+}
+
+/// What a node tells others of takeovers. The default stands for version 0.4.0.
+#[derive(Clone, Debug, Default, PartialEq, Eq)]
+pub struct TakeoverSummary {
+    /// It has no entry from a leader of its cluster, which may never come to serve.
+    pub is_tentative: bool,
+    /// It has stopped for another cluster.
+    pub is_superseded: bool,
+    /// Its configuration says that it joins as a standby.
+    pub is_configured_standby: bool,
+    /// The clusters that an operator has abandoned for its own.
+    pub abandoned: BTreeSet<ClusterId>,
+    /// The names of the hosts at both sites, at the last forced takeover.
+    pub sites: [BTreeSet<String>; 2],
 }
 
 /// What a node has received from another one.
@@ -122,6 +139,7 @@ impl Report {
             standbys: check.roles.standbys_among(membership),
             heirs: check.roles.heirs(membership, status.id),
             superseded: check.roles.superseded.clone(),
+            takeover: TakeoverSummary::default(),
             has_stored_voters: true,
             members_version: membership.version,
             is_changing: membership.is_joint(),

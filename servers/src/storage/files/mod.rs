@@ -3,8 +3,9 @@
 //!
 //! In reading order: [`disk`], the operations that the log needs, which the simulator provides,
 //! too; `directory_disk`, the real implementation, and its parts `directory`, `lock`, `in_place`,
-//! `direct_io` and `spare_files`; [`loose`], a file outside of the directory; `quarantine`,
-//! emptying the directory; [`machine`], the directories of a state machine on disk.
+//! `direct_io` and `spare_files`; [`loose`], a file outside of the directory; `quarantine` and
+//! `unquarantine`, emptying the directory and undoing that; [`machine`], the directories of a state
+//! machine on disk.
 
 #![allow(clippy::disallowed_methods, clippy::disallowed_types, reason = "files are touched here")]
 
@@ -18,3 +19,4 @@ pub mod loose;
 pub mod machine;
 pub(super) mod quarantine;
 pub(crate) mod spare_files;
+pub(super) mod unquarantine;

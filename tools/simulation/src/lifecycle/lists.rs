@@ -131,8 +131,15 @@ impl<W: Workload> World<W> {
         let (mut status, check) = (server.status(), server.self_check());
         status.survives = survives(&status);
         let named = cluster_status(&status, names);
-        let mut json =
-            report::write(named, (&status, &check), 0, Locks::new(), None, None, Vec::new());
+        let mut json = report::write(
+            named,
+            (&status, &check, Default::default()),
+            0,
+            Locks::new(),
+            None,
+            None,
+            Vec::new(),
+        );
         if self.conditions.scenario.older_hosts >> self.member(node) & 1 == 1 {
             json = older_reply(&json);
         }

@@ -1,8 +1,12 @@
 //! When a node stops for a successor, and which steps of a forced takeover it accepts.
 
-use servers::lifecycle::takeover::{Marks, Part, Request, Stop, Succession};
+use servers::lifecycle::takeover::{Marks, Request, Stage, Stop, Succession, Summary};
 
 use super::*;
+
+mod command;
+
+const LAST: messages::LogPosition = messages::LogPosition { term: Term(2), index: LogIndex(9) };
 
 const SUCCESSOR: ClusterId = ClusterId(8);
 
@@ -38,7 +42,11 @@ fn only_a_successor_with_the_secret_at_a_members_address_stops_a_node() {
         scene.own.leader = None; // so it asks all hosts
         scene.finds_intact();
         scene.pass(10);
-        let expected = stops.then_some(Stop { cluster: CLUSTER, successor: Some(SUCCESSOR) });
+        let expected = stops.then_some(Stop {
+            cluster: CLUSTER,
+            successor: Some(SUCCESSOR),
+            is_for_rival: false,
+        });
         assert_eq!(stop(&scene), expected, "{has_secret} {named:?} {is_member}");
         assert_eq!(standing(&scene) == (Service::OtherCluster, Some("superseded")), stops);
         assert!(!has_quarantined(&scene) && !has_exited(&scene));
@@ -60,23 +68,42 @@ fn a_node_asks_its_silent_standbys_before_it_serves() {
     scene.answers.insert("b", HostAnswer::Down);
     scene.pass(10);
     assert_eq!(standing(&scene).0, Service::OtherCluster, "only a person ends the stop");
-    scene.lifecycle.request(Request::Resume(CLUSTER), &scene.own).unwrap();
-    scene.pass(1);
-    assert_eq!(standing(&scene).0, Service::Open);
+    let resume = Request::Resume { cluster: CLUSTER, abandoned: None };
+    scene.actions.extend(scene.lifecycle.request(resume, &scene.own, LAST).unwrap());
+    scene.answers.insert("b", successor(CLUSTER));
+    scene.pass(10);
+    assert_eq!(standing(&scene).0, Service::Open, "an abandoned successor stops nobody");
+}
+
+#[test]
+fn a_listed_standby_that_refuses_the_secret_or_has_another_cluster_stops_no_voter() {
+    let takeover = Summary { is_configured_standby: true, ..Summary::default() };
+    let foreign = HostAnswer::Report(Report { cluster: ClusterId(9), takeover, ..report(B) });
+    for answer in [HostAnswer::Denied("another secret".into()), HostAnswer::Busy, foreign] {
+        let mut scene = Scene::new(Origin::Bootstrap(None));
+        let mut settings = scene.lifecycle.settings().clone();
+        settings.others.push(ListedHost { name: "d".into(), address: "d".into() });
+        scene.lifecycle = Lifecycle::new(settings);
+        remove(&mut scene.own, B);
+        scene.answers.insert("b", answer);
+        scene.answers.insert("d", HostAnswer::Down);
+        scene.finds_intact();
+        scene.pass(15);
+        assert!(matches!(standing(&scene), (Service::Open, Some(_))), "{:?}", standing(&scene));
+    }
 }
 
 #[test]
 fn only_a_standby_that_has_stopped_without_a_leader_founds_a_successor() {
     let mut scene = two_sites(true);
     scene.finds_intact();
-    let succession =
-        Succession { from: CLUSTER, to: SUCCESSOR, part: Part::Founder, hosts: vec![] };
-    let (mut own, found) = (scene.own.clone(), Request::Succeed(succession));
-    let mut refusal = |request, own: &Report| scene.lifecycle.request(request, own).err();
-    assert_eq!(refusal(Request::Stop(CLUSTER), &own), Some("this node is no standby"));
-    own.heirs = [C].into();
+    let (mut own, found) =
+        (scene.own.clone(), Request::FoundAlone { from: CLUSTER, to: SUCCESSOR });
+    let mut refusal = |request, own: &Report| scene.lifecycle.request(request, own, LAST).err();
     assert_eq!(refusal(Request::Stop(CLUSTER), &own), Some("this node follows a leader"));
     own.leader = None;
+    assert_eq!(refusal(Request::Stop(CLUSTER), &own), Some("this node is no standby"));
+    own.heirs = [C].into();
     assert_eq!(refusal(found.clone(), &own), Some("this node has not stopped following"));
     assert!(refusal(Request::Stop(SUCCESSOR), &own).is_some());
     assert_eq!(refusal(Request::Stop(CLUSTER), &own), None);
@@ -92,6 +119,6 @@ fn only_a_standby_that_has_stopped_without_a_leader_founds_a_successor() {
     assert_eq!((identity.cluster, identity.members.len()), (SUCCESSOR, 1));
     assert!(matches!(
         marks,
-        Marks { stop: None, succession: Some(Succession { part: Part::Voter, .. }) }
+        Marks { stop: None, succession: Some(Succession { stage: Stage::Settled, .. }), .. }
     ));
 }

@@ -21,11 +21,9 @@ use messages::{ClusterId, Level, NodeKind};
 use runtime::{Restore, takeover};
 use servers::group::api::Trouble;
 use servers::lifecycle::bootstrap::{self, Bootstrapper};
-use servers::lifecycle::takeover::Marks;
+use servers::lifecycle::takeover::{Marks, Plan};
 use servers::lifecycle::{Creation, creation, directory, survivor};
-use servers::storage::{
-    self, DirectoryDisk, Disk, Identity, OpenError, Options, Superblock, WalError,
-};
+use servers::storage::{self, DirectoryDisk, Disk, Identity, Options, Superblock, WalError};
 use store::Store;
 
 use crate::commands::backup::content::{Checked, Content, Keys};
@@ -124,8 +122,13 @@ impl Pending {
             note_successor(disk, pinned, identity.cluster).map_err(failed)?;
             match &mut content {
                 Some(content) => {
-                    let superseded = supersedes_source(content).then_some(content.cluster);
-                    create(content, disk, identity, BTreeSet::from_iter(superseded))?;
+                    let superseded = match supersedes_source(content) {
+                        true => content.meta.roles.superseded.clone(),
+                        false => BTreeSet::new(),
+                    };
+                    detach(content, identity);
+                    let (mut chunks, meta) = (content.chunks(), &content.meta);
+                    creation::create_restored(disk, identity, meta, &mut *chunks, superseded)?;
                 }
                 None => {
                     let new = Creation {
@@ -159,28 +162,24 @@ fn describe(content: &Content) -> String {
     format!("{}-{rest:x} of cluster {:016x}{flag}", content.describe(), content.cluster.0)
 }
 
-fn create(
-    content: &mut Content,
-    disk: &mut DirectoryDisk,
-    identity: &Identity,
-    superseded: BTreeSet<ClusterId>,
-) -> Result<(), OpenError> {
+fn detach(content: &mut Content, identity: &Identity) {
     // In place of the clock: equal on all members, and different for each restore.
     let moment = content.meta.wall / 1000 + identity.cluster.0 % (1 << 24);
     super::detach(content, moment);
-    let mut chunks = content.chunks();
-    creation::create_restored(disk, identity, &content.meta, &mut *chunks, superseded)
 }
 
 /// Reads a standby's directory, for the cluster with which it takes over.
-pub fn inherit(source: &Path) -> Result<Restore, Failure> {
+pub fn inherit(source: &Path, plan: Option<Plan>) -> Result<Restore, Failure> {
     let disk = DirectoryDisk::open_read_only(source)?;
     let cluster = Superblock::read(&disk)?.identity.cluster;
     let found = survivor::read(&disk, cluster, Store::new(), None)?;
-    let superseded = found.meta.roles.superseded.iter().copied().chain([cluster]).collect();
     let source = source.display().to_string();
     let mut content = Content::complete(cluster, found.meta, found.state, &source, None)?;
-    Ok(Box::new(move |disk, identity| create(&mut content, disk, identity, superseded)))
+    Ok(Box::new(move |disk, identity| {
+        detach(&mut content, identity);
+        let (mut chunks, origin) = (content.chunks(), (cluster, plan.as_ref()));
+        creation::create_successor(disk, identity, &content.meta, &mut *chunks, origin)
+    }))
 }
 
 /// Ends the restore of a node that has joined the restored cluster, as a standby does.

@@ -1,0 +1,255 @@
+//! The decisions of `raft takeover`: from what the nodes report to the next [`Step`]. All progress
+//! is stored at the nodes, so a repeated command continues where an earlier one has stopped.
+
+mod force;
+mod rejoin;
+mod undo;
+mod view;
+
+use std::collections::{BTreeMap, BTreeSet};
+
+use messages::{ClusterId, Contact, LogPosition};
+
+use self::view::View;
+use super::{Marks, Request};
+
+/// The number of plans that one command makes. A second one is needed if a log advances before its
+/// node has stopped.
+const MAX_PLANS: usize = 3;
+
+/// What the operator wants.
+#[derive(Clone, Copy, Debug, PartialEq, Eq, Hash)]
+pub enum Goal {
+    /// The standbys start a new cluster.
+    Force,
+    /// The standbys follow again, after an unfinished forced takeover.
+    Cancel,
+    /// The nodes of replaced clusters join the one that serves.
+    Rejoin,
+    /// A superseded cluster serves again.
+    Resume,
+}
+
+/// The role of a member.
+#[derive(Clone, Copy, Debug, PartialEq, Eq, Hash)]
+pub enum Role {
+    /// A data node that votes.
+    Voter,
+    /// A standby.
+    Standby,
+    /// A witness or a plain learner, which belongs to neither site.
+    Other,
+}
+
+/// A node that has answered.
+#[derive(Clone, Debug)]
+pub struct Host {
+    /// Its name and addresses.
+    pub contact: Contact,
+    /// Its cluster.
+    pub cluster: ClusterId,
+    /// The clusters that this one has replaced.
+    pub superseded: BTreeSet<ClusterId>,
+    /// Its last entry.
+    pub last: LogPosition,
+    /// What its directory records.
+    pub marks: Marks,
+    /// The members, by its log.
+    pub members: BTreeMap<String, Role>,
+    /// Their addresses.
+    pub addresses: Vec<String>,
+    /// The [groups](messages::Roles::heirs) that may take over, by its log.
+    pub groups: Vec<BTreeSet<String>>,
+    /// The names in its configured list of members.
+    pub listed: BTreeSet<String>,
+    /// The leader that it knows.
+    pub leader: Option<String>,
+    /// It leads a healthy majority, and the voters are not changing.
+    pub serves: bool,
+    /// Nothing is known against its data.
+    pub is_intact: bool,
+    /// It has stopped, and all of its log is durable.
+    pub is_settled: bool,
+    /// Its program knows no plans, or not the cluster's level.
+    pub is_outdated: bool,
+    /// Microseconds by which its clock is ahead of the command's.
+    pub clock_ahead: i64,
+    /// The free space on its disk, in bytes.
+    pub free: Option<u64>,
+    /// The space that a copy of its data may need, in bytes.
+    pub size: u64,
+}
+
+impl Host {
+    /// Returns the node's name.
+    pub fn name(&self) -> &str {
+        &self.contact.name
+    }
+
+    fn role(&self) -> Option<Role> {
+        self.members.get(self.name()).copied()
+    }
+
+    fn with_role(&self, role: Role) -> BTreeSet<String> {
+        self.members.iter().filter(|(_, its)| **its == role).map(|(name, _)| name.clone()).collect()
+    }
+
+    fn has_entries(&self) -> bool {
+        self.marks.has_entries(self.cluster, self.last.index)
+    }
+
+    fn is_stopped(&self) -> bool {
+        self.marks.stop_of(self.cluster).is_some()
+    }
+
+    fn stopped_for(&self) -> Option<ClusterId> {
+        self.marks.successor_of(self.cluster)
+    }
+
+    /// Returns the cluster that the node has left, if it can return there.
+    fn came_from(&self) -> Option<ClusterId> {
+        self.marks.succession.as_ref().filter(|it| it.left_at.is_some()).map(|it| it.from)
+    }
+}
+
+/// What a command does next.
+#[derive(Clone, Debug, PartialEq, Eq, Hash)]
+pub enum Step {
+    /// It sends these requests to the named nodes, in order, and stops at the first that fails.
+    Order(Vec<(String, Request)>),
+    /// It waits for the nodes to do this.
+    Wait(String),
+    /// It cannot go on with the nodes that answer. The text says what the operator can do.
+    Blocked(String),
+    /// This result holds.
+    Done(String),
+}
+
+/// One run of `raft takeover`.
+#[derive(Clone, Debug, PartialEq, Eq, Hash)]
+pub struct Command {
+    goal: Goal,
+    /// The node at which the operator has pointed the command.
+    at: String,
+    without: BTreeSet<String>,
+    /// The cluster that is replaced or kept, or for [`Goal::Rejoin`] joined.
+    cluster: ClusterId,
+    /// The nodes that have been given a request. They are silent while they move their files.
+    ordered: BTreeSet<String>,
+    /// The successors that `--force` has planned, or those that may be given up otherwise.
+    successors: BTreeSet<ClusterId>,
+}
+
+impl Command {
+    /// Finds out which cluster the operator means. The first host is the one that was named.
+    ///
+    /// # Errors
+    /// If there is no such cluster, or an unknown node is left out.
+    pub fn new(goal: Goal, without: BTreeSet<String>, hosts: &[Host]) -> Result<Command, String> {
+        let first = hosts.first().ok_or("no node answers")?;
+        let known = hosts.iter().flat_map(|host| {
+            let planned = host.marks.plan.iter().flat_map(|plan| &plan.sites);
+            let sites = planned.chain(&host.marks.sites).flatten();
+            host.members.keys().chain(&host.listed).chain(sites)
+        });
+        let known = BTreeSet::from_iter(known.cloned());
+        if let Some(unknown) = without.difference(&known).next() {
+            return Err(format!(
+                "--without {unknown}: there is no such node; the names are {}",
+                list(&known)
+            ));
+        }
+        let (at, ordered) = (first.name().to_owned(), BTreeSet::new());
+        let planned = hosts.iter().filter_map(|host| Some(host.marks.plan.as_ref()?.to));
+        let found = planned.chain(hosts.iter().map(|host| host.cluster));
+        let successors = found.filter(|_| goal != Goal::Force).collect();
+        let cluster = first.cluster;
+        let mut command = Command { goal, at, without, cluster, ordered, successors };
+        command.cluster = match goal {
+            Goal::Rejoin => rejoin::target(hosts)?,
+            Goal::Force | Goal::Cancel | Goal::Resume => command.old_cluster(first, hosts),
+        };
+        Ok(command)
+    }
+
+    /// Returns the cluster that is replaced, kept or joined.
+    pub fn cluster(&self) -> ClusterId {
+        self.cluster
+    }
+
+    /// Returns the next step, by what the nodes report now.
+    pub fn next(&mut self, hosts: &[Host]) -> Step {
+        if let Some(moving) = hosts.iter().find(|host| host.marks.is_moving(host.cluster)) {
+            return Step::Wait(format!("node {} moves its files", moving.name()));
+        }
+        let view = View { command: self, hosts };
+        let step = match self.goal {
+            Goal::Force => view.force(),
+            Goal::Rejoin => view.rejoin(),
+            Goal::Cancel | Goal::Resume => view.undo(),
+        };
+        let step = step.unwrap_or_else(Step::Blocked);
+        if let Step::Order(orders) = &step {
+            if orders.iter().any(|(_, request)| self.works_against_another(request)) {
+                let why = "another `raft takeover` runs at the same time. Let it end, and see \
+                           `raft status`";
+                return Step::Blocked(why.to_owned());
+            }
+            self.ordered.extend(orders.iter().map(|(name, _)| name.clone()));
+        }
+        step
+    }
+
+    /// Returns whether a request suggests that two commands undo each other's steps.
+    fn works_against_another(&mut self, request: &Request) -> bool {
+        match (self.goal, request) {
+            (Goal::Force, Request::Prepare(plan)) => {
+                self.successors.insert(plan.to);
+                self.successors.len() > MAX_PLANS
+            }
+            (
+                Goal::Cancel | Goal::Resume,
+                Request::Withdraw { to, .. } | Request::Return { cluster: to, .. },
+            ) => !self.successors.contains(to),
+            _ => false,
+        }
+    }
+
+    /// A node that has moved stands for its earlier cluster, until its present one has standbys or
+    /// is given up in turn.
+    fn old_cluster(&self, first: &Host, hosts: &[Host]) -> ClusterId {
+        let own = first.cluster;
+        let Some(earlier) = first.marks.succession.as_ref().map(|it| it.from) else { return own };
+        if !first.has_entries() && first.came_from().is_some() {
+            return earlier;
+        }
+        let as_old = Command { cluster: earlier, ..self.clone() };
+        let view = View { command: &as_old, hosts };
+        if view.is_void(first) {
+            let is_resumed = self.goal == Goal::Resume && first.stopped_for().is_some();
+            return if is_resumed { own } else { earlier };
+        }
+        let is_current = first.superseded.contains(&earlier)
+            && first.groups.is_empty()
+            && !first.is_stopped()
+            && !hosts.iter().any(|host| host.superseded.contains(&own));
+        let is_given_up = self.goal == Goal::Force && view.is_left_without_majority(first);
+        if is_current && !is_given_up { earlier } else { own }
+    }
+}
+
+/// Returns the time that most of these clocks have reached. A new leader moves the cluster's time
+/// no further.
+pub fn agreed_clock(clocks: impl IntoIterator<Item = i64>) -> i64 {
+    let mut clocks = Vec::from_iter(clocks);
+    clocks.sort_unstable();
+    clocks.get(clocks.len().saturating_sub(1) / 2).copied().unwrap_or_default()
+}
+
+fn list<'a>(names: impl IntoIterator<Item = &'a String>) -> String {
+    Vec::from_iter(names.into_iter().map(String::as_str)).join(", ")
+}
+
+fn orders(orders: impl IntoIterator<Item = (String, Request)>) -> Option<Step> {
+    Some(Vec::from_iter(orders)).filter(|orders| !orders.is_empty()).map(Step::Order)
+}

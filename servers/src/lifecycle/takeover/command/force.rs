@@ -1,0 +1,234 @@
+//! `raft takeover --force`.
+
+use std::cmp::Reverse;
+use std::collections::BTreeSet;
+
+use messages::{ClusterId, LogPosition};
+
+use super::view::{Decision, View};
+use super::{Host, Role, Step, agreed_clock, orders};
+use crate::lifecycle::takeover::{Plan, Request, Sites};
+
+/// How far the new voters' clocks may be ahead of most other clocks, in microseconds. It is well
+/// above the error of reading a clock over the network.
+const CLOCK_TOLERANCE: i64 = 5_000_000;
+
+impl View<'_> {
+    pub(super) fn force(self) -> Decision {
+        if let Some(successor) = self.successor() {
+            return self.finish(successor);
+        }
+        // Other nodes than standbys may name a leader that is long gone.
+        let knows = |it: &&Host| it.role() != Some(Role::Other) && it.stopped_for().is_none();
+        let is_sure = |it: &&Host| {
+            it.role() == Some(Role::Standby) || it.leader.as_deref() == Some(it.name())
+        };
+        if let Some(leader) =
+            self.old().filter(knows).filter(is_sure).find_map(|it| it.leader.as_ref())
+        {
+            return Err(format!(
+                "node {leader} still leads. Use `raft takeover` without --force, or stop the voters"
+            ));
+        }
+        if let Some(founder) = self.founder() {
+            return self.finish(founder);
+        }
+        // With --without, the operator has vouched that the successor's hosts are off.
+        if self.command.without.is_empty() {
+            self.refuse_superseded(|successor| self.is_planned(successor))?;
+        }
+        let site = self.site()?;
+        let hosts = self.require(&site)?;
+        self.check(&hosts)?;
+        if let Some(step) = self.bring_back(&hosts)? {
+            return Ok(step);
+        }
+        let (plan, from) = (self.plan(site, &hosts)?, self.command.cluster);
+        let is_unprepared = |it: &&&Host| it.marks.accepted(from).map(|it| it.to) != Some(plan.to);
+        let prepare = |host: &&Host| (host.name().to_owned(), Request::Prepare(plan.clone()));
+        if let Some(step) = orders(hosts.iter().filter(is_unprepared).map(prepare)) {
+            return Ok(step);
+        }
+        // Only now can no leader of the old cluster advance a log any more.
+        if let Some(busy) = hosts.iter().find(|host| !host.is_settled) {
+            return Ok(Step::Wait(format!("node {} stops following", busy.name())));
+        }
+        Ok(Step::Order(vec![(plan.voters[0].name.clone(), Request::Enter { from, to: plan.to })]))
+    }
+
+    /// Returns a node that has created a successor which the others can still complete.
+    fn founder(&self) -> Option<&Host> {
+        self.hosts.iter().find(|host| {
+            let plan = host.marks.plan.as_ref().filter(|plan| plan.to == host.cluster);
+            plan.is_some_and(|plan| {
+                plan.from == self.command.cluster
+                    && plan.is_founded_by(host.name())
+                    && host.came_from().is_some()
+                    && self.is_included(host.name())
+                    && self.is_viable(plan)
+                    && !self.is_void(host)
+                    && !host.is_stopped()
+            })
+        })
+    }
+
+    /// Returns whether a node that answers has accepted the plan for a successor. If all standbys
+    /// answer, they then show what has become of it.
+    fn is_planned(self, successor: ClusterId) -> bool {
+        let has_accepted = |host: &Host| host.marks.withdrawn.contains(&successor);
+        self.plan_of(successor).is_some() || self.hosts.iter().any(has_accepted)
+    }
+
+    /// Returns the nodes that may take over: the standbys, or else what is left of a successor.
+    fn site(self) -> Result<BTreeSet<String>, String> {
+        let standbys = self.standbys();
+        if !standbys.is_empty() {
+            return Ok(standbys);
+        }
+        match self.old().max_by_key(|host| host.last) {
+            Some(newest)
+                if !newest.superseded.is_empty() && self.is_left_without_majority(newest) =>
+            {
+                Ok(newest.with_role(Role::Voter))
+            }
+            _ => Err("there is nothing to take over: the nodes that answer know no standby. Name \
+                      one with --at, or see `raft recover --help`"
+                .to_owned()),
+        }
+    }
+
+    /// Refuses participants with which the takeover would fail or do harm.
+    fn check(self, hosts: &[&Host]) -> Result<(), String> {
+        let size = hosts.iter().map(|host| host.size).max();
+        let size = size.ok_or("--without leaves no standby; see `raft recover --help`")?;
+        for host in hosts {
+            let name = host.name();
+            let why = match host.free {
+                _ if host.is_outdated => format!(
+                    "node {name} runs a version that is too old for this takeover. Restart it with \
+                     this version"
+                ),
+                Some(free) if free < size => format!(
+                    "node {name} has {} MiB of free disk space, and needs {} MiB for a second copy \
+                     of the data. Free some",
+                    free >> 20,
+                    size.div_ceil(1 << 20)
+                ),
+                _ => continue,
+            };
+            return Err(format!("{why}, or add --without {name}"));
+        }
+        let others = agreed_clock(self.hosts.iter().map(|host| host.clock_ahead).chain([0]));
+        let ahead = agreed_clock(hosts.iter().map(|host| host.clock_ahead)).saturating_sub(others);
+        match hosts.iter().max_by_key(|host| host.clock_ahead) {
+            Some(host) if ahead > CLOCK_TOLERANCE => Err(format!(
+                "the clock of node {} is {} s ahead of most others, counting this host's, so keys \
+                 would expire early. Set the clocks first",
+                host.name(),
+                host.clock_ahead.saturating_sub(others) / 1_000_000
+            )),
+            _ => Ok(()),
+        }
+    }
+
+    /// Returns the plan that these nodes have begun to accept if it still fits, or else a new one.
+    fn plan(self, site: BTreeSet<String>, hosts: &[&Host]) -> Result<Plan, String> {
+        let from = self.command.cluster;
+        let newest = hosts.iter().max_by_key(|it| (it.last, it.is_intact, Reverse(it.name())));
+        let founder = newest.filter(|host| host.is_intact).ok_or_else(|| {
+            let name = newest.map_or("", |host| host.name());
+            format!(
+                "node {name} has the newest writes, but its data or files have failed a check. Add \
+                 --without {name} to do without them, or see `raft recover --help`"
+            )
+        })?;
+        let others = hosts.iter().filter(|host| host.name() != founder.name());
+        let voters =
+            Vec::from_iter([founder].into_iter().chain(others).map(|it| it.contact.clone()));
+        let accepted = Vec::from_iter(hosts.iter().filter_map(|host| host.marks.accepted(from)));
+        let mut attempts = self.abandoned();
+        attempts.extend(accepted.iter().map(|plan| plan.to));
+        let mut given_up = BTreeSet::<ClusterId>::new();
+        for host in hosts {
+            given_up.extend(host.marks.withdrawn.iter().copied().chain(host.stopped_for()));
+        }
+        attempts.extend(&given_up);
+        let fits = |plan: &&&Plan| {
+            plan.last == founder.last
+                && plan.voters.iter().map(|it| &it.name).eq(voters.iter().map(|it| &it.name))
+                && !given_up.contains(&plan.to)
+                && !self.abandoned().contains(&plan.to)
+                && attempts.iter().all(|it| *it == plan.to || plan.replaces.contains(it))
+        };
+        Ok(match accepted.iter().find(fits) {
+            Some(plan) => Plan::clone(plan),
+            None => Plan::new(from, founder.last, voters, attempts, sites(site, founder)),
+        })
+    }
+
+    /// Completes the successor of which this node knows most.
+    fn finish(self, known: &Host) -> Decision {
+        let (from, to) = (self.command.cluster, known.cluster);
+        let mut names = known.with_role(Role::Voter);
+        names.extend(self.standbys().into_iter().filter(|name| self.votes_in(name, known)));
+        names.retain(|name| self.is_included(name));
+        let outside =
+            names.iter().filter_map(|name| self.named(name)).filter(|it| it.cluster != to);
+        let outside = Vec::from_iter(outside);
+        let is_prepared = |it: &&&Host| {
+            it.marks.accepted(it.cluster).is_some_and(|plan| plan.to == to && it.last <= plan.last)
+        };
+        let enter = |host: &&Host| (host.name().to_owned(), Request::Enter { from, to });
+        if let Some(step) = orders(outside.iter().filter(is_prepared).map(enter)) {
+            return Ok(step);
+        }
+        let Some(leader) = self.server(to) else { return self.await_leader(known) };
+        if let Some(step) = self.bring_back(&outside)? {
+            return Ok(step);
+        }
+        let began = self.beginning_of(to);
+        let join = |host: &&Host| {
+            let name = host.name();
+            if began.is_none_or(|began| host.last > began) {
+                return Err(format!(
+                    "cluster {:016x} has superseded this one, but node {name} may have writes that \
+                     it lacks. To keep those, stop that cluster's nodes, and repeat the command \
+                     with --without for each. To give them up, run `raft takeover --rejoin`",
+                    to.0
+                ));
+            }
+            let (up_to, hosts) = (began.filter(|_| !host.is_outdated), leader.addresses.clone());
+            Ok((name.to_owned(), Request::Join { from, to, votes: true, up_to, hosts }))
+        };
+        match orders(outside.iter().map(join).collect::<Result<Vec<_>, _>>()?) {
+            Some(step) => Ok(step),
+            None => self.await_members(leader, &names),
+        }
+    }
+
+    /// Returns the last entry of the old cluster that a successor is known to have.
+    fn beginning_of(self, successor: ClusterId) -> Option<LogPosition> {
+        let from = self.command.cluster;
+        match self.plan_of(successor) {
+            Some(plan) => (plan.from == from).then_some(plan.last),
+            // Version 0.4.0 has made no plans, and its first voter is the founder.
+            None => {
+                let moves = self.of(successor).filter_map(|host| host.marks.succession.as_ref());
+                moves.filter(|it| it.from == from && it.votes).filter_map(|it| it.left_at).max()
+            }
+        }
+    }
+}
+
+/// Returns the hosts of both sites, including those that have not been members since an earlier
+/// takeover.
+fn sites(mut own: BTreeSet<String>, founder: &Host) -> Sites {
+    let members = founder.members.iter().filter(|(_, role)| **role != Role::Other);
+    let mut other = BTreeSet::from_iter(members.map(|(name, _)| name.clone()));
+    for earlier in &founder.marks.sites {
+        let absent = earlier.iter().filter(|name| !founder.members.contains_key(*name)).cloned();
+        if earlier.is_disjoint(&own) { other.extend(absent) } else { own.extend(absent) }
+    }
+    other.retain(|name| !own.contains(name));
+    [own, other]
+}

@@ -1,0 +1,94 @@
+//! `raft takeover --rejoin`.
+
+use std::collections::BTreeSet;
+
+use messages::ClusterId;
+
+use super::view::{Decision, View};
+use super::{Host, Role, Step, orders};
+use crate::lifecycle::takeover::Request;
+
+/// Returns whether the cluster of one node has taken the place of another node's.
+fn replaces(host: &Host, other: &Host) -> bool {
+    let abandons = |it: &Host, cluster| it.marks.abandoned.contains(&(it.cluster, cluster));
+    other.stopped_for() == Some(host.cluster)
+        || (host.superseded.contains(&other.cluster) && !abandons(other, host.cluster))
+        || (abandons(host, other.cluster) && !abandons(other, host.cluster))
+}
+
+/// Returns the cluster that the others are to join. Without a leader they could not.
+pub(super) fn target(hosts: &[Host]) -> Result<ClusterId, String> {
+    let active = hosts.iter().filter(|host| host.has_entries() && host.stopped_for().is_none());
+    let is_replaced = |host: &&Host| active.clone().any(|other| replaces(other, host));
+    let has_replaced = |host: &&Host| {
+        !host.superseded.is_empty() || host.marks.abandoned_for(host.cluster).next().is_some()
+    };
+    let winners = active.clone().filter(|host| !is_replaced(host)).filter(has_replaced);
+    let serving = BTreeSet::from_iter(winners.clone().filter(|it| it.serves).map(|it| it.cluster));
+    match (Vec::from_iter(serving).as_slice(), winners.clone().next()) {
+        ([only], _) => Ok(*only),
+        ([one, other, ..], _) => Err(format!(
+            "both cluster {:016x} and cluster {:016x} serve. Stop the nodes of the one that you \
+             do not want",
+            one.0, other.0
+        )),
+        ([], Some(host)) => Err(format!(
+            "cluster {:016x} has no leader, so no node can join it. Start most of its voters; or \
+             shut all of them down, and see --resume",
+            host.cluster.0
+        )),
+        ([], None) => Err("no successor answers at a member's address".to_owned()),
+    }
+}
+
+impl View<'_> {
+    pub(super) fn rejoin(self) -> Decision {
+        let to = self.command.cluster;
+        let Some(leader) = self.server(to) else {
+            return Ok(Step::Wait(format!("cluster {:016x} elects a leader", to.0)));
+        };
+        let is_left = |host: &&Host| {
+            host.cluster != to
+                && self.is_included(host.name())
+                && host.role() != Some(Role::Other)
+                && (host.role().is_some() || !host.has_entries())
+                && self.of(to).any(|it| replaces(it, host))
+        };
+        let left = self.hosts.iter().filter(is_left);
+        let join = |host: &Host| {
+            let (from, votes) = (host.cluster, self.votes_in(host.name(), leader));
+            let hosts = leader.addresses.clone();
+            (host.name().to_owned(), Request::Join { from, to, votes, up_to: None, hosts })
+        };
+        if let Some(step) = orders(left.map(join)) {
+            return Ok(step);
+        }
+        // A host that is neither listed nor a member any more is not expected back.
+        let is_expected = |name: &&String| self.hosts.iter().any(|it| it.listed.contains(*name));
+        let sites = self.of(to).flat_map(|host| &host.marks.sites).flatten().filter(is_expected);
+        let mut names = BTreeSet::from_iter(sites.cloned());
+        if names.is_empty() && leader.groups.is_empty() {
+            names.clone_from(&leader.listed);
+        }
+        names.extend(leader.with_role(Role::Standby));
+        names.retain(|name| {
+            self.is_included(name)
+                && leader.members.get(name).is_none_or(|role| *role == Role::Standby)
+                && self.named(name).is_none_or(|host| host.role() != Some(Role::Other))
+        });
+        names.extend(self.command.ordered.iter().cloned());
+        if let Some(stranger) =
+            names.iter().filter_map(|it| self.named(it)).find(|it| it.cluster != to)
+        {
+            let name = stranger.name();
+            return Err(format!(
+                "node {name} is no voter or standby of a cluster that this one has replaced. Add \
+                 --without {name}, and start it with an empty data directory"
+            ));
+        }
+        if names.is_empty() {
+            return Err("no node of a superseded cluster answers; name one with --at".to_owned());
+        }
+        self.await_members(leader, &names)
+    }
+}

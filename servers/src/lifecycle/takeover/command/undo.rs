@@ -1,0 +1,87 @@
+//! `raft takeover --cancel` and `--resume`, which both keep the old cluster. No node takes part in
+//! it again before all that answer have given up the takeover, so that a `--force` at the same time
+//! either completes first or cannot complete.
+
+use std::collections::BTreeSet;
+
+use super::view::{Decision, View};
+use super::{Goal, Host, Role, Step, list, orders};
+use crate::lifecycle::takeover::Request;
+
+impl View<'_> {
+    pub(super) fn undo(self) -> Decision {
+        let cluster = self.command.cluster;
+        if let Some(successor) = self.successor() {
+            return Err(format!(
+                "cluster {:016x} has superseded this one, and runs at {}. To give up its writes, \
+                 shut all its nodes down, and use --resume",
+                successor.cluster.0, successor.contact.client
+            ));
+        }
+        let mut names = self.command.ordered.clone();
+        if self.command.goal == Goal::Cancel {
+            names.extend(self.standbys());
+            self.refuse_superseded(|_| false)?;
+        }
+        self.require(&names)?;
+        let included = self.hosts.iter().filter(|host| self.is_included(host.name()));
+        let away = included.clone().filter(|host| {
+            host.came_from() == Some(cluster) && (!host.has_entries() || self.is_void(host))
+        });
+        if let Some(step) = self.bring_back(&Vec::from_iter(away))? {
+            return Ok(step);
+        }
+        let old = included.filter(|host| host.cluster == cluster);
+        let withdraw = |host: &Host| {
+            let to = host.marks.accepted(cluster)?.to;
+            Some((host.name().to_owned(), Request::Withdraw { from: cluster, to }))
+        };
+        if let Some(step) = orders(old.clone().filter_map(withdraw)) {
+            return Ok(step);
+        }
+        // A node may have withdrawn from the plan that has created this very cluster.
+        let given_up =
+            old.clone().flat_map(|it| it.marks.withdrawn.iter().copied().chain(it.stopped_for()));
+        let abandoned = BTreeSet::from_iter(given_up.filter(|other| *other != cluster));
+        let is_unfinished = old.clone().any(Host::is_stopped) || !self.command.ordered.is_empty();
+        let is_due = |host: &&Host| {
+            let knows = abandoned.iter().all(|it| host.marks.abandoned.contains(&(cluster, *it)));
+            host.is_stopped() || (is_unfinished && !knows && !host.is_outdated)
+        };
+        let resume = |host: &Host| {
+            let abandoned = (!host.is_outdated).then(|| abandoned.clone());
+            (host.name().to_owned(), Request::Resume { cluster, abandoned })
+        };
+        // The stopped nodes come last, so that a repeated command finds something left to do.
+        let (stopped, running): (Vec<_>, Vec<_>) =
+            old.filter(is_due).partition(|it| it.is_stopped());
+        if let Some(step) = orders(running.into_iter().chain(stopped).map(resume)) {
+            return Ok(step);
+        }
+        match self.command.goal {
+            Goal::Resume => self.await_service(),
+            _ => Ok(Step::Done("no node that takes part is stopped for a takeover".to_owned())),
+        }
+    }
+
+    fn await_service(self) -> Decision {
+        let cluster = self.command.cluster;
+        if let Some(leader) = self.server(cluster) {
+            return self.await_members(leader, &BTreeSet::new());
+        }
+        let newest = self.old().max_by_key(|host| host.last).ok_or("no node of it answers")?;
+        let voters = newest.with_role(Role::Voter);
+        let runs = |name: &&String| self.old().any(|it| it.name() == *name && !it.is_stopped());
+        let (running, missing): (Vec<_>, Vec<_>) = voters.iter().partition(runs);
+        // A witness may complete half of the data nodes.
+        if running.len() < missing.len() {
+            return Err(format!(
+                "cluster {:016x} may serve again, but has no majority. Start {}, and repeat the \
+                 command",
+                cluster.0,
+                list(missing)
+            ));
+        }
+        Ok(Step::Wait(format!("cluster {:016x} elects a leader", cluster.0)))
+    }
+}

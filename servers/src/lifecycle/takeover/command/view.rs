@@ -1,0 +1,220 @@
+//! What all forms of the command conclude from the nodes' reports.
+
+use std::collections::BTreeSet;
+
+use messages::ClusterId;
+
+use super::{Command, Host, Role, Step, list, orders};
+use crate::lifecycle::takeover::{Plan, Request, site_votes};
+
+/// The next step, or why the command is [blocked](Step::Blocked).
+pub(super) type Decision = Result<Step, String>;
+
+/// A command, and the nodes that answer now.
+#[derive(Clone, Copy)]
+pub(super) struct View<'a> {
+    pub command: &'a Command,
+    pub hosts: &'a [Host],
+}
+
+impl<'a> View<'a> {
+    /// Returns the nodes of a cluster.
+    pub fn of(self, cluster: ClusterId) -> impl Iterator<Item = &'a Host> + Clone {
+        self.hosts.iter().filter(move |host| host.cluster == cluster)
+    }
+
+    /// Returns the nodes of the cluster that is replaced or kept.
+    pub fn old(self) -> impl Iterator<Item = &'a Host> + Clone {
+        self.of(self.command.cluster)
+    }
+
+    pub fn named(self, name: &str) -> Option<&'a Host> {
+        self.hosts.iter().find(|host| host.name() == name)
+    }
+
+    pub fn is_included(self, name: &str) -> bool {
+        !self.command.without.contains(name)
+    }
+
+    /// Returns the node that serves a cluster as its leader.
+    pub fn server(self, cluster: ClusterId) -> Option<&'a Host> {
+        self.of(cluster).filter(|it| it.serves && !it.is_stopped()).max_by_key(|it| it.last)
+    }
+
+    /// Returns the clusters that an operator has abandoned for the old one.
+    pub fn abandoned(self) -> BTreeSet<ClusterId> {
+        let old = self.command.cluster;
+        self.hosts.iter().flat_map(|host| host.marks.abandoned_for(old)).collect()
+    }
+
+    pub fn has_withdrawn(self, name: &str, plan: &Plan) -> bool {
+        self.named(name).is_some_and(|host| host.marks.withdrawn.contains(&plan.to))
+    }
+
+    /// Returns the plan that has created a cluster, if any node knows it.
+    pub fn plan_of(self, cluster: ClusterId) -> Option<&'a Plan> {
+        self.hosts.iter().filter_map(|it| it.marks.plan.as_ref()).find(|plan| plan.to == cluster)
+    }
+
+    /// Returns whether a plan's successor can have a majority without the nodes that are left out.
+    pub fn is_viable(self, plan: &Plan) -> bool {
+        plan.has_majority(|name| self.is_included(name) && !self.has_withdrawn(name, plan))
+    }
+
+    /// Returns whether the entries of a node's cluster may be dropped: it was abandoned for the old
+    /// one, or it has committed nothing and never will.
+    pub fn is_void(self, host: &Host) -> bool {
+        let is_kept = self
+            .of(host.cluster)
+            .any(|it| it.marks.abandoned.contains(&(host.cluster, self.command.cluster)));
+        let is_dead = |plan: &Plan| !plan.has_majority(|name| !self.has_withdrawn(name, plan));
+        (self.abandoned().contains(&host.cluster) && !is_kept)
+            || self.plan_of(host.cluster).is_some_and(is_dead)
+    }
+
+    /// Returns whether a successor has no leader, and can get none without those that are left out.
+    pub fn is_left_without_majority(self, host: &Host) -> bool {
+        let voters = host.with_role(Role::Voter);
+        let left = voters.iter().filter(|name| self.is_included(name)).count();
+        2 * left <= voters.len() && self.of(host.cluster).all(|it| it.leader.is_none())
+    }
+
+    /// Returns the node that knows most of a cluster which has taken the place of the old one, and
+    /// may have acknowledged writes.
+    pub fn successor(self) -> Option<&'a Host> {
+        let old = self.command.cluster;
+        let is_active = |host: &&Host| host.has_entries() && host.stopped_for().is_none();
+        let active = self.hosts.iter().filter(is_active);
+        let is_replaced =
+            |host: &Host| active.clone().any(|it| it.superseded.contains(&host.cluster));
+        let is_successor = |host: &&Host| {
+            host.cluster != old
+                && (host.superseded.contains(&old)
+                    || self.old().any(|it| it.stopped_for() == Some(host.cluster)))
+                && (self.is_included(host.name()) || host.leader.is_some())
+                && !self.is_void(host)
+                && !is_replaced(host)
+        };
+        active.clone().filter(is_successor).max_by_key(|host| (host.serves, host.last))
+    }
+
+    /// Fails if a node has stopped for a successor, which may have acknowledged writes.
+    pub fn refuse_superseded(self, is_exempt: impl Fn(ClusterId) -> bool) -> Result<(), String> {
+        let included = self.old().filter(|host| self.is_included(host.name()));
+        let mut successors = included.filter_map(Host::stopped_for);
+        match successors.find(|it| !self.abandoned().contains(it) && !is_exempt(*it)) {
+            Some(successor) => Err(format!(
+                "cluster {:016x} has superseded this one, but does not answer. If it is shut down \
+                 for good, see --resume",
+                successor.0
+            )),
+            None => Ok(()),
+        }
+    }
+
+    /// Returns the standbys of the old cluster. An older log may lack one that has newer writes.
+    pub fn standbys(self) -> BTreeSet<String> {
+        let newest = self.old().filter(|host| !host.groups.is_empty()).max_by_key(|it| it.last);
+        let group = newest.and_then(|newest| {
+            let with = |name: &str| newest.groups.iter().find(|group| group.contains(name));
+            with(&self.command.at).or(with(newest.name())).or(newest.groups.first())
+        });
+        let plans = self.hosts.iter().filter_map(|host| host.marks.plan.as_ref());
+        let plans = plans.filter(|it| it.from == self.command.cluster);
+        let planned = plans.filter(|it| !self.abandoned().contains(&it.to));
+        let planned = planned.flat_map(|plan| plan.sites[0].iter());
+        group.into_iter().flatten().chain(planned).cloned().collect()
+    }
+
+    /// Returns these nodes, except those that are left out. All must answer: a missing one may
+    /// have the newest writes, or may have created a successor.
+    pub fn require(self, names: &BTreeSet<String>) -> Result<Vec<&'a Host>, String> {
+        let find = |name: &String| {
+            self.named(name).ok_or_else(|| {
+                format!(
+                    "standby {name} does not answer, and may have more than the others. Start it, \
+                     or keep it off and add --without {name}"
+                )
+            })
+        };
+        names.iter().filter(|name| self.is_included(name)).map(find).collect()
+    }
+
+    /// Brings those of these nodes back to the old cluster that have entered a failed successor.
+    pub fn bring_back(self, hosts: &[&Host]) -> Result<Option<Step>, String> {
+        let old = self.command.cluster;
+        let order = |host: &&Host| {
+            let (name, cluster, is_void) = (host.name(), host.cluster, self.is_void(host));
+            if host.came_from() == Some(old) && (is_void || !host.has_entries()) {
+                return Ok((name.to_owned(), Request::Return { cluster, is_void }));
+            }
+            Err(format!(
+                "node {name} belongs to cluster {:016x}, and cannot return to {:016x}. Stop it, \
+                 and add --without {name}",
+                cluster.0, old.0
+            ))
+        };
+        let away = hosts.iter().filter(|host| host.cluster != old);
+        Ok(orders(away.map(order).collect::<Result<Vec<_>, _>>()?))
+    }
+
+    /// Returns whether a host is to vote in the cluster of which this node knows most.
+    pub fn votes_in(self, name: &str, target: &Host) -> bool {
+        let voters = target.with_role(Role::Voter);
+        let by_sites = |it: &Host| site_votes(&it.marks.sites, name, |it| voters.contains(it));
+        // A successor from version 0.4.0 or from a restore does not know the sites.
+        let is_beside = || {
+            let mut groups = self.hosts.iter().flat_map(|host| &host.groups);
+            groups.any(|group| group.contains(name) && !group.is_disjoint(&voters))
+        };
+        match target.members.get(name) {
+            Some(Role::Voter) => true,
+            Some(Role::Standby) => false,
+            _ => self.of(target.cluster).find_map(by_sites).unwrap_or_else(is_beside),
+        }
+    }
+
+    /// Returns the result once these nodes have the leader's data and their roles.
+    pub fn await_members(self, leader: &Host, names: &BTreeSet<String>) -> Decision {
+        let voters = leader.with_role(Role::Voter);
+        let missing = Vec::from_iter(names.iter().filter(|name| self.named(name).is_none()));
+        let has_arrived = |host: &Host| {
+            let role = if self.votes_in(host.name(), leader) { Role::Voter } else { Role::Standby };
+            host.cluster == leader.cluster
+                && host.has_entries()
+                && host.role() == Some(role)
+                && leader.members.get(host.name()) == Some(&role)
+        };
+        if let Some(late) = names.iter().filter_map(|it| self.named(it)).find(|it| !has_arrived(it))
+        {
+            return Ok(Step::Wait(format!("node {} gets the data", late.name())));
+        }
+        if let Some(first) = missing.first() {
+            return Err(format!(
+                "cluster {:016x} serves, but these nodes do not answer: {}. Start them and repeat \
+                 the command, or leave each out, as in --without {first}",
+                leader.cluster.0,
+                list(missing.iter().copied())
+            ));
+        }
+        let verb = if voters.len() == 1 { "votes" } else { "vote" };
+        Ok(Step::Done(format!("{} {verb}", list(&voters))))
+    }
+
+    /// Waits for an election in this node's cluster, unless too few of its voters answer.
+    pub fn await_leader(self, host: &Host) -> Decision {
+        let (voters, cluster) = (host.with_role(Role::Voter), host.cluster);
+        let runs = |name: &&String| self.of(cluster).any(|it| it.name() == *name);
+        let (running, missing): (Vec<_>, Vec<_>) = voters.iter().partition(runs);
+        if running.len() > missing.len() {
+            return Ok(Step::Wait(format!("a majority of cluster {:016x} starts", cluster.0)));
+        }
+        Err(format!(
+            "cluster {:016x} has no majority, so nothing serves. Start {}. If they are lost for \
+             good, run `raft takeover --force` on node {}, with --without for each of them",
+            cluster.0,
+            list(missing),
+            host.name()
+        ))
+    }
+}

@@ -1,0 +1,369 @@
+//! What a data directory records of takeovers, and how an operator's requests change that.
+
+use std::collections::{BTreeMap, BTreeSet};
+
+use messages::{ClusterId, LogIndex, LogPosition, NodeId};
+
+use super::{Plan, Sites};
+use crate::storage::Identity;
+
+/// What a data directory records of takeovers, beside the node's files.
+#[derive(Clone, Debug, Default, PartialEq, Eq, Hash)]
+pub struct Marks {
+    /// Why the node takes no part in its cluster.
+    pub stop: Option<Stop>,
+    /// The node's last move to another cluster. It stays, and overrules a pinned id.
+    pub succession: Option<Succession>,
+    /// The plan that the node has accepted, or by which it has entered its cluster.
+    pub plan: Option<Plan>,
+    /// The successors of plans that the node has given up without storing an entry of theirs. It
+    /// never accepts these again, so a plan that a majority has given up can commit nothing.
+    pub withdrawn: BTreeSet<ClusterId>,
+    /// Pairs of a cluster that an operator has kept, and another that was abandoned for it.
+    pub abandoned: BTreeSet<(ClusterId, ClusterId)>,
+    /// The sites at the last forced takeover.
+    pub sites: Sites,
+}
+
+/// A node ignores the other members, and keeps its files.
+#[derive(Clone, Copy, Debug, PartialEq, Eq, Hash)]
+pub struct Stop {
+    /// The node's cluster.
+    pub cluster: ClusterId,
+    /// The cluster that serves in its place; `None` while a forced takeover is being prepared.
+    pub successor: Option<ClusterId>,
+    /// That cluster is no descendant of this one, so only an operator ends the stop.
+    pub is_for_rival: bool,
+}
+
+/// A node leaves its cluster for another.
+#[derive(Clone, Debug, PartialEq, Eq, Hash)]
+pub struct Succession {
+    /// The cluster that it leaves.
+    pub from: ClusterId,
+    /// The cluster that it enters.
+    pub to: ClusterId,
+    /// Whether it votes there, or is a standby.
+    pub votes: bool,
+    /// How far the move has got.
+    pub stage: Stage,
+    /// Its last entry in the cluster that it has left, as long as it may return there.
+    pub left_at: Option<LogPosition>,
+    /// Addresses of the two clusters, which the node's list may lack.
+    pub hosts: Vec<String>,
+}
+
+/// How far a node has moved to another cluster.
+#[derive(Clone, Copy, Debug, PartialEq, Eq, Hash)]
+pub enum Stage {
+    /// It has yet to create its directory as a first voter. No node has run on that.
+    Entering,
+    /// It has yet to create its directory, for which it needs the leader.
+    Joining,
+    /// It has its directory.
+    Settled,
+    /// It is to return, unless its log shows entries once it has stopped.
+    Leaving,
+    /// It has yet to take its earlier files out of quarantine.
+    Returning,
+}
+
+/// A step that an operator asks of a running node. Each names the cluster that the node must be in.
+#[derive(Clone, Debug, PartialEq, Eq, Hash)]
+#[expect(missing_docs, reason = "the fields are described with their variants")]
+pub enum Request {
+    /// Stop following, and accept a plan.
+    Prepare(Plan),
+    /// Become a first voter of the successor in the accepted plan.
+    Enter { from: ClusterId, to: ClusterId },
+    /// Join a cluster that has a leader, unless the node's log is newer than `up_to`.
+    Join {
+        from: ClusterId,
+        to: ClusterId,
+        votes: bool,
+        up_to: Option<LogPosition>,
+        hosts: Vec<String>,
+    },
+    /// Give up the accepted plan, and stay stopped.
+    Withdraw { from: ClusterId, to: ClusterId },
+    /// Go back to the previous cluster. A node with entries of this one does so only if `is_void`
+    /// says that none was committed, or that the operator has abandoned them.
+    Return { cluster: ClusterId, is_void: bool },
+    /// Take part in the cluster again, and never stop for the `abandoned` ones. The command of
+    /// version 0.4.0 names none.
+    Resume { cluster: ClusterId, abandoned: Option<BTreeSet<ClusterId>> },
+    /// Stop following without a plan, for the command of version 0.4.0.
+    Stop(ClusterId),
+    /// Create a successor of one voter, for the command of version 0.4.0.
+    FoundAlone { from: ClusterId, to: ClusterId },
+}
+
+impl Request {
+    fn cluster(&self) -> ClusterId {
+        match *self {
+            Request::Prepare(Plan { from, .. })
+            | Request::Enter { from, .. }
+            | Request::Join { from, .. }
+            | Request::Withdraw { from, .. }
+            | Request::FoundAlone { from, .. } => from,
+            Request::Return { cluster, .. }
+            | Request::Resume { cluster, .. }
+            | Request::Stop(cluster) => cluster,
+        }
+    }
+}
+
+/// The node that gets a request.
+#[derive(Clone, Debug)]
+pub struct Receiver<'a> {
+    /// Its name.
+    pub name: &'a str,
+    /// Its cluster.
+    pub cluster: ClusterId,
+    /// Its last entry.
+    pub last: LogPosition,
+    /// It knows a leader.
+    pub has_leader: bool,
+    /// Its own log makes it a standby.
+    pub is_standby: bool,
+    /// It is a witness.
+    pub is_witness: bool,
+    /// The addresses of its cluster's members.
+    pub hosts: Vec<String>,
+}
+
+/// What is to be done with the files of a node that moves. It may be repeated after a crash.
+#[derive(Clone, Debug, PartialEq, Eq)]
+pub enum Move {
+    /// Quarantine them, and create this identity with the state that the node had in that cluster.
+    Found(ClusterId, Identity),
+    /// Quarantine them, and create this identity with an empty log.
+    Enter(Identity),
+    /// Quarantine them.
+    Quarantine,
+    /// Quarantine them, and bring back those of this cluster.
+    Return(ClusterId),
+}
+
+impl Marks {
+    /// Returns the stop, if it is that of this cluster.
+    pub fn stop_of(&self, cluster: ClusterId) -> Option<Stop> {
+        self.stop.filter(|stop| stop.cluster == cluster)
+    }
+
+    /// Returns the cluster for which a node of this one has stopped.
+    pub fn successor_of(&self, cluster: ClusterId) -> Option<ClusterId> {
+        self.stop_of(cluster)?.successor
+    }
+
+    /// Returns the plan that a node of this cluster has accepted, and not yet carried out.
+    pub fn accepted(&self, cluster: ClusterId) -> Option<&Plan> {
+        self.plan.as_ref().filter(|plan| plan.from == cluster)
+    }
+
+    /// Returns the clusters that were abandoned for this one.
+    pub fn abandoned_for(&self, cluster: ClusterId) -> impl Iterator<Item = ClusterId> {
+        self.abandoned.iter().filter(move |(kept, _)| *kept == cluster).map(|(_, other)| *other)
+    }
+
+    /// Returns whether a node of this cluster must ignore the others: it has stopped, or is leaving.
+    pub fn detaches(&self, cluster: ClusterId) -> bool {
+        self.stop_of(cluster).is_some() || self.is_moving(cluster)
+    }
+
+    /// Returns whether the files of a node of this cluster have yet to [move](Marks::next_move).
+    pub fn is_moving(&self, cluster: ClusterId) -> bool {
+        self.succession.as_ref().is_some_and(|it| it.from == cluster || it.is_under_way())
+    }
+
+    /// Returns whether a log holds an entry of a leader of this cluster. A node without one has
+    /// helped to commit nothing there.
+    pub fn has_entries(&self, cluster: ClusterId, last: LogIndex) -> bool {
+        let plan = self.plan.as_ref().filter(|plan| plan.to == cluster);
+        last > plan.map_or(LogIndex(0), Plan::first_index)
+    }
+
+    /// Returns the marks after a request.
+    ///
+    /// # Errors
+    /// Why it is refused.
+    pub fn after(&self, request: Request, own: &Receiver) -> Result<Marks, &'static str> {
+        let cluster = own.cluster;
+        if request.cluster() != cluster {
+            return Err("this node belongs to another cluster");
+        }
+        let (mut next, accepted) = (self.clone(), self.accepted(cluster));
+        let is_stopped = self.stop_of(cluster).is_some();
+        let leave = |to, votes, stage, hosts| match (own.is_witness, to == cluster) {
+            (true, _) => Err("this node is a witness"),
+            (_, true) => Err("a cluster cannot succeed itself"),
+            _ => Ok(Succession { from: cluster, to, votes, stage, left_at: Some(own.last), hosts }),
+        };
+        match request {
+            Request::Prepare(_) | Request::Stop(_) if own.has_leader && !is_stopped => {
+                return Err("this node follows a leader");
+            }
+            Request::Prepare(plan) => next.accept(plan, own)?,
+            Request::Stop(_) if !own.is_standby && !is_stopped => {
+                return Err("this node is no standby");
+            }
+            Request::Stop(_) => next.freeze(cluster),
+            Request::Enter { to, .. } => {
+                let plan = accepted.filter(|plan| plan.to == to).ok_or(OTHER_PLAN)?;
+                if own.last > plan.last || (plan.is_founded_by(own.name) && own.last != plan.last) {
+                    return Err("this node's log has changed since the plan was made");
+                }
+                next.succession = Some(leave(to, true, Stage::Entering, own.hosts.clone())?);
+                (next.stop, next.sites) = (None, plan.sites.clone());
+            }
+            Request::FoundAlone { to, .. } => {
+                match self.stop_of(cluster) {
+                    None => return Err("this node has not stopped following"),
+                    Some(Stop { successor: Some(_), .. }) => {
+                        return Err("this node's cluster has a successor already");
+                    }
+                    Some(_) if accepted.is_some() => return Err(OTHER_PLAN),
+                    Some(_) => {}
+                }
+                next.succession = Some(leave(to, true, Stage::Entering, own.hosts.clone())?);
+                (next.stop, next.plan) = (None, None);
+            }
+            Request::Join { up_to: Some(up_to), .. } if own.last > up_to => {
+                return Err("this node has writes that the new cluster lacks");
+            }
+            Request::Join { to, votes, hosts, .. } => {
+                next.succession = Some(leave(to, votes, Stage::Joining, hosts)?);
+                next.withdraw(cluster);
+                (next.stop, next.plan) = (None, None);
+            }
+            Request::Withdraw { to, .. } if accepted.is_some_and(|plan| plan.to == to) => {
+                next.withdraw(cluster);
+            }
+            Request::Withdraw { .. } => return Err(OTHER_PLAN),
+            Request::Return { is_void, .. } => {
+                let succession = next.succession.as_mut().filter(|it| it.left_at.is_some());
+                succession.ok_or("this node has no earlier files to return to")?.stage =
+                    Stage::Leaving;
+                if is_void {
+                    next.turn_back(None);
+                }
+            }
+            Request::Resume { abandoned: Some(_), .. } if accepted.is_some() => {
+                return Err("a forced takeover has begun meanwhile");
+            }
+            Request::Resume { abandoned, .. } => {
+                let implied = accepted.map(|plan| plan.to).into_iter();
+                let implied = || implied.chain(self.successor_of(cluster)).collect();
+                let abandoned: BTreeSet<ClusterId> = abandoned.unwrap_or_else(implied);
+                if self.successor_of(cluster).is_some_and(|it| !abandoned.contains(&it)) {
+                    return Err("this node has found a successor meanwhile");
+                }
+                next.withdraw(cluster);
+                next.abandoned.extend(abandoned.into_iter().map(|other| (cluster, other)));
+                next.stop = None;
+            }
+        }
+        Ok(next)
+    }
+
+    fn accept(&mut self, plan: Plan, own: &Receiver) -> Result<(), &'static str> {
+        if own.is_witness {
+            return Err("this node is a witness");
+        }
+        if plan.identity(own.name).is_none() {
+            return Err("this node has no part in the plan");
+        }
+        if self.accepted(own.cluster).is_none_or(|accepted| accepted.to != plan.to) {
+            self.withdraw(own.cluster);
+        }
+        // Otherwise the successor of an earlier plan could later serve beside that of this one.
+        if !self.withdrawn.is_subset(&plan.replaces) {
+            return Err(OTHER_PLAN);
+        }
+        self.freeze(own.cluster);
+        self.plan = Some(plan);
+        Ok(())
+    }
+
+    fn freeze(&mut self, cluster: ClusterId) {
+        let frozen = Stop { cluster, successor: None, is_for_rival: false };
+        self.stop = self.stop_of(cluster).or(Some(frozen));
+    }
+
+    /// Gives up the plan that a node of this cluster has accepted, if there is one.
+    pub(super) fn withdraw(&mut self, cluster: ClusterId) {
+        self.withdrawn.extend(self.plan.take_if(|plan| plan.from == cluster).map(|plan| plan.to));
+    }
+
+    /// Reverses the last move. The node will be stopped in its earlier cluster.
+    fn turn_back(&mut self, successor: Option<ClusterId>) {
+        let Some(Succession { from, to, hosts, .. }) = self.succession.take() else { return };
+        self.withdrawn.extend(self.plan.take().filter(|plan| plan.to == to).map(|plan| plan.to));
+        self.stop = Some(Stop { cluster: from, successor, is_for_rival: false });
+        let (votes, stage, left_at) = (false, Stage::Returning, None);
+        self.succession = Some(Succession { from: to, to: from, votes, stage, left_at, hosts });
+    }
+
+    /// Returns what a stopped node that [is moving](Marks::is_moving) does with its files, and its
+    /// marks after that. `last` is the end of its log, and counts only in [`Stage::Leaving`].
+    pub fn next_move(&self, name: &str, last: LogIndex) -> (Option<Move>, Marks) {
+        let mut next = self.clone();
+        let Some(succession) = &mut next.succession else { return (None, next) };
+        let Succession { from, to, stage, .. } = *succession;
+        succession.stage = Stage::Settled;
+        let work = match stage {
+            Stage::Entering => {
+                let plan = self.plan.as_ref().filter(|plan| plan.to == to);
+                Some(match plan.and_then(|plan| plan.identity(name)) {
+                    Some(identity) if identity.joined => Move::Enter(identity),
+                    Some(identity) => Move::Found(from, identity),
+                    None => {
+                        let node = NodeId(!to.0);
+                        let members = BTreeMap::from([(node, name.to_owned())]);
+                        Move::Found(from, Identity { cluster: to, node, members, joined: false })
+                    }
+                })
+            }
+            Stage::Joining | Stage::Settled => {
+                succession.stage = Stage::Joining;
+                Some(Move::Quarantine)
+            }
+            Stage::Leaving if self.has_entries(to, last) => None,
+            Stage::Leaving => {
+                next.turn_back(None);
+                None
+            }
+            Stage::Returning => Some(Move::Return(to)),
+        };
+        (work, next)
+    }
+
+    /// Returns the marks of a node that has found no leader to join, if it can go back instead.
+    pub fn after_failed_join(&self) -> Option<Marks> {
+        let can_return = |it: &&Succession| it.stage == Stage::Joining && it.left_at.is_some();
+        let successor = self.succession.as_ref().filter(can_return)?.to;
+        let mut next = self.clone();
+        next.turn_back(Some(successor));
+        Some(next)
+    }
+
+    /// Returns the marks with which a node creates a directory at a leader's word. If it replaces
+    /// one of the same cluster, the node may have stored entries there, and must never return.
+    pub fn after_admission(&self) -> Marks {
+        let mut next = self.clone();
+        if let Some(succession) = &mut next.succession {
+            succession.left_at.take_if(|_| succession.stage != Stage::Joining);
+            succession.stage = Stage::Settled;
+        }
+        next
+    }
+}
+
+impl Succession {
+    /// Returns whether the files must move, whichever cluster they belong to now.
+    pub fn is_under_way(&self) -> bool {
+        matches!(self.stage, Stage::Entering | Stage::Leaving | Stage::Returning)
+    }
+}
+
+const OTHER_PLAN: &str = "another forced takeover or a cancellation has got there first";

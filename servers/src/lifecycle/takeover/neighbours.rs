@@ -1,0 +1,104 @@
+//! What a node concludes from the reports of other hosts: whether another cluster serves in the
+//! place of its own. Must only be given reports of hosts that have proved the cluster's secret.
+
+use std::collections::BTreeSet;
+
+use messages::{ClusterId, LogIndex};
+
+use super::{Marks, Sites, Stop, Summary};
+
+/// A running node, as far as it matters for the choice between two clusters.
+#[derive(Clone, Copy, Debug)]
+pub struct Neighbour<'a> {
+    /// Its cluster.
+    pub cluster: ClusterId,
+    /// The clusters that this one has replaced.
+    pub superseded: &'a BTreeSet<ClusterId>,
+    /// The number of voters.
+    pub voters: usize,
+    /// It knows a leader. For the node that decides, also that it has begun to serve.
+    pub has_leader: bool,
+    /// It has answered at the address of a member of the deciding node's cluster.
+    pub is_at_member: bool,
+    /// What it tells of its marks.
+    pub summary: &'a Summary,
+}
+
+impl Marks {
+    /// Returns what a node of this cluster, whose log ends at `last`, tells others.
+    pub fn summary(&self, cluster: ClusterId, last: LogIndex) -> Summary {
+        Summary {
+            is_tentative: !self.has_entries(cluster, last),
+            is_superseded: self.successor_of(cluster).is_some(),
+            is_configured_standby: false,
+            abandoned: self.abandoned_for(cluster).collect(),
+            sites: self.sites.clone(),
+        }
+    }
+
+    /// Returns the marks after learning from other nodes of the same cluster. So a node that was
+    /// down or has lost its disk follows an operator's `--cancel` or `--resume`, too.
+    pub fn after_peers<'a>(
+        &self,
+        cluster: ClusterId,
+        peers: impl IntoIterator<Item = &'a Summary>,
+    ) -> Marks {
+        let mut next = self.clone();
+        for peer in peers {
+            next.abandoned.extend(peer.abandoned.iter().map(|other| (cluster, *other)));
+            if next.sites == Sites::default() {
+                next.sites.clone_from(&peer.sites);
+            }
+        }
+        let abandoned = BTreeSet::from_iter(next.abandoned_for(cluster));
+        let was_cancelled = self.accepted(cluster).is_some_and(|it| abandoned.contains(&it.to));
+        if was_cancelled {
+            next.withdraw(cluster);
+        }
+        if let Some(stop) = self.stop_of(cluster)
+            && !stop.is_for_rival
+            && stop.successor.map_or(was_cancelled, |it| abandoned.contains(&it))
+        {
+            next.stop = next.accepted(cluster).map(|_| Stop { successor: None, ..stop });
+        }
+        next
+    }
+
+    /// Returns the marks after a round of questions, in which these nodes have answered.
+    pub fn after_round(&self, own: Neighbour, others: &[Neighbour]) -> Marks {
+        let cluster = own.cluster;
+        let peers = others.iter().filter(|other| other.cluster == cluster);
+        let mut next = self.after_peers(cluster, peers.map(|peer| peer.summary));
+        if next.successor_of(cluster).is_none()
+            && let Some(stop) = others.iter().find_map(|other| next.stop_for(own, *other))
+        {
+            next.stop = Some(stop);
+        }
+        next
+    }
+
+    /// Returns the stop that another node causes, if it does.
+    fn stop_for(&self, own: Neighbour, other: Neighbour) -> Option<Stop> {
+        let (cluster, its) = (own.cluster, other.summary);
+        if other.cluster == cluster || its.is_tentative || its.is_superseded {
+            return None;
+        }
+        let stop = |is_for_rival| Stop { cluster, successor: Some(other.cluster), is_for_rival };
+        if other.has_leader && its.abandoned.contains(&cluster) {
+            return Some(stop(true));
+        }
+        if self.abandoned.contains(&(cluster, other.cluster)) {
+            return None;
+        }
+        if other.superseded.contains(&cluster) {
+            // A node with an empty log knows no members.
+            return (other.is_at_member || own.summary.is_tentative).then(|| stop(false));
+        }
+        // Two groups that each left the other out have taken over. The one that serves already
+        // goes on. If both do, all nodes must choose alike.
+        let is_rival = !own.superseded.contains(&other.cluster)
+            && !own.superseded.is_disjoint(other.superseded);
+        let loses = !own.has_leader || (own.voters, cluster) < (other.voters, other.cluster);
+        (is_rival && other.has_leader && loses).then(|| stop(true))
+    }
+}

@@ -1,0 +1,105 @@
+//! What `raft takeover --force` refuses before it changes anything, and its requests on the wire.
+
+use std::collections::BTreeSet;
+
+use admin::takeover::{Recorded, arguments};
+use messages::LogPosition;
+use servers::lifecycle::takeover::command::{Command, Goal, Host, Role, Step};
+
+use super::*;
+
+/// The standbys b and c of the lost voter a.
+fn standbys() -> Vec<Host> {
+    let members = [("a", Role::Voter), ("b", Role::Standby), ("c", Role::Standby)];
+    let host = |contact: &Contact| Host {
+        contact: contact.clone(),
+        cluster: CLUSTER,
+        superseded: BTreeSet::new(),
+        last: LAST,
+        marks: Marks::default(),
+        members: members.map(|(name, role)| (name.to_owned(), role)).into(),
+        addresses: Vec::new(),
+        groups: vec![["b", "c"].map(str::to_owned).into()],
+        listed: BTreeSet::new(),
+        leader: None,
+        serves: false,
+        is_intact: true,
+        is_settled: false,
+        is_outdated: false,
+        clock_ahead: 0,
+        free: Some(10 << 20),
+        size: 10 << 20,
+    };
+    report(A).members[1..].iter().map(host).collect()
+}
+
+fn force(hosts: &[Host]) -> Step {
+    Command::new(Goal::Force, BTreeSet::new(), hosts).expect("a cluster").next(hosts)
+}
+
+#[test]
+fn a_takeover_that_would_fail_or_do_harm_is_refused_with_its_cause() {
+    type Fault = fn(&mut Vec<Host>);
+    let cases: [(Fault, &str); 6] = [
+        (|hosts| hosts[1].is_outdated = true, "node c runs a version that is too old"),
+        (
+            |hosts| hosts[1].free = Some(9 << 20),
+            "node c has 9 MiB of free disk space, and needs 10",
+        ),
+        (|hosts| hosts[1].leader = Some("a".into()), "node a still leads"),
+        (|hosts| hosts.iter_mut().for_each(|it| it.groups.clear()), "nothing to take over"),
+        (|hosts| hosts.truncate(1), "standby c does not answer"),
+        (
+            |hosts| (hosts[1].is_intact, hosts[1].last.index) = (false, LogIndex(10)),
+            "node c has the newest writes, but its data or files have failed a check",
+        ),
+    ];
+    assert!(matches!(force(&standbys()), Step::Order(_)));
+    for (fault, words) in cases {
+        let mut hosts = standbys();
+        fault(&mut hosts);
+        let step = force(&hosts);
+        assert!(matches!(&step, Step::Blocked(why) if why.contains(words)), "{step:?}");
+    }
+}
+
+#[test]
+fn requests_and_marks_are_read_as_they_were_written_and_cut_ones_do_no_harm() {
+    let Step::Order(orders) = force(&standbys()) else { panic!("no plan") };
+    let Request::Prepare(plan) = orders[0].1.clone() else { panic!("{orders:?}") };
+    let (from, to, hosts) = (CLUSTER, SUCCESSOR, vec!["b:1".to_owned()]);
+    let requests = [
+        Request::Prepare(plan.clone()),
+        Request::Enter { from, to },
+        Request::Withdraw { from, to },
+        Request::Return { cluster: to, is_void: true },
+        Request::Return { cluster: to, is_void: false },
+        Request::Resume { cluster: from, abandoned: None },
+        Request::Resume { cluster: from, abandoned: Some([to].into()) },
+        Request::Join { from, to, votes: true, up_to: Some(LAST), hosts: hosts.clone() },
+        Request::Join { from, to, votes: false, up_to: None, hosts: hosts.clone() },
+        Request::Stop(from),
+    ];
+    for request in requests {
+        let words = arguments::write(request.clone());
+        let words = Vec::from_iter(words.iter().map(String::as_str));
+        assert_eq!(arguments::read(words[0], &words[1..]), Some(request.clone()));
+        for length in 1..words.len() {
+            assert_ne!(arguments::read(words[0], &words[1..length]), Some(request.clone()));
+        }
+    }
+    for stage in [Stage::Entering, Stage::Joining, Stage::Settled, Stage::Leaving, Stage::Returning]
+    {
+        let (left_at, hosts) = (Some(LogPosition::ZERO), hosts.clone());
+        let marks = Marks {
+            stop: Some(Stop { cluster: from, successor: Some(to), is_for_rival: true }),
+            succession: Some(Succession { from, to, votes: true, stage, left_at, hosts }),
+            withdrawn: [to].into(),
+            abandoned: [(from, to)].into(),
+            sites: plan.sites.clone(),
+            plan: Some(plan.clone()),
+        };
+        let json = serde_json::to_string(&Recorded::from(marks.clone())).unwrap();
+        assert_eq!(Marks::from(serde_json::from_str::<Recorded>(&json).unwrap()), marks);
+    }
+}
