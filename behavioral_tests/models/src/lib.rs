@@ -59,7 +59,8 @@
 //! `prelude` (preludes) · [`explore`] · [`script`] (writes a path as a golden script).
 //!
 //! There are no settings for snapshots. Replaced data directories and witnesses need longer paths,
-//! and have models with larger steps: [`directories`] and [`witnesses`].
+//! and have models with larger steps: [`directories`] and [`witnesses`]. [`takeovers`] explores
+//! the decisions of a forced takeover instead of the rules.
 
 pub mod action;
 mod checks;
@@ -75,6 +76,7 @@ mod requests;
 pub mod script;
 pub mod settings;
 mod stage;
+pub mod takeovers;
 pub mod witnesses;
 mod world;
 

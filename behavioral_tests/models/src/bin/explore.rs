@@ -7,7 +7,7 @@ use std::sync::LazyLock;
 use std::time::Instant;
 
 use models::directories::{SCENARIOS, Scenario};
-use models::{Explored, Limits, RULES, SETTINGS, Setting, witnesses};
+use models::{Explored, Limits, RULES, SETTINGS, Setting, takeovers, witnesses};
 use structopt::StructOpt;
 use structopt::clap::AppSettings;
 
@@ -43,6 +43,7 @@ static WORLDS: LazyLock<String> = LazyLock::new(|| {
     let world = |(name, about)| format!("\n    {name:<3} {about}");
     let scenarios = SCENARIOS.iter().map(|one| (one.name, one.about));
     let scenarios = scenarios.chain(witnesses::SCENARIOS.iter().map(|one| (one.name, one.about)));
+    let scenarios = scenarios.chain(takeovers::SCENARIOS.iter().map(|one| (one.name, one.about)));
     let worlds: String =
         SETTINGS.iter().map(|one| (one.name, one.about)).chain(scenarios).map(world).collect();
     format!("WORLDS:{worlds}\n\nEXAMPLE:\n    explore --config M2 --threads 4")
@@ -51,7 +52,8 @@ static WORLDS: LazyLock<String> = LazyLock::new(|| {
 fn name(name: &str) -> Result<String, String> {
     let exists = Setting::named(name).is_some()
         || Scenario::named(name).is_some()
-        || witnesses::Scenario::named(name).is_some();
+        || witnesses::Scenario::named(name).is_some()
+        || takeovers::Scenario::named(name).is_some();
     exists.then(|| name.to_owned()).ok_or_else(|| format!("no world is '{name}'; --help names all"))
 }
 
@@ -73,8 +75,10 @@ fn main() -> ExitCode {
     }
     let mut directories = SCENARIOS.iter().filter(|one| is_chosen(one.name));
     let mut witnesses = witnesses::SCENARIOS.iter().filter(|one| is_chosen(one.name));
+    let mut takeovers = takeovers::SCENARIOS.iter().filter(|one| is_chosen(one.name));
     if !directories.all(|one| holds(one.name, one.about, || one.explore(options.threads)))
         || !witnesses.all(|one| holds(one.name, one.about, || one.explore(options.threads)))
+        || !takeovers.all(|one| holds(one.name, one.about, || one.explore(options.threads)))
     {
         return ExitCode::FAILURE;
     }

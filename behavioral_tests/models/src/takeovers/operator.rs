@@ -1,0 +1,109 @@
+//! A run of `raft takeover`.
+
+use std::collections::BTreeSet;
+
+use servers::lifecycle::takeover::Request;
+use servers::lifecycle::takeover::command::{Command, Goal, Host, Role, Step};
+
+use super::node::{Bits, HOSTS, NAMES, bits, has, place};
+use super::world::World;
+
+#[derive(Clone, Debug, PartialEq, Eq, Hash)]
+pub(super) struct Operator {
+    command: Command,
+    pub goal: Goal,
+    /// The host on whose side of a partition it runs.
+    at: usize,
+    pub without: Bits,
+    /// The nodes that have answered at first. Only these are asked again.
+    pub found: Bits,
+    /// Those, and the standbys that they have named.
+    pub known: Bits,
+    /// The requests that it has yet to deliver.
+    orders: Vec<(String, Request)>,
+}
+
+impl World {
+    /// Returns the nodes that answer a command at this host.
+    pub fn answering(&self, at: usize) -> Bits {
+        bits(HOSTS.filter(|it| self.reaches(at, *it) && self.nodes[*it].running().is_some()))
+    }
+
+    /// Returns the reports of these nodes, that of `at` first.
+    fn reports(&self, at: usize, hosts: Bits) -> Vec<Host> {
+        let asked = [at].into_iter().chain(HOSTS.filter(|host| *host != at));
+        let report =
+            |it: usize| self.nodes[it].report(NAMES[it], self.leader_of(it), self.serves(it));
+        asked.filter(|it| has(hosts & self.answering(at), *it)).filter_map(report).collect()
+    }
+
+    /// Starts a command, or returns why it refuses to start.
+    pub fn operator(&self, goal: Goal, at: usize, without: Bits) -> Result<Operator, String> {
+        let found = self.answering(at);
+        let names = HOSTS.filter(|host| has(without, *host)).map(|host| NAMES[host].to_owned());
+        let command = Command::new(goal, BTreeSet::from_iter(names), &self.reports(at, found))?;
+        let named =
+            HOSTS.filter(|it| has(found, *it)).map(|it| self.files(it).with_role(Role::Standby));
+        let known = named.fold(found, |known, standbys| known | standbys);
+        Ok(Operator { command, goal, at, without, found, known, orders: Vec::new() })
+    }
+
+    /// Starts a command at this host, unless two are running.
+    pub fn begin_command(&mut self, goal: Goal, at: usize, omits_silent: bool) -> Option<()> {
+        let without = if omits_silent { bits(HOSTS) & !self.answering(at) } else { 0 };
+        let free = self.operators.iter().position(Option::is_none)?;
+        self.operators[free] = self.operator(goal, at, without).ok();
+        Some(())
+    }
+
+    /// Returns the next step of a command that has delivered its requests.
+    pub fn next_step(&self, operator: &mut Operator) -> Step {
+        operator.command.next(&self.reports(operator.at, operator.found))
+    }
+
+    pub fn advance_command(&mut self, place: usize) {
+        let Some(mut operator) = self.operators[place].take() else { return };
+        let goes_on = if operator.orders.is_empty() {
+            match self.next_step(&mut operator) {
+                Step::Order(orders) => {
+                    operator.orders = orders;
+                    true
+                }
+                Step::Wait(_) | Step::Blocked(_) => true,
+                Step::Done(result) => {
+                    self.check_done(&operator, &result);
+                    false
+                }
+            }
+        } else {
+            let (name, request) = operator.orders.remove(0);
+            // The real command tries again for a while, which is like a repeated one.
+            self.deliver(&operator, &name, request).is_some()
+        };
+        self.operators[place] = goes_on.then_some(operator);
+    }
+
+    fn deliver(&mut self, operator: &Operator, name: &str, request: Request) -> Option<()> {
+        let host = Some(place(name)).filter(|host| self.reaches(operator.at, *host))?;
+        let receiver = self.nodes[host].receiver(name, self.leader_of(host).is_some())?;
+        let node = &mut self.nodes[host];
+        node.marks = node.marks.after(request.clone(), &receiver).ok()?;
+        if node.is_moving() {
+            node.stop();
+        }
+        match request {
+            Request::Join { .. } if operator.goal == Goal::Rejoin => node.promised = 0,
+            Request::Return { cluster, .. } if self.abandoned.contains(&cluster) => {
+                node.promised = 0
+            }
+            Request::Resume { abandoned: Some(abandoned), .. } => {
+                if operator.goal == Goal::Cancel && operator.without == 0 {
+                    self.cancelled.extend(abandoned.difference(&self.abandoned));
+                }
+                self.abandoned.extend(abandoned);
+            }
+            _ => {}
+        }
+        Some(())
+    }
+}

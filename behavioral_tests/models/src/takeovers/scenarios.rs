@@ -1,0 +1,129 @@
+//! The bounds of the model: which events happen, and in which order.
+
+use servers::lifecycle::takeover::command::Goal::{self, Cancel, Force, Rejoin, Resume};
+
+use self::Event::*;
+use super::checks::Expectation::{self, NoDeadEnd, Voters};
+
+const A: usize = 0;
+const D: usize = 1;
+const E: usize = 2;
+const F: usize = 3;
+const SECOND: &[usize] = &[D, E, F];
+
+/// Something that happens to the hosts, at any moment after the event before it.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub(super) enum Event {
+    /// A client writes, if a cluster serves.
+    Write,
+    Crash(&'static [usize]),
+    CrashAnyStandby,
+    /// These hosts start, unless they run. One that has no files joins the cluster that it finds.
+    Start(&'static [usize]),
+    /// Those of these hosts that are down lose their disks.
+    EmptyStopped(&'static [usize]),
+    /// From now on, just these hosts cannot reach the others.
+    CutOff(&'static [usize]),
+    /// An operator runs a command at this host.
+    Run(Goal, usize),
+    /// The same, with `--without` for each node that does not answer.
+    RunWithoutSilent(Goal, usize),
+    KillCommands,
+    /// The next event waits until nodes and commands have nothing left to do.
+    Rest,
+    /// The same, and then this must hold.
+    Expect(Expectation),
+}
+
+/// The bounds of one exploration.
+#[derive(Debug)]
+pub struct Scenario {
+    /// Its name for `explore --config`.
+    pub name: &'static str,
+    /// What it is about.
+    pub about: &'static str,
+    /// The number of standbys at first.
+    pub(super) standbys: usize,
+    /// The host whose clock is a day ahead.
+    pub(super) wrong_clock: Option<usize>,
+    pub(super) events: &'static [Event],
+}
+
+impl Scenario {
+    /// Returns the scenario with this name.
+    pub fn named(name: &str) -> Option<&'static Scenario> {
+        SCENARIOS.iter().find(|scenario| scenario.name == name)
+    }
+}
+
+const fn scenario(name: &'static str, about: &'static str, events: &'static [Event]) -> Scenario {
+    Scenario { name, about, standbys: 3, wrong_clock: None, events }
+}
+
+#[rustfmt::skip]
+const LOST_FOR_GOOD: &[Event] = &[
+    Crash(&[A]), Run(Force, D), CrashAnyStandby, KillCommands, Expect(NoDeadEnd),
+    RunWithoutSilent(Force, E), Rest, Write, Rest, Start(SECOND), Expect(NoDeadEnd),
+];
+
+/// All scenarios.
+#[rustfmt::skip]
+pub static SCENARIOS: &[Scenario] = &[
+    scenario("T0", "a standby and the command crash; both start again", &[
+        Write, Crash(&[A]), Run(Force, D), CrashAnyStandby, KillCommands, Start(SECOND), Rest,
+        Run(Force, E), Expect(Voters(SECOND)),
+    ]),
+    scenario("T1", "a standby is lost during the takeover, and returns late", LOST_FOR_GOOD),
+    Scenario { standbys: 2, ..scenario("T2", "the same with two standbys", LOST_FOR_GOOD) },
+    scenario("T3", "a takeover is cancelled without a standby, which returns at the next one", &[
+        Crash(&[A]), Run(Force, D), CrashAnyStandby, KillCommands, Rest,
+        RunWithoutSilent(Cancel, E), Rest, Start(&[A]), Rest, Write, Rest,
+        Crash(&[A]), Start(SECOND), Rest, Run(Force, E), Expect(NoDeadEnd),
+    ]),
+    scenario("T4", "one operator takes over while another cancels", &[
+        Crash(&[A]), Run(Force, D), Run(Cancel, E), Rest, Start(&[A]), Expect(NoDeadEnd),
+    ]),
+    scenario("T5", "two operators take over at once", &[
+        Crash(&[A]), Run(Force, D), Run(Force, F), Expect(NoDeadEnd),
+    ]),
+    Scenario { standbys: 2, ..scenario("T6", "a standby misses the addition of another", &[
+        Crash(&[D]), Start(&[F]), Rest, Crash(&[E]), Write, Crash(&[A]), Start(SECOND),
+        Run(Force, D), Expect(Voters(SECOND)),
+    ]) },
+    scenario("T7", "a partition parts the standbys, and each side leaves the other out", &[
+        Crash(&[A]), Run(Force, D), CutOff(&[D]), KillCommands, RunWithoutSilent(Force, D), Rest,
+        RunWithoutSilent(Force, E), Rest, Write, CutOff(&[]), Expect(NoDeadEnd),
+    ]),
+    scenario("T8", "the old cluster is resumed, and hosts of its successor return", &[
+        Crash(&[A]), Run(Force, D), Rest, Start(&[A]), Rest, Crash(SECOND), Run(Resume, A), Rest,
+        Start(&[F]), Write, Crash(&[F]), Expect(Voters(&[A])),
+        Start(SECOND), Expect(Voters(&[A])), Run(Rejoin, A), Expect(Voters(&[A])),
+    ]),
+    scenario("T9", "three takeovers, each followed by a rejoin", &[
+        Write, Rest, Crash(&[A]), Run(Force, D), Rest, Run(Rejoin, D), Rest, Start(&[A]), Rest,
+        Run(Rejoin, A), Rest, Write, Rest, Crash(&[D, E]), Run(Force, F), Rest, Start(SECOND), Rest,
+        Run(Rejoin, D), Expect(Voters(&[A])), Write, Rest, Crash(&[A]), Run(Force, F),
+        Expect(Voters(SECOND)),
+    ]),
+    Scenario { wrong_clock: Some(D), ..scenario("T10", "the founder's clock is a day ahead", &[
+        Crash(&[A]), Run(Force, D), Crash(&[E, F]), KillCommands, RunWithoutSilent(Force, D), Rest,
+        Start(SECOND), Expect(NoDeadEnd),
+    ]) },
+    scenario("T11", "a standby loses its disk, and so does the first site", &[
+        Write, Crash(&[A]), Run(Force, D), CrashAnyStandby, KillCommands, EmptyStopped(SECOND),
+        Start(SECOND), Rest, RunWithoutSilent(Force, E), Rest, EmptyStopped(&[A]), Start(&[A]),
+        Expect(Voters(SECOND)),
+    ]),
+    scenario("T12", "the successor is lost while the first site rejoins", &[
+        Crash(&[A]), Run(Force, D), Rest, Start(&[A]), Rest, Run(Rejoin, A), Crash(&[D, E]), Rest,
+        Crash(&[F]), Expect(NoDeadEnd),
+    ]),
+    scenario("T13", "the first site returns and writes during the takeover", &[
+        Crash(&[A]), Run(Force, D), Start(&[A]), Write, Crash(&[A]), Rest, Run(Force, E),
+        Expect(Voters(SECOND)),
+    ]),
+    scenario("T14", "a standby is left out while it is only cut off, and gets further writes", &[
+        CutOff(&[A, F]), RunWithoutSilent(Force, D), Write, Rest, Crash(&[A]), CutOff(&[]),
+        Run(Force, F), Expect(NoDeadEnd),
+    ]),
+];

@@ -1,0 +1,320 @@
+//! A state of the model, and what the nodes and the events do to it.
+
+use std::collections::BTreeSet;
+
+use messages::{ClusterId, LogIndex, LogPosition, Term};
+use servers::lifecycle::takeover::command::Role;
+use servers::lifecycle::takeover::{Marks, Neighbour, Stage, Summary, site_votes};
+
+use super::node::{Bits, Files, HOSTS, NAMES, Node, bits, has, place};
+use super::operator::Operator;
+use super::scenarios::{Event, Scenario};
+
+const FIRST_CLUSTER: ClusterId = ClusterId(1);
+const DAY: i64 = 86_400_000_000;
+
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub(super) enum Action {
+    /// A node moves its files, and stores its marks.
+    Move(usize),
+    /// An empty node joins the leader that it reaches, or gives that up.
+    Join(usize),
+    /// A node asks the others.
+    Ask(usize),
+    Elect(usize),
+    /// A node gets the log of its leader.
+    Follow(usize),
+    /// A command reads the nodes, or delivers its next request.
+    Command(usize),
+    /// The scenario's next event, and the host that it strikes if it leaves a choice.
+    Event(Event, usize),
+    /// The same for a node that has just moved its files, but not stored its marks.
+    EventDuringMove(Event, usize),
+}
+
+#[derive(Clone, Debug, Default, PartialEq, Eq, Hash)]
+pub(super) struct World {
+    pub nodes: [Node; 4],
+    pub operators: [Option<Operator>; 2],
+    /// The hosts on one side of a partition.
+    pub cut_off: Bits,
+    /// The number of events so far.
+    pub past: usize,
+    pub writes: usize,
+    /// The clusters that have committed an entry.
+    pub established: BTreeSet<ClusterId>,
+    /// The clusters that an operator has given up.
+    pub abandoned: BTreeSet<ClusterId>,
+    /// Those of them that a `--cancel` without `--without` has given up.
+    pub cancelled: BTreeSet<ClusterId>,
+    pub broken: Option<String>,
+}
+
+impl World {
+    pub fn new(scenario: &Scenario) -> World {
+        let role = |host| if host == 0 { Role::Voter } else { Role::Standby };
+        let members = [0, 1, 2, 3].map(|host| (host <= scenario.standbys).then(|| role(host)));
+        let last = LogPosition { term: Term(1), index: LogIndex(1) };
+        let files = Files { cluster: FIRST_CLUSTER, term: 1, last, members, ..Files::default() };
+        let node = |host: usize| Node {
+            is_up: members[host].is_some(),
+            files: members[host].map(|_| files.clone()),
+            leads: host == 0,
+            has_asked: members[host].is_some(),
+            clock_ahead: if scenario.wrong_clock == Some(host) { DAY } else { 0 },
+            ..Node::default()
+        };
+        let nodes = [0, 1, 2, 3].map(node);
+        World { nodes, established: [FIRST_CLUSTER].into(), ..World::default() }
+    }
+
+    pub fn reaches(&self, one: usize, other: usize) -> bool {
+        has(self.cut_off, one) == has(self.cut_off, other)
+    }
+
+    /// Returns the nodes with which a node exchanges messages, itself included.
+    fn peers(&self, host: usize) -> Bits {
+        let cluster = self.nodes[host].running().map(|files| files.cluster);
+        let takes_part = |host: usize| cluster.is_some_and(|it| self.nodes[host].takes_part_in(it));
+        bits(
+            HOSTS.filter(|peer| takes_part(host) && takes_part(*peer) && self.reaches(host, *peer)),
+        )
+    }
+
+    pub fn leader_of(&self, host: usize) -> Option<usize> {
+        let peers = self.peers(host);
+        let has_it = |leader: usize| self.files(leader).members[host].is_some();
+        HOSTS.into_iter().find(|it| has(peers, *it) && self.nodes[*it].leads && has_it(*it))
+    }
+
+    pub fn files(&self, host: usize) -> &Files {
+        self.nodes[host].files.as_ref().expect("the node has files")
+    }
+
+    /// Returns the nodes that hold all of a leader's log.
+    fn holders(&self, leader: usize) -> Bits {
+        let own = self.files(leader);
+        let is_same = |files: &Files| (files.cluster, files.last) == (own.cluster, own.last);
+        bits(HOSTS.filter(|host| self.nodes[*host].files.as_ref().is_some_and(is_same)))
+    }
+
+    /// Returns whether a node leads, and has committed all of its log.
+    pub fn serves(&self, host: usize) -> bool {
+        let node = &self.nodes[host];
+        node.leads && node.has_asked && self.files(host).is_majority(self.holders(host))
+    }
+
+    /// Returns the actions of nodes and commands that may be possible.
+    pub fn own_actions(&self) -> Vec<Action> {
+        let mut actions = Vec::new();
+        for (host, node) in self.nodes.iter().enumerate().filter(|(_, node)| node.is_up) {
+            match (node.is_moving(), &node.files, self.leader_of(host)) {
+                (true, ..) => actions.push(Action::Move(host)),
+                (_, None, _) => actions.push(Action::Join(host)),
+                (_, _, Some(leader)) if leader == host => actions.push(Action::Ask(host)),
+                (_, _, Some(_)) => actions.extend([Action::Ask(host), Action::Follow(host)]),
+                (_, _, None) => actions.extend([Action::Ask(host), Action::Elect(host)]),
+            }
+        }
+        let running = self.operators.iter().enumerate().filter(|(_, it)| it.is_some());
+        actions.extend(running.map(|(place, _)| Action::Command(place)));
+        actions
+    }
+
+    /// Returns the ways in which an event can happen now.
+    pub fn ways(&self, event: Event) -> Vec<Action> {
+        let Event::CrashAnyStandby = event else { return vec![Action::Event(event, 0)] };
+        let up = HOSTS.skip(1).filter(|host| self.nodes[*host].is_up);
+        let moving = up.clone().filter(|host| self.nodes[*host].is_moving());
+        let torn = moving.map(|host| Action::EventDuringMove(event, host));
+        up.map(|host| Action::Event(event, host)).chain(torn).collect()
+    }
+
+    /// Returns the state after an action, unless the action is impossible or changes nothing.
+    pub fn after(&self, action: Action) -> Option<World> {
+        let mut next = self.clone();
+        match action {
+            Action::Move(host) => next.nodes[host].marks = next.nodes[host].move_files(NAMES[host]),
+            Action::Join(host) => next.join(host)?,
+            Action::Ask(host) => next.ask(host)?,
+            Action::Elect(host) => next.elect(host)?,
+            Action::Follow(host) => next.copy(self.leader_of(host)?, host),
+            Action::Command(place) => next.advance_command(place),
+            Action::Event(event, host) => next.suffer(event, host)?,
+            Action::EventDuringMove(event, host) => {
+                next.nodes[host].move_files(NAMES[host]);
+                next.suffer(event, host)?;
+            }
+        }
+        next.update_leaders();
+        next.skip_idle_first_rounds();
+        next.check_always();
+        (next != *self).then_some(next)
+    }
+
+    /// Ends a node's first round at once if that would teach it nothing. This divides the number of
+    /// states, and later rounds still happen at any moment.
+    fn skip_idle_first_rounds(&mut self) {
+        for host in HOSTS {
+            let node = &self.nodes[host];
+            if !node.has_asked && self.marks_after_round(host).as_ref() == Some(&node.marks) {
+                self.nodes[host].has_asked = true;
+            }
+        }
+    }
+
+    /// Lets leaders without a majority step down, and the others commit.
+    fn update_leaders(&mut self) {
+        for host in HOSTS {
+            self.nodes[host].leads &=
+                self.peers(host) != 0 && self.files(host).is_majority(self.peers(host));
+            let holders = if self.nodes[host].leads { self.holders(host) } else { continue };
+            let Files { cluster, writes, .. } = *self.files(host);
+            if self.files(host).is_majority(holders) {
+                if self.established.insert(cluster) {
+                    self.check_first_commit(host, holders);
+                }
+                HOSTS
+                    .filter(|it| has(holders, *it))
+                    .for_each(|it| self.nodes[it].promised |= writes);
+            }
+        }
+    }
+
+    fn append(&mut self, leader: usize, change: impl FnOnce(&mut Files)) {
+        let files = self.nodes[leader].files.as_mut().expect("a leader has files");
+        files.last = LogPosition { term: Term(files.term), index: files.last.index.next() };
+        change(files);
+    }
+
+    fn copy(&mut self, leader: usize, host: usize) {
+        self.nodes[host].files = self.nodes[leader].files.clone();
+    }
+
+    fn elect(&mut self, host: usize) -> Option<()> {
+        let (own, peers) = (self.files(host), self.peers(host));
+        let voters = peers & own.with_role(Role::Voter);
+        let grants = |it: &usize| has(voters, *it) && self.files(*it).last <= own.last;
+        let votes = Vec::from_iter(HOSTS.filter(grants));
+        if !has(voters, host) || !own.is_majority(bits(votes.iter().copied())) {
+            return None;
+        }
+        let term = votes.iter().map(|voter| self.files(*voter).term).max()? + 1;
+        self.check_clocks(host, &votes);
+        for voter in votes {
+            self.nodes[voter].files.as_mut()?.term = term;
+        }
+        self.nodes[host].leads = true;
+        self.append(host, |_| {});
+        Some(())
+    }
+
+    fn join(&mut self, host: usize) -> Option<()> {
+        let marks = self.nodes[host].marks.clone();
+        let is_wanted = |leader: &usize| {
+            self.serves(*leader)
+                && self.reaches(host, *leader)
+                && marks.succession.as_ref().is_none_or(|it| it.to == self.files(*leader).cluster)
+        };
+        let Some(leader) = HOSTS.into_iter().find(is_wanted) else {
+            self.nodes[host].marks = marks.after_failed_join()?;
+            return Some(());
+        };
+        if self.files(leader).members[host].is_none() {
+            let voters = self.files(leader).with_role(Role::Voter);
+            let sites = &self.nodes[leader].marks.sites;
+            let by_site = site_votes(sites, NAMES[host], |name| has(voters, place(name)));
+            let told = marks.succession.as_ref().filter(|it| it.stage == Stage::Joining);
+            let votes = told.map(|it| it.votes).or(by_site).unwrap_or(host == 0);
+            let role = if votes { Role::Voter } else { Role::Standby };
+            self.append(leader, |files| files.members[host] = Some(role));
+            let told = self.peers(leader) & voters;
+            HOSTS.filter(|voter| has(told, *voter)).for_each(|voter| self.copy(leader, voter));
+        }
+        self.nodes[host].marks = marks.after_admission();
+        self.copy(leader, host);
+        Some(())
+    }
+
+    fn ask(&mut self, host: usize) -> Option<()> {
+        let marks = self.marks_after_round(host)?;
+        self.check_round(host, &marks);
+        (self.nodes[host].marks, self.nodes[host].has_asked) = (marks, true);
+        Some(())
+    }
+
+    fn marks_after_round(&self, host: usize) -> Option<Marks> {
+        let own = self.nodes[host].running()?;
+        let summary = |node: &Node| {
+            node.running().map(|files| node.marks.summary(files.cluster, files.last.index))
+        };
+        let summaries: [Option<Summary>; 4] = self.nodes.each_ref().map(summary);
+        let neighbour = |other: usize| {
+            let (summary, files) = (summaries[other].as_ref()?, self.nodes[other].running()?);
+            Some(Neighbour {
+                cluster: files.cluster,
+                superseded: &files.superseded,
+                voters: files.with_role(Role::Voter).count_ones() as usize,
+                has_leader: self.leader_of(other).is_some()
+                    && (other != host || self.nodes[host].has_asked),
+                is_at_member: own.members[other].is_some(),
+                summary,
+            })
+        };
+        let reached = HOSTS.filter(|other| *other != host && self.reaches(host, *other));
+        let others = Vec::from_iter(reached.filter_map(neighbour));
+        Some(self.nodes[host].marks.after_round(neighbour(host)?, &others))
+    }
+
+    fn suffer(&mut self, event: Event, chosen: usize) -> Option<()> {
+        match event {
+            Event::Write => {
+                if let Some(leader) = HOSTS.into_iter().find(|host| self.serves(*host)) {
+                    let write = 1 << self.writes;
+                    self.append(leader, |files| files.writes |= write);
+                    self.writes += 1;
+                }
+            }
+            Event::Crash(hosts) => hosts.iter().for_each(|host| self.crash(*host)),
+            Event::CrashAnyStandby => self.crash(chosen),
+            Event::Start(hosts) => hosts.iter().for_each(|host| self.nodes[*host].is_up = true),
+            Event::EmptyStopped(hosts) => {
+                for host in
+                    hosts.iter().filter(|host| !self.nodes[**host].is_up).collect::<Vec<_>>()
+                {
+                    let clock_ahead = self.nodes[*host].clock_ahead;
+                    self.nodes[*host] = Node { clock_ahead, ..Node::default() };
+                }
+            }
+            Event::CutOff(hosts) => self.cut_off = bits(hosts.iter().copied()),
+            Event::Run(goal, at) => self.begin_command(goal, at, false)?,
+            Event::RunWithoutSilent(goal, at) => self.begin_command(goal, at, true)?,
+            Event::KillCommands => self.operators = Default::default(),
+            Event::Rest => self.rest()?,
+            Event::Expect(expectation) => {
+                self.rest()?;
+                self.check(expectation);
+            }
+        }
+        self.past += 1;
+        Some(())
+    }
+
+    pub fn crash(&mut self, host: usize) {
+        self.nodes[host].is_up = false;
+        self.nodes[host].stop();
+    }
+
+    /// Returns any next state that needs no event.
+    pub fn any_next(&self) -> Option<World> {
+        self.own_actions().into_iter().find_map(|action| self.after(action))
+    }
+
+    /// Lets the commands that still wait give up, if nothing else can happen.
+    fn rest(&mut self) -> Option<()> {
+        self.any_next().is_none().then(|| {
+            self.operators = Default::default();
+            self.check_at_rest();
+        })
+    }
+}

@@ -1,0 +1,85 @@
+//! The scenarios of the model of forced takeovers.
+
+use models::takeovers::Scenario;
+
+fn holds(name: &str) {
+    match Scenario::named(name).expect("a scenario").explore(1) {
+        Ok(states) => println!("{name}: {states} states"),
+        Err(why) => panic!("{name}: {why}"),
+    }
+}
+
+#[test]
+fn a_crash_at_any_step_is_repaired_by_repeating() {
+    holds("T0");
+}
+
+#[test]
+fn any_standby_can_be_lost() {
+    holds("T1");
+}
+
+#[test]
+fn either_of_two_standbys_can_be_lost() {
+    holds("T2");
+}
+
+#[test]
+fn a_cancelled_founder_takes_no_writes_away() {
+    holds("T3");
+}
+
+#[test]
+fn force_and_cancel_at_once_do_not_both_succeed() {
+    holds("T4");
+}
+
+#[test]
+fn two_operators_make_one_successor() {
+    holds("T5");
+}
+
+#[test]
+fn the_newest_log_names_the_standbys() {
+    holds("T6");
+}
+
+#[test]
+fn of_two_successors_one_goes_on() {
+    holds("T7");
+}
+
+#[test]
+fn an_abandoned_successor_stops_nobody() {
+    holds("T8");
+}
+
+#[test]
+fn three_takeovers_lose_nothing() {
+    holds("T9");
+}
+
+#[test]
+fn one_wrong_clock_moves_no_time() {
+    holds("T10");
+}
+
+#[test]
+fn rebuilt_hosts_get_the_role_of_their_site() {
+    holds("T11");
+}
+
+#[test]
+fn a_failed_rejoin_leaves_a_way_on() {
+    holds("T12");
+}
+
+#[test]
+fn the_first_site_may_return_at_any_moment() {
+    holds("T13");
+}
+
+#[test]
+fn a_standby_with_newer_writes_is_not_overwritten() {
+    holds("T14");
+}
