@@ -8,7 +8,7 @@ use states::Role;
 use crate::bench::{Bench, command, forwards, query};
 
 /// Lets time pass in which these nodes take no turn, but send their signs of life.
-fn busy_for(bench: &mut Bench, millis: u64, ids: &[u64]) {
+pub fn busy_for(bench: &mut Bench, millis: u64, ids: &[u64]) {
     bench.pause(ids);
     for _ in 0..millis / 50 {
         for &id in ids {

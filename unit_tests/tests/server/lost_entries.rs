@@ -7,6 +7,7 @@ use servers::group::server::Event;
 use states::{Role, Space};
 
 use crate::bench::{Bench, command, query};
+use crate::busy::busy_for;
 
 /// Loses the long entries that this term's leader sends or lends, and submits one at node 1.
 fn lose_long_entries(bench: &mut Bench) {
@@ -56,6 +57,18 @@ fn such_a_leader_also_gives_way_if_its_link_to_one_follower_is_down() {
     let write = bench.submit(2, vec![command("a")]);
     bench.run_for(100);
     assert!(matches!(bench.outcome(write), Some(Outcome::Done { .. })));
+}
+
+#[test]
+fn such_a_leader_also_gives_way_if_it_is_busy_after_each_loss() {
+    let mut bench = Bench::newest(3);
+    let (_, term) = leadership(&bench);
+    lose_long_entries(&mut bench);
+    for _ in 0..10 {
+        busy_for(&mut bench, 600, &[1]);
+        bench.run_for(10);
+    }
+    assert!(bench.server(2).leadership().term > term);
 }
 
 #[test]

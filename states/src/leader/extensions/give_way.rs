@@ -50,6 +50,8 @@ struct Stall {
     /// The entry that the leader waits for.
     entry: LogIndex,
     since: Time,
+    /// When the rule was last applied.
+    checked_at: Time,
     /// Once the leader has decided to give way, the time until which a transfer may succeed.
     steps_down_at: Option<Time>,
 }
@@ -88,7 +90,7 @@ impl Leader {
             self.give_way.stall = None;
             return State::Leader(self);
         };
-        let new = Stall { entry, since: replica.now, steps_down_at: None };
+        let new = Stall { entry, since: replica.now, checked_at: replica.now, steps_down_at: None };
         let mut stall = self.give_way.stall.filter(|stall| stall.entry == entry).unwrap_or(new);
         if stall.steps_down_at.is_none()
             && replica.now >= stall.since + self.patience(replica, obstacle)
@@ -108,7 +110,7 @@ impl Leader {
             self.roll_back(replica); // a change that has just become overdue
             return self.yield_to_others(replica);
         }
-        self.give_way.stall = Some(stall);
+        self.give_way.stall = Some(Stall { checked_at: replica.now, ..stall });
         State::Leader(self)
     }
 
@@ -210,7 +212,9 @@ impl Leader {
         let loses_entries = match evidence {
             Evidence::OneLoss => progress.losses.has_any(),
             Evidence::PersistentLosses => {
-                progress.losses.are_persistent(replica) && self.has_recent_persistent_loss(replica)
+                let checked_at = self.give_way.stall.map_or(replica.now, |stall| stall.checked_at);
+                progress.losses.are_persistent(replica)
+                    && self.has_recent_persistent_loss(replica, checked_at)
             }
         };
         let awaits_own_disk = progress.awaits_leaders_disk() && replica.log.durable() < entry;

@@ -50,9 +50,16 @@ impl Leader {
     }
 
     /// Returns whether a voter with persistent losses has had one within an election timeout. After
-    /// an older loss, the next attempt may be slow and still succeed.
-    pub(in crate::leader) fn has_recent_persistent_loss(&self, replica: &Replica) -> bool {
-        let is_recent = |(_, last): (Time, Time)| replica.now < last + replica.config.election;
+    /// an older loss, the next attempt may be slow and still succeed. A loss since the leader last
+    /// looked counts too, because a busy leader may look less often than that.
+    pub(in crate::leader) fn has_recent_persistent_loss(
+        &self,
+        replica: &Replica,
+        checked_at: Time,
+    ) -> bool {
+        let is_recent = |(_, last): (Time, Time)| {
+            replica.now < last + replica.config.election || last >= checked_at
+        };
         let mut voters = replica.peers().into_iter().filter_map(|voter| self.progress.get(&voter));
         voters.any(|it| it.losses.are_persistent(replica) && it.losses.0.is_some_and(is_recent))
     }
