@@ -42,7 +42,7 @@ impl Load {
                 let mut keys = (0..).map(|number| format!("shop:{node}:{number}"));
                 while !load.has_ended.load(SeqCst) {
                     // Its node is down, or does not serve.
-                    drop(load.write(&address, &mut keys));
+                    let _ = load.write(&address, &mut keys);
                     thread::sleep(Duration::from_millis(200));
                 }
             })
