@@ -1,5 +1,8 @@
 //! What a node knows of its cluster's archives. Archivers report to every member, outside of the
-//! log. A node keeps the last report in a file, so that it still misses the archiver after a restart.
+//! log. A node keeps the last report in a file, so that it still misses the archiver after a restart,
+//! a restore or a takeover. Restore drills report in the same way.
+
+mod drills;
 
 use std::collections::BTreeMap;
 use std::fs;
@@ -8,12 +11,15 @@ use std::path::Path;
 use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
 
 use console::text;
+use serde::de::DeserializeOwned;
 use serde::{Deserialize, Serialize};
 use servers::group::api::Trouble;
 use servers::os::clock;
 use servers::storage;
 use states::{Micros, Time};
 
+pub use self::drills::DrillReport;
+use self::drills::Drills;
 use crate::metrics::{Page, seconds};
 use crate::node::Admin;
 use crate::resp::Reply;
@@ -23,7 +29,8 @@ pub const SILENT: &str = "archive-silent";
 /// The kind of warning for an archiver that reports a problem.
 pub const FAILING: &str = "archive-failing";
 
-const FILE: &str = "last-archive.json";
+/// The file of the last report, in the data directory.
+pub const FILE: &str = "last-archive.json";
 /// Time without a report after which an archiver counts as gone.
 const TIMEOUT: Micros = Micros(30_000_000);
 /// Interval at which the file is renewed.
@@ -49,6 +56,17 @@ pub struct ArchiveStatus {
 impl ArchiveStatus {
     /// Maximum size in JSON, in bytes.
     pub const MAX_SIZE: usize = 16 << 10;
+
+    /// Reads the report that a data directory keeps.
+    pub fn stored_in(data: &Path) -> Option<ArchiveStatus> {
+        read_json(data, FILE)
+    }
+
+    /// Makes the node of a data directory expect an archiver for a place.
+    pub fn expect_in(data: &Path, place: &str) -> io::Result<()> {
+        let report = ArchiveStatus { place: place.to_owned(), ..ArchiveStatus::default() };
+        save_json(data, FILE, Some(&report))
+    }
 }
 
 /// The reports that a node has received.
@@ -60,22 +78,25 @@ pub(crate) struct Archives {
     saved: Option<Time>,
     /// The kind of the warning that was logged last.
     logged: Option<&'static str>,
+    drills: Drills,
 }
 
 impl Archives {
     /// Reads the last report. It counts as new, since the archiver could not reach a stopped node.
     pub fn load(data: &Path, cluster: &str) -> Archives {
-        let mut archives = Archives::default();
-        let stored = fs::read(data.join(FILE)).ok();
-        let report = stored.and_then(|json| serde_json::from_slice::<ArchiveStatus>(&json).ok());
-        if let Some(report) = report.filter(|report| report.cluster == cluster) {
-            archives.note(ArchiveStatus { problem: None, ..report }, clock::now());
+        let drills = read_json(data, drills::FILE).unwrap_or_default();
+        let mut archives = Archives { drills, ..Archives::default() };
+        if let Some(report) = ArchiveStatus::stored_in(data) {
+            // The archive of a predecessor has none of this cluster's writes.
+            let restorable_us = report.restorable_us.filter(|_| report.cluster == cluster);
+            archives.note(ArchiveStatus { problem: None, restorable_us, ..report }, clock::now());
         }
         archives
     }
 
     fn note(&mut self, report: ArchiveStatus, now: Time) {
-        self.reports.retain(|_, (heard, _)| now - *heard < TIMEOUT);
+        self.reports
+            .retain(|_, (heard, known)| now - *heard < TIMEOUT && known.cluster == report.cluster);
         if self.reports.len() == MOST_ARCHIVES {
             self.reports.pop_first();
         }
@@ -92,7 +113,12 @@ impl Archives {
         self.reports.values().map(|(_, report)| report.clone()).collect()
     }
 
+    /// Returns the most urgent warning.
     pub fn warning(&self, now: Time) -> Option<Trouble> {
+        self.warning_about_archiver(now).or_else(|| self.drills.warning(clock::wall()))
+    }
+
+    fn warning_about_archiver(&self, now: Time) -> Option<Trouble> {
         let warning = |kind, since: Time, text: String| {
             Some(Trouble { kind, about: None, lasts: (now - since).0, text: text::plain(&text) })
         };
@@ -116,7 +142,7 @@ impl Archives {
         match warning {
             _ if std::mem::replace(&mut self.logged, kind) == kind => {}
             Some(warning) => log::warn!("{}", warning.text),
-            None => log::info!("the warning about the archiver has ended"),
+            None => log::info!("the warning about backups has ended"),
         }
     }
 }
@@ -124,53 +150,57 @@ impl Archives {
 impl Admin {
     /// Executes `RAFT.BACKUP REPORT`, or `RAFT.BACKUP FORGET` if there is no report.
     pub async fn note_archive(self: &Arc<Self>, json: Option<&[u8]>) -> Reply {
-        let now = clock::now();
-        if let Some(json) = json {
-            let report = serde_json::from_slice::<ArchiveStatus>(json).ok();
-            let cluster = format!("{:016x}", self.settings.names.cluster.0);
-            let is_valid = json.len() <= ArchiveStatus::MAX_SIZE;
-            let Some(report) = report.filter(|it| is_valid && it.cluster == cluster) else {
-                return Reply::Error("ERR expected the report of this cluster's archiver".into());
-            };
-            let mut archives = self.archives();
-            archives.note(report, now);
-            if archives.saved.is_some_and(|saved| now - saved < SAVE_INTERVAL) {
-                return Reply::Status("OK".into());
+        match json.map(|json| self.note_report(json)) {
+            Some(None) => {
+                let text = "ERR expected the report of this cluster's archiver or drill";
+                return Reply::Error(text.into());
             }
-            archives.saved = Some(now);
-        } else {
-            let mut archives = self.archives();
-            *archives = Archives { logged: archives.logged, ..Archives::default() };
+            Some(Some(false)) => return Reply::Status("OK".into()),
+            Some(Some(true)) => {}
+            None => {
+                let mut archives = self.archives();
+                *archives = Archives { logged: archives.logged, ..Archives::default() };
+            }
         }
         let admin = Arc::clone(self);
-        let saved = tokio::task::spawn_blocking(move || admin.save_last_report()).await;
+        let saved = tokio::task::spawn_blocking(move || admin.save_reports()).await;
         match saved.unwrap_or_else(|error| Err(error.into())) {
             Ok(()) => Reply::Status("OK".into()),
-            Err(error) => Reply::Error(format!("ERR cannot update {FILE}: {error}")),
+            Err(error) => Reply::Error(format!("ERR cannot save the report: {error}")),
         }
     }
 
-    fn save_last_report(&self) -> io::Result<()> {
+    /// Returns whether the files are to be renewed, or `None` if the report is refused.
+    fn note_report(&self, json: &[u8]) -> Option<bool> {
+        let json = Some(json).filter(|json| json.len() <= ArchiveStatus::MAX_SIZE)?;
+        let (cluster, now) = (format!("{:016x}", self.settings.names.cluster.0), clock::now());
+        let mut archives = self.archives();
+        if let Ok(report) = serde_json::from_slice::<DrillReport>(json) {
+            archives.drills.note(Some(report).filter(|it| it.cluster == cluster)?, clock::wall());
+            return Some(true);
+        }
+        let report = serde_json::from_slice::<ArchiveStatus>(json).ok();
+        archives.note(report.filter(|it| it.cluster == cluster)?, now);
+        let is_due = archives.saved.is_none_or(|saved| now - saved >= SAVE_INTERVAL);
+        if is_due {
+            archives.saved = Some(now);
+        }
+        Some(is_due)
+    }
+
+    fn save_reports(&self) -> io::Result<()> {
         static SAVING: Mutex<()> = Mutex::new(());
         let _alone = SAVING.lock();
-        let (data, last) = (&self.settings.data, self.archives().last().cloned());
-        if let Some((_, report)) = last {
-            let new = data.join(format!("{FILE}.unfinished"));
-            let mut file = storage::private_file().create(true).truncate(true).open(&new)?;
-            file.write_all(&serde_json::to_vec(&report)?)?;
-            file.sync_all()?;
-            fs::rename(new, data.join(FILE))?;
-        } else if let Err(error) = fs::remove_file(data.join(FILE))
-            && error.kind() != ErrorKind::NotFound
-        {
-            return Err(error);
-        }
-        storage::sync_directory(data)
+        let last = self.archives().last().map(|(_, report)| report.clone());
+        let drills = Some(self.archives().drills.clone()).filter(|it| *it != Drills::default());
+        save_json(&self.settings.data, FILE, last.as_ref())?;
+        save_json(&self.settings.data, drills::FILE, drills.as_ref())
     }
 
-    /// Returns the metrics of the archive that reaches furthest.
+    /// Returns the metrics of the drills, and of the archive that reaches furthest.
     pub fn archive_metrics(&self) -> String {
         let (mut page, all) = (Page::default(), self.archives().all());
+        self.archives().drills.add_metrics(&mut page);
         if !all.is_empty() {
             let ranges = all.iter().filter_map(|report| report.restorable_us);
             let [from, to] = ranges.max_by_key(|[_, to]| *to).unwrap_or_default();
@@ -188,6 +218,24 @@ impl Admin {
     pub(crate) fn archives(&self) -> MutexGuard<'_, Archives> {
         self.archives.lock().unwrap_or_else(PoisonError::into_inner)
     }
+}
+
+fn read_json<T: DeserializeOwned>(data: &Path, name: &str) -> Option<T> {
+    serde_json::from_slice(&fs::read(data.join(name)).ok()?).ok()
+}
+
+/// Replaces a file in the data directory durably, or removes it if there is no content.
+fn save_json(data: &Path, name: &str, content: Option<&impl Serialize>) -> io::Result<()> {
+    if let Some(content) = content {
+        let new = data.join(format!("{name}.unfinished"));
+        let mut file = storage::private_file().create(true).truncate(true).open(&new)?;
+        file.write_all(&serde_json::to_vec(content)?)?;
+        file.sync_all()?;
+        fs::rename(new, data.join(name))?;
+    } else if let Err(error) = fs::remove_file(data.join(name)) {
+        return if error.kind() == ErrorKind::NotFound { Ok(()) } else { Err(error) };
+    }
+    storage::sync_directory(data)
 }
 
 #[cfg(test)]

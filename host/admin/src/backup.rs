@@ -1,6 +1,7 @@
 //! `RAFT.BACKUP`: a snapshot of a node, part by part, after a label that names an embedded node's
 //! application. It must have everything that any node had acknowledged before the command came.
 
+mod digests;
 mod log;
 mod target;
 
@@ -10,14 +11,19 @@ use std::path::Path;
 use console::exit::{self, Failure};
 use servers::background::held::HeldSnapshot;
 use servers::group::api::Snapshot;
+use servers::group::health::vitals::Integrity;
 use servers::storage::backup::{self, LooseFile};
 use tokio::runtime;
 
+pub use self::digests::{CheckReport, MemberDigest};
 pub use self::log::{SHORT, TRIMMED};
 pub use self::target::Target;
 use crate::commands::AdministeredNode;
 use crate::node::Admin;
 use crate::resp::Reply;
+
+/// The error of a node that may have wrong data, and is asked for a backup without a leader.
+const WRONG_DATA: &str = "ERR no backup: this node's data differs from that of a majority";
 
 const GONE: &str = "the snapshot is gone; restart the backup";
 
@@ -54,6 +60,21 @@ impl Admin {
         self.settings.application.as_deref().map(backup::label).unwrap_or_default()
     }
 
+    /// Returns why this node gives no backup of what it has applied, even without asking a leader.
+    pub fn refusal_of_stale_backup(&self) -> Option<String> {
+        let integrity = self.mailbox.published().checked_status().1.integrity;
+        let is_wrong = matches!(integrity, Integrity::Suspect | Integrity::WrongData);
+        self.refusal_of_witness().or(is_wrong.then(|| WRONG_DATA.to_owned()))
+    }
+
+    /// Executes `RAFT.BACKUP STALE` at an embedded node.
+    pub(crate) async fn begin_stale_backup(&self) -> (Option<Backup>, Reply) {
+        match self.refusal_of_stale_backup() {
+            Some(refusal) => (None, Reply::Error(refusal)),
+            None => self.take_backup().await,
+        }
+    }
+
     /// Executes `RAFT.BACKUP BEGIN` at an embedded node.
     pub(crate) async fn begin_backup(&self) -> (Option<Backup>, Reply) {
         if let Some(refusal) = self.refusal_of_witness() {
@@ -67,6 +88,10 @@ impl Admin {
             let text = "TRYAGAIN no backup: no leader for this node to catch up with; ask another";
             return (None, Reply::Error(text.into()));
         }
+        self.take_backup().await
+    }
+
+    async fn take_backup(&self) -> (Option<Backup>, Reply) {
         let taken = self.mailbox.backup(self.settings.names.cluster).await;
         let backup = taken.as_ref().ok().map(|it| Backup { held: it.clone(), next: 0 });
         let labelled = taken

@@ -89,8 +89,14 @@ impl Admin {
             ("raft.log", [count]) => {
                 commands::log(count, &self.mailbox.log_tail(MOST_ENTRIES).await)
             }
-            ("raft.backup", [step]) if step.eq_ignore_ascii_case(b"begin") => {
+            // Only the application could compute a backup's digest, so `COMPARE` changes nothing.
+            ("raft.backup", [step] | [step, _]) if step.eq_ignore_ascii_case(b"begin") => {
                 let (begun, reply) = self.begin_backup().await;
+                *backup = begun;
+                reply
+            }
+            ("raft.backup", [step]) if step.eq_ignore_ascii_case(b"stale") => {
+                let (begun, reply) = self.begin_stale_backup().await;
                 *backup = begun;
                 reply
             }

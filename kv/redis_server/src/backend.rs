@@ -100,6 +100,24 @@ pub trait Backend: 'static {
         async { self.snapshot().await.map(HeldSnapshot::new) }
     }
 
+    /// Like [`backup`](Backend::backup), but at a deep check.
+    #[doc(hidden)]
+    fn checked_backup(&self) -> impl Future<Output = Result<HeldSnapshot, NoSnapshot>> {
+        self.backup()
+    }
+
+    /// Returns the error for `RAFT.BACKUP STALE`, if this node must not hand out its data.
+    #[doc(hidden)]
+    fn refusal_of_stale_backup(&self) -> Option<String> {
+        None
+    }
+
+    /// Returns the reply to `RAFT.BACKUP DIGESTS`.
+    #[doc(hidden)]
+    fn read_digests(&self, _index: Option<LogIndex>) -> impl Future<Output = Reply> {
+        std::future::ready(Reply::Error("ERR this node does not compare its data".into()))
+    }
+
     /// Passes a request to this node's store alone. Returns whether that was done.
     #[doc(hidden)]
     fn act_locally(&self, _request: Vec<u8>) -> impl Future<Output = bool> {

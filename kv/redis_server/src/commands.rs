@@ -259,7 +259,9 @@ const LATENCY: &[Command] = &[
 ];
 
 const BACKUP: &[Command] = &[
-    command("raft.backup|begin", 2, ADMIN, Kind::Fetch(Fetch::Backup), backup::on_begin),
+    command("raft.backup|begin", -2, ADMIN, Kind::Fetch(Fetch::Backup), backup::on_begin),
+    command("raft.backup|stale", 2, ADMIN, Kind::Fetch(Fetch::StaleBackup), backup::on_begin),
+    command("raft.backup|digests", -2, ADMIN, Kind::Fetch(Fetch::Digests), own::carried_out),
     command("raft.backup|read", 2, ADMIN, Kind::Fetch(Fetch::Part), backup::on_read),
     command("raft.backup|log", -2, ADMIN, Kind::Fetch(Fetch::Archive), own::carried_out),
     command("raft.backup|report", 3, ADMIN, Kind::Fetch(Fetch::Archive), own::carried_out),
@@ -415,7 +417,8 @@ impl Command {
                 | Kind::Flow
                 | Kind::Reset
                 | Kind::Quit
-                | Kind::Fetch(Fetch::Backup | Fetch::Part | Fetch::Archive)
+                | Kind::Fetch(Fetch::Backup | Fetch::StaleBackup | Fetch::Part)
+                | Kind::Fetch(Fetch::Archive | Fetch::Digests)
                 | Kind::Fetch(Fetch::NewLimit | Fetch::Holders | Fetch::Takeover)
         );
         is_last || self.may_be_long() || self.is_admin_request()

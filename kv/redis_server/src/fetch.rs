@@ -43,6 +43,10 @@ pub enum Fetch {
     NewLimit,
     /// A snapshot with everything that was acknowledged so far.
     Backup,
+    /// A snapshot of what this node has applied, for which no leader is asked.
+    StaleBackup,
+    /// The digests of a deep check.
+    Digests,
     /// The next part of the connection's backup.
     Part,
     /// The reply to an archiver's command.
@@ -122,9 +126,6 @@ impl Fetched {
         }
         if needs.contains(&Fetch::Verified) {
             fetched.verified = Some(dispatch(&node, "raft.verify", []).await);
-        }
-        if needs.contains(&Fetch::Backup) {
-            fetched.backup = Some(backup::begin(backend, server).await);
         }
         if needs.contains(&Fetch::Part) {
             fetched.part = backup::read(backend, backup).await;

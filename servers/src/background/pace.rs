@@ -22,6 +22,10 @@ const LONGEST_REST: u64 = 100_000;
 /// Time without any wait after which nobody is expected to feel long steps.
 const CALM: Micros = Micros(500_000);
 
+/// Time for which checks keep resting after somebody has waited. It spans the pauses of a light load,
+/// but not those between the reads of an archiver.
+const BUSY_AFTER_WAIT: Micros = Micros(30_000);
+
 /// Bytes by which a snapshot is late when small steps without rests do not suffice.
 pub const FAR_BEHIND: u64 = 32 << 20;
 
@@ -70,6 +74,24 @@ impl Demand {
     /// Returns whether there is no time to rest, with so many bytes written, or without a snapshot.
     pub(super) fn is_urgent(&self, written: Option<u64>) -> bool {
         self.owed.load(Relaxed) > written.unwrap_or(u64::MAX - 1)
+    }
+}
+
+/// Decides whether a check of the data or the files rests between its steps. On an idle node, rests
+/// would only delay the result.
+#[derive(Default)]
+pub(super) struct CheckPace {
+    /// The time that others had waited at the last step, in microseconds.
+    waited: u64,
+    busy_until: Time,
+}
+
+impl CheckPace {
+    pub fn should_rest(&mut self, demand: &Demand, now: Time) -> bool {
+        if std::mem::replace(&mut self.waited, demand.waited.load(Relaxed)) < self.waited {
+            self.busy_until = now + BUSY_AFTER_WAIT;
+        }
+        now < self.busy_until
     }
 }
 

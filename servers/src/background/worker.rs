@@ -16,7 +16,7 @@ use messages::health::{Check, Digest};
 use states::{Micros, Piece, Time};
 
 use crate::background::held::PartRequest;
-use crate::background::pace::{Demand, FAR_BEHIND, LONGEST_GAP, Pace};
+use crate::background::pace::{CheckPace, Demand, FAR_BEHIND, LONGEST_GAP, Pace};
 use crate::group::apply::disk_machine::{self, OnDisk};
 use crate::group::background::{BackgroundEvent, BackgroundTask};
 use crate::group::snapshots::{Replicated, restore};
@@ -31,9 +31,9 @@ use crate::storage::scrub::Found;
 use crate::storage::snapshot_files::{SnapshotFiles, Whole};
 use crate::storage::{DISPUTED_DATA, Disk, OpenError, WRONG_DATA, WalError};
 
-/// Pause after each step of a digest.
+/// Pause after each step of a digest, while the node has clients.
 const REST: Duration = Duration::from_millis(2);
-/// Pause after each 256 KiB that a scrub reads, to limit its load on the disk.
+/// Likewise after each 256 KiB that a scrub reads, to limit its load on the disk.
 const REST_OF_READS: Duration = Duration::from_millis(8);
 /// Idle time after which the thread trims its heap, in which other threads have freed the chunks
 /// that it read.
@@ -311,8 +311,9 @@ where
                 self.spawn_check(move || {
                     let _copy = copy;
                     let is_newest = |begun: Arc<AtomicU64>| begun.load(Ordering::Relaxed) == number;
+                    let mut pace = CheckPace::default();
                     let goes_on = || {
-                        if !demand.is_urgent(None) {
+                        if pace.should_rest(&demand, now()) && !demand.is_urgent(None) {
                             std::thread::sleep(REST);
                         }
                         checks.upgrade().is_some_and(is_newest)
@@ -322,10 +323,12 @@ where
                 });
             }
             BackgroundTask::Scrub(only) => {
-                // Somebody waits for a single snapshot.
-                let pause = if only.is_some() { Duration::ZERO } else { REST_OF_READS };
+                let (demand, mut pace) = (Arc::clone(&self.demand), CheckPace::default());
                 let reader = self.snapshot_files.scrubber(move || {
-                    std::thread::sleep(pause);
+                    // Somebody waits for a single snapshot.
+                    if only.is_none() && pace.should_rest(&demand, now()) {
+                        std::thread::sleep(REST_OF_READS);
+                    }
                     checks.strong_count() > 0
                 });
                 self.spawn_check(move || Some(BackgroundEvent::Scrub(only, reader.read(only))));
@@ -392,7 +395,11 @@ where
 }
 
 /// Computes a digest, unless `goes_on` returns false between two steps.
-fn digest(check: Check, steps: DigestSteps, goes_on: impl Fn() -> bool) -> Option<BackgroundEvent> {
+fn digest(
+    check: Check,
+    steps: DigestSteps,
+    mut goes_on: impl FnMut() -> bool,
+) -> Option<BackgroundEvent> {
     let mut steps = steps.map(|step| goes_on().then_some(step));
     let value = steps.try_fold(0, |sum: u64, step| Some(sum.wrapping_add(step?)))?;
     Some(BackgroundEvent::Digested(Digest { check, value }))

@@ -7,6 +7,7 @@
 
 mod admin;
 mod background;
+mod backups;
 mod busy;
 mod events;
 mod health;

@@ -226,6 +226,11 @@ impl Snapshots {
         self.newest().map_or(LogPosition::ZERO, |(meta, _)| meta.position)
     }
 
+    /// Returns whether a snapshot was begun, and is not in place yet.
+    pub fn is_taking(&self) -> bool {
+        self.taking.is_some()
+    }
+
     /// Returns whether nothing speaks against the file of the newest snapshot.
     pub fn is_sound(&self) -> bool {
         self.file == File::Sound

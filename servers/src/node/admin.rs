@@ -12,6 +12,7 @@ use crate::background::held::{HeldSnapshot, PartRequest};
 use crate::background::worker::Worker;
 use crate::group::admin::requests::{Done, NotDone, Order};
 use crate::group::api::{NoSnapshot, Snapshot, SnapshotError};
+use crate::group::health::backups::CheckResult;
 use crate::group::health::digests::{NotVerified, Verified};
 use crate::group::server::Server;
 use crate::machine::StateMachine;
@@ -32,6 +33,10 @@ pub enum AdminRequest {
     Snapshot(Sender<Result<Snapshot, SnapshotError>>),
     /// Likewise, but for a state machine on disk an export instead of a checkpoint.
     Export(Sender<Result<Snapshot, SnapshotError>>),
+    /// An export at a deep check, so that it can be compared with the other nodes.
+    CheckedExport(Sender<Result<Snapshot, SnapshotError>>),
+    /// The digests of the deep check at an index, or of the newest.
+    Digests(Option<LogIndex>, Sender<Result<Option<CheckResult>, NotVerified>>),
     /// A snapshot of this cluster that is read from memory.
     Diskless(ClusterId, Sender<HeldSnapshot>),
     /// A request for [`StateMachine::act_locally`].
@@ -58,6 +63,8 @@ pub struct OpenAdminRequests {
     /// Each with the index that its snapshot must cover.
     snapshots: Vec<(LogIndex, Sender<Result<Snapshot, SnapshotError>>)>,
     exports: Vec<(LogIndex, Sender<Result<Snapshot, SnapshotError>>)>,
+    /// The exports that wait for a deep check.
+    checked_exports: Vec<Sender<Result<Snapshot, SnapshotError>>>,
     /// Each with the number of its admin request, which several may share.
     admin_requests: Vec<(u64, Sender<Result<Done, NotDone>>)>,
     /// Each with the time at which it was asked for.
@@ -89,6 +96,14 @@ impl OpenAdminRequests {
                 Some(index) => self.exports.push((index, to)),
                 None => send(to, Err(SnapshotError::NotTaken(NoSnapshot::NothingApplied))),
             },
+            AdminRequest::CheckedExport(to) => {
+                server.want_checked_snapshot();
+                self.checked_exports.push(to);
+            }
+            AdminRequest::Digests(index, to) => match server.compares_data() {
+                true => send(to, Ok(server.check_result(index))),
+                false => send(to, Err(NotVerified::Unsupported)),
+            },
             AdminRequest::Diskless(cluster, to) => self.diskless.push((cluster, to)),
             AdminRequest::Local(request, to) => self.local.push((request, to)),
             AdminRequest::Part(mut part) => {
@@ -117,7 +132,7 @@ impl OpenAdminRequests {
 
     /// Returns whether a caller waits for a snapshot.
     pub fn awaits_snapshot(&self) -> bool {
-        !(self.snapshots.is_empty() && self.exports.is_empty())
+        !(self.snapshots.is_empty() && self.exports.is_empty() && self.checked_exports.is_empty())
     }
 
     /// Returns whether [`answer`](Self::answer) has nobody to answer.
@@ -149,6 +164,14 @@ impl OpenAdminRequests {
 
     /// Answers the requests for which the server has results.
     pub fn answer<M: StateMachine>(&mut self, server: &mut Server<M>) {
+        if let Some(index) = server.take_checked_snapshot() {
+            for to in self.checked_exports.drain(..) {
+                match index {
+                    Some(index) => self.exports.push((index, to)),
+                    None => send(to, Err(SnapshotError::NotTaken(NoSnapshot::NothingApplied))),
+                }
+            }
+        }
         let error = server.take_snapshot_error();
         let of_export = server.take_export_error().or_else(|| error.clone());
         for (waiting, error, newest) in [

@@ -13,6 +13,7 @@ use crate::background::held::{HeldSnapshot, PartRequest};
 use crate::group::admin::levels::NotRaised;
 use crate::group::admin::requests::{Done, NotDone, Order};
 use crate::group::api::{Batch, NoSnapshot, Outcome, Snapshot, SnapshotError, Status};
+use crate::group::health::backups::CheckResult;
 use crate::group::health::digests::{NotVerified, Verified};
 use crate::group::health::vitals::SelfCheck;
 use crate::group::requests::pending::Placement;
@@ -183,7 +184,32 @@ impl Mailbox {
 
     /// Returns a snapshot for a backup of this cluster. If the disk is full, it is read from memory.
     pub async fn backup(&self, cluster: ClusterId) -> Result<HeldSnapshot, SnapshotError> {
-        match self.try_snapshot().await {
+        self.hold_for_backup(self.try_snapshot().await, cluster).await
+    }
+
+    /// Like [`backup`](Mailbox::backup), but at a deep check, whose digests the backup must have.
+    #[doc(hidden)]
+    pub async fn checked_backup(&self, cluster: ClusterId) -> Result<HeldSnapshot, SnapshotError> {
+        let stopped = SnapshotError::NotTaken(NoSnapshot::Stopped);
+        let taken = self.ask(AdminRequest::CheckedExport).await.unwrap_or(Err(stopped));
+        self.hold_for_backup(taken, cluster).await
+    }
+
+    /// Returns the digests of the deep check at an index, by default of the newest.
+    #[doc(hidden)]
+    pub async fn digests(
+        &self,
+        index: Option<LogIndex>,
+    ) -> Result<Option<CheckResult>, NotVerified> {
+        self.ask(|to| AdminRequest::Digests(index, to)).await.unwrap_or(Err(NotVerified::Stopped))
+    }
+
+    async fn hold_for_backup(
+        &self,
+        taken: Result<Snapshot, SnapshotError>,
+        cluster: ClusterId,
+    ) -> Result<HeldSnapshot, SnapshotError> {
+        match taken {
             Err(full @ SnapshotError::NotTaken(NoSnapshot::NoSpace)) => {
                 self.ask(|to| AdminRequest::Diskless(cluster, to)).await.ok_or(full)
             }

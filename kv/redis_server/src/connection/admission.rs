@@ -171,6 +171,7 @@ impl Admission {
                 // can lock out who has the secret or the node's password.
                 Kind::Fetch(Fetch::Takeover) if login.is_operator() => None,
                 Kind::Fetch(Fetch::Snapshot | Fetch::Verified | Fetch::Takeover)
+                | Kind::Fetch(Fetch::StaleBackup | Fetch::Digests)
                 | Kind::Others
                 | Kind::Flow
                 | Kind::Listen(..) => in_doubt.then_some(Ask::UnlessAlone),

@@ -44,6 +44,12 @@ impl<B: Backend> Connection<B> {
             fetched.order = Some(dispatch(&node, command.name, arguments).await);
         } else if let Kind::Fetch(Fetch::Takeover) = command.kind {
             fetched.order = Some(backend.take_over(&Vec::from_iter(arguments)).await);
+        } else if let Kind::Fetch(Fetch::Backup) = command.kind {
+            fetched.backup = Some(backup::begin(arguments, backend, server).await);
+        } else if let Kind::Fetch(Fetch::StaleBackup) = command.kind {
+            fetched.backup = Some(backup::begin_stale(backend).await);
+        } else if let Kind::Fetch(Fetch::Digests) = command.kind {
+            fetched.order = Some(backup::read_digests(arguments, backend).await);
         } else if let Kind::Fetch(Fetch::Archive) = command.kind {
             fetched.order = Some(match command.name {
                 "raft.backup|log" => backup::read_log(arguments, backend, server).await,

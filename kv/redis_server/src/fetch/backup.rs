@@ -36,31 +36,66 @@ pub enum NoBackup {
     Behind,
     /// There is no snapshot.
     NoSnapshot(NoSnapshot),
+    /// The request is refused with this error.
+    Refused(String),
 }
 
 /// Takes a snapshot of at least everything that was acknowledged before this call.
-pub async fn begin<B: Backend>(backend: &B, server: &RedisServer) -> Begun {
+/// With `COMPARE`, it is taken at a deep check.
+pub async fn begin<B: Backend>(
+    mut arguments: Arguments<'_>,
+    backend: &B,
+    server: &RedisServer,
+) -> Begun {
+    let compares = match (arguments.next(), arguments.next()) {
+        (None, _) => false,
+        (Some(word), None) if word.eq_ignore_ascii_case(b"compare") => true,
+        _ => return Err(NoBackup::Refused("ERR syntax error".into())),
+    };
     catch_up(backend, server).await?;
+    let taken = if compares { backend.checked_backup().await } else { backend.backup().await };
+    taken.map_err(NoBackup::NoSnapshot)
+}
+
+/// Takes a snapshot of what this node has applied, which may lack acknowledged writes.
+pub async fn begin_stale<B: Backend>(backend: &B) -> Begun {
+    if let Some(refusal) = backend.refusal_of_stale_backup() {
+        return Err(NoBackup::Refused(refusal));
+    }
     backend.backup().await.map_err(NoBackup::NoSnapshot)
+}
+
+/// Returns the reply to `RAFT.BACKUP DIGESTS [index]`.
+pub async fn read_digests<B: Backend>(arguments: Arguments<'_>, backend: &B) -> Reply {
+    match optional_index(arguments) {
+        Ok(index) => backend.read_digests(index).await,
+        Err(refusal) => refusal,
+    }
+}
+
+fn optional_index(mut arguments: Arguments<'_>) -> Result<Option<LogIndex>, Reply> {
+    let index = arguments.next().map(|word| str::from_utf8(word).ok()?.parse().ok().map(LogIndex));
+    if index == Some(None) || arguments.next().is_some() {
+        return Err(Reply::Error("ERR expected at most one argument, a log index".into()));
+    }
+    Ok(index.flatten())
 }
 
 /// Returns the reply to `RAFT.BACKUP LOG [index]`. A node that is cut off refuses, so that it does
 /// not pass for one of an idle cluster.
 pub async fn read_log<B: Backend>(
-    mut arguments: Arguments<'_>,
+    arguments: Arguments<'_>,
     backend: &B,
     server: &RedisServer,
 ) -> Reply {
-    let index = arguments.next().map(|word| str::from_utf8(word).ok()?.parse().ok().map(LogIndex));
-    if index == Some(None) || arguments.next().is_some() {
-        return Reply::Error("ERR expected at most one argument, a log index".into());
-    }
+    let index = match optional_index(arguments) {
+        Ok(index) => index,
+        Err(refusal) => return refusal,
+    };
     let asked = (server.settings.clock)();
     match catch_up(backend, server).await {
         // A witness explains there why it has no log to give.
-        Ok(()) | Err(NoBackup::Unread(AT_WITNESS)) => {
-            backend.read_log(index.flatten(), asked).await
-        }
+        Ok(()) | Err(NoBackup::Unread(AT_WITNESS)) => backend.read_log(index, asked).await,
         Err(_) => Reply::Error("TRYAGAIN this node has no leader, or is behind it".into()),
     }
 }

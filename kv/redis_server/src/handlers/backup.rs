@@ -8,15 +8,18 @@ use crate::fetch::backup::NoBackup;
 use crate::replies::{Asked, Replies};
 use crate::state::{Call, ConnectionState};
 
-/// Executes `RAFT.BACKUP BEGIN`: replies as `RAFT.SNAPSHOT` does.
+/// Executes `RAFT.BACKUP BEGIN` or `STALE`: replies as `RAFT.SNAPSHOT` does.
 pub fn on_begin(state: &mut ConnectionState, call: Call) {
-    let begun = call.node.fetched.backup.as_ref();
-    match begun.expect("a batch that begins a backup waits for it") {
+    let Some(begun) = &call.node.fetched.backup else {
+        return reply::error(call.out, "ERR not allowed inside MULTI");
+    };
+    match begun {
         Ok(held) => {
             state.backup = Some(Backup { held: held.clone(), next: 0 });
             view(&call).snapshot(Ok(held.snapshot)).encode(call.out);
         }
         Err(NoBackup::NoSnapshot(why)) => view(&call).snapshot(Err(*why)).encode(call.out),
+        Err(NoBackup::Refused(error)) => reply::error(call.out, error),
         Err(NoBackup::Behind) => {
             reply::error(
                 call.out,

@@ -229,8 +229,12 @@ impl Database {
 
     /// Returns the wrapping sum of the digests of pairs and touches, so their order does not matter.
     pub fn digest_of_keys(&self) -> u64 {
-        let touches = self.touches.iter().map(Touch::digest);
-        self.pairs.iter().map(Pair::digest).chain(touches).fold(0, u64::wrapping_add)
+        self.digests().fold(0, u64::wrapping_add)
+    }
+
+    /// Returns the digest of each pair and each touch.
+    pub fn digests(&self) -> impl Iterator<Item = u64> {
+        self.pairs.iter().map(Pair::digest).chain(self.touches.iter().map(Touch::digest))
     }
 }
 

@@ -6,6 +6,7 @@ use machine::{StateMachine, Unreadable};
 use crate::keyspace::database::Database;
 use crate::keyspace::pair::Pair;
 use crate::keyspace::store::Store;
+use crate::memory::hasher::fold;
 use crate::protocol::scope::DATABASES;
 use crate::state_machine::{digests, snapshot};
 
@@ -18,6 +19,8 @@ pub struct Passed {
     pub keys: usize,
     /// The wrapping sum of their digests in each database.
     sums: [u64; DATABASES as usize],
+    /// Their share of the deep digest.
+    deep: u64,
 }
 
 impl Passed {
@@ -36,10 +39,14 @@ impl Passed {
     }
 
     fn drop_keys(&mut self, store: &mut Store, except: Option<&[u8]>) {
-        for (database, sum) in store.state.databases.iter_mut().zip(&mut self.sums) {
+        let databases = store.state.databases.iter_mut().zip(0..);
+        for ((database, number), sum) in databases.zip(&mut self.sums) {
             let kept = except.and_then(|key| database.take(store.state.hasher, key));
             self.keys += database.pairs.len();
-            *sum = sum.wrapping_add(database.digest_of_keys());
+            for digest in database.digests() {
+                *sum = sum.wrapping_add(digest);
+                self.deep = self.deep.wrapping_add(fold(digest, number));
+            }
             *database = Database { swapped: database.swapped, ..Database::default() };
             if let Some(pair) = &kept {
                 database.change(store.state.hasher, pair.key(), || Pair::clone(pair), |_, _| ());
@@ -50,5 +57,10 @@ impl Passed {
     /// Returns the digest that the store would have with these keys.
     pub fn digest(&self, store: &Store) -> u64 {
         digests::whole(store, &self.sums)
+    }
+
+    /// Likewise for the deep digest, by which running nodes compare their stores.
+    pub fn deep_digest(&self, store: &mut Store) -> u64 {
+        digests::deep(store).fold(self.deep, u64::wrapping_add)
     }
 }

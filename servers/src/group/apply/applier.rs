@@ -264,11 +264,7 @@ impl<M: StateMachine> Applier<M> {
     /// Returns the steps of a digest of state machine and sessions as they are now.
     pub fn deep_digest(&mut self) -> DigestSteps {
         let omits_replies = self.level >= Level::TWELFTH && self.machine.is_typed();
-        let mut sessions = self.sessions.chunks(omits_replies);
-        let chunks = std::iter::from_fn(move || sessions.next());
-        Box::new(
-            chunks.map(|chunk| crc32c::crc32c(&chunk).into()).chain(self.machine.deep_digest()),
-        )
+        Box::new(self.sessions.digest_steps(omits_replies).chain(self.machine.deep_digest()))
     }
 
     /// Replaces state machine and sessions by a restored snapshot. Returns the requests that wait

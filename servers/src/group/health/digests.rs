@@ -21,7 +21,7 @@ pub const TICK: Micros = Micros(1_000_000);
 /// Number of quick checks by which nodes may be apart and are still compared.
 const REMEMBERED: usize = 64;
 /// Time without a report after which a node is not waited for.
-const TIMEOUT: Micros = Micros(3_500_000);
+pub(super) const TIMEOUT: Micros = Micros(3_500_000);
 /// Without quick digests: how many times its duration must pass after a deep check before the next
 /// one that a node wants, and before the next one that only new entries call for.
 const REST_IF_WANTED: u64 = 20;
@@ -189,6 +189,11 @@ impl Digests {
     /// Lets a person ask for a deep check.
     pub fn verify(&mut self) {
         self.wanted = Some(Depth::Files);
+    }
+
+    /// Asks the leader for a deep check, unless one is about to be taken.
+    pub fn request_check(&mut self) {
+        self.is_up_to_date &= self.awaited.iter().any(|check| check.is_deep());
     }
 
     /// Returns whether a person's check is still to be asked for.

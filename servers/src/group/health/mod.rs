@@ -6,8 +6,10 @@
 //! - `handshake`: is its data directory an older copy?
 //!
 //! `own` keeps the node's verdict on itself, [`vitals`] defines a healthy member, and [`report`] is
-//! what the lifecycle is told.
+//! what the lifecycle is told. `backups` lets a backup be compared with other nodes.
 
+#[doc(hidden)]
+pub mod backups;
 pub mod digests;
 pub(super) mod handshake;
 #[doc(hidden)]
@@ -21,6 +23,7 @@ use std::collections::BTreeMap;
 use messages::{LogTime, NodeId};
 use states::{Replica, Time};
 
+use self::backups::{CheckResults, CheckedSnapshot};
 use self::digests::{Comparison, Digests};
 use self::handshake::Handshake;
 use self::own::OwnHealth;
@@ -34,6 +37,8 @@ pub(super) struct HealthTables {
     pub digests: Digests,
     /// How the nodes compare their data, if they do.
     pub comparison: Option<Comparison>,
+    pub results: CheckResults,
+    pub checked_snapshot: CheckedSnapshot,
     pub scrub: ScrubSchedule,
     pub handshake: Handshake,
     pub watermark: Watermark,
@@ -55,6 +60,8 @@ impl HealthTables {
             ),
             digests: Digests::new(settings.verify_every),
             comparison: None,
+            results: CheckResults::default(),
+            checked_snapshot: CheckedSnapshot::default(),
             scrub: ScrubSchedule::new(settings.verify_every, now),
             handshake: Handshake::new(
                 settings.incarnation,

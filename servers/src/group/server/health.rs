@@ -50,6 +50,7 @@ impl<M: StateMachine> Server<M> {
             report.digests.clear();
         }
         if self.health.comparison.is_some() {
+            self.health.results.on_report(from, &report, self.now);
             self.health.digests.on_report(from, report, self.raft.replica.term(), self.now);
         }
     }
@@ -156,6 +157,8 @@ impl<M: StateMachine> Server<M> {
                 is_stable: machine.has_stable_digest(),
             });
             self.compare(comparison);
+        } else {
+            self.advance_checked_snapshot(false);
         }
         // Even without digests, a report tells the leader which voters this node hears.
         if self.applier.level() >= Level::TENTH || self.integrity() != Integrity::Intact {
@@ -172,9 +175,12 @@ impl<M: StateMachine> Server<M> {
         self.health.digests.standbys = replica.log().roles().standbys_among(replica.membership());
         self.health.digests.ask(self.now, replica.term(), last, is_quick);
         let has_no_state = self.is_within_entry() || self.is_unloaded();
+        let mut is_deep = false;
         while let Some(check) = self.health.digests.take(self.applied(), has_no_state, self.now) {
+            is_deep |= check.is_deep();
             self.take_digest(check);
         }
+        self.advance_checked_snapshot(is_deep);
         let finding = self.health.digests.finding(self.replica().id, self.replica().membership());
         if let Some(finding) = finding.or_else(|| self.is_in_dispute().then_some(Finding::Disputed))
             && (is_stable || finding == Finding::Agreed)
@@ -204,6 +210,7 @@ impl<M: StateMachine> Server<M> {
         else {
             return;
         };
+        self.health.results.on_report(id, &report, self.now);
         let report = Health {
             heard: members.others(id).filter(|voter| self.hears(*voter, REPORT_GAP)).collect(),
             sentinel: self.settings.sentinel.clone().unwrap_or_default(),
@@ -224,6 +231,7 @@ impl<M: StateMachine> Server<M> {
             self.health.scrub.want();
         }
         if check.is_deep() {
+            self.health.results.on_check(check.index, self.now);
             // Version 0.2.0 never called `digest`, so a stub that panics must not end the node.
             let steps = catch_unwind(AssertUnwindSafe(|| self.applier.deep_digest()));
             let steps = steps

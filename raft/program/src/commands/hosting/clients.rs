@@ -145,6 +145,19 @@ impl Backend for Clients {
             .map_err(SnapshotError::released)
     }
 
+    async fn checked_backup(&self) -> Result<HeldSnapshot, NoSnapshot> {
+        let cluster = self.admin.settings.names.cluster;
+        self.admin.mailbox.checked_backup(cluster).await.map_err(SnapshotError::released)
+    }
+
+    fn refusal_of_stale_backup(&self) -> Option<String> {
+        self.admin.refusal_of_stale_backup()
+    }
+
+    async fn read_digests(&self, index: Option<LogIndex>) -> Reply {
+        self.admin.read_digests(index).await
+    }
+
     async fn act_locally(&self, request: Vec<u8>) -> bool {
         self.admin.mailbox.act_locally(request).await
     }

@@ -66,10 +66,17 @@ impl Sessions {
     }
 
     /// Like [`snapshot`](Self::snapshot). Without the replies, the chunks are only good for a digest.
-    pub(crate) fn chunks(&self, omits_replies: bool) -> Box<dyn Chunks> {
+    fn chunks(&self, omits_replies: bool) -> Box<dyn Chunks> {
         let sessions = self.table.clone().into_iter();
         let (origins, version) = (self.origins.clone(), self.version);
         Box::new(TableChunks { clock: Some(self.clock), sessions, origins, version, omits_replies })
+    }
+
+    /// Returns the table's share of a deep digest, which is the wrapping sum of all steps.
+    #[doc(hidden)]
+    pub fn digest_steps(&self, omits_replies: bool) -> impl Iterator<Item = u64> + Send + use<> {
+        let mut chunks = self.chunks(omits_replies);
+        std::iter::from_fn(move || chunks.next()).map(|chunk| crc32c::crc32c(&chunk).into())
     }
 
     /// Restores the next chunk of a snapshot. Before the first chunk the table must be

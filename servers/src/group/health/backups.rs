@@ -1,0 +1,139 @@
+//! Lets a backup be compared with the data of other nodes. Its snapshot is taken at the entry of a
+//! deep check, so the digests that all nodes report for that check must equal the backup's. The
+//! other nodes need not know about the backup, and may run any version that has checks.
+
+use std::collections::BTreeMap;
+
+use messages::health::Health;
+use messages::{LogIndex, NodeId};
+use states::{Micros, Time};
+
+use super::digests::TIMEOUT;
+
+/// Number of deep checks whose digests are kept. Others may follow while a backup is read.
+const REMEMBERED: usize = 16;
+/// Time after which a check, or a living node's part in it, is not expected to begin any more.
+const START_TIMEOUT: Micros = Micros(10_000_000);
+/// Maximum time that a snapshot waits for a check, even if the nodes are busy with earlier work.
+const LONGEST_WAIT: Micros = Micros(600_000_000);
+
+/// The digests of one deep check.
+#[derive(Clone, Debug, PartialEq, Eq)]
+pub struct CheckResult {
+    /// The entry after which they were taken.
+    pub index: LogIndex,
+    /// Every member that has data, with its digest if it has reported one.
+    pub digests: BTreeMap<NodeId, Option<u64>>,
+    /// Some of the missing digests may still come.
+    pub is_pending: bool,
+}
+
+/// The digests that nodes have reported for the last deep checks, including this node's own.
+#[derive(Debug, Default)]
+pub(crate) struct CheckResults {
+    /// Each with the time at which this node last took the check, or else first heard a digest.
+    by_index: BTreeMap<LogIndex, (Time, BTreeMap<NodeId, u64>)>,
+    /// When each node has last reported, and whether it was then computing a digest.
+    reports: BTreeMap<NodeId, (Time, bool)>,
+}
+
+impl CheckResults {
+    /// Notes that this node has taken a deep check.
+    pub fn on_check(&mut self, index: LogIndex, now: Time) {
+        self.by_index.entry(index).or_default().0 = now;
+    }
+
+    pub fn on_report(&mut self, from: NodeId, report: &Health, now: Time) {
+        self.reports.retain(|_, (heard, _)| now < *heard + TIMEOUT);
+        self.reports.insert(from, (now, report.is_checking));
+        if let Some(deep) = report.digests.iter().find(|digest| digest.check.is_deep()) {
+            let result = self.by_index.entry(deep.check.index).or_insert((now, BTreeMap::new()));
+            result.1.insert(from, deep.value);
+        }
+        while self.by_index.len() > REMEMBERED {
+            self.by_index.pop_first();
+        }
+    }
+
+    /// Returns whether a node is computing a digest, or reading its files.
+    pub fn is_checking(&self, node: NodeId, now: Time) -> bool {
+        let report = self.reports.get(&node);
+        report.is_some_and(|(heard, is_checking)| *is_checking && now < *heard + TIMEOUT)
+    }
+
+    /// Returns the result of the check at an index, by default of the newest.
+    pub fn get(
+        &self,
+        index: Option<LogIndex>,
+        data_nodes: impl Iterator<Item = NodeId>,
+        now: Time,
+    ) -> Option<CheckResult> {
+        let (index, (begun, reported)) = match index {
+            Some(index) => self.by_index.get_key_value(&index)?,
+            None => self.by_index.last_key_value()?,
+        };
+        let digests = BTreeMap::from_iter(data_nodes.map(|it| (it, reported.get(&it).copied())));
+        let may_answer = |node: NodeId| {
+            let is_heard = self.reports.contains_key(&node);
+            self.is_checking(node, now) || (is_heard && now < *begun + START_TIMEOUT)
+        };
+        let is_pending = digests.iter().any(|(node, digest)| digest.is_none() && may_answer(*node));
+        Some(CheckResult { index: *index, digests, is_pending })
+    }
+}
+
+/// A backup's snapshot that waits for the next deep check.
+#[derive(Clone, Copy, Debug, Default)]
+pub(crate) enum CheckedSnapshot {
+    #[default]
+    Unwanted,
+    Waiting {
+        since: Time,
+        /// When earlier work last kept a check from being taken.
+        delayed: Time,
+    },
+    /// It was requested, and covers this index. `None` if there is nothing to cover.
+    Requested(Option<LogIndex>),
+}
+
+impl CheckedSnapshot {
+    /// Returns whether the snapshot should be taken without a check, since none comes.
+    pub fn has_timed_out(&mut self, is_delayed: bool, now: Time) -> bool {
+        let CheckedSnapshot::Waiting { since, delayed } = self else { return false };
+        if is_delayed {
+            *delayed = now;
+        }
+        now >= *delayed + START_TIMEOUT || now >= *since + LONGEST_WAIT
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use messages::health::{Check, Depth, Digest};
+
+    use super::*;
+
+    #[test]
+    fn a_digest_is_awaited_only_from_a_node_that_may_still_send_it() {
+        let (at, index) = (|second: u64| Time(second * 1_000_000), LogIndex(7));
+        let report = |index, value| {
+            let check = Check { number: 1, index: LogIndex(index), depth: Depth::Deep };
+            Health { digests: vec![Digest { check, value }], ..Health::default() }
+        };
+        let result = |results: &CheckResults, second| {
+            let result = results.get(Some(index), (1..=3).map(NodeId), at(second)).unwrap();
+            (Vec::from_iter(result.digests.into_values()), result.is_pending)
+        };
+        let mut results = CheckResults::default();
+        results.on_check(index, at(10));
+        results.on_report(NodeId(1), &report(7, 70), at(10));
+        assert_eq!(result(&results, 10), (vec![Some(70), None, None], false));
+        results.on_report(NodeId(2), &report(3, 30), at(10));
+        assert_eq!([11, 20].map(|second| result(&results, second).1), [true, false]);
+        results.on_report(NodeId(2), &Health { is_checking: true, ..report(3, 30) }, at(20));
+        assert_eq!([21, 30].map(|second| result(&results, second).1), [true, false]);
+        results.on_report(NodeId(2), &report(7, 71), at(31));
+        results.on_report(NodeId(2), &report(9, 90), at(32));
+        assert_eq!(result(&results, 32), (vec![Some(70), Some(71), None], false));
+    }
+}
