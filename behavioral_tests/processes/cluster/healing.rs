@@ -138,6 +138,24 @@ fn a_leader_whose_memory_flips_under_load_heals_and_no_write_is_lost() {
 }
 
 #[test]
+#[cfg_attr(not(target_os = "linux"), ignore = "needs /proc")]
+#[cfg_attr(target_os = "linux", ignore = "slow")]
+fn a_backup_of_flipped_memory_is_taken_again_from_another_node() {
+    let (mut cluster, directory) = (filled(3, &[]), tempfile::tempdir().expect("a folder"));
+    let [_, wrong, _] = cluster.roles();
+    flip_in_memory(&mut cluster, wrong);
+    let file = directory.path().join("backup");
+    let output =
+        run(&cluster, wrong, &["backup", file.to_str().expect("text"), "--format", "redis"]);
+    let said = String::from_utf8_lossy(&output.stderr);
+    assert!(
+        output.status.success() && said.contains("differs from the data of other"),
+        "{output:?}"
+    );
+    assert!(fs::read_to_string(file).expect("commands").contains(VALUE));
+}
+
+#[test]
 #[ignore = "slow"]
 fn a_leader_whose_log_rots_heals() {
     let mut cluster = filled(3, &[OFTEN]);

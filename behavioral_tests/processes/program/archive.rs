@@ -1,6 +1,7 @@
 //! `raft archive` with real processes: a restore gives the state of the chosen moment, or says why
 //! it cannot.
 
+mod drills;
 mod mistakes;
 mod watching;
 

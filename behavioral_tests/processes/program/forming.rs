@@ -1,6 +1,7 @@
 //! Nodes with the same settings and empty directories form one cluster, as `docs/configuration.md`
 //! promises.
 
+mod disasters;
 mod lists;
 mod restoring;
 mod sites;

@@ -99,6 +99,7 @@ impl Sources {
         // These defaults depend on Cargo features, and on the package of the program.
         (reading.config.transport, reading.config.data) = (Transport::Tcp, PathBuf::new());
         reading.take_all(applies, &document, &variable, flags)?;
+        reading.warnings.iter().for_each(|warning| log::warn!("{warning}"));
         if let Some(data) = &self.data {
             reading.config.data.clone_from(data);
         }

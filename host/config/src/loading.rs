@@ -48,7 +48,9 @@ fn read_here(
 ) -> Result<(Extended, Loaded, Vec<String>), ConfigError> {
     let file = file.unwrap_or(Path::new(""));
     let reading = Reading::of(file, document, environment::variable, flags, own)?;
-    let warnings = [document.warnings.clone(), strangers(std::env::vars_os())].concat();
+    let warnings =
+        [document.warnings.clone(), reading.warnings.clone(), strangers(std::env::vars_os())]
+            .concat();
     Ok((reading.config.clone(), reading.finish(document), warnings))
 }
 

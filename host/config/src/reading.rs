@@ -6,13 +6,15 @@ use std::time::Duration;
 
 use servers::net::names;
 
+use console::units;
+
 use crate::address::SENTINEL_PORT_OFFSET;
 use crate::document::{Document, Value};
 use crate::extended::Extended;
 use crate::secret::Secret;
 use crate::{
     Address, Config, ConfigError, KEYS, Key, MEMBERS_VARIABLE, Member, OFF, Origin, Password,
-    Unavailable, address, environment, members, password, secret, standalone,
+    Unavailable, address, environment, members, password, secret, standalone, values,
 };
 #[cfg(feature = "files")]
 use crate::{Loaded, Setting};
@@ -41,6 +43,8 @@ pub(crate) struct Reading {
     pub is_embedded: bool,
     /// One for each of [`KEYS`].
     origins: Vec<Origin>,
+    /// About values that may not mean what the user thinks.
+    pub warnings: Vec<String>,
 }
 
 impl Reading {
@@ -84,6 +88,7 @@ impl Reading {
             config: Config { data: data.into(), ..Config::default() }.into(),
             is_embedded: false,
             origins: vec![Origin::Default; KEYS.len()],
+            warnings: Vec::new(),
         }
     }
 
@@ -142,6 +147,13 @@ impl Reading {
         (key.read)(&mut self.config, &value).map_err(|expected| {
             ConfigError::value(origin.place(&self.file), key.name, &value, &expected)
         })?;
+        if let Some(text) = values::text(&value)
+            && let Some(warning) = units::duration_warning(text)
+            // The same text may be a size or a name.
+            && units::duration(text).is_ok_and(|it| (key.show)(&self.config).trim_matches('"') == units::duration_text(it))
+        {
+            self.warnings.push(format!("{}: {warning}", key.name));
+        }
         let path = match key.name {
             "node.data" => Some(&mut self.config.data),
             "tls.certificate" => self.config.tls.certificate.as_mut(),

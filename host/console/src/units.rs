@@ -46,6 +46,24 @@ pub fn duration(text: &str) -> Result<Duration, String> {
     Ok(Duration::from_micros(micros as u64))
 }
 
+/// Returns whether a [`duration`] has the unit `M`. It stands for minutes here, but for months in
+/// systemd and rclone.
+#[doc(hidden)]
+pub fn is_ambiguous_duration(text: &str) -> bool {
+    duration(text).is_ok() && text.split(|it: char| !it.is_alphabetic()).any(|unit| unit == "M")
+}
+
+/// Returns the warning for a [`duration`] with the unit `M`.
+#[doc(hidden)]
+pub fn duration_warning(text: &str) -> Option<String> {
+    is_ambiguous_duration(text).then(|| {
+        format!(
+            "the M in {:?} is read as minutes; write min for minutes, or 30d for a month",
+            text.trim()
+        )
+    })
+}
+
 /// Reads `64MiB`, `512 kb`, `0.1GB`, `4Gi`, `1M` or a number of bytes; rounds down to bytes.
 pub fn size(text: &str) -> Result<u64, String> {
     size_by(text, SIZES)
@@ -80,7 +98,9 @@ pub fn size_in_redis(text: &[u8]) -> Option<i64> {
 /// Reads a [`duration`] as a number of `unit`s, rounded up.
 #[doc(hidden)]
 pub fn duration_in(unit: Duration, text: &[u8]) -> Option<i64> {
-    let duration = duration(str::from_utf8(text).ok()?).ok()?;
+    let text = str::from_utf8(text).ok()?;
+    let duration = duration(text).ok()?;
+    duration_warning(text).inspect(|warning| log::warn!("{warning}"));
     duration.as_micros().div_ceil(unit.as_micros()).try_into().ok()
 }
 
@@ -133,6 +153,28 @@ fn quantity<'t>(text: &'t str, units: &Units) -> Option<(f64, &'t str)> {
 #[cfg(test)]
 mod tests {
     use super::*;
+
+    #[test]
+    fn generated_durations_are_the_sum_of_their_parts_and_only_a_capital_m_is_ambiguous() {
+        let names =
+            TIMES.iter().flat_map(|(names, factor)| names.iter().map(move |it| (*it, *factor)));
+        let ascii = names.filter(|(name, _)| name.is_ascii());
+        let units = Vec::from_iter(
+            ascii.flat_map(|(it, factor)| [(it.to_owned(), factor), (it.to_uppercase(), factor)]),
+        );
+        for ((first, one), (second, other)) in
+            units.iter().flat_map(|a| units.iter().map(move |b| (a, b)))
+        {
+            for text in [format!("2{first}3{second}"), format!(" 2 {first} 3.0 {second}\n")] {
+                let micros = ((2.0 * one + 3.0 * other) * 1e6).round() as u64;
+                assert_eq!(duration(&text), Ok(Duration::from_micros(micros)), "{text}");
+                assert_eq!(is_ambiguous_duration(&text), first == "M" || second == "M", "{text}");
+                for stray in [" ago", " 5", " -1h", " month", "!"] {
+                    assert!(duration(&format!("{text}{stray}")).is_err(), "{text}{stray}");
+                }
+            }
+        }
+    }
 
     #[test]
     fn both_readings_take_all_spellings_and_keep_their_meanings() {

@@ -63,6 +63,9 @@ fn dispatch(options: Options) -> anyhow::Result<()> {
         Options::Web(options) => commands::web::web(options),
         Options::Backup(options) => commands::backup::backup(options),
         Options::Archive(options) => commands::archive::archive(options),
+        Options::Restore(options::Restore { drill: true, file: Some(place), at, .. }) => {
+            commands::archive::drill::drill(&place, at.as_deref())
+        }
         Options::Restore(options) => commands::restore::restore(options),
         Options::Follow(options) => commands::follow::follow(options),
         Options::Recover(options) => commands::recover::recover(options),

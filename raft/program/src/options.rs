@@ -29,7 +29,7 @@ use console::words;
 use structopt::StructOpt;
 use structopt::clap::{AppSettings, Shell};
 
-pub use self::archive::{Archive, Plan};
+pub use self::archive::{Archive, Plan, Retention};
 pub use self::backup::{Backup, Format};
 pub use self::cluster::{Set, Snapshot, Transfer, Upgrade, Verify, Why};
 pub use self::doctor::Doctor;
@@ -41,7 +41,7 @@ pub use self::member::{Change, Member, MemberList, MemberMove};
 pub use self::restore::Restore;
 pub use self::switch::Switch;
 pub use self::takeover::Takeover;
-pub use self::until::{Until, time};
+pub use self::until::{Until, time, time_here};
 pub use self::web::Web;
 
 /// A replicated, fault-tolerant key-value store that any Redis client can use

@@ -296,7 +296,7 @@ fn time(text: &str) -> Result<Duration, String> {
 
 fn warm_up(text: &str) -> Result<Duration, String> {
     let seconds = text.parse().ok().and_then(|seconds| Duration::try_from_secs_f64(seconds).ok());
-    let time = seconds.or_else(|| units::duration(text).ok());
+    let time = seconds.or_else(|| words::duration(text).ok());
     time.filter(|time| time.as_secs_f64() <= 86_400.0).ok_or_else(|| expected_time(text))
 }
 

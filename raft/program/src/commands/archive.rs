@@ -1,15 +1,17 @@
 //! `raft archive`: a continuous backup, made of full backups and the committed log. The archive is
 //! the only state.
 //!
-//! - the files: `catalog`, `head` and `pieces`, at a `place`; the times in them: `timeline`;
-//! - writing: the `archiver` has a `session` with a `follower`, a `writer` and `chores`. Its `world`
-//!   is `nodes`, or a simulation;
-//! - reading: `reading`, for `restoring` and `verifying`.
+//! - the files: `catalog`, `head`, `fulls` and `pieces`, at a `place`; the times in them: `timeline`;
+//! - writing: the `archiver` has a `session` with a `follower`, a `writer` and `chores`, which prune
+//!   by `retention`. Its `world` is `nodes`, or a simulation;
+//! - reading: `reading`, for `restoring`, `verifying` and the `drill`.
 
 mod archiver;
 mod catalog;
 mod chores;
+pub mod drill;
 mod follower;
+mod fulls;
 mod head;
 mod metrics;
 mod nodes;
@@ -18,6 +20,7 @@ pub mod place;
 mod reading;
 mod reports;
 mod restoring;
+mod retention;
 mod session;
 mod timeline;
 mod verifying;
@@ -35,6 +38,7 @@ use config::LogFormat;
 use console::exit::Failure;
 use console::logging;
 use console::signals::{self, Hangup, Stop};
+use servers::os::clock;
 use tokio::runtime::{Builder, LocalOptions};
 use tokio::sync::oneshot;
 
@@ -49,7 +53,7 @@ pub use self::verifying::Inspector;
 use self::world::World;
 use super::ownership;
 use crate::options;
-pub use crate::options::{Plan, Until};
+pub use crate::options::{Plan, Retention, Until};
 
 /// Maximum time of a stop, if a node or the place hangs. Kubernetes allows 30 s.
 const STOP_LIMIT: Duration = archiver::STOP_TIMEOUTS[1].saturating_add(Duration::from_secs(3));
@@ -62,13 +66,15 @@ pub fn archive(options: options::Archive) -> anyhow::Result<()> {
     let claim = |address| runtime::ports::claim(address, |_| Ok(()), "HTTP", "--metrics");
     let port = options.metrics.as_deref().map(claim).transpose()?;
     ownership::require_cluster(&cluster, "an archive")?;
+    let root = root.outlasting_interrupts();
     root.list()?;
     logging::start("", log::LevelFilter::Info, LogFormat::Text);
+    retention::log_plan(options.plan.keep, clock::wall());
     let stop = signals::take_over_within(Hangup::Stop, STOP_LIMIT)?;
     let host = rustix::system::uname().nodename().to_string_lossy().into_owned();
     let name = format!("process {} on {host} ({:08x})", process::id(), rand::random::<u32>());
     let location = if root.is_remote { String::new() } else { format!(" on {host}") };
-    let archiver = Archiver::new(name, root.outlasting_interrupts(), options.plan);
+    let archiver = Archiver::new(name, root, options.plan);
     let (nodes, metrics) = (Nodes::new(cluster.addresses().to_vec()), Arc::<Metrics>::default());
     let ((end, ended), shared) = (oneshot::channel(), Arc::clone(&metrics));
     thread::spawn(move || end.send(run(archiver, nodes, &stop, &shared, &location)));

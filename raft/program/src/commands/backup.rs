@@ -1,12 +1,13 @@
 //! `raft backup`: writes all data of a running cluster to a file. Must never overwrite anything,
 //! and never leave a file that it has not read again as a whole.
 
+pub mod comparing;
 pub mod content;
 mod copying;
 pub mod fetching;
 pub mod imports;
 mod rdb;
-mod scheduled;
+pub mod scheduled;
 pub mod source;
 
 use std::io::{BufWriter, Write};
@@ -20,6 +21,7 @@ use servers::storage::backup;
 use store::{dump, export};
 
 use self::content::{Checked, Content, Keys};
+use self::fetching::Request;
 use super::ownership;
 use crate::options::{self, Format, Patterns};
 
@@ -46,7 +48,10 @@ pub fn backup(options: options::Backup) -> anyhow::Result<()> {
     if !as_it_is {
         ownership::require_cluster(&cluster, "a backup with --format or --keys")?;
     }
-    let mut content = fetching::fetch(&mut cluster, &target, &shown, keys, &|_| Ok(()))?;
+    let (allows_stale, compares) = (options.allow_stale, !options.no_compare);
+    let request = Request { name: &shown, keys, room: &|_| Ok(()), allows_stale, compares };
+    let fetched = fetching::fetch(&mut cluster, &target, request)?;
+    let (caveats, mut content) = (fetched.caveats(), fetched.content);
     if !as_it_is {
         let mut of_store = content.of_store(&shown)?;
         if let Some(patterns) = Patterns::of(&options.keys) {
@@ -65,9 +70,11 @@ pub fn backup(options: options::Backup) -> anyhow::Result<()> {
     users.map(Target::finish).transpose()?;
     let size = units::rounded_size(size);
     let summary = format!("{shown}: {}, {size}", content.describe());
-    match is_piped {
-        true => logging::say(&summary),
-        false => print::line(summary)?,
+    for line in [summary].into_iter().chain(caveats) {
+        match is_piped {
+            true => logging::say(&line),
+            false => print::line(line)?,
+        }
     }
     Ok(())
 }

@@ -19,13 +19,14 @@ use store::dump;
 use super::backup::content::{Keys, unchanged};
 use super::backup::source::{self, Source};
 use super::{ownership, restore};
-use crate::options::{self, Patterns};
+use crate::options::{self, Patterns, Until};
 
 /// Number of requests after which the progress is looked at.
 const BETWEEN_LOOKS: usize = 64;
 
 /// Runs the subcommand.
 pub fn import(options: options::Import) -> anyhow::Result<()> {
+    Until::announce(options.until, false)?;
     let mut cluster = Cluster::new(options.at.as_deref())?;
     if let Some(patterns) = Patterns::of(&options.keys) {
         return import_keys(&options, patterns, cluster);

@@ -19,6 +19,7 @@ use store::Store;
 
 use self::changes::Changes;
 pub use self::lines::word;
+use super::archive::place::Place;
 use super::archive::{Archive, Cursor, Inspector, Visitor};
 use super::backup::content::{Checked, Content, Keys};
 use super::ownership;
@@ -101,7 +102,8 @@ pub fn inspect(options: options::Inspect) -> anyhow::Result<()> {
     if let Some(meant) = meant(&options.folder) {
         return Err(Failure::new(exit::DATA, meant).into());
     }
-    if options.folder.is_file() || moving::files::is_piped(&options.folder) {
+    let is_remote = Place::of_remote_backup(&options.folder).is_some();
+    if is_remote || options.folder.is_file() || moving::files::is_piped(&options.folder) {
         if patterns.is_some() {
             let text = "--keys needs a log, which only an archive or a data directory has";
             return Err(Failure::new(exit::USAGE, text).into());

@@ -6,6 +6,7 @@ mod witness;
 
 use std::path::Path;
 
+use admin::archives::ArchiveStatus;
 use console::exit::{self, Failure};
 use console::print;
 use console::progress::Progress;
@@ -56,6 +57,7 @@ type Say<'a> = &'a mut dyn FnMut(String) -> Result<(), Failure>;
 
 /// Runs the subcommand.
 pub fn recover(options: options::Recover) -> anyhow::Result<()> {
+    Until::announce(options.until, false)?;
     let left = look_at_all(options.from.iter().map(|path| &**path), options.until)?;
     let cluster = left[0].cluster;
     print::text(left.iter().map(describe).collect::<String>())?;
@@ -66,10 +68,11 @@ pub fn recover(options: options::Recover) -> anyhow::Result<()> {
     }
     let read = || {
         // A new cluster keeps the link, and so serves nothing of half an import. A backup would not.
-        let content = match &options.save {
+        let mut content = match &options.save {
             Some(_) => chosen.complete_content()?,
             None => chosen.replay().map(|it| Content::unchecked(cluster, it.meta, it.state))?,
         };
+        content.archive = left.iter().find_map(Left::archive);
         let done = format!("recovered {}: {}", chosen.directory.display(), content.describe());
         Ok((content, done))
     };
@@ -101,7 +104,8 @@ pub fn read(directory: &Path, until: Option<Until>) -> Result<State, Failure> {
         Ok(())
     };
     let left = witness::attach(left, &mut note)?;
-    let content = choose(&left, until, &mut note)?.complete_content()?;
+    let mut content = choose(&left, until, &mut note)?.complete_content()?;
+    content.archive = left[0].archive();
     let mut state = State::new(content, directory.display().to_string(), notes);
     if let Some(Until::Time(moment)) = until {
         state.moment = moment;
@@ -131,6 +135,11 @@ fn look_at_all<'a>(
 }
 
 impl Left<'_> {
+    /// Returns the place to which its cluster was archived, if it was.
+    fn archive(&self) -> Option<String> {
+        ArchiveStatus::stored_in(self.directory).map(|report| report.place)
+    }
+
     fn replay(&self) -> Result<Survivor<Store>, Failure> {
         let (until, mut progress) = (self.until.map(|until| until.index), Progress::default());
         progress.begin("replaying the log");
@@ -339,8 +348,18 @@ fn most_complete<'a>(
     };
     let (directory, gone) = (chosen.directory.display(), last.index.0.saturating_sub(kept.index.0));
     say(format!("{directory} is kept up to {kept}. Later entries that are discarded: {gone}"))?;
-    if let Until::Time(_) = until {
+    if let Until::Time(asked) = until {
         say(format!("that is its last entry up to {until}; on other hosts, give --until {kept}"))?;
+        // The log cannot tell an idle cluster from one that went on without this node.
+        if let Some([_, (_, ended)]) =
+            chosen.reach.filter(|[_, (_, at)]| kept == chosen.last && *at < asked)
+        {
+            say(format!(
+                "warning: its log ends at {}, before that moment. If the cluster took writes in \
+                 between, they are missing",
+                time(ended)
+            ))?;
+        }
     }
     Ok(chosen)
 }

@@ -7,10 +7,12 @@ mod staging;
 
 use std::fs::File;
 use std::io::{self, BufWriter, Write};
+use std::os::unix::fs::lchown;
 use std::path::Path;
 use std::sync::Arc;
 use std::time::{Duration, UNIX_EPOCH};
 
+use admin::archives::{self, ArchiveStatus};
 use admin::backup::Target;
 use config::create::{Protection, create_protected};
 use config::{Address, Transport};
@@ -26,10 +28,11 @@ use servers::storage::backup;
 use super::backup::content::{self, Content, Keys, unchanged};
 use super::backup::source::{self, Source, State};
 use super::{init, listen, protection};
-use crate::options::{self, Patterns};
+use crate::options::{self, Patterns, Until};
 
 /// Runs the subcommand.
 pub fn restore(options: options::Restore) -> anyhow::Result<()> {
+    Until::announce(options.until, options.save.as_ref().is_some_and(|path| path == "-"))?;
     let keys = if options.keys.is_empty() { Keys::InFile } else { Keys::InStore };
     let open = |file: &Path| source::open(file, options.until, keys);
     let Some(file) = options.file.as_deref().filter(|_| options.members.is_empty()) else {
@@ -204,6 +207,21 @@ fn write(content: &mut Content, file: &File, supersedes: bool) -> io::Result<u64
     out.flush().map(|()| size)
 }
 
+/// Makes a restored node warn until an archiver reports, if the old cluster had an archive. `owner` is the
+/// user and group of the node's files, if they are not this process's.
+fn expect_archiver(archive: Option<&str>, data: &Path, owner: Option<(u32, u32)>) {
+    let Some(place) = archive else { return };
+    let (user, group) = owner.unzip();
+    let noted = ArchiveStatus::expect_in(data, place)
+        .and_then(|()| lchown(data.join(archives::FILE), user, group));
+    if let Err(error) = noted {
+        let data = data.display();
+        logging::say(&format!(
+            "raft: warning: the node of {data} will not miss its archiver: {error}"
+        ));
+    }
+}
+
 /// Ends the old cluster's link and cursors, at a time in milliseconds.
 fn detach(content: &mut Content, moment: u64) {
     content.replicated.0.restart_feed(moment);
@@ -229,6 +247,10 @@ pub fn begin(
     let origin = Origin { meta, chunks: &mut || content.chunks() };
     let cluster = create_protected(Some(origin), directory, members, transport, protection)?;
     drop(progress);
+    cluster
+        .nodes
+        .iter()
+        .for_each(|node| expect_archiver(content.archive.as_deref(), &node.data, None));
     std::mem::forget(content); // to free millions of keys one by one would take seconds
     let report = init::report(directory, &cluster, protection, |_| !protection.is_of_a_node);
     print::text(format_args!("{done}\n{report}"))?;

@@ -3,7 +3,7 @@
 use std::path::PathBuf;
 use std::time::Duration;
 
-use console::units;
+use console::{units, words};
 use structopt::StructOpt;
 
 /// Backs a cluster up continuously, for point-in-time recovery
@@ -26,7 +26,7 @@ pub struct Archive {
     /// Serves /metrics for Prometheus at this address
     #[structopt(long, value_name = "HOST:PORT")]
     pub metrics: Option<String>,
-    /// Archives nothing, and tells the nodes to stop warning that their archiver is silent
+    /// Archives nothing, and tells the nodes to stop warning about their archiver and their drills
     #[structopt(long, conflicts_with_all = &["place", "metrics"])]
     pub forget: bool,
     #[structopt(flatten)]
@@ -38,8 +38,8 @@ pub struct Archive {
 #[derive(Clone, Copy, Debug, StructOpt)]
 pub struct Plan {
     /// How far back a restore must be possible; older files are deleted
-    #[structopt(long, value_name = "DURATION", default_value = "7d", parse(try_from_str = period))]
-    pub keep: Duration,
+    #[structopt(long, value_name = "DURATION", default_value = "7d", parse(try_from_str = retention))]
+    pub keep: Retention,
     /// Interval between full backups
     #[structopt(long, value_name = "DURATION", default_value = "1d", parse(try_from_str = period))]
     pub full_every: Duration,
@@ -53,6 +53,15 @@ pub struct Plan {
     pub reserve: Option<u64>,
 }
 
+/// How far back an archive reaches.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub enum Retention {
+    /// Every moment of this period stays restorable.
+    For(Duration),
+    /// The unit could mean minutes or months, so nothing is pruned.
+    Ambiguous,
+}
+
 impl Plan {
     /// Returns how often new entries are stored. Object stores charge for each request.
     pub fn interval(&self, is_remote: bool) -> Duration {
@@ -64,7 +73,14 @@ pub(super) fn size(text: &str) -> Result<u64, String> {
     units::size(text).map_err(|what| format!("expected {what}"))
 }
 
+fn retention(text: &str) -> Result<Retention, &'static str> {
+    match units::is_ambiguous_duration(text) {
+        true => Ok(Retention::Ambiguous),
+        false => period(text).map(Retention::For),
+    }
+}
+
 fn period(text: &str) -> Result<Duration, &'static str> {
-    let period = units::duration(text).ok().filter(|period| period.as_secs() > 0);
+    let period = words::duration(text).ok().filter(|period| period.as_secs() > 0);
     period.ok_or("expected a duration of at least 1s, such as 12h or 7d")
 }

@@ -13,7 +13,8 @@ use structopt::StructOpt;
 #[structopt(after_help = "\
 The backup is a consistent snapshot with every write that was acknowledged before
 the command began. The file gets its name only after it has been synced to disk,
-its checksums have been verified, and it has been loaded as a test.
+its checksums have been verified, it has been loaded as a test, and its digest has
+been compared with those of the other nodes.
 
 EXAMPLES:
     raft backup monday.raft --at 127.0.0.1:7002
@@ -39,6 +40,12 @@ pub struct Backup {
     /// Address of the node, or several to try [default: $RAFT_AT, else the local node]
     #[structopt(long, value_name = "HOST:PORT,...")]
     pub at: Option<String>,
+    /// If the node has no leader, backs up what it has applied, which may lack acknowledged writes
+    #[structopt(long)]
+    pub allow_stale: bool,
+    /// Backs up the data of this very node, even if other nodes hold different data
+    #[structopt(long, conflicts_with = "to")]
+    pub no_compare: bool,
     /// Includes only the keys that match this pattern, as in KEYS; may be given several times
     #[structopt(long, value_name = "PATTERN", number_of_values = 1, parse(from_os_str))]
     pub keys: Vec<OsString>,

@@ -20,6 +20,7 @@ All of FILE is checked before anything is written.
 EXAMPLES:
     raft restore monday.raft
     raft restore s3:my-bucket/raft --until 2027-01-31T14:05:00Z
+    raft restore s3:my-bucket/raft --drill
     raft restore dump.rdb ./new --secure --members a.example:7001,b.example:7001")]
 pub struct Restore {
     /// Backup, archive or stopped node's directory; an RDB file, an append-only file or a directory
@@ -41,6 +42,13 @@ pub struct Restore {
     /// Writes the result to a backup file, or to standard output for -, and changes no node
     #[structopt(long, value_name = "FILE", conflicts_with_all = &["config", "data"], parse(from_os_str))]
     pub save: Option<PathBuf>,
+    /// Restores the newest backup or archive in FILE as a test, compares it with the cluster's
+    /// digest, and changes no node
+    #[structopt(long, requires = "file", conflicts_with_all = &["folder", "members", "config", "data", "save", "supersede", "until", "keys", "users"])]
+    pub drill: bool,
+    /// With --drill, the cluster that is told the outcome [default: $RAFT_AT, else the local node]
+    #[structopt(long, value_name = "HOST:PORT,...", requires = "drill")]
+    pub at: Option<String>,
     /// Makes the nodes of the cluster that FILE comes from stop when they find the new one
     #[structopt(long, conflicts_with_all = &["members", "save"])]
     pub supersede: bool,

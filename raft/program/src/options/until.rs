@@ -1,12 +1,16 @@
 //! The moment up to which a log is replayed.
 
 mod dates;
+mod weekdays;
+mod zones;
 
 use std::fmt;
 use std::str::FromStr;
 
-use console::units;
+use console::exit::Failure;
+use console::{logging, print, units, words};
 use jiff::Timestamp;
+use jiff::tz::TimeZone;
 use messages::{LogIndex, LogPosition, Term};
 use servers::os::clock;
 use states::WallTime;
@@ -39,6 +43,18 @@ impl Until {
         }
     }
 
+    /// Says which moment a time was taken for, before anything is done with it. With `is_piped`,
+    /// standard output is taken by a backup.
+    pub fn announce(until: Option<Until>, is_piped: bool) -> Result<(), Failure> {
+        let Some(Until::Time(at)) = until else { return Ok(()) };
+        let line = format!("--until is {}", time_here(at));
+        if is_piped {
+            logging::say(&line);
+            return Ok(());
+        }
+        print::line(line)
+    }
+
     fn parse(text: &str, now: WallTime) -> Result<Until, String> {
         let text = text.trim().trim_matches(['"', '\'']).trim();
         let position = match text.split_once('@') {
@@ -49,11 +65,14 @@ impl Until {
             return Ok(Until::Position(LogIndex(index), term.map(Term)));
         }
         let micros = if let Some(seconds) = text.strip_prefix('@') {
-            let since_1970 = units::duration(&format!("{seconds}s"));
-            since_1970.map_err(|_| "expected the seconds since 1970 after @")?.as_micros() as u64
-        } else if let Some(span) = text.to_lowercase().strip_suffix("ago") {
+            let is_number = seconds.trim().bytes().all(|it| it.is_ascii_digit() || it == b'.');
+            let since_1970 = units::duration(&format!("{seconds}s")).ok().filter(|_| is_number);
+            since_1970.ok_or("expected the seconds since 1970 after @")?.as_micros() as u64
+        } else if let Some((span, suffix)) = text.split_at_checked(text.len().saturating_sub(3))
+            && suffix.eq_ignore_ascii_case("ago")
+        {
             let span =
-                units::duration(span).map_err(|_| "expected a span such as 10 minutes ago")?;
+                words::duration(span).map_err(|_| "expected a span such as 10 minutes ago")?;
             now.0.saturating_sub(span.as_micros() as u64)
         } else {
             dates::parse(text)?.as_microsecond().max(0).unsigned_abs()
@@ -85,9 +104,17 @@ pub fn time(at: WallTime) -> String {
     Timestamp::from_microsecond(at.0.cast_signed()).map_or("?".into(), |at| format!("{at:.6}"))
 }
 
+/// Formats a time in UTC, and in this host's time zone.
+pub fn time_here(at: WallTime) -> String {
+    let Ok(instant) = Timestamp::from_microsecond(at.0.cast_signed()) else { return time(at) };
+    let local = instant.to_zoned(TimeZone::system());
+    format!("{} (local time {})", time(at), local.strftime("%Y-%m-%d %H:%M:%S %:z"))
+}
+
 #[cfg(test)]
 mod tests {
     use proptest::prelude::*;
+    use proptest::sample::select;
     use proptest::test_runner::RngSeed;
 
     use super::*;
@@ -118,6 +145,15 @@ mod tests {
             "Thu, 01 Jan 2026 01:00:00 +0100",
             "Thu Jan 01 2026 01:00:00 GMT+0100 (Central European Standard Time)",
             "December 31, 2025 at 7:00\u{202f}PM EST",
+            "2026-01-01 1:00 a.m. +0100",
+            "Dec 31, 2025 at 7:00 P.M. -05:00",
+            "2026-01-01 01:00 Europe/Berlin",
+            "2026-01-01T01:00:00+01:00[Europe/Berlin]",
+            "2026-01-01 08:00:00 +0800 SGT",
+            "2026-01-01 05:45:00 +0545 +0545",
+            "2026-01-01 01:00 UTC +01:00",
+            "Thu, 01 Jan 2026 01:00:00 +0100 (CET)",
+            "Thu Jan 01 2026 01:00:00 GMT+0100 (Mitteleuropäische Normalzeit)",
             "@1767225600",
             "@1767225600.000",
             "90 minutes ago",
@@ -141,11 +177,21 @@ mod tests {
             ("Fri Jan  1 00:00:00 UTC 2026", "is a Thursday"),
             ("Feb 30 00:00:00 UTC 2026", "no such date"),
             ("Jan 1 13:00 AM UTC 2026", "no such date"),
-            ("2026-01-01 00:00 UTC CET", "expected a position"),
+            ("2026-01-01 00:00 UTC CET", "contradict"),
             ("01/02/2026 00:00 UTC", "expected a position"),
             ("Jan 1 00:00:00 UTC", "expected a position"),
             ("@1767225600000", "seconds since 1970"),
             ("10 ago", "such as 10 minutes ago"),
+            ("2026-01-01 2:05p +0100", "\"p\" is no"),
+            ("2026-01-01 00:00 EST +0100", "contradict"),
+            ("2026-01-01 00:00 +0100 UTC", "contradict"),
+            ("2026-07-01 00:00 +0100 Europe/Berlin", "contradict"),
+            ("2026-01-01T00:00+01:00[America/New_York]", "offset"),
+            ("Thu Jan 01 2026 01:00:00 GMT+0100 (Eastern Standard Time)", "contradict"),
+            ("2026-10-25 02:30 Europe/Berlin", "ambiguous"),
+            ("Mi 1. Jan 01:00:00 CET 2026", "is a Thursday"),
+            ("@1767225600m", "seconds since 1970"),
+            ("@1h30", "seconds since 1970"),
             ("yesterday", "expected a position"),
         ] {
             assert!(parse(text).is_err_and(|it| it.contains(cause)), "{text}: {:?}", parse(text));
@@ -154,6 +200,30 @@ mod tests {
 
     proptest! {
         #![proptest_config(ProptestConfig { rng_seed: RngSeed::Fixed(1), failure_persistence: None, ..Default::default() })]
+
+        #[test]
+        fn a_generated_spelling_gives_its_moment_and_no_stray_word_is_dropped(
+            minutes in 0..20_000_000_i64,
+            (zone, offset) in select(&[
+                ("UTC", 0), ("+0100", 60), ("-03:30", -210), ("GMT+0545", 345), ("EST", -300),
+                ("+0900 JST", 540), ("-0600 (CST)", -360),
+            ][..]),
+            date in select(&["%Y-%m-%d", "%Y/%m/%d", "%a %b %e %Y", "%A, %-d %B %Y", "%b %-d, %Y at"][..]),
+            clock in select(&["%H:%M", "%H:%M:%S", "%-I:%M %p", "%I:%M:%S%P", "%-H:%M:%S.000"][..]),
+            stray in select(&[
+                "-1h", "+1", "yesterday", "tomorrow", "ago", "noon", "q", "x", "NZDT", "+0700", "(PM)",
+                "(1 hour earlier)", "(yesterday)", "(", "17", "2020", "10:00", "pm am", "Asia/Kabul",
+            ][..]),
+            place in 0..4_usize,
+        ) {
+            let micros = NEW_YEAR + minutes.unsigned_abs() * 60_000_000;
+            let local = Timestamp::from_microsecond(micros as i64 + offset * 60_000_000).unwrap();
+            let mut words = Vec::from([date, clock, zone].map(|it| local.strftime(it).to_string()));
+            prop_assert_eq!(parse(&words.join(" ")), Ok(Until::Time(WallTime(micros))));
+            words.insert(place, stray.to_owned());
+            let is_valid = (zone, stray, place) == ("UTC", "+0700", 3); // it spells UTC+0700
+            prop_assert!(is_valid || parse(&words.join(" ")).is_err(), "{:?}", words);
+        }
 
         #[test]
         fn what_is_understood_is_printed_as_the_same_moment(

@@ -8,7 +8,7 @@ use messages::{
     ClusterId, Entry, Item, Level, LogIndex, LogPosition, LogTime, Payload, SnapshotMeta,
 };
 use program::archive::Cursor;
-use program::archive::world::{Fetched, Read, Unread};
+use program::archive::world::{Comparison, Fetched, Read, Unread};
 use servers::group::apply::sessions::Sessions;
 use servers::group::snapshots::all_chunks;
 use servers::lifecycle::survivor::Survivor;
@@ -44,6 +44,8 @@ pub struct Cluster {
     /// Changes whenever the connections are lost.
     pub connection: u64,
     pub is_down: bool,
+    /// What becomes of comparing a backup with the other nodes.
+    pub comparison: Comparison,
 }
 
 impl Cluster {
@@ -57,6 +59,7 @@ impl Cluster {
             trimmed: 0,
             connection: 0,
             is_down: false,
+            comparison: Comparison::NotApplicable,
         };
         cluster.append(Payload::NoOp, Some(String::new()));
         cluster
@@ -163,7 +166,12 @@ impl Cluster {
         let mut bytes = Vec::new();
         backup::write(&mut bytes, ID, &meta, all_chunks(&mut state)).unwrap();
         staged.file().write_all(&bytes).unwrap();
-        Ok(Fetched { cluster: ID, meta, description: String::new() })
+        Ok(Fetched {
+            cluster: ID,
+            meta,
+            description: String::new(),
+            comparison: self.comparison.clone(),
+        })
     }
 }
 

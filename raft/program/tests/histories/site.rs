@@ -14,7 +14,7 @@ use admin::backup::Target;
 use console::exit::Failure;
 use messages::LogIndex;
 use program::archive::place::{Listing, Place, Storage};
-use program::archive::world::{Fetch, Read, Unread, World};
+use program::archive::world::{Comparison, Fetch, Read, RecordedDigest, Unread, World};
 use program::archive::{Archiver, Plan};
 use rand::rngs::Xoshiro256PlusPlus;
 use rand::{RngExt, SeedableRng};
@@ -40,14 +40,15 @@ pub enum Fault {
     Trimming,
     Outages,
     Imports,
+    SilentPeers,
 }
 
 use Fault::*;
 
 #[rustfmt::skip]
-pub const FAULTS: [Fault; 12] = [
+pub const FAULTS: [Fault; 13] = [
     Errors, Timeouts, EmptyAnswers, LostFiles, DeniedDeletion, ClockSteps, Rollbacks, TwoArchivers,
-    Deaths, Trimming, Outages, Imports,
+    Deaths, Trimming, Outages, Imports, SilentPeers,
 ];
 
 type Work = Box<dyn FnOnce() + Send>;
@@ -138,6 +139,10 @@ impl Site {
             self.cluster.elect();
         }
         self.cluster.is_down = self.strikes(Outages, 10);
+        if self.strikes(SilentPeers, 40) {
+            let outcomes = [Comparison::NoAnswer, Comparison::NotApplicable];
+            self.cluster.comparison = outcomes[self.below(2)].clone();
+        }
         if self.strikes(LostFiles, 60) && !self.files.is_empty() {
             let place = self.below(self.files.len());
             let file = self.files.keys().nth(place).unwrap().clone();
@@ -301,6 +306,10 @@ impl World for Sender {
             let most = 1 + site.below(8);
             site.cluster.read(after, most)
         })
+    }
+
+    fn digest(&mut self) -> Option<(RecordedDigest, u64)> {
+        None
     }
 
     fn disconnect(&mut self) {

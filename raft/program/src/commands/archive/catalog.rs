@@ -216,6 +216,12 @@ impl Catalog {
         self.logs.iter().rev().fold(end, extend)
     }
 
+    /// Returns the earlier full backups from which the log leads to this one.
+    pub fn substitutes(&self, full: Piece) -> impl Iterator<Item = Stored> {
+        let reach = self.unbroken_after(full.last.index)..full.last.index;
+        self.fulls.iter().copied().filter(move |(earlier, _)| reach.contains(&earlier.last.index))
+    }
+
     /// Returns the time of the oldest full backup from which the log leads to `end`.
     pub fn restorable_from(&self, end: LogIndex) -> Option<WallTime> {
         let start = self.unbroken_after(end);

@@ -1,6 +1,6 @@
 //! What an archiver does besides storing the log: it lists the archive to see what that really holds,
-//! deletes what is obsolete, and takes full backups. It does one at a time, so that no listing misses
-//! a file. A chore that fails must never hold up the log.
+//! deletes what is obsolete, takes full backups, and reads those that it has no record of. It does one
+//! at a time, so that no listing misses a file. A chore that fails must never hold up the log.
 
 use std::collections::BTreeMap;
 use std::mem;
@@ -14,11 +14,15 @@ use states::WallTime;
 
 use super::catalog::{Catalog, Kind, Piece, Stored};
 use super::follower::Follower;
+use super::fulls::{FullBackups, Quality};
+use super::head::Head;
 use super::pieces;
 use super::place::{Listing, Place, Reserve, UNFINISHED};
+use super::retention::{self, Pruning};
 use super::timeline::Cursor;
-use super::world::{Fetched, Task, World};
-use crate::options::Plan;
+use super::world::{Comparison, Fetched, RecordedDigest, Task, World};
+use crate::commands::backup::content::Keys;
+use crate::options::{Plan, Retention};
 
 /// Limits of the pause after a full backup, which doubles while they follow each other closely.
 /// Otherwise a target that is too small or too slow would keep a node writing snapshots.
@@ -55,7 +59,8 @@ enum Done {
     Probed(bool),
     Deleted(Result<(), Failure>),
     Fetched(Result<Box<Staged>, Failure>),
-    Published(Result<Cursor, Failure>),
+    Published(Result<(Fetched, u64), Failure>),
+    Checked(Stored, Result<(), Failure>),
     Refilled(Result<(), Failure>),
 }
 
@@ -76,6 +81,13 @@ pub struct Chores {
     newest: Option<Stored>,
     /// The log time of each full backup, by its index.
     pub backups: BTreeMap<u64, u64>,
+    pub fulls: FullBackups,
+    /// The full backups that do not count until they were read, the newest last.
+    unchecked: Vec<Stored>,
+    /// An unverified backup was repeated early, and no good one has followed.
+    has_repeated_backup: bool,
+    /// The nodes held different data when the newest backup was taken.
+    pub is_disputed: bool,
     /// The beginning of the range that leads to the last stored entry, if there is one.
     pub restorable_from: Option<WallTime>,
     /// The index after which the log was last taken up anew. No earlier range leads to its end.
@@ -105,7 +117,7 @@ impl Chores {
         place: &Place,
         cluster: ClusterId,
         plan: Plan,
-        backups: BTreeMap<u64, u64>,
+        head: &Head,
         leftovers: &Listing,
     ) -> Chores {
         let names = leftovers.iter().map(|(name, _)| name.clone());
@@ -116,7 +128,11 @@ impl Chores {
             task: Task::IDLE,
             staged: None,
             newest: None,
-            backups,
+            backups: head.backups.clone(),
+            fulls: head.fulls.clone(),
+            unchecked: Vec::new(),
+            has_repeated_backup: false,
+            is_disputed: false,
             restorable_from: None,
             resumed: LogIndex(1),
             needs_backup: false,
@@ -169,13 +185,11 @@ impl Chores {
         self.next_listing = world.now() + (interval * pages).min(self.plan.full_every);
         self.next_probe = world.now() + PROBE_INTERVAL;
         let catalog = Catalog::new(&self.place, listing, Some(self.cluster))?;
-        let catalog = catalog.without(|(_, size)| *size == 0);
         self.date_backups(&catalog, follower);
-        let count = self.plan.keep.div_duration_f64(self.plan.full_every) as usize;
-        let [fulls, rest] =
-            catalog.obsolete(|full| self.is_old(full, follower, world.wall()), count);
-        let last_gone = fulls.last().map(|full| full.last.index);
-        let kept = catalog.without(|(piece, _)| Some(piece.last.index) <= last_gone);
+        self.fulls.retain(&catalog);
+        let listed = catalog.fulls().map(|(full, _)| full);
+        self.unchecked = listed.filter(|full| self.fulls.quality(*full).is_none()).collect();
+        let Pruning { fulls, rest, kept } = self.plan_pruning(&catalog, follower, world.wall());
         let from = kept.restorable_from(end).filter(|_| end >= self.resumed);
         let was_restorable = mem::replace(&mut self.restorable_from, from);
         self.newest = kept.fulls().next_back().map(|(full, _)| full);
@@ -190,6 +204,19 @@ impl Chores {
         self.garbage[1].retain(|name| name.ends_with(UNFINISHED));
         self.delete_later(&rest);
         Ok(())
+    }
+
+    fn plan_pruning(&self, catalog: &Catalog, follower: &Follower, here: WallTime) -> Pruning {
+        let Retention::For(keep) = self.plan.keep else {
+            return Pruning::of(catalog, &self.fulls, |_| false, 0);
+        };
+        let count = keep.div_duration_f64(self.plan.full_every) as usize;
+        let is_old = |full| self.is_old(full, keep, follower, here);
+        let pruning = Pruning::of(catalog, &self.fulls, is_old, count);
+        if !pruning.fulls.is_empty() && self.can_delete {
+            log::info!("pruning older files: {}", retention::describe(keep, here));
+        }
+        pruning
     }
 
     /// Forgets the backups that are gone, and estimates the log time of those that another version
@@ -217,11 +244,9 @@ impl Chores {
     }
 
     /// Log time jumps if a whole cluster starts with wrong clocks, so this host's must not object.
-    fn is_old(&self, full: Piece, follower: &Follower, here: WallTime) -> bool {
-        let keep = self.plan.keep.as_micros() as u64;
-        let is_recent_here =
-            matches!(full.kind, Kind::Full(at) if at <= here && here.0 - at.0 < keep);
-        self.age(full, follower) >= self.plan.keep && !is_recent_here
+    fn is_old(&self, full: Piece, keep: Duration, follower: &Follower, here: WallTime) -> bool {
+        let is_recent_here = matches!(full.kind, Kind::Full(at) if at <= here && here.0 - at.0 < keep.as_micros() as u64);
+        self.age(full, follower) >= keep && !is_recent_here
     }
 
     /// Takes the result of a chore that has ended.
@@ -254,8 +279,13 @@ impl Chores {
                 }
             }
             Done::Fetched(Ok(staged)) => (self.staged, self.is_fetching) = (Some(staged), false),
-            Done::Published(Ok(full)) => {
-                self.backups.insert(full.position().index.0, full.mark.time.0);
+            Done::Checked(full, result) => self.on_checked(full, result),
+            Done::Published(Ok((Fetched { cluster, meta, comparison, .. }, size))) => {
+                let quality = comparison.doubt().map_or(Quality::Good, |_| Quality::Unverified);
+                self.fulls.record((Piece::full(cluster, &meta), size), quality);
+                self.backups.insert(meta.position.index.0, meta.time.0);
+                self.has_repeated_backup &= quality != Quality::Good;
+                self.is_disputed = matches!(comparison, Comparison::Differs(_));
                 (self.needs_backup, self.failed_backup, self.next_listing) = Default::default();
                 self.backup_ended = Some(world.now());
             }
@@ -267,6 +297,45 @@ impl Chores {
                 world.disconnect(); // the password may no longer be accepted
             }
         }
+    }
+
+    /// Reads the newest full backup of which there is no record, unless another chore is under way.
+    pub fn check_next_backup(&mut self, world: &mut dyn World) {
+        if let Some(full) = self.unchecked.pop_if(|_| self.task.is_idle()) {
+            let place = self.place.clone();
+            let read = move || pieces::load(&place, full, Keys::InFile).map(drop);
+            self.task.start(world, move || Done::Checked(full, read()));
+        }
+    }
+
+    fn on_checked(&mut self, full: Stored, result: Result<(), Failure>) {
+        match result {
+            Ok(()) => self.fulls.record(full, Quality::Good),
+            Err(failure) if failure.code() == exit::DATA => {
+                log::warn!("a full backup does not count: {failure}");
+                self.fulls.record(full, Quality::Damaged);
+            }
+            Err(failure) => return log::warn!("{failure}; it does not count until it was read"),
+        }
+        if self.unchecked.is_empty() || self.restorable_from.is_none() {
+            self.next_listing = Duration::ZERO;
+        }
+    }
+
+    /// Replaces an unverified backup early, once nodes agree on their data again.
+    pub fn on_digest(&mut self, digest: RecordedDigest) {
+        let is_replaceable = |full @ (piece, _): Stored| {
+            self.fulls.is_unverified(full) && piece.last.index.0 <= digest.index
+        };
+        if digest.nodes > 1 && !self.has_repeated_backup && self.newest.is_some_and(is_replaceable)
+        {
+            (self.needs_backup, self.has_repeated_backup) = (true, true);
+        }
+    }
+
+    /// Returns whether `--keep` was not understood.
+    pub fn keeps_everything(&self) -> bool {
+        self.plan.keep == Retention::Ambiguous
     }
 
     /// Drops the staged backup, so that another one is taken.
@@ -319,10 +388,9 @@ impl Chores {
             let has_news = follower.track.as_ref().is_some_and(|it| it.index() > full.last.index);
             has_news && self.age(full, follower) >= self.plan.full_every
         };
-        let is_needed = self.needs_backup
-            || follower.is_stuck()
-            || self.restorable_from.is_none()
-            || self.newest.is_none_or(is_due);
+        let is_lacking = self.restorable_from.is_none() || self.newest.is_none_or(is_due);
+        let is_needed =
+            self.needs_backup || follower.is_stuck() || (is_lacking && self.unchecked.is_empty());
         let has_paused = self.backup_ended.is_none_or(|ended| now >= ended + self.backup_pause);
         is_needed
             && has_paused
@@ -374,9 +442,13 @@ impl Chores {
     }
 }
 
-fn publish(place: &Place, staged: Staged) -> Result<Cursor, Failure> {
-    let (cursor, Staged { file, fetched, .. }) = (staged.cursor(), staged);
+/// Also returns the size of the file.
+fn publish(place: &Place, Staged { file, fetched, .. }: Staged) -> Result<(Fetched, u64), Failure> {
+    let size = file.file().metadata().map_err(|error| file.failed(&error))?.len();
     place.join(&Piece::full(fetched.cluster, &fetched.meta).name()).publish(file)?;
     log::info!("stored a full backup: {}", fetched.description);
-    Ok(cursor)
+    if let Some(doubt) = fetched.comparison.doubt() {
+        log::warn!("that backup is unverified: {doubt}");
+    }
+    Ok((fetched, size))
 }

@@ -8,8 +8,10 @@ use messages::{ClusterId, Entry, LogIndex, LogPosition, LogTime, Payload};
 use serde::{Deserialize, Serialize};
 use states::WallTime;
 
+use super::fulls::FullBackups;
 use super::place::{Listing, Place};
 use super::timeline::{Cursor, Mark};
+use crate::commands::backup::comparing::RecordedDigest;
 
 /// Number of setbacks beyond which the oldest are joined.
 const MOST_SETBACKS: usize = 32;
@@ -32,6 +34,11 @@ pub struct Head {
     /// The log time of each full backup, by its index.
     #[serde(default)]
     pub backups: BTreeMap<u64, u64>,
+    /// From 0.5.0 on, like the digest.
+    #[serde(default)]
+    pub fulls: FullBackups,
+    /// The cluster's newest deep digest within the archived log.
+    pub digest: Option<RecordedDigest>,
 }
 
 impl Head {
@@ -43,7 +50,8 @@ impl Head {
             return Ok(None);
         };
         // Its size changes all the time.
-        Ok(serde_json::from_slice(&place.join(Head::NAME).read((*size).min(1))?).ok())
+        Ok(serde_json::from_slice(&place.join(Head::NAME).read_within((*size).min(1)..=u64::MAX)?)
+            .ok())
     }
 
     /// Like `read`, in one attempt and without a listing.

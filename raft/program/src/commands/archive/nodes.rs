@@ -14,8 +14,9 @@ use servers::storage::format::excerpt::Excerpt;
 use states::WallTime;
 
 use super::world::{Fetch, Fetched, Read, Unread, World};
+use crate::commands::backup::comparing::{self, RecordedDigest};
 use crate::commands::backup::content::Keys;
-use crate::commands::backup::fetching;
+use crate::commands::backup::fetching::{self, Backup, Request};
 use crate::commands::survey;
 
 /// Maximum time to connect to a node.
@@ -154,6 +155,13 @@ impl World for Nodes {
         Err(reason)
     }
 
+    fn digest(&mut self) -> Option<(RecordedDigest, u64)> {
+        let mut client = self.client.take()?;
+        let reply = client.call(&["RAFT.BACKUP", "DIGESTS"]).ok()?;
+        self.client = Some(client);
+        Some((RecordedDigest::of(&comparing::parse(reply)?)?, self.connections))
+    }
+
     fn disconnect(&mut self) {
         self.client = None;
     }
@@ -163,12 +171,15 @@ impl World for Nodes {
         Box::new(move |staged, room| {
             log::info!("taking a full backup from {address}");
             let (mut node, name) = (Cluster::new(Some(&address))?, "the full backup");
-            let content =
-                fetching::fetch(&mut node, staged, name, Keys::InFile, room)?.of_store(name)?;
+            let request =
+                Request { name, keys: Keys::InFile, room, allows_stale: false, compares: true };
+            let Backup { content, comparison, .. } = fetching::fetch(&mut node, staged, request)?;
+            let content = content.of_store(name)?;
             Ok(Fetched {
                 cluster: content.cluster,
                 description: content.describe(),
                 meta: content.meta,
+                comparison,
             })
         })
     }

@@ -6,6 +6,7 @@ mod rclone;
 
 use std::fs::File;
 use std::io::{self, ErrorKind};
+use std::ops::RangeInclusive;
 use std::path::{Path, PathBuf};
 use std::sync::Arc;
 use std::time::Duration;
@@ -19,7 +20,7 @@ use rustix::fs::{StatVfs, fstatvfs};
 use self::directory::Directory;
 use self::rclone::Rclone;
 
-/// The ending of files that a killed archiver may leave.
+/// The ending of files that an interrupted upload may leave.
 pub const UNFINISHED: &str = ".unfinished";
 /// Pauses between the attempts to read a file that was listed, in milliseconds.
 const READ_PAUSES: [u64; 3] = [200, 600, 1_800];
@@ -66,9 +67,16 @@ impl Place {
         }
         let has_colon = text.split('/').next().is_some_and(|first| first.contains(':'));
         Ok(match has_colon && !path.exists() {
-            true => Place::remote(Arc::new(Rclone::Foreground), path),
+            true => Place::remote(Arc::new(Rclone::default()), path),
             false => Place { storage: Arc::new(Directory), path: path.into(), is_remote: false },
         })
+    }
+
+    /// Returns the file that a path names, if that is a backup at an rclone path.
+    pub fn of_remote_backup(path: &Path) -> Option<Place> {
+        let place = Place::new(path).ok()?;
+        (place.is_remote && place.name().ends_with(".raft") && !path.to_str()?.ends_with('/'))
+            .then_some(place)
     }
 
     pub fn remote(storage: Arc<dyn Storage>, path: &Path) -> Place {
@@ -77,7 +85,11 @@ impl Place {
 
     /// Lets requests finish after Ctrl-C, for a process that handles it.
     pub fn outlasting_interrupts(self) -> Place {
-        if self.is_remote { Place::remote(Arc::new(Rclone::Background), &self.path) } else { self }
+        if self.is_remote {
+            Place::remote(Arc::new(Rclone::in_background()), &self.path)
+        } else {
+            self
+        }
     }
 
     /// Returns a file or directory within this one.
@@ -87,6 +99,15 @@ impl Place {
             None => self.path.join(name),
         };
         Place { path, ..self.clone() }
+    }
+
+    /// Returns the directory of a file, and its name.
+    pub fn split(&self) -> (Place, String) {
+        let (directory, name) = match self.is_remote {
+            true => rclone::split(&self.path),
+            false => (directory::parent(&self.path).into(), self.name().to_owned()),
+        };
+        (Place { path: directory, ..self.clone() }, name)
     }
 
     /// Returns the last part of the path.
@@ -123,24 +144,47 @@ impl Place {
         or_absent(self.storage.read(&self.path)).map_err(|error| self.failed("read", error))
     }
 
-    /// Reads a file that a listing has shown with at least this size.
+    /// Reads a file that a listing has shown with this size.
     pub fn read(&self, size: u64) -> Result<Vec<u8>, Failure> {
-        self.fetch(size, || self.storage.read(&self.path).map(|it| (it.len() as u64, it)))
+        self.read_within(size..=size)
+    }
+
+    /// Like [`read`](Place::read), for a file that may have been replaced since then.
+    pub fn read_within(&self, sizes: RangeInclusive<u64>) -> Result<Vec<u8>, Failure> {
+        self.fetch(sizes, || self.storage.read(&self.path).map(|it| (it.len() as u64, it)))
     }
 
     /// Like [`read`](Place::read), for a file that may not fit into memory.
     pub fn open(&self, size: u64) -> Result<File, Failure> {
-        self.fetch(size, || {
+        self.fetch(size..=size, || {
             self.storage.open(&self.path).and_then(|it| Ok((it.metadata()?.len(), it)))
         })
     }
 
-    fn fetch<T>(&self, size: u64, get: impl Fn() -> io::Result<(u64, T)>) -> Result<T, Failure> {
+    /// Like [`open`](Place::open), for a file that has not been listed yet.
+    pub fn find_and_open(&self) -> Result<File, Failure> {
+        let (directory, name) = self.split();
+        let listed = directory.list()?.into_iter().find(|(other, _)| *other == name);
+        let missing = || Failure::new(exit::DATA, format!("{self} does not exist"));
+        self.open(listed.ok_or_else(missing)?.1)
+    }
+
+    fn fetch<T>(
+        &self,
+        sizes: RangeInclusive<u64>,
+        get: impl Fn() -> io::Result<(u64, T)>,
+    ) -> Result<T, Failure> {
         let mut pauses = READ_PAUSES.into_iter().filter(|_| self.is_remote);
         loop {
             let error = match get() {
-                Ok((found, content)) if found >= size => return Ok(content),
-                Ok((found, _)) => io::Error::other(format!("only {found} of its bytes arrived")),
+                Ok((found, _)) if found < *sizes.start() => {
+                    io::Error::other(format!("only {found} of its bytes arrived"))
+                }
+                // rclone may have printed something besides the file.
+                Ok((found, _)) if found > *sizes.end() && self.is_remote => {
+                    io::Error::other(format!("{found} bytes arrived, but it has {}", sizes.end()))
+                }
+                Ok((_, content)) => return Ok(content),
                 Err(error) => error,
             };
             let pause = pauses.next().ok_or_else(|| self.failed("read", error))?;

@@ -4,27 +4,33 @@
 use std::path::Path;
 
 use console::exit::{self, Failure};
-use messages::{ClusterId, Entry, LogIndex};
+use messages::{ClusterId, Entry, LogIndex, LogPosition};
 use states::WallTime;
 
-use super::catalog::{Catalog, History, Piece, Stored};
+use super::catalog::{Catalog, History, Kind, Piece, Stored};
 use super::head::Head;
 use super::pieces::{self, Entries, bad};
-use super::place::Place;
+use super::place::{Listing, Place};
 use super::timeline::Cursor;
 use crate::commands::backup::content::{Content, Keys};
+use crate::commands::backup::scheduled::Scheduled;
 use crate::options::time;
 
 /// Stands for the end of the log.
 pub const ALL: LogIndex = LogIndex(u64::MAX);
 
 /// One history's archive, as far as it went when it was opened.
+#[derive(Clone)]
 pub struct Archive {
     pub(super) place: Place,
     pub(super) catalog: Catalog,
     pub(super) head: Option<Head>,
     pub(super) end: LogIndex,
     cluster: Option<ClusterId>,
+    /// The full backups that are left out of the catalog.
+    avoided: Vec<Piece>,
+    /// The full backup that was last found to be damaged.
+    pub(super) damaged: Option<Piece>,
 }
 
 /// What is done with the entries of an archive.
@@ -52,6 +58,7 @@ impl Archive {
     /// Opens the archive at or directly below a path. Returns `None` if the path is something else.
     pub fn find(path: &Path) -> Result<Option<Archive>, Failure> {
         match Place::new(path) {
+            _ if Place::of_remote_backup(path).is_some() => Ok(None),
             Err(advice) if path.starts_with("s3:") => Err(advice),
             Ok(place) if place.is_remote || path.is_dir() => Archive::at(place),
             _ => Ok(None),
@@ -61,11 +68,11 @@ impl Archive {
     /// Like [`find`](Archive::find), for a directory.
     pub fn at(mut place: Place) -> Result<Option<Archive>, Failure> {
         let mut listing = place.list()?;
-        if !listing.iter().any(|(name, _)| name == Head::NAME || Piece::parse(name).is_some()) {
+        if !has_archive_files(&listing) {
             listing.sort();
             let inner = listing.iter().filter(|(name, _)| History::parse(name).is_some());
             place = match &Vec::from_iter(inner.map(|(name, _)| place.join(name)))[..] {
-                [] if place.is_remote => return Err(bad(format!("{place} holds no archive"))),
+                [] if place.is_remote => return Err(no_archive(&place, &listing)),
                 [] => return Ok(None),
                 [only] => only.clone(),
                 several => return Err(ambiguous(&place, several)),
@@ -79,9 +86,22 @@ impl Archive {
         if listing.is_empty() && place.is_remote {
             return Err(place.listed_nothing());
         } else if catalog.fulls().next().is_none() {
-            return Err(bad(format!("{place} has no full backup: it is missing, or not done yet")));
+            return Err(bad(match head.and_then(|head| head.fulls.newest()) {
+                Some(lost) => format!("{place} has no full backup: {} is missing", lost.name()),
+                None => format!("{place} has no full backup: it is missing, or not done yet"),
+            }));
         }
-        Ok(Some(Archive { place, catalog, head, end, cluster }))
+        Ok(Some(Archive { place, catalog, head, end, cluster, avoided: Vec::new(), damaged: None }))
+    }
+
+    /// Returns the same archive as if it lacked some full backups.
+    pub(super) fn avoiding(&self, fulls: Vec<Piece>) -> Archive {
+        let catalog = self.catalog.without(|(piece, _)| fulls.contains(piece));
+        Archive { catalog, avoided: fulls, damaged: None, ..self.clone() }
+    }
+
+    pub(super) fn is_unverified(&self, full: Stored) -> bool {
+        self.head.as_ref().is_some_and(|head| head.fulls.is_unverified(full))
     }
 
     /// Lists the files again, since the archiver adds, merges and deletes them.
@@ -90,12 +110,17 @@ impl Archive {
         if listing.is_empty() {
             return Err(self.place.listed_nothing());
         }
-        self.catalog = Catalog::new(&self.place, &listing, self.cluster)?;
+        let listed = Catalog::new(&self.place, &listing, self.cluster)?;
+        self.catalog = listed.without(|(piece, _)| self.avoided.contains(piece));
         Ok(())
     }
 
-    pub(super) fn load(&self, full: Stored, keys: Keys) -> Result<Content, Failure> {
-        pieces::load(&self.place, full, keys)
+    pub(super) fn load(&mut self, full: Stored, keys: Keys) -> Result<Content, Failure> {
+        let loaded = pieces::load(&self.place, full, keys);
+        if loaded.as_ref().is_err_and(|failure| failure.code() == exit::DATA) {
+            self.damaged = Some(full.0);
+        }
+        loaded
     }
 
     /// Shows the entries after the cursor, up to the index `last`, and moves the cursor along.
@@ -111,13 +136,8 @@ impl Archive {
                 return self.reach_at(*cursor).map(End::Complete);
             }
             let Some(mut entries) = self.entries_after(*cursor)? else {
-                let hole_end = self.catalog.end_of_hole(index, self.end);
-                let Some(gap) = self.catalog.gap_after(index) else {
-                    let (first, place) = (index.next(), &self.place);
-                    return Err(bad(format!(
-                        "entries {first} to {hole_end} are missing from {place}"
-                    )));
-                };
+                let gap =
+                    self.catalog.gap_after(index).ok_or_else(|| self.missing_after(*cursor))?;
                 return Ok(End::Gap(gap.last.index));
             };
             let (before, all) = (*cursor, entries.len());
@@ -135,6 +155,25 @@ impl Archive {
             }
         }
         Ok(End::Reached)
+    }
+
+    /// Returns the error for a hole in the log, with the name of the file that would fill it.
+    fn missing_after(&self, cursor: Cursor) -> Failure {
+        let LogPosition { index, term } = cursor.position();
+        let (first, last) = (index.next(), self.catalog.end_of_hole(index, self.end));
+        let cluster = self.catalog.furthest().map(|(piece, _)| piece.cluster).unwrap_or_default();
+        let mut name =
+            Piece { cluster, last: LogPosition { index: last, term }, kind: Kind::Log(first) }
+                .name();
+        let track = self.head.as_ref().and_then(|head| head.log.as_ref());
+        let later = self.catalog.log_after(last).map(|(next, _)| next.last);
+        if later.or(track.map(|it| it.mark().position)).is_none_or(|later| later.term != term) {
+            name = name.replace(&format!("-{term}-from"), "-*-from");
+        }
+        bad(format!(
+            "entries {first} to {last} are missing from {}: they were in {name}, or in several smaller files",
+            self.place
+        ))
     }
 
     /// Returns the time up to which the last entry completes the acknowledged writes.
@@ -186,6 +225,23 @@ impl Archive {
             }
         }
     }
+}
+
+/// Returns whether a directory is the archive of one history.
+pub(super) fn has_archive_files(listing: &Listing) -> bool {
+    listing.iter().any(|(name, _)| name == Head::NAME || Piece::parse(name).is_some())
+}
+
+fn no_archive(place: &Place, listing: &Listing) -> Failure {
+    let backups = listing.iter().filter_map(|(name, _)| Scheduled::parse(name));
+    bad(match backups.max_by_key(|backup| backup.time) {
+        Some(newest) => {
+            format!("{place} holds no archive; its newest backup is {}", place.join(&newest.name()))
+        }
+        None => format!(
+            "{place} holds no archive; download a backup whose name does not end with .raft"
+        ),
+    })
 }
 
 fn ambiguous(place: &Place, archives: &[Place]) -> Failure {

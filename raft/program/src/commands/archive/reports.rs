@@ -5,8 +5,9 @@ use std::sync::mpsc::{self, SyncSender};
 use std::thread::{self, JoinHandle};
 use std::time::Duration;
 
-use admin::archives::ArchiveStatus;
+use admin::archives::{ArchiveStatus, DrillReport};
 use client::cluster::Cluster;
+use client::status::ClusterStatus;
 use client::{Client, Reply, login, status};
 use console::exit::{self, Failure};
 use console::{print, text};
@@ -55,8 +56,11 @@ impl Reporter {
     }
 }
 
+fn cut(text: &str) -> String {
+    text.chars().take(LONGEST).collect()
+}
+
 fn shortened(status: ArchiveStatus) -> ArchiveStatus {
-    let cut = |text: &str| text.chars().take(LONGEST).collect();
     ArchiveStatus {
         place: cut(&status.place),
         problem: status.problem.as_deref().map(cut),
@@ -67,10 +71,35 @@ fn shortened(status: ArchiveStatus) -> ArchiveStatus {
 /// Runs `raft archive --forget`.
 pub fn forget(mut cluster: Cluster) -> Result<(), Failure> {
     let status = status::ask(&mut cluster)?;
+    match tell_members(&cluster, &status, &["RAFT.BACKUP", "FORGET"]).join("; ") {
+        untold if untold.is_empty() => print::line("the nodes no longer expect an archiver"),
+        untold => {
+            let text =
+                format!("some nodes may still expect an archiver, so repeat this later: {untold}");
+            Err(Failure::new(exit::UNAVAILABLE, text))
+        }
+    }
+}
+
+/// Tells the members how a drill has ended. Returns a line for each that has not taken the report.
+pub fn report_drill(
+    cluster: &Cluster,
+    status: &ClusterStatus,
+    drilled: &str,
+    failure: Option<&Failure>,
+) -> Vec<String> {
+    let (drilled, failure) = (cut(drilled), failure.map(|it| cut(&it.to_string())));
+    let report = DrillReport { cluster: status.cluster.clone(), drilled, failure };
+    let json = serde_json::to_string(&report).expect("texts");
+    tell_members(cluster, status, &["RAFT.BACKUP", "REPORT", &json])
+}
+
+/// Sends a command to every member. Returns a line for each at which it has failed.
+fn tell_members(cluster: &Cluster, status: &ClusterStatus, words: &[&str]) -> Vec<String> {
     let tell = |address: &str| {
         let mut node = Cluster::new(Some(address)).map_err(|failure| failure.to_string())?;
-        match node.call(&["RAFT.BACKUP", "FORGET"]).map_err(|error| error.to_string())? {
-            // An older node has nothing to forget.
+        match node.call(words).map_err(|error| error.to_string())? {
+            // An older node keeps no reports.
             Reply::Error(text) if !text.starts_with("ERR unknown") => Err(login::explained(&text)),
             _ => Ok(()),
         }
@@ -79,12 +108,5 @@ pub fn forget(mut cluster: Cluster) -> Result<(), Failure> {
         let address = if member.name == status.node { cluster.address() } else { &member.address };
         Some(text::plain(&format!("node {}: {}", member.name, tell(address).err()?)))
     });
-    match Vec::from_iter(untold).join("; ") {
-        untold if untold.is_empty() => print::line("the nodes no longer expect an archiver"),
-        untold => {
-            let text =
-                format!("some nodes may still expect an archiver, so repeat this later: {untold}");
-            Err(Failure::new(exit::UNAVAILABLE, text))
-        }
-    }
+    untold.collect()
 }

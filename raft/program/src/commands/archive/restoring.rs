@@ -7,13 +7,14 @@ use messages::{Entry, LogIndex, LogPosition};
 use servers::lifecycle::survivor::Survivor;
 use states::WallTime;
 use store::Store;
+use store::passing::Passed;
 
-use super::catalog::{Catalog, Stored};
+use super::catalog::{Catalog, Piece, Stored};
 use super::head::Setback;
 use super::pieces::bad;
 use super::reading::{ALL, Archive, End, Visitor};
 use super::timeline::{Cursor, Passes};
-use crate::commands::backup::content::{Content, Keys};
+use crate::commands::backup::content::{self, Content, Keys};
 use crate::commands::backup::imports::has_link_command;
 use crate::commands::backup::source::State;
 use crate::options::{Until, time};
@@ -48,6 +49,8 @@ fn stretches(catalog: &Catalog, setbacks: &[Setback], at: WallTime) -> Vec<Stret
 /// Applies entries to the state of a full backup.
 struct Replay {
     survivor: Option<Survivor<Store>>,
+    /// The last entry of the full backup.
+    first: LogPosition,
     /// The last entry at which no import was under way.
     complete: LogPosition,
     /// The first of the last entries that have one time of day.
@@ -61,7 +64,7 @@ impl Replay {
         progress.begin("replaying the log");
         let (complete, simultaneous) = (cursor.position(), cursor.position().index);
         let survivor = Some(Survivor { meta: full.meta, state: full.replicated });
-        (Replay { survivor, complete, simultaneous, progress }, cursor)
+        (Replay { survivor, first: complete, complete, simultaneous, progress }, cursor)
     }
 }
 
@@ -105,17 +108,94 @@ impl Visitor for Search<'_> {
 }
 
 impl Archive {
-    /// Returns the state at a moment, by default the last.
-    pub fn replay(mut self, until: Option<Until>) -> Result<State, Failure> {
-        let cluster = self.catalog.furthest().expect("an archive has a full backup").0.cluster;
+    /// Returns the state at a moment, by default the last. In the place of a damaged or unverified full
+    /// backup it takes an earlier one, if the log leads on from there.
+    pub fn replay(self, until: Option<Until>) -> Result<State, Failure> {
+        let (mut unverified, mut damaged) = (self.replaceable_unverified(), Vec::new());
+        let mut notes = Vec::new();
+        loop {
+            let mut archive = self.avoiding([&unverified[..], &damaged].concat());
+            let failure = match archive.replay_once(until) {
+                Ok(mut state) => {
+                    state.notes.append(&mut notes);
+                    return Ok(state);
+                }
+                Err(failure) => failure,
+            };
+            match archive.damaged {
+                Some(full) if archive.catalog.substitutes(full).next().is_some() => {
+                    let why = failure.to_string().replace(". Nothing was changed", "");
+                    notes.push(format!("warning: an earlier full backup was used, because {why}"));
+                    damaged.push(full);
+                }
+                _ if failure.code() == exit::DATA && !unverified.is_empty() => unverified.clear(),
+                _ => return Err(failure),
+            }
+        }
+    }
+
+    /// Returns the last state for a drill, and the entry at which it had the cluster's digest. Unlike a
+    /// restore, it fails if the newest full backup is damaged or missing.
+    pub(super) fn replay_and_compare(mut self) -> Result<(State, Option<LogIndex>), Failure> {
+        if let Some(newest) = self.head.as_ref().and_then(|head| head.fulls.newest())
+            && !self.catalog.has(newest)
+            && !self.refresh().map(|()| self.catalog.has(newest))?
+        {
+            return Err(bad(format!("{} is missing", self.place.join(&newest.name()))));
+        }
+        self = self.avoiding(self.replaceable_unverified());
+        let full = self.catalog.full_up_to(ALL).ok_or_else(|| self.too_early(None))?;
+        let (mut replay, mut cursor) = Replay::of(self.load(full, Keys::InStore)?);
+        let mut compared = None;
+        if let Some(recorded) = self.head.as_ref().and_then(|head| head.digest) {
+            let index = LogIndex(recorded.index);
+            self.walk(&mut cursor, index, &mut replay)?;
+            compared = Some(index).filter(|index| cursor.position().index == *index);
+            let state = &mut replay.survivor.as_mut().expect("no step has failed").state;
+            if compared.is_some()
+                && content::deep_digest(state, &Passed::default()) != recorded.digest
+            {
+                return Err(bad(format!(
+                    "{} and the log up to entry {index} give other data than the cluster had there",
+                    self.place.join(&full.0.name())
+                )));
+            }
+        }
+        match self.walk(&mut cursor, ALL, &mut replay) {
+            Ok(End::Complete(reach)) => Ok((self.finish(replay, reach, None)?, compared)),
+            end => Err(self.stopped_short(end, cursor, None)),
+        }
+    }
+
+    /// Returns the unverified full backups to which the log leads from a verified one.
+    fn replaceable_unverified(&self) -> Vec<Piece> {
+        let is_replaceable = |full: &Stored| {
+            self.is_unverified(*full)
+                && self.catalog.substitutes(full.0).any(|earlier| !self.is_unverified(earlier))
+        };
+        self.catalog.fulls().map(|(full, _)| full).filter(is_replaceable).map(|it| it.0).collect()
+    }
+
+    fn replay_once(&mut self, until: Option<Until>) -> Result<State, Failure> {
         let (replay, moment) = match until {
             Some(Until::Time(at)) => (self.replay_to_time(at)?, at),
             _ => self.replay_to_position(until)?,
         };
-        let Replay { survivor, complete, simultaneous, .. } = replay;
+        self.finish(replay, moment, until)
+    }
+
+    fn finish(
+        &self,
+        replay: Replay,
+        moment: WallTime,
+        until: Option<Until>,
+    ) -> Result<State, Failure> {
+        let cluster = self.catalog.furthest().map(|(piece, _)| piece.cluster).unwrap_or_default();
+        let Replay { survivor, first, complete, simultaneous, .. } = replay;
         let Survivor { meta, state } = survivor.expect("no step has failed");
         let (last, name) = (Cursor::after(&meta), format!("{} as of {}", self.place, time(moment)));
-        let content = Content::complete(cluster, meta, state, &name, Some(complete))?;
+        let mut content = Content::complete(cluster, meta, state, &name, Some(complete))?;
+        content.archive = Some(self.place.to_string());
         let position = last.position();
         let mut notes = vec![format!(
             "its last entry is {position}, of {}; on other hosts, give --until {position}",
@@ -125,6 +205,12 @@ impl Archive {
             notes.push(format!(
                 "the entries from {simultaneous} on have that time, and all are kept"
             ));
+        }
+        if let Some((full, _)) =
+            self.catalog.full_up_to(first.index).filter(|it| self.is_unverified(*it))
+        {
+            let file = self.place.join(&full.name());
+            notes.push(format!("unverified: no second node has confirmed the digest of {file}"));
         }
         Ok(State { content, name, moment, notes })
     }

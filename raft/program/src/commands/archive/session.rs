@@ -18,8 +18,9 @@ use super::follower::{Finding, Follower};
 use super::head::{Head, Track};
 use super::pieces::{self, Entries};
 use super::place::{Listing, Place};
+use super::retention;
 use super::timeline::{Cursor, Mark};
-use super::world::{Read, Task, Unread, World};
+use super::world::{Read, RecordedDigest, Task, Unread, World};
 use super::writer::{Merger, Round};
 use crate::commands::backup::content::Keys;
 use crate::options::Plan;
@@ -30,6 +31,9 @@ const BUFFERED: usize = 32 << 20;
 const OVERDUE: Duration = Duration::from_secs(30);
 /// Maximum pause before a round that has failed is repeated.
 const RETRY_INTERVAL: Duration = Duration::from_secs(5);
+
+/// Interval at which the cluster's newest digest is read.
+const DIGEST_INTERVAL: Duration = Duration::from_secs(2);
 
 /// A directory that no other archiver writes to.
 pub struct Found {
@@ -55,6 +59,9 @@ pub struct Session {
     round: Option<(Arc<Round>, Duration)>,
     storing: Task<Result<(), Failure>>,
     next_round: Duration,
+    /// The newest digest that the cluster has reported for an entry that was read.
+    digest: Option<RecordedDigest>,
+    next_digest: Duration,
     /// Why the last round has failed.
     pub failure: Option<Failure>,
     /// The size of the last excerpt, in bytes.
@@ -119,7 +126,7 @@ impl Session {
         (head.archiver, head.interval_ms) = (own.to_owned(), Some(interval.as_millis() as u64));
         head.heartbeat = head.heartbeat.wrapping_add(1);
         let follower = Follower::new(cluster, track, WallTime(head.reach));
-        let mut chores = Chores::new(&place, cluster, plan, head.backups.clone(), &listing);
+        let mut chores = Chores::new(&place, cluster, plan, &head, &listing);
         chores.review(&listing, end, &follower, world)?;
         chores.needs_backup = is_damaged || last_time.is_none();
         if let Err(failure) = head.write(&place) {
@@ -137,6 +144,8 @@ impl Session {
             follower,
             merger: Merger::default(),
             chores,
+            digest: head.digest,
+            next_digest: Duration::ZERO,
             head,
             round: None,
             storing: Task::IDLE,
@@ -178,7 +187,24 @@ impl Session {
         {
             self.refill(hole, world)?;
         }
+        self.chores.check_next_backup(world);
+        if world.now() >= self.next_digest {
+            self.read_digest(world);
+        }
         Ok(finding)
+    }
+
+    /// Notes the cluster's newest digest for drills, if it is of the history that is followed.
+    fn read_digest(&mut self, world: &mut dyn World) {
+        self.next_digest = world.now() + DIGEST_INTERVAL;
+        let last_read = self.follower.track.as_ref().map(Track::index);
+        if let Some((digest, connection)) = world.digest()
+            && self.follower.verified == Some(connection)
+            && Some(LogIndex(digest.index)) <= last_read
+        {
+            self.digest = Some(digest);
+            self.chores.on_digest(digest);
+        }
     }
 
     fn read(
@@ -249,7 +275,7 @@ impl Session {
             },
         }
         self.chores.staged.iter_mut().for_each(|staged| staged.is_confirmed = true);
-        self.next_round = Duration::ZERO;
+        (self.next_round, self.next_digest) = Default::default();
         Ok(Finding::Nothing)
     }
 
@@ -326,6 +352,8 @@ impl Session {
             archiver: if is_last { String::new() } else { self.own.clone() },
             heartbeat: self.head.heartbeat.wrapping_add(1),
             backups: self.chores.backups.clone(),
+            fulls: self.chores.fulls.clone(),
+            digest: self.digest,
             log,
             ..self.head.clone()
         };
@@ -349,7 +377,7 @@ impl Session {
     pub fn status(&self, now: Duration) -> ArchiveStatus {
         let last_time = self.head.log.as_ref().and_then(Track::cursor).map(Cursor::wall);
         let reach = self.head.reach.max(last_time.unwrap_or_default().0);
-        let Chores { failure, failed_backup, is_broken, .. } = &self.chores;
+        let Chores { failure, failed_backup, is_broken, is_disputed, .. } = &self.chores;
         let failures =
             [&self.failure, failed_backup, failure].map(|it| it.as_ref().map(Failure::to_string));
         let is_overdue = self.round.as_ref().is_some_and(|(_, since)| now - *since > OVERDUE);
@@ -357,6 +385,8 @@ impl Session {
             (is_overdue, "an upload does not end"),
             (self.follower.is_in_gap, "the nodes no longer have the next entries"),
             (*is_broken, "files are lost, and a new full backup is not done yet"),
+            (*is_disputed, "the newest full backup is unverified, since the nodes' data differed"),
+            (self.chores.keeps_everything(), retention::AMBIGUOUS),
         ];
         let states = states.map(|(holds, text)| holds.then(|| text.to_owned()));
         ArchiveStatus {

@@ -71,7 +71,8 @@ impl Archive {
                 Ok(content) => {
                     let cursor = Cursor::after(&content.meta);
                     let (at, described) = (time(cursor.wall()), content.describe());
-                    inspector.say(format!("full backup at {at}: {described}"))?;
+                    let mark = if self.is_unverified(full) { ", unverified" } else { "" };
+                    inspector.say(format!("full backup at {at}: {described}{mark}"))?;
                     if range.as_ref().is_some_and(|range| range.last != cursor) {
                         let file = self.place.join(&piece.name());
                         damage.get_or_insert(bad(format!(
@@ -117,6 +118,10 @@ impl Archive {
                 {
                     inspector.say(pruned(piece))?;
                 }
+                Err(_) if index == piece.last.index && self.is_spared(full) => {
+                    inspector
+                        .say("it is kept without its log, as the newest verified backup".into())?;
+                }
                 Ok(End::Complete(reach)) => open.report(time(reach), inspector)?,
                 Ok(End::Gap(last)) => {
                     open.report(time(cursor.wall()), inspector)?;
@@ -137,6 +142,14 @@ impl Archive {
             next = self.full_after(index);
         }
         damage.map_or(Ok(()), Err)
+    }
+
+    /// Returns whether pruning would have left a full backup in place, but not its log.
+    fn is_spared(&self, full: Stored) -> bool {
+        let mut all = self.catalog.fulls().map(|(it, _)| it);
+        all.next() == Some(full)
+            && !self.is_unverified(full)
+            && all.next().is_some_and(|next| self.is_unverified(next))
     }
 
     fn full_after(&self, index: LogIndex) -> Option<Stored> {

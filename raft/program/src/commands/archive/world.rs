@@ -9,6 +9,7 @@ use messages::{ClusterId, LogIndex, SnapshotMeta};
 use servers::storage::format::excerpt::Excerpt;
 use states::WallTime;
 
+pub use crate::commands::backup::comparing::{Comparison, RecordedDigest};
 use crate::commands::backup::fetching::Room;
 
 /// A node's answer.
@@ -39,6 +40,7 @@ pub struct Fetched {
     pub cluster: ClusterId,
     pub meta: SnapshotMeta,
     pub description: String,
+    pub comparison: Comparison,
 }
 
 /// Writes a full backup to a staged file.
@@ -51,6 +53,8 @@ pub trait World {
     fn wall(&self) -> WallTime;
     /// Reads the committed entries after an index, by default after the last.
     fn read(&mut self, after: Option<LogIndex>) -> Result<Read, Unread>;
+    /// Returns the cluster's newest deep digest, and the number of the connection that it came over.
+    fn digest(&mut self) -> Option<(RecordedDigest, u64)>;
     /// Lets the next read log in again.
     fn disconnect(&mut self);
     /// Returns how to fetch a backup from the node that was read last.

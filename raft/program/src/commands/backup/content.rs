@@ -20,6 +20,7 @@ use store::Store;
 use store::passing::Passed;
 
 use super::copying::Copying;
+use crate::commands::archive::place::Place;
 use crate::commands::ownership;
 use crate::options::Patterns;
 
@@ -38,6 +39,8 @@ pub struct Content {
     pub meta: SnapshotMeta,
     /// The store and the clients' sessions.
     pub replicated: Replicated<Store>,
+    /// The place to which that cluster was archived, if that is known.
+    pub archive: Option<String>,
     /// The keys that the store lacks, and the file that has them.
     passed: Passed,
     file: Option<LooseFile>,
@@ -55,6 +58,10 @@ pub enum Checked {
 impl Checked {
     /// Reads the backup that a command line names. Also returns its name for people.
     pub fn open(path: &Path, keys: Keys) -> Result<(Checked, String), Failure> {
+        if let Some(remote) = Place::of_remote_backup(path) {
+            let (file, name) = (remote.find_and_open().map_err(unchanged)?, remote.to_string());
+            return Ok((Checked::read(file, &name, keys)?, name));
+        }
         let (file, name) = files::open(path).map_err(unchanged)?;
         let file = if files::is_piped(path) { spool(file, &name)? } else { file };
         Ok((Checked::read(file, &name, keys)?, name))
@@ -108,6 +115,13 @@ impl Checked {
         }
     }
 
+    pub fn meta(&self) -> &SnapshotMeta {
+        match self {
+            Checked::Store(content) => &content.meta,
+            Checked::Foreign(_, _, meta) => meta,
+        }
+    }
+
     pub fn describe(&self) -> String {
         match self {
             Checked::Store(content) => content.describe(),
@@ -146,7 +160,8 @@ impl Content {
         meta: SnapshotMeta,
         replicated: Replicated<Store>,
     ) -> Content {
-        Content { cluster, meta, replicated, passed: Passed::default(), file: None, copied: None }
+        let (archive, passed, file, copied) = Default::default();
+        Content { cluster, meta, replicated, archive, passed, file, copied }
     }
 
     fn check(
@@ -178,7 +193,7 @@ impl Content {
                 if file.is_some() {
                     passed.finish(&mut replicated.0);
                 }
-                Ok(Content { cluster, meta, replicated, passed, file, copied: None })
+                Ok(Content { cluster, meta, replicated, archive: None, passed, file, copied: None })
             }
             Err(OpenError::Damaged(damage)) => {
                 let text = match &backup::beginning(&file, 512).unwrap_or_default()[..] {
@@ -210,6 +225,11 @@ impl Content {
         self.replicated.1 = Sessions::default();
     }
 
+    /// Returns the digest that running nodes with this state report for a deep check.
+    pub fn deep_digest(&mut self) -> u64 {
+        deep_digest(&mut self.replicated, &self.passed)
+    }
+
     /// Describes the content: number of keys, position, level and digest.
     pub fn describe(&self) -> String {
         let store = &self.replicated.0;
@@ -219,6 +239,11 @@ impl Content {
         let digest = self.passed.digest(store);
         format!("{count} {plural} up to {position}, level {level}, digest {digest:016x}")
     }
+}
+
+/// Returns the deep digest of a state, together with the keys that its store has dropped.
+pub fn deep_digest((store, sessions): &mut Replicated<Store>, passed: &Passed) -> u64 {
+    sessions.digest_steps(false).fold(passed.deep_digest(store), u64::wrapping_add)
 }
 
 fn half_loaded(store: &Store) -> Option<String> {

@@ -14,9 +14,15 @@ use client::{Reply, status};
 use console::exit::{self, Failure};
 use console::progress::Progress;
 use console::{logging, text, units};
+use jiff::SignedDuration;
+use messages::LogIndex;
+use servers::os::clock;
 use servers::storage::backup::{Growth, LooseFile};
 
+use super::comparing::{Check, Comparison};
 use super::content::{Checked, Keys};
+use crate::commands::archive::Cursor;
+use crate::options::time;
 
 /// Maximum time until the node has a snapshot. A large memory may take long to write.
 const SNAPSHOT_TIMEOUT: Duration = Duration::from_secs(3_600);
@@ -46,20 +52,74 @@ impl From<Failure> for Stopped {
     }
 }
 
-/// Returns the content of a node's snapshot. If its keys stay in a file, that is the target's.
-/// `name` is the file's name for people. `room` is asked before anything is written.
-pub fn fetch(
+/// What is wanted of a backup.
+#[derive(Clone, Copy)]
+pub struct Request<'a> {
+    /// The file's name for people.
+    pub name: &'a str,
+    /// If the keys stay in a file, that is the target's.
+    pub keys: Keys,
+    /// It is asked before anything is written.
+    pub room: Room<'a>,
+    /// A node without a leader may give what it has applied.
+    pub allows_stale: bool,
+    /// It is compared with the other nodes.
+    pub compares: bool,
+}
+
+/// A backup that was fetched and checked.
+pub struct Backup {
+    pub content: Checked,
+    pub comparison: Comparison,
+    /// Its node had no leader, so it may lack acknowledged writes.
+    pub is_stale: bool,
+}
+
+impl Backup {
+    /// Returns lines for people about what speaks against it.
+    pub fn caveats(&self) -> Vec<String> {
+        let stale = self.is_stale.then(|| {
+            let last = Cursor::after(self.content.meta()).wall();
+            let age = SignedDuration::from_secs((clock::wall().0.saturating_sub(last.0) / 1_000_000) as i64);
+            format!(
+                "stale: no leader has answered. The last entry is of {}, {age:#} ago, and writes that \
+                 were acknowledged since then may be missing",
+                time(last)
+            )
+        });
+        let doubt = self.comparison.doubt().map(|doubt| format!("unverified: {doubt}"));
+        stale.into_iter().chain(doubt).collect()
+    }
+}
+
+/// Fetches a node's snapshot. If other nodes hold different data, it fetches one of theirs instead.
+pub fn fetch(cluster: &mut Cluster, target: &Target, request: Request) -> Result<Backup, Failure> {
+    let first = fetch_with_retries(cluster, target, request)?;
+    let Comparison::Differs(others) = &first.comparison else { return Ok(first) };
+    let Ok(mut others) = Cluster::new(Some(&others.join(","))) else { return Ok(first) };
+    drop(first);
+    logging::say(&format!(
+        "raft: warning: the backup from {} differs from the data of other nodes; taking another from {}",
+        cluster.address(),
+        text::plain(others.address())
+    ));
+    let mut second = fetch_with_retries(&mut others, target, request)?;
+    if second.comparison == Comparison::NoAnswer {
+        second.comparison = Comparison::Differs(Vec::new());
+    }
+    Ok(second)
+}
+
+fn fetch_with_retries(
     cluster: &mut Cluster,
     target: &Target,
-    name: &str,
-    keys: Keys,
-    room: Room,
-) -> Result<Checked, Failure> {
+    request: Request,
+) -> Result<Backup, Failure> {
     let mut left = ATTEMPTS;
     loop {
         left -= 1;
-        match attempt(cluster, target, name, keys, room) {
-            Ok(content) => return Ok(content),
+        match attempt(cluster, target, request) {
+            Ok(backup) => return Ok(backup),
             Err(Stopped::Failed(failure)) => return Err(failure),
             Err(Stopped::Broken(why)) if left == 0 => {
                 return Err(Failure::new(exit::UNAVAILABLE, format!("{why}; there is no backup")));
@@ -71,18 +131,34 @@ pub fn fetch(
     }
 }
 
-fn attempt(
-    cluster: &mut Cluster,
-    target: &Target,
-    name: &str,
-    keys: Keys,
-    room: Room,
-) -> Result<Checked, Stopped> {
-    let file = if keys == Keys::InFile { target.emptied()? } else { target.scratch()? };
+fn attempt(cluster: &mut Cluster, target: &Target, request: Request) -> Result<Backup, Stopped> {
     let mut progress = Progress::default();
     progress.begin("waiting for a snapshot");
-    let size = begin(cluster)?;
-    room(size)?;
+    let (begun, is_stale) = begin(cluster, request)?;
+    let (index, size) = parse_begun(&begun).ok_or_else(|| refused(&begun, cluster.address()))?;
+    (request.room)(size)?;
+    cluster.set_timeout(PART_TIMEOUT);
+    let check = request.compares.then(|| Check::begin(cluster, index)).flatten();
+    let mut content = download(cluster, size, target, request, &mut progress)?;
+    let comparison = match (check, &mut content) {
+        (Some(check), Checked::Store(content)) => {
+            progress.begin("comparing it with the other nodes");
+            check.finish(cluster, content.deep_digest())
+        }
+        _ if is_stale => Comparison::NoAnswer,
+        _ => Comparison::NotApplicable,
+    };
+    Ok(Backup { content, comparison, is_stale })
+}
+
+fn download(
+    cluster: &mut Cluster,
+    size: u64,
+    target: &Target,
+    Request { name, keys, .. }: Request,
+    progress: &mut Progress,
+) -> Result<Checked, Stopped> {
+    let file = if keys == Keys::InFile { target.emptied()? } else { target.scratch()? };
     progress.begin("reading it");
     let show = |checked: u64| {
         progress.show(|| format!("{} % of {}", checked * 100 / size, units::rounded_size(size)));
@@ -122,10 +198,10 @@ fn keep_synced(target: &Target, growth: &Growth) -> Result<(), Failure> {
     Ok(())
 }
 
-/// Waits until the node has a snapshot. Returns its size in bytes.
-fn begin(cluster: &mut Cluster) -> Result<u64, Stopped> {
+/// Waits until the node has a snapshot. Returns its reply, and whether the snapshot may be stale.
+fn begin(cluster: &mut Cluster, request: Request) -> Result<(Reply, bool), Stopped> {
     cluster.set_timeout(SNAPSHOT_TIMEOUT);
-    let mut begun = call(cluster, "BEGIN")?;
+    let mut begun = begin_current(cluster, request.compares)?;
     // A follower with a full disk never catches up.
     if let Reply::Error(text) = &begun
         && text.contains("is behind the leader")
@@ -136,28 +212,57 @@ fn begin(cluster: &mut Cluster) -> Result<u64, Stopped> {
         let others = cluster.addresses().iter().filter(|address| **address != leader);
         let addresses = others.fold(leader.clone(), |list, address| list + "," + address);
         *cluster = Cluster::new(Some(&addresses))?.with_timeout(SNAPSHOT_TIMEOUT);
-        begun = call(cluster, "BEGIN")?;
+        begun = begin_current(cluster, request.compares)?;
     }
-    let address = cluster.address();
-    let failure = match &begun {
-        Reply::Array(parts) => match &parts[..] {
-            [Reply::Bulk(_), Reply::Integer(size @ 1..), Reply::Bulk(_)] => {
-                return Ok(size.unsigned_abs());
-            }
-            _ => foreign(address),
-        },
-        Reply::Error(text) if text.starts_with("ERR unknown command") => foreign(address),
-        other => refused(other, address),
+    if !lacks_leader(&begun) {
+        return Ok((begun, false));
+    }
+    let advice = match request.allows_stale.then(|| call(cluster, &["STALE"])).transpose()? {
+        Some(Reply::Error(text)) if text.starts_with("ERR unknown") => {
+            "This node is too old for --allow-stale: run `raft snapshot` there before you stop it"
+        }
+        Some(reply) => return Ok((reply, true)),
+        None => "To back up what this node has applied, use `raft backup --allow-stale`",
     };
-    Err(failure.into())
+    let refusal = refused(&begun, cluster.address());
+    Err(Failure::new(refusal.code(), format!("{refusal}. {advice}")).into())
+}
+
+fn begin_current(cluster: &mut Cluster, compares: bool) -> Result<Reply, Stopped> {
+    if !compares {
+        return call(cluster, &["BEGIN"]);
+    }
+    match call(cluster, &["BEGIN", "COMPARE"])? {
+        // Before 0.5.0, a node of the store says the first, and an embedded one the second.
+        Reply::Error(text)
+            if ["ERR wrong number", "ERR unknown"].iter().any(|it| text.starts_with(it)) =>
+        {
+            call(cluster, &["BEGIN"])
+        }
+        reply => Ok(reply),
+    }
+}
+
+/// Returns whether a node has refused because it could not catch up with a leader.
+fn lacks_leader(reply: &Reply) -> bool {
+    reply.is_unavailable() || matches!(reply, Reply::Error(text) if text.starts_with("TRYAGAIN"))
+}
+
+/// Returns the index of a snapshot's last entry, and its size in bytes.
+fn parse_begun(reply: &Reply) -> Option<(LogIndex, u64)> {
+    let Reply::Array(parts) = reply else { return None };
+    let [Reply::Bulk(position), Reply::Integer(size @ 1..), Reply::Bulk(_)] = &parts[..] else {
+        return None;
+    };
+    let (index, _term) = str::from_utf8(position).ok()?.split_once('@')?;
+    Some((LogIndex(index.parse().ok()?), size.unsigned_abs()))
 }
 
 /// Passes on the parts of the snapshot, as long as they are taken.
 fn receive(cluster: &mut Cluster, size: u64, parts: SyncSender<Vec<u8>>) -> Result<(), Stopped> {
-    cluster.set_timeout(PART_TIMEOUT);
     let (address, mut received) = (cluster.address().to_owned(), 0);
     loop {
-        let mut reply = match call(cluster, "READ")? {
+        let mut reply = match call(cluster, &["READ"])? {
             Reply::Array(reply) => reply,
             other => {
                 let why = match &other {
@@ -184,8 +289,8 @@ fn receive(cluster: &mut Cluster, size: u64, parts: SyncSender<Vec<u8>>) -> Resu
 }
 
 /// Sends a command that changes nothing, so it does not matter whether it arrived.
-fn call(cluster: &mut Cluster, subcommand: &str) -> Result<Reply, Stopped> {
-    cluster.call(&["RAFT.BACKUP", subcommand]).map_err(|error| match error {
+fn call(cluster: &mut Cluster, words: &[&str]) -> Result<Reply, Stopped> {
+    cluster.call(&[&["RAFT.BACKUP"], words].concat()).map_err(|error| match error {
         ClusterError::Unreachable(_) => Stopped::Failed(error.failure()),
         ClusterError::Unknown(address, _) => {
             Stopped::Broken(format!("the connection to {address} was lost"))
@@ -194,7 +299,10 @@ fn call(cluster: &mut Cluster, subcommand: &str) -> Result<Reply, Stopped> {
 }
 
 fn refused(reply: &Reply, address: &str) -> Failure {
-    let Reply::Error(text) = reply else { return foreign(address) };
+    let text = match reply {
+        Reply::Error(text) if !text.starts_with("ERR unknown command") => text,
+        _ => return foreign(address),
+    };
     let passes =
         reply.is_unavailable() || ["TRYAGAIN", "OOM"].iter().any(|word| text.starts_with(word));
     let code = if passes { exit::UNAVAILABLE } else { exit::FAILED };

@@ -7,6 +7,7 @@ use moving::files::Files;
 use states::WallTime;
 
 use super::content::{Checked, Content, Keys, spool, unchanged};
+use crate::commands::archive::place::Place;
 use crate::commands::archive::{Archive, Cursor};
 use crate::commands::{inspect, recover};
 use crate::options::Until;
@@ -50,6 +51,10 @@ pub fn open(path: &Path, until: Option<Until>, keys: Keys) -> Result<Source, Fai
             path.display()
         );
         return Err(unchanged(Failure::new(exit::USAGE, text)));
+    }
+    if Place::of_remote_backup(path).is_some() {
+        let (checked, name) = Checked::open(path, keys)?;
+        return Ok(Source::Raft(State::new(checked.of_store(&name)?, name, Vec::new()).into()));
     }
     let files = Files::open(path).map_err(unchanged)?;
     if files.is_of_redis() {

@@ -62,6 +62,7 @@ impl RestoreTarget {
         supersedes: bool,
     ) -> Result<String, Failure> {
         let (data, owner) = (&self.data, self.owner());
+        let archive = content.as_ref().and_then(|content| content.archive.clone());
         let lock = data.join(storage::LOCK);
         let is_missing = |path: &&Path| **path != *"" && !path.exists();
         let created = Vec::from_iter(lock.ancestors().take_while(is_missing));
@@ -88,6 +89,7 @@ impl RestoreTarget {
             return Err(unchanged(failed(error)));
         }
         storage::sync_directory(data).map_err(failed)?;
+        super::expect_archiver(archive.as_deref(), data, owner);
         let next = match &self.members[..] {
             [_] => "start the node".to_owned(),
             [] => "restore the same on every other node, and start the nodes".to_owned(),

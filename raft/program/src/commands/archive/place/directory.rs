@@ -96,7 +96,7 @@ pub fn lock(directory: &Path) -> io::Result<Option<File>> {
     }
 }
 
-fn parent(path: &Path) -> &Path {
+pub fn parent(path: &Path) -> &Path {
     path.parent().filter(|parent| **parent != *"").unwrap_or(Path::new("."))
 }
 

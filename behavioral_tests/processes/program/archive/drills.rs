@@ -1,0 +1,110 @@
+//! `raft restore --drill` proves that a place can be restored, and the cluster knows when it last did.
+
+use std::fs;
+use std::path::Path;
+use std::process::Output;
+
+use client::Reply;
+use rustix::process::Signal;
+
+use super::{Archive, warns, within};
+use crate::common::cluster::{Cluster, await_some, ok};
+use crate::common::{http, raft};
+use crate::program::output::{done, failed};
+
+const METRIC: &str = "raft_drill_success_timestamp_seconds";
+
+fn drill(cluster: &Cluster, place: &Path) -> Output {
+    let (scratch, mut command) = (tempfile::tempdir().unwrap(), raft());
+    command.arg("restore").arg(place).args(["--drill", "--at", &cluster.address(1)]);
+    let output = command.env("TMPDIR", scratch.path()).current_dir(&scratch).output().unwrap();
+    assert!(within(scratch.path()).is_empty(), "it has left files behind");
+    output
+}
+
+fn name(file: &Path) -> &str {
+    file.file_name().unwrap().to_str().unwrap()
+}
+
+#[test]
+#[ignore = "slow"]
+fn a_drill_compares_the_replayed_log_and_names_each_bad_file() {
+    let ((mut cluster, monitoring), archive) = (http::monitored(1), Archive::new());
+    let mut archiver = archive.start(&cluster, &[]);
+    let Reply::Integer(session) = cluster.ask(1, &["raft.session", "open"]) else { panic!() };
+    for words in [
+        &["raft.do", &session.to_string(), "1", "incr", "once"][..],
+        &["set", "expiring", "1", "ex", "1000"],
+        &["copy", "expiring", "elsewhere", "db", "3"],
+    ] {
+        assert!(!matches!(cluster.ask(1, words), Reply::Error(_)), "{words:?}");
+    }
+    let index: u64 = ["a", "b"].map(|key| archive.set(&cluster, key))[1].parse().unwrap();
+    done(&raft().args(["verify", "--at", &cluster.address(1)]).output().unwrap());
+    let head = archive.files("head.json").remove(0);
+    let read_head =
+        || serde_json::from_slice::<serde_json::Value>(&fs::read(&head).unwrap()).unwrap();
+    let recorded = await_some("the digest in the head", || {
+        read_head()["digest"]["index"].as_u64().filter(|recorded| *recorded >= index)
+    });
+    archive.set(&cluster, "later");
+    archiver.signal(Signal::TERM);
+    assert_eq!(archiver.exit_code(), Some(0));
+
+    let (place, logs) = (archive.0.path(), archive.files(".log"));
+    for file in [&archive.files(".raft")[0], &logs[logs.len() - 2], &logs[logs.len() - 1]] {
+        let (intact, mut flipped) = (fs::read(file).unwrap(), fs::read(file).unwrap());
+        flipped[intact.len() - 2] ^= 4;
+        for damaged in [&flipped[..], &intact[..intact.len() / 2]] {
+            fs::write(file, damaged).unwrap();
+            failed(&drill(&cluster, place), 65, name(file));
+        }
+        fs::remove_file(file).unwrap();
+        failed(&drill(&cluster, place), 65, name(file));
+        fs::write(file, intact).unwrap();
+    }
+    assert!(warns(&cluster, 1, "drill-failed"));
+    assert_eq!(http::metric(monitoring(1), METRIC), 0.0);
+
+    let report = done(&drill(&cluster, place));
+    assert!(report.contains(&format!("cluster recorded at entry {recorded}\n")), "{report}");
+    assert!(report.contains(": 7 keys") && report.contains("\nreached 20"), "{report}");
+    cluster.kill(1);
+    assert!(done(&drill(&cluster, place)).contains("not reported for monitoring"));
+    cluster.start(1);
+    assert!(!warns(&cluster, 1, "drill-failed") && http::metric(monitoring(1), METRIC) > 0.0);
+
+    let mut changed = read_head();
+    changed["digest"]["digest"] = 1.into();
+    fs::write(&head, changed.to_string()).unwrap();
+    failed(&drill(&cluster, place), 65, "other data than the cluster had");
+    changed["digest"].take();
+    fs::write(&head, changed.to_string()).unwrap();
+    assert!(done(&drill(&cluster, place)).contains("replayed, but could not compare"));
+}
+
+#[test]
+#[ignore = "slow"]
+fn scheduled_backups_without_a_leader_are_unverified_and_leave_the_verified_one() {
+    let (mut cluster, directory) = (Cluster::start_new(3, &[]), tempfile::tempdir().unwrap());
+    let (place, at) = (directory.path(), cluster.address(1));
+    let store = |flags: &[&str]| {
+        let mut command = raft();
+        command.args(["backup", "--keep", "1", "--at", &at, "--to"]).arg(place).args(flags);
+        command.output().unwrap()
+    };
+    assert_eq!(cluster.ask(1, &["set", "early", "1"]), ok());
+    assert!(!done(&store(&["--allow-stale"])).contains("stale:"));
+    assert!(done(&drill(&cluster, place)).contains("match the digest"));
+    let verified = within(place);
+
+    assert_eq!(cluster.ask(1, &["set", "late", "1"]), ok());
+    cluster.caught_up();
+    cluster.kill_at_once(&[2, 3]);
+    failed(&store(&[]), 69, "--allow-stale");
+    let report = done(&store(&["--allow-stale"]));
+    assert!(report.contains(".unverified.raft\nstale: ") && report.contains(" ago"), "{report}");
+    assert_eq!(within(place)[..2], verified);
+    let report = done(&drill(&cluster, place));
+    assert!(report.contains(": 2 keys") && report.contains("could not compare"), "{report}");
+}
