@@ -12,7 +12,8 @@ permissions:
   contents: read
 
 concurrency:
-  group: ${{ github.event_name }}-${{ github.ref }}
+  # GitHub keeps only one waiting run in a group, so each push needs a group of its own.
+  group: ${{ github.event_name }}-${{ github.event_name == 'push' && github.sha || github.ref }}
   cancel-in-progress: ${{ github.event_name == 'pull_request' }}
 
 jobs:
@@ -58,8 +59,13 @@ jobs:
         env:
           BASE: ${{ github.event_name == 'push' && github.event.before || 'HEAD^' }}
         run: |
-          git worktree add --detach "$RUNNER_TEMP/base" "$BASE"
-          "$RUNNER_TEMP/base/.ci/fingerprints.py" >.ci/passed
+          # The first push of a branch has no base, and that of a forced push may be gone. All checks are then due.
+          if git cat-file -e "$BASE:.ci/fingerprints.py" 2>/dev/null; then
+            git worktree add --detach "$RUNNER_TEMP/base" "$BASE"
+            "$RUNNER_TEMP/base/.ci/fingerprints.py" >.ci/passed
+          else
+            : >.ci/passed
+          fi
           .ci/run
 
       - name: All checks
@@ -80,6 +86,7 @@ jobs:
   book:
     if: github.event_name == 'push' && vars.PUBLISH_BOOK == 'true'
     needs: check
+    concurrency: pages
     runs-on: ubuntu-24.04
     timeout-minutes: 30
     permissions:
