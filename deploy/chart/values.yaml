@@ -76,6 +76,8 @@ forceRevision: 0
 backup:
   schedule: ""  # such as "0 3 * * *"; empty for no backups
   keep: 7
+  # The schedule of restore drills, such as "0 5 * * *". They need `to`, and memory for the whole dataset.
+  drillSchedule: ""
   # An rclone path, such as s3:bucket/raft. Without one, backups go to a volume of this size.
   to: ""
   size: 50Gi

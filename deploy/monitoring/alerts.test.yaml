@@ -262,3 +262,14 @@ tests:
         exp_alerts:
           - exp_labels: { standby: "d", severity: "warning" }
             exp_annotations: { summary: "The standby d lacks recent writes, which a forced takeover would lose. Run raft status." }
+  - interval: 5m
+    input_series:
+      - { series: 'raft_drill_success_timestamp_seconds{instance="a"}', values: 60x900 }
+      - { series: 'raft_drill_success_timestamp_seconds{instance="b"}', values: 60x300 86400x599 }
+    alert_rule_test:
+      - { alertname: RaftDrillOverdue, eval_time: 71h }
+      - alertname: RaftDrillOverdue
+        eval_time: 73h
+        exp_alerts:
+          - exp_labels: { instance: "a", severity: "warning" }
+            exp_annotations: { summary: "a knows of no good restore drill in three days. Run raft restore --drill on the backups." }

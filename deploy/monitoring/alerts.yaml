@@ -111,6 +111,13 @@ groups:
         labels: { severity: warning }
         annotations:
           summary: "The backup {{ $labels.job_name }} has failed. Read its log, and then delete the job."
+      # The metric exists once a drill has reported. A drill that fails also raises RaftWarning.
+      - alert: RaftDrillOverdue
+        expr: time() - raft_drill_success_timestamp_seconds > 3 * 86400
+        for: 5m
+        labels: { severity: warning }
+        annotations:
+          summary: "{{ $labels.instance }} knows of no good restore drill in three days. Run raft restore --drill on the backups."
       # A standby is down while another one works.
       - alert: RaftArchiverDown
         expr: max by (job) (up{job=~"raft-archive.*"}) == 0

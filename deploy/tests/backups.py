@@ -2,6 +2,7 @@
 
 import json
 import os
+import signal
 import time
 from pathlib import Path
 
@@ -54,6 +55,30 @@ class Backups(Site):
         self.env |= self.start_s3(json.loads(block("backups.md", "Statement", "json"))) | {"BACKUP_KEEP": "1"}
         done = [self.backup() for _ in range(2)]
         self.assertEqual([(it.returncode, "AccessDenied" in it.stderr) for it in done], [(0, False), (0, True)], done)
+
+    def test_an_encrypted_remote_that_writes_in_place(self) -> None:
+        self.env |= {"RCLONE_CONFIG_VAULT_TYPE": "crypt", "RCLONE_CONFIG_VAULT_REMOTE": str(self.folder / "nas")}
+        self.env |= {"RCLONE_CONFIG_VAULT_PASSWORD": run("rclone", "obscure", "right").strip()}
+        self.env |= {"BACKUP_TO": "vault:raft/daily"}
+        run(RAFT, "cli", "setrange", "large", "2000000", "x", env=self.env)
+
+        def stored() -> list[str]:
+            return run("rclone", "lsf", "--recursive", "--files-only", "vault:", env=self.env).split()
+
+        slow = self.start(ROOT / "deploy/raft-backup", env=self.env | {"RCLONE_BWLIMIT": "20k"}, process_group=0)
+        until("the upload begins", stored)
+        os.killpg(slow.pid, signal.SIGKILL)
+        self.assertEqual([Path(it).suffix for it in stored()], [".unfinished"])
+
+        noisy = self.env | {"RCLONE_PROGRESS": "true", "RCLONE_EXCLUDE": "*.raft", "RCLONE_DRY_RUN": "true"}
+        path = run(ROOT / "deploy/raft-backup", env=noisy).split()[-1]
+        self.assertIn("2 keys", run(RAFT, "restore", path, "--save", self.folder / "saved.raft", env=noisy))
+        self.assertIn("has passed", run(RAFT, "restore", "vault:raft/daily", "--drill", env=noisy))
+
+        mistyped = self.env | {"RCLONE_CONFIG_VAULT_PASSWORD": run("rclone", "obscure", "rihgt").strip()}
+        for words in ("backup --to", "archive", "inspect"):
+            refused = attempt(RAFT, *words.split(), "vault:raft/daily", env=mistyped)
+            self.assertEqual((refused.returncode, "check the password" in refused.stderr), (69, True), refused)
 
     def test_wrong_settings_are_named(self):
         for variable, value in ("BACKUP_TO", "here"), ("BACKUP_TO", "s3://b"), ("BACKUP_KEEP", "0"):
