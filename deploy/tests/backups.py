@@ -65,8 +65,8 @@ class Backups(Site):
         def stored() -> list[str]:
             return run("rclone", "lsf", "--recursive", "--files-only", "vault:", env=self.env).split()
 
-        slow = self.start(ROOT / "deploy/raft-backup", env=self.env | {"RCLONE_BWLIMIT": "20k"}, process_group=0)
-        until("the upload begins", stored)
+        slow = self.start(ROOT / "deploy/raft-backup", env=self.env | {"RCLONE_BWLIMIT": "200k"}, process_group=0)
+        until("the upload begins", lambda: any(it.is_file() for it in (self.folder / "nas").rglob("*")))
         os.killpg(slow.pid, signal.SIGKILL)
         self.assertEqual([Path(it).suffix for it in stored()], [".unfinished"])
 

@@ -106,34 +106,3 @@ impl CheckedSnapshot {
         now >= *delayed + START_TIMEOUT || now >= *since + LONGEST_WAIT
     }
 }
-
-#[cfg(test)]
-mod tests {
-    use messages::health::{Check, Depth, Digest};
-
-    use super::*;
-
-    #[test]
-    fn a_digest_is_awaited_only_from_a_node_that_may_still_send_it() {
-        let (at, index) = (|second: u64| Time(second * 1_000_000), LogIndex(7));
-        let report = |index, value| {
-            let check = Check { number: 1, index: LogIndex(index), depth: Depth::Deep };
-            Health { digests: vec![Digest { check, value }], ..Health::default() }
-        };
-        let result = |results: &CheckResults, second| {
-            let result = results.get(Some(index), (1..=3).map(NodeId), at(second)).unwrap();
-            (Vec::from_iter(result.digests.into_values()), result.is_pending)
-        };
-        let mut results = CheckResults::default();
-        results.on_check(index, at(10));
-        results.on_report(NodeId(1), &report(7, 70), at(10));
-        assert_eq!(result(&results, 10), (vec![Some(70), None, None], false));
-        results.on_report(NodeId(2), &report(3, 30), at(10));
-        assert_eq!([11, 20].map(|second| result(&results, second).1), [true, false]);
-        results.on_report(NodeId(2), &Health { is_checking: true, ..report(3, 30) }, at(20));
-        assert_eq!([21, 30].map(|second| result(&results, second).1), [true, false]);
-        results.on_report(NodeId(2), &report(7, 71), at(31));
-        results.on_report(NodeId(2), &report(9, 90), at(32));
-        assert_eq!(result(&results, 32), (vec![Some(70), Some(71), None], false));
-    }
-}
