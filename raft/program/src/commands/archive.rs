@@ -38,7 +38,6 @@ use config::LogFormat;
 use console::exit::Failure;
 use console::logging;
 use console::signals::{self, Hangup, Stop};
-use servers::os::clock;
 use tokio::runtime::{Builder, LocalOptions};
 use tokio::sync::oneshot;
 
@@ -69,7 +68,6 @@ pub fn archive(options: options::Archive) -> anyhow::Result<()> {
     let root = root.outlasting_interrupts();
     root.list()?;
     logging::start("", log::LevelFilter::Info, LogFormat::Text);
-    retention::log_plan(options.plan.keep, clock::wall());
     let stop = signals::take_over_within(Hangup::Stop, STOP_LIMIT)?;
     let host = rustix::system::uname().nodename().to_string_lossy().into_owned();
     let name = format!("process {} on {host} ({:08x})", process::id(), rand::random::<u32>());

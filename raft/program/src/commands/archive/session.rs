@@ -135,6 +135,7 @@ impl Session {
         }
         let after = head.log.as_ref().map(|it| format!(", resuming after {}", it.mark().position));
         log::info!("archiving to {place}{}", after.unwrap_or_default());
+        retention::log_plan(plan.keep, world.wall());
         Ok(Session {
             history,
             place,

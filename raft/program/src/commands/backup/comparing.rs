@@ -8,7 +8,6 @@ use std::time::{Duration, Instant};
 use admin::backup::{CheckReport, MemberDigest};
 use client::Reply;
 use client::cluster::Cluster;
-use messages::LogIndex;
 use serde::{Deserialize, Serialize};
 
 /// Interval at which a node is asked whether the other nodes have computed their digests.
@@ -91,49 +90,35 @@ impl Comparison {
     }
 }
 
-/// The check at a backup's last entry.
-pub struct Check {
-    index: LogIndex,
-    /// The first report. It names the other nodes, in case the source finds itself wrong and restarts.
-    first: CheckReport,
-}
-
-impl Check {
-    /// Asks the node that has just begun a backup. Returns `None` if it takes no digests.
-    pub fn begin(source: &mut Cluster, index: LogIndex) -> Option<Check> {
-        Some(Check { index, first: ask(source, index)? })
-    }
-
-    /// Waits for the other nodes' digests, and compares them with that of the backup.
-    pub fn finish(self, source: &mut Cluster, digest: u64) -> Comparison {
-        let (deadline, mut report) = (Instant::now() + TIMEOUT, self.first.clone());
-        loop {
-            let comparison = Comparison::of(digest, &self.first.node, &report);
-            let is_final = match &comparison {
-                Comparison::Verified(agreed) => 2 * agreed.nodes > report.members.len(),
-                other => *other == Comparison::NotApplicable,
-            };
-            if is_final || !report.is_pending || Instant::now() >= deadline {
-                return comparison;
-            }
-            thread::sleep(POLL_INTERVAL);
-            match self.ask_any(source) {
-                Some(newer) => report = newer,
-                None => return comparison,
-            }
+/// Waits for the other nodes' digests, and compares them with that of the backup. `first` is what its
+/// node has reported so far.
+pub fn compare(source: &mut Cluster, first: &CheckReport, digest: u64) -> Comparison {
+    let (deadline, mut report) = (Instant::now() + TIMEOUT, first.clone());
+    loop {
+        let comparison = Comparison::of(digest, &first.node, &report);
+        let is_final = match &comparison {
+            Comparison::Verified(agreed) => 2 * agreed.nodes > report.members.len(),
+            other => *other == Comparison::NotApplicable,
+        };
+        if is_final || !report.is_pending || Instant::now() >= deadline {
+            return comparison;
+        }
+        thread::sleep(POLL_INTERVAL);
+        match ask_again(source, first) {
+            Some(newer) => report = newer,
+            None => return comparison,
         }
     }
-
-    /// Every node hears the digests of all others.
-    fn ask_any(&self, source: &mut Cluster) -> Option<CheckReport> {
-        let ask = |node: &mut Cluster| ask(node, self.index).filter(|it| it.index.is_some());
-        let mut addresses = self.first.members.iter().filter_map(|it| it.address.as_deref());
-        ask(source).or_else(|| addresses.find_map(|it| ask(&mut Cluster::new(Some(it)).ok()?)))
-    }
 }
 
-fn ask(node: &mut Cluster, index: LogIndex) -> Option<CheckReport> {
-    parse(node.call(&["RAFT.BACKUP", "DIGESTS", &index.to_string()]).ok()?)
+/// The source may find itself wrong and restart, but every node hears the digests of all others.
+fn ask_again(source: &mut Cluster, first: &CheckReport) -> Option<CheckReport> {
+    let index = first.index?.to_string();
+    let ask = |node: &mut Cluster| {
+        parse(node.call(&["RAFT.BACKUP", "DIGESTS", &index]).ok()?).filter(|it| it.index.is_some())
+    };
+    let mut addresses = first.members.iter().filter_map(|it| it.address.as_deref());
+    ask(source).or_else(|| addresses.find_map(|it| ask(&mut Cluster::new(Some(it)).ok()?)))
 }
 
 /// Reads the reply to `RAFT.BACKUP DIGESTS`.

@@ -15,12 +15,11 @@ use console::exit::{self, Failure};
 use console::progress::Progress;
 use console::{logging, text, units};
 use jiff::SignedDuration;
-use messages::LogIndex;
 use servers::os::clock;
 use servers::storage::backup::{Growth, LooseFile};
 
-use super::comparing::{Check, Comparison};
-use super::content::{Checked, Keys};
+use super::comparing::{self, Comparison};
+use super::content::{Checked, Content, Keys};
 use crate::commands::archive::Cursor;
 use crate::options::time;
 
@@ -135,20 +134,28 @@ fn attempt(cluster: &mut Cluster, target: &Target, request: Request) -> Result<B
     let mut progress = Progress::default();
     progress.begin("waiting for a snapshot");
     let (begun, is_stale) = begin(cluster, request)?;
-    let (index, size) = parse_begun(&begun).ok_or_else(|| refused(&begun, cluster.address()))?;
+    let size = snapshot_size(&begun).ok_or_else(|| refused(&begun, cluster.address()))?;
     (request.room)(size)?;
     cluster.set_timeout(PART_TIMEOUT);
-    let check = request.compares.then(|| Check::begin(cluster, index)).flatten();
     let mut content = download(cluster, size, target, request, &mut progress)?;
-    let comparison = match (check, &mut content) {
-        (Some(check), Checked::Store(content)) => {
-            progress.begin("comparing it with the other nodes");
-            check.finish(cluster, content.deep_digest())
-        }
-        _ if is_stale => Comparison::NoAnswer,
-        _ => Comparison::NotApplicable,
+    progress.begin("comparing it with the other nodes");
+    let comparison = match &mut content {
+        Checked::Store(content) if request.compares => compare(cluster, content)?,
+        _ => None,
     };
-    Ok(Backup { content, comparison, is_stale })
+    let otherwise = if is_stale { Comparison::NoAnswer } else { Comparison::NotApplicable };
+    Ok(Backup { content, comparison: comparison.unwrap_or(otherwise), is_stale })
+}
+
+/// Returns `None` if the node is too old for that, or takes no digests.
+fn compare(cluster: &mut Cluster, content: &mut Content) -> Result<Option<Comparison>, Stopped> {
+    let reply = call(cluster, &["DIGESTS", &content.meta.position.index.to_string()])?;
+    if is_temporary_refusal(&reply) {
+        // It may be about to heal.
+        return Err(Stopped::Broken(refused(&reply, cluster.address()).to_string()));
+    }
+    let first = comparing::parse(reply);
+    Ok(first.map(|first| comparing::compare(cluster, &first, content.deep_digest())))
 }
 
 fn download(
@@ -214,7 +221,7 @@ fn begin(cluster: &mut Cluster, request: Request) -> Result<(Reply, bool), Stopp
         *cluster = Cluster::new(Some(&addresses))?.with_timeout(SNAPSHOT_TIMEOUT);
         begun = begin_current(cluster, request.compares)?;
     }
-    if !lacks_leader(&begun) {
+    if !is_temporary_refusal(&begun) {
         return Ok((begun, false));
     }
     let advice = match request.allows_stale.then(|| call(cluster, &["STALE"])).transpose()? {
@@ -243,19 +250,18 @@ fn begin_current(cluster: &mut Cluster, compares: bool) -> Result<Reply, Stopped
     }
 }
 
-/// Returns whether a node has refused because it could not catch up with a leader.
-fn lacks_leader(reply: &Reply) -> bool {
+/// Returns whether a node cannot serve at the moment, as without a leader.
+fn is_temporary_refusal(reply: &Reply) -> bool {
     reply.is_unavailable() || matches!(reply, Reply::Error(text) if text.starts_with("TRYAGAIN"))
 }
 
-/// Returns the index of a snapshot's last entry, and its size in bytes.
-fn parse_begun(reply: &Reply) -> Option<(LogIndex, u64)> {
+/// Returns the size in bytes that the reply to `RAFT.BACKUP BEGIN` states.
+fn snapshot_size(reply: &Reply) -> Option<u64> {
     let Reply::Array(parts) = reply else { return None };
-    let [Reply::Bulk(position), Reply::Integer(size @ 1..), Reply::Bulk(_)] = &parts[..] else {
+    let [Reply::Bulk(_), Reply::Integer(size @ 1..), Reply::Bulk(_)] = &parts[..] else {
         return None;
     };
-    let (index, _term) = str::from_utf8(position).ok()?.split_once('@')?;
-    Some((LogIndex(index.parse().ok()?), size.unsigned_abs()))
+    Some(size.unsigned_abs())
 }
 
 /// Passes on the parts of the snapshot, as long as they are taken.
