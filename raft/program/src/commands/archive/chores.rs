@@ -200,6 +200,9 @@ impl Chores {
             log::warn!("files of {} are lost, so it needs a new full backup", self.place);
             self.is_broken = true;
         }
+        if self.restorable_from.is_some() && !self.is_backup_needed(follower) {
+            self.failed_backup = None; // the archive was repaired in another way
+        }
         self.garbage[0] = fulls.iter().map(Piece::name).collect();
         self.garbage[1].retain(|name| name.ends_with(UNFINISHED));
         self.delete_later(&rest);
@@ -382,17 +385,19 @@ impl Chores {
         }
     }
 
-    /// Returns whether a full backup should be fetched now.
-    pub fn wants_backup(&self, follower: &Follower, now: Duration) -> bool {
+    fn is_backup_needed(&self, follower: &Follower) -> bool {
         let is_due = |(full, _): Stored| {
             let has_news = follower.track.as_ref().is_some_and(|it| it.index() > full.last.index);
             has_news && self.age(full, follower) >= self.plan.full_every
         };
         let is_lacking = self.restorable_from.is_none() || self.newest.is_none_or(is_due);
-        let is_needed =
-            self.needs_backup || follower.is_stuck() || (is_lacking && self.unchecked.is_empty());
+        self.needs_backup || follower.is_stuck() || (is_lacking && self.unchecked.is_empty())
+    }
+
+    /// Returns whether a full backup should be fetched now.
+    pub fn wants_backup(&self, follower: &Follower, now: Duration) -> bool {
         let has_paused = self.backup_ended.is_none_or(|ended| now >= ended + self.backup_pause);
-        is_needed
+        self.is_backup_needed(follower)
             && has_paused
             && self.task.is_idle()
             && self.staged.is_none()
