@@ -30,6 +30,8 @@ struct Site {
     ports: Ports,
     directory: TempDir,
     listed: usize,
+    /// Without a password, anyone may connect, and no command is asked for the secret.
+    has_password: bool,
     /// With it, all ports require TLS.
     authority: Option<CertificateAuthority>,
     /// Set by [`Site::bootstrap`].
@@ -43,6 +45,7 @@ impl Site {
             ports,
             directory: tempfile::tempdir().expect("a folder"),
             listed: 3,
+            has_password: true,
             authority: None,
             additions: OnceCell::new(),
         }
@@ -73,7 +76,7 @@ impl Site {
         let mut command = if words[0] == "serve" { serve() } else { raft() };
         command.args(words.strip_prefix(&["serve"]).unwrap_or(words));
         if !is_embedded() {
-            command.env("RAFT_CLIENT_PASSWORD", "hush");
+            command.envs(self.has_password.then_some(("RAFT_CLIENT_PASSWORD", "hush")));
         } else if words[0] == "cli" {
             command.env("RAFT_AT", data_address(&self.address(node)));
             return command;

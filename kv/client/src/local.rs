@@ -1,5 +1,6 @@
-//! The credentials of the node on this host. A connection uses its certificates and its secret only
-//! after a refusal, so other clusters stay within reach, and a node that waits still says why.
+//! The credentials of the node on this host. By default, a connection uses its certificates and its
+//! secret only after a refusal, so other clusters stay within reach, and a node that waits still
+//! says why.
 
 use std::fmt::Display;
 use std::io;
@@ -44,9 +45,7 @@ impl Credentials {
             (true, None) => self.certified.get_or_init(|| {
                 Connector::of_node(&self.node.tls().map_err(|error| error.to_string())?)
             }),
-            (false, _) if !used.is_some_and(Connector::has_secret) => {
-                self.secret[usize::from(used.is_some())].get_or_init(|| self.add_secret(used))
-            }
+            (false, _) if !used.is_some_and(Connector::has_secret) => self.with_secret(used),
             _ => return Ok(None),
         };
         let code = refusal.split(' ').next().unwrap_or_default();
@@ -61,10 +60,13 @@ impl Credentials {
         }
     }
 
-    fn add_secret(&self, used: Option<&Connector>) -> Result<Option<Connector>, String> {
-        match self.node.secret().map_err(|error| error.to_string())? {
-            Some(secret) => Ok(Some(used.cloned().unwrap_or_default().with_secret(&secret))),
-            None => self.node.password().map(|_| None).map_err(|error| error.to_string()),
-        }
+    /// Returns a connector that adds the node's secret to `used`, if the node has one.
+    pub fn with_secret(&self, used: Option<&Connector>) -> &Result<Option<Connector>, String> {
+        self.secret[usize::from(used.is_some())].get_or_init(|| {
+            match self.node.secret().map_err(|error| error.to_string())? {
+                Some(secret) => Ok(Some(used.cloned().unwrap_or_default().with_secret(&secret))),
+                None => self.node.password().map(|_| None).map_err(|error| error.to_string()),
+            }
+        })
     }
 }

@@ -36,6 +36,9 @@ static PASSWORD: OnceLock<Vec<u8>> = OnceLock::new();
 /// Set if connections must be encrypted.
 static NEEDS_TLS: OnceLock<()> = OnceLock::new();
 
+/// Set by [`prefer_secret`].
+static PREFERS_SECRET: OnceLock<()> = OnceLock::new();
+
 /// Set if no address was given. The package's password must not be sent to any other cluster.
 static IS_LOCAL: OnceLock<()> = OnceLock::new();
 
@@ -134,6 +137,14 @@ pub fn prefer(user: Option<Vec<u8>>, password: Option<Vec<u8>>) {
             preferred.get_or_init(|| given);
         }
     }
+}
+
+/// Lets all later connections prove the secret of the node on this host, even if they would be let
+/// in without it. This is for commands that must work without a leader: a restarted node needs one
+/// to learn what other clients may do.
+#[doc(hidden)]
+pub fn prefer_secret() {
+    PREFERS_SECRET.get_or_init(|| ());
 }
 
 pub(crate) fn insist_on_tls() {
@@ -253,6 +264,15 @@ impl Client {
                 if refusal.starts_with("DENIED ") {
                     return Err(denied(&refusal));
                 }
+            }
+            // If the node has another secret, the ordinary login may still succeed.
+            if PREFERS_SECRET.get().is_some()
+                && !connector.is_some_and(Connector::has_secret)
+                && let Some(Ok(Some(with_secret))) = local.map(|it| it.with_secret(connector))
+                && let Ok(mut proven) = dial(Some(with_secret))
+                && let Ok(None) = proven.probe()
+            {
+                return Ok(proven);
             }
             return client.log_in().map(|()| client);
         }

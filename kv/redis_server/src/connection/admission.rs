@@ -167,9 +167,13 @@ impl Admission {
                 Kind::Fetch(Fetch::Order | Fetch::Level) => {
                     guard.is_mirrored.then_some(Ask::BeforeAdminRequest)
                 }
-                // A forced takeover is for when the cluster is lost, and no change of the users
-                // can lock out who has the secret or the node's password.
-                Kind::Fetch(Fetch::Takeover) if login.is_operator() => None,
+                // These are for when the cluster is lost, and no change of the users can lock out
+                // who has the secret or the node's password.
+                Kind::Fetch(Fetch::Takeover | Fetch::StaleBackup | Fetch::Digests)
+                    if login.is_operator() =>
+                {
+                    None
+                }
                 Kind::Fetch(Fetch::Snapshot | Fetch::Verified | Fetch::Takeover)
                 | Kind::Fetch(Fetch::StaleBackup | Fetch::Digests)
                 | Kind::Others

@@ -33,6 +33,9 @@ pub fn backup(options: options::Backup) -> anyhow::Result<()> {
         let text = "--target, --drop-unsupported and --users need --format rdb";
         return Err(Failure::new(exit::USAGE, text).into());
     }
+    if options.allow_stale {
+        client::login::prefer_secret();
+    }
     let mut cluster = Cluster::new(options.at.as_deref())?;
     let Some(file) = &options.file else {
         let place = options.to.as_deref().expect("one of them is required");

@@ -43,6 +43,7 @@ pub fn takeover(options: Takeover) -> anyhow::Result<()> {
         Takeover { resume: true, .. } => Goal::Resume,
         _ => return swap(&options),
     };
+    login::prefer_secret();
     let hosts = Hosts::find(options.change.at.as_deref())?;
     let without = options.without.iter().map(|name| name.trim().to_owned()).collect();
     let command =

@@ -120,4 +120,18 @@ fn bad_input_changes_nothing_and_users_need_not_be_confirmed() {
     assert!(site.ok(2, "takeover --force --yes").ends_with("done: c, d, e vote\n"));
 }
 
+#[test]
+#[ignore = "slow"]
+fn the_secret_alone_gets_a_backup_and_a_takeover_from_restarted_standbys_with_users() {
+    let (site, mut nodes, _) = Site { listed: 5, has_password: false, ..Site::new() }.start_both();
+    site.ok(0, "cli acl setuser shop on >s3cret ~shop:* +@all");
+    site.awaits(0, &["cli", "wait", "4", "1000"], |copies| copies.ends_with("4\n"));
+    nodes.iter_mut().for_each(Process::kill);
+    (2..5).for_each(|node| nodes[node] = site.start_at_its_site(node));
+    site.await_no_leader();
+    assert!(site.ok(2, "backup saved --allow-stale").contains("stale: "));
+    assert!(site.ok(2, "takeover --force --yes").ends_with("done: c, d, e vote\n"));
+    site.await_key(3);
+}
+
 also_embedded!(the_others_take_over_without_a_lost_founder_which_then_rejoins);
