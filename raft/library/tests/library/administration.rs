@@ -152,7 +152,7 @@ async fn the_port_takes_only_short_administrative_commands() {
     }
     assert_has(connection.send(&resp::request(&["GET", "a"])), "the application \"counter\"");
     for (bytes, error) in [
-        (&resp::request(&["RAFT.LOG", &"1".repeat(5_000)])[..], "too big request"),
+        (&resp::request(&["RAFT.LOG", &"1".repeat(17_000)])[..], "too big request"),
         (b"*1\r\n:1\r\n", "expected an array of strings"),
         (b"POST / HTTP/1.1\r\n", "administrative commands"),
     ] {

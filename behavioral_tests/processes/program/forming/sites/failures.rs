@@ -57,9 +57,9 @@ fn the_others_take_over_without_a_lost_founder_which_then_rejoins() {
     site.await_own_status(2, "has superseded this one");
     failed(&site.run(3, &["takeover", "--rejoin", "--yes"]), 69, "do not answer: a, b");
     site.await_key(2);
-    for node in 0..2 {
+    for (node, process) in nodes.iter_mut().enumerate().take(2) {
         site.empty(node);
-        nodes[node] = site.start_at_its_site(node);
+        *process = site.start_at_its_site(node);
     }
     (0..2).for_each(|node| site.await_key(node));
     assert!(site.ok(3, "takeover --rejoin --yes").ends_with("done: c, d, e vote\n"));
@@ -86,12 +86,12 @@ fn a_cancelled_takeover_gives_the_standbys_their_files_back_and_stops_nobody() {
 fn standbys_that_version_0_4_left_without_their_founder_return_to_their_files() {
     let (site, mut nodes, old) = Site::two();
     nodes.iter_mut().for_each(Process::kill);
-    for node in 3..5 {
+    for (node, process) in nodes.iter_mut().enumerate().skip(3) {
         let moved = json!({ "from": old, "to": "2a", "part": "voter", "hosts": [site.address(2)] });
         let marks = json!({ "stopped": null, "superseded_by": null, "succession": moved });
         fs::write(site.data(node).join("takeover"), marks.to_string()).expect("a file");
         servers::storage::quarantine(&site.data(node)).expect("a disk");
-        nodes[node] = site.start_at_its_site(node);
+        *process = site.start_at_its_site(node);
     }
     (3..5).for_each(|node| logs(&mut nodes[node], "returns to its earlier files"));
     let words = ["takeover", "--force", "--without", "c", "--yes"];
