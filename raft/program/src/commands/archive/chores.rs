@@ -7,13 +7,12 @@ use std::mem;
 use std::time::Duration;
 
 use admin::backup::Target;
-use bytes::Bytes;
 use console::exit::{self, Failure};
 use messages::{ClusterId, LogIndex, LogTime};
 use states::WallTime;
 
 use super::catalog::{Catalog, Kind, Piece, Stored};
-use super::follower::Follower;
+use super::follower::{Follower, Unstored};
 use super::fulls::{FullBackups, Quality};
 use super::head::Head;
 use super::pieces;
@@ -431,15 +430,15 @@ impl Chores {
     }
 
     /// Stores the first entries of the hole again, or gives it up if there are none.
-    pub fn refill(&mut self, found: Option<(Piece, Bytes)>, world: &mut dyn World) {
+    pub fn refill(&mut self, found: Option<Unstored>, world: &mut dyn World) {
         let Some([_, last]) = self.hole.take() else { return };
-        let rest = found.as_ref().map(|(piece, _)| [piece.last.index, last]);
+        let rest = found.as_ref().map(|found| [found.piece.last.index, last]);
         self.hole = rest.filter(|[after, _]| *after < last);
         self.tried_hole = Some(last).filter(|_| self.hole.is_none());
-        let Some((piece, excerpt)) = found else { return };
+        let Some(Unstored { piece, anchor, excerpts }) = found else { return };
         let (place, reserve) = (self.place.clone(), self.reserve());
         let store = move || {
-            let bytes = pieces::encode(piece.cluster, None, &[excerpt]);
+            let bytes = pieces::encode(piece.cluster, anchor, &excerpts);
             place.require_room(bytes.len() as u64, reserve)?;
             place.join(&piece.name()).write(&bytes)
         };

@@ -16,12 +16,10 @@ use crate::commands::backup::content::{Checked, Content, Keys};
 const BEST_RATIO: usize = 255;
 
 /// Returns the file of a piece of the log.
-pub fn encode(cluster: ClusterId, anchor: Option<Mark>, excerpts: &[Bytes]) -> Vec<u8> {
-    let anchor = anchor.map(|Mark { position, time }| {
-        let after = LogPosition { index: LogIndex(position.index.0.saturating_sub(1)), ..position };
-        Excerpt::encode(cluster, after, &[Entry { position, time, payload: Payload::NoOp }])
-    });
-    let mut bytes = anchor.unwrap_or_default();
+pub fn encode(cluster: ClusterId, Mark { position, time }: Mark, excerpts: &[Bytes]) -> Vec<u8> {
+    let after = LogPosition { index: LogIndex(position.index.0.saturating_sub(1)), ..position };
+    let anchor = Entry { position, time, payload: Payload::NoOp };
+    let mut bytes = Excerpt::encode(cluster, after, &[anchor]);
     excerpts.iter().for_each(|excerpt| bytes.extend_from_slice(excerpt));
     lz4_flex::block::compress_prepend_size(&bytes)
 }

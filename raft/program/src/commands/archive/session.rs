@@ -14,7 +14,7 @@ use states::WallTime;
 
 use super::catalog::{Catalog, History, Kind, Piece};
 use super::chores::{Chores, Counts};
-use super::follower::{Finding, Follower};
+use super::follower::{Finding, Follower, Unstored};
 use super::head::{Head, Track};
 use super::pieces::{self, Entries};
 use super::place::{Listing, Place};
@@ -281,24 +281,34 @@ impl Session {
     }
 
     /// Asks the nodes for entries whose files were lost.
-    fn refill(
-        &mut self,
+    fn refill(&mut self, hole: [LogIndex; 2], world: &mut dyn World) -> Result<(), Unread> {
+        match self.read_hole(hole, world) {
+            Ok((connection, _)) if Some(connection) != self.follower.verified => {}
+            Ok((_, found)) => self.chores.refill(found, world),
+            Err(Unread::Short | Unread::Trimmed) => self.chores.refill(None, world),
+            Err(unread) => return Err(unread),
+        }
+        Ok(())
+    }
+
+    /// Returns the first entries of a hole, and the connection that they came from. They need an
+    /// anchor like all others, since a late upload may have put another history before the hole.
+    fn read_hole(
+        &self,
         [after, last]: [LogIndex; 2],
         world: &mut dyn World,
-    ) -> Result<(), Unread> {
-        let found = match self.read(Some(after), world) {
-            Ok((read, _)) if Some(read.connection) != self.follower.verified => return Ok(()),
-            Ok((read, mut entries)) => {
-                entries.retain(|entry| entry.position.index <= last);
-                let (cluster, kind) = (self.history.cluster, Kind::Log(after.next()));
-                let excerpt = Excerpt::encode(cluster, read.excerpt.after, &entries).into();
-                entries.last().map(|entry| (Piece { cluster, last: entry.position, kind }, excerpt))
-            }
-            Err(Unread::Short | Unread::Trimmed) => None,
-            Err(unread) => return Err(unread),
-        };
-        self.chores.refill(found, world);
-        Ok(())
+    ) -> Result<(u64, Option<Unstored>), Unread> {
+        let (_, from_anchor) = self.read(Some(LogIndex(after.0.saturating_sub(1))), world)?;
+        let (read, mut entries) = self.read(Some(after), world)?;
+        entries.retain(|entry| entry.position.index <= last);
+        let anchor = from_anchor.first().map(Mark::of).filter(|it| it.position.index == after);
+        let (cluster, kind) = (self.history.cluster, Kind::Log(after.next()));
+        let found = anchor.zip(entries.last()).map(|(anchor, last)| Unstored {
+            piece: Piece { cluster, last: last.position, kind },
+            anchor,
+            excerpts: vec![Excerpt::encode(cluster, read.excerpt.after, &entries).into()],
+        });
+        Ok((read.connection, found))
     }
 
     /// Takes the result of a round that has ended, and begins the next if it is due. The `last` one

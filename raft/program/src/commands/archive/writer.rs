@@ -74,7 +74,7 @@ impl Round {
         for Unstored { piece, anchor, excerpts } in &self.pieces {
             let bytes = match piece.kind {
                 Kind::Gap(_) => b"No node had these entries any more.\n".into(),
-                _ => pieces::encode(piece.cluster, Some(*anchor), excerpts),
+                _ => pieces::encode(piece.cluster, *anchor, excerpts),
             };
             place.require_room(bytes.len() as u64, reserve)?;
             place.join(&piece.name()).write(&bytes)?;
