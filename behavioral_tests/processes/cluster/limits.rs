@@ -12,8 +12,10 @@ use rand::rngs::StdRng;
 use rand::{RngExt, SeedableRng};
 
 use crate::common::cluster::{Cluster, await_some, builder, bulk, ok};
+use crate::common::shape::Shape;
 use crate::common::socket::Socket;
-use crate::common::{self, raft};
+use crate::common::{self, raft, raft_as_operator};
+use crate::program::output::failed;
 
 pub const MIB: u64 = 1 << 20;
 
@@ -248,7 +250,10 @@ fn add_small_nodes(key: &'static str, value: &str) {
     cluster.log_where(1, |line| line.contains("has everything, and votes"));
     let added = cluster.join().expect("a node with the settings of the first");
     let add = ["member", "add", &cluster.address(added), "--yes", "--at", &cluster.address(2)];
-    assert!(raft().args(add).output().unwrap().status.success());
+    if Shape::current() == Shape::Secure {
+        failed(&raft().args(add).output().unwrap(), 1, "A new node knows no ACL users yet");
+    }
+    assert!(raft_as_operator().args(add).output().unwrap().status.success());
     let warns = |node| cluster.status(node)["troubles"].to_string().contains("small-node");
     await_some("both warnings", || (warns(1) && warns(added)).then_some(()));
     assert_eq!(cluster.ask(2, &["dbsize"]), Reply::Integer(20));

@@ -4,7 +4,7 @@ use client::Reply;
 
 use super::limits::{MIB, is_error};
 use crate::common::cluster::{Cluster, ask, await_some, builder, ok};
-use crate::common::raft;
+use crate::common::{raft, raft_as_operator};
 
 const ROOMY: [(&str, &str); 2] = [("RAFT_MEMORY", "1GiB"), ("RAFT_CLIENT_TIMEOUT", "15s")];
 
@@ -138,8 +138,11 @@ fn a_small_learner_keeps_large_requests_out_of_the_log_until_it_is_removed() {
     cluster.set(1, "RAFT_MEMORY", "256MiB");
     let learner = cluster.join().expect("a node with the new setting of the first");
     let change = |words: &[&str]| {
-        let done =
-            raft().arg("member").args(words).args(["--yes", "--at", &cluster.address(1)]).output();
+        let done = raft_as_operator()
+            .arg("member")
+            .args(words)
+            .args(["--yes", "--at", &cluster.address(1)])
+            .output();
         assert!(done.as_ref().unwrap().status.success(), "{done:?}");
     };
     change(&["add", &cluster.address(learner), "--learner"]);

@@ -6,6 +6,7 @@ use std::net::{TcpListener, TcpStream};
 use crate::common::TIMEOUT;
 use crate::common::cluster::{Cluster, await_some};
 use crate::common::http::{exchange, get, metric, monitored};
+use crate::common::shape::Shape;
 
 #[test]
 fn metrics_follow_requests_and_leaders() {
@@ -48,7 +49,12 @@ fn a_node_without_a_majority_lives_but_is_not_ready() {
     assert_eq!(get(http(alone), "/livez"), (200, "ok\n".to_owned()));
     cluster.client(alone).call(&["SET", "a", "1"]).expect("an error");
     assert_eq!(metric(http(alone), "etcd_server_has_leader"), 0.0);
-    assert_eq!(metric(http(alone), "etcd_server_proposals_failed_total"), 1.0);
+    if Shape::current() == Shape::Secure {
+        // A user's write fails earlier, at the read that checks the user.
+        assert!(metric(http(alone), "etcd_server_read_indexes_failed_total") >= 1.0);
+    } else {
+        assert_eq!(metric(http(alone), "etcd_server_proposals_failed_total"), 1.0);
+    }
     cluster.start_all();
     ready(alone);
 }

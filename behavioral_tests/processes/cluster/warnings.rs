@@ -5,6 +5,7 @@ use std::fs;
 use std::path::Path;
 
 use crate::common::cluster::{Cluster, await_some};
+use crate::common::shape::Shape;
 use crate::common::{Ports, Process, raft};
 
 /// Returns the output of `raft status` for a node.
@@ -110,7 +111,7 @@ fn a_directory_that_runs_twice_is_told_by_the_others() {
     let mut clone = raft();
     clone.arg("serve").arg("--config").arg(&of_copy).arg("--data").arg(&copied);
     clone.args(["--client-listen", &clients, "--peer-listen", &peers]);
-    let _clone = Process::start(&mut clone);
+    let _clone = Process::start(clone.envs(Shape::current().node_variables(&node.to_string())));
     await_some("a warning of two processes", || {
         let mut lines = cluster.others(node).into_iter().flat_map(|each| cluster.log(each));
         lines.find(|line| line.contains(&format!("two processes have run as node {node}")))

@@ -43,6 +43,13 @@ pub fn raft() -> Command {
     command
 }
 
+/// Like [`raft`], but logs in with the nodes' own password, if they have one.
+pub fn raft_as_operator() -> Command {
+    let mut command = raft();
+    command.envs(shape::operator_variables());
+    command
+}
+
 /// Like [`raft`], for the program of any version.
 pub fn raft_at(program: &str) -> Command {
     let mut command = Command::new(if is_linux() { "setpriv" } else { program });

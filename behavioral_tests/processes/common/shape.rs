@@ -8,7 +8,7 @@ mod standbys;
 
 use std::ffi::OsString;
 
-pub use secure::{log_in_as_user, tool_variables};
+pub use secure::{log_in_as_user, operator_variables, tool_variables};
 use standbys::Standbys;
 
 /// Environment variables of a process.

@@ -11,6 +11,7 @@ use moving::link::Phase;
 use super::link::{addresses, is_error, link_of};
 use super::redis::Redis;
 use crate::common::cluster::{CALM, Cluster, ask, await_some, bulk, ok};
+use crate::common::shape::Shape;
 use crate::common::{Ports, Process, TIMEOUT, raft};
 use crate::program::output::{done, failed};
 
@@ -106,8 +107,9 @@ fn a_cluster_that_is_restored_from_one_with_a_link_takes_writes() {
             .output()
             .unwrap(),
     );
-    let mut node =
-        Process::start(raft().envs(CALM).args(["serve", "--config"]).arg(new.join("n1.toml")));
+    let mut serve = raft();
+    serve.envs(CALM).envs(Shape::current().node_variables("1"));
+    let mut node = Process::start(serve.args(["serve", "--config"]).arg(new.join("n1.toml")));
     node.log_where(|line| line.contains(" ready: "));
     assert_eq!(ask(&mut Client::connect(&address, TIMEOUT).unwrap(), &["set", "a", "1"]), ok());
     assert_eq!(link_of(&cluster).status().unwrap().phase, Phase::Fenced);

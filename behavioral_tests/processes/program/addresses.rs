@@ -6,6 +6,7 @@ use std::fs;
 use client::{Client, Reply};
 
 use crate::common::cluster::{Cluster, ask, await_some, bulk, ok};
+use crate::common::shape::Shape;
 use crate::common::{Ports, Process, TIMEOUT};
 use crate::program::members::Club;
 use crate::program::output::{done, failed, run};
@@ -218,7 +219,11 @@ fn all_hosts_get_new_addresses_by_their_files() {
     });
 
     done(&run(&["member", "move", "1", &at, "--peer", &peer, "--yes", "--at", &at]));
-    club.await_status(&at, |told| !told.contains(" says: ") && !told.contains("127.0.0.1:"));
+    club.await_status(&at, |told| {
+        // Standbys keep their addresses.
+        !told.contains(" says: ")
+            && told.matches("127.0.0.1:").count() == Shape::current().standbys()
+    });
 }
 
 #[test]
@@ -273,8 +278,8 @@ fn a_removed_node_serves_nothing_even_if_it_was_away() {
         String::from_utf8_lossy(&told).contains("a node that was removed").then_some(())
     });
     let directory = club.file(3).parent().expect("a folder").display().to_string();
-    let join = ["init", &directory, "--join", &club.address(1), "--member", &club.address(4)];
-    failed(&run(&join), 73, "if it was removed, delete");
+    let join = [&*directory, "--join", &club.address(1), "--member", &club.address(4)];
+    failed(&club.init(&join), 73, "if it was removed, delete");
 
     let mut club = Club::start();
     assert_eq!(ask(&mut club.client(3), &["SET", "a", "old"]), ok());

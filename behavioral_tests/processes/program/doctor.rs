@@ -16,6 +16,7 @@ use super::full_ports::{MAX_CLIENTS, PASSWORD, SECRET, pool};
 use super::output::{failed, run};
 use crate::common::cluster::{Cluster, await_some, builder, ok};
 use crate::common::raft;
+use crate::common::shape::Shape;
 
 /// Returns a cluster, its leader and a follower. Its files are in memory, where no other test can
 /// slow their syncs.
@@ -117,7 +118,11 @@ fn nothing_is_found_on_a_healthy_cluster_until_nodes_die() {
     });
     cluster.kill(follower);
     cluster.log_where(leader, |line| line.contains(&format!("node {follower} has been silent")));
-    names(&mut doctor, &["silent"], &format!("node {follower} does not answer"));
+    let kinds: &[&str] = match Shape::current() {
+        Shape::Witness => &["silent", "witness-filling"],
+        Shape::Plain | Shape::Standby | Shape::Secure => &["silent"],
+    };
+    names(&mut doctor, kinds, &format!("node {follower} does not answer"));
     cluster.kill(leader);
     names(&mut doctor, &["no-leader"], "1 of 3 voters answer");
 }

@@ -10,6 +10,7 @@ use servers::storage::{DirectoryDisk, Superblock};
 
 use crate::common::application::{also_embedded, failure_code, is_embedded, serve};
 use crate::common::cluster::{Cluster, ask, await_some, builder, bulk, ok};
+use crate::common::shape::Shape;
 use crate::common::{Ports, Process, raft};
 use crate::program::output::{done, failed};
 
@@ -191,12 +192,12 @@ fn a_copy_of_a_running_leader_is_noticed_though_all_nodes_had_stopped() {
     is_noticed_after_a_stop(cluster, [old, other], &directories);
 }
 
-/// Nobody has had the time to remember anything. The node with the last writes is too slow to be
-/// elected.
+/// Nobody has had the time to remember anything. The data node with the last writes is too slow
+/// to be elected.
 #[test]
 #[ignore = "slow"]
 fn a_copy_that_nobody_notices_loses_nothing_if_all_nodes_start() {
-    let (mut cluster, [old, other, complete]) = filled();
+    let (mut cluster, [old, complete, other]) = filled();
     let directories = copy_running(&mut cluster, old);
     cluster.kill(other);
     fill(&cluster, 10..12);
@@ -331,6 +332,7 @@ fn two_emptied_directories_of_three_elect_nobody() {
     assert!(said.contains("recovered ") && said.contains(": 20 keys up to "), "{said}");
     failed(&recover(&["--members", &address]), 73, "nothing was changed");
     let mut serve = raft();
+    serve.envs(Shape::current().node_variables("1"));
     let _node = Process::start(serve.arg("serve").arg("--config").arg(new.join("n1.toml")));
     let value = await_some("an answer", || {
         let mut client = client::Client::connect(&address, crate::common::TIMEOUT).ok()?;

@@ -3,7 +3,7 @@
 
 use std::fs;
 use std::path::PathBuf;
-use std::process::Command;
+use std::process::{Command, Output};
 use std::sync::atomic::{AtomicBool, Ordering::SeqCst};
 use std::sync::{Arc, OnceLock};
 use std::thread;
@@ -19,7 +19,7 @@ use crate::common::application::{
 };
 use crate::common::cluster::{CALM, Cluster, ask, await_some, builder, ok};
 use crate::common::shape::{Additions, Shape, WITNESS, log_in_as_user};
-use crate::common::{Ports, Process, TIMEOUT, init, raft};
+use crate::common::{Ports, Process, TIMEOUT, init, raft, raft_as_operator};
 use crate::program::output::{done, failed, run};
 
 /// A cluster, and room for more nodes beside it.
@@ -98,12 +98,16 @@ impl Club {
         }
         let (directory, address) =
             (self.directory.path().to_str().expect("text"), self.address(number));
-        let mut init = raft();
-        init.args(["init", directory, "--join", &self.all(), "--member", &address]);
-        init.envs(Shape::current().node_variables(&number.to_string()));
-        let told = done(&init.output().expect("it runs"));
+        let told = done(&self.init(&[directory, "--join", &self.all(), "--member", &address]));
         assert!(told.starts_with(&format!("created node {number} of cluster ")), "{told}");
         self.serve_new(number);
+    }
+
+    /// Runs `raft init` as on the host of a new node.
+    pub fn init(&self, arguments: &[&str]) -> Output {
+        let mut init = raft();
+        init.arg("init").args(arguments).envs(Shape::current().node_variables("new"));
+        init.output().expect("it runs")
     }
 
     /// Changes the members, and returns what the command says.
@@ -111,7 +115,7 @@ impl Club {
         let all = self.all();
         let order = [&["member"], words, &["--yes", "--at", &all]].concat();
         await_some("the change", || {
-            let output = run(&order);
+            let output = raft_as_operator().args(&order).output().expect("it runs");
             let error = String::from_utf8_lossy(&output.stderr);
             let later = error.contains("TRYAGAIN") || error.contains("no leader");
             (!later).then(|| done(&output))
@@ -256,7 +260,7 @@ fn bad_input_changes_no_member() {
     );
     failed(&run(&["init", new, "--join", &at]), 2, "--member");
     let (code, why) = if is_embedded() { (1, "runs the application") } else { (2, &*at) };
-    failed(&run(&["init", new, "--join", &at, "--member", &at]), code, why);
+    failed(&club.init(&[new, "--join", &at, "--member", &at]), code, why);
     assert!(!directory.exists(), "nothing was created");
     failed(&member(&["add", &club.address(6)]), 69, "no node answers");
     failed(&member(&["add", &club.address(2)]), 1, "is a member already");
@@ -338,10 +342,12 @@ fn adding_a_node_beside_a_witness_and_a_dead_data_node_says_why_it_does_not_vote
     cluster.leader();
     let new = cluster.join().expect("a new node");
     let (new, at) = (cluster.address(new), cluster.address(1));
-    let mut addition = Process::start(raft().args(["member", "add", &new, "--yes", "--at", &at]));
+    let mut addition =
+        Process::start(raft_as_operator().args(["member", "add", &new, "--yes", "--at", &at]));
     addition.log_where(|line| line.contains("cannot vote yet") && line.contains("or behind: 2."));
     assert_eq!(addition.exit_code(), Some(69));
-    let replaced = done(&run(&["member", "replace", "2", &new, "--yes", "--at", &at]));
+    let replace = ["member", "replace", "2", &new, "--yes", "--at", &at];
+    let replaced = done(&raft_as_operator().args(replace).output().expect("it runs"));
     assert!(replaced.ends_with(": 1, 3, 4 vote\n"), "{replaced}");
 }
 

@@ -10,6 +10,7 @@ use client::Client;
 use testbed::fake::Fake;
 
 use crate::common::cluster::{CALM, Cluster, ask, await_some, bulk, ok};
+use crate::common::shape::Shape;
 use crate::common::{Ports, Process, TIMEOUT, raft};
 use crate::program::output::{done, failed, run};
 
@@ -120,8 +121,10 @@ fn fed(directory: &Path, arguments: &[&str], input: &[u8]) -> Output {
 }
 
 fn serve(file: &Path, more: &[&str]) -> Process {
-    let mut node =
-        Process::start(raft().envs(CALM).args(["serve", "--config"]).arg(file).args(more));
+    let name = file.file_stem().and_then(|stem| stem.to_str()).expect("a name");
+    let mut command = raft();
+    command.envs(CALM).envs(Shape::current().node_variables(name));
+    let mut node = Process::start(command.args(["serve", "--config"]).arg(file).args(more));
     node.log_where(|line| line.contains(" ready: "));
     node
 }

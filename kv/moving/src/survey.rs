@@ -36,10 +36,11 @@ impl Ours {
         Cluster::new(self.0.as_deref())
     }
 
-    /// Connects to the first node that answers.
+    /// Connects to the first data node that answers.
     pub fn connect(&self) -> anyhow::Result<Client> {
         let mut cluster = self.cluster()?;
-        cluster.call(&["PING"]).map_err(|error| error.failure())?;
+        // A witness would answer `PING`.
+        cluster.call(&["DBSIZE"]).map_err(|error| error.failure())?;
         connect(cluster.address())
     }
 

@@ -72,6 +72,12 @@ pub fn log_in_as_user(mut client: Client) -> Client {
     client
 }
 
+/// Returns the variables with which a subcommand also reaches a new node, which has no users yet.
+pub fn operator_variables() -> Variables {
+    let login = [("RAFT_USER", "default".into()), ("RAFT_PASSWORD", NODE_PASSWORD.into())];
+    OWNER.get().map_or(Vec::new(), |_| login.into())
+}
+
 /// Returns the variables with which a subcommand reaches the test's cluster.
 pub fn tool_variables() -> Variables {
     let Some((_, trusted)) = OWNER.get() else { return Vec::new() };

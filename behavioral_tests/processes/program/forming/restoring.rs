@@ -61,11 +61,11 @@ fn hosts_serve_only_when_all_have_restored_the_same() {
 
     let mut a = restore(0, a, "restore good");
     logs(&mut a, &format!("node b belongs to cluster {old}"));
-    let b = restore(1, b, "restore good");
-    let c = restore(2, c, "restore good --keys other");
-    logs(&mut a, "node c restores 0 keys");
-    failed(&site.run(0, &["status"]), 69, "Every member needs the same `raft restore`");
+    let b = restore(1, b, "restore good --keys other");
     let c = restore(2, c, "restore good");
+    logs(&mut a, "node b restores 0 keys");
+    failed(&site.run(0, &["status"]), 69, "Every member needs the same `raft restore`");
+    let b = restore(1, b, "restore good");
     (0..3).for_each(|node| site.await_key(node));
     site.awaits(0, &["verify"], |_| true);
     logs(&mut a, "cluster.id names the cluster from before the restore");

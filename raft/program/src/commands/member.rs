@@ -91,7 +91,14 @@ fn part(member: &MemberStatus, kind: NodeKind) -> String {
 /// Adds the node at this address, perhaps in the place of another.
 fn add(change: &Change, address: &str, old: Option<&str>, votes: bool) -> anyhow::Result<()> {
     let mut node = Cluster::new(Some(address))?;
-    let new = Newcomer::new(status::ask(&mut node)?, node.address(), || begin(change))?;
+    let own = status::ask(&mut node).map_err(|failure| {
+        if !login::is_about_password(&failure.to_string()) {
+            return failure;
+        }
+        let advice = "A new node knows no ACL users yet, so log in with its client.password";
+        Failure::new(failure.code(), format!("{failure}. {advice}"))
+    })?;
+    let new = Newcomer::new(own, node.address(), || begin(change))?;
     let status = begin(change)?;
     let plan = Plan::add(&status, &new, votes, old)?;
     for open in protection::open_members(&status, Some((&new.member.name, &new.address))) {
