@@ -230,6 +230,8 @@ fn when_a_node_dies_behind_the_fence_exactly_one_side_takes_writes() {
     it.cluster.start(3);
     succeeds(raft().args(["transfer", "2", "--at", &it.cluster.address(1)]));
     assert!(refuses(it.cluster.ask(3, &["SET", "a", "1"]), "READONLY"));
+    let compares = || it.command(&["--compare"]).output().unwrap().status.success();
+    await_some("a link that is fed again", || compares().then_some(()));
 
     let writes = writer(it.redis.client());
     let (mut switch, release) = it.held_at_fence(&[LONG]);

@@ -36,7 +36,7 @@ fn start_with(more: fn(Builder) -> Builder) -> (Cluster, usize, usize) {
 
 fn doctor(cluster: &Cluster) -> Command {
     let mut command = raft();
-    command.args(["doctor", "--last", "5 s", "--at", &cluster.addresses().join(",")]);
+    command.args(["doctor", "--last", "5 s", "--at", &cluster.members().join(",")]);
     command
 }
 

@@ -213,7 +213,7 @@ fn a_copy_that_nobody_notices_loses_nothing_if_all_nodes_start() {
 #[test]
 #[ignore = "slow"]
 fn a_node_keeps_answered_writes_from_a_leader_that_a_copy_has_elected() {
-    let (mut cluster, [old, other, complete]) = filled();
+    let (mut cluster, [old, complete, other]) = filled();
     let directories = copy_running(&mut cluster, old);
     cluster.kill(other);
     fill(&cluster, 10..20);
