@@ -64,9 +64,11 @@ enum Neighbour {
     Foreign(ClusterId),
     /// It is of another cluster, but is configured as a standby, so its clients expect no voter.
     ForeignStandby(ClusterId),
-    /// A node runs there, and has not told its cluster, for this reason. A harmless host never
-    /// becomes unknown: a node that starts there later has to ask before it serves.
-    Unknown(String),
+    /// A node runs there, and has had no free connection to tell its cluster. A harmless host never
+    /// becomes busy or denying: a node that starts there later has to ask before it serves.
+    Busy,
+    /// A node runs there, and has refused to tell its cluster, for this reason.
+    Denying(String),
 }
 
 #[derive(Debug, PartialEq)]
@@ -195,10 +197,8 @@ impl Running {
                 (_, Some(HostAnswer::Report(_) | HostAnswer::Empty(_) | HostAnswer::Down)) => {
                     Neighbour::Harmless
                 }
-                (_, Some(HostAnswer::Busy)) if is_new => {
-                    Neighbour::Unknown("it has no free connection".to_owned())
-                }
-                (_, Some(HostAnswer::Denied(why))) if is_new => Neighbour::Unknown(why.clone()),
+                (_, Some(HostAnswer::Busy)) if is_new => Neighbour::Busy,
+                (_, Some(HostAnswer::Denied(why))) if is_new => Neighbour::Denying(why.clone()),
                 // A partition ends no conflict, or both sides would serve.
                 (
                     _,
@@ -320,6 +320,13 @@ impl Running {
             );
             other(stops, text)
         };
+        let unknown = |why: &str| {
+            let text = format!(
+                "listed host {name} may belong to another cluster, so this node serves no client \
+                 until that host answers: {why}. If you turn it off, restart this node"
+            );
+            other(true, text)
+        };
         match (self.neighbours.get(name)?, member) {
             (Neighbour::Foreign(cluster), None) if own.superseded.contains(cluster) => {
                 let text = format!(
@@ -342,16 +349,16 @@ impl Running {
                 foreign(cluster, !serves)
             }
             (Neighbour::ForeignStandby(cluster), None) => foreign(cluster, false),
+            // So many clients suggest a cluster that serves. A node that joins knows no members yet.
+            (Neighbour::Busy, None) if !serves && !own.voters.is_empty() => {
+                unknown("it has no free connection")
+            }
             // Only `raft restore --members` makes a cluster of one voter on each listed host. In any
             // other cluster, a new standby with a mistyped secret must not stop the voters.
-            (Neighbour::Unknown(why), None)
+            (Neighbour::Denying(why), None)
                 if !serves && own.voters.len() == 1 && !self.began_empty =>
             {
-                let text = format!(
-                    "listed host {name} may belong to another cluster, so this node serves no client \
-                     until that host answers: {why}. If you turn it off, restart this node"
-                );
-                other(true, text)
+                unknown(why)
             }
             _ => None,
         }

@@ -79,7 +79,7 @@ fn a_node_asks_its_silent_standbys_before_it_serves() {
 fn a_listed_standby_that_refuses_the_secret_or_has_another_cluster_stops_no_voter() {
     let takeover = Summary { is_configured_standby: true, ..Summary::default() };
     let foreign = HostAnswer::Report(Report { cluster: ClusterId(9), takeover, ..report(B) });
-    for answer in [HostAnswer::Denied("another secret".into()), HostAnswer::Busy, foreign] {
+    for answer in [HostAnswer::Denied("another secret".into()), foreign] {
         let mut scene = Scene::new(Origin::Bootstrap(None));
         let mut settings = scene.lifecycle.settings().clone();
         settings.others.push(ListedHost { name: "d".into(), address: "d".into() });
