@@ -268,7 +268,7 @@ impl Running {
         let problem = (is_member && is_late && !absent.is_empty()).then(|| {
             let sites = &context.settings.marks.sites;
             let advice = match absent.iter().all(|name| sites.iter().any(|it| it.contains(*name))) {
-                true => "The forced takeover is complete. Next, start them, and run `raft takeover --rejoin`",
+                true => "Once the forced takeover is done, start them, and run `raft takeover --rejoin`",
                 false => "Their logs say why they have not joined",
             };
             let text = format!(

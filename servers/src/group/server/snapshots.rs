@@ -104,6 +104,17 @@ impl<M: StateMachine> Server<M> {
         self.replica().log().all_bytes() as u64 / 2 >= self.snapshots.own.due_after()
     }
 
+    /// Returns whether no majority takes entries until a transfer ends. Resting for the clients' sake
+    /// would then only make them wait longer.
+    fn is_transfer_awaited(&self) -> bool {
+        let takes_entries = |node| {
+            node == self.replica().id
+                || (self.hears(node, Micros(0)) && !self.state().needs_snapshot(node))
+        };
+        self.snapshots.sending.position().is_some()
+            && states::quorum::spare(self.replica().membership(), takes_entries) < 0
+    }
+
     /// Returns how many bytes of the snapshot that is being taken should be written by now; all if
     /// work on snapshots should not rest.
     pub(crate) fn owed(&self) -> u64 {
@@ -117,7 +128,8 @@ impl<M: StateMachine> Server<M> {
                 || self.snapshots.sending.position().is_some()
                 || self.snapshots.receiving.has_begun()
         });
-        if is_late || is_refilling || self.snapshots.has_backpressure {
+        if is_late || is_refilling || self.is_transfer_awaited() || self.snapshots.has_backpressure
+        {
             u64::MAX
         } else {
             self.snapshots.own.owed(self.applier.logged())

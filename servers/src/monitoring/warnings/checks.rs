@@ -148,7 +148,9 @@ impl Finding {
 /// A node that is no member, as far as it knows.
 fn outsider(view: &View<'_>) -> Vec<Finding> {
     // A node that gets everything again meets older members in the log on its way.
-    if view.is_member() || view.status.forgetful {
+    // A new one learns of the members only with the data that its leader is sending.
+    let is_being_filled = view.status.leader.is_some() && view.status.membership.voters.is_empty();
+    if view.is_member() || view.status.forgetful || is_being_filled {
         return Vec::new();
     }
     let what = "this node is not a member of the cluster".to_owned();
