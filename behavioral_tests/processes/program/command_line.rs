@@ -164,6 +164,15 @@ fn the_version_is_that_of_the_package() {
     );
 }
 
+/// For zsh, clap panics if a flag conflicts with a group or a positional argument.
+#[test]
+fn there_are_completions_for_each_shell() {
+    for shell in ["bash", "zsh", "fish"] {
+        let output = run(&["completions", shell]);
+        assert!(code(&output) == 0 && stdout(&output).contains("takeover"), "{output:?}");
+    }
+}
+
 #[test]
 fn a_closed_stdout_ends_every_subcommand_quietly() {
     let directory = tempfile::tempdir().expect("a folder");

@@ -44,7 +44,7 @@ pub struct Restore {
     pub save: Option<PathBuf>,
     /// Restores the newest backup or archive in FILE as a test, compares it with the cluster's
     /// digest, and changes no node
-    #[structopt(long, requires = "file", conflicts_with_all = &["folder", "members", "config", "data", "save", "supersede", "until", "keys", "users"])]
+    #[structopt(long, requires = "file", conflicts_with_all = &["members", "config", "data", "save", "supersede", "until", "keys", "users"])]
     pub drill: bool,
     /// With --drill, the cluster that is told the outcome [default: $RAFT_AT, else the local node]
     #[structopt(long, value_name = "HOST:PORT,...", requires = "drill")]

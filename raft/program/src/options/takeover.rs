@@ -18,7 +18,7 @@ EXAMPLES:
     raft takeover --rejoin --at a.example:7001")]
 pub struct Takeover {
     /// Makes the site of this node vote, while both sites run
-    #[structopt(long, value_name = "NODE", conflicts_with = "mode")]
+    #[structopt(long, value_name = "NODE", conflicts_with_all = &["force", "cancel", "rejoin", "resume"])]
     pub to: Option<String>,
     /// Starts a new cluster from the newest standby, when the voters are gone; writes may be lost
     #[structopt(long, group = "mode")]
