@@ -5,7 +5,6 @@ use std::fs;
 use servers::os::{PORTABLE_VARIABLE, is_linux};
 
 use crate::common::cluster::{Cluster, ask, await_some, ok};
-use crate::common::raft;
 
 /// Only the fallback needs a thread to notice the end of the parent.
 fn uses_fallbacks(cluster: &mut Cluster) -> bool {
@@ -21,8 +20,7 @@ fn the_variable_forces_the_fallbacks_of_a_debug_build_and_nodes_inherit_it() {
     assert_eq!(uses_fallbacks(&mut Cluster::start_new(1, &[])), !is_linux());
 
     let mut forced = Cluster::start_new(1, &[(PORTABLE_VARIABLE, "1")]);
-    let version = raft().arg("--version").output().expect("it runs").stdout;
-    assert_eq!(uses_fallbacks(&mut forced), version.ends_with(b"(debug build)\n"));
+    assert_eq!(uses_fallbacks(&mut forced), cfg!(debug_assertions));
     let mut client = forced.client(1);
     assert_eq!(ask(&mut client, &["SET", "a", "1"]), ok());
     assert!(forced.info(1).text("used_cpu_user").parse::<f64>().is_ok());

@@ -207,7 +207,7 @@ class Chart(ControlPlane, Containers):
         self.back_up("to-bucket")
         self.check_archive()
         stored = run("rclone", "lsf", variables["BACKUP_TO"], env=os.environ | variables)
-        self.assertEqual(sorted(name.split("-")[0] for name in stored.split()), ["archive", "raft"])
+        self.assertEqual(sorted(name.split("-")[0] for name in stored.split()), [".raft", "archive", "raft"])
 
     def check_archive(self) -> None:
         cli = "kubectl exec raft-0 -- raft cli"

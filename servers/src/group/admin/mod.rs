@@ -26,6 +26,8 @@ pub(super) struct AdminTables {
     pub resigns_at: Time,
     /// Since when backpressure has kept this node from applying entries, if it does.
     pub throttled_since: Option<Time>,
+    /// This leader cannot serve writes, and does not reach the only nodes that could take over.
+    pub must_step_down: bool,
     /// The last other node that this node has known as the leader.
     pub previous_leader: Option<NodeId>,
     /// When this node may next propose a version of the application.
@@ -46,6 +48,7 @@ impl AdminTables {
             slow_disk: SlowDisk::default(),
             resigns_at: now,
             throttled_since: None,
+            must_step_down: false,
             previous_leader: None,
             raises_version_at: now,
             logs_members_at: now,

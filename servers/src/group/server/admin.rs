@@ -41,7 +41,9 @@ impl<M: StateMachine> Server<M> {
         if self.state().role() == Role::Leader && self.admin.slow_disk.should_transfer(self.now) {
             self.administer(Order::HandOver(None));
         }
-        self.transfer_if_held_up();
+        let is_held_up = self.transfer_if_held_up();
+        self.admin.must_step_down = is_held_up && self.has_only_cut_off_successors();
+        self.update_standing_back();
         self.log_members();
         self.step_admin_requests();
         self.raise_level_for_witness();
@@ -56,14 +58,14 @@ impl<M: StateMachine> Server<M> {
     }
 
     /// Transfers leadership if this node refuses writes because its snapshots fail, or has applied
-    /// nothing for too long because it waits for one.
-    fn transfer_if_held_up(&mut self) {
+    /// nothing for too long because it waits for one. Returns whether it leads in such a state.
+    fn transfer_if_held_up(&mut self) -> bool {
         let since = self.admin.throttled_since.unwrap_or(self.now);
         self.admin.throttled_since = self.snapshots.has_backpressure.then_some(since);
         let Some(led_since) = self.health.led_since else {
             let leader = self.state().leader(self.replica()).filter(|it| *it != self.replica().id);
             self.admin.previous_leader = leader.or(self.admin.previous_leader);
-            return;
+            return false;
         };
         // If all nodes are throttled, each leader waits twice as long as the one before.
         let elected_after = Micros(led_since.0.saturating_sub(since.0));
@@ -72,15 +74,27 @@ impl<M: StateMachine> Server<M> {
             self.snapshots.has_backpressure && self.now > since.max(led_since) + patience;
         let lacks_snapshots = self.snapshots.own.failure().is_some()
             && self.snapshots.own.is_overdue(self.applier.logged());
-        if (is_throttled || lacks_snapshots)
-            && !self.admin.requests.has_transfer()
-            && self.now >= self.admin.resigns_at
-        {
+        let is_held_up = is_throttled || lacks_snapshots;
+        if is_held_up && !self.admin.requests.has_transfer() && self.now >= self.admin.resigns_at {
             self.admin.resigns_at = self.now + RETRY_WHILE_HELD_UP;
             // Two throttled nodes must not pass the leadership back and forth.
             let successor = self.next_in_rotation().filter(|_| since < led_since);
             self.administer(Order::HandOver(successor));
         }
+        is_held_up
+    }
+
+    /// Tells the rules whether this node is unfit to lead.
+    pub(super) fn update_standing_back(&mut self) {
+        self.raft.replica.stand_back(self.admin.must_step_down || self.health.own.withholds_data());
+    }
+
+    /// Returns whether no transfer can succeed, but a data voter is running that this leader does not
+    /// reach. That one can be elected once the leader has stepped down, with a witness's vote.
+    fn has_only_cut_off_successors(&self) -> bool {
+        let others = || self.roster().data_voters().filter(|voter| *voter != self.replica().id);
+        others().any(|voter| self.is_cut_off(voter))
+            && others().all(|voter| self.is_healthy(voter) != Some(true))
     }
 
     /// Returns the healthy data voter with the next higher id, wrapping around, and passing over the

@@ -121,7 +121,7 @@ impl<M: StateMachine> Server<M> {
                 Reaction::Log(line) => error!("{line}"),
             }
         }
-        self.raft.replica.stand_back(self.health.own.withholds_data());
+        self.update_standing_back();
     }
 
     pub(super) fn note_divergence(&mut self) {

@@ -33,7 +33,7 @@ impl<M: StateMachine> Server<M> {
 
     /// Returns whether a voter has stopped answering this leader, and has been heard since then,
     /// either here or by another voter.
-    fn is_cut_off(&self, voter: NodeId) -> bool {
+    pub(super) fn is_cut_off(&self, voter: NodeId) -> bool {
         let replica = self.replica();
         let led_since = self.health.led_since.unwrap_or(self.now);
         let last_answer = self.peers.answered(voter).unwrap_or_default().max(led_since);

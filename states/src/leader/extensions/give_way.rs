@@ -59,6 +59,7 @@ struct Stall {
 /// The reason why a leader does not serve writes at the moment.
 #[derive(Clone, Copy, PartialEq, Eq)]
 enum Obstacle {
+    /// The server has found wrong data, or another reason to stand back.
     WrongData,
     FullDisk,
     /// An entry is not committed yet, or not yet on this node's disk. That is normal for a while.
@@ -185,10 +186,10 @@ impl Leader {
             | Obstacle::PendingEntry
             | Obstacle::WitnessBudget => self.is_blameless(replica, voter, entry, evidence),
         };
+        // Until an abandonment is committed, the witness keeps the entries that the node needs.
+        let abandoned = &replica.log.roles_at(replica.commit_index).abandoned;
         let could_win = |voter: NodeId| {
-            helps(voter)
-                && self.stands_for_election(replica, voter)
-                && !replica.log.roles().abandoned.contains(&voter)
+            helps(voter) && self.stands_for_election(replica, voter) && !abandoned.contains(&voter)
         };
         quorum::agrees(replica.membership(), helps) && replica.peers().into_iter().any(could_win)
     }
