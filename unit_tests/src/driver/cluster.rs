@@ -3,7 +3,7 @@
 
 use std::collections::{BTreeMap, BTreeSet};
 
-use messages::{Boot, Content, Level, NodeId, Operation};
+use messages::{Boot, Content, Level, NodeId, NodeKind, Operation};
 use servers::group::api::{ANY_AGE, Batch, Outcome, Token};
 use servers::group::outbox::Parcel;
 use servers::group::server::{Event, Server, ServerSettings};
@@ -80,6 +80,18 @@ impl<M: StateMachine + Default> Cluster<M> {
     /// Like [`Cluster::elected`], for a cluster that begins at the newest level.
     pub fn newest(size: u64) -> Cluster<M> {
         Cluster::favoring_node_1(size, Level::NEWEST, &ServerSettings::default()).elect()
+    }
+
+    /// Like [`Cluster::newest`], for two data nodes and a witness, which is node 3.
+    pub fn with_witness(budget: u64, abandon_after: Option<Micros>) -> Cluster<M> {
+        let mut cluster = Cluster::favoring_node_1(3, Level::NEWEST, &ServerSettings::default());
+        let settings = &mut cluster.node(3).setup.settings;
+        (settings.kind, settings.witness_log) = (NodeKind::Witness, budget);
+        settings.abandon_after = abandon_after;
+        cluster.restart(3);
+        let cluster = cluster.elect();
+        assert!(cluster.server(1).replica().log().roles().witnesses.contains(&NodeId(3)));
+        cluster
     }
 
     /// Tries seeds until node 1's election timeout is well before the others'.

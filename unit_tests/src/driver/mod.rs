@@ -140,6 +140,7 @@ impl<M: StateMachine + Default> Driver<M> {
         if settings.incarnation != Boot(0) {
             opened.incarnation = settings.incarnation;
         }
+        opened.kind = settings.kind.of_directory();
         opened.known_incarnations = settings.known_incarnations.clone();
         if opened.known_incarnations.introduction().is_some() {
             opened.known_incarnations.add(opened.incarnation);

@@ -5,7 +5,7 @@ use messages::{Content, Message, NodeId, Term};
 use servers::group::admin::requests::{Done, NotDone, Order};
 use servers::group::api::Outcome;
 use servers::group::server::Event;
-use states::{Role, Space};
+use states::{Micros, Role, Space};
 
 use crate::bench::{Bench, command, query};
 
@@ -95,6 +95,28 @@ fn throttled_leaders_take_turns_at_growing_intervals() {
     assert_eq!(term(&bench, 1), before.next());
     bench.run_for(60_000); // the next transfers come after 20, 40 and 80 seconds
     assert_eq!(term(&bench, 1), Term(before.0 + 3));
+}
+
+#[test]
+fn a_throttled_leader_gives_way_to_the_only_other_data_node_although_it_is_cut_off() {
+    let mut bench = Bench::with_witness(1 << 20, None);
+    bench.server_mut(1).apply_backpressure(true);
+    cut_both_ways(&mut bench, 1, 2);
+    bench.run_for(10_000);
+    assert_serves(&mut bench);
+}
+
+#[test]
+fn a_leader_with_a_hanging_disk_gives_way_to_a_node_that_it_has_begun_to_abandon() {
+    let mut bench = Bench::with_witness(2_000, Some(Micros(1_000_000)));
+    cut_both_ways(&mut bench, 1, 2);
+    bench.submit(1, vec![command(&"a".repeat(3_000))]);
+    bench.run_for(500);
+    bench.slow_disks(&[1]);
+    bench.run_for(2_000);
+    assert!(bench.server(1).replica().log().roles().abandoned.contains(&NodeId(2)));
+    bench.run_for(10_000);
+    assert_eq!(bench.server(2).state().role(), Role::Leader);
 }
 
 /// The leader needs its own disk for every commit, and a follower's disk is always ahead of it.
