@@ -9,7 +9,7 @@ use client::Reply;
 
 use crate::common::cluster::{Cluster, ask, await_some, bulk, ok};
 use crate::common::socket::Socket;
-use crate::common::{Ports, raft};
+use crate::common::{Ports, peak_of, raft};
 use crate::program::encryption::outcome;
 
 const MIB: u64 = 1 << 20;
@@ -36,17 +36,6 @@ fn damage_second_segment(cluster: &Cluster, node: usize) {
     segments.sort();
     let file = fs::File::options().write(true).open(&segments[1]).unwrap();
     file.write_all_at(b"rot", 200_000).and_then(|()| file.sync_all()).unwrap();
-}
-
-/// Returns the most memory that a process has had, unless it has ended. The pages of the program
-/// itself do not count, since a debug build has tens of megabytes of them.
-fn peak_of(id: u32) -> Option<u64> {
-    let status = fs::read_to_string(format!("/proc/{id}/status")).ok()?;
-    let bytes = |name: &str| {
-        let line = status.lines().find_map(|line| line.strip_prefix(name))?;
-        Some(line.trim_end_matches("kB").trim().parse::<u64>().ok()? << 10)
-    };
-    Some(bytes("VmHWM:")?.saturating_sub(bytes("RssFile:")?))
 }
 
 /// Runs a command. Returns its output, and the most memory that it had.

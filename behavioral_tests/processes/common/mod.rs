@@ -78,6 +78,17 @@ pub fn of_a_terminal(command: &Command) -> Command {
     within
 }
 
+/// Returns the most memory that a process has had, unless it has ended. The pages of the program
+/// itself do not count, since a debug build has tens of megabytes of them.
+pub fn peak_of(id: u32) -> Option<u64> {
+    let status = std::fs::read_to_string(format!("/proc/{id}/status")).ok()?;
+    let bytes = |name: &str| {
+        let line = status.lines().find_map(|line| line.strip_prefix(name))?;
+        Some(line.trim_end_matches("kB").trim().parse::<u64>().ok()? << 10)
+    };
+    Some(bytes("VmHWM:")?.saturating_sub(bytes("RssFile:")?))
+}
+
 /// Creates a cluster in a directory with `raft init`.
 pub fn init(directory: &Path, ports: &Ports, nodes: u16) {
     let members: Vec<String> = (0..nodes).map(|number| ports.address(number).to_string()).collect();

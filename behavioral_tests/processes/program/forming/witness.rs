@@ -7,7 +7,7 @@ use client::{Client, Reply};
 use super::{Site, logs};
 use crate::common::application::{also_embedded, data_address, failure_code, is_embedded};
 use crate::common::cluster::{await_some, ok};
-use crate::common::{Process, TIMEOUT};
+use crate::common::{Process, TIMEOUT, peak_of};
 use crate::program::output::failed;
 
 type Variables<'a> = &'a [(&'a str, &'a str)];
@@ -105,9 +105,8 @@ fn the_witness_lends_the_largest_entries_within_its_memory() {
     let _b = site.start(1, &[]);
     site.await_value(1, "kept", "by a and c");
 
-    let status = std::fs::read_to_string(format!("/proc/{}/status", c.pid())).unwrap();
-    let peak = status.split_whitespace().skip_while(|word| *word != "VmHWM:").nth(1).unwrap();
-    assert!(peak.parse::<u64>().unwrap() <= 128 << 10, "{peak} KiB");
+    let peak = peak_of(c.pid()).expect("it runs") >> 20;
+    assert!(peak < 128, "{peak} MiB");
 }
 
 #[test]
@@ -250,7 +249,8 @@ fn a_role_is_fixed() {
         assert_eq!(edited.exit_code(), Some(failure_code(65)));
         site.empty(node);
         logs(&mut site.start(node, wrong), cause);
-        let returned = site.start(node, right);
+        let mut returned = site.start(node, right);
+        logs(&mut returned, "has everything, and votes");
         site.await_status(0, "survives 1 more failure");
         returned
     });
