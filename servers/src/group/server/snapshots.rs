@@ -104,9 +104,12 @@ impl<M: StateMachine> Server<M> {
         self.replica().log().all_bytes() as u64 / 2 >= self.snapshots.own.due_after()
     }
 
-    /// Returns whether no majority takes entries until a transfer ends. Resting for the clients' sake
-    /// would then only make them wait longer.
+    /// Returns whether this node has no data, or no majority takes entries, until a transfer ends.
+    /// Resting for the sake of waiting requests would then only make them wait longer.
     fn is_transfer_awaited(&self) -> bool {
+        if self.snapshots.receiving.has_begun() {
+            return self.applied() == LogIndex(0);
+        }
         let takes_entries = |node| {
             node == self.replica().id
                 || (self.hears(node, Micros(0)) && !self.state().needs_snapshot(node))
