@@ -2,6 +2,7 @@
 //! then as many of its oldest waiters make an attempt. Must never answer nil unless a look or an
 //! attempt has found nothing, nor while an attempt is under way.
 
+mod claims;
 mod order;
 mod peeks;
 mod streams;
@@ -67,6 +68,8 @@ pub struct Waiters {
     unsent: Vec<u64>,
     deadlines: BTreeSet<(Time, u64)>,
     graces: BTreeSet<(Time, Line)>,
+    /// When a pending entry becomes claimable for a line, although nothing changes.
+    claimable_at: BTreeMap<Line, Time>,
     turns: Turns,
     follows_until: Time,
 }
@@ -88,6 +91,7 @@ impl Waiters {
             unsent: Vec::new(),
             deadlines: BTreeSet::new(),
             graces: BTreeSet::new(),
+            claimable_at: BTreeMap::new(),
             turns: Turns::default(),
             follows_until: Time(0),
         }
@@ -118,7 +122,7 @@ impl Waiters {
     pub fn deadline(&self) -> Option<Time> {
         let (waits, graces) =
             (self.deadlines.first().map(|it| it.0), self.graces.first().map(|it| it.0));
-        waits.into_iter().chain(graces).min()
+        waits.into_iter().chain(graces).chain(self.claimable_at.values().copied()).min()
     }
 
     pub fn is_yielding(&self) -> bool {
@@ -221,6 +225,7 @@ impl Waiters {
             if queue.idle.is_empty() && queue.trying == 0 {
                 self.lines.remove(line);
                 self.unpeeked.remove(line);
+                self.claimable_at.remove(line);
                 let is_wanted = self.lines_of(&line.0).next().is_some();
                 self.events.watch(&line.0, is_wanted);
             }
@@ -324,6 +329,7 @@ impl Waiters {
             self.deadlines.pop_first();
             self.end(number, said(NIL));
         }
+        self.doubt_claimable(now);
         while self.graces.first().is_some_and(|(due, _)| *due <= now)
             && let Some((due, line)) = self.graces.pop_first()
         {
@@ -429,6 +435,7 @@ impl Waiters {
         let seen = BTreeMap::from_iter(look.lines.iter().zip(sights));
         look.newcomers.iter().for_each(|number| self.welcome(*number, &seen));
         for (line, sight) in seen {
+            self.note_claimable(line, sight, now);
             let Some(queue) = self.lines.get_mut(line) else { continue };
             (queue.available, queue.has_missed) = (queue.unpromised(sight), false);
             queue.held_until.take_if(|_| queue.available == 0);
@@ -438,7 +445,7 @@ impl Waiters {
                         .after(&line.0)
                         .any(|id| id.is_some_and(|id| id < sight.newest))
             };
-            if line.1 == Want::Entry || (matches!(line.1, Want::Delivery(_)) && sight.is_wrong) {
+            if line.1 == Want::Entry || (line.1.group().is_some() && sight.is_wrong) {
                 let ready = queue
                     .idle
                     .iter()

@@ -19,8 +19,8 @@ const OF_VERSIONS: [(&str, (u32, u32), &str); 4] = [
     (
         "Redis",
         (8, 2),
-        "XNACK, INCREX and the stream option CLAIM are replicated, but clients cannot use them \
-         after the switch. Below level 12, nor can they use XDELEX, XACKDEL, KEEPREF, DELREF and \
+        "Below level 13, clients cannot use XNACK, INCREX and the stream option CLAIM after the \
+         switch. Below level 12, nor can they use XDELEX, XACKDEL, KEEPREF, DELREF and \
          ACKED.",
     ),
     (

@@ -189,6 +189,7 @@ const CLIENT: &[Command] = &[
     command("client|list", -2, CONNECTION.and(ADMIN), Others, clients::list),
     command("client|kill", -3, CONNECTION.and(ADMIN), Others, clients::kill),
     command("client|unblock", -3, CONNECTION.and(ADMIN), Others, clients::unblock),
+    command("client|capa", -3, CONNECTION, Plain, clients::accept_capabilities),
     command("client|no-evict", 3, CONNECTION.and(ADMIN), Plain, clients::no_evict),
     command("client|no-touch", 3, CONNECTION, Mode, clients::no_touch),
     command("client|pause", -3, CONNECTION.and(ADMIN), Others, clients::pause),

@@ -43,6 +43,7 @@ pub use compiler::price as price_of_compiling;
 pub use header::{Flags, library_name, script_flags};
 use interpreter::Interpreter;
 pub use numbers::{price_of_parsing, price_of_printing, print_exactly};
+pub use shortest::print_shortest;
 pub use words::CommandBuffer;
 
 /// A SHA-1 in lower-case hexadecimal digits.

@@ -1,5 +1,7 @@
-//! The text of a number that a script passes to a command, from level 12 on: that of Redis 8 and
-//! Valkey. They find the digits by Grisu2 (Loitsch, "Printing Floating-Point Numbers Quickly and
+//! The text of a number that a script passes to a command, from level 12 on, and of a score,
+//! from level 13 on: that of Redis 8 and Valkey.
+//!
+//! They find the digits by Grisu2 (Loitsch, "Printing Floating-Point Numbers Quickly and
 //! Accurately with Integers", 2010). For about one number in a thousand, these are not the fewest
 //! possible, which Rust would print.
 
@@ -21,19 +23,28 @@ const POWER_STEP: i32 = 8;
 /// The most bits that the fraction of a scaled number has.
 const MAX_FRACTION: i32 = 60;
 
+/// Pays for a number's text, and returns it.
 pub fn print(number: f64, budget: &Budget) -> Outcome<String> {
-    if number.abs() <= MAX_WHOLE && number as i64 as f64 == number {
-        budget.spend(VALUE)?;
-        return Ok((number as i64).to_string());
+    budget.spend(if is_whole(number) { VALUE } else { FRACTION })?;
+    Ok(print_shortest(number))
+}
+
+fn is_whole(number: f64) -> bool {
+    number.abs() <= MAX_WHOLE && number as i64 as f64 == number
+}
+
+/// Prints a number with just enough digits to identify it. Zero has no sign.
+pub fn print_shortest(number: f64) -> String {
+    if is_whole(number) {
+        return (number as i64).to_string();
     }
-    budget.spend(FRACTION)?;
     // Processors differ in the sign of a NaN. This is that of 0/0 on x86-64.
     let sign = if number > 0.0 { "" } else { "-" };
     if !number.is_finite() {
-        return Ok(format!("{sign}{}", if number.is_nan() { "nan" } else { "inf" }));
+        return format!("{sign}{}", if number.is_nan() { "nan" } else { "inf" });
     }
     let (digits, last) = digits(number.abs());
-    Ok(format!("{sign}{}", laid_out(&digits.to_string(), last)))
+    format!("{sign}{}", laid_out(&digits.to_string(), last))
 }
 
 /// Places the point in digits of which the last one counts 10 to the power of `last`.

@@ -3,7 +3,7 @@
 
 use std::collections::{BTreeMap, BTreeSet};
 
-use messages::NodeId;
+use messages::{Level, NodeId};
 
 use crate::protocol::arguments::{self, Arguments};
 use crate::protocol::limits::{MAX_REPLY, MAX_REQUEST, MAX_UNSTAGED};
@@ -19,6 +19,9 @@ const UNCOUNTED: &[u8] = b"uncounted";
 const DEBT: &[u8] = b"debt";
 
 const MIB: u64 = 1 << 20;
+
+/// The bytes by which any request may exceed the limit, however small that is.
+pub(crate) const LEAST_OVERSHOOT: u64 = 17 * MIB;
 
 /// Memory of a node that is not for the data, whatever their size.
 const FOR_THE_PROGRAM: u64 = 64 * MIB;
@@ -184,15 +187,22 @@ pub struct Capacity {
     /// voters that are too small for the data.
     pub uncounted: BTreeMap<NodeId, u64>,
     /// From level 12 on, the bytes that requests have added above the limit, and that eviction has
-    /// not made up for yet. Further requests have that much less room.
+    /// not made up for yet.
     pub(crate) debt: u64,
 }
 
 impl Capacity {
-    /// Returns whether writes may have to wait for eviction.
+    /// Returns the part of the debt that is taken from the room of further requests. From level 13
+    /// on, ordinary requests keep the debt within [`LEAST_OVERSHOOT`], so that none is refused for it.
+    pub(crate) fn blocking_debt(&self, level: Level) -> usize {
+        let tolerated = if level >= Level::THIRTEENTH { LEAST_OVERSHOOT } else { 0 };
+        self.debt.saturating_sub(tolerated) as usize
+    }
+
+    /// Returns whether a write that adds this many bytes need not wait for eviction.
     #[doc(hidden)]
-    pub fn is_eviction_behind(&self) -> bool {
-        self.debt > 0
+    pub fn has_evicted_enough_for(&self, bytes: usize, level: Level) -> bool {
+        self.blocking_debt(level) <= Limits::of(self.limit()).overshoot.saturating_sub(bytes)
     }
 
     /// Returns the memory that a member has told last.
@@ -365,7 +375,7 @@ impl Limits {
         let data = limit.unwrap_or(u64::MAX).min(1 << 60);
         Limits {
             data: data as usize,
-            overshoot: (data / 8).max(17 * MIB) as usize,
+            overshoot: (data / 8).max(LEAST_OVERSHOOT) as usize,
             reply: (data / 2).clamp(17 * MIB, MAX_REPLY as u64) as usize,
             scratch: data.clamp(32 * MIB, (data / 4).clamp(256 * MIB, 2048 * MIB)) as usize,
             steps: (data * 4).clamp(1 << 26, 1 << 29) as u32,

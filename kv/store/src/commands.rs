@@ -6,6 +6,7 @@ mod algebra;
 mod bitfield;
 mod bits;
 pub(crate) mod blocking;
+pub(crate) mod bounded_counters;
 pub(crate) mod changes;
 mod channels;
 mod comparisons;

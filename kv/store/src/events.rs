@@ -50,6 +50,18 @@ pub enum Want {
     Entry,
     /// An entry of a stream that this group has not delivered.
     Delivery(Arc<[u8]>),
+    /// The same, or one of its pending entries that has been idle for this many milliseconds.
+    Claim(Arc<[u8]>, i64),
+}
+
+impl Want {
+    /// Returns the name of the consumer group, if the waiter belongs to one.
+    pub fn group(&self) -> Option<&[u8]> {
+        match self {
+            Want::Delivery(group) | Want::Claim(group, _) => Some(group),
+            Want::Element | Want::Member | Want::Entry => None,
+        }
+    }
 }
 
 /// Names the waiters that compete for the same things.

@@ -116,6 +116,58 @@ fn deletions_from_streams_are_those_of_the_newest_redis() {
 
 #[test]
 #[ignore = "needs newer servers; `.ci/run newer` installs them and runs this"]
+fn bounded_counters_and_scores_are_those_of_the_newest_redis() {
+    let forms = "hello P; del K; get K; pexpiretime K; set K V; hset x a 1; increx K; increx K BY; \
+        increx K BY O O O; increx K O O O O; zadd z FRACTION F; zadd z SCORE F; zincrby z FRACTION F; \
+        zscore z F; zrange z 0 -1 withscores; zscan z 0; zpopmin z; zrank z F withscore; zmscore z F F";
+    let own = [
+        ("BY", "byint,V byint,V byfloat,V byfloat,FRACTION"),
+        (
+            "O",
+            "NOTHING NOTHING lbound,V ubound,V saturate saturate enx persist pxat,M exat,T ex,0 x",
+        ),
+        ("SCORE", "1e17 1e20 5e18 1.5e-9 0.00001 inf -inf 123456789012345678 19.99"),
+        ("V", "1 1 2 -3 50 0 0.1 x 9223372036854775807 -9223372036854775808"),
+    ];
+    forms::compare_with(Redis::newer(REDIS), forms, &[&own, CHOICES].concat());
+}
+
+/// Idle times differ between two servers, so a script leaves them out. It sorts the claimed entries,
+/// since only Redis knows the order of the deliveries within a millisecond.
+#[test]
+#[ignore = "needs newer servers; `.ci/run newer` installs them and runs this"]
+fn releases_and_claims_are_those_of_the_newest_redis() {
+    let claim = "local\tr=redis.pcall(unpack(ARGV))if(not\tr)or(r.err)then\treturn(r)end\t\
+        local\tall=r[1][2]for\t_,e\tin\tipairs(all)do\te[3]=e[3]and\t0\tend\t\
+        table.sort(all,function(a,b)return(a[1]<b[1])end)return(all)";
+    let pending = "local\tr=redis.pcall(unpack(ARGV))for\t_,e\tin\tipairs(r)do\te[3]=math.min(e[3],0)end\treturn(r)";
+    let forms = format!(
+        "hello P; del K; set x V; xadd K NEW f V; xadd K NEW f V; xgroup create K G 0; xack K G I I; \
+        xreadgroup group G C count N streams K >; xpending K G; xinfo groups K; \
+        xnack K G MODE ids 2 I I; xnack K G MODE O ids N I O; xnack K G MODE O O O; \
+        xclaim K G C 100000 I I justid; xautoclaim K G C 100000 0; xread claim 0 streams K 0; \
+        eval {claim} 0 xreadgroup group G C claim IDLE streams K A; eval {pending} 0 xpending K G - + 99"
+    );
+    let own = [
+        ("A", "> > > 0"),
+        ("IDLE", "0 100000 100000 100000,noack -1 x"),
+        ("MODE", "silent fail FAIL fatal x"),
+        ("O", "NOTHING NOTHING NOTHING retrycount,N x"),
+    ];
+    forms::compare_with(Redis::newer(REDIS), &forms, &[&own, random_streams::CHOICES].concat());
+}
+
+#[test]
+#[ignore = "needs newer servers; `.ci/run newer` installs them and runs this"]
+fn the_options_of_valkey_are_answered_alike() {
+    let forms = "hello P; set a text; hset x a 1; zadd z FRACTION F; zscan z 0 noscores; zscan z 0; \
+        zscan z 0 match a noscores; hscan x 0 noscores; scan 0 noscores; bitcount a N; bitcount x 1; \
+        bitcount none 1; client capa redirect; client capa F F; client capa";
+    forms::compare_with(Redis::newer(VALKEY), forms, CHOICES);
+}
+
+#[test]
+#[ignore = "needs newer servers; `.ci/run newer` installs them and runs this"]
 fn trims_that_heed_groups_end_in_the_same_block() {
     let script = "redis.call('del', 'x') for i = 1, 350 do redis.call('xadd', 'x', i, 'f', 1) end
         redis.call('xgroup', 'create', 'x', 'g', 0)

@@ -198,6 +198,52 @@ fn readers_of_a_stream_get_what_is_new_and_each_group_gets_it_once() {
 }
 
 #[test]
+fn a_blocked_claim_wakes_when_an_entry_is_released_or_has_been_idle_long_enough() {
+    let server = open(|_| {});
+    let mut client = server.connect();
+    for request in
+        ["xgroup create s g 0 mkstream", "xadd s 1-1 f v", "xreadgroup group g a streams s >"]
+    {
+        client.call(request);
+    }
+    let [mut patient] =
+        sleepers(&server, ["xreadgroup group g b block 0 claim 9000000 streams s >"]);
+    client.call("xnack s g fatal ids 1 1-1");
+    let reply = next(&mut patient);
+    assert!(reply.contains(" 1-1 ") && reply.ends_with(&format!(":{}", i64::MAX)), "{reply}");
+    client.send(&pipeline("xreadgroup group g c block 0 claim 150 streams s >"));
+    let reply = next(&mut client);
+    let idle = reply.split(" :").nth(1).and_then(|it| it.parse::<u64>().ok());
+    assert!(reply.contains(" 1-1 ") && idle >= Some(150), "{reply}");
+}
+
+#[test]
+fn the_commands_and_the_scores_of_level_13_need_that_level() {
+    let setup = ["xgroup create s g 0 mkstream", "zadd z 19.99 book", "set text ab"];
+    let cases = [
+        ("zscore z book", "$18 19.989999999999998", "$5 19.99"),
+        ("eval return(redis.call('zscore','z','book')) 0", "$18 19.989999999999998", "$5 19.99"),
+        ("zscan z 0 noscores", "-ERR syntax error", "*2 $1 0 *1 $4 book"),
+        ("bitcount text 1", "-ERR syntax error", ":3"),
+        ("increx n byint 7 ubound 5 saturate", "-ERR unknown command", "*2 :5 :5"),
+        ("xnack s g fail ids 1 1-1", "-ERR unknown command", ":0"),
+        ("xreadgroup group g c claim 0 streams s >", "-ERR syntax error", "*-1"),
+        ("xreadgroup group g c claim 0 block 1 streams s >", "-ERR syntax error", "*-1"),
+    ];
+    for level in [Level::TWELFTH, Level::THIRTEENTH] {
+        let server = open_at(level, |_| {});
+        let mut client = server.connect();
+        setup.into_iter().for_each(|request| drop(client.call(request)));
+        for (request, before, after) in cases {
+            client.send(&pipeline(request));
+            let reply = next(&mut client);
+            let expected = if level == Level::TWELFTH { before } else { after };
+            assert!(reply.starts_with(expected), "{request} at level {level}: {reply}");
+        }
+    }
+}
+
+#[test]
 fn a_node_without_a_leader_ends_its_waits() {
     let server = open(|_| {});
     let [mut waiter] = sleepers(&server, ["blpop q 0"]);

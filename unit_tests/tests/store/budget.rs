@@ -6,7 +6,7 @@ use servers::machine::StateMachine;
 use store::capacity::{Policy, Setting};
 use store::{Store, arguments, transactions, upkeep};
 
-use crate::keyspace::upgraded_to;
+use crate::keyspace::{restored_at, upgraded_to};
 use crate::limits::{MIB, Node, request};
 
 /// The working memory of a request while `maxmemory` is no more than this.
@@ -123,23 +123,73 @@ fn a_large_write_leaves_most_evictions_to_later_entries() {
         assert!(evicted(&new) - before < 1_100);
         assert_eq!(restarted.store.digest(), new.store.digest());
     }
-    assert!(new.gauge().used <= MIB && !new.gauge().capacity.is_eviction_behind());
+    assert!(new.gauge().used <= MIB && !is_eviction_behind(&new));
+}
+
+fn is_eviction_behind(node: &Node) -> bool {
+    !node.gauge().capacity.has_evicted_enough_for(usize::MAX, Level::TWELFTH)
+}
+
+/// A cache with this limit that is full of values of 1,000 bytes.
+fn full_cache_at(level: Level, mebibytes: u64) -> Node {
+    let mut node = Node { store: Store::new(), index: 1 };
+    node.store.raise_level(level);
+    let policy = Policy::named(b"volatile-ttl");
+    node.apply(&upkeep::set(Setting { bytes: Some(mebibytes * MIB), policy }));
+    let fill = "eval|local v = ('v'):rep(1000) for i = 1, 1000 do redis.call('setex', ARGV[1] .. i, 999, v) end|0";
+    while evicted(&node) == 0 {
+        node.run(&format!("{fill}|{}:", node.index));
+    }
+    node
 }
 
 #[test]
-fn growth_is_held_back_until_eviction_has_caught_up() {
-    let mut node = Node::limited(20 * MIB, "volatile-ttl");
-    node.run(
-        "eval|local v = ('v'):rep(1000) for i = 1, 18000 do redis.call('setex', i, 999, v) end|0",
-    );
+fn from_level_13_on_large_writes_evict_for_themselves_instead_of_waiting() {
+    let mut node = full_cache_at(Level::THIRTEENTH, 100);
+    for number in 0..7 {
+        let large = request(&format!("setrange|large{number}|{}|x", 12 * MIB));
+        let replies = node.batch(&[large, request("set|small|1")]);
+        assert!(replies[0].starts_with(':') && replies[1] == "+OK", "{replies:?}");
+        let gauge = node.gauge();
+        assert!(gauge.used > 110 * MIB && gauge.used <= 117 * MIB && !gauge.is_full(), "{gauge:?}");
+    }
+    assert_eq!(node.restarted().gauge(), node.gauge());
+}
+
+#[test]
+fn after_a_huge_write_only_another_huge_one_waits() {
+    let mut node = full_cache_at(Level::THIRTEENTH, 200);
+    let write = |key: &str, size: u64| request(&format!("setrange|{key}|{}|x", size * MIB));
+    let before = evicted(&node);
+    assert!(node.apply(&write("first", 24)).starts_with(':'));
+    assert!(evicted(&node) - before < 1_100, "it has blocked the node");
+    assert!(node.apply(&write("second", 24)).contains("until more keys are evicted"));
+    assert!(node.apply(&write("ordinary", 16)).starts_with(':'));
+    while !node.gauge().capacity.has_evicted_enough_for(25 << 20, Level::THIRTEENTH) {
+        node.batch(&[]);
+    }
+    assert!(node.apply(&write("second", 24)).starts_with(':'));
+}
+
+#[test]
+fn a_cache_is_full_only_when_nothing_can_be_evicted() {
+    let mut node = Node::limited(MIB, "volatile-lru");
+    node.run("setrange|lasting|2000000|x");
+    assert!(node.gauge().is_full() && node.run("set|a|1").starts_with("-OOM"));
+}
+
+#[test]
+fn at_level_12_growth_is_held_back_until_eviction_has_caught_up() {
+    let mut node = full_cache_at(Level::TWELFTH, 20);
     let write = |key: &str| request(&format!("setrange|{key}|{}|x", 12 * MIB));
     assert!(node.apply(&write("first")).starts_with(':'));
     let replies = node.batch(&[request("set|a|1"), write("second"), request("set|b|1")]);
     assert_eq!(replies[0], "+OK");
     assert!(replies[1].starts_with("-OOM") && replies[1].contains("until more keys are evicted"));
     assert!(replies[2].ends_with("await eviction; not applied, safe to repeat"), "{replies:?}");
-    assert_eq!(node.restarted().apply(&write("second")), replies[1]);
-    while node.gauge().capacity.is_eviction_behind() {
+    let mut restarted = Node { store: restored_at(Level::TWELFTH, &mut node.store), ..node };
+    assert_eq!(restarted.apply(&write("second")), replies[1]);
+    while is_eviction_behind(&node) {
         node.batch(&[]);
     }
     assert!(node.apply(&write("second")).starts_with(':'));

@@ -29,6 +29,7 @@ pub const HELP: &[&str] = &[
     "REPLY ON | OFF | SKIP: sends all replies, none, or all but the next.",
     "NO-EVICT ON | OFF: it is the last to be closed when the buffers of all clients are full.",
     "NO-TOUCH ON | OFF: its reads do not save keys from eviction.",
+    "CAPA <capability> ...: accepted and ignored, since this server never redirects a client.",
     "SETINFO LIB-NAME | LIB-VER <value>: its library, for LIST.",
 ];
 
@@ -39,6 +40,12 @@ pub fn set_replying(state: &mut ConnectionState, mut call: Call) {
         b"off" | b"skip" => Replying::Off,
         _ => return reply::error(call.out, SYNTAX_ERROR),
     };
+    reply::ok(call.out);
+}
+
+/// `CLIENT CAPA` of Valkey. Its only capability lets a replica redirect writes, which every node here
+/// executes itself. Valkey, too, ignores those that it does not know.
+pub fn accept_capabilities(_: &mut ConnectionState, call: Call) {
     reply::ok(call.out);
 }
 

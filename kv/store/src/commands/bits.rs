@@ -2,6 +2,8 @@
 
 use std::ops::Range;
 
+use messages::Level;
+
 use crate::commands::row::Price::{By, Free, Growth};
 use crate::commands::row::{Bill, Call, NINTH, Row, TENTH, price_of_strings, row};
 use crate::commands::{ranges, strings};
@@ -119,6 +121,9 @@ fn bitcount(view: View, call: &mut Call) -> Result {
     let bits = match (string, call.arguments.len()) {
         (None, _) => 0..0,
         (Some(string), 0) => bits_between(0, -1, 8, string),
+        (Some(string), 1) if view.store.state.level >= Level::THIRTEENTH => {
+            bits_between(integer(call.shift())?, -1, 8, string)
+        }
         (Some(string), 2 | 3) => match (integer(call.shift())?, integer(call.shift())?) {
             (first, last) if ranges::is_reversed(first, last) => 0..0,
             (first, last) => bits_between(first, last, unit(call.arguments.next())?, string),

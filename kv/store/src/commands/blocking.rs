@@ -86,12 +86,13 @@ fn pop(store: &mut Store, call: &mut Call) -> Result {
             reply::array(call.reply, if kind == List { 2 } else { 3 });
             reply::bulk(call.reply, key);
             store.name_changes(elements::name_of_pop(kind, end));
+            let level = store.state.level;
             store.edit(key, kind, |all| {
                 let places = end.part(0..all.len(), 0, 1);
                 let element = all.get(places.start);
                 reply::bulk(call.reply, element.member);
                 if kind == SortedSet {
-                    scores::put(call.reply, Some(element.score()));
+                    scores::put(level, call.reply, Some(element.score()));
                 }
                 all.remove(places)
             })?;

@@ -85,7 +85,7 @@ pub fn put_all<'a>(
 #[inline]
 pub fn put_score(view: View, reply: &mut Vec<u8>, score: Option<f64>) {
     view.charge_if_strict(|| score.map_or(0, scripting::price_of_printing));
-    scores::put(reply, score);
+    scores::put(view.store.state.level, reply, score);
 }
 
 /// A first and a last place. Negative ones count from the end.

@@ -24,6 +24,7 @@ pub const FIRST: Level = Level::FIRST;
 pub const NINTH: Level = Level::NINTH;
 pub const TENTH: Level = Level::TENTH;
 pub const TWELFTH: Level = Level::TWELFTH;
+pub const THIRTEENTH: Level = Level::THIRTEENTH;
 
 /// A command, or a subcommand. The function `row` begins one.
 #[derive(Clone, Copy, Debug)]

@@ -4,7 +4,7 @@
 
 use crate::commands::keys::price_of_match;
 use crate::commands::row::Price::By;
-use crate::commands::row::{Bill, Call, NINTH, Row, TENTH, row};
+use crate::commands::row::{Bill, Call, NINTH, Row, TENTH, THIRTEENTH, row};
 use crate::keyspace::fields::Present;
 use crate::keyspace::pair::Pair;
 use crate::keyspace::store::WRITTEN;
@@ -77,6 +77,13 @@ impl<'a> Scan<'a> {
             if view.store.state.level >= TENTH && option.eq_ignore_ascii_case(b"NOVALUES") {
                 if kind != Some(Kind::Hash) {
                     return Err("ERR NOVALUES option can only be used in HSCAN".into());
+                }
+                has_values = false;
+                continue;
+            }
+            if view.store.state.level >= THIRTEENTH && option.eq_ignore_ascii_case(b"NOSCORES") {
+                if kind != Some(Kind::SortedSet) {
+                    return Err("ERR NOSCORES option can only be used in ZSCAN".into());
                 }
                 has_values = false;
                 continue;
@@ -170,12 +177,13 @@ pub fn scan_elements(view: View, call: &mut Call, kind: Kind) -> Result {
         reply::bulk(call.reply, element.member);
         match kind {
             Kind::Hash if scan.has_values => reply::bulk(call.reply, element.value),
-            Kind::SortedSet => {
+            Kind::SortedSet if scan.has_values => {
                 view.charge_if_strict(|| scripting::price_of_printing(element.score()));
-                let score = scores::print_scanned(element.score(), all.is_large());
+                let score =
+                    scores::print_scanned(view.store.state.level, element.score(), all.is_large());
                 reply::bulk(call.reply, score.as_bytes());
             }
-            Kind::Hash | Kind::List | Kind::Set => {}
+            Kind::Hash | Kind::List | Kind::Set | Kind::SortedSet => {}
         }
     }
     Ok(())

@@ -149,7 +149,7 @@ impl Adding {
         if last.is_some_and(f64::is_nan) {
             return Err("ERR resulting score is not a number (NaN)".into());
         } else if self.increments {
-            scores::put(reply, last);
+            scores::put(store.state.level, reply, last);
         } else {
             reply::count(reply, if self.counts_changes { changed } else { added });
         }
@@ -206,7 +206,7 @@ fn rank(view: View, call: &mut Call, from: End) -> Result {
         Some(rank) if with_score => {
             reply::array(call.reply, 2);
             reply::count(call.reply, rank);
-            scores::put(call.reply, set.score(member));
+            scores::put(view.store.state.level, call.reply, set.score(member));
         }
         Some(rank) => reply::count(call.reply, rank),
         None if with_score => reply::null_array(call.reply),

@@ -1,5 +1,6 @@
 //! Commands that add entries to a stream, remove them, and list them.
 
+pub mod claiming;
 pub mod deletions;
 mod effects;
 pub mod groups;

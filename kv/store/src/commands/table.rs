@@ -5,9 +5,9 @@ use messages::Level;
 
 use crate::commands::row::{self, Invalid, Row};
 use crate::commands::{
-    bitfield, bits, blocking, changes, channels, comparisons, databases, expiry, fields, floats,
-    geo, hashes, hyperloglog, keys, lcs, link, lists, ranges, scan, scripts, serialized, sets,
-    sort, sorted_sets, streams, strings, users,
+    bitfield, bits, blocking, bounded_counters, changes, channels, comparisons, databases, expiry,
+    fields, floats, geo, hashes, hyperloglog, keys, lcs, link, lists, ranges, scan, scripts,
+    serialized, sets, sort, sorted_sets, streams, strings, users,
 };
 use crate::protocol::arguments::Arguments;
 use crate::protocol::scope::Scope;
@@ -20,6 +20,7 @@ const TABLES: &[&[Row]] = &[
     bits::ROWS,
     bitfield::ROWS,
     floats::ROWS,
+    bounded_counters::ROWS,
     lcs::ROWS,
     scan::ROWS,
     serialized::ROWS,
@@ -43,6 +44,7 @@ const TABLES: &[&[Row]] = &[
     streams::pending::ROWS,
     streams::reading::ROWS,
     streams::deletions::ROWS,
+    streams::releases::ROWS,
     blocking::ROWS,
     channels::ROWS,
     fields::ROWS,

@@ -3,7 +3,7 @@
 
 use messages::Level;
 
-use crate::capacity::{Among, First};
+use crate::capacity::{Among, First, LEAST_OVERSHOOT};
 use crate::events::keys::KeyEvent;
 use crate::keyspace::database::Database;
 use crate::keyspace::pair::Pair;
@@ -77,7 +77,25 @@ impl Store {
             count += 1;
             self.view().charge(OF_EVICTION);
         }
+        if self.state.level >= Level::THIRTEENTH && self.used() > self.eviction_target() {
+            self.keep_debt_bounded();
+        }
         self.note_debt();
+    }
+
+    /// Makes a request evict at once what it adds beyond the tolerated debt. That slows writers down to
+    /// the pace of eviction, in the order of the log, so none is refused or overtaken. A request that
+    /// adds more than the whole tolerance would block the node for too long, and leaves its debt.
+    #[cold]
+    fn keep_debt_bounded(&mut self) {
+        let (before, tolerated) = (self.state.capacity.debt as usize, LEAST_OVERSHOOT as usize);
+        let target = self.eviction_target();
+        if self.used() > target + before + tolerated {
+            return;
+        }
+        while self.used() > target + before.max(tolerated) && self.evict().is_some() {
+            self.view().charge(OF_EVICTION);
+        }
     }
 
     /// Leaves to later entries what is above the target.

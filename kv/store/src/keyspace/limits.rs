@@ -58,13 +58,16 @@ impl Store {
         if !self.is_metered() {
             return usize::MAX;
         }
-        let most = self.eviction_target() + self.state.limits.overshoot;
+        let capacity = &self.state.capacity;
+        let tolerated_debt = capacity.debt as usize - capacity.blocking_debt(self.state.level);
+        let most = self.eviction_target() + tolerated_debt + self.state.limits.overshoot;
         most.saturating_sub(self.used() + self.request.journal.held)
     }
 
     #[cold]
     pub(crate) fn out_of_room(&self) -> Error {
-        Error::over_limit(if self.state.capacity.debt > 0 { EVICTION_IS_BEHIND } else { NO_ROOM })
+        let is_behind = self.state.capacity.blocking_debt(self.state.level) > 0;
+        Error::over_limit(if is_behind { EVICTION_IS_BEHIND } else { NO_ROOM })
     }
 
     /// Refuses to add so many bytes if there is no room for them.

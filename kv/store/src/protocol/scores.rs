@@ -1,4 +1,4 @@
-//! Scores as text, as Redis 7.0 reads and prints them.
+//! Scores as text. They are read as by Redis 7.0, and below level 13 also printed that way.
 
 use std::cmp::Ordering;
 
@@ -60,20 +60,26 @@ pub fn print(score: f64) -> String {
     scripting::print_exactly(score)
 }
 
+/// Prints a score for a reply: from level 13 on in its shortest form, as current servers do.
+fn print_at(level: Level, score: f64) -> String {
+    let is_shortest = level >= Level::THIRTEENTH && score != 0.0; // the other form keeps a zero's sign
+    if is_shortest { scripting::print_shortest(score) } else { print(score) }
+}
+
 /// Prints a score for `ZSCAN`, which in a small set shows integers up to 2⁶² without an exponent.
-pub fn print_scanned(score: f64, is_large: bool) -> String {
+pub fn print_scanned(level: Level, score: f64, is_large: bool) -> String {
     let is_integer = !is_large && score.fract() == 0.0 && score.abs() <= (1_u64 << 62) as f64;
-    if is_integer { (score as i64).to_string() } else { print(score) }
+    if is_integer { (score as i64).to_string() } else { print_at(level, score) }
 }
 
 /// Appends a score, or nil.
-pub fn put(reply: &mut Vec<u8>, score: Option<f64>) {
+pub fn put(level: Level, reply: &mut Vec<u8>, score: Option<f64>) {
     match score {
         // Most scores are counts or times, which need no text of their own.
         Some(score) if score != 0.0 && score.abs() < 1e17 && score as i64 as f64 == score => {
             reply::whole_double(reply, score as i64);
         }
-        Some(score) => reply::double(reply, &print(score)),
+        Some(score) => reply::double(reply, &print_at(level, score)),
         None => reply::null(reply),
     }
 }

@@ -17,6 +17,8 @@ const MEMORY: &[u8] = b"raft.memory";
 const PRESSURE: &[u8] = b"raft.pressure";
 const TOUCH: &[u8] = b"raft.touch";
 pub(super) const UNTOUCHING: &[u8] = b"raft.untouching";
+/// The last word of a gauge with [`Gauge::can_evict`]. Older programs ignore it.
+const CAN_EVICT: &[u8] = b"evicts";
 
 /// The query whose reply is a [`Gauge`].
 pub const GAUGE: &[u8] = b"\x01\x0araft.gauge";
@@ -101,9 +103,16 @@ pub struct Gauge {
     pub link: Status,
     /// When it was last fed, in milliseconds since the UNIX epoch.
     pub fed_at: Option<u64>,
+    /// Whether the policy may evict a key that is there. Nodes before 0.5.0 do not say so.
+    pub can_evict: bool,
 }
 
 impl Gauge {
+    /// Returns whether writes that add data are refused because of the limit.
+    pub fn is_full(&self) -> bool {
+        !self.can_evict && self.capacity.limit().is_some_and(|limit| self.used > limit)
+    }
+
     /// Decodes the reply to [`GAUGE`].
     pub fn decode(reply: &[u8]) -> Option<Gauge> {
         let (head, rest) = reply.split_at_checked(3 * 8)?;
@@ -118,6 +127,7 @@ impl Gauge {
             capacity,
             telling,
             link,
+            can_evict: rest.clone().any(|word| word == CAN_EVICT),
             fed_at: rest.next().and_then(capacity::number),
         })
     }
@@ -129,7 +139,9 @@ pub(super) fn put_gauge(store: &Store, reply: &mut Vec<u8>) {
         store.state.notified.0.into(),
         store.state.feed.most,
     ]));
-    reply.extend(encode(&store.state.capacity.encode(), store.state.link.words()));
+    let can_evict = store.can_evict().then(|| CAN_EVICT.to_vec());
+    let words = store.state.link.words().into_iter().chain(can_evict);
+    reply.extend(encode(&store.state.capacity.encode(), words));
 }
 
 pub(super) fn put_reads(store: &Store, reply: &mut Vec<u8>) {

@@ -8,6 +8,7 @@ use messages::{Level, NodeId};
 
 use crate::commands::blocking::Pops;
 use crate::commands::row::Call;
+use crate::commands::streams::claiming;
 use crate::commands::streams::reading::{LAST, Reading};
 use crate::commands::{changes, table};
 use crate::events::{Event, Key, Line, OF_FEED, Reader, Want};
@@ -64,8 +65,12 @@ impl Wait {
             lines = vec![(Key { database: OF_FEED, ..key(b"") }, Want::Entry)];
             (timeout, after, share, target) = (reading.timeout?, vec![reading.cursor], 1, None);
         } else if row.stated.meets(STREAM) {
-            let reading = Reading::parse(arguments, row.is_write()).ok()?;
-            let want = reading.group.map_or(Want::Entry, |[group, _]| Want::Delivery(group.into()));
+            let reading = Reading::parse(arguments, row.is_write(), Level::NEWEST).ok()?;
+            let want = match (reading.group, reading.least_idle) {
+                (Some([group, _]), Some(least_idle)) => Want::Claim(group.into(), least_idle),
+                (Some([group, _]), None) => Want::Delivery(group.into()),
+                (None, _) => Want::Entry,
+            };
             let ids = || reading.sources().map(|(_, id)| id.ok());
             if ids().any(|id| id.is_none_or(|id| row.is_write() && id.is_some())) {
                 return None;
@@ -134,10 +139,10 @@ impl Wait {
 
     /// Returns the name of the consumer, for `XREADGROUP`.
     pub fn consumer(&self) -> Option<&[u8]> {
-        self.lines.first().filter(|(_, want)| matches!(want, Want::Delivery(_)))?;
+        self.lines.first().filter(|(_, want)| want.group().is_some())?;
         let mut request = Arguments::again(&self.request);
         request.next();
-        Reading::parse(request, true).ok()?.group.map(|[_, consumer]| consumer)
+        Reading::parse(request, true, Level::NEWEST).ok()?.group.map(|[_, consumer]| consumer)
     }
 
     fn is_for_feed(&self) -> bool {
@@ -191,15 +196,23 @@ pub struct Sight {
     /// Whether only an attempt can tell: the key holds another type or lacks the group, or it is
     /// the feed, which may refuse the cursor.
     pub is_wrong: bool,
-    /// The id that `$` stands for.
+    /// The id that `$` stands for. For a claim, it encodes [`claimable_in`](Sight::claimable_in).
     pub last: Id,
     /// The id of the newest entry, or zero.
     pub newest: Id,
 }
 
+impl Sight {
+    /// For a claim, returns the time after which another pending entry has been idle long enough.
+    pub fn claimable_in(self) -> Option<Duration> {
+        let [is_known, millis] = self.last.halves();
+        (is_known > 0).then(|| Duration::from_millis(millis))
+    }
+}
+
 /// Returns about how many bytes a line takes in a look and its reply.
 pub fn size_in_look((key, want): &Line) -> usize {
-    key.name.len() + 64 + if let Want::Delivery(group) = want { group.len() } else { 0 }
+    key.name.len() + 64 + want.group().map_or(0, <[u8]>::len)
 }
 
 /// Returns the query of a look.
@@ -209,6 +222,9 @@ pub fn question(lines: &[Line]) -> Vec<u8> {
         Want::Member => vec![key.database, 1],
         Want::Entry => vec![key.database, 2],
         Want::Delivery(group) => [&[key.database, 3], &group[..]].concat(),
+        Want::Claim(group, least_idle) => {
+            [&[key.database, 4], &least_idle.to_le_bytes()[..], group].concat()
+        }
     }));
     let words = heads.iter().zip(lines).flat_map(|(head, (key, _))| [&head[..], &key.name]);
     encode([LOOK].into_iter().chain(words))
@@ -255,14 +271,21 @@ fn see(view: View, key: &[u8], want: u8, group: &[u8]) -> Option<Sight> {
             newest: stream.id_at(End::Back),
             ..counted(0)
         }),
+        3 => counted(count_undelivered(view, key, group)?),
         _ => {
+            let (least_idle, name) = group
+                .split_first_chunk()
+                .filter(|_| view.store.state.level >= Level::THIRTEENTH)?;
             let stream = view.stream(key).ok()??;
-            counted(
-                stream
-                    .entries(stream.group(group)?.last.after(), End::Front)
-                    .take(MOST_COUNTED)
-                    .count(),
-            )
+            let (group, least_idle) = (stream.group(name)?, i64::from_le_bytes(*least_idle));
+            let (count, next) = claiming::outlook(view, (stream, group), least_idle, MOST_COUNTED);
+            let last = next.map_or(Id::ZERO, |millis| Id::new(1, millis));
+            Sight { last, ..counted(count + count_undelivered(view, key, name)?) }
         }
     })
+}
+
+fn count_undelivered(view: View, key: &[u8], group: &[u8]) -> Option<usize> {
+    let stream = view.stream(key).ok()??;
+    Some(stream.entries(stream.group(group)?.last.after(), End::Front).take(MOST_COUNTED).count())
 }

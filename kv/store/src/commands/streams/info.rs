@@ -1,5 +1,6 @@
 //! `XINFO`: describes a stream, its groups and their consumers.
 
+use super::releases::{count_visible_consumers, visible_consumers};
 use super::replies::{misused, no_group, put_array, put_entries, put_entry, put_id};
 use crate::commands::elements::FEWER_ELEMENTS;
 use crate::commands::row::Price::PerArgument;
@@ -65,7 +66,7 @@ fn groups(view: View, call: &mut Call) -> Result {
     put_array(view, call.reply, stream.groups(), |reply, (name, group)| {
         reply::map(reply, 6);
         reply::bulk(field(reply, "name"), name);
-        reply::count(field(reply, "consumers"), stream.count_consumers(group));
+        reply::count(field(reply, "consumers"), count_visible_consumers(view, stream, group));
         reply::count(field(reply, "pending"), stream.count_pending(group, None));
         put_position(view, reply, stream, group);
     })
@@ -75,14 +76,22 @@ fn consumers(view: View, call: &mut Call) -> Result {
     let [key, name] = call.arguments.several();
     let (stream, now) = (existing(view, key)?, view.now.millis(Scale::Log));
     let group = stream.group(name).ok_or_else(|| no_group(key, name))?;
-    put_array(view, call.reply, stream.consumers(group), |reply, (name, consumer)| {
-        reply::map(reply, 4);
-        reply::bulk(field(reply, "name"), name);
-        reply::count(field(reply, "pending"), stream.count_pending(group, Some(consumer.number)));
-        let since = |time| now.saturating_sub(time).max(0);
-        reply::integer(field(reply, "idle"), since(consumer.seen));
-        reply::integer(field(reply, "inactive"), consumer.active.map_or(-1, since));
-    })
+    put_array(
+        view,
+        call.reply,
+        visible_consumers(view, stream, group),
+        |reply, (name, consumer)| {
+            reply::map(reply, 4);
+            reply::bulk(field(reply, "name"), name);
+            reply::count(
+                field(reply, "pending"),
+                stream.count_pending(group, Some(consumer.number)),
+            );
+            let since = |time| now.saturating_sub(time).max(0);
+            reply::integer(field(reply, "idle"), since(consumer.seen));
+            reply::integer(field(reply, "inactive"), consumer.active.map_or(-1, since));
+        },
+    )
 }
 
 fn stream(view: View, call: &mut Call) -> Result {
@@ -139,8 +148,11 @@ impl Full<'_> {
         reply::bulk(field(reply, "name"), name);
         put_position(self.view, reply, self.stream, group);
         self.put_pending(reply, group, None)?;
-        reply::array(field(reply, "consumers"), self.stream.count_consumers(group));
-        self.stream.consumers(group).try_for_each(|(name, consumer)| {
+        reply::array(
+            field(reply, "consumers"),
+            count_visible_consumers(self.view, self.stream, group),
+        );
+        visible_consumers(self.view, self.stream, group).try_for_each(|(name, consumer)| {
             let of_day = |time: i64| time.saturating_add(self.view.now.lead());
             reply::map(reply, 5);
             reply::bulk(field(reply, "name"), name);

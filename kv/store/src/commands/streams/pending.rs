@@ -1,14 +1,17 @@
 //! Commands on the entries that a group has delivered, and that are not acknowledged.
 
+use messages::Level;
+
+use super::releases::{placeholder, visible_consumers};
 use super::replies::{no_key_or_group, put_array, put_entry, put_id};
 use super::{effects, ids};
 use crate::commands::row::Price::PerArgument;
-use crate::commands::row::{Call, Row, TENTH, row};
+use crate::commands::row::{Call, Row, TENTH, THIRTEENTH, row};
 use crate::keyspace::store::Store;
 use crate::keyspace::typed::OF_STREAM;
 use crate::keyspace::view::View;
 use crate::memory::deadline::Scale;
-use crate::memory::stream::groups::{Group, OF_PENDING, Pending};
+use crate::memory::stream::groups::{Consumer, Group, OF_PENDING, Pending};
 use crate::memory::stream::{Id, Stream};
 use crate::protocol::categories::{FAST, STREAM};
 use crate::protocol::error::Result;
@@ -33,7 +36,13 @@ pub fn existing<'a>(view: View<'a>, key: &[u8], name: &[u8]) -> Result<(&'a Stre
     found.ok_or_else(|| no_key_or_group(key, name, ""))
 }
 
-fn idle(view: View, pending: Pending) -> i64 {
+/// Counts another delivery. From level 13 on, the count stays at the maximum that `XNACK FATAL` sets.
+pub fn one_more(deliveries: u64, level: Level) -> u64 {
+    deliveries.saturating_add(1).min(if level >= THIRTEENTH { i64::MAX as u64 } else { u64::MAX })
+}
+
+/// Returns the milliseconds since an entry's last delivery.
+pub fn idle(view: View, pending: Pending) -> i64 {
     view.now.millis(Scale::Log).saturating_sub(pending.delivered).max(0)
 }
 
@@ -66,15 +75,18 @@ fn xpending(view: View, call: &mut Call) -> Result {
     let [start, end, count] = rest.several();
     let (count, ids) = (integer(count)?.max(0) as usize, ids::range(start, end)?);
     let (stream, group) = existing(view, key, name)?;
-    let consumer = rest.next().map(|name| stream.consumer(group, name).map(|known| known.number));
+    let nobody = placeholder(view, stream, group).map(|consumer| consumer.number);
+    let number_of = |name| stream.consumer(group, name).map(|known| known.number);
+    let consumer = rest.next().map(|name| number_of(name).filter(|it| Some(*it) != nobody));
+    let is_released = |pending: &Pending| Some(pending.consumer) == nobody;
     let all = stream.pending_among(group, consumer.flatten(), ids).inspect(|_| view.spend(1));
-    let listed = all.filter(|(_, pending)| idle(view, *pending) >= least_idle);
+    let listed = all.filter(|(_, it)| is_released(it) || idle(view, *it) >= least_idle);
     let listed = listed.take(if consumer == Some(None) { 0 } else { count });
     put_array(view, call.reply, listed, |reply, (id, pending)| {
         reply::array(reply, 4);
         put_id(reply, id);
         reply::bulk(reply, stream.name_of(group, pending.consumer));
-        reply::integer(reply, idle(view, pending));
+        reply::integer(reply, if is_released(&pending) { -1 } else { idle(view, pending) });
         reply::count(reply, pending.deliveries as usize);
     })
 }
@@ -90,8 +102,7 @@ fn summary(view: View, reply: &mut Vec<u8>, (stream, group): (&Stream, Group)) -
     put_id(reply, first);
     put_id(reply, last);
     view.afford(stream.count_consumers(group) * OF_STREAM)?;
-    let counts = stream
-        .consumers(group)
+    let counts = visible_consumers(view, stream, group)
         .map(|(name, each)| (name, stream.count_pending(group, Some(each.number))));
     put_array(view, reply, counts.filter(|(_, count)| *count > 0), |reply, (name, count)| {
         reply::array(reply, 2);
@@ -115,6 +126,8 @@ struct Claim {
     deliveries: Option<u64>,
     /// An id that the group is moved to, if that is ahead.
     last: Id,
+    /// The owner of released entries, which may be claimed at any time.
+    nobody: Option<Consumer>,
 }
 
 impl Claim {
@@ -129,7 +142,9 @@ impl Claim {
         view.afford(2 * OF_STREAM)?;
         if stream.entry(id).is_none() && !self.keeps_deleted {
             self.gone.push(id);
-        } else if idle(view, pending) >= least_idle {
+        } else if idle(view, pending) >= least_idle
+            || self.nobody.is_some_and(|nobody| nobody.number == pending.consumer)
+        {
             self.taken.push(id);
         }
         view.check_gathered(self.gone.len() + self.taken.len())
@@ -150,7 +165,7 @@ impl Claim {
             return effects::deliveries(store, names, &[], &[]);
         }
         let (now, is_fed) = (store.state.now.millis(Scale::Log), store.is_fed());
-        let delivered = self.time.map_or(now, |time| time.min(now));
+        let (delivered, level) = (self.time.map_or(now, |time| time.min(now)), store.state.level);
         store.note_if_new_consumer(key, group, consumer);
         store.edit_stream(key, |stream| {
             let read = match is_fed && self.last > group.last && self.taken == [self.last] {
@@ -163,8 +178,8 @@ impl Claim {
             let consumer = stream.see(group, consumer, now, self.taken.first().map(|_| now));
             for id in &self.taken {
                 let before = stream.pending(group, *id).map_or(1, |pending| pending.deliveries);
-                let deliveries =
-                    self.deliveries.unwrap_or(before.saturating_add((!self.wants_only_ids).into()));
+                let counted = if self.wants_only_ids { before } else { one_more(before, level) };
+                let deliveries = self.deliveries.unwrap_or(counted);
                 stream.deliver(group, *id, Pending { consumer, delivered, deliveries });
             }
         });
@@ -206,6 +221,7 @@ fn xclaim(store: &mut Store, call: &mut Call) -> Result {
             }
         }
     }
+    claim.nobody = placeholder(view, stream, group);
     let forced = forces.then_some(Pending { consumer: 0, delivered: i64::MIN, deliveries: 1 });
     for id in ids {
         if let Some(pending) = stream.pending(group, id).or(forced) {
@@ -244,6 +260,7 @@ fn xautoclaim(store: &mut Store, call: &mut Call) -> Result {
         }
     }
     let (stream, group) = existing(view, key, name)?;
+    claim.nobody = placeholder(view, stream, group);
     let mut left = stream.pending_among(group, None, ids);
     for (id, pending) in left.by_ref().take(count * LOOKS) {
         claim.consider(view, stream, id, pending, least_idle)?;

@@ -5,11 +5,12 @@ use std::time::Duration;
 
 use messages::Level;
 
+use super::pending::one_more;
 use super::replies::{no_key_or_group, put_array, put_entries, put_entry, put_id};
-use super::{effects, ids};
+use super::{claiming, effects, ids};
 use crate::commands::elements::FEWER_ELEMENTS;
 use crate::commands::row::Price::PerArgument;
-use crate::commands::row::{Call, Row, TENTH, row};
+use crate::commands::row::{Call, Row, TENTH, THIRTEENTH, row};
 use crate::keyspace::store::Store;
 use crate::keyspace::typed::OF_STREAM;
 use crate::keyspace::view::View;
@@ -44,13 +45,16 @@ pub struct Reading<'a> {
     pub count: usize,
     /// The names of the group and of the consumer.
     pub group: Option<[&'a [u8]; 2]>,
+    /// The argument of `CLAIM`, in milliseconds.
+    pub least_idle: Option<i64>,
     is_acknowledged: bool,
     keys: Arguments<'a>,
     ids: Arguments<'a>,
 }
 
 impl<'a> Reading<'a> {
-    pub fn parse(mut rest: Arguments<'a>, has_group: bool) -> Result<Reading<'a>> {
+    pub fn parse(mut rest: Arguments<'a>, has_group: bool, level: Level) -> Result<Reading<'a>> {
+        let mut least_idle = None;
         let (mut timeout, mut count, mut group, mut is_acknowledged) = (None, 0, None, true);
         let only_in_group = |option| {
             format!(
@@ -64,6 +68,12 @@ impl<'a> Reading<'a> {
                 (b"STREAMS", 1..) => break,
                 (b"GROUP", 2..) if has_group => group = Some(rest.several()),
                 (b"GROUP", 2..) => return Err(only_in_group("GROUP").into()),
+                (b"CLAIM", 1..) if level >= THIRTEENTH && !has_group => {
+                    return Err(only_in_group("CLAIM").into());
+                }
+                (b"CLAIM", 1..) if level >= THIRTEENTH => {
+                    least_idle = Some(idle_time(rest.shift())?)
+                }
                 (b"NOACK", _) if has_group => is_acknowledged = false,
                 (b"NOACK", _) => return Err(only_in_group("NOACK").into()),
                 _ => return Err(SYNTAX_ERROR.into()),
@@ -78,7 +88,7 @@ impl<'a> Reading<'a> {
         let keys = rest.first(rest.len() / 2);
         rest.nth(keys.len() - 1);
         let count = if count > 0 { count as usize } else { usize::MAX };
-        Ok(Reading { timeout, count, group, is_acknowledged, keys, ids: rest })
+        Ok(Reading { timeout, count, group, least_idle, is_acknowledged, keys, ids: rest })
     }
 
     /// Iterates over the keys, each with the id after which it is read; `None` for `$` and `>`.
@@ -95,6 +105,14 @@ impl<'a> Reading<'a> {
                 <group> <consumer> option.".into()),
             _ => ids::strict(id).map(Some),
         }))
+    }
+}
+
+fn idle_time(word: &[u8]) -> Result<i64> {
+    match integer(word) {
+        Ok(millis @ 0..) => Ok(millis),
+        Ok(_) => Err("ERR min-idle-time must be a positive integer".into()),
+        Err(_) => Err("ERR min-idle-time is not an integer or out of range".into()),
     }
 }
 
@@ -120,7 +138,8 @@ fn put_streams<T>(
 }
 
 fn xread(view: View, call: &mut Call) -> Result {
-    let (reading, mut filled) = (Reading::parse(call.arguments.clone(), false)?, Vec::new());
+    let reading = Reading::parse(call.arguments.clone(), false, view.store.state.level)?;
+    let mut filled = Vec::new();
     for ((key, id), word) in reading.sources().zip(reading.ids.clone()) {
         view.afford(OF_STREAM)?;
         if let (Some(stream), Some(id)) = (view.stream(key)?, id?)
@@ -139,6 +158,8 @@ fn xread(view: View, call: &mut Call) -> Result {
 struct Delivery {
     /// The group as it is afterwards.
     group: Group,
+    /// With `CLAIM`, the pending entries that it takes over. They precede `ids`.
+    claimed: Option<Vec<Id>>,
     ids: Vec<Id>,
     /// Whether the consumer has had them before.
     is_history: bool,
@@ -161,18 +182,29 @@ fn group_of<'a>(view: View<'a>, key: &[u8], name: &[u8]) -> Result<(&'a Stream, 
 }
 
 fn xreadgroup(store: &mut Store, call: &mut Call) -> Result {
-    let (reading, view) = (Reading::parse(call.arguments.clone(), true)?, store.view());
+    let (view, level) = (store.view(), store.state.level);
+    let reading = Reading::parse(call.arguments.clone(), true, level)?;
     let [name, consumer] = reading.group.unwrap_or_default();
     let (mut deliveries, mut gathered) = (Vec::new(), 0);
     // A key may be named twice: its group as it will be, and the entries that will be pending.
-    let mut earlier = BTreeMap::new();
+    let (mut earlier, mut claimed_in) = (BTreeMap::new(), BTreeSet::new());
     for (key, id) in reading.sources() {
         let ((stream, group), id) = (group_of(view, key, name)?, id?);
         let (group, fresh) = earlier.entry(key).or_insert((group, Vec::new()));
         let most = reading.count.min(store.state.limits.scratch / size_of::<Id>());
+        let claimed = match reading.least_idle.filter(|_| id.is_none()) {
+            Some(least_idle) if claimed_in.insert(key) => {
+                Some(claiming::claimable(view, (stream, *group), least_idle, most)?)
+            }
+            repeated => repeated.map(|_| Vec::new()),
+        };
+        let taken_over = claimed.as_ref().map_or(0, Vec::len);
         let ids = match id {
             None => Vec::from_iter(
-                stream.entries(group.last.after(), Front).take(most).map(|entry| entry.id),
+                stream
+                    .entries(group.last.after(), Front)
+                    .take(most - taken_over)
+                    .map(|entry| entry.id),
             ),
             Some(id) => {
                 view.afford(fresh.len())?;
@@ -186,18 +218,18 @@ fn xreadgroup(store: &mut Store, call: &mut Call) -> Result {
                 BTreeSet::from_iter(all).into_iter().take(most).collect()
             }
         };
-        gathered += ids.len();
+        gathered += taken_over + ids.len();
         view.check_gathered(gathered)?;
-        view.afford((2 + ids.len()) * OF_STREAM + (name.len() + consumer.len()) / 16)?;
+        view.afford((2 + taken_over + ids.len()) * OF_STREAM + (name.len() + consumer.len()) / 16)?;
         if id.is_none() {
             *group = stream.advanced(*group, &ids);
             fresh.extend(ids.iter().filter(|_| reading.is_acknowledged));
         }
-        if id.is_some() || !ids.is_empty() {
+        if id.is_some() || taken_over + ids.len() > 0 {
             deliveries.push((
                 key,
                 stream,
-                Delivery { group: *group, ids, is_history: id.is_some() },
+                Delivery { group: *group, claimed, ids, is_history: id.is_some() },
             ));
         }
     }
@@ -217,8 +249,10 @@ fn xreadgroup(store: &mut Store, call: &mut Call) -> Result {
         Vec::from_iter(deliveries.into_iter().map(|(key, _, delivery)| (key, delivery)))
     {
         store.note_if_new_consumer(key, delivery.group, consumer);
-        store.edit_stream(key, |stream| delivery.record(stream, &reading, now));
-        effects::deliveries(store, [key, name, consumer], &delivery.ids, &[]);
+        store.edit_stream(key, |stream| delivery.record(stream, &reading, now, level));
+        let mut delivered = delivery.claimed.unwrap_or_default();
+        delivered.extend(delivery.ids);
+        effects::deliveries(store, [key, name, consumer], &delivered, &[]);
         earlier.remove(key);
     }
     for (key, (group, _)) in earlier {
@@ -230,6 +264,14 @@ fn xreadgroup(store: &mut Store, call: &mut Call) -> Result {
 
 impl Delivery {
     fn put(&self, view: View, reply: &mut Vec<u8>, stream: &Stream) -> Result {
+        if let Some(claimed) = &self.claimed {
+            let claimed = claimed.iter().map(|id| (*id, stream.pending(self.group, *id)));
+            let all = claimed.chain(self.ids.iter().map(|id| (*id, None)));
+            let entries = all.filter_map(|(id, pending)| Some((stream.entry(id)?, pending)));
+            return put_array(view, reply, entries, |reply, (entry, pending)| {
+                claiming::put_entry(view, reply, entry, pending);
+            });
+        }
         if let (false, Some(first)) = (self.is_history, self.ids.first()) {
             return put_entries(
                 view,
@@ -247,29 +289,21 @@ impl Delivery {
         })
     }
 
-    fn record(&self, stream: &mut Stream, reading: &Reading, now: i64) {
+    fn record(&self, stream: &mut Stream, reading: &Reading, now: i64, level: Level) {
         let ([name, consumer], group) = (reading.group.unwrap_or_default(), self.group);
-        let consumer = stream.see(
-            group,
-            consumer,
-            now,
-            (!self.is_history && reading.is_acknowledged).then_some(now),
-        );
+        let claimed = self.claimed.as_deref().unwrap_or_default();
+        let is_active = (!self.is_history && reading.is_acknowledged) || !claimed.is_empty();
+        let consumer = stream.see(group, consumer, now, is_active.then_some(now));
         stream.set_group(name, group.last, group.read);
-        for &id in &self.ids {
-            let before = match self.is_history {
-                true => stream
-                    .entry(id)
-                    .and(stream.pending(group, id))
-                    .map(|pending| pending.deliveries),
+        let own = self.ids.iter().map(|id| (*id, self.is_history));
+        for (id, was_pending) in claimed.iter().map(|id| (*id, true)).chain(own) {
+            let before = match was_pending {
+                true => stream.entry(id).and(stream.pending(group, id)).map(|it| it.deliveries),
                 false => reading.is_acknowledged.then_some(0),
             };
             if let Some(before) = before {
-                stream.deliver(
-                    group,
-                    id,
-                    Pending { consumer, delivered: now, deliveries: before.saturating_add(1) },
-                );
+                let deliveries = one_more(before, level);
+                stream.deliver(group, id, Pending { consumer, delivered: now, deliveries });
             }
         }
     }
