@@ -78,12 +78,23 @@ impl Membership {
     pub fn all(&self) -> impl Iterator<Item = NodeId> {
         let learners = self.learners.iter().map(|learner| learner.node);
         let only_learners = learners.filter(|learner| !self.is_voter(*learner));
-        self.voters.union(&self.next_voters).copied().chain(only_learners)
+        self.all_voters().chain(only_learners)
     }
 
     /// All voters except this node, in the order of their ids.
     pub fn others(&self, node: NodeId) -> impl Iterator<Item = NodeId> {
-        self.voters.union(&self.next_voters).copied().filter(move |voter| *voter != node)
+        self.all_voters().filter(move |voter| *voter != node)
+    }
+
+    /// The present and the next voters, in the order of their ids. A union of sets is slow for how often
+    /// this is called, so it is formed only during a change.
+    fn all_voters(&self) -> impl Iterator<Item = NodeId> {
+        let mut plain = self.voters.iter();
+        let mut union =
+            (!self.next_voters.is_empty()).then(|| self.voters.union(&self.next_voters));
+        std::iter::from_fn(move || {
+            union.as_mut().map_or_else(|| plain.next(), Iterator::next).copied()
+        })
     }
 
     /// All members except this node.

@@ -63,7 +63,13 @@ fn reached_by<V: Ord + Copy + Default>(
     voters: &BTreeSet<NodeId>,
     value_of: impl Fn(NodeId) -> V,
 ) -> V {
-    let mut values: Vec<V> = voters.iter().map(|voter| value_of(*voter)).collect();
+    // This runs several times in each turn, so the usual cluster needs no allocation.
+    let (mut few, mut many) = ([V::default(); 7], Vec::new());
+    let values = few.get_mut(..voters.len()).unwrap_or_else(|| {
+        many.resize(voters.len(), V::default());
+        &mut many
+    });
+    values.iter_mut().zip(voters).for_each(|(value, voter)| *value = value_of(*voter));
     values.sort_unstable_by(|a, b| b.cmp(a));
     values.get(majority(values.len()) - 1).copied().unwrap_or_default()
 }

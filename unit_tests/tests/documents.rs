@@ -131,7 +131,9 @@ fn commands(fits: impl Fn(&Row) -> bool) -> String {
 #[test]
 fn only_one_page_tells_users_of_levels() {
     let (early, recent) = ("docs/internals/levels.md", "docs/levels.md");
-    for (level, page) in [(Level::FIRST, early), (Level::TENTH, early), (Level::TWELFTH, recent)] {
+    let early_levels = [Level::FIRST, Level::TENTH].map(|level| (level, early));
+    let recent_levels = [Level::TWELFTH, Level::THIRTEENTH].map(|level| (level, recent));
+    for (level, page) in early_levels.into_iter().chain(recent_levels) {
         let listed = commands(|command| command.level == level) + "\n";
         holds_table(page, &format!("level {level}"), &listed);
     }

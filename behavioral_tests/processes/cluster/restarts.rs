@@ -6,7 +6,7 @@ use std::thread;
 
 use client::{Client, Reply};
 
-use crate::common::cluster::{Cluster, await_some, bulk};
+use crate::common::cluster::{Cluster, ask, await_some, bulk, ok};
 
 /// Counts a key up until told to stop, or until the connection ends. Returns the last count, and
 /// whether the connection still stands.
@@ -51,4 +51,21 @@ fn every_node_is_restarted_in_turn_and_no_client_is_left_in_doubt() {
             assert_eq!(cluster.ask(node, &["GET", &key(at)]), bulk(&count.to_string()), "{at}");
         }
     }
+}
+
+#[test]
+#[ignore = "slow"]
+fn an_expired_key_does_not_return_when_a_node_restarts_without_a_leader() {
+    let mut cluster = Cluster::start_new(3, &[]);
+    let [leader, follower, _] = cluster.roles();
+    assert_eq!(cluster.ask(leader, &["SET", "lasting", "here", "EX", "1000"]), ok());
+    assert_eq!(cluster.ask(leader, &["SET", "brief", "here", "EX", "3"]), ok());
+    cluster.caught_up();
+    cluster.ask(follower, &["RAFT.SNAPSHOT"]);
+    cluster.kill_all();
+    cluster.start(follower);
+    let mut client = cluster.client(follower);
+    assert_eq!(ask(&mut client, &["READONLY"]), ok());
+    await_some("the expiry", || (ask(&mut client, &["GET", "brief"]) == Reply::Nil).then_some(()));
+    assert_eq!(ask(&mut client, &["GET", "lasting"]), bulk("here"));
 }

@@ -1,6 +1,8 @@
 //! What administration gets of a running node, whichever server receives its commands.
 
 use std::path::PathBuf;
+use std::sync::atomic::AtomicBool;
+use std::sync::atomic::Ordering::Relaxed;
 use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
 use std::time::Duration;
 
@@ -17,6 +19,7 @@ use servers::lifecycle::{Service, Standing, Warning};
 use servers::monitoring::observer::Stages;
 use servers::node::mailbox::Mailbox;
 use servers::os::clock;
+use servers::os::lazy_timer;
 use servers::storage::committed::CommittedLog;
 use states::{Time, WallTime};
 use tokio::sync::watch;
@@ -33,6 +36,8 @@ use crate::{metrics, takeover};
 
 /// Maximum time to determine the size of the node's files.
 const FILES_LIMIT: Duration = Duration::from_millis(100);
+/// Number of requests and entries in a second below which a node counts as quiet.
+const QUIET_BELOW: u64 = 20;
 /// Maximum size of a part of a backup, in bytes. The node's thread copies a part at once.
 const PART: usize = 512 << 10;
 
@@ -199,17 +204,22 @@ impl Admin {
         take_client_latency: impl Fn() -> ClientLatency,
         announce: impl Fn(Time),
     ) {
+        let is_quiet = AtomicBool::new(false);
         let frames = async {
+            let mut applied = 0;
             loop {
-                self.recording(now(), |recorder, sight| {
-                    recorder.add_frame(sight, &take_client_latency())
-                });
+                let (now, latency) = (now(), take_client_latency());
+                let before = std::mem::replace(&mut applied, now.0.applied_index.0);
+                let work = latency.requests() + applied.saturating_sub(before);
+                is_quiet.store(work < QUIET_BELOW, Relaxed);
+                self.recording(now, |recorder, sight| recorder.add_frame(sight, &latency));
                 self.archives().log_changes(clock::now());
                 let passed = (clock::wall().0 + 500_000) % 1_000_000;
-                tokio::time::sleep(Duration::from_micros(1_000_000 - passed)).await;
+                lazy_timer::sleep(Duration::from_micros(1_000_000 - passed)).await;
             }
         };
-        let lags = record::watch_lag(announce, |lag, pause| self.recorder().note_lag(lag, pause));
+        let note = |lag, pause| self.recorder().note_lag(lag, pause);
+        let lags = record::watch_lag(|| is_quiet.load(Relaxed), announce, note);
         tokio::join!(biased; lags, frames);
     }
 

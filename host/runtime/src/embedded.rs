@@ -19,6 +19,7 @@ use servers::machine::StateMachine;
 use servers::net::listen::Claimed;
 use servers::node::mailbox::Mailbox;
 use servers::node::start::{RunningNode, StartError};
+use servers::os::lazy_timer;
 use servers::os::log;
 use servers::os::threads::Interrupt;
 use servers::storage::OpenError;
@@ -299,6 +300,6 @@ async fn state_membership(admin: Arc<Admin>, lease: Option<Duration>, migrates: 
         if status.role == Role::Leader && is_due {
             admin.set_lease(wanted).await;
         }
-        tokio::time::sleep(POLL_INTERVAL).await;
+        lazy_timer::sleep(POLL_INTERVAL).await;
     }
 }

@@ -4,7 +4,7 @@ use std::path::{Path, PathBuf};
 
 use config::extended::Extended;
 use rustix::process::{Resource, getrlimit};
-use servers::os::{cgroups, kernel_file};
+use servers::os::{cgroups, polled_kernel_file};
 
 /// Address space that a node has mapped and does not use: stacks, and the allocator's segments of
 /// 32 MiB for each thread. Only `ulimit` counts it.
@@ -39,13 +39,13 @@ impl Allowance {
 
 /// Returns the machine's RAM in bytes, on Linux.
 pub fn ram() -> Option<u64> {
-    let text = kernel_file("/proc/meminfo")?;
+    let text = polled_kernel_file("/proc/meminfo")?;
     let total = text.lines().find_map(|line| line.strip_prefix("MemTotal:"))?;
     Some(total.split_whitespace().next()?.parse::<u64>().ok()? << 10)
 }
 
 fn read(path: &Path) -> String {
-    kernel_file(path).unwrap_or_default()
+    polled_kernel_file(path).unwrap_or_default()
 }
 
 /// Returns the bytes beyond which the system ends or stalls the process.

@@ -21,7 +21,7 @@ pub trait Backend: 'static {
     fn submit(&self, batch: Batch) -> impl Future<Output = Outcome>;
 
     /// Like [`submit`](Backend::submit). With `shares`, the node may execute a small request in one
-    /// batch with those of other clients.
+    /// batch with those of other clients, and may answer only the first of several queries.
     #[doc(hidden)]
     fn submit_as(&self, batch: Batch, _shares: bool) -> impl Future<Output = Outcome> {
         self.submit(batch)

@@ -6,6 +6,7 @@ mod admission;
 mod ahead;
 mod compose;
 mod delays;
+mod eviction;
 mod fetching;
 mod interruptions;
 mod large;
@@ -189,7 +190,9 @@ impl<B: Backend> Connection<B> {
             }
             let shares = self.may_share();
             let mut outcome = match self.plan_submission() {
-                Submission::Ordinary(batch) => Some(self.submit_as(batch, shares).await?),
+                Submission::Ordinary(batch) => {
+                    Some(self.submit_as(batch, shares || self.may_divide()).await?)
+                }
                 Submission::NotNeeded => None,
                 Submission::Special(special) => match self.submit_special(special).await? {
                     None => return self.close_with(NEEDS_LEVEL).await,

@@ -16,6 +16,7 @@ use std::time::Duration;
 use servers::group::status::Leadership;
 use servers::net::listen::Listeners;
 use servers::net::socket::Socket;
+use servers::os::lazy_timer;
 use store::arguments::Arguments;
 use store::reply;
 use tokio::io::{AsyncReadExt, AsyncWriteExt};
@@ -152,7 +153,7 @@ impl<B: Backend> Sentinel<B> {
             self.addresses.refresh(self.topology()).await;
             tokio::select! {
                 Ok(()) = presence.changed() => {}
-                () = tokio::time::sleep(LOOKUP_INTERVAL) => {}
+                () = lazy_timer::sleep(LOOKUP_INTERVAL) => {}
             }
         }
     }

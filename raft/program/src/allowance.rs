@@ -6,13 +6,14 @@ use std::time::Duration;
 use redis_server::{Measured, RedisServer};
 use runtime::memory::{Allowance, enforced};
 use servers::machine::headroom;
+use servers::os::lazy_timer;
 
 use crate::os::{ram, resident};
 
 /// Time between two checks of the process, and the number of looks after which the limits are read
 /// again.
-const POLL_INTERVAL: Duration = Duration::from_millis(50);
-const LOOKS: usize = 20;
+const POLL_INTERVAL: Duration = Duration::from_millis(40);
+const LOOKS: usize = 25;
 
 /// Keeps telling the server what the process uses, and what it may use.
 pub async fn watch(allowance: Allowance, server: Rc<RedisServer>) {
@@ -33,6 +34,6 @@ pub async fn watch(allowance: Allowance, server: Rc<RedisServer>) {
             }
             redis_server::on_measured(&server, Measured { resident: used, allowed });
         }
-        tokio::time::sleep(POLL_INTERVAL).await;
+        lazy_timer::sleep(POLL_INTERVAL).await;
     }
 }

@@ -8,6 +8,7 @@ use allocator::{Heap, Page};
 use redis_server::RedisServer;
 use servers::machine::defrag::Pass;
 use servers::node::mailbox::Mailbox;
+use servers::os::lazy_timer;
 use tokio::time::sleep;
 
 use crate::os::resident;
@@ -33,7 +34,7 @@ pub async fn keep_heap_dense(mailbox: Mailbox, server: Rc<RedisServer>) {
     loop {
         let applied = mailbox.published().status().applied_index;
         let scale = 1 + (server.used_memory() >> 31) as u32; // a survey visits all pages
-        sleep(POLL_INTERVAL * scale).await;
+        lazy_timer::sleep(POLL_INTERVAL * scale).await;
         let (used, is_short) = (server.used_memory(), server.is_short_of_memory());
         let (waste, worthwhile) = (resident().saturating_sub(used), WORTHWHILE + used / 16);
         let is_due = surveyed.elapsed() >= SURVEY * scale || waste > last_waste + 2 * worthwhile;

@@ -1,8 +1,8 @@
 //! What the program does differently on Linux and on macOS.
 
-use std::{env, fs};
+use std::env;
 
-use servers::os::is_linux;
+use servers::os::{is_linux, polled_file};
 
 /// Returns the machine's RAM in bytes.
 pub fn ram() -> Option<u64> {
@@ -18,7 +18,7 @@ pub fn resident() -> u64 {
     if cfg!(not(target_os = "linux")) {
         return allocator::os::memory().0;
     }
-    let text = fs::read_to_string("/proc/self/statm").unwrap_or_default();
+    let text = polled_file::read("/proc/self/statm").unwrap_or_default();
     let pages = |place| text.split(' ').nth(place).and_then(|it| it.parse().ok()).unwrap_or(0);
     u64::saturating_sub(pages(1), pages(2)) * rustix::param::page_size() as u64
 }

@@ -7,6 +7,7 @@ use std::time::Duration;
 use messages::LogPosition;
 use servers::machine::disposal;
 use servers::node::mailbox::Mailbox;
+use servers::os::lazy_timer;
 
 /// Time between two checks of the log.
 const POLL_INTERVAL: Duration = Duration::from_secs(1);
@@ -19,7 +20,7 @@ pub async fn trim_when_calm(mailbox: Mailbox) {
     disposal::trim_with(|| allocator::collect(true));
     let (mut trimmed, mut base, mut bytes) = (LogPosition::ZERO, LogPosition::ZERO, 0);
     loop {
-        tokio::time::sleep(POLL_INTERVAL).await;
+        lazy_timer::sleep(POLL_INTERVAL).await;
         let status = mailbox.published().status();
         let logged = status.usage.since_snapshot.used;
         let is_calm = status.log_base == base && logged.abs_diff(bytes) < TRICKLE;

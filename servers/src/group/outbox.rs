@@ -1,11 +1,13 @@
 //! The work that a server leaves to its driver, collected during a turn. Must never do any of it,
 //! and never reorder the messages to one peer on one lane.
 
-use messages::{Content, Envelope, GroupId, NodeId};
-use states::Decision;
+use bytes::Bytes;
+use messages::{Content, Envelope, GroupId, NodeId, Operation};
+use states::{Decision, Time};
 
 use crate::group::api::{Outcome, Token};
 use crate::group::background::BackgroundTask;
+use crate::group::requests::pending::Placement;
 pub use crate::storage::Job;
 use crate::transport::Lane;
 
@@ -26,10 +28,26 @@ pub struct Outbox {
     pub jobs: Vec<Job>,
     /// Work for the background worker.
     pub tasks: Vec<BackgroundTask>,
-    /// Outcomes for clients, one for each batch.
+    /// Outcomes for clients, one for each batch that is not split.
     pub replies: Vec<(Token, Outcome)>,
+    /// Shared batches that are handed back.
+    pub splits: Vec<Split>,
     /// Decisions of the rules, with reasons, for logs and coverage marks.
     pub decisions: Vec<Decision>,
+}
+
+/// A batch of several clients' queries that could not all run at once. The driver sends the replies
+/// that are there, and submits each remaining query as a batch of its own.
+#[derive(Debug)]
+pub struct Split {
+    /// The driver's identifier of the batch.
+    pub token: Token,
+    /// When the batch arrived.
+    pub arrived: Time,
+    /// Where its queries may run.
+    pub placement: Placement,
+    /// Each query, with its reply if it has run.
+    pub queries: Vec<(Operation, Option<Bytes>)>,
 }
 
 /// Envelopes, grouped into parcels. Those for one peer and lane stay in order, and share a parcel
@@ -82,6 +100,7 @@ impl Outbox {
             && self.jobs.is_empty()
             && self.tasks.is_empty()
             && self.replies.is_empty()
+            && self.splits.is_empty()
     }
 }
 

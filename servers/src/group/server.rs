@@ -15,7 +15,9 @@ mod incarnation;
 mod memory;
 mod observations;
 mod on_disk;
+mod reads;
 mod requests;
+mod routine;
 mod snapshots;
 mod standby;
 pub mod status;
@@ -27,6 +29,7 @@ use messages::{Content, LogTime, Message, NodeId, Term};
 use states::{Effects, Input, Raft, Replica, Role, Time, WallTime, Write};
 
 pub use self::events::Event;
+use self::routine::Routine;
 use crate::group::admin::requests::{ADMIN_REQUEST, Order};
 use crate::group::admin::{AdminTables, levels};
 use crate::group::api::Outcome;
@@ -58,6 +61,7 @@ pub struct Server<M> {
     admin: AdminTables,
     peers: Peers,
     outbox: Outbox,
+    routine: Routine,
     /// The time of this turn.
     now: Time,
     /// Log time in this turn, if this node leads.
@@ -102,6 +106,7 @@ impl<M: StateMachine> Server<M> {
             admin: AdminTables::new(settings.priority, now),
             peers: Peers::default(),
             outbox: Outbox::default(),
+            routine: Routine::default(),
             now,
             log_time: None,
             has_cut_tail: false,
@@ -143,8 +148,14 @@ impl<M: StateMachine> Server<M> {
 
     /// Handles the events, and only then the rules' timeout, which an event may have put off.
     fn take_inputs(&mut self, events: impl IntoIterator<Item = Event>) {
+        let mut is_empty = true;
         for event in events {
+            is_empty = false;
+            self.routine.note(&event);
             self.on_event(event);
+        }
+        if is_empty {
+            self.routine.interrupt(); // a deadline has come, or the driver has changed something
         }
         if self.state().deadline().is_some_and(|deadline| deadline <= self.now) {
             self.step(Input::Timeout);
@@ -165,7 +176,8 @@ impl<M: StateMachine> Server<M> {
     pub fn apply(&mut self) {
         let commit = self.health.digests.stop_before(self.applicable());
         let budget = self.settings.apply_budget;
-        let now = self.present_log_time();
+        let now =
+            self.present_log_time().unwrap_or_else(|| self.replica().log_time_by_wall_clock());
         let log = self.raft.replica.log();
         for finished in self.applier.apply(log, &self.requests.pending, commit, budget, now) {
             self.on_finished(finished);
@@ -182,10 +194,12 @@ impl<M: StateMachine> Server<M> {
             &self.raft,
         );
         self.send_answers();
-        self.look_after_health();
-        self.update_vitals();
-        self.update_observations();
-        self.follow_standbys();
+        if self.take_bookkeeping() {
+            self.look_after_health();
+            self.update_vitals();
+            self.update_observations();
+            self.follow_standbys();
+        }
         self.update_timer();
         let (log, commit) = (self.raft.replica.log(), self.raft.replica.commit_index());
         self.outbox.tasks.extend(self.replay.task(log, commit, &self.applier));
@@ -338,6 +352,9 @@ impl<M: StateMachine> Server<M> {
                 ADMIN_REQUEST => self.admin.requests.on_answer(answer),
                 _ => self.on_answer(id, answer),
             }
+        }
+        if !decisions.is_empty() {
+            self.routine.interrupt();
         }
         self.outbox.decisions.extend(decisions);
         self.remove_obsolete();

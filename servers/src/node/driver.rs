@@ -30,6 +30,7 @@ use crate::node::mailbox::Mailbox;
 use crate::node::polling::{self, Polling};
 use crate::node::turn;
 use crate::os::clock::now;
+use crate::os::lazy_timer;
 use crate::os::log::{info, warn};
 use crate::os::panics::{catch, catch_async, try_catch};
 use crate::peers::gate::Gate;
@@ -76,9 +77,13 @@ pub struct Driver<M> {
     refreshed: Time,
     waiting: OutcomeChannels,
     events: Vec<Event>,
+    /// The buffer for [`RealEdges::arrivals`].
+    arrivals: Vec<(Time, usize)>,
     leadership: Leadership,
     /// When the status was last published, and its applied index.
     published: (Time, LogIndex),
+    /// A turn has changed the status, and has left it to a later one to publish that.
+    is_status_behind: bool,
     admin_requests: OpenAdminRequests,
     /// The members to which there are connections.
     members: Arc<Membership>,
@@ -103,8 +108,10 @@ impl<M: StateMachine + 'static> Driver<M> {
             refreshed: Time(0),
             waiting: OutcomeChannels::default(),
             events: Vec::new(),
+            arrivals: Vec::new(),
             leadership,
             published: Default::default(),
+            is_status_behind: false,
             admin_requests: OpenAdminRequests::default(),
             members: Arc::default(),
             sign: Default::default(),
@@ -171,7 +178,8 @@ impl<M: StateMachine + 'static> Driver<M> {
     /// that the next turn has what they read meanwhile.
     async fn wait(&mut self, stop_at: Option<Time>) {
         let left_over = self.parts.transport.lock().flush();
-        let deadlines = [self.parts.server.deadline(), Some(self.warnings.deadline()), stop_at];
+        let warnings_due = self.warnings.deadline() + lazy_timer::SLACK.into();
+        let deadlines = [self.parts.server.deadline(), Some(warnings_due), stop_at];
         let deadline = deadlines.into_iter().flatten().min();
         let now = now();
         let span = deadline.map(|deadline| Duration::from_micros((deadline - now).0));
@@ -223,6 +231,7 @@ impl<M: StateMachine + 'static> Driver<M> {
         self.update_sign_of_life();
         self.deliver(); // messages leave before commands are applied
         for request in self.parts.mailbox.take_admin_requests() {
+            self.parts.server.interrupt_routine();
             self.admin_requests.add(request, &mut self.parts.server, &self.parts.worker);
         }
         if self.admin_requests.awaits_snapshot() {
@@ -234,6 +243,7 @@ impl<M: StateMachine + 'static> Driver<M> {
         self.deliver();
         self.admin_requests.answer(&mut self.parts.server);
         self.admin_requests.lend_state(&mut self.parts.server);
+        lazy_timer::wake_due(applied_at);
         Ok(())
     }
 
@@ -247,7 +257,10 @@ impl<M: StateMachine + 'static> Driver<M> {
         for report in worker.take()? {
             match report {
                 WorkerReport::Event(told) => self.events.push(Event::Background(told)),
-                WorkerReport::Restored(meta, restored) => server.restored(meta, restored),
+                WorkerReport::Restored(meta, restored) => {
+                    server.interrupt_routine();
+                    server.restored(meta, restored);
+                }
             }
         }
         *server.changes() = Some(Vec::new());
@@ -261,6 +274,7 @@ impl<M: StateMachine + 'static> Driver<M> {
             mailbox,
             waiting,
             failure_detector,
+            arrivals: &mut self.arrivals,
             drained: false,
         };
         turn::take(server, &mut edges, &mut self.events)?;
@@ -380,6 +394,9 @@ impl<M: StateMachine + 'static> Driver<M> {
         let callers = self.waiting.callers();
         for (token, outcome) in outbox.replies.drain(..) {
             self.waiting.answer(token, outcome);
+        }
+        for split in outbox.splits.drain(..) {
+            self.waiting.split(split, &mut self.events);
         }
         self.polling.note(now, is_other_work, callers - self.waiting.callers());
         self.log_decisions();

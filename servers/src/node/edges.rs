@@ -2,11 +2,12 @@
 //! gives them. Must never wait for any of them.
 
 use messages::Boot;
-use states::Space;
+use states::{Space, Time};
 
-use crate::group::api::{Outcome, Token};
+use crate::group::api::{Batch, Outcome, Token};
 use crate::group::background::BackgroundEvent;
-use crate::group::outbox::Parcel;
+use crate::group::outbox::{Parcel, Split};
+use crate::group::requests::pending::Placement;
 use crate::group::server::Event;
 use crate::monitoring::failure_detector::FailureDetector;
 use crate::node::keep_alive::SharedTransport;
@@ -34,6 +35,8 @@ pub struct RealEdges<'a> {
     pub mailbox: &'a Mailbox,
     pub waiting: &'a mut OutcomeChannels,
     pub failure_detector: &'a mut FailureDetector,
+    /// When each batch of this turn arrived, and its number of callers.
+    pub arrivals: &'a mut Vec<(Time, usize)>,
     /// No more frames wait.
     pub drained: bool,
 }
@@ -50,17 +53,9 @@ impl Edges for RealEdges<'_> {
             (self.gate, self.incarnation, self.mailbox),
             events,
         )?;
-        let letters = self.mailbox.take();
-        if !letters.is_empty() {
-            let (now, mut observer) = (now(), self.mailbox.published().observer());
-            for (batch, _, recipient) in &letters {
-                (0..recipient.count())
-                    .for_each(|_| observer.stages.queue.note(now - batch.arrived));
-            }
-        }
-        for (batch, placement, sender) in letters {
-            let token = self.waiting.add(sender);
-            events.push(Event::Batch { token, batch, placement });
+        for (batch, placement, sender) in self.mailbox.take() {
+            self.arrivals.push((batch.arrived, sender.count()));
+            events.push(self.waiting.add(batch, placement, sender));
         }
         for _ in 0..FRAMES_A_TURN {
             let Some(frame) = transport.receive() else {
@@ -95,7 +90,14 @@ impl Edges for RealEdges<'_> {
     }
 
     fn clock(&mut self) -> Moment {
-        (now(), wall())
+        let now = now();
+        if !self.arrivals.is_empty() {
+            let queue = &mut self.mailbox.published().observer().stages.queue;
+            for (arrived, callers) in self.arrivals.drain(..) {
+                (0..callers).for_each(|_| queue.note(now - arrived));
+            }
+        }
+        (now, wall())
     }
 }
 
@@ -164,21 +166,44 @@ impl OutcomeChannels {
         self.callers
     }
 
-    fn add(&mut self, sender: Recipient) -> Token {
+    /// Keeps the channels of a batch, and returns the event that passes it to the server.
+    fn add(&mut self, batch: Batch, placement: Placement, sender: Recipient) -> Event {
         self.callers += sender.count();
-        let place = self.free.pop().unwrap_or(self.senders.len());
+        let (place, grouping) = (self.free.pop().unwrap_or(self.senders.len()), sender.grouping());
         if place == self.senders.len() {
             self.senders.push(None);
         }
         self.senders[place] = Some(sender);
-        Token(place as u64)
+        Event::Batch { token: Token(place as u64), batch, placement, grouping }
     }
 
-    pub fn answer(&mut self, Token(place): Token, outcome: Outcome) {
+    fn remove(&mut self, Token(place): Token) -> Recipient {
         let place = place as usize;
         let sender = self.senders[place].take().expect("one outcome a batch");
         self.free.push(place);
         self.callers -= sender.count();
-        sender.send(outcome);
+        sender
+    }
+
+    pub fn answer(&mut self, token: Token, outcome: Outcome) {
+        self.remove(token).send(outcome);
+    }
+
+    /// Sends the replies that a split batch has, and adds an event for each of its other queries.
+    pub fn split(&mut self, split: Split, events: &mut Vec<Event>) {
+        let Split { token, arrived, placement, queries } = split;
+        let Recipient::Each(senders) = self.remove(token) else {
+            unreachable!("only a shared batch is split");
+        };
+        for (sender, (query, reply)) in senders.into_iter().zip(queries) {
+            let caller = Recipient::One(sender);
+            match reply {
+                Some(reply) => caller.send(Outcome::Done { replies: vec![reply], position: None }),
+                None => {
+                    let batch = Batch { arrived, operations: vec![query], stale: None };
+                    events.push(self.add(batch, placement, caller));
+                }
+            }
+        }
     }
 }

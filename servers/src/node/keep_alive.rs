@@ -11,7 +11,7 @@ use std::thread::JoinHandle;
 use std::time::Duration;
 
 use messages::NodeId;
-use states::Micros;
+use states::{Config, Micros};
 use tokio::runtime::Handle;
 
 use crate::group::apply::overtime::Overtime;
@@ -75,15 +75,15 @@ pub struct KeepAlive {
 }
 
 impl KeepAlive {
-    /// Starts the thread, which looks at the pulse once in a `heartbeat`. Must be called within the
-    /// transport's runtime.
+    /// Starts the thread, which looks at the pulse once in a heartbeat interval, or less often
+    /// while it finds the node asleep. Must be called within the transport's runtime.
     ///
     /// # Errors
     /// If the system refuses a thread.
     pub fn start(
         transport: SharedTransport,
         pulse: Pulse,
-        heartbeat: Micros,
+        &Config { heartbeat, election, .. }: &Config,
         max_busy: Micros,
         overtime: Overtime,
     ) -> io::Result<KeepAlive> {
@@ -93,11 +93,21 @@ impl KeepAlive {
         let watch = move || {
             let _entered = runtime.enter(); // sending may set a timer
             let (mut seen, mut since, mut has_warned) = (0, now(), false);
-            while ended.recv_timeout(Duration::from_micros(heartbeat.0))
-                == Err(RecvTimeoutError::Timeout)
+            let (mut pause, mut was_asleep) = (heartbeat.0, false);
+            while ended.recv_timeout(Duration::from_micros(pause)) == Err(RecvTimeoutError::Timeout)
             {
-                let count = beats.count.load(Relaxed);
-                if count != seen || beats.is_asleep.load(Relaxed) {
+                let (count, is_asleep) = (beats.count.load(Relaxed), beats.is_asleep.load(Relaxed));
+                pause = match (std::mem::replace(&mut was_asleep, is_asleep), is_asleep) {
+                    // The first sign of life then leaves within two thirds of an election timeout after
+                    // the last heartbeat.
+                    (true, true) => {
+                        (election.0 * 2 / 3).saturating_sub(heartbeat.0 * 3 / 2).max(heartbeat.0)
+                    }
+                    // The node may have been busy for all of a long pause.
+                    (true, false) => heartbeat.0 / 2,
+                    (false, _) => heartbeat.0,
+                };
+                if count != seen || is_asleep {
                     (seen, since, has_warned) = (count, now(), false);
                     continue;
                 }

@@ -88,10 +88,13 @@ impl Mailbox {
 
     /// Submits a batch that, if it is one small request, may be executed together with others.
     pub async fn submit_shared(&self, batch: Batch, placement: Placement) -> Outcome {
-        self.submit_as(batch, placement, true).await
+        let is_single = batch.operations.len() == 1;
+        self.submit_as(batch, placement, is_single).await
     }
 
-    /// Adds the batch at once, so that the future is small.
+    /// Adds the batch at once, so that the future is small. With `shares`, its requests are
+    /// independent: a single one may be executed together with others, and of several queries perhaps
+    /// only the first ones get replies.
     #[doc(hidden)]
     pub fn submit_as(
         &self,

@@ -7,7 +7,7 @@ use states::Micros;
 use tokio::sync::oneshot::Sender;
 
 use crate::group::api::{Batch, Outcome};
-use crate::group::requests::pending::Placement;
+use crate::group::requests::pending::{Grouping, Placement};
 use crate::node::mailbox::Letter;
 
 /// Maximum number of requests in a shared batch.
@@ -22,6 +22,8 @@ const MAX_SPREAD: Micros = Micros(10_000);
 pub enum Recipient {
     /// The caller of the whole batch.
     One(Sender<Outcome>),
+    /// The caller of a pipeline of queries, who accepts replies to only the first ones.
+    Pipeline(Sender<Outcome>),
     /// A caller for each operation.
     Each(Vec<Sender<Outcome>>),
 }
@@ -30,15 +32,26 @@ impl Recipient {
     /// Returns the number of callers.
     pub fn count(&self) -> usize {
         match self {
-            Recipient::One(_) => 1,
+            Recipient::One(_) | Recipient::Pipeline(_) => 1,
             Recipient::Each(senders) => senders.len(),
+        }
+    }
+
+    /// Returns how the batch's queries belong together.
+    pub fn grouping(&self) -> Grouping {
+        match self {
+            Recipient::Each(senders) if senders.len() > 1 => Grouping::Shared,
+            Recipient::Each(_) | Recipient::One(_) => Grouping::Atomic,
+            Recipient::Pipeline(_) => Grouping::Pipeline,
         }
     }
 
     /// Sends the outcome to those who still wait.
     pub fn send(self, outcome: Outcome) {
         match (self, outcome) {
-            (Recipient::One(sender), outcome) => drop(sender.send(outcome)),
+            (Recipient::One(sender) | Recipient::Pipeline(sender), outcome) => {
+                drop(sender.send(outcome))
+            }
             (Recipient::Each(senders), Outcome::Done { replies, position }) => {
                 for (sender, reply) in senders.into_iter().zip(replies) {
                     drop(sender.send(Outcome::Done { replies: vec![reply], position }));
@@ -51,12 +64,13 @@ impl Recipient {
     }
 }
 
-/// Adds a batch to the letters. One small command joins the latest commands if it can, and one small
-/// linearizable query the latest queries.
+/// Adds a batch of independent requests to the letters. One small command joins the latest commands
+/// if it can, and one small linearizable query the latest queries.
 pub fn add(letters: &mut Vec<Letter>, mut batch: Batch, placement: Placement, to: Sender<Outcome>) {
     let writes = match &batch.operations[..] {
         [Operation::Command(it)] if it.len() <= MAX_REQUEST_BYTES => true,
         [Operation::Query(it)] if it.len() <= MAX_REQUEST_BYTES && batch.stale.is_none() => false,
+        [_, _, ..] => return letters.push((batch, placement, Recipient::Pipeline(to))),
         _ => return letters.push((batch, placement, Recipient::One(to))),
     };
     let is_of_other_kind = |(open, _, recipient): &Letter| {

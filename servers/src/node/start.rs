@@ -354,10 +354,9 @@ where
     let mut worker = Worker::start(wal.snapshot_files(), move || other_waker.wake())
         .map_err(StartError::System)?;
     worker.is_guest = settings.is_guest;
-    let (transport, heartbeat) =
-        (SharedTransport::new(transport), server.replica().config.heartbeat);
+    let (transport, config) = (SharedTransport::new(transport), &server.replica().config);
     let keep_alive =
-        KeepAlive::start(transport.clone(), pulse, heartbeat, max_busy, server.overtime())
+        KeepAlive::start(transport.clone(), pulse, config, max_busy, server.overtime())
             .map_err(StartError::System)?;
     let driver = Driver::new(Parts {
         server,

@@ -8,8 +8,10 @@
 
 pub mod cgroups;
 pub mod clock;
+pub mod lazy_timer;
 pub mod log;
 pub mod panics;
+pub mod polled_file;
 pub mod threads;
 
 use std::io;
@@ -40,6 +42,11 @@ pub fn is_linux() -> bool {
 /// Reads a file of `/proc` or `/sys`. Other systems have none.
 pub fn kernel_file(path: impl AsRef<Path>) -> Option<String> {
     is_linux().then(|| std::fs::read_to_string(path).ok())?
+}
+
+/// Like [`kernel_file`], for a file that is read periodically: it [stays open](polled_file).
+pub fn polled_kernel_file(path: impl AsRef<Path>) -> Option<String> {
+    is_linux().then(|| polled_file::read(path))?
 }
 
 /// Returns the name of this host.

@@ -10,7 +10,7 @@ use std::thread::JoinHandle;
 use std::time::Duration;
 
 use messages::{Envelope, NodeId};
-use states::{Micros, Space, Write, WriteId};
+use states::{Micros, Space, Time, Write, WriteId};
 
 use crate::histogram::Histogram;
 use crate::os::clock::now;
@@ -165,8 +165,9 @@ impl<D: Disk> GroupCommit<D> {
     }
 }
 
-/// Time without work after which the last batch is proven.
-pub const IDLE: Duration = Duration::from_millis(50);
+/// Time without a write after which an empty batch proves the last one. The next write would prove it
+/// at no cost. This ends just before the superblock is updated, which then fills both its slots.
+pub const IDLE: Duration = Duration::from_millis(900);
 
 /// Interval at which the writer looks for disk space while it waits for some.
 const POLL_INTERVAL: Duration = Duration::from_millis(200);
@@ -310,8 +311,8 @@ enum Next {
 /// Things that the thread waits for in addition to jobs.
 #[derive(Clone, Copy)]
 struct Waits {
-    /// The last batch is proven, or cannot be now.
-    marked: bool,
+    /// When the last batch is to be proven; `None` if it is, or cannot be now.
+    mark_at: Option<Time>,
     room: bool,
 }
 
@@ -325,15 +326,20 @@ impl<W: Fn()> Side<W> {
     fn work<D: Disk>(&self, rounds: &mut GroupCommit<D>) -> Result<(), WalError> {
         let mut jobs = Vec::new();
         let mut queued = VecDeque::new();
-        let mut marked = false;
+        let mut mark_at = Some(now() + IDLE.into());
         loop {
-            let waits = Waits { marked: marked || !queued.is_empty(), room: rounds.awaits_room() };
+            let waits = Waits {
+                mark_at: mark_at.filter(|_| queued.is_empty()),
+                room: rounds.awaits_room(),
+            };
             match self.next(&mut jobs, waits) {
                 Next::Work | Next::Look => {
                     let begun = now();
                     queued.extend(jobs.drain(..));
                     while let Some(job) = queued.pop_front() {
-                        marked &= job.write.is_none();
+                        if job.write.is_some() {
+                            mark_at = Some(begun + IDLE.into());
+                        }
                         if let Some(job) = rounds.stage(job)? {
                             queued.push_front(job);
                             break;
@@ -345,7 +351,7 @@ impl<W: Fn()> Side<W> {
                 }
                 Next::Mark => {
                     rounds.mark()?;
-                    marked = true;
+                    mark_at = None;
                 }
                 Next::End => return rounds.close(),
             }
@@ -366,7 +372,8 @@ impl<W: Fn()> Side<W> {
                 return Next::End;
             }
             if waited {
-                return if waits.marked { Next::Look } else { Next::Mark };
+                let is_due = waits.mark_at.is_some_and(|at| at <= now());
+                return if is_due { Next::Mark } else { Next::Look };
             }
             queues.asleep = true;
             (queues, waited) = self.wait(queues, waits);
@@ -374,7 +381,7 @@ impl<W: Fn()> Side<W> {
         }
     }
 
-    /// Sleeps until there is work, but at most [`IDLE`] if the last batch is not proven, and at
+    /// Sleeps until there is work, but at most until the last batch is to be proven, and at
     /// most [`POLL_INTERVAL`] while the log waits for disk space. Returns whether that time has
     /// passed.
     fn wait<'a>(
@@ -383,13 +390,10 @@ impl<W: Fn()> Side<W> {
         waits: Waits,
     ) -> (MutexGuard<'a, Queues>, bool) {
         let work = &self.shared.work;
-        let most = match waits {
-            Waits { marked: false, .. } => IDLE,
-            Waits { room: true, .. } => POLL_INTERVAL,
-            Waits { .. } => {
-                let woken = work.wait(queues).unwrap_or_else(PoisonError::into_inner);
-                return (woken, false);
-            }
+        let until_mark = waits.mark_at.map(|at| Duration::from_micros((at - now()).0));
+        let Some(most) = until_mark.into_iter().chain(waits.room.then_some(POLL_INTERVAL)).min()
+        else {
+            return (work.wait(queues).unwrap_or_else(PoisonError::into_inner), false);
         };
         let (woken, timeout) =
             work.wait_timeout(queues, most).unwrap_or_else(PoisonError::into_inner);

@@ -46,6 +46,7 @@ mod security;
 use std::collections::BTreeMap;
 use std::io;
 use std::net::SocketAddr;
+use std::pin::Pin;
 use std::sync::Arc;
 use std::task::{Context, Poll};
 use std::time::Duration;
@@ -55,7 +56,6 @@ use messages::NodeId;
 use rand::Rng;
 use rustix::net::sockopt;
 use tokio::net::TcpStream;
-use tokio::time::{Interval, MissedTickBehavior, interval};
 
 use self::bell::Bell;
 use self::inbound::Inbound;
@@ -70,6 +70,7 @@ use super::{
 use crate::net::listen::{Claimed, Listeners};
 use crate::net::names;
 use crate::net::socket::Encryption;
+use crate::os::lazy_timer;
 
 /// All lanes, the most urgent first.
 const LANES: [Lane; 3] = [Lane::Control, Lane::Log, Lane::Bulk];
@@ -86,7 +87,7 @@ pub struct Lanes<P> {
     inbound: Inbound<P>,
     links: BTreeMap<(Lane, NodeId), Link<P>>,
     /// Ticks when peers are to be asked whether they still respond.
-    beat: Option<Interval>,
+    beat: Option<Timer>,
     record: Record,
     /// Whether frames waited for a link when all were last polled.
     has_backlog: bool,
@@ -136,11 +137,7 @@ impl<P: Protocol> Lanes<P> {
         let security = Security::new(encryption);
         let start = rand::rng().next_u64();
         let inbound = Inbound::new(node, listeners, security.clone());
-        let beat = P::BEAT.map(|time| {
-            let mut beat = interval(time);
-            beat.set_missed_tick_behavior(MissedTickBehavior::Delay);
-            beat
-        });
+        let beat = P::BEAT.map(timer);
         let mut lanes = Lanes {
             node,
             start,
@@ -179,7 +176,8 @@ impl<P: Protocol> Lanes<P> {
         for link in self.links.values_mut() {
             link.poll(context, &mut self.record);
         }
-        while self.beat.as_mut().is_some_and(|beat| beat.poll_tick(context).is_ready()) {
+        while self.beat.as_mut().is_some_and(|beat| beat.as_mut().poll(context).is_ready()) {
+            self.beat = P::BEAT.map(timer);
             self.excuse_busy_peers();
             self.inbound.beat();
             for link in self.links.values_mut() {
@@ -320,4 +318,10 @@ fn keep_alive(stream: &TcpStream) -> io::Result<()> {
     sockopt::set_tcp_keepintvl(stream, Duration::from_secs(1))?;
     sockopt::set_tcp_keepcnt(stream, 5)?;
     Ok(())
+}
+
+type Timer = Pin<Box<dyn Future<Output = ()> + Send>>;
+
+fn timer(duration: Duration) -> Timer {
+    Box::pin(lazy_timer::sleep(duration))
 }

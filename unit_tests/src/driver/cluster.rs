@@ -161,6 +161,11 @@ impl<M: StateMachine + Default> Cluster<M> {
         self.slow_disks = ids.to_vec();
     }
 
+    /// Returns whether a node is among the [`slow_disks`](Cluster::slow_disks).
+    pub fn has_slow_disk(&self, id: u64) -> bool {
+        self.slow_disks.contains(&id)
+    }
+
     /// Kills the process of a node.
     pub fn stop(&mut self, id: u64) {
         self.stopped.insert(id);

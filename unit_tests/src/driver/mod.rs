@@ -15,7 +15,7 @@ use servers::background::worker;
 use servers::group::api::{Batch, Outcome, Token};
 use servers::group::apply::sessions::Sessions;
 use servers::group::background::{BackgroundEvent, BackgroundTask};
-use servers::group::outbox::{Job, Parcel};
+use servers::group::outbox::{Job, Parcel, Split};
 use servers::group::server::{Event, Server, ServerSettings};
 use servers::group::snapshots::all_chunks;
 use servers::lifecycle::creation;
@@ -89,6 +89,8 @@ pub struct Output {
     pub jobs: Vec<Job>,
     /// Outcomes for clients.
     pub replies: Vec<(Token, Outcome)>,
+    /// Shared batches that are handed back.
+    pub splits: Vec<Split>,
     /// The decisions of the rules.
     pub decisions: Vec<Decision>,
 }
@@ -224,6 +226,7 @@ impl<M: StateMachine + Default> Driver<M> {
         output.sends.extend(sends);
         output.jobs.append(&mut outbox.jobs);
         output.replies.append(&mut outbox.replies);
+        output.splits.append(&mut outbox.splits);
         output.decisions.append(&mut outbox.decisions);
     }
 

@@ -348,7 +348,7 @@ fn a_transaction_is_applied_in_one_piece() {
     let mut applier = Applier::new((Store::new(), Sessions::default()), None);
     let mut turns = 0;
     while applier.has_more(LogIndex(2)) {
-        applier.apply(&log, &Requests::new(0), LogIndex(2), 1, None);
+        applier.apply(&log, &Requests::new(0), LogIndex(2), 1, LogTime(0));
         turns += 1;
         let mut reply = Vec::new();
         applier.machine().query(&words("mget a b"), &mut reply);

@@ -3,7 +3,7 @@
 
 use messages::Operation;
 use servers::group::api::{BEHIND, Batch, DEPOSED, Outcome, Token};
-use servers::group::requests::pending::Placement;
+use servers::group::requests::pending::{Grouping, Placement};
 use servers::group::server::Event;
 
 use crate::bench::{Bench, command};
@@ -12,7 +12,7 @@ use crate::requests::done;
 fn submit(bench: &mut Bench, at: u64, placement: Placement, operations: Vec<Operation>) -> Token {
     let arrived = bench.now();
     let (token, batch) = (Token(arrived.0), Batch { arrived, operations, stale: None });
-    bench.tell(at, Event::Batch { token, batch, placement });
+    bench.tell(at, Event::Batch { token, batch, placement, grouping: Grouping::Atomic });
     bench.run_for(1);
     token
 }

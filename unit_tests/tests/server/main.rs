@@ -5,6 +5,7 @@ mod addresses;
 mod admin_requests;
 mod alarm;
 mod applied_batches;
+mod batching;
 mod bench;
 mod bootstrap;
 mod busy;

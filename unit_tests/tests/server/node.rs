@@ -519,9 +519,9 @@ fn the_clock_is_read_after_what_waits_was_gathered() {
         answered: Arc::clone(&answered),
     }));
     block_on(async {
-        let (heartbeat, overtime) = (server.replica().config.heartbeat, server.overtime());
+        let (config, overtime) = (&server.replica().config, server.overtime());
         let keep_alive =
-            KeepAlive::start(transport.clone(), Pulse::default(), heartbeat, Micros(0), overtime)
+            KeepAlive::start(transport.clone(), Pulse::default(), config, Micros(0), overtime)
                 .unwrap();
         let driver = Driver::new(Parts {
             server,

@@ -82,7 +82,7 @@ fn what_comes_next_is_told_across_entries_whatever_a_turn_applies() {
     for budget in [1, 7, 1_000] {
         let mut applier = Applier::new((Told::default(), Sessions::default()), None);
         while applier.has_more(commit) {
-            applier.apply(&log, &Requests::new(0), commit, budget, None);
+            applier.apply(&log, &Requests::new(0), commit, budget, LogTime(0));
         }
         let prefetched = applier.machine().prefetched.get();
         assert!(prefetched > 60, "{prefetched} of 66, with {budget} a turn");
@@ -96,7 +96,7 @@ fn the_queries_of_a_read_are_told() {
     let queries = (0..2 * MAX_PREFETCH).map(|number| Operation::Query(command(number))).collect();
     let request = Request::new(Requester::Client(Token(1)), queries, Time(0), Time(1));
     applier.read_at(LogIndex(0), requests.add(request).expect("there is room"), AsOf::Applied);
-    applier.apply(&Log::default(), &requests, LogIndex(0), 100, None);
+    applier.apply(&Log::default(), &requests, LogIndex(0), 100, LogTime(0));
     assert_eq!(applier.machine().prefetched.get(), 2 * MAX_PREFETCH);
 }
 
@@ -109,7 +109,7 @@ fn the_single_queries_of_several_clients_are_told_together() {
         let id = requests.add(Request::new(client, vec![query], Time(0), Time(1)));
         applier.read_at(LogIndex(0), id.expect("there is room"), AsOf::Applied);
     }
-    applier.apply(&Log::default(), &requests, LogIndex(0), 100, None);
+    applier.apply(&Log::default(), &requests, LogIndex(0), 100, LogTime(0));
     assert_eq!(applier.machine().prefetched.get(), 2 * MAX_PREFETCH);
     assert_eq!(applier.machine().told.borrow().len(), 2 * MAX_PREFETCH, "each once");
 }
@@ -178,6 +178,6 @@ fn a_machine_that_implements_the_old_name_is_told_as_well() {
     }
 
     let mut applier = Applier::new((Old(RefCell::default()), Sessions::default()), None);
-    applier.apply(&log_of(&[2, 3]), &Requests::new(0), LogIndex(2), 100, None);
+    applier.apply(&log_of(&[2, 3]), &Requests::new(0), LogIndex(2), 100, LogTime(0));
     assert_eq!(*applier.machine().0.borrow(), 5);
 }

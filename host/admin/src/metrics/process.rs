@@ -1,7 +1,9 @@
 //! What this process uses, as the kernel counts it.
 
-use std::fs;
+use std::cell::RefCell;
 use std::sync::OnceLock;
+
+use servers::os::polled_file::{self, PolledFile};
 
 static FALLBACK: OnceLock<Gauges> = OnceLock::new();
 
@@ -25,7 +27,7 @@ impl Gauges {
 /// Returns the resident memory in bytes: now, and at its highest.
 pub fn memory() -> Option<(u64, u64)> {
     // Read even if the fallbacks are forced, since on Linux this one is only an estimate.
-    let Ok(status) = fs::read_to_string("/proc/self/status") else {
+    let Some(status) = polled_file::read("/proc/self/status") else {
         return FALLBACK.get().map(|gauges| (gauges.memory)());
     };
     let bytes = |field| {
@@ -51,7 +53,7 @@ pub(crate) fn major_faults() -> Option<u64> {
 
 /// Returns fields of `/proc/self/stat`, by their numbers in proc(5).
 fn statistics<const N: usize>(numbers: [usize; N]) -> Option<[Option<u64>; N]> {
-    let stat = servers::os::kernel_file("/proc/self/stat")?;
+    let stat = servers::os::polled_kernel_file("/proc/self/stat")?;
     // The second is the program's name, in parentheses, which may contain spaces.
     let fields = stat.rsplit_once(')')?.1.split_whitespace();
     Some(numbers.map(|number| fields.clone().nth(number - 3)?.parse().ok()))
@@ -59,6 +61,8 @@ fn statistics<const N: usize>(numbers: [usize; N]) -> Option<[Option<u64>; N]> {
 
 /// Returns how long the calling thread has waited for a processor, in microseconds. Only Linux tells.
 pub fn processor_wait() -> Option<u64> {
-    let numbers = servers::os::kernel_file("/proc/thread-self/schedstat")?;
+    thread_local!(static FILE: RefCell<PolledFile> = RefCell::default());
+    let read = || FILE.with_borrow_mut(|file| file.read("/proc/thread-self/schedstat"));
+    let numbers = servers::os::is_linux().then(read)??;
     Some(numbers.split(' ').nth(1)?.parse::<u64>().ok()? / 1_000)
 }

@@ -56,6 +56,11 @@ impl ClientLatency {
         self.longest = self.longest.max(took);
     }
 
+    /// Returns the number of requests.
+    pub(crate) fn requests(&self) -> u64 {
+        self.requests.0.iter().copied().map(u64::from).sum()
+    }
+
     pub(super) fn over(&self, Micros(span): Micros) -> Felt {
         let Micros(longest) = self.longest;
         let tails = self.batches.iter().filter_map(|it| percentile(&it.counts(), 99));

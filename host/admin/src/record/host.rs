@@ -4,7 +4,8 @@ use std::path::Path;
 use std::time::Duration;
 
 use serde::{Deserialize, Serialize};
-use servers::os::{cgroups, clock, kernel_file};
+use servers::os::lazy_timer;
+use servers::os::{cgroups, clock, polled_kernel_file};
 use states::{Micros, Time};
 
 use crate::metrics::process;
@@ -54,7 +55,7 @@ impl Meter {
 
     /// Returns what was measured since the last call.
     pub fn take(&mut self) -> Host {
-        let read = |path: &Path| kernel_file(path).unwrap_or_default();
+        let read = |path: &Path| polled_kernel_file(path).unwrap_or_default();
         let snmp = read("/proc/self/net/snmp".as_ref());
         let totals = [
             Some(clock::thread_time().0),
@@ -76,8 +77,13 @@ impl Meter {
 /// Measures how late the thread runs a timer, since sockets wait just as long. Never returns.
 ///
 /// `announce` gets the time by which a responsive thread has looked at its sockets again. `note` gets
-/// each delay beyond that, and the part of it in which the thread did not run.
-pub(crate) async fn watch_lag(announce: impl Fn(Time), note: impl Fn(Micros, Micros)) {
+/// each delay beyond that, and the part of it in which the thread did not run. While `is_quiet`,
+/// the thread is not woken for this, and only delays beyond [`lazy_timer::SLACK`] are noticed.
+pub(crate) async fn watch_lag(
+    is_quiet: impl Fn() -> bool,
+    announce: impl Fn(Time),
+    note: impl Fn(Micros, Micros),
+) {
     let lap = |(due, ran): (Time, Time)| {
         let now = (clock::now(), clock::thread_time());
         let (lag, Micros(work)) = (now.0 - due, now.1 - ran);
@@ -85,9 +91,14 @@ pub(crate) async fn watch_lag(announce: impl Fn(Time), note: impl Fn(Micros, Mic
         now
     };
     loop {
-        let (due, ran) = (clock::now() + TICK.into() + TIMER_SLACK, clock::thread_time());
+        let is_quiet = is_quiet();
+        let longest = if is_quiet { TICK + lazy_timer::SLACK } else { TICK };
+        let (due, ran) = (clock::now() + longest.into() + TIMER_SLACK, clock::thread_time());
         announce(due);
-        tokio::time::sleep(TICK).await;
+        match is_quiet {
+            true => lazy_timer::sleep(TICK).await,
+            false => tokio::time::sleep(TICK).await,
+        }
         if clock::now() > due {
             let woken = lap((due, ran));
             // The runtime may have polled its sockets before the delay. What has arrived in it must

@@ -1,6 +1,5 @@
-//! Holds a connection up: during a `CLIENT PAUSE`, in `WAIT`, and while eviction is behind. Must never
-//! count that time against a request's time-out, and never keep the connection of a client that has
-//! gone.
+//! Holds a connection up: during a `CLIENT PAUSE`, and in `WAIT`. Must never count that time against a
+//! request's time-out, and never keep the connection of a client that has gone.
 
 use std::future::poll_fn;
 use std::io;
@@ -9,11 +8,9 @@ use std::rc::Rc;
 use std::task::{Poll, ready};
 use std::time::Duration;
 
-use messages::Operation;
-use servers::group::api::{Batch, Outcome};
+use servers::group::api::Outcome;
 use states::Micros;
 use store::arguments::Arguments;
-use store::upkeep::{GAUGE, Gauge};
 
 use super::transactions::Transaction;
 use super::{Connection, MAX_AHEAD_UNREAD};
@@ -27,37 +24,7 @@ use crate::slot::Slot;
 const FIRST_NAP: Micros = Micros(500);
 const LONGEST_NAP: Micros = Micros(50_000);
 
-/// Time for which writes wait for eviction.
-const FOR_EVICTION: Micros = Micros(30_000_000);
-
 impl<B: Backend> Connection<B> {
-    #[inline]
-    pub(super) fn awaits_eviction(&self, outcome: Option<&Outcome>) -> bool {
-        matches!(outcome, Some(Outcome::Done { replies, .. }) if self.requests.awaits_eviction(replies))
-    }
-
-    /// Submits the batch again whenever eviction has caught up, until it has another outcome.
-    pub(super) async fn submit_after_eviction(
-        &mut self,
-        outcome: &mut Option<Outcome>,
-    ) -> io::Result<()> {
-        let server = Rc::clone(&self.place.server);
-        let clock = server.settings.clock;
-        let end = clock() + FOR_EVICTION;
-        while self.awaits_eviction(outcome.as_ref()) && clock() < end && !server.stopping.get() {
-            self.nap(LONGEST_NAP).await?;
-            let operations = vec![Operation::Query(GAUGE.into())];
-            let asked = self.submit(Batch { arrived: clock(), operations, stale: None }).await?;
-            let Outcome::Done { replies, .. } = asked else { break };
-            let gauge = replies.first().and_then(|reply| Gauge::decode(reply));
-            if gauge.is_some_and(|gauge| gauge.capacity.is_eviction_behind()) {
-                continue;
-            }
-            *outcome = self.submit_again().await?;
-        }
-        Ok(())
-    }
-
     /// Waits until no pause holds the batch up.
     pub(super) async fn sit_out_pause(&mut self) -> io::Result<()> {
         let server = Rc::clone(&self.place.server);

@@ -60,15 +60,19 @@ impl<B: Backend> Connection<B> {
             && self.place.server.guard.mirror.limits_batches()
     }
 
-    /// Returns whether a request of a shared batch had no effect, perhaps only because of the others:
-    /// they have used up the batch's limits, or one has read an expired key while the disk is full.
+    /// Returns whether the node may answer only the first requests, and leave the rest to the next
+    /// batch. Other clients then get their turn within a long pipeline of reads. Monitors have already
+    /// been shown the whole batch.
+    #[inline]
+    pub(super) fn may_divide(&self) -> bool {
+        self.requests.are_several_reads() && !monitors::exist(&self.place.server)
+    }
+
+    /// Returns whether a request of a shared batch had no effect because the others have used up the
+    /// batch's limits.
     #[inline]
     pub(super) fn is_crowded_out(&self, outcome: Option<&Outcome>) -> bool {
-        match outcome {
-            Some(Outcome::Done { replies, .. }) => replies.first().is_some_and(|it| is_spent(it)),
-            Some(Outcome::Full) => !self.requests.writes(),
-            _ => false,
-        }
+        matches!(outcome, Some(Outcome::Done { replies, .. }) if replies.first().is_some_and(|it| is_spent(it)))
     }
 
     /// Submits requests that had no effect once more, in a batch of their own.

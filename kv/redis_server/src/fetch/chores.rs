@@ -3,6 +3,7 @@
 
 use std::time::Duration;
 
+use servers::os::lazy_timer;
 use states::Micros;
 use tokio::task::AbortHandle;
 
@@ -16,7 +17,7 @@ const POLL_INTERVAL: Duration = Duration::from_secs(1);
 /// Closes the connections that were idle for longer than `timeout`. Never returns.
 pub async fn close_idle(server: &RedisServer) {
     loop {
-        tokio::time::sleep(POLL_INTERVAL).await;
+        lazy_timer::sleep(POLL_INTERVAL).await;
         let (seconds @ 1.., now) = (server.adjustable.get(TIMEOUT), (server.settings.clock)())
         else {
             continue;
@@ -41,7 +42,7 @@ pub async fn sample_rates(server: &RedisServer) {
         let now = (server.settings.clock)();
         server.statistics.borrow_mut().sample(now);
         server.sample_traffic(now);
-        tokio::time::sleep(POLL_INTERVAL).await;
+        lazy_timer::sleep(POLL_INTERVAL).await;
     }
 }
 
@@ -49,7 +50,11 @@ pub async fn sample_rates(server: &RedisServer) {
 pub async fn save_in_background(server: &RedisServer, backend: &impl Backend) {
     let (saves, mut newest) = (&server.saves, backend.status().snapshot);
     loop {
-        let is_wanted = tokio::time::timeout(POLL_INTERVAL, saves.wanted.notified()).await.is_ok();
+        let is_wanted = tokio::select! {
+            biased;
+            () = saves.wanted.notified() => true,
+            () = lazy_timer::sleep(POLL_INTERVAL) => false,
+        };
         let mut is_saved = false;
         if is_wanted {
             let taken = backend.snapshot().await;

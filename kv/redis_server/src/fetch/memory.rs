@@ -7,6 +7,7 @@ use std::time::Duration;
 use bytes::Bytes;
 use messages::{Level, Operation};
 use servers::group::api::{ANY_AGE, Batch, Outcome, Status};
+use servers::os::lazy_timer;
 use states::{Micros, Role};
 use store::arguments;
 use store::capacity::Capacity;
@@ -111,8 +112,11 @@ pub async fn keep_memory_limit<B: Backend>(server: Rc<RedisServer>, backend: Rc<
         }
         let is_untold = status.level >= Level::TENTH && capacity.limit().is_none();
         let is_eager = follows_reads || is_untold || !capacity.pressed.is_empty();
-        let changed = server.memory.pressure.changed.notified();
-        let _ = tokio::time::timeout(if is_eager { EAGER } else { CALM }, changed).await;
+        tokio::select! {
+            biased;
+            () = server.memory.pressure.changed.notified() => {}
+            () = lazy_timer::sleep(if is_eager { EAGER } else { CALM }) => {}
+        }
     }
 }
 

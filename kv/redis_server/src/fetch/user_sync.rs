@@ -2,6 +2,7 @@
 
 use std::time::Duration;
 
+use servers::os::lazy_timer;
 use states::Time;
 
 use crate::backend::Backend;
@@ -36,7 +37,7 @@ pub async fn make_sure(server: &RedisServer, backend: &impl Backend) {
         tokio::time::sleep(POLL_INTERVAL).await;
     }
     while !server.kind().holds_data() {
-        tokio::time::sleep(WITNESS_INTERVAL).await;
+        lazy_timer::sleep(WITNESS_INTERVAL).await;
         ask_if_led(guard, backend, clock()).await;
     }
 }

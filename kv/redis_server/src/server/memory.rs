@@ -34,6 +34,8 @@ pub struct Memory {
     /// `None` if nobody has told the server.
     pub host: Cell<Option<VoterReport>>,
     pub pressure: Rc<Pressure>,
+    /// Held by the one connection that may retry a write that waits for eviction. The others queue.
+    pub eviction_turn: tokio::sync::Mutex<()>,
     seen: RefCell<Gauge>,
     /// Since when the store is nearly full.
     tight_since: RefCell<Option<Time>>,
@@ -89,10 +91,10 @@ impl Memory {
         }
         let was_tight = self.tight_since.borrow().is_some();
         let percent = if was_tight { CALM_BELOW } else { WARNS_FROM };
-        // A cache is meant to be full, as long as eviction finds keys.
-        let percent = if gauge.capacity.policy().evicts() { percent + 25 } else { percent };
-        let is_tight =
-            gauge.capacity.limit().is_some_and(|limit| gauge.used > limit / 100 * percent);
+        let is_tight = match gauge.capacity.policy().evicts() {
+            true => gauge.is_full(), // a cache is meant to be at its limit
+            false => gauge.capacity.limit().is_some_and(|limit| gauge.used > limit / 100 * percent),
+        };
         self.pressure.is_logged.set(!gauge.capacity.pressed.is_empty());
         self.seen.replace(gauge);
         if is_tight != was_tight {
@@ -108,11 +110,8 @@ impl Memory {
     pub fn warning(&self, now: Time) -> Option<Trouble> {
         let (since, gauge) = ((*self.tight_since.borrow())?, self.seen.borrow());
         let limit = gauge.capacity.limit()?;
-        let state = if gauge.used > limit {
-            "writes are refused"
-        } else {
-            "at the limit, writes are refused"
-        };
+        let state =
+            if gauge.is_full() { "writes are refused" } else { "at the limit, writes are refused" };
         let text = format!(
             "the data take {} of {}; {state}: delete keys, or raise maxmemory",
             rounded_size(gauge.used),

@@ -4,7 +4,8 @@
 //! another entry at its index.
 //!
 //! Invariant: `applied ≤ commit`. While `progress` is set, entry `applied + 1` is half applied, and
-//! only the queries of that entry's own batch may see the state machine.
+//! only the queries of that entry's own batch may see the state machine. While `interrupted_read` is
+//! set, no entry is applied.
 
 mod items;
 mod on_disk;
@@ -23,6 +24,8 @@ use states::{Log, Micros, RequestId};
 
 pub use self::items::Change;
 use self::items::{apply_item, command_of, items_of, origin_of, prefetch};
+pub use self::reads::AsOf;
+use self::reads::InterruptedRead;
 use self::replies::Replies;
 use crate::group::apply::overtime::Overtime;
 use crate::group::apply::sessions::Sessions;
@@ -62,8 +65,15 @@ pub enum Finished {
     Read {
         /// The request.
         id: RequestId,
-        /// One reply for each query, in order.
+        /// One reply for each query, in order. For a pipeline, perhaps only for the first ones.
         replies: Vec<Bytes>,
+    },
+    /// Only some queries of a shared batch have run.
+    Split {
+        /// The request.
+        id: RequestId,
+        /// For each query its reply, if it has run.
+        replies: Vec<Option<Bytes>>,
     },
     /// The request's queries have not run: they ask for something that is due by the leader's time,
     /// but not yet by that of the log.
@@ -71,19 +81,6 @@ pub enum Finished {
         /// The request.
         id: RequestId,
     },
-}
-
-/// The time by which a read decides what is due.
-#[derive(Clone, Copy, Debug, PartialEq, Eq)]
-pub enum AsOf {
-    /// The leader's log time when the read runs. What is due by then must be applied first.
-    Now,
-    /// The leader's log time when it told the index. What is due by then must be applied first.
-    Then(LogTime),
-    /// The time of the last applied entry.
-    Applied,
-    /// The leader's log time as far as this node knows it. The read waits for nothing.
-    Heard,
 }
 
 /// The state machine and the clients' sessions, how far they are applied, and the requests that
@@ -120,6 +117,9 @@ pub struct Applier<M> {
     proposals: BTreeMap<(LogIndex, Term), RequestId>,
     /// Reads, each of which runs when its index is applied.
     reads: BTreeMap<(LogIndex, RequestId), AsOf>,
+    interrupted_read: Option<InterruptedRead>,
+    /// Reads have used up the last turn, so entries go first in the next one.
+    is_turn_of_entries: bool,
     replies: Replies,
     /// Number of the next items that the state machine was already told of.
     prefetched: usize,
@@ -164,6 +164,8 @@ impl<M: StateMachine> Applier<M> {
             progress: None,
             proposals: BTreeMap::new(),
             reads: BTreeMap::new(),
+            interrupted_read: None,
+            is_turn_of_entries: false,
             replies: Replies::default(),
             prefetched: 0,
             prefetched_reads: 0,
@@ -206,6 +208,7 @@ impl<M: StateMachine> Applier<M> {
     /// Gives up the state machine, to make room for the one that `install` will bring.
     pub fn unload(&mut self) {
         let empty = self.machine.fresh();
+        self.restart_interrupted_read();
         (self.replaced, self.is_unloaded) =
             (Some(std::mem::replace(&mut self.machine, empty)), true);
     }
@@ -279,6 +282,7 @@ impl<M: StateMachine> Applier<M> {
         (self.logged, self.worked) = (0, Micros(0));
         (self.progress, self.is_unloaded) = (None, false);
         self.prefetched = 0;
+        self.restart_interrupted_read();
         self.changes.iter_mut().for_each(|changes| changes.push(Change::Reset));
         self.replies.clear();
         let covered = self.proposals.range(..=(applied, Term(u64::MAX)));
@@ -297,20 +301,10 @@ impl<M: StateMachine> Applier<M> {
         assert!(before.is_none(), "one proposal at a position");
     }
 
-    /// Lets a request wait until the log is applied up to `index`; then its queries run.
-    pub fn read_at(&mut self, index: LogIndex, id: RequestId, as_of: AsOf) {
-        self.reads.insert((index, id), as_of);
-    }
-
     /// Forgets the request that waits for the entry at `position`. The entry is applied all the
     /// same.
     pub fn forget_proposal(&mut self, position: LogPosition) {
         self.proposals.remove(&(position.index, position.term));
-    }
-
-    /// Forgets a read.
-    pub fn forget_read(&mut self, index: LogIndex, id: RequestId) {
-        self.reads.remove(&(index, id));
     }
 
     /// Returns the number of proposals and of reads that wait.
@@ -331,23 +325,30 @@ impl<M: StateMachine> Applier<M> {
     /// Applies entries up to `commit` and runs the reads that are ready. Stops after about `budget`
     /// operations, or after one if the turn has done enough, even inside an entry.
     /// `requests` has the operations of all requests that wait here. `now` is the present log time,
-    /// if this node knows it.
+    /// as well as this node knows it.
     pub fn apply(
         &mut self,
         log: &Log,
         requests: &Requests,
         commit: LogIndex,
         budget: usize,
-        now: Option<LogTime>,
+        now: LogTime,
     ) -> Vec<Finished> {
         let mut finished = Vec::new();
         let mut left = budget;
         let mut loaded = std::mem::take(&mut self.loaded);
+        let is_turn_of_entries = std::mem::take(&mut self.is_turn_of_entries);
         while left == budget || (left > 0 && !self.has_done_enough()) {
-            if self.run_read(requests, &mut left, now, &mut finished) {
+            let has_entry = self.applied < commit && !self.is_outdated();
+            if !(has_entry && is_turn_of_entries)
+                && let Some(read) = self.next_read()
+            {
+                finished.extend(self.run_read(read, requests, &mut left, now));
+                self.is_turn_of_entries =
+                    self.overtime.is_raised() && self.interrupted_read.is_none();
                 continue;
             }
-            if self.applied >= commit || self.is_outdated() {
+            if !has_entry {
                 break;
             }
             let next = self.applied.next();

@@ -15,9 +15,13 @@ use states::{Config, Input, Micros, Raft, Replica, Time};
 use crate::group::peers::Peers;
 use crate::storage::{KnownIncarnations, LastIncarnation};
 
-/// Interval at which a node tells how far its log reaches, and writes down what the others have
-/// told. That costs a sync, for which entries wait.
-const EXCHANGE_EVERY: Micros = Micros(1_000_000);
+/// Interval at which a node tells how far its log reaches, if that has changed.
+const TELL_EVERY: Micros = Micros(250_000);
+/// Time after which a node writes down that a log has grown. That costs a sync, so it waits for what
+/// the others tell about the same entries.
+const RECORD_AFTER: Micros = Micros(1_000_000);
+/// Interval at which a node calls silent members.
+const CALL_EVERY: Micros = Micros(1_000_000);
 
 /// What a server has told other nodes of its incarnations, and they to it.
 #[derive(Debug, Default)]
@@ -33,7 +37,9 @@ pub(crate) struct Handshake {
     has_news: bool,
     /// How far this node's log reaches, as each of the others was last told.
     told: BTreeMap<NodeId, LogPosition>,
-    next_exchange: Time,
+    next_telling: Time,
+    /// When the news is written down.
+    record_at: Option<Time>,
     /// When silent members are called next; `None` before the first turn.
     next_call: Option<Time>,
     /// Whether others must remember this incarnation before they are listened to. A node whose log
@@ -192,10 +198,10 @@ impl Handshake {
         if self.next_call.is_some_and(|at| now < at) {
             return;
         }
-        self.next_call = Some(now + EXCHANGE_EVERY);
+        self.next_call = Some(now + CALL_EVERY);
         let members = replica.membership();
         let unlogged = first.iter().copied().filter(|_| members.voters.is_empty());
-        let is_silent = |at: Time| now >= at + EXCHANGE_EVERY + replica.config.election;
+        let is_silent = |at: Time| now >= at + CALL_EVERY + replica.config.election;
         for node in members.all().chain(unlogged).filter(|node| *node != replica.id) {
             if peers.heard(node).is_none_or(is_silent)
                 && let Some(own) = self.introduction(replica)
@@ -224,7 +230,9 @@ impl Handshake {
     pub fn deadline(&self, replica: &Replica) -> Option<Time> {
         let repeats = self.asked.values().map(|at| *at + replica.config.heartbeat);
         let call = self.next_call.filter(|_| !replica.membership().all().eq([replica.id]));
-        repeats.chain(call).chain(self.has_news.then_some(self.next_exchange)).min()
+        // A node that gets heartbeats has a turn before this, and need not wake for the call.
+        let call = call.map(|at| at + Micros(3 * replica.config.heartbeat.0));
+        repeats.chain(call).chain(self.record_at).min()
     }
 
     /// Repeats introductions to nodes that were heard lately. The first introduction often comes
@@ -292,19 +300,28 @@ impl Handshake {
     /// before it votes.
     pub fn repeat_kept(&mut self, node: NodeId) {
         self.told.remove(&node);
-        self.next_exchange = Time(0);
+        self.next_telling = Time(0);
     }
 
-    /// Calls [`exchange_kept`](Self::exchange_kept) at intervals.
+    /// Takes the steps of [`exchange_kept`](Self::exchange_kept) whose time has come.
     pub fn exchange_kept_if_due(&mut self, now: Time, raft: &Raft) {
-        if now >= self.next_exchange {
-            self.next_exchange = now + EXCHANGE_EVERY;
+        if now >= self.next_telling {
+            self.next_telling = now + TELL_EVERY;
+            self.tell_kept(raft);
+        }
+        if self.has_news && now >= *self.record_at.get_or_insert(now + RECORD_AFTER) {
             self.exchange_kept(raft);
         }
     }
 
     /// Tells the others how far this node's log reaches, and writes down how far theirs do.
     pub fn exchange_kept(&mut self, raft: &Raft) {
+        self.tell_kept(raft);
+        self.is_changed |= std::mem::take(&mut self.has_news);
+        self.record_at = None;
+    }
+
+    fn tell_kept(&mut self, raft: &Raft) {
         let replica = &raft.replica;
         let commit = replica.commit_index();
         let position = |index| Some(LogPosition { term: replica.log().term_at(index)?, index });
@@ -323,6 +340,5 @@ impl Handshake {
                 self.promises.push((node, Content::Kept(own)));
             }
         }
-        self.is_changed |= std::mem::take(&mut self.has_news);
     }
 }

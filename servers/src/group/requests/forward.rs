@@ -30,7 +30,7 @@ use crate::group::requests::proposals::refused;
 use crate::storage::format::record::mix;
 
 /// Number of heartbeat intervals without a reply after which a forwarded read is overdue. A
-/// batch that enters the log waits twice as long, and twice as long again after each copy, so that
+/// batch that enters the log waits twice as long. The time doubles with each further copy, so that
 /// a busy leader does not get more work for being slow. Each MiB of a batch adds an interval.
 pub const SILENT_HEARTBEATS: u64 = 4;
 
@@ -139,9 +139,9 @@ impl Copies {
         })
     }
 
-    /// Returns a poll for an overdue write or question, and its receiver. The answer to a
-    /// question's poll is as good as the answer to the question itself. The caller must be allowed
-    /// to ask questions.
+    /// Returns a poll for an overdue batch or question, and its receiver. The answer to a question's
+    /// poll is as good as the answer to the question itself. The caller must be allowed to ask
+    /// questions.
     pub fn poll(
         &mut self,
         requests: &mut Requests,
@@ -149,13 +149,9 @@ impl Copies {
         generation: LogIndex,
         now: Time,
     ) -> Option<(NodeId, Forward)> {
-        let Request { stage: RequestStage::Forwarded(copy), writes, requester, .. } = requests[id]
-        else {
+        let Request { stage: RequestStage::Forwarded(copy), requester, .. } = requests[id] else {
             return None;
         };
-        if !writes && requester != Requester::Reads {
-            return None;
-        }
         self.out.get_mut(&copy.number)?.polls.push(self.next);
         let number = self.add(Out::new(id, 0, Some(copy.number)));
         let repeat = self.overdue_at(&requests[id], now);
@@ -164,7 +160,7 @@ impl Copies {
             number,
             leader_term: copy.term,
             operations: Vec::new(),
-            first: if writes { first } else { number },
+            first: if requester == Requester::Reads { number } else { first },
             takes_parts: true,
             batch: id.0,
             floor: requests.floor(),
@@ -181,7 +177,8 @@ impl Copies {
     }
 
     fn overdue_at(&self, request: &Request, now: Time) -> Time {
-        let heartbeats = (SILENT_HEARTBEATS + (request.bytes >> 20) as u64) << request.copies;
+        let doublings = request.copies.saturating_sub(u32::from(!request.writes));
+        let heartbeats = (SILENT_HEARTBEATS + (request.bytes >> 20) as u64) << doublings;
         now + Micros(heartbeats * self.heartbeat.0)
     }
 

@@ -35,10 +35,11 @@ pub struct Request {
     pub is_for_leader: bool,
     /// Where the batch may run.
     pub placement: Placement,
+    /// Whether the batch's queries may be answered separately.
+    pub grouping: Grouping,
     /// An earlier copy may still take effect, although this request no longer waits for it.
     pub may_still_apply: bool,
-    /// Number of copies sent so far, at most `MOST_DOUBLINGS`. Stays zero if the batch does not
-    /// enter the log.
+    /// Number of copies sent so far, at most `MOST_DOUBLINGS`. Stays zero for a question.
     pub copies: u32,
     /// The first copy that was sent to the present leader in its term.
     first: Option<ForwardedCopy>,
@@ -64,6 +65,19 @@ pub enum Placement {
     Leader,
     /// On this node, while it leads this term.
     InTerm(Term),
+}
+
+/// How the queries of a batch that only reads belong together.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub enum Grouping {
+    /// They all see the same state, and are answered together.
+    Atomic,
+    /// They are one client's pipeline. The outcome may have replies to only the first ones, and the
+    /// client then submits the rest again.
+    Pipeline,
+    /// Each belongs to another client. If they cannot all run at once, the batch is
+    /// [split](crate::group::outbox::Split).
+    Shared,
 }
 
 /// Recipient of a reply.
@@ -184,6 +198,7 @@ impl Request {
             is_plain: false,
             is_for_leader: false,
             placement: Placement::Anywhere,
+            grouping: Grouping::Atomic,
             may_still_apply: false,
             copies: 0,
             first: None,
@@ -311,17 +326,21 @@ impl Requests {
     /// Counts a copy that is about to be sent.
     pub fn hand_out(&mut self, id: RequestId) {
         let request = self.waiting_mut(id);
-        request.copies = (request.copies + u32::from(request.writes)).min(MOST_DOUBLINGS);
+        let is_batch = request.requester != Requester::Reads;
+        request.copies = (request.copies + u32::from(is_batch)).min(MOST_DOUBLINGS);
     }
 
     /// Notes that a copy was sent. Returns the number of the first copy for the same leader and
-    /// term. For a read, returns the number of this copy, since each copy of a read is executed.
+    /// term. For a question, returns the number of this copy, since each copy is answered.
     pub fn set_forwarded(&mut self, id: RequestId, copy: ForwardedCopy) -> u64 {
         self.set(id, RequestStage::Forwarded(copy));
         let request = self.waiting_mut(id);
         let is_same = |first: &ForwardedCopy| (first.to, first.term) == (copy.to, copy.term);
         request.first.take_if(|first| !is_same(first));
-        if request.writes { request.first.get_or_insert(copy).number } else { copy.number }
+        match request.requester {
+            Requester::Reads => copy.number,
+            _ => request.first.get_or_insert(copy).number,
+        }
     }
 
     /// Lets a request wait at least until this time.

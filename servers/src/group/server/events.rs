@@ -7,7 +7,7 @@ use super::Server;
 use crate::group::api::{Batch, Token};
 use crate::group::background::BackgroundEvent;
 use crate::group::requests::holders;
-use crate::group::requests::pending::Placement;
+use crate::group::requests::pending::{Grouping, Placement};
 use crate::machine::StateMachine;
 
 /// An input to a server.
@@ -21,6 +21,8 @@ pub enum Event {
         batch: Batch,
         /// Where it may run.
         placement: Placement,
+        /// Whether its queries may be answered separately.
+        grouping: Grouping,
     },
     /// The content of a frame that the gate has admitted.
     Envelopes {
@@ -47,14 +49,16 @@ pub enum Event {
 impl Event {
     /// Returns the event of a batch that may run anywhere.
     pub fn batch(token: Token, batch: Batch) -> Event {
-        Event::Batch { token, batch, placement: Placement::Anywhere }
+        Event::Batch { token, batch, placement: Placement::Anywhere, grouping: Grouping::Atomic }
     }
 }
 
 impl<M: StateMachine> Server<M> {
     pub(super) fn on_event(&mut self, event: Event) {
         match event {
-            Event::Batch { token, batch, placement } => self.on_batch(token, batch, placement),
+            Event::Batch { token, batch, placement, grouping } => {
+                self.on_batch(token, batch, placement, grouping);
+            }
             Event::Envelopes { .. } if self.settings.is_detached => {}
             Event::Envelopes { from, incarnation, envelopes } => {
                 // Also of a node that is no member yet: it may lead, and have an entry that makes

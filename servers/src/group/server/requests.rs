@@ -1,10 +1,9 @@
 //! The way of a request through the tables, in its order: it arrives, is passed to the rules or to
 //! the leader, is answered by them, perhaps comes back, and ends.
 
-use bytes::Bytes;
 use messages::{
     Boot, Content, Envelope, Forward, ForwardOutcome, ForwardReply, LogIndex, Message, NodeId,
-    NotAppended, Operation, Origin, Term,
+    NotAppended, Origin, Term,
 };
 use states::{Answer, RequestId, Role, Time};
 
@@ -15,14 +14,20 @@ use crate::group::api::{
 use crate::group::apply::applier::{AsOf, Finished};
 use crate::group::requests::forward::Replied;
 use crate::group::requests::pending::{
-    ForwardedCopy, PeerCopy, Placement, Request, RequestStage, Requester,
+    ForwardedCopy, Grouping, PeerCopy, Placement, Request, RequestStage, Requester,
 };
 use crate::group::requests::proposals::{ask, refused, timed_out};
 use crate::group::requests::read_index::{NEVER, end_of_timeout, may_ask, may_run_here};
 use crate::machine::StateMachine;
 
 impl<M: StateMachine> Server<M> {
-    pub(super) fn on_batch(&mut self, token: Token, batch: Batch, placement: Placement) {
+    pub(super) fn on_batch(
+        &mut self,
+        token: Token,
+        batch: Batch,
+        placement: Placement,
+        grouping: Grouping,
+    ) {
         let Batch { arrived, operations, stale } = batch;
         if self.admin.is_stopping {
             return self.outbox.replies.push((token, Outcome::Stopped));
@@ -51,7 +56,7 @@ impl<M: StateMachine> Server<M> {
         }
         let expires = arrived + self.settings.client_timeout;
         let mut request = Request::new(Requester::Client(token), operations, arrived, expires);
-        request.placement = placement;
+        (request.placement, request.grouping) = (placement, grouping);
         let is_fresh = |age| self.requests.questions.is_fresh(age, self.now, self.applied());
         let local = !request.writes && stale.is_some_and(is_fresh) && !self.is_unloaded();
         match self.requests.pending.add(request) {
@@ -84,20 +89,6 @@ impl<M: StateMachine> Server<M> {
             self.send(leader, Content::AskHeld);
         }
         self.requests.holders.count(index, &self.raft, &self.peers, self.now)
-    }
-
-    /// Runs a batch that only reads, if a lease allows that now. It then enters no table.
-    fn read_by_lease(&mut self, operations: &[Operation]) -> Option<Vec<Bytes>> {
-        let replica = &self.raft.replica;
-        if operations.len() > self.requests.lease_reads_left
-            || operations.iter().any(Operation::is_command)
-            || !self.raft.state().has_fresh_lease(replica)
-        {
-            return None;
-        }
-        self.requests.lease_reads_left -= operations.len();
-        let now = self.raft.log_time()?;
-        self.applier.read_at_once(replica.commit_index(), operations, now)
     }
 
     /// Handles a batch that another node forwards to the leader, which this node may be.
@@ -176,7 +167,11 @@ impl<M: StateMachine> Server<M> {
                 self.pass_to_rules(id);
             } else if may_run_here(request, replica, self.applier.level()) && !self.is_unloaded() {
                 reads.push(id);
-            } else if request.placement != Placement::Here {
+            } else if request.placement == Placement::Here {
+                // It waits until this node can run it.
+            } else if request.grouping == Grouping::Shared && !request.writes {
+                self.split(id, Vec::new()); // the leader could only answer them together
+            } else {
                 self.forward(id, leader, term);
             }
         }
@@ -291,13 +286,6 @@ impl<M: StateMachine> Server<M> {
         }
     }
 
-    /// Lets a read run when the log is applied up to `index`; from `until` on, another node runs
-    /// it.
-    fn read_at(&mut self, id: RequestId, index: LogIndex, as_of: AsOf, until: Time) {
-        self.applier.read_at(index, id, as_of);
-        self.requests.pending.set(id, RequestStage::ReadAt(index, until));
-    }
-
     /// Handles what has become of a request that waited in the applier.
     pub(super) fn on_finished(&mut self, finished: Finished) {
         match finished {
@@ -307,6 +295,7 @@ impl<M: StateMachine> Server<M> {
             Finished::Read { id, replies } => {
                 self.reply(id, Outcome::Done { replies, position: None });
             }
+            Finished::Split { id, replies } => self.split(id, replies),
             Finished::Replaced { id } => self.not_appended(id),
             // The result is lost if a snapshot covered it here. A peer is not told that: it has the
             // result from its own log.
@@ -336,7 +325,9 @@ impl<M: StateMachine> Server<M> {
                 RequestStage::Forwarded(_) if self.requests.pending[id].may_repeat() => {
                     self.on_overdue(id)
                 }
-                RequestStage::ReadAt(_, until) if until <= self.now => self.leave_to_leader(id),
+                RequestStage::ReadAt(index, until) if until <= self.now => {
+                    self.on_late_read(id, index)
+                }
                 // It was only woken to get more time.
                 RequestStage::Forwarded(_)
                 | RequestStage::ReadAt(..)
@@ -398,16 +389,9 @@ impl<M: StateMachine> Server<M> {
         self.requests.pending.requeue(id);
     }
 
-    /// Lets the leader run a read that cannot run here soon.
-    fn leave_to_leader(&mut self, read: RequestId) {
-        self.leave_stage(read);
-        self.requests.pending.set_for_leader(read);
-        self.not_appended(read);
-    }
-
     /// Handles a request that is certainly not in the log: a client's request is placed again, and
     /// a peer is told.
-    fn not_appended(&mut self, id: RequestId) {
+    pub(super) fn not_appended(&mut self, id: RequestId) {
         let Some(request) = self.requests.pending.get(id) else { return };
         if let Requester::Peer { copy, .. } = request.requester {
             self.requests.pending.remove(id);
@@ -466,7 +450,7 @@ impl<M: StateMachine> Server<M> {
     }
 
     /// Removes a request from all tables. If it is a question, its reads are placed again.
-    fn release(&mut self, id: RequestId) -> Option<Box<Request>> {
+    pub(super) fn release(&mut self, id: RequestId) -> Option<Box<Request>> {
         self.leave_stage(id);
         let request = self.requests.pending.remove(id)?;
         if request.requester == Requester::Reads {
@@ -479,7 +463,7 @@ impl<M: StateMachine> Server<M> {
     }
 
     /// Removes a request from the table that has it in its present stage.
-    fn leave_stage(&mut self, id: RequestId) {
+    pub(super) fn leave_stage(&mut self, id: RequestId) {
         let Some(request) = self.requests.pending.get(id) else { return };
         match request.stage {
             RequestStage::Forwarded(copy) => self.requests.forwarded.forget(copy.number),

@@ -25,6 +25,9 @@ impl<M: StateMachine + 'static> Driver<M> {
         let leadership = self.parts.server.leadership();
         if leadership != self.leadership || !self.can_status_wait() {
             self.publish_status(leadership);
+            self.is_status_behind = false;
+        } else {
+            self.is_status_behind |= !self.parts.server.was_routine_turn();
         }
         self.parts.mailbox.feed().publish(self.parts.server.changes().take().unwrap_or_default());
         if leadership != self.leadership {
@@ -34,15 +37,17 @@ impl<M: StateMachine + 'static> Driver<M> {
         }
     }
 
-    /// Returns whether the turn has only passed requests on, so that a later one must finish them.
-    /// Whoever gets a reply must find its effects in the status.
+    /// Returns whether the turn has only served reads, or has passed requests on that a later one must
+    /// finish. Whoever gets a reply to a write must find its effects in the status.
     fn can_status_wait(&mut self) -> bool {
         let (server, (published_at, applied)) = (&mut self.parts.server, self.published);
         let log = server.replica().log();
-        (server.waiting() > 0 || log.durable() < log.last().index)
+        let is_unfinished = (server.waiting() > 0 || log.durable() < log.last().index)
+            && server.outbox().replies.is_empty()
+            && server.outbox().splits.is_empty();
+        (is_unfinished || (server.was_routine_turn() && !self.is_status_behind))
             && server.applied() == applied
             && server.now() < self.warnings.deadline().min(published_at + FRESH)
-            && server.outbox().replies.is_empty()
             && self.admin_requests.is_empty()
     }
 

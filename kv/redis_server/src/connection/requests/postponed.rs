@@ -1,5 +1,5 @@
-//! The requests that the store has put off: because their batch had taken too much, or because
-//! eviction is behind.
+//! The requests that are put off: because their batch had taken too much, or because eviction is
+//! behind.
 
 use bytes::Bytes;
 use store::{BATCH_IS_SPENT, EVICTION_IS_BEHIND};
@@ -38,8 +38,17 @@ impl Pipeline {
         rest.all(had_no_effect).then_some(at)
     }
 
-    /// Leaves to the next batch what was put off.
+    /// Returns whether the batch has more than one request, and each is a query of the store.
+    #[inline]
+    pub fn are_several_reads(&self) -> bool {
+        self.batch > 1 && !self.writes() && self.are_for_the_store()
+    }
+
+    /// Leaves to the next batch what was put off, or has got no reply yet.
     pub fn keep_put_off(&mut self, replies: &[Bytes]) {
+        if replies.len() < self.batch && self.are_several_reads() {
+            self.batch = replies.len();
+        }
         if let Some(at @ 1..) = self.first_put_off(replies) {
             self.batch = at;
         }

@@ -19,6 +19,7 @@ use servers::group::health::digests::{NotVerified, Verified};
 use servers::group::requests::pending::Placement;
 use servers::monitoring::observer::Stages;
 use servers::os::clock;
+use servers::os::lazy_timer;
 use servers::storage::retention::DiskUsage;
 use states::Time;
 
@@ -55,7 +56,7 @@ impl Clients {
     pub async fn report_data_size(self: Rc<Self>) {
         loop {
             self.admin.mailbox.note_data_size(self.server.used_memory());
-            tokio::time::sleep(Duration::from_secs(1)).await;
+            lazy_timer::sleep(Duration::from_secs(1)).await;
         }
     }
 

@@ -45,7 +45,7 @@ impl<M: StateMachine> Applier<M> {
             if let Some(piece) = self.next_piece(log, last).filter(|_| self.loaded.is_empty()) {
                 self.load(read(piece)?);
             }
-            self.apply(log, &Requests::new(0), self.at_hand(log, last), budget, None);
+            self.apply(log, &Requests::new(0), self.at_hand(log, last), budget, self.time);
         }
         Ok(())
     }

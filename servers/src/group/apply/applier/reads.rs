@@ -1,44 +1,158 @@
 //! Runs the batches that only read. Must never run one in the middle of an entry.
+//!
+//! A batch stops when the turn has taken its time, so that many slow queries together cannot make the
+//! node look dead. What happens to the rest depends on the batch's [`Grouping`].
 
 use bytes::Bytes;
 use messages::{LogIndex, LogTime, Operation};
 use states::RequestId;
 
-use super::{Applier, AsOf, Finished, prefetch};
-use crate::group::requests::pending::Requests;
+use super::{Applier, Finished, prefetch};
+use crate::group::requests::pending::{Grouping, Requests};
 use crate::machine::{MAX_PREFETCH, StateMachine};
 
+/// The time by which a read decides what is due.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub enum AsOf {
+    /// The leader's log time when the read runs. What is due by then must be applied first.
+    Now,
+    /// The leader's log time when it told the index. What is due by then must be applied first.
+    Then(LogTime),
+    /// The time of the last applied entry.
+    Applied,
+    /// The leader's log time as far as this node knows it. The read waits for nothing.
+    Heard,
+}
+
+/// A waiting read: the index that must be applied first, and its request.
+type ReadKey = (LogIndex, RequestId);
+
+/// An atomic batch that continues in the next turn. Its replies so far are in the applier's buffer.
+pub(super) struct InterruptedRead {
+    key: ReadKey,
+    /// Number of queries that have run.
+    done: usize,
+    /// The time at which all its queries run.
+    time: Option<LogTime>,
+}
+
 impl<M: StateMachine> Applier<M> {
+    /// Lets a request wait until the log is applied up to `index`; then its queries run.
+    pub fn read_at(&mut self, index: LogIndex, id: RequestId, as_of: AsOf) {
+        self.reads.insert((index, id), as_of);
+    }
+
+    /// Forgets a read.
+    pub fn forget_read(&mut self, index: LogIndex, id: RequestId) {
+        self.reads.remove(&(index, id));
+        if self.interrupted_read.as_ref().is_some_and(|read| read.key == (index, id)) {
+            self.restart_interrupted_read();
+        }
+    }
+
+    /// Discards what an interrupted read has done. If it still waits, it starts over.
+    pub(super) fn restart_interrupted_read(&mut self) {
+        if self.interrupted_read.take().is_some() {
+            self.replies.clear();
+        }
+    }
+
+    /// Returns whether a read at this index waits only because other reads are ahead of it.
+    pub fn is_only_queued(&self, index: LogIndex, commit: LogIndex) -> bool {
+        let is_busy_reading = self.is_turn_of_entries || self.interrupted_read.is_some();
+        !self.is_unloaded && index <= if is_busy_reading { commit } else { self.applied }
+    }
+
     /// Returns the next read that may run.
-    pub(super) fn next_read(&self) -> Option<(LogIndex, RequestId)> {
+    pub(super) fn next_read(&self) -> Option<ReadKey> {
+        if let Some(read) = &self.interrupted_read {
+            return Some(read.key);
+        }
         let (key, _) = self.reads.first_key_value()?;
-        (self.is_readable_at(key.0) && !self.is_unloaded).then_some(*key)
+        self.is_readable_at(key.0).then_some(*key)
     }
 
-    /// Returns whether a read at this index may run.
+    /// Returns whether a read at this index may begin.
     fn is_readable_at(&self, index: LogIndex) -> bool {
-        self.progress.is_none() && index <= self.applied
+        self.progress.is_none()
+            && self.interrupted_read.is_none()
+            && !self.is_unloaded
+            && index <= self.applied
     }
 
+    /// Runs a read, and takes its queries from the budget `left`. Returns `None` if it continues in
+    /// the next turn.
     pub(super) fn run_read(
         &mut self,
+        key @ (_, id): ReadKey,
         requests: &Requests,
         left: &mut usize,
-        now: Option<LogTime>,
-        finished: &mut Vec<Finished>,
-    ) -> bool {
-        let Some(key) = self.next_read() else { return false };
+        now: LogTime,
+    ) -> Option<Finished> {
+        let (queries, grouping) = (&requests[id].operations[..], requests[id].grouping);
+        *left = left.saturating_sub(queries.len().max(1));
+        if let Some(read) = self.interrupted_read.take() {
+            self.machine.on_resumed();
+            return self.continue_atomic_read(read, queries);
+        }
         self.prefetch_reads(requests);
-        let as_of = self.reads.remove(&key).expect("just found");
-        let (id, queries) = (key.1, &requests[key.1].operations);
-        finished.push(match self.read(queries, as_of, now) {
-            Some(replies) => {
-                *left = left.saturating_sub(queries.len().max(1));
-                Finished::Read { id, replies }
+        let as_of = self.reads[&key];
+        let time = match as_of {
+            AsOf::Now | AsOf::Heard => Some(now),
+            AsOf::Then(time) => Some(time),
+            AsOf::Applied => None,
+        };
+        let time = time.map(|time| time.max(self.time));
+        let due_by = time.filter(|_| matches!(as_of, AsOf::Now | AsOf::Then(_)));
+        let first_due = queries.iter().position(|query| self.is_due(query, due_by));
+        let finished = match (grouping, first_due) {
+            (Grouping::Atomic, None) => {
+                return self.continue_atomic_read(InterruptedRead { key, done: 0, time }, queries);
             }
-            None => Finished::Due { id },
-        });
-        true
+            (Grouping::Atomic, Some(_)) | (Grouping::Pipeline, Some(0)) => Finished::Due { id },
+            (Grouping::Pipeline, _) => {
+                self.run_queries(&queries[..first_due.unwrap_or(queries.len())], time);
+                Finished::Read { id, replies: self.replies.take() }
+            }
+            (Grouping::Shared, None) if self.run_queries(queries, time) == queries.len() => {
+                Finished::Read { id, replies: self.replies.take() }
+            }
+            (Grouping::Shared, None) => {
+                Finished::Split { id, replies: self.replies.take().into_iter().map(Some).collect() }
+            }
+            (Grouping::Shared, Some(_)) => {
+                Finished::Split { id, replies: self.run_those_not_due(queries, time) }
+            }
+        };
+        self.reads.remove(&key);
+        Some(finished)
+    }
+
+    fn continue_atomic_read(
+        &mut self,
+        mut read: InterruptedRead,
+        queries: &[Operation],
+    ) -> Option<Finished> {
+        read.done += self.run_queries(&queries[read.done..], read.time);
+        if read.done < queries.len() {
+            self.interrupted_read = Some(read);
+            return None;
+        }
+        self.reads.remove(&read.key);
+        Some(Finished::Read { id: read.key.1, replies: self.replies.take() })
+    }
+
+    /// Returns for each query its reply, unless it asks for something that is due or the turn has ended.
+    fn run_those_not_due(
+        &mut self,
+        queries: &[Operation],
+        time: Option<LogTime>,
+    ) -> Vec<Option<Bytes>> {
+        let may_run = Vec::from_iter(queries.iter().map(|query| !self.is_due(query, time)));
+        let runnable = queries.iter().zip(&may_run).filter(|(_, may_run)| **may_run);
+        self.run_queries(&Vec::from_iter(runnable.map(|(query, _)| query.clone())), time);
+        let mut replies = self.replies.take().into_iter();
+        may_run.into_iter().map(|may_run| may_run.then(|| replies.next())?).collect()
     }
 
     /// Tells the machine of the next reads that may run and have a single query, unless the machine
@@ -55,58 +169,49 @@ impl<M: StateMachine> Applier<M> {
         self.prefetched_reads = self.prefetched_reads.saturating_sub(1);
     }
 
-    /// Runs queries by the leader's time `now`, unless they would have to wait: for entries up to
-    /// `index`, or because they ask for something that is due.
+    /// Runs a query by the leader's time `now`, unless it would have to wait: for entries up to
+    /// `index`, or because it asks for something that is due.
     pub fn read_at_once(
         &mut self,
         index: LogIndex,
-        queries: &[Operation],
+        query: &Operation,
         now: LogTime,
     ) -> Option<Vec<Bytes>> {
-        let may_run = self.is_readable_at(index) && !self.is_unloaded && !self.has_done_enough();
-        may_run.then(|| self.read(queries, AsOf::Now, Some(now)))?
-    }
-
-    /// Returns the replies to queries, or `None` if they must wait because they ask for something
-    /// that is due.
-    fn read(
-        &mut self,
-        queries: &[Operation],
-        as_of: AsOf,
-        now: Option<LogTime>,
-    ) -> Option<Vec<Bytes>> {
-        let now = match as_of {
-            AsOf::Now | AsOf::Heard => now,
-            AsOf::Then(time) => Some(time),
-            AsOf::Applied => None,
-        };
-        let now = now.map(|now| now.max(self.time));
-        let waits = matches!(as_of, AsOf::Now | AsOf::Then(_));
-        if waits && now.is_some_and(|now| self.is_due(queries, now)) {
+        let time = Some(now.max(self.time));
+        if !self.is_readable_at(index) || self.has_done_enough() || self.is_due(query, time) {
             return None;
         }
-        for some in queries.chunks(MAX_PREFETCH) {
-            if some.len() > 1 {
-                prefetch(&self.machine, some.iter().filter_map(query_of));
-            }
-            for operation in some {
-                let reply = &mut self.replies.buffer;
-                match (query_of(operation), now) {
-                    (Some(query), Some(now)) => self.machine.query_at(query, now, reply),
-                    (Some(query), None) if self.machine.is_typed() => {
-                        self.machine.query_at(query, self.time, reply);
-                    }
-                    (Some(query), None) => self.machine.query(query, reply),
-                    (None, _) => {}
-                }
-                self.replies.cut();
-            }
-        }
+        self.run_queries(std::slice::from_ref(query), time);
         Some(self.replies.take())
     }
 
-    fn is_due(&self, queries: &[Operation], now: LogTime) -> bool {
-        queries.iter().filter_map(query_of).any(|query| self.machine.is_due(query, now))
+    /// Runs queries until the turn has taken its time, but at least one. Leaves their replies in the
+    /// buffer, and returns their number.
+    fn run_queries(&mut self, queries: &[Operation], time: Option<LogTime>) -> usize {
+        for (done, operation) in queries.iter().enumerate() {
+            if done > 0 && self.overtime.is_raised() {
+                return done;
+            }
+            if done % MAX_PREFETCH == 0 && queries.len() > done + 1 {
+                prefetch(&self.machine, queries[done..].iter().filter_map(query_of));
+            }
+            let reply = &mut self.replies.buffer;
+            match (query_of(operation), time) {
+                (Some(query), Some(time)) => self.machine.query_at(query, time, reply),
+                (Some(query), None) if self.machine.is_typed() => {
+                    self.machine.query_at(query, self.time, reply);
+                }
+                (Some(query), None) => self.machine.query(query, reply),
+                (None, _) => {}
+            }
+            self.replies.cut();
+        }
+        queries.len()
+    }
+
+    /// Returns whether an entry of this time could change the reply to a query.
+    fn is_due(&self, query: &Operation, time: Option<LogTime>) -> bool {
+        query_of(query).zip(time).is_some_and(|(query, time)| self.machine.is_due(query, time))
     }
 }
 

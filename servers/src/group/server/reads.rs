@@ -1,0 +1,62 @@
+//! The steps that only reads take: running under a lease, waiting for an index, moving to the leader,
+//! and leaving a shared batch.
+
+use bytes::Bytes;
+use messages::{LogIndex, Operation};
+use states::{RequestId, Time};
+
+use super::Server;
+use crate::group::apply::applier::AsOf;
+use crate::group::outbox::Split;
+use crate::group::requests::pending::{Request, RequestStage, Requester};
+use crate::group::requests::read_index::end_of_timeout;
+use crate::machine::StateMachine;
+
+impl<M: StateMachine> Server<M> {
+    /// Runs a batch of one query, if a lease allows that now. It then enters no table. A longer
+    /// batch has to, since it may be interrupted.
+    pub(super) fn read_by_lease(&mut self, operations: &[Operation]) -> Option<Vec<Bytes>> {
+        let (replica, [query]) = (&self.raft.replica, operations) else { return None };
+        if query.is_command() || !self.raft.state().has_fresh_lease(replica) {
+            return None;
+        }
+        self.requests.lease_reads_left = self.requests.lease_reads_left.checked_sub(1)?;
+        let now = self.raft.log_time()?;
+        self.applier.read_at_once(replica.commit_index(), query, now)
+    }
+
+    /// Lets a read run when the log is applied up to `index`. If this node is still behind at
+    /// `until`, the leader runs it.
+    pub(super) fn read_at(&mut self, id: RequestId, index: LogIndex, as_of: AsOf, until: Time) {
+        self.applier.read_at(index, id, as_of);
+        self.requests.pending.set(id, RequestStage::ReadAt(index, until));
+    }
+
+    /// Handles a read that has waited long at a follower. If it only queues behind other reads, it
+    /// stays: moving the queue to the leader would hold up the whole cluster.
+    pub(super) fn on_late_read(&mut self, id: RequestId, index: LogIndex) {
+        if self.applier.is_only_queued(index, self.replica().commit_index()) {
+            let until = end_of_timeout(self.now, self.replica());
+            self.requests.pending.set(id, RequestStage::ReadAt(index, until));
+        } else {
+            self.leave_to_leader(id);
+        }
+    }
+
+    /// Lets the leader run a read that cannot run here soon.
+    pub(super) fn leave_to_leader(&mut self, read: RequestId) {
+        self.leave_stage(read);
+        self.requests.pending.set_for_leader(read);
+        self.not_appended(read);
+    }
+
+    /// Hands a shared batch back to the driver. Queries beyond the end of `replies` have not run.
+    pub(super) fn split(&mut self, id: RequestId, mut replies: Vec<Option<Bytes>>) {
+        let Some(request) = self.release(id) else { return };
+        let Request { requester, operations, arrived, placement, .. } = *request;
+        let Requester::Client(token) = requester else { return };
+        replies.resize(operations.len(), None);
+        let queries = operations.into_iter().zip(replies).collect();
+        self.outbox.splits.push(Split { token, arrived, placement, queries });
+    }
+}

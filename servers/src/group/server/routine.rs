@@ -1,0 +1,68 @@
+//! Recognizes the turns that only pass reads along. They are the most frequent ones when a single client
+//! reads, and they skip the periodic bookkeeping if that has just been done.
+
+use messages::{Content, LogIndex, Message};
+use states::{Micros, Time};
+
+use super::status::Leadership;
+use super::{Event, Server};
+use crate::machine::StateMachine;
+
+/// Time after which the bookkeeping is done again, however little has happened.
+const INTERVAL: Micros = Micros(1_000);
+
+/// When the bookkeeping was last done, and whether anything has happened since.
+#[derive(Default)]
+pub(super) struct Routine {
+    done_at: Time,
+    /// The leadership and the last, committed and applied indexes at that time. `None` after an event
+    /// that needs the bookkeeping.
+    state: Option<(Leadership, [LogIndex; 3])>,
+    is_skipped: bool,
+}
+
+impl Routine {
+    /// Notes an input of the present turn.
+    pub fn note(&mut self, event: &Event) {
+        let is_heartbeat = |content: &Content| {
+            matches!(content, Content::Raft { message, .. }
+                if matches!(message.unstamped(), Message::Heartbeat(_) | Message::HeartbeatReply(_)))
+        };
+        match event {
+            Event::Batch { .. } => {}
+            Event::Envelopes { envelopes, .. }
+                if envelopes.iter().all(|it| is_heartbeat(&it.content)) => {}
+            _ => self.interrupt(),
+        }
+    }
+
+    /// Makes the present or next turn do the bookkeeping.
+    pub fn interrupt(&mut self) {
+        self.state = None;
+    }
+}
+
+impl<M: StateMachine> Server<M> {
+    /// Returns whether this turn has to do the bookkeeping, and if so counts that as done.
+    pub(super) fn take_bookkeeping(&mut self) -> bool {
+        let indexes =
+            [self.replica().log().last().index, self.replica().commit_index(), self.applied()];
+        let state = Some((self.leadership(), indexes));
+        let is_due = state != self.routine.state
+            || self.now >= self.routine.done_at + INTERVAL
+            || self.health.digests.has_more();
+        let done_at = if is_due { self.now } else { self.routine.done_at };
+        self.routine = Routine { done_at, state, is_skipped: !is_due };
+        is_due
+    }
+
+    /// Makes the present turn do all its bookkeeping, because of something that is no [`Event`].
+    pub(crate) fn interrupt_routine(&mut self) {
+        self.routine.interrupt();
+    }
+
+    /// Returns whether the last turn has changed nothing that the status must show at once.
+    pub(crate) fn was_routine_turn(&self) -> bool {
+        self.routine.is_skipped
+    }
+}
