@@ -11,7 +11,7 @@ import sys
 from collections.abc import Callable, Iterator
 from pathlib import Path
 
-from page import costs, disk, requests, sections
+from page import costs, disk, quiet, requests, sections
 from page.servers import Bed, Server
 from release_build import release_build
 
@@ -43,6 +43,11 @@ def small(options: Options) -> Iterator[str]:
         others += [bed.etcd(options.etcd)] if options.etcd else []
         others += [Server(name, int(port), int(pid)) for name, port, pid in options.peer]
         yield from requests.table(options.raft, baselines, others)
+
+
+def sparse(options: Options) -> Iterator[str]:
+    previous = (f"Raft {sections.version(options.previous)}", options.previous) if options.previous else None
+    yield from quiet.table(options.raft, previous)
 
 
 def failover(options: Options) -> Iterator[str]:
@@ -88,6 +93,7 @@ SECTIONS: dict[str, tuple[Callable[[Options], Iterator[str]], list[str]]] = {
     "disk": (lambda _: disk.table(), []),
     "failover": (failover, ["Raft"]),
     "small": (small, ["Raft", "Redis", "Valkey", "etcd"]),
+    "sparse": (sparse, ["Raft", "Redis"]),
     "expensive": (lambda options: costs.table(options.raft), ["Raft", "Redis"]),
     "jobs": (lambda options: costs.jobs(options.raft), ["Raft", "Redis"]),
     "archive": (lambda options: iter([script("archiving.py", options.raft)]), ["Raft"]),
@@ -105,7 +111,7 @@ def main() -> None:
     valkey = shutil.which("valkey-server")
     parser.add_argument("--valkey", type=os.path.abspath, default=valkey, required=not valkey, help="valkey-server")
     parser.add_argument("--etcd", type=os.path.abspath, default=shutil.which("etcd"), help="with etcdctl in the same directory")
-    parser.add_argument("--previous", type=release_build, metavar="RAFT", help="an earlier version, for the section small")
+    parser.add_argument("--previous", type=release_build, metavar="RAFT", help="an earlier version, for the sections small and sparse")
     running = "a server of Redis's protocol that runs on this machine, such as the leader of RedisRaft"
     parser.add_argument("--peer", action="append", default=[], nargs=3, metavar=("NAME", "PORT", "PID"), help=running)
     options = parser.parse_args()
@@ -113,7 +119,7 @@ def main() -> None:
     for name in options.only or SECTIONS:
         print(f"measuring: {name}", file=sys.stderr)
         measure, programs = SECTIONS[name]
-        page = "figures.md" if name in ("small", "failover") else "internals/figures.md"
+        page = "figures.md" if name in ("small", "sparse", "failover") else "internals/figures.md"
         sections.write(page, name, "\n".join(measure(options)), {each: paths[each] for each in programs if paths[each]})
 
 

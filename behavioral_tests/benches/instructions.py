@@ -118,9 +118,16 @@ class Cluster:
         step(node)
         return int((self.folder / f"{node.name}.{self.dumps}").read_text().split("\ntotals:")[1])
 
-    def sample(self, node: Server, command: str, count: int) -> tuple[int, int]:
+    def pass_time(self) -> None:
+        for node in [*self.followers, self.leader]:
+            os.kill(node.pid, signal.SIGWINCH)
+            step(node)
+
+    def sample(self, node: Server, command: str, count: int, is_sparse: bool) -> tuple[int, int]:
         """Returns the instructions of a round at the leader, and at both followers together."""
         for _ in range(ROUNDS):
+            if is_sparse:
+                self.pass_time()
             self.round(node, command, count)
         self.dumps += 1
         return self.dump(self.leader) // ROUNDS, sum(map(self.dump, self.followers)) // ROUNDS
@@ -129,9 +136,10 @@ class Cluster:
 def measure(cluster: Cluster, profiles: Path | None) -> Iterator[tuple[str, int]]:
     # Writes come first: they create the keys, and a leader that has just written does not poll.
     places = {"leader": cluster.leader, "follower": cluster.followers[0]}
-    for command, place, count in itertools.product(("SET", "GET"), places, (CLIENTS, 1)):
-        _warm_up, *samples = (cluster.sample(places[place], command, count) for _ in range(1 + SAMPLES))
-        load = f"{count} {command} at the {place}"
+    dense = itertools.product(("SET", "GET"), places, (CLIENTS, 1), [False])
+    for command, place, count, is_sparse in [*dense, ("SET", "leader", 1, True)]:
+        _warm_up, *samples = (cluster.sample(places[place], command, count, is_sparse) for _ in range(1 + SAMPLES))
+        load = f"{'sparse' if is_sparse else count} {command} at the {place}"
         for whose, counts in zip(("leader", "followers"), zip(*samples)):
             yield f"{load}: {whose}", statistics.median_low(counts)
         for role, node in places.items() if profiles else ():
@@ -151,7 +159,7 @@ def main() -> None:
     if options.record:
         RECORDED.write_text(json.dumps({"rust": toolchain, "counts": counts}, indent=2) + "\n")
     recorded = json.loads(RECORDED.read_text())
-    changes = {name: count / recorded["counts"][name] - 1 for name, count in counts.items()}
+    changes = {name: count / recorded["counts"].get(name, 1) - 1 for name, count in counts.items()}
     for name, change in changes.items():
         print(f"{name:36}{counts[name]:9,}{change:+8.1%}")
     if toolchain != recorded["rust"]:

@@ -3,6 +3,7 @@
 //!
 //! - [`chaos`]: a cluster under faults of all kinds, with a check that it is linearizable;
 //! - [`soak`]: applications under those faults for any duration, with a check for leaks;
+//! - [`mixed`]: pairs of heavy workloads, which must not harm another client;
 //! - [`counts`]: a counter that must not lose an increment while nodes are killed;
 //! - [`changes`]: members that come, go and are replaced while clients write;
 //! - [`rolling_upgrade`], with [`every_command`] as its load and [`same_data`] as its check;
@@ -29,6 +30,8 @@ pub mod directory;
 #[cfg(feature = "processes")]
 pub mod every_command;
 pub mod keys;
+#[cfg(feature = "processes")]
+pub mod mixed;
 #[cfg(feature = "processes")]
 pub mod operator;
 #[cfg(feature = "processes")]

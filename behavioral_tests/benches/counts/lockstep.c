@@ -1,5 +1,6 @@
 // Preloaded into the nodes that instructions.py runs under callgrind. The first SIGURG stops the clocks and starts the count.
 // From then on no timer fires, so a node works only for its requests. Each further SIGURG dumps the count.
+// SIGWINCH moves the clocks forward by a quarter of a second, so that the next request finds periodic work due.
 
 #define _GNU_SOURCE
 #include <dlfcn.h>
@@ -60,6 +61,13 @@ int fdatasync(int file) {
     return syscall(SYS_fdatasync, file);
 }
 
+static void advance_clocks(void) {
+    for (clockid_t clock = 0; clock <= CLOCK_BOOTTIME; clock++) {
+        long nanoseconds = frozen[clock].tv_nsec + 250000000;
+        frozen[clock] = (struct timespec){frozen[clock].tv_sec + nanoseconds / 1000000000, nanoseconds % 1000000000};
+    }
+}
+
 // A thread, since callgrind crashes if it is started in a signal handler.
 static void *control(void *signals) {
     int number;
@@ -67,7 +75,10 @@ static void *control(void *signals) {
     for (clockid_t clock = 0; clock <= CLOCK_BOOTTIME; clock++) clock_gettime(clock, &frozen[clock]);
     is_frozen = 1;
     CALLGRIND_START_INSTRUMENTATION;
-    while (sigwait(signals, &number) == 0) CALLGRIND_DUMP_STATS;
+    while (sigwait(signals, &number) == 0) {
+        if (number == SIGURG) CALLGRIND_DUMP_STATS;
+        else advance_clocks();
+    }
     return NULL;
 }
 
@@ -76,6 +87,7 @@ __attribute__((constructor)) static void install(void) {
     pthread_t thread;
     if (!RUNNING_ON_VALGRIND) return; // valgrind's launcher
     sigaddset(&signals, SIGURG);
+    sigaddset(&signals, SIGWINCH);
     pthread_sigmask(SIG_BLOCK, &signals, NULL);
     pthread_create(&thread, NULL, control, &signals);
 }

@@ -67,6 +67,7 @@ class Bed(contextlib.ExitStack):
     def __init__(self, raft: str) -> None:
         super().__init__()
         self.raft = raft
+        self.nodes: dict[str, list[Server]] = {}  # of each of our clusters, by its name
         self.folder = Path(self.enter_context(tempfile.TemporaryDirectory(dir="/var/tmp")))
 
     def start(self, words: list[object], variables: dict[str, str] | None = None) -> int:
@@ -106,7 +107,7 @@ class Bed(contextlib.ExitStack):
             keys = (f"RAFT_TLS_{key}" for key in ("CERTIFICATE", "KEY", "AUTHORITY", "CLIENTS", "PEERS"))
             pid = self.start([program, "serve", "--config", f"{folder}/n{number}.toml"], dict(zip(keys, values)))
             started.append(Server(name, port, pid))
-        leader = self.master(started, tls)
+        leader, self.nodes[name] = self.master(started, tls), started
         if lease:
             subprocess.check_output([self.raft, "set", "lease", lease, "--at", members])
         return leader

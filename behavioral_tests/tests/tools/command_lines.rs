@@ -5,9 +5,10 @@ use std::process::{Command, Output};
 
 use console::exit::USAGE;
 
-const TOOLS: [&str; 7] = [
+const TOOLS: [&str; 8] = [
     env!("CARGO_BIN_EXE_changing_members"),
     env!("CARGO_BIN_EXE_chaos"),
+    env!("CARGO_BIN_EXE_mixed_loads"),
     env!("CARGO_BIN_EXE_mutations"),
     env!("CARGO_BIN_EXE_no_lost_counts"),
     env!("CARGO_BIN_EXE_rolling_upgrade"),

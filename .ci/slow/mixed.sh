@@ -1,0 +1,6 @@
+# paths: behavioral_tests/src/mixed/* behavioral_tests/src/bin/mixed_loads.rs
+
+build
+
+step "random pairs of heavy workloads beside a light client"
+target/debug/mixed_loads --duration "${MIXED_DURATION:-3m}"
