@@ -64,6 +64,8 @@ pub struct Server<M> {
     routine: Routine,
     /// The time of this turn.
     now: Time,
+    /// This node's wall clock at that time.
+    wall: WallTime,
     /// Log time in this turn, if this node leads.
     log_time: Option<LogTime>,
     /// Recovery has cut a tail off the log. The wait for other nodes that hold the tail begins with
@@ -108,6 +110,7 @@ impl<M: StateMachine> Server<M> {
             outbox: Outbox::default(),
             routine: Routine::default(),
             now,
+            wall,
             log_time: None,
             has_cut_tail: false,
             settings,
@@ -136,7 +139,7 @@ impl<M: StateMachine> Server<M> {
 
     /// Sets the clocks and the budgets, and evicts applied entries from memory.
     fn begin_turn(&mut self, now: Time, wall: WallTime) {
-        self.now = self.now.max(now);
+        (self.now, self.wall) = (self.now.max(now), wall);
         self.raft.replica.evict(self.applier.applied(), self.resident_bytes());
         if std::mem::take(&mut self.has_cut_tail) {
             self.raft.replica.begin_cut(self.now);
@@ -176,8 +179,7 @@ impl<M: StateMachine> Server<M> {
     pub fn apply(&mut self) {
         let commit = self.health.digests.stop_before(self.applicable());
         let budget = self.settings.apply_budget;
-        let now =
-            self.present_log_time().unwrap_or_else(|| self.replica().log_time_by_wall_clock());
+        let now = self.time_for_reads();
         let log = self.raft.replica.log();
         for finished in self.applier.apply(log, &self.requests.pending, commit, budget, now) {
             self.on_finished(finished);

@@ -1,8 +1,10 @@
 //! Draws requests from forms, and sends them to a running Redis and to our server, in both
 //! protocols.
 
+use messages::Level;
+
 use crate::redis::Redis;
-use crate::resp_server::{Random, open, request};
+use crate::resp_server::{Random, open_at, request};
 
 const COMMANDS: usize = 100_000;
 const PIPELINE: usize = 100;
@@ -45,9 +47,18 @@ pub fn compare(forms: &str, choices: &[(&str, &str)]) {
     compare_with(Redis::start(), forms, choices);
 }
 
+/// Like [`compare`], at the last level that prints scores with 17 digits, as Redis 7.0 does.
+pub fn compare_with_old_scores(forms: &str, choices: &[(&str, &str)]) {
+    compare_at(Level::TWELFTH, Redis::start(), forms, choices);
+}
+
 /// Like [`compare`], with any server in place of Redis 7.0.
-pub fn compare_with(mut redis: Redis, forms: &str, choices: &[(&str, &str)]) {
-    let server = open(|_| {});
+pub fn compare_with(redis: Redis, forms: &str, choices: &[(&str, &str)]) {
+    compare_at(Level::NEWEST, redis, forms, choices);
+}
+
+fn compare_at(level: Level, mut redis: Redis, forms: &str, choices: &[(&str, &str)]) {
+    let server = open_at(level, |_| {});
     let (mut theirs, mut ours) = (redis.connect(), server.connect());
     let (mut random, forms) = (Random(1), forms.split("; ").collect::<Vec<_>>());
     let mut differences = Vec::new();

@@ -84,5 +84,5 @@ pub const CHOICES: &[(&str, &str)] = &[
 #[test]
 #[ignore = "needs redis-server; .ci/run installs it and runs this"]
 fn replies_are_those_of_redis() {
-    forms::compare(&ALL.join("; "), CHOICES);
+    forms::compare_with_old_scores(&ALL.join("; "), CHOICES);
 }

@@ -26,13 +26,15 @@ pub const ROWS: &[Row] = &[
 
 const CROSSED_BOUNDS: &str = "ERR LBOUND can't be greater than UBOUND";
 
-/// The options, whose numbers are not parsed yet.
-#[derive(Default)]
+/// An increment, and the bounds of the result.
+enum Change {
+    Integer { by: i64, lower: i64, upper: i64 },
+    Float { by: LongDouble, lower: LongDouble, upper: LongDouble },
+}
+
+/// The arguments after the key.
 struct Options<'a> {
-    increment: Option<&'a [u8]>,
-    is_float: bool,
-    lower: Option<&'a [u8]>,
-    upper: Option<&'a [u8]>,
+    change: Change,
     /// A result beyond a bound becomes that bound. Otherwise the command has no effect.
     saturates: bool,
     ttl: Option<RequestedTtl<'a>>,
@@ -40,106 +42,127 @@ struct Options<'a> {
     keeps_deadline: bool,
 }
 
-impl<'a> Options<'a> {
-    /// Returns `None` for a syntax error, which includes an option that is given twice.
-    fn parse(mut rest: Arguments<'a>) -> Option<Options<'a>> {
-        let mut options = Options::default();
-        while let Some(option) = rest.next() {
-            let is_repeated = match &option.to_ascii_uppercase()[..] {
-                name @ (b"BYINT" | b"BYFLOAT") => {
-                    options.is_float = name == b"BYFLOAT";
-                    options.increment.replace(rest.next()?).is_some()
-                }
-                b"LBOUND" => options.lower.replace(rest.next()?).is_some(),
-                b"UBOUND" => options.upper.replace(rest.next()?).is_some(),
-                b"SATURATE" => std::mem::replace(&mut options.saturates, true),
-                b"ENX" => std::mem::replace(&mut options.keeps_deadline, true),
-                b"PERSIST" => options.ttl.replace(RequestedTtl::Endless).is_some(),
-                name => {
-                    let ttl = RequestedTtl::For(Form::named(name)?, rest.next()?);
-                    options.ttl.replace(ttl).is_some()
-                }
-            };
-            if is_repeated {
-                return None;
-            }
-        }
-        (!options.keeps_deadline || options.ttl != Some(RequestedTtl::Endless)).then_some(options)
+fn parse_integer(name: &str, text: &[u8]) -> Result<i64> {
+    integer(text).map_err(|_| format!("ERR {name} is not an integer or out of range").into())
+}
+
+fn parse_float(view: View, name: &str, text: &[u8]) -> Result<LongDouble> {
+    floats::read(view, text)?.ok_or_else(|| Error::from(format!("ERR {name} is not a valid float")))
+}
+
+impl Change {
+    fn by_integer(by: i64) -> Change {
+        Change::Integer { by, lower: i64::MIN, upper: i64::MAX }
     }
 
-    /// Returns the text of the increment and of both bounds, each with its name for an error.
-    fn numbers(&self) -> [(&'static str, Option<&'a [u8]>); 3] {
-        [("Increment", self.increment), ("LBOUND", self.lower), ("UBOUND", self.upper)]
-    }
-
-    /// Adds to an integer, and appends the reply. Returns the new value, unless it is out of bounds.
-    fn add_integer(&self, view: View, key: &[u8], reply: &mut Vec<u8>) -> Result<Option<String>> {
-        let [by, lower, upper] = self.numbers().map(|(name, text)| {
-            let invalid = |_| Error::from(format!("ERR {name} is not an integer or out of range"));
-            text.map(integer).transpose().map_err(invalid)
-        });
-        let (by, lower, upper) =
-            (by?.unwrap_or(1), lower?.unwrap_or(i64::MIN), upper?.unwrap_or(i64::MAX));
-        if lower > upper {
-            return Err(CROSSED_BOUNDS.into());
-        }
-        let old = view.string(key)?.map_or(Ok(0), integer)?;
-        let bounded = old.saturating_add(by).clamp(lower, upper);
-        let new = Some(bounded).filter(|_| self.saturates || old.checked_add(by) == Some(bounded));
-        let applied =
-            new.unwrap_or(old).checked_sub(old).ok_or("ERR applied increment would overflow")?;
-        reply::array(reply, 2);
-        reply::integer(reply, new.unwrap_or(old));
-        reply::integer(reply, applied);
-        Ok(new.map(|new| new.to_string()))
-    }
-
-    /// Like [`add_integer`](Self::add_integer), with the arithmetic of `INCRBYFLOAT`.
-    fn add_float(&self, view: View, key: &[u8], reply: &mut Vec<u8>) -> Result<Option<String>> {
-        let [by, lower, upper] = self.numbers().map(|(name, text)| {
-            let invalid = || Error::from(format!("ERR {name} is not a valid float"));
-            text.map(|text| floats::read(view, text)?.ok_or_else(invalid)).transpose()
-        });
-        let (by, largest) = (by?.unwrap_or(LongDouble::ZERO), LongDouble::largest());
+    fn by_float(by: LongDouble) -> Result<Change> {
         if !by.is_finite() {
             return Err("ERR BYFLOAT increment cannot be Infinity".into());
         }
-        let (lower, upper) = (lower?.unwrap_or(-largest), upper?.unwrap_or(largest));
-        if lower > upper {
-            return Err(CROSSED_BOUNDS.into());
+        Ok(Change::Float { by, lower: -LongDouble::largest(), upper: LongDouble::largest() })
+    }
+
+    /// Sets the bounds that are given. They have the type of the increment.
+    fn bound(&mut self, view: View, [low, high]: [Option<&[u8]>; 2]) -> Result {
+        let are_crossed = match self {
+            Change::Integer { lower, upper, .. } => {
+                *lower = low.map_or(Ok(*lower), |text| parse_integer("LBOUND", text))?;
+                *upper = high.map_or(Ok(*upper), |text| parse_integer("UBOUND", text))?;
+                lower > upper
+            }
+            Change::Float { lower, upper, .. } => {
+                *lower = low.map_or(Ok(*lower), |text| parse_float(view, "LBOUND", text))?;
+                *upper = high.map_or(Ok(*upper), |text| parse_float(view, "UBOUND", text))?;
+                lower > upper
+            }
+        };
+        if are_crossed { Err(CROSSED_BOUNDS.into()) } else { Ok(()) }
+    }
+}
+
+impl<'a> Options<'a> {
+    /// Finds errors in the order in which Redis does. No option may be given twice.
+    fn parse(view: View, mut rest: Arguments<'a>) -> Result<Options<'a>> {
+        let (mut change, mut bounds, mut ttl) = (None, [None; 2], None);
+        let (mut saturates, mut keeps_deadline) = (false, false);
+        while let Some(option) = rest.next() {
+            let persists = ttl == Some(RequestedTtl::Endless);
+            match (&option.to_ascii_uppercase()[..], rest.len()) {
+                (b"BYINT", 1..) if change.is_none() => {
+                    change = Some(Change::by_integer(parse_integer("Increment", rest.shift())?));
+                }
+                (b"BYFLOAT", 1..) if change.is_none() => {
+                    change = Some(Change::by_float(parse_float(view, "Increment", rest.shift())?)?);
+                }
+                (b"LBOUND", 1..) if bounds[0].is_none() => bounds[0] = Some(rest.shift()),
+                (b"UBOUND", 1..) if bounds[1].is_none() => bounds[1] = Some(rest.shift()),
+                (b"SATURATE", _) if !saturates => saturates = true,
+                (b"ENX", _) if !keeps_deadline && !persists => keeps_deadline = true,
+                (b"PERSIST", _) if ttl.is_none() && !keeps_deadline => {
+                    ttl = Some(RequestedTtl::Endless)
+                }
+                (name, 1..) if ttl.is_none() => {
+                    ttl = Some(RequestedTtl::For(
+                        Form::named(name).ok_or(SYNTAX_ERROR)?,
+                        rest.shift(),
+                    ));
+                }
+                _ => return Err(SYNTAX_ERROR.into()),
+            }
         }
-        let old = floats::read(view, view.string(key)?.unwrap_or(b"0"))?.ok_or(NOT_A_FLOAT)?;
-        if !old.is_finite() {
-            return Err("ERR value cannot be Infinity".into());
+        let mut change = change.unwrap_or(Change::by_integer(1));
+        change.bound(view, bounds)?;
+        if keeps_deadline && ttl.is_none() {
+            return Err("ERR ENX flag requires an expiration".into());
         }
-        let sum = (old + by).value;
-        let bounded = sum.max(lower).min(upper).max(-largest).min(largest);
-        let new = Some(bounded).filter(|_| self.saturates || sum == bounded);
-        let applied = (new.unwrap_or(old) - old).value;
-        if !applied.is_finite() {
-            return Err("ERR applied increment would be Infinity".into());
-        }
-        let text = floats::print(new.unwrap_or(old));
+        Ok(Options { change, saturates, ttl, keeps_deadline })
+    }
+
+    /// Adds to a value, and appends the reply. Returns the new value, unless it is out of bounds.
+    fn add(&self, view: View, old: &[u8], reply: &mut Vec<u8>) -> Result<Option<String>> {
         reply::array(reply, 2);
-        reply::double(reply, &text);
-        reply::double(reply, &floats::print(applied));
-        Ok(new.map(|_| text))
+        match self.change {
+            Change::Integer { by, lower, upper } => {
+                let old = integer(old)?;
+                let bounded = old.saturating_add(by).clamp(lower, upper);
+                let new = Some(bounded)
+                    .filter(|_| self.saturates || old.checked_add(by) == Some(bounded));
+                let applied = new.unwrap_or(old).checked_sub(old);
+                reply::integer(reply, new.unwrap_or(old));
+                reply::integer(reply, applied.ok_or("ERR applied increment would overflow")?);
+                Ok(new.map(|new| new.to_string()))
+            }
+            Change::Float { by, lower, upper } => {
+                let old = floats::read(view, old)?.ok_or(NOT_A_FLOAT)?;
+                if !old.is_finite() {
+                    return Err("ERR value cannot be Infinity".into());
+                }
+                let (sum, largest) = ((old + by).value, LongDouble::largest());
+                let bounded = sum.max(lower).min(upper).max(-largest).min(largest);
+                let new = Some(bounded).filter(|_| self.saturates || sum == bounded);
+                let applied = (new.unwrap_or(old) - old).value;
+                if !applied.is_finite() {
+                    return Err("ERR applied increment would be Infinity".into());
+                }
+                let text = floats::print(new.unwrap_or(old));
+                reply::double(reply, &text);
+                reply::double(reply, &floats::print(applied));
+                Ok(new.map(|_| text))
+            }
+        }
     }
 }
 
 fn increx(store: &mut Store, call: &mut Call) -> Result {
     let (key, view) = (call.shift(), store.view());
-    let options = Options::parse(call.arguments.clone()).ok_or(SYNTAX_ERROR)?;
-    if options.keeps_deadline && options.ttl.is_none() {
-        return Err("ERR ENX flag requires an expiration".into());
-    }
+    let options = Options::parse(view, call.arguments.clone())?;
     let lifetime =
         options.ttl.unwrap_or(RequestedTtl::AsBefore).lifetime(view.now, call.row.name)?;
-    let add = if options.is_float { Options::add_float } else { Options::add_integer };
-    let Some(new) = add(&options, view, key, call.reply)? else { return Ok(()) };
+    let old = view.string(key)?.unwrap_or(b"0");
+    let Some(new) = options.add(view, old, call.reply)? else { return Ok(()) };
     let expires =
         view.pair(key).is_some_and(|pair| !pair.is_due(view.now) && pair.deadline().is_some());
-    if options.is_float {
+    if matches!(options.change, Change::Float { .. }) {
         store.name_changes("incrbyfloat");
     }
     let sets_deadline =

@@ -25,7 +25,7 @@ use crate::protocol::scores;
 pub const ROWS: &[Row] = &[
     row("zadd", -4, NINTH, &[SORTED_SET, FAST], key(UPDATES), PerArgument, "z N N N N N N N N")
         .grows(|store, call| zadd(store, call, false)),
-    row("zincrby", 4, NINTH, &[SORTED_SET, FAST], key(CHANGES), PerArgument, "z 0.1 N")
+    row("zincrby", 4, NINTH, &[SORTED_SET, FAST], key(CHANGES), PerArgument, "z 0.5 N")
         .grows(|store, call| zadd(store, call, true)),
     row("zrem", -3, NINTH, &[SORTED_SET, FAST], key(DELETES), PerArgument, "z N")
         .writes(|store, call| elements::delete(store, call, SortedSet)),

@@ -2,7 +2,7 @@
 //! and leaving a shared batch.
 
 use bytes::Bytes;
-use messages::{LogIndex, Operation};
+use messages::{LogIndex, LogTime, Operation};
 use states::{RequestId, Time};
 
 use super::Server;
@@ -13,6 +13,15 @@ use crate::group::requests::read_index::end_of_timeout;
 use crate::machine::StateMachine;
 
 impl<M: StateMachine> Server<M> {
+    /// Returns the log time by which reads judge expiry. Until this node has heard a leader, it is
+    /// estimated from the wall clock, or keys that expired before a restart would return.
+    pub(super) fn time_for_reads(&self) -> LogTime {
+        self.present_log_time().unwrap_or_else(|| {
+            let behind_wall = self.replica().log().wall_ahead().saturating_neg();
+            LogTime(self.wall.0.saturating_add_signed(behind_wall))
+        })
+    }
+
     /// Runs a batch of one query, if a lease allows that now. It then enters no table. A longer
     /// batch has to, since it may be interrupted.
     pub(super) fn read_by_lease(&mut self, operations: &[Operation]) -> Option<Vec<Bytes>> {

@@ -69,11 +69,3 @@ impl LogClock {
         LogTime(wall.0.clamp(due - slew.min(due), due.saturating_add(slew)))
     }
 }
-
-impl Replica {
-    /// Estimates the present log time from this node's wall clock, for local reads before it has
-    /// heard a leader. A provisional record of the wall clocks will do, since no entry gets this time.
-    pub fn log_time_by_wall_clock(&self) -> LogTime {
-        LogTime(self.wall.0.saturating_add_signed(self.log.wall_ahead().saturating_neg()))
-    }
-}
