@@ -113,7 +113,7 @@ fn a_large_write_leaves_most_evictions_to_later_entries() {
     }
     assert!(evicted(&old) > 3_000 && old.gauge().used <= MIB, "{}", evicted(&old));
     assert!(evicted(&new) < 600 && new.gauge().used > MIB, "{}", evicted(&new));
-    let mut restarted = new.restarted();
+    let mut restarted = Node { store: restored_at(Level::TWELFTH, &mut new.store), ..new };
     assert_eq!(restarted.gauge(), new.gauge());
     while new.store.next_due().is_some() {
         let before = evicted(&new);
@@ -154,6 +154,29 @@ fn from_level_13_on_large_writes_evict_for_themselves_instead_of_waiting() {
         assert!(gauge.used > 110 * MIB && gauge.used <= 117 * MIB && !gauge.is_full(), "{gauge:?}");
     }
     assert_eq!(node.restarted().gauge(), node.gauge());
+}
+
+#[test]
+fn eviction_in_bulk_spares_recent_keys_and_is_the_same_after_a_restart() {
+    let mut node = Node::limited(8 * MIB, "allkeys-lru");
+    let fill = |prefix| {
+        format!(
+            "eval|for i = 1, 2000 do redis.call('set', ARGV[1] .. i, ('v'):rep(100)) end|0|{prefix}:"
+        )
+    };
+    while evicted(&node) == 0 {
+        node.run(&fill(node.index));
+    }
+    node.run(&fill(0));
+    node.run(&format!("setrange|large|{}|x", 2 * MIB));
+    let (mut restarted, before) = (node.restarted(), evicted(&node));
+    while node.store.next_due().is_some() {
+        node.batch(&[]);
+        restarted.batch(&[]);
+    }
+    assert_eq!(restarted.store.digest(), node.store.digest());
+    assert!(evicted(&node) - before > 10_000 && node.gauge().used > 8 * MIB - 1_000);
+    assert!((1..=2000).all(|number| node.ask(&format!("exists|0:{number}")) == ":1"));
 }
 
 #[test]

@@ -83,7 +83,7 @@ impl Replica {
         let request = Request::new(Requester::Client(Token(1)), operations, Time(0), Time(1));
         let mut requests = Requests::new(usize::MAX);
         self.applier.wait_for(position, requests.add(request).expect("there is room"));
-        let finished = self.applier.apply(&self.log, &requests, position.index, 100, None);
+        let finished = self.applier.apply(&self.log, &requests, position.index, 100, LogTime(0));
         let [Finished::Applied { replies, .. }] = &finished[..] else { panic!("{finished:?}") };
         replies.iter().map(|reply| shown(reply)).collect()
     }

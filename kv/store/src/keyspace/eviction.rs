@@ -20,6 +20,11 @@ const OF_EACH: usize = 2;
 /// Maximum number of neighbours in the table that are looked at to find them.
 const VISITED: usize = 8 * CANDIDATES;
 
+/// From level 13 on, the excess in bytes above which one sample yields several victims, and the number
+/// of candidates for each of them. Drawing a sample costs far more than removing a key.
+const BULK_FROM: usize = 64 << 10;
+const CANDIDATES_IN_BULK: usize = 4;
+
 /// Number of keys that each entry evicts while the store is above its limit. From level 12 on, its
 /// requests together may evict as many again, besides their own shares.
 const AT_A_TIME: usize = 512;
@@ -29,6 +34,15 @@ const OWN_SHARE: usize = 8;
 
 /// The price of an eviction, in steps.
 const OF_EVICTION: usize = 200;
+
+/// A key that may be evicted.
+struct Candidate<'a> {
+    /// The policy evicts the least first.
+    order: (u64, u64),
+    database: u8,
+    key: &'a [u8],
+    last_use: u64,
+}
 
 fn count(database: &Database, among: Among) -> usize {
     match among {
@@ -93,9 +107,8 @@ impl Store {
         if self.used() > target + before + tolerated {
             return;
         }
-        while self.used() > target + before.max(tolerated) && self.evict().is_some() {
-            self.view().charge(OF_EVICTION);
-        }
+        let count = self.evict_down_to(target + before.max(tolerated), usize::MAX);
+        self.view().charge(count * OF_EVICTION);
     }
 
     /// Leaves to later entries what is above the target.
@@ -108,11 +121,51 @@ impl Store {
 
     /// Evicts some keys, if the store is above its limit.
     pub(crate) fn evict_some(&mut self) {
-        for _ in 0..AT_A_TIME {
-            if self.used() <= self.state.limits.data || self.evict().is_none() {
-                return;
-            }
+        self.evict_down_to(self.state.limits.data, AT_A_TIME);
+    }
+
+    /// Evicts until the data fit in `size`, but at most `most` keys. Returns their number.
+    fn evict_down_to(&mut self, size: usize, most: usize) -> usize {
+        let mut count = 0;
+        while count < most && self.used() > size {
+            let is_bulk = self.state.level >= Level::THIRTEENTH && self.used() - size > BULK_FROM;
+            count += match is_bulk.then(|| self.evict_from_one_sample(size, most - count)) {
+                Some(several @ 1..) => several,
+                _ if self.evict().is_some() => 1,
+                _ => break,
+            };
         }
+        count
+    }
+
+    /// Evicts the worst few of one sample, as far as that is needed. Returns their number, which is
+    /// zero if an expired key must go first or the policy draws no samples.
+    fn evict_from_one_sample(&mut self, size: usize, most: usize) -> usize {
+        let policy = self.state.capacity.policy().victims().filter(|_| !self.state.link.is_open());
+        let Some((among, first)) = policy.filter(|(_, first)| *first != First::NextToExpire) else {
+            return 0;
+        };
+        if self.first_deadline().is_some_and(|(deadline, ..)| deadline.is_over(self.state.now)) {
+            return 0;
+        }
+        let mut sample = Vec::from_iter(self.candidates(among, first, 4 * CANDIDATES));
+        sample.sort_by_key(|candidate| candidate.order);
+        sample.dedup_by_key(|candidate| (candidate.database, candidate.key));
+        sample.truncate((sample.len() / CANDIDATES_IN_BULK).min(most));
+        let victims =
+            Vec::from_iter(sample.iter().map(|it| (it.database, it.key.to_vec(), it.last_use)));
+        let mut count = 0;
+        for (database, key, last_use) in victims {
+            if self.used() <= size {
+                break;
+            }
+            self.local.reads.age_of_victim = self.state.revision.saturating_sub(last_use);
+            let removed =
+                self.in_database(database, |store| store.remove_as(&key, KeyEvent::EVICTED));
+            count += usize::from(removed.is_some());
+        }
+        self.state.capacity.evicted += count as u64;
+        count
     }
 
     /// Removes one key; `None` if the policy has none.
@@ -136,12 +189,24 @@ impl Store {
     /// Draws some keys, and returns the one to go, with its database and its last use. Returns
     /// `None` if the policy may take none of them.
     fn victim(&self, among: Among, first: First) -> Option<(u8, &[u8], Option<u64>)> {
+        let worst =
+            self.candidates(among, first, CANDIDATES).min_by_key(|candidate| candidate.order)?;
+        Some((worst.database, worst.key, Some(worst.last_use)))
+    }
+
+    /// Draws about `wanted` keys that the policy may take.
+    fn candidates(
+        &self,
+        among: Among,
+        first: First,
+        wanted: usize,
+    ) -> impl Iterator<Item = Candidate<'_>> {
         let seed =
             fold(fold(self.state.now.time.0, self.state.capacity.evicted), self.used() as u64);
         let drawn = self.state.hasher.hash(&seed.to_le_bytes());
-        let counts = self.state.databases.iter().map(|database| count(database, among));
-        let total = counts.clone().sum();
-        let mut place = (seed as usize).checked_rem(total)?;
+        let counts = self.state.databases.iter().map(move |database| count(database, among));
+        let total: usize = counts.clone().sum();
+        let mut place = (seed as usize).checked_rem(total).unwrap_or(0);
         let chosen = counts
             .clone()
             .take_while(|count| place.checked_sub(*count).map(|left| place = left).is_some())
@@ -149,28 +214,31 @@ impl Store {
         let is_of_one = self.state.level < Level::ELEVENTH || first == First::Any;
         let filled = counts
             .zip(0..)
-            .filter(|(count, number)| *count > 0 && (*number == chosen || !is_of_one));
-        let candidates = filled.flat_map(|(count, number)| {
-            let share =
-                if is_of_one { CANDIDATES } else { (CANDIDATES * count / total).max(OF_EACH) };
+            .filter(move |(count, number)| *count > 0 && (*number == chosen || !is_of_one));
+        filled.flat_map(move |(count, number)| {
+            let share = if is_of_one { wanted } else { (wanted * count / total).max(OF_EACH) };
             let view = self.view().of_database(number);
-            view.sample(among, drawn).take(share).map(move |(rank, pair)| {
-                (view.database().usage(rank.reverse_bits(), pair, view.now), rank, number, pair)
+            view.sample(among, drawn, wanted).take(share).map(move |(rank, pair)| {
+                let (uses, last_use) = view.database().usage(rank.reverse_bits(), pair, view.now);
+                let order = match first {
+                    First::LeastFrequent => (uses.into(), last_use),
+                    First::LeastRecent => (0, last_use),
+                    First::Any | First::NextToExpire => (0, fold(rank, drawn)),
+                };
+                Candidate { order, database: number, key: pair.key(), last_use }
             })
-        });
-        let ((_, last_use), _, number, pair) =
-            candidates.min_by_key(|&((count, last_use), rank, ..)| match first {
-                First::LeastFrequent => (count, last_use),
-                First::LeastRecent => (0, last_use),
-                First::Any | First::NextToExpire => (0, fold(rank, drawn)),
-            })?;
-        Some((number, pair.key(), Some(last_use)))
+        })
     }
 }
 
 impl<'a> View<'a> {
     /// Draws keys that a policy may take, each with its [rank](View::pairs_from).
-    fn sample(self, among: Among, drawn: u64) -> Box<dyn Iterator<Item = (u64, &'a Pair)> + 'a> {
+    fn sample(
+        self,
+        among: Among,
+        drawn: u64,
+        wanted: usize,
+    ) -> Box<dyn Iterator<Item = (u64, &'a Pair)> + 'a> {
         if among == Among::All || self.store.state.level < Level::ELEVENTH {
             let visited = self.pairs_around(drawn).take(VISITED);
             return Box::new(
@@ -178,7 +246,7 @@ impl<'a> View<'a> {
             );
         }
         let Database { pairs, deadlines, .. } = self.database();
-        Box::new((0..CANDIDATES as u64).filter_map(move |turn| {
+        Box::new((0..wanted as u64).filter_map(move |turn| {
             let key = deadlines.key((fold(drawn, turn) as usize).checked_rem(deadlines.count())?);
             let hash = self.store.state.hasher.hash(key);
             Some((hash.reverse_bits(), pairs.find(hash, |pair| pair.key() == key)?))
