@@ -73,7 +73,8 @@ pub fn run(cluster: Builder, duration: Duration, seed: u64) -> Result<()> {
     workloads::prepare(&mut Connection::open(&addresses[0])?).context("cannot prepare the data")?;
     let (leader, view, _) = cluster.wait_for_leader(Instant::now())?;
     println!("seed {seed}; node {leader} leads");
-    for round in 1..=duration.as_secs().div_ceil(ROUND.as_secs()) {
+    let end = Instant::now() + duration;
+    for round in (1..).take_while(|_| Instant::now() < end) {
         let [first, second, light] = [(); 3].map(|()| random.random_range(0..addresses.len()));
         let pair = [first, second].map(|node| (WORKLOADS.choose(&mut random).expect("some"), node));
         let names = pair.map(|(workload, node)| format!("{} at {}", workload.name, node + 1));
