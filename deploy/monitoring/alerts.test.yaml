@@ -24,6 +24,17 @@ tests:
             exp_annotations: { summary: "a knows no leader, and serves no requests. Run raft why-no-leader." }
   - interval: 1m
     input_series:
+      - { series: 'raft_write_obstacle{instance="a",reason="full-memory"}', values: _x10 1x20 }
+      - { series: 'raft_write_obstacle{instance="b",reason="migration"}', values: 1x30 }
+    alert_rule_test:
+      - { alertname: RaftWritesUnavailable, eval_time: 9m }
+      - alertname: RaftWritesUnavailable
+        eval_time: 25m
+        exp_alerts:
+          - exp_labels: { instance: "a", reason: "full-memory", severity: "critical" }
+            exp_annotations: { summary: "The cluster that a leads does not accept writes: full-memory. Run raft doctor." }
+  - interval: 1m
+    input_series:
       - { series: 'raft_survives{instance="a"}', values: 1x9 0x20 }
       - { series: 'raft_members{instance="a"}', values: 3x30 }
       - { series: 'raft_survives{instance="alone"}', values: 0x30 }

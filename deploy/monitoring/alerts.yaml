@@ -20,6 +20,13 @@ groups:
         labels: { severity: critical }
         annotations:
           summary: "{{ $labels.instance }} knows no leader, and serves no requests. Run raft why-no-leader."
+      # A migration refuses writes on purpose, and a full witness has its own alert.
+      - alert: RaftWritesUnavailable
+        expr: raft_write_obstacle{reason!~"migration|loading|full-witness"} == 1
+        for: 1m
+        labels: { severity: critical }
+        annotations:
+          summary: "The cluster that {{ $labels.instance }} leads does not accept writes: {{ $labels.reason }}. Run raft doctor."
       - alert: RaftSurvivesNoFailure
         expr: raft_survives < 1 and (raft_members > 2 or raft_members_listed > raft_members)
         for: 5m

@@ -33,7 +33,7 @@ impl Admin {
         let take_client_latency = || std::mem::take(&mut self.counters().client_latency);
         let count_leader = || self.counters().leaders_seen += 1;
         // An application's requests are timed from its own thread, so they include this one's lag.
-        let record = self.record_frames(|| self.status_and_limits(None), take_client_latency, drop);
+        let record = self.record_frames(|| self.present(None), take_client_latency, drop);
         tokio::select! {
             () = port::serve(listeners, encryption, answer) => {}
             () = record => {}
@@ -77,14 +77,14 @@ impl Admin {
         match (name, arguments) {
             ("ping", []) => Reply::Status("PONG".into()),
             ("raft.status" | "raft.offer", []) => {
-                Reply::text(self.describe(self.status_and_limits(self.files().await), 0, false))
+                Reply::text(self.describe(self.present(self.files().await), 0, false))
             }
             ("raft.takeover", _) => {
                 self.take_over(&Vec::from_iter(arguments.iter().map(Vec::as_slice))).await
             }
             ("raft.history", []) => Reply::text(self.history()),
             ("raft.record", [from]) => {
-                commands::record(from, |from| Some(self.record(self.status_and_limits(None), from)))
+                commands::record(from, |from| Some(self.record(self.present(None), from)))
             }
             ("raft.log", [count]) => {
                 commands::log(count, &self.mailbox.log_tail(MOST_ENTRIES).await)

@@ -2,8 +2,8 @@
 //! answers them at its port for clients, an embedded node at its administrative port. Must never
 //! interpret a machine's data, and never hold credentials for the whole process.
 //!
-//! - what is sent: [`resp`], and within it [`status`], [`report`], [`locks`], [`history`],
-//!   [`record`] and [`traffic`];
+//! - what is sent: [`resp`], and within it [`status`], [`report`], [`health`], [`locks`],
+//!   [`history`], [`record`] and [`traffic`];
 //! - the side that asks: [`Dialer`], which also finds the [`leader`], and changes the [`members`];
 //!   `unattended` does that for an application;
 //! - the side that answers: [`Admin`], with [`commands`], [`backup`], [`archives`], [`metrics`],
@@ -19,6 +19,7 @@ pub mod commands;
 pub mod dialer;
 pub mod disk;
 mod embedded;
+pub mod health;
 pub mod history;
 #[cfg(feature = "http")]
 pub mod http;
@@ -42,5 +43,5 @@ pub mod web;
 pub mod witness;
 
 pub use dialer::{Dialer, Unanswered};
-pub use node::{Admin, AdminSettings, Certificates};
+pub use node::{Admin, AdminSettings, Certificates, Present};
 pub use resp::Reply;

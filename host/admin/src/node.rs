@@ -27,6 +27,7 @@ use tokio::sync::watch;
 use crate::archives::Archives;
 use crate::commands::{self, AdministeredNode, MembershipRestrictions, View};
 use crate::dialer::Dialer;
+use crate::health::Obstacle;
 use crate::history::history_json;
 use crate::locks::{self, Locks};
 use crate::record::{self, ClientLatency, Recorder, Sight};
@@ -76,6 +77,16 @@ pub struct Certificates {
     pub ends: Vec<(&'static str, u64)>,
     /// The warning, if that is soon.
     pub warning: Option<Trouble>,
+}
+
+/// The state of a node at one moment, including what only its server for clients knows.
+pub struct Present {
+    /// Its status.
+    pub status: Status,
+    /// Its limited resources.
+    pub limits: Vec<Limit>,
+    /// The state machine's own reason to refuse writes.
+    pub obstacle: Option<Obstacle>,
 }
 
 /// The administration of one incarnation of a node.
@@ -164,7 +175,7 @@ impl Admin {
     /// Returns the reply to `RAFT.STATUS`.
     pub fn describe(
         &self,
-        (status, limits): (Status, Vec<Limit>),
+        Present { status, limits, obstacle }: Present,
         needed_capacity: u64,
         is_locked_by_users: bool,
     ) -> String {
@@ -172,7 +183,7 @@ impl Admin {
         let mut locks = self.settings.locks.clone();
         locks.insert(locks::USERS.to_owned(), is_locked_by_users);
         report::write(
-            self.named(&status, limits),
+            (self.named(&status, limits), self.health(obstacle)),
             (&status, &check, self.takeover_summary(&status)),
             needed_capacity,
             locks,
@@ -192,7 +203,7 @@ impl Admin {
     }
 
     /// Returns the reply to `RAFT.RECORD`.
-    pub fn record(&self, now: (Status, Vec<Limit>), from: u64) -> String {
+    pub fn record(&self, now: Present, from: u64) -> String {
         self.recording(now, |recorder, sight| recorder.read(sight, from))
     }
 
@@ -200,7 +211,7 @@ impl Admin {
     /// `announce` gets the time by which this thread will look at its sockets, unless it is held up.
     pub async fn record_frames(
         &self,
-        now: impl Fn() -> (Status, Vec<Limit>),
+        now: impl Fn() -> Present,
         take_client_latency: impl Fn() -> ClientLatency,
         announce: impl Fn(Time),
     ) {
@@ -225,7 +236,7 @@ impl Admin {
 
     fn recording<T>(
         &self,
-        (status, limits): (Status, Vec<Limit>),
+        Present { status, limits, obstacle }: Present,
         act: impl FnOnce(&mut Recorder, &mut Sight) -> T,
     ) -> T {
         let (named, embedded) = (&self.named(&status, limits), self.embedded());
@@ -233,10 +244,12 @@ impl Admin {
         let recoverable_from = self.mailbox.published().disk_usage().reach.map(|base| base.wall);
         let (_, check) = self.mailbox.published().checked_status();
         let (roles, standbys) = (&*check.roles, crate::standby::lags(named, status, &check));
+        let health = self.health(obstacle);
         let observer = &mut self.mailbox.published().observer();
         let mut sight = Sight {
             status,
             named,
+            health,
             embedded,
             archives,
             recoverable_from,
@@ -306,6 +319,7 @@ impl Admin {
         metrics::failures(&mut page, failed_proposals, failed_reads);
         metrics::resources(&mut page, self.started_at, (self.settings.certificates)().ends);
         page.text
+            + &self.health_metrics(None)
             + &self.witness_metrics()
             + &self.standby_metrics()
             + &crate::disk::metrics(self.mailbox.published().disk_usage())
@@ -326,10 +340,10 @@ impl Admin {
         })
     }
 
-    pub(crate) fn status_and_limits(&self, files: Option<Files>) -> (Status, Vec<Limit>) {
+    pub(crate) fn present(&self, files: Option<Files>) -> Present {
         let status = self.status([]);
         let limits = limits::of_node(&status, files, self.settings.segment);
-        (status, limits)
+        Present { status, limits, obstacle: None }
     }
 
     /// Returns whether this node follows at a level that cannot tell it how far to catch up.

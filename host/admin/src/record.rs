@@ -18,6 +18,7 @@ use self::host::Meter;
 pub(crate) use self::host::watch_lag;
 pub use self::ring::Ring;
 use crate::archives::ArchiveStatus;
+use crate::health::Health;
 use crate::report::Embedded;
 use crate::standby::Lags;
 use crate::status::{ClusterStatus, MemberStatus};
@@ -35,6 +36,8 @@ pub(crate) struct Sight<'a> {
     pub status: &'a Status,
     /// The same with names and limits.
     pub named: &'a ClusterStatus,
+    /// Its verdict on the cluster, if it leads.
+    pub health: Option<Health>,
     /// Its application, unless that is the store.
     pub embedded: Option<Embedded>,
     /// What its archivers have reported.
@@ -193,6 +196,9 @@ impl Sight<'_> {
             "write": write,
             "recoverable": self.recoverable_from.map(|at| at.0),
         });
+        if let Some(health) = &self.health {
+            frame["health"] = json!(health);
+        }
         if let Some(Embedded { application, application_version, .. }) = &self.embedded {
             frame["application"] = json!({ "name": application, "version": application_version });
         }

@@ -14,6 +14,7 @@ use states::Micros;
 
 use crate::archives::ArchiveStatus;
 use crate::disk::DiskStatus;
+use crate::health::Health;
 use crate::locks::Locks;
 use crate::standby::{self, Lags};
 use crate::status::{ClusterStatus, MemberStatus, Name, Names, more_failures};
@@ -27,6 +28,8 @@ struct Reply {
     #[serde(flatten)]
     status: ClusterStatus,
     lifecycle: Option<Extension>,
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    health: Option<Health>,
     disk: Option<DiskStatus>,
     #[serde(default, skip_serializing_if = "Vec::is_empty")]
     archives: Vec<ArchiveStatus>,
@@ -117,7 +120,7 @@ pub fn application(json: &[u8]) -> Option<String> {
 
 /// Returns the reply to `RAFT.STATUS`.
 pub fn write(
-    named: ClusterStatus,
+    (named, health): (ClusterStatus, Option<Health>),
     (status, check, summary): (&Status, &SelfCheck, Summary),
     needed_capacity: u64,
     protection: Locks,
@@ -147,8 +150,16 @@ pub fn write(
         },
     });
     let standby_lag_ms = standby::lags(&named, status, check);
-    let reply =
-        Reply { status: named, lifecycle, disk, archives, standby_lag_ms, protection, embedded };
+    let reply = Reply {
+        status: named,
+        lifecycle,
+        health,
+        disk,
+        archives,
+        standby_lag_ms,
+        protection,
+        embedded,
+    };
     serde_json::to_string(&reply).expect("strings and numbers only")
 }
 

@@ -8,6 +8,7 @@ mod link;
 pub mod listeners;
 pub mod login;
 mod memory;
+mod obstacle;
 pub mod pressure;
 pub mod replicas;
 pub mod reserve;

@@ -371,6 +371,9 @@ pub struct Status {
     /// Repeats the output every second until interrupted
     #[structopt(long)]
     pub watch: bool,
+    /// Only checks that the cluster keeps working without this node, and exits with 69 if not
+    #[structopt(long, value_name = "NODE", conflicts_with_all = &["watch", "limits"])]
+    pub can_stop: Option<String>,
 }
 
 /// Rebuilds a cluster after a majority of its nodes is lost

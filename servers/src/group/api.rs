@@ -219,7 +219,8 @@ pub struct Status {
     /// Whether the leader itself is healthy, like a peer that replicates; `None` on other nodes.
     pub replicates: Option<bool>,
     /// Number of further nodes that may fail before writes stop; negative if writes have stopped.
-    /// Counts only the nodes that replicate. `None` on nodes that do not lead.
+    /// Counts only the nodes that replicate, and the links that work. `None` on nodes that do not
+    /// lead.
     pub survives: Option<i64>,
     /// The other members. Much is known of them only while this node leads.
     pub peers: Vec<PeerStatus>,
@@ -297,7 +298,7 @@ pub struct PeerStatus {
     pub boot: Option<Boot>,
     /// Number of frames from the peer since this node's start.
     pub frames: u64,
-    /// Whether the peer is healthy: it is heard, counts, has passed its checks, and has all but the
+    /// Whether the peer is healthy: it answers, counts, has passed its checks, and has all but the
     /// newest entries on its disk. `None` unless this node leads.
     pub replicates: Option<bool>,
     /// Microseconds by which the peer's wall clock is ahead of the median of all; `None` unless

@@ -10,6 +10,7 @@ mod background;
 mod backups;
 mod busy;
 mod events;
+mod evidence;
 mod health;
 mod incarnation;
 mod memory;

@@ -2,13 +2,14 @@
 
 use std::mem;
 use std::path::{Path, PathBuf};
-use std::sync::{Mutex, MutexGuard};
+use std::sync::{Arc, Mutex, MutexGuard};
 
 use messages::LogIndex;
 use tokio::sync::futures::Notified;
 use tokio::sync::{Notify, watch};
 
 use crate::group::api::Status;
+use crate::group::health::verdict::Situation;
 use crate::group::health::vitals::{SelfCheck, Versions};
 use crate::group::status::Leadership;
 use crate::monitoring::election_history::History;
@@ -21,6 +22,7 @@ use crate::storage::retention::DiskUsage;
 #[derive(Debug)]
 pub struct Published {
     status: Mutex<(Status, SelfCheck)>,
+    situation: Mutex<Option<Arc<Situation>>>,
     /// Wakes the tasks that wait for the next status.
     turns: Notify,
     leadership: watch::Sender<Leadership>,
@@ -35,6 +37,7 @@ impl Published {
     pub(crate) fn new(status: Status, check: SelfCheck, leadership: Leadership) -> Published {
         Published {
             status: Mutex::new((status, check)),
+            situation: Mutex::default(),
             turns: Notify::new(),
             leadership: watch::Sender::new(leadership),
             presence: watch::Sender::default(),
@@ -53,6 +56,11 @@ impl Published {
     /// Returns the status, and what else the node knew after the same turn.
     pub fn checked_status(&self) -> (Status, SelfCheck) {
         lock(&self.status).clone()
+    }
+
+    /// Returns the input for a verdict on the cluster, if the node led it in its last turn.
+    pub fn situation(&self) -> Option<Situation> {
+        lock(&self.situation).as_deref().cloned()
     }
 
     /// Returns the application's versions after the node's last turn.
@@ -98,6 +106,10 @@ impl Published {
         *lock(&self.status) = (status, check);
         self.turns.notify_waiters();
         self.leadership.send_if_modified(|known| mem::replace(known, leadership) != leadership);
+    }
+
+    pub(crate) fn set_situation(&self, situation: Option<&Arc<Situation>>) {
+        *lock(&self.situation) = situation.cloned();
     }
 
     /// Publishes which members are down.

@@ -32,9 +32,9 @@ use self::syncs::SlowSyncs;
 use self::witness::{Consumption, WitnessFacts};
 use crate::group::api::{Status, Trouble};
 use crate::group::health::digests::MachineWarnings;
+use crate::group::health::verdict::{Evidence, Situation, Verdict};
 use crate::group::health::vitals::Integrity;
 use crate::group::server::Server;
-use crate::group::status::survives;
 use crate::histogram::Histogram;
 use crate::machine::StateMachine;
 use crate::monitoring::observer::RoundTrips;
@@ -90,6 +90,8 @@ pub struct Facts {
     pub yields: bool,
     /// What is known of a witness.
     pub witness: WitnessFacts,
+    /// What the members have reported to this node as their leader.
+    pub evidence: Evidence,
 }
 
 /// What a node knows about another one in addition to its status.
@@ -99,8 +101,6 @@ pub struct Peer {
     pub unreachable: Option<transport::LinkFailure>,
     /// The peer is a follower of this node and waits for a snapshot.
     pub needs_snapshot: bool,
-    /// The peer is a follower of this node and its disk is full.
-    pub is_full: bool,
     /// The round trips to the peer since the last look.
     pub round_trips: Option<RoundTrips>,
 }
@@ -127,6 +127,8 @@ pub struct Warnings {
     changes: VecDeque<usize>,
     episodes: Episodes,
     present: Arc<[Trouble]>,
+    /// At a leader, the last situation and its verdict. Each turn needs one, but it rarely changes.
+    judged: Option<(Arc<Situation>, Verdict)>,
 }
 
 /// Decisions of the rules since the last look that point to a problem.
@@ -161,7 +163,6 @@ impl Facts {
         let peer = |id: NodeId| Peer {
             unreachable: transport.link_failure(id),
             needs_snapshot: state.needs_snapshot(id),
-            is_full: state.is_full(id),
             round_trips: None,
         };
         Facts {
@@ -182,6 +183,7 @@ impl Facts {
                 unattainable_budget: server.unattainable_budget(),
                 awaited: replica.awaited().to_vec(),
             },
+            evidence: server.evidence(),
         }
     }
 }
@@ -204,6 +206,7 @@ impl Warnings {
             changes: VecDeque::from([0]),
             episodes: Episodes::default(),
             present: Arc::default(),
+            judged: None,
         }
     }
 
@@ -247,15 +250,14 @@ impl Warnings {
             self.unreached.get(id).is_some_and(|before| frames > Some(*before))
         };
         let cannot = |id: &NodeId| {
-            self.signs.recovering.contains_key(id)
-                || facts.peers.get(id).is_some_and(|peer| peer.is_full)
-                || is_deaf(id)
+            let is_full = *id != status.id && facts.evidence.full.contains(id);
+            self.signs.recovering.contains_key(id) || is_full || is_deaf(id)
         };
         self.pace.look(now, status, cannot);
         self.distances.look(now, facts);
         self.slow_syncs.look(now, &facts.syncs);
         self.consumption.look(now, facts.witness.budget);
-        self.complete(status);
+        self.complete(status, facts.evidence.clone());
         if facts.disk_round != self.disk.round {
             self.disk = Disk { round: facts.disk_round, since: now };
         }
@@ -263,6 +265,7 @@ impl Warnings {
             now,
             status,
             facts,
+            verdict: self.judged.as_ref().map(|(_, verdict)| verdict),
             silence: SILENCE.max(Micros(3 * self.election.0)),
             heard_before: &self.heard,
             directory,
@@ -287,15 +290,27 @@ impl Warnings {
     }
 
     /// Adds the known problems, and what follows from them, to a status.
-    pub fn complete(&self, status: &mut Status) {
+    pub fn complete(&mut self, status: &mut Status, evidence: Evidence) {
         // A full disk or a one-way link shows here before the log does.
         let lags = |node| self.pace.keeps_up(node) == Some(false);
         status.replicates = status.replicates.map(|is_healthy| is_healthy && !lags(status.id));
         for peer in &mut status.peers {
             peer.replicates = peer.replicates.map(|is_healthy| is_healthy && !lags(peer.id));
         }
-        status.survives = survives(status);
+        let situation = Situation::of(status, evidence);
+        if situation.as_ref() != self.situation().map(Arc::as_ref) {
+            self.judged = situation.map(|situation| {
+                let verdict = situation.verdict();
+                (Arc::new(situation), verdict)
+            });
+        }
+        status.survives = self.judged.as_ref().map(|(_, verdict)| verdict.survives);
         status.troubles = Arc::clone(&self.present);
+    }
+
+    /// Returns the situation of the cluster when the last status was completed, if this node leads.
+    pub fn situation(&self) -> Option<&Arc<Situation>> {
+        self.judged.as_ref().map(|(situation, _)| situation)
     }
 
     fn note_unreached(&mut self, status: &Status, facts: &Facts) {

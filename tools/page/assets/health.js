@@ -1,4 +1,4 @@
-// The state of the cluster in one sentence.
+// The state of the cluster in one sentence. The leader computes the verdict; this only words it.
 
 import { h } from "dom";
 import { isCurrent, marksOf } from "record";
@@ -6,9 +6,35 @@ import { capital, counted, nodes } from "units";
 
 const SIGNS = { good: "●", warn: "▲", bad: "■", soft: "○" };
 
+function tolerance(spare) {
+  if (spare === 0) return "No further node may fail.";
+  return `${spare === 1 ? "One more node" : `Up to ${spare} nodes`} may fail.`;
+}
+
+/** Versions before 0.5.0 report only how many nodes may fail. */
+function withoutVerdict(leads, { survives }) {
+  if (survives === null) return ["good", "Available.", `${leads}.`];
+  if (survives < 0) return ["bad", "Unavailable.", `${leads}, but no majority accepts its entries.`];
+  const caveat = "Its version checks neither for refused requests nor for broken links.";
+  return [survives ? "good" : "warn", "Available.", `${leads}. ${tolerance(survives)} ${caveat}`];
+}
+
+function ofVerdict(leads, { health, members }) {
+  const { writes, reads, reason, survives, copies, broken_links: broken, unverified } = health;
+  if (!writes) return ["bad", reads ? "Not accepting writes." : "Unavailable.", `${capital(reason)}. ${leads}.`];
+  const sentences = [
+    `${leads}.`,
+    tolerance(survives),
+    ...broken.map(([from, to]) => `Messages from node ${from} do not reach node ${to}.`),
+    copies === 1 && members.length > 1 && "New writes get only one copy.",
+    members.some(({ change }) => change === "leaves") && "The voters are being changed.",
+    unverified.length && `The links of ${nodes(unverified)} are assumed to work.`,
+  ];
+  return [survives && !broken.length ? "good" : "warn", "Available.", sentences.filter(Boolean).join(" ")];
+}
+
 function ofLeader([leader, ...others]) {
   const leads = `Node ${leader.name} leads in term ${leader.stand.term}`;
-  const spare = isCurrent(leader) ? leader.frame.survives : null;
   if (others.length) {
     const old = nodes(others.map((node) => node.name));
     const claims = others.length > 1 ? "claim" : "claims";
@@ -18,10 +44,8 @@ function ofLeader([leader, ...others]) {
   if (term !== leader.stand.term || marksOf(leader.stand).committed < first) {
     return ["warn", "Elected.", `${leads}. It is available once its first entry is committed.`];
   }
-  if (spare === null) return ["good", "Available.", `${leads}.`];
-  if (spare < 0) return ["bad", "Unavailable.", `${leads}, but no majority accepts its entries.`];
-  if (spare === 0) return ["warn", "Available.", `${leads}. No further node may fail.`];
-  return ["good", "Available.", `${leads}. ${spare === 1 ? "One more node" : `Up to ${spare} nodes`} may fail.`];
+  if (!isCurrent(leader)) return ["good", "Available.", `${leads}.`];
+  return leader.frame.health ? ofVerdict(leads, leader.frame) : withoutVerdict(leads, leader.frame);
 }
 
 function verdict(view) {

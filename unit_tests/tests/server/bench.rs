@@ -8,6 +8,7 @@ use bytes::Bytes;
 use messages::{
     Content, Forward, ForwardOutcome, ForwardReply, LogIndex, LogTime, Operation, Term,
 };
+use servers::group::health::verdict::{Situation, Verdict};
 use servers::machine::{Applied, Chunks, StateMachine, Unreadable, one_chunk};
 use unit_tests::driver::Cluster;
 
@@ -79,6 +80,12 @@ impl StateMachine for History {
     fn digest(&self) -> u64 {
         self.commands.len() as u64
     }
+}
+
+/// Returns the verdict of a leader, without what its warnings would add over time.
+pub fn verdict_of(bench: &Bench, leader: u64) -> Verdict {
+    let server = bench.server(leader);
+    Situation::of(&server.status(), server.evidence()).expect("a leader").verdict()
 }
 
 pub fn command(text: &str) -> Operation {

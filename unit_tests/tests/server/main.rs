@@ -42,5 +42,7 @@ mod sites;
 mod slow_disks;
 mod snapshot_leader;
 mod snapshot_sending;
+mod verdict_trials;
+mod verdicts;
 mod vitals;
 mod warnings;

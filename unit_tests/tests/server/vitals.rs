@@ -5,21 +5,21 @@ use servers::group::admin::requests::{NotDone, Order};
 use servers::group::background::BackgroundEvent;
 use servers::group::health::vitals::Unhealthy;
 use servers::group::server::Event;
-use servers::group::status::survives;
 use servers::lifecycle::{Service, Standing};
 use servers::storage::Damage;
 use servers::storage::scrub::Found;
 
-use crate::bench::{Bench, command, query};
+use crate::bench::{Bench, command, query, verdict_of};
 
-fn survived(bench: &Bench, leader: u64) -> Option<i64> {
-    survives(&bench.server(leader).status())
+fn survived(bench: &Bench, leader: u64) -> i64 {
+    verdict_of(bench, leader).survives
 }
 
 /// Three nodes, of which the third answers heartbeats but has not stored the last write.
 fn with_a_lagging_node() -> Bench {
     let mut bench = Bench::newest(3);
-    assert_eq!(survived(&bench, 1), Some(1));
+    bench.run_for(1_000); // until the followers have reported that they hear each other
+    assert_eq!(survived(&bench, 1), 1);
     bench.slow_disks(&[3]);
     bench.submit(1, vec![command("a")]);
     bench.run_for(2_500);
@@ -29,13 +29,13 @@ fn with_a_lagging_node() -> Bench {
 #[test]
 fn a_new_leader_counts_no_member_before_that_has_its_log() {
     let mut bench = with_a_lagging_node();
-    assert_eq!(survived(&bench, 1), Some(0));
+    assert_eq!(survived(&bench, 1), 0);
     bench.server_mut(1).administer(Order::HandOver(Some(NodeId(2))));
     bench.run_for(100);
-    assert_eq!(survived(&bench, 2), Some(0));
+    assert_eq!(survived(&bench, 2), 0);
     bench.slow_disks(&[]);
     bench.run_for(100);
-    assert_eq!(survived(&bench, 2), Some(1));
+    assert_eq!(survived(&bench, 2), 1);
 }
 
 #[test]
@@ -43,7 +43,7 @@ fn a_silent_member_is_not_healthy_although_it_has_everything() {
     let mut bench = Bench::newest(3);
     bench.isolate(3);
     bench.run_for(500);
-    assert_eq!(survived(&bench, 1), Some(0));
+    assert_eq!(survived(&bench, 1), 0);
 }
 
 fn damage_log(bench: &mut Bench, node: u64) {
@@ -56,10 +56,10 @@ fn damage_log(bench: &mut Bench, node: u64) {
 fn a_damaged_member_is_not_healthy_even_where_nodes_compare_no_data() {
     for mut bench in [Bench::elected(3), Bench::newest(3)] {
         damage_log(&mut bench, 3);
-        assert_eq!(survived(&bench, 1), Some(0));
+        assert_eq!(survived(&bench, 1), 0);
         bench.restart(3);
-        bench.run_for(500);
-        assert_eq!(survived(&bench, 1), Some(1));
+        bench.run_for(2_000);
+        assert_eq!(survived(&bench, 1), 1);
     }
 }
 

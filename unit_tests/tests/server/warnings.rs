@@ -349,8 +349,8 @@ fn what_a_follower_waits_for_is_told() {
         scene.status.durable = LogIndex(900);
         scene.peer(THIRD).matched = Some(LogIndex(900));
         scene.peer(SECOND).level = Some(level);
-        let facts = scene.facts_of(SECOND);
-        (facts.is_full, facts.needs_snapshot) = (full, waits);
+        scene.facts_of(SECOND).needs_snapshot = waits;
+        scene.facts.evidence.full.extend(full.then_some(SECOND));
         let told = scene.tells(30);
         assert!(told.contains(expected), "{told}");
     }
@@ -504,7 +504,7 @@ fn strangers_do_not_fill_the_log() {
 #[test]
 fn a_follower_without_room_is_not_counted() {
     let mut scene = Scene::leader();
-    scene.facts_of(SECOND).is_full = true;
+    scene.facts.evidence.full = vec![SECOND];
     assert!(scene.tells(20).contains("node 2 has accepted no writes"));
     assert_eq!(scene.status.survives, Some(0));
 }

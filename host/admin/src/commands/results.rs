@@ -20,6 +20,8 @@ impl View {
 
 fn error(view: &View, why: NotDone) -> String {
     let (name, unavailable) = (|id| view.name(id), view.unavailable.word());
+    let is_healthy =
+        |node| view.status.peers.iter().any(|it| it.id == node && it.replicates == Some(true));
     match why {
         NotDone::NotLeader => view.not_leader("nothing has changed"),
         NotDone::Unheard(node) => format!("TRYAGAIN node {} is not responding", name(node)),
@@ -39,6 +41,11 @@ fn error(view: &View, why: NotDone) -> String {
         NotDone::OtherVersion(version) => {
             format!("TRYAGAIN the members have changed meanwhile; they have version {version} now")
         }
+        NotDone::Lags(node) if is_healthy(node) => format!(
+            "TRYAGAIN the new voters could not elect a leader, because node {} does not hear all of \
+             them; see `raft status`",
+            name(node)
+        ),
         NotDone::Lags(node) => format!(
             "TRYAGAIN most of the new voters must have the log and answer; node {} does not",
             name(node)

@@ -2,10 +2,11 @@
 //! cluster survives.
 
 use console::exit::{self, Failure};
-use messages::Level;
+use messages::{Level, NodeId};
 
+use crate::health::{self, Health};
 use crate::report::Kinds;
-use crate::status::{ClusterStatus, MemberStatus, more_failures};
+use crate::status::{ClusterStatus, MemberStatus};
 
 /// A change of the voters.
 #[derive(Clone, Debug, PartialEq, Eq)]
@@ -57,25 +58,38 @@ impl Plan {
         &self.command
     }
 
-    /// Describes the plan in a few lines.
-    pub fn text(&self) -> String {
-        let mut text = format!("now:    {}\n", self.half(&self.before));
+    /// Describes the plan in a few lines. `status` is the one for which it was made, and `health` is
+    /// that leader's verdict, if it gives one.
+    pub fn text(&self, status: &ClusterStatus, health: &Health) -> String {
+        let half = |voters| self.half(voters, status, health);
+        let mut text = format!("now:    {}\n", half(&self.before));
         if self.before == self.after {
             text.push_str("after:  the same nodes vote\n");
             return text;
         }
         text.push_str("during: needs a majority of both the old and the new voters\n");
-        text.push_str(&format!("after:  {}\n", self.half(&self.after)));
+        text.push_str(&format!("after:  {}\n", half(&self.after)));
         for node in &self.silent {
             text.push_str(&format!("node {node} is silent or behind\n"));
         }
+        text.extend(health.link_problems().map(|line| line + "\n"));
         text
     }
 
     /// Describes the voters before or after the change.
-    fn half(&self, voters: &[String]) -> String {
-        let alive = voters.iter().filter(|voter| !self.silent.contains(voter)).count();
-        let survives = match more_failures(alive, voters.len()) {
+    fn half(&self, voters: &[String], status: &ClusterStatus, health: &Health) -> String {
+        // A node that is not a member yet has no row, and gets a number after the last one.
+        let id = |(place, name): (usize, &String)| {
+            let row = health::nodes(status, |row| row.name == *name).pop();
+            row.unwrap_or(NodeId((status.members.len() + place) as u64))
+        };
+        let ids = voters.iter().enumerate().map(id);
+        let mut situation =
+            health::situation(status, &health.broken_links).with_voters(ids.clone().collect());
+        let answering = ids.zip(voters).filter(|(_, name)| !self.silent.contains(name));
+        situation.healthy = answering.map(|(id, _)| id).collect();
+        let survives = match situation.verdict().survives {
+            0 if !situation.can_commit_without(&[]) => "cannot elect a leader".to_owned(),
             ..0 => "without a majority: writes wait".to_owned(),
             0 => "survives no failure".to_owned(),
             1 => "survives 1 failure".to_owned(),

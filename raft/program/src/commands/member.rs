@@ -8,6 +8,7 @@ use std::io::{self, IsTerminal, Write};
 use std::time::{Duration, Instant};
 use std::{mem, thread};
 
+use admin::health::Health;
 use admin::members::{Newcomer, Plan, named};
 use client::cluster::Cluster;
 use client::login;
@@ -118,7 +119,10 @@ pub(super) fn carry_out(
     status: &ClusterStatus,
     plan: &Plan,
 ) -> anyhow::Result<()> {
-    print::text(plan.text())?;
+    let leader = status.leader_address.as_deref().unwrap_or_default();
+    let json = login::dialer().status(leader, RETRY_TIMEOUT).unwrap_or_default();
+    // Without a verdict, the plan assumes that all links work. The leader checks the change again.
+    print::text(plan.text(status, &Health::read(&json).unwrap_or_default()))?;
     if !is_confirmed(change)? {
         return Ok(());
     }

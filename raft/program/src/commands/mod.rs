@@ -15,6 +15,7 @@ mod hosting;
 pub mod import;
 pub mod init;
 pub mod inspect;
+mod link_faults;
 mod listen;
 pub mod member;
 mod ownership;

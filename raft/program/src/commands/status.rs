@@ -1,6 +1,8 @@
 //! `raft status`: shows the cluster as one node sees it, completed with what the leader and the
 //! other members report.
 
+pub(super) mod verdict;
+
 use std::cmp::Reverse;
 use std::collections::BTreeMap;
 use std::io::IsTerminal;
@@ -9,6 +11,7 @@ use std::time::Duration;
 
 use admin::archives::{self, ArchiveStatus};
 use admin::disk::DiskStatus;
+use admin::health::Health;
 use admin::report::Embedded;
 use admin::standby::{Lags, Standbys};
 use client::cluster::Cluster;
@@ -22,8 +25,6 @@ use console::{text, units};
 use jiff::{SignedDuration, Timestamp};
 use messages::{Level, NodeKind};
 use serde::Deserialize;
-use servers::monitoring::warnings::space::DISK_FULL;
-use servers::monitoring::warnings::witness::WITNESS_FULL;
 use states::WallTime;
 use testbed::view::Info;
 
@@ -63,6 +64,10 @@ impl Recovery {
 /// Runs the subcommand.
 pub fn status(options: options::Status) -> anyhow::Result<()> {
     let mut cluster = Cluster::new(options.at.as_deref())?;
+    if let Some(node) = &options.can_stop {
+        let (status, _, health) = whole_view(status::ask(&mut cluster)?, cluster.address());
+        return verdict::check_stop(&status, health.as_ref(), node);
+    }
     if !options.watch {
         return show(&mut cluster, &options);
     }
@@ -88,7 +93,7 @@ pub fn status(options: options::Status) -> anyhow::Result<()> {
 
 fn show(cluster: &mut Cluster, options: &options::Status) -> anyhow::Result<()> {
     let asked = status::ask(cluster)?;
-    let ((mut status, versions), open) = thread::scope(|scope| {
+    let ((mut status, versions, health), open) = thread::scope(|scope| {
         let open = scope.spawn(|| protection::open_members(&asked, None));
         (whole_view(asked.clone(), cluster.address()), open.join().unwrap_or_default())
     });
@@ -97,13 +102,14 @@ fn show(cluster: &mut Cluster, options: &options::Status) -> anyhow::Result<()> 
     let kind_of = |member: &MemberStatus| kinds.get(&member.name).copied();
     if options.output == "json" {
         let mut json = json(&status, &versions)?;
+        json["health"] = serde_json::to_value(health)?;
         json["standby_lag_ms"] = serde_json::to_value(lags)?;
         for (place, member) in status.members.iter().enumerate() {
             json["members"][place]["kind"] = kind_of(member).map(NodeKind::name).into();
         }
         print::line(json)?;
     } else {
-        print::line(table(&status, &versions))?;
+        print::line(table(&status, &versions, health.as_ref()))?;
         // The row of a silent member does not show its kind.
         for member in status.members.iter().filter(|it| it.role.as_deref() == Some("silent")) {
             if let Some(kind @ (NodeKind::Witness | NodeKind::Standby)) = kind_of(member) {
@@ -136,16 +142,20 @@ fn standby_lags(status: &ClusterStatus) -> Lags {
 }
 
 /// Completes the status of the node that answered: adds each member's own report on its role and
-/// its log, and the leader's report on the followers.
-fn whole_view(mut status: ClusterStatus, address: &str) -> (ClusterStatus, Versions) {
-    let Survey { answers, failures } = survey::ask(&status, address, |client| Ok(version(client)));
+/// its log, and the leader's report on the followers. Also returns the leader's verdict.
+fn whole_view(
+    mut status: ClusterStatus,
+    address: &str,
+) -> (ClusterStatus, Versions, Option<Health>) {
+    let Survey { answers, failures, health, .. } =
+        survey::ask(&status, address, |client| Ok(version(client)));
     let ours: Vec<&ClusterStatus> = answers.iter().map(|(status, _)| status).collect();
     let leader = ours.iter().filter(|answer| answer.role == "leader").max_by_key(|a| a.term);
     if let Some(leader) = leader.filter(|leader| leader.term >= status.term) {
         status.leader = Some(leader.node.clone());
         status.leader_address = leader.leader_address.clone();
         status.term = leader.term;
-        status.survives = leader.survives;
+        status.survives = health.as_ref().map(|health| health.survives);
         status.level = leader.level;
     }
     for member in &mut status.members {
@@ -161,7 +171,7 @@ fn whole_view(mut status: ClusterStatus, address: &str) -> (ClusterStatus, Versi
     status.troubles.extend(failures);
     let version =
         |(status, version): (ClusterStatus, Option<Program>)| Some((status.node, version?));
-    (status, answers.into_iter().filter_map(version).collect())
+    (status, answers.into_iter().filter_map(version).collect(), health)
 }
 
 /// Returns the problems that any node reports, each once. The leader's reports come first, so other
@@ -309,7 +319,7 @@ fn json(status: &ClusterStatus, versions: &Versions) -> serde_json::Result<serde
     Ok(json)
 }
 
-fn table(status: &ClusterStatus, versions: &Versions) -> String {
+fn table(status: &ClusterStatus, versions: &Versions, health: Option<&Health>) -> String {
     let mut table = Table::new();
     table.load_style(presets::NOTHING);
     table.set_header([
@@ -344,7 +354,10 @@ fn table(status: &ClusterStatus, versions: &Versions) -> String {
     });
     let mut reach = reach(versions).unwrap_or_default();
     reach.extend(archive_lines(archives(versions)).into_iter().map(|line| line + "\n"));
-    format!("{}\n{warnings}{application}{reach}{}", lines(&mut table).join("\n"), summary(status))
+    let details = health.into_iter().flat_map(|health| verdict::details(status, health));
+    let details: String = details.map(|line| line + "\n").collect();
+    let (table, summary) = (lines(&mut table).join("\n"), summary(status, health));
+    format!("{table}\n{warnings}{application}{reach}{details}{summary}")
 }
 
 /// Returns the lines of a table, with columns as narrow as is readable.
@@ -397,29 +410,16 @@ fn narrow_limits(status: &ClusterStatus, width: usize) -> Vec<String> {
     text
 }
 
-fn summary(status: &ClusterStatus) -> String {
-    let Some(leader) = &status.leader else {
-        return format!("term {}, no leader; writes wait for one", status.term);
-    };
-    let is_full = |name| status.troubles.iter().any(|it| it.kind == DISK_FULL && it.node == name);
-    let voters = status.members.iter().filter(|member| member.voter);
-    let full = voters.clone().filter(|member| is_full(member.name.as_str())).count();
-    let refuses = is_full(leader.as_str()) || 2 * full >= voters.count().max(1);
-    let survives = match status.survives {
-        _ if refuses => "; full disks: writes are refused".into(),
-        _ if status.troubles.iter().any(|it| it.kind == WITNESS_FULL) => {
-            "; the witness is full: writes are refused".into()
-        }
-        None => "; only the leader knows how many failures it survives".into(),
-        Some(1) => "; survives 1 more failure".into(),
-        Some(number) if number >= 0 => format!("; survives {number} more failures"),
-        Some(_) => "; without a majority: writes wait".into(),
-    };
+fn summary(status: &ClusterStatus, health: Option<&Health>) -> String {
+    let verdict = verdict::summary(status, health);
+    if status.leader.is_none() {
+        return verdict;
+    }
     let lease = match status.lease_ms {
         0 => String::new(),
         millis => format!("; reads by leases of {millis} ms"),
     };
-    format!("term {}, leader {leader}{survives}{lease}{}", status.term, level(status))
+    format!("{verdict}{lease}{}", level(status))
 }
 
 /// Returns a line about the cluster's level, or an empty text if there is no higher one.

@@ -5,6 +5,8 @@ use std::io::{self, ErrorKind};
 use std::thread;
 use std::time::Duration;
 
+use admin::health::Health;
+use admin::report::{self, Kinds};
 use client::status::{ClusterStatus, MemberStatus, TroubleStatus};
 use client::{Client, Reply, login};
 use serde::de::DeserializeOwned;
@@ -23,6 +25,10 @@ pub struct Survey<T> {
     pub answers: Vec<(ClusterStatus, T)>,
     /// Why others have not, unless they are simply down or silent.
     pub failures: Vec<TroubleStatus>,
+    /// The verdict on the cluster, if the leader of the newest term has answered.
+    pub health: Option<Health>,
+    /// The kinds of the members.
+    pub kinds: Kinds,
 }
 
 /// Asks the members of `first`, which came from `address`, for their status and for `more`.
@@ -45,39 +51,41 @@ pub fn ask_within<T: Send>(
     let ask = |member: &MemberStatus| {
         // Through a tunnel or in protected mode, a node may answer only where it was found.
         let found = (member.name == first.node).then(|| status_at(address).ok()).flatten();
-        let found = found.filter(|(status, _)| status.node == member.name);
-        let (status, mut client) = found.map_or_else(|| status_at(&member.address), Ok)?;
+        let found = found.filter(|(status, ..)| status.node == member.name);
+        let (status, json, mut client) = found.map_or_else(|| status_at(&member.address), Ok)?;
         if status.cluster != first.cluster {
             return Err(Some((
                 ERROR,
                 format!("{} belongs to another cluster, {}", member.address, status.cluster),
             )));
         }
-        Ok((status, more(&mut client)?))
+        Ok((status, json, more(&mut client)?))
     };
-    let mut survey = Survey { answers: Vec::new(), failures: Vec::new() };
+    let (mut answers, mut failures) = (Vec::new(), Vec::new());
     thread::scope(|scope| {
         let known = first.members.iter().filter(|member| !member.address.is_empty());
         let asked = known.map(|member| (member, scope.spawn(|| ask(member))));
         for (member, thread) in Vec::from_iter(asked) {
             let result: Result<_, NoAnswer> = thread.join().expect("a panic ends the process");
             match result {
-                Ok(answer) => survey.answers.push(answer),
+                Ok(answer) => answers.push(answer),
                 Err(Some((kind, text))) => {
                     let (node, kind) = (member.name.clone(), kind.to_owned());
-                    survey.failures.push(TroubleStatus {
-                        node,
-                        kind,
-                        about: None,
-                        lasts_ms: 0,
-                        text,
-                    });
+                    failures.push(TroubleStatus { node, kind, about: None, lasts_ms: 0, text });
                 }
                 Err(None) => {}
             }
         }
     });
-    survey
+    let newest = answers.iter().max_by_key(|(status, ..)| (status.term, status.role == "leader"));
+    let kinds = newest.map(|(_, json, _)| report::kinds(json)).unwrap_or_default();
+    let leaders = answers.iter().filter(|(it, ..)| it.role == "leader" && it.term >= first.term);
+    let health = leaders.max_by_key(|(status, ..)| status.term).map(|(leader, json, _)| {
+        let warnings = answers.iter().flat_map(|(status, ..)| &status.troubles);
+        Health::read(json).unwrap_or_else(|| Health::infer(leader, &Vec::from_iter(warnings)))
+    });
+    let answers = answers.into_iter().map(|(status, _, more)| (status, more)).collect();
+    Survey { answers, failures, health, kinds }
 }
 
 /// Returns whether a warning is one of the [failures](Survey::failures).
@@ -94,7 +102,11 @@ pub fn line(warning: &TroubleStatus) -> String {
 /// The kind and the text of a failure, if there is more to say than that the node is silent.
 pub type NoAnswer = Option<(&'static str, String)>;
 
-fn status_at(address: &str, timeout: Duration) -> Result<(ClusterStatus, Client), NoAnswer> {
+/// Returns a node's status, also as the JSON with all further fields, and the open connection.
+fn status_at(
+    address: &str,
+    timeout: Duration,
+) -> Result<(ClusterStatus, Vec<u8>, Client), NoAnswer> {
     let explain = |error: io::Error| match error.kind() {
         ErrorKind::PermissionDenied | ErrorKind::ResourceBusy if error.raw_os_error().is_none() => {
             Some((ERROR, error.to_string()))
@@ -105,15 +117,20 @@ fn status_at(address: &str, timeout: Duration) -> Result<(ClusterStatus, Client)
         }
     };
     let mut client = Client::connect(address, timeout).map_err(explain)?;
-    Ok((json(&mut client, "RAFT.STATUS")?, client))
+    let json = bulk(&mut client, "RAFT.STATUS")?;
+    Ok((serde_json::from_slice(&json).or(Err(None))?, json, client))
 }
 
 /// Sends a command whose reply is JSON. Spaces separate its words.
 pub fn json<T: DeserializeOwned>(client: &mut Client, command: &str) -> Result<T, NoAnswer> {
+    serde_json::from_slice(&bulk(client, command)?).or(Err(None))
+}
+
+fn bulk(client: &mut Client, command: &str) -> Result<Vec<u8>, NoAnswer> {
     // A node that refuses a connection has replied, and closed it, before it is asked.
     let _ = client.send(&Vec::from_iter(command.split(' ')));
     match client.receive() {
-        Ok(Reply::Bulk(json)) => serde_json::from_slice(&json).or(Err(None)),
+        Ok(Reply::Bulk(bytes)) => Ok(bytes),
         Ok(Reply::Error(error)) => Err(Some((ERROR, login::explained(&error)))),
         _ => Err(None),
     }

@@ -12,8 +12,10 @@ use client::info::Info;
 use client::status::{self, ClusterStatus, TroubleStatus};
 use console::exit::{self, Failure};
 use console::print;
+use messages::NodeKind;
 
-use self::sentences::{why_leader, why_no_leader};
+use self::sentences::{Shape, why_leader, why_no_leader};
+use super::link_faults;
 use super::survey::{self, NoAnswer, Survey};
 use crate::options;
 
@@ -29,26 +31,26 @@ pub fn leader(options: options::Why) -> anyhow::Result<()> {
 
 /// Runs `raft why-no-leader`.
 pub fn no_leader(options: options::Why) -> anyhow::Result<()> {
-    let Answers { status, accounts, recovering } = ask(options.at.as_deref())?;
+    let Answers { status, accounts, shape } = ask(options.at.as_deref())?;
     if let Some(leader) = &status.leader {
         return Ok(print::line(format!("node {leader} leads, in term {}", status.term))?);
     }
-    why_no_leader(&accounts, &status, &recovering).iter().try_for_each(print::line)?;
+    why_no_leader(&accounts, &status, &shape).iter().try_for_each(print::line)?;
     Ok(())
 }
 
 /// Tells why the cluster of the node at this address has its leader, or why it has none.
 pub fn explain(address: &str) -> anyhow::Result<String> {
-    let Answers { status, accounts, recovering } = ask(Some(address))?;
-    let lines = why_leader(&accounts, &status)
-        .unwrap_or_else(|| why_no_leader(&accounts, &status, &recovering));
+    let Answers { status, accounts, shape } = ask(Some(address))?;
+    let lines =
+        why_leader(&accounts, &status).unwrap_or_else(|| why_no_leader(&accounts, &status, &shape));
     Ok(lines.join("\n"))
 }
 
 /// Tells why the cluster of the node at this address has no leader, unless it has one.
 pub fn explain_no_leader(address: &str) -> anyhow::Result<Option<String>> {
-    let Answers { status, accounts, recovering } = ask(Some(address))?;
-    Ok(status.leader.is_none().then(|| why_no_leader(&accounts, &status, &recovering).join("\n")))
+    let Answers { status, accounts, shape } = ask(Some(address))?;
+    Ok(status.leader.is_none().then(|| why_no_leader(&accounts, &status, &shape).join("\n")))
 }
 
 /// What the members answer.
@@ -56,14 +58,13 @@ struct Answers {
     /// The status of one that knows the leader, if any does, with the warnings of all.
     status: ClusterStatus,
     accounts: Vec<Account>,
-    /// The names of those that do not vote until a leader has refilled them.
-    recovering: BTreeSet<String>,
+    shape: Shape,
 }
 
 fn ask(at: Option<&str>) -> anyhow::Result<Answers> {
     let mut cluster = Cluster::new(at)?;
     let first = status::ask(&mut cluster)?;
-    let Survey { answers, failures } = survey::ask(&first, cluster.address(), history);
+    let Survey { answers, failures, kinds, .. } = survey::ask(&first, cluster.address(), history);
     let (mut statuses, mut accounts, mut recovering) = (Vec::new(), Vec::new(), BTreeSet::new());
     for (status, (account, is_recovering)) in answers {
         recovering.extend(is_recovering.then(|| status.node.clone()));
@@ -73,12 +74,17 @@ fn ask(at: Option<&str>) -> anyhow::Result<Answers> {
     if !statuses.iter().any(|status| status.node == first.node) {
         statuses.push(first);
     }
+    let shape = Shape {
+        recovering,
+        has_standbys: kinds.values().any(|kind| *kind == NodeKind::Standby),
+        transports_differ: link_faults::transports_differ(&statuses),
+    };
     let warnings: Vec<TroubleStatus> =
         statuses.iter().flat_map(|status| status.troubles.clone()).chain(failures).collect();
     // What an old leader says is over when another one has been elected.
     let newest = statuses.into_iter().max_by_key(|status| (status.term, status.leader.is_some()));
     let status = ClusterStatus { troubles: warnings, ..newest.expect("at least the first") };
-    Ok(Answers { status, accounts, recovering })
+    Ok(Answers { status, accounts, shape })
 }
 
 /// Returns a node's history, and whether it is recovering.

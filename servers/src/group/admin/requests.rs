@@ -54,7 +54,8 @@ pub enum NotDone {
     Changing,
     /// The present members have this version, and the admin request was made for another.
     OtherVersion(u64),
-    /// No majority of the next voters has the log and answers. The given voter does not.
+    /// No majority of the next voters has the log and answers. The given voter does not, or it is cut
+    /// off from another one, so that they could elect no leader.
     Lags(NodeId),
     /// There would be no voter.
     InvalidMembers,

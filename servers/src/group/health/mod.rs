@@ -6,16 +6,19 @@
 //! - `handshake`: is its data directory an older copy?
 //!
 //! `own` keeps the node's verdict on itself, [`vitals`] defines a healthy member, and [`report`] is
-//! what the lifecycle is told. `backups` lets a backup be compared with other nodes.
+//! what the lifecycle is told. `backups` lets a backup be compared with other nodes. [`verdict`]
+//! judges the cluster as a whole.
 
 #[doc(hidden)]
 pub mod backups;
 pub mod digests;
 pub(super) mod handshake;
+mod new_voters;
 #[doc(hidden)]
 pub mod own;
 pub mod report;
 pub(super) mod scrub;
+pub mod verdict;
 pub mod vitals;
 
 use std::collections::BTreeMap;
@@ -26,6 +29,7 @@ use states::{Replica, Time};
 use self::backups::{CheckResults, CheckedSnapshot};
 use self::digests::{Comparison, Digests};
 use self::handshake::Handshake;
+use self::new_voters::NewVoters;
 use self::own::OwnHealth;
 use self::scrub::ScrubSchedule;
 use self::vitals::Watermark;
@@ -42,6 +46,7 @@ pub(super) struct HealthTables {
     pub scrub: ScrubSchedule,
     pub handshake: Handshake,
     pub watermark: Watermark,
+    pub new_voters: NewVoters,
     /// Since when this node leads, if it does.
     pub led_since: Option<Time>,
     /// When a leader next tells the rules what it knows about the other voters.
@@ -70,6 +75,7 @@ impl HealthTables {
                 replica,
             ),
             watermark: Watermark::default(),
+            new_voters: NewVoters::new(replica.membership()),
             led_since: None,
             next_observation: now,
             lacks_since: BTreeMap::new(),

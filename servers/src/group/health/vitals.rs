@@ -18,7 +18,7 @@ pub(crate) struct Vitals {
     pub is_intact: bool,
     /// The node is a member, and not recovering.
     pub counts: bool,
-    /// The member is in contact with the leader.
+    /// Messages go both ways between the member and the leader.
     pub is_led: bool,
     /// The member has what the leader has committed.
     pub is_current: bool,

@@ -72,9 +72,7 @@ impl<M: StateMachine> Server<M> {
         let patience = self.settings.max_busy.max(elected_after);
         let is_throttled =
             self.snapshots.has_backpressure && self.now > since.max(led_since) + patience;
-        let lacks_snapshots = self.snapshots.own.failure().is_some()
-            && self.snapshots.own.is_overdue(self.applier.logged());
-        let is_held_up = is_throttled || lacks_snapshots;
+        let is_held_up = is_throttled || self.lacks_snapshots();
         if is_held_up && !self.admin.requests.has_transfer() && self.now >= self.admin.resigns_at {
             self.admin.resigns_at = self.now + RETRY_WHILE_HELD_UP;
             // Two throttled nodes must not pass the leadership back and forth.
@@ -82,6 +80,12 @@ impl<M: StateMachine> Server<M> {
             self.administer(Order::HandOver(successor));
         }
         is_held_up
+    }
+
+    /// Returns whether snapshots have failed for so long that this node refuses writes as a leader.
+    pub(super) fn lacks_snapshots(&self) -> bool {
+        self.snapshots.own.failure().is_some()
+            && self.snapshots.own.is_overdue(self.applier.logged())
     }
 
     /// Tells the rules whether this node is unfit to lead.

@@ -4,7 +4,7 @@ use std::sync::Arc;
 
 use messages::{LogIndex, LogTime, NodeId, Term};
 pub use states::quorum::more_failures;
-use states::{Replica, Role, State, Time, quorum};
+use states::{Replica, Role, State, Time};
 
 use super::Server;
 use crate::group::api::{Filled, PeerStatus, Snapshot, Status, Usage};
@@ -42,13 +42,6 @@ pub struct Load {
     pub copies: usize,
     /// Long replies under way to other nodes.
     pub answers: usize,
-}
-
-/// Returns the number of further voters that may fail before writes stop, negative if writes have
-/// stopped, or `None` if the node does not lead. Only healthy voters count.
-pub fn survives(status: &Status) -> Option<i64> {
-    let leads = status.role == Role::Leader;
-    leads.then(|| quorum::spare(&status.membership, |voter| status.is_healthy(voter)))
 }
 
 impl<M: StateMachine> Server<M> {

@@ -9,6 +9,7 @@ use states::{Micros, Role, Time, WallTime, quorum};
 use super::Server;
 use super::incarnation::REPORT_GAP;
 use crate::group::health::own::Finding;
+use crate::group::health::verdict::{Evidence, Situation};
 use crate::group::health::vitals::{SelfCheck, Vitals};
 use crate::machine::StateMachine;
 
@@ -59,8 +60,13 @@ impl<M: StateMachine> Server<M> {
 
     /// Returns whether a member is healthy, or `None` if this node does not lead.
     pub(super) fn is_healthy(&self, node: NodeId) -> Option<bool> {
+        Some(self.vitals_of(node)?.health().is_ok())
+    }
+
+    /// Returns what this node knows of a member, or `None` if it does not lead.
+    pub(super) fn vitals_of(&self, node: NodeId) -> Option<Vitals> {
         let (state, replica) = (self.state(), self.replica());
-        let vitals = if node == replica.id && state.role() == Role::Leader {
+        Some(if node == replica.id && state.role() == Role::Leader {
             let is_current = self.health.watermark.is_reached_by(replica.log().durable());
             Vitals { is_current, ..self.own_vitals() }
         } else {
@@ -68,31 +74,51 @@ impl<M: StateMachine> Server<M> {
             Vitals {
                 counts: state.counts(node)?,
                 is_intact: condition.map_or(!self.exchanges_reports(), |it| it == Condition::Well),
-                is_led: self.hears(node, Micros(0)),
+                is_led: self.answers(node),
                 is_current: self.health.watermark.is_reached_by(state.matched(node)?)
                     && !replica.log().roles().abandoned.contains(&node),
             }
-        };
-        Some(vitals.health().is_ok())
+        })
     }
 
     /// Returns whether a node was heard within the longest election timeout plus `slack`.
     pub(super) fn hears(&self, node: NodeId, slack: Micros) -> bool {
-        let silence = Micros(self.replica().config.election.0 * 3 / 2);
-        self.peers.heard(node).is_some_and(|at| self.now < at + silence + slack)
+        self.peers.heard(node).is_some_and(|at| self.now < at + self.silence() + slack)
     }
 
-    /// Returns an unhealthy voter if a change would leave the healthy ones without a majority. A
-    /// change that is invalid for other reasons is left to the rules.
+    /// Returns whether a node has answered a heartbeat within the longest election timeout. Being heard
+    /// is not enough, since a node behind a firewall may send without receiving.
+    pub(super) fn answers(&self, node: NodeId) -> bool {
+        self.peers.answered(node).is_some_and(|at| self.now < at + self.silence())
+    }
+
+    fn silence(&self) -> Micros {
+        Micros(self.replica().config.election.0 * 3 / 2)
+    }
+
+    /// Returns a voter that is to blame if the cluster could not commit after a change: an unhealthy
+    /// one, or one that a broken link cuts off. A change that is invalid for other reasons is left to
+    /// the rules.
     pub(super) fn obstacle_to(&self, wanted: &Membership) -> Option<NodeId> {
         let present = self.replica().membership();
-        let is_healthy = |voter| self.is_healthy(voter) == Some(true);
-        let is_blocked = self.has_committed_as_leader()
+        let changes_voters = self.has_committed_as_leader()
             && !present.is_joint()
             && wanted.version == present.version
-            && wanted.voters != present.voters
-            && !quorum::is_majority(&wanted.voters, is_healthy);
-        wanted.voters.iter().copied().find(|voter| is_blocked && !is_healthy(*voter))
+            && wanted.voters != present.voters;
+        if !changes_voters {
+            return None;
+        }
+        // A full disk still takes membership changes, which may be the way to replace it.
+        let evidence = Evidence { full: Vec::new(), ..self.evidence() };
+        let after = Situation::of(&self.status(), evidence)?.with_voters(wanted.voters.clone());
+        if after.can_commit_without(&[]) {
+            return None;
+        }
+        let is_healthy = |voter| after.healthy.contains(&voter);
+        match quorum::is_majority(&wanted.voters, is_healthy) {
+            true => after.broken_links().next().map(|(_, receiver)| receiver),
+            false => wanted.voters.iter().copied().find(|voter| !is_healthy(*voter)),
+        }
     }
 
     pub(super) fn has_committed_as_leader(&self) -> bool {
@@ -104,6 +130,7 @@ impl<M: StateMachine> Server<M> {
     pub(super) fn update_vitals(&mut self) {
         let leads = self.state().role() == Role::Leader;
         self.health.led_since = leads.then_some(self.health.led_since.unwrap_or(self.now));
+        self.health.new_voters.update(self.raft.replica.membership(), self.now);
         if leads {
             self.health.watermark.advance(self.now, &self.raft.replica);
             let learners = self.replica().membership().learners.iter().map(|learner| learner.node);

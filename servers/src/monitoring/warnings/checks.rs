@@ -12,6 +12,7 @@ use super::episodes::Finding;
 use super::pace::Pace;
 use super::{Facts, Signs, distance, health, replication, space, syncs, witness};
 use crate::group::api::{PeerStatus, Status, WrongClock};
+use crate::group::health::verdict::{Obstacle, Verdict};
 use crate::peers::gate::Refusal;
 use crate::peers::registry::Directory;
 use crate::transport::LinkFailure;
@@ -33,6 +34,8 @@ pub(super) struct View<'a> {
     pub now: Time,
     pub status: &'a Status,
     pub facts: &'a Facts,
+    /// The verdict on the cluster, if this node leads it.
+    pub verdict: Option<&'a Verdict>,
     /// Time without a message after which a node counts as silent.
     pub silence: Micros,
     /// Peers that were heard at the previous look.
@@ -125,14 +128,12 @@ impl View<'_> {
 
     /// Returns what the problem means for the cluster, as far as this node knows.
     pub fn survives(&self) -> String {
-        match self.status.survives {
-            None => String::new(),
-            Some(_) if space::refuses_writes(self) || !self.facts.witness.awaited.is_empty() => {
-                "; writes are refused".to_owned()
-            }
-            Some(1) => "; the cluster survives 1 more failure".to_owned(),
-            Some(number @ 0..) => format!("; the cluster survives {number} more failures"),
-            Some(_) => "; without a majority writes wait".to_owned(),
+        let Some(verdict) = self.verdict else { return String::new() };
+        match (verdict.obstacle, verdict.survives) {
+            (Some(Obstacle::NoMajority), _) => "; without a majority writes wait".to_owned(),
+            (Some(_), _) => "; writes are refused".to_owned(),
+            (None, 1) => "; the cluster survives 1 more failure".to_owned(),
+            (None, number) => format!("; the cluster survives {number} more failures"),
         }
     }
 }

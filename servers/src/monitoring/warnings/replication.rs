@@ -20,7 +20,7 @@ pub(super) fn behind(view: &View<'_>) -> Vec<Finding> {
             let why = "its program is too old for this cluster, whose level was raised: it takes no \
                        part until a newer one runs there";
             (SOON, "has accepted no entries", why.to_owned())
-        } else if facts.is_full {
+        } else if view.facts.evidence.full.contains(&peer.id) {
             (SOON, "has accepted no writes", "its disk is full".to_owned())
         } else if facts.needs_snapshot || view.signs.given_up.contains(&peer.id) {
             (

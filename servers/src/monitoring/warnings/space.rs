@@ -44,10 +44,3 @@ pub(super) fn own(view: &View<'_>) -> Vec<Finding> {
     });
     full.into_iter().chain(low).collect()
 }
-
-/// Returns whether full disks make this leader refuse writes.
-pub(super) fn refuses_writes(view: &View<'_>) -> bool {
-    let voters = &view.status.membership.voters;
-    let full = view.facts.peers.iter().filter(|(id, peer)| peer.is_full && voters.contains(id));
-    view.status.space != Space::Enough || 2 * full.count() >= voters.len().max(1)
-}

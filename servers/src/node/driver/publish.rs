@@ -63,6 +63,7 @@ impl<M: StateMachine + 'static> Driver<M> {
             mailbox.published().set_presence(presence);
         }
         self.published = (server.now(), status.applied_index);
+        mailbox.published().set_situation(self.warnings.situation());
         mailbox.published().set_status(status, server.self_check(), leadership);
     }
 
@@ -70,7 +71,7 @@ impl<M: StateMachine + 'static> Driver<M> {
     fn update_warnings(&mut self, status: &mut Status) {
         let Parts { server, transport, gate, writer, worker, mailbox, .. } = &mut self.parts;
         if server.now() < self.warnings.deadline() {
-            return self.warnings.complete(status);
+            return self.warnings.complete(status, server.evidence());
         }
         let mut facts = Facts::gather(server, transport.lock().as_ref(), gate, writer);
         let snapshot = server.next_snapshot_size().max(mailbox.data_size());

@@ -11,7 +11,7 @@ use messages::{Contact, Membership};
 use rand::RngExt;
 use serde_json::Value;
 use servers::group::admin::requests::Order;
-use servers::group::status::survives;
+use servers::group::health::verdict::Situation;
 use servers::lifecycle::{LifecycleSettings, Report};
 use servers::peers::addresses::Configured;
 use servers::storage::Identity;
@@ -129,10 +129,10 @@ impl<W: Workload> World<W> {
     pub(super) fn report_for_others(&self, node: usize) -> Option<Report> {
         let (server, names) = (self.nodes[node].server()?, self.names_of(node)?);
         let (mut status, check) = (server.status(), server.self_check());
-        status.survives = survives(&status);
+        status.survives = Situation::of(&status, server.evidence()).map(|it| it.verdict().survives);
         let named = cluster_status(&status, names);
         let mut json = report::write(
-            named,
+            (named, None),
             (&status, &check, Default::default()),
             0,
             Locks::new(),

@@ -1,10 +1,11 @@
 //! Turns evidence into sentences. A pure function: it must never ask a node or read a clock.
 
-use admin::archives;
+use admin::health::Health;
 use client::status::{MemberStatus, TroubleStatus};
 use console::units::duration_text;
 use serde_json::{Value, json};
 
+use super::advice;
 use super::causes::{self, Finding};
 use super::evidence::{Evidence, ExaminedNode, SECOND, StageHistogram, Stages, time};
 use super::latency::Latency;
@@ -17,7 +18,9 @@ pub struct Diagnosis {
     pub findings: Vec<Finding>,
     /// What else stands out, and what could not be seen.
     notes: Vec<String>,
-    /// The verdict without findings, the mean times and the archives.
+    /// The verdict on the cluster's health, and what it assumes.
+    health: Vec<String>,
+    /// The conclusion without findings, the mean times and the archives.
     summary: Vec<String>,
 }
 
@@ -28,7 +31,7 @@ impl Diagnosis {
             lines.push(format!("{}: {}", finding.kind, dated(finding)));
             lines.extend(finding.advice.iter().map(|line| format!("  {line}")));
         }
-        [lines, self.notes.clone(), self.summary.clone()].concat()
+        [lines, self.notes.clone(), self.health.clone(), self.summary.clone()].concat()
     }
 
     /// Leaves out what the live page knows sooner by itself.
@@ -52,7 +55,13 @@ pub fn of(evidence: &Evidence) -> Diagnosis {
     let latency = Latency::of(evidence);
     if let Some(why) = &evidence.why_no_leader {
         let findings = vec![Finding::new("no-leader", "requests wait for a leader.".into(), why)];
-        return Diagnosis { latency: latency.lines(), findings, notes: vec![], summary: archives };
+        return Diagnosis {
+            latency: latency.lines(),
+            findings,
+            notes: vec![],
+            health: vec![],
+            summary: archives,
+        };
     }
     let statuses = Vec::from_iter(nodes.iter().map(|node| &node.status));
     let mut warnings = status::warnings(Some(status), &statuses, status);
@@ -60,7 +69,8 @@ pub fn of(evidence: &Evidence) -> Diagnosis {
         !nodes.iter().any(|it| it.name() == member.name)
             && !failures.iter().any(|it| it.node == member.name)
     };
-    let mut findings = Vec::from_iter(status.members.iter().filter(is_silent).map(silent));
+    let mut findings =
+        Vec::from_iter(status.members.iter().filter(is_silent).map(|it| silent(it, evidence)));
     findings.extend(nodes.iter().filter_map(full));
     let (causes, harmless) = causes::all(evidence, &latency);
     findings.extend(causes);
@@ -70,9 +80,12 @@ pub fn of(evidence: &Evidence) -> Diagnosis {
             findings.push(Finding::new(
                 &warning.kind,
                 survey::line(warning),
-                advice(&warning.kind),
+                &advice::for_warning(warning, evidence),
             ));
         }
+    }
+    if let Some(health) = &evidence.health {
+        findings.extend(of_verdict(health, &findings, &warnings, evidence));
     }
     findings.sort_by_key(|it| it.period.is_over());
     let notes = harmless.iter().map(|it| format!("Note: {}", dated(it)));
@@ -84,7 +97,46 @@ pub fn of(evidence: &Evidence) -> Diagnosis {
     };
     let summary = [findings.is_empty().then_some(verdict), stages(nodes)];
     let summary = summary.into_iter().flatten().chain(archives).collect();
-    Diagnosis { latency: latency.lines(), findings, notes, summary }
+    let health = evidence.health.iter().flat_map(health_lines).collect();
+    Diagnosis { latency: latency.lines(), findings, notes, health, summary }
+}
+
+fn health_lines(health: &Health) -> impl Iterator<Item = String> {
+    let line = format!("Cluster: {}.", health.summary());
+    [line].into_iter().chain(health.caveat().map(|caveat| format!("Note: {caveat}.")))
+}
+
+/// Returns the problems in the verdict that nothing else has reported.
+fn of_verdict(
+    health: &Health,
+    findings: &[Finding],
+    warnings: &[TroubleStatus],
+    evidence: &Evidence,
+) -> Vec<Finding> {
+    let is_reported = |(from, to): &(String, String)| {
+        let ends = [from, to];
+        let is_about_link = |it: &TroubleStatus| {
+            it.kind == "unreached" && it.node == *from && it.about.as_ref() == Some(to)
+        };
+        // A node that stalls sends no reports, which looks like a broken link.
+        let stalls = |it: &Finding| {
+            !it.period.is_over() && it.delayed.iter().any(|node| ends.contains(&node))
+        };
+        warnings.iter().any(is_about_link) || findings.iter().any(stalls)
+    };
+    let links = health.broken_links.iter().zip(health.link_problems());
+    let mut found = Vec::from_iter(links.filter(|(link, _)| !is_reported(link)).map(
+        |((from, to), problem)| {
+            Finding::new("broken-link", problem + ".", &advice::for_link(from, to, "", evidence))
+        },
+    ));
+    if let Some(reason) = &health.reason
+        && findings.iter().all(|it| it.period.is_over())
+    {
+        let remedy = advice::for_obstacle(health.obstacle(), evidence);
+        found.push(Finding::new("no-writes", format!("{reason}."), &remedy));
+    }
+    found
 }
 
 fn full(node: &ExaminedNode) -> Option<Finding> {
@@ -97,15 +149,11 @@ fn full(node: &ExaminedNode) -> Option<Finding> {
     Some(Finding::new("max-clients", cause, advice))
 }
 
-fn silent(MemberStatus { name, address, role, .. }: &MemberStatus) -> Finding {
-    let advice = match role.as_deref() {
-        Some("follower" | "leader" | "witness" | "standby") => {
-            "The cluster has heard from it lately. Check that it runs, and that this host can reach it."
-        }
-        _ => {
-            "Start it, or check its host and the network. If it has exited, its server log says why."
-        }
-    };
+fn silent(
+    member @ MemberStatus { name, address, .. }: &MemberStatus,
+    evidence: &Evidence,
+) -> Finding {
+    let advice = &advice::for_silent_node(member, evidence);
     let cause = format!("node {name} does not answer at {address}.");
     Finding { delayed: vec![name.clone()], ..Finding::new("silent", cause, advice) }
 }
@@ -131,22 +179,6 @@ fn is_explained(warning: &TroubleStatus, findings: &[Finding], all: &[TroubleSta
         "small-node" => has(&["memory-pressure"]),
         "memory" => findings.iter().any(|it| it.kind == "memory"),
         _ => false,
-    }
-}
-
-fn advice(kind: &str) -> &'static str {
-    match kind {
-        "memory" | "memory-pressure" | "small-node" => {
-            "`raft status --limits` and `redis-cli --memkeys` show what takes the memory."
-        }
-        archives::SILENT | archives::FAILING => {
-            "Read the archiver's log. `raft inspect` on the archive shows what can be restored."
-        }
-        "disk-hangs" => "Check the disk and the kernel log.",
-        "silent" | "unreached" | "no-leader" => {
-            "Check firewalls and the network between the nodes."
-        }
-        _ => "See this kind on the manual's page \"Warnings\".",
     }
 }
 

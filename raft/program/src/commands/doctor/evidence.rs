@@ -3,9 +3,12 @@
 use std::time::Duration;
 
 use admin::archives::ArchiveStatus;
+use admin::health::Health;
 use admin::record::{Felt, Host};
+use admin::report::Kinds;
 use admin::traffic::Second;
 use client::status::{ClusterStatus, TroubleStatus};
+use messages::NodeKind;
 use serde::Deserialize;
 
 pub const MILLISECOND: u64 = 1_000;
@@ -20,6 +23,9 @@ pub struct Evidence {
     pub nodes: Vec<ExaminedNode>,
     /// Why others have not, unless they are silent.
     pub failures: Vec<TroubleStatus>,
+    /// The verdict on the cluster, if its leader has answered.
+    pub health: Option<Health>,
+    pub kinds: Kinds,
     pub why_no_leader: Option<String>,
 }
 
@@ -37,6 +43,20 @@ impl Evidence {
                 large.iter_mut().for_each(|it| (it.key, it.client) = (None, None));
             }
         }
+    }
+
+    pub fn kind_of(&self, name: &str) -> NodeKind {
+        self.kinds.get(name).copied().unwrap_or_default()
+    }
+
+    pub fn has_witness(&self) -> bool {
+        self.kinds.values().any(|kind| *kind == NodeKind::Witness)
+    }
+
+    /// Returns the voters that can become the leader.
+    pub fn candidates(&self) -> impl Iterator<Item = &str> {
+        let voters = self.status.members.iter().filter(|it| it.voter).map(|it| &*it.name);
+        voters.filter(|name| self.kind_of(name) == NodeKind::Data)
     }
 
     /// Iterates over the frames of all nodes.

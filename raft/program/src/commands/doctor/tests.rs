@@ -2,15 +2,17 @@
 
 use std::time::Duration;
 
+use admin::health::Health;
 use admin::record::{Felt, Host};
 use admin::traffic::{BusyClient, HotKey, LargeValues, Second, SlowCommand};
 use client::status::{ClusterStatus, TroubleStatus};
+use messages::NodeKind;
 use serde_json::json;
 
-use super::diagnosis;
 use super::evidence::{
     Evidence, ExaminedNode, Frame, Link, MILLISECOND, Measurements, SECOND, StageHistogram,
 };
+use super::{advice, diagnosis};
 
 const NAMES: [&str; 3] = ["a", "b", "c"];
 
@@ -48,7 +50,8 @@ fn cluster(fill: impl Fn(&str, &mut Frame, &mut Second)) -> Evidence {
     };
     let nodes = Vec::from(NAMES.map(node));
     let (status, period) = (nodes[0].status.clone(), Duration::from_secs(20));
-    Evidence { period, status, nodes, failures: Vec::new(), why_no_leader: None }
+    let (failures, health, kinds, why_no_leader) = Default::default();
+    Evidence { period, status, nodes, failures, health, kinds, why_no_leader }
 }
 
 fn stage(millis: u64) -> StageHistogram {
@@ -284,4 +287,85 @@ fn each_problem_is_named_once_and_an_old_node_is_not_called_examined() {
     }
     warn(&mut evidence, 1, "of-a-later-version", None);
     check(&evidence, &["silent", "memory", "of-a-later-version"], "Node b runs an older version");
+}
+
+#[test]
+fn every_warning_in_the_manual_has_its_own_advice() {
+    let manual = concat!(env!("CARGO_MANIFEST_DIR"), "/../../docs/warnings.md");
+    let manual = std::fs::read_to_string(manual).unwrap();
+    let rows = manual.lines().map(|line| Vec::from_iter(line.split(" | ")));
+    let cells = rows.filter(|row| row.len() == 4 && row[1].starts_with('`')).map(|row| row[1]);
+    let kinds = Vec::from_iter(cells.flat_map(|cell| cell.split('`').skip(1).step_by(2)));
+    assert!(kinds.len() > 50, "{kinds:?}");
+    let mut evidence = cluster(|_, _, _| {});
+    for kind in kinds {
+        warn(&mut evidence, 1, kind, None);
+        let warning = evidence.nodes[1].status.troubles.pop().unwrap();
+        assert_ne!(advice::for_warning(&warning, &evidence), advice::UNKNOWN, "{kind}");
+    }
+}
+
+#[test]
+fn the_advice_for_an_unreachable_node_follows_the_cause() {
+    for (reason, transport, setting) in [
+        (
+            "b:1 cannot be reached: the other end does not accept this cluster.secret",
+            "tcp",
+            "same cluster.secret",
+        ),
+        ("what answers at b:1 is not a node with this transport", "zeromq", "same peer.transport"),
+        ("nothing listens at b:1", "tcp", "peer.listen is not a loopback address"),
+        ("nobody answers at b:1", "tcp", "check firewalls"),
+    ] {
+        let mut evidence = cluster(|_, _, _| {});
+        evidence.nodes[0].status.transport = Some("tcp".into());
+        evidence.nodes[1].status.transport = Some(transport.into());
+        warn(&mut evidence, 0, "silent", Some("b"));
+        evidence.nodes[0].status.troubles[0].text = reason.into();
+        check(&evidence, &["silent"], setting);
+    }
+}
+
+#[test]
+fn the_advice_for_a_lost_node_follows_the_shape_of_the_cluster() {
+    for (kinds, words) in [
+        (vec![], "add a new node, and then run `raft member remove c`"),
+        (vec![("b", NodeKind::Witness)], "`raft member replace c NEW-ADDRESS`"),
+        (vec![("c", NodeKind::Witness)], "then add a new witness"),
+        (vec![("c", NodeKind::Standby)], "a takeover needs it"),
+    ] {
+        let mut evidence = cluster(|_, _, _| {});
+        evidence.nodes.pop();
+        evidence.kinds = kinds.into_iter().map(|(name, kind)| (name.to_owned(), kind)).collect();
+        check(&evidence, &["silent"], words);
+    }
+}
+
+#[test]
+fn a_damaged_node_that_the_cluster_needs_must_not_be_restarted() {
+    for (dispensable, words) in
+        [(vec!["b".into()], "healing by itself"), (vec![], "do not restart it")]
+    {
+        let mut evidence = cluster(|_, _, _| {});
+        evidence.health = Some(Health { dispensable, ..Health::default() });
+        warn(&mut evidence, 1, "damaged-log", None);
+        check(&evidence, &["damaged-log"], words);
+    }
+}
+
+#[test]
+fn the_verdict_is_a_finding_unless_a_warning_explains_it() {
+    let mut evidence = cluster(|_, _, _| {});
+    let broken_links = vec![("b".into(), "c".into())];
+    evidence.health = Some(Health { broken_links, ..Health::default() });
+    check(&evidence, &["broken-link"], "messages from node b do not reach node c.");
+    warn(&mut evidence, 1, "unreached", Some("c"));
+    check(&evidence, &["unreached"], "Cluster: survives 0 more failures.");
+
+    let mut evidence = cluster(|_, _, _| {});
+    let (obstacle, reason) = (Some("full-memory".into()), Some("it is full".into()));
+    evidence.health = Some(Health { obstacle, reason, ..Health::default() });
+    check(&evidence, &["no-writes"], "CONFIG SET maxmemory");
+    warn(&mut evidence, 0, "memory", None);
+    check(&evidence, &["memory"], "it is full.");
 }

@@ -5,8 +5,8 @@ use std::sync::Arc;
 use std::time::Duration;
 
 use admin::commands::{AdministeredNode, MembershipRestrictions};
-use admin::{Admin, Reply};
-use config::limits::{self, Files, Limit};
+use admin::{Admin, Present, Reply};
+use config::limits::{self, Files};
 use messages::{Level, LogIndex, LogPosition};
 use redis_server::{Backend, RedisServer};
 use servers::background::held::HeldSnapshot;
@@ -36,7 +36,7 @@ pub struct Clients {
 }
 
 impl Clients {
-    fn status_and_limits(&self, files: Option<Files>) -> (Status, Vec<Limit>) {
+    fn present(&self, files: Option<Files>) -> Present {
         let (server, status) = (&self.server, self.status());
         let settings = server.settings();
         let clients = limits::Clients {
@@ -49,7 +49,7 @@ impl Clients {
         };
         let mut limits = limits::limits(&status, files, self.admin.settings.segment, clients);
         limits.extend(server.memory_limits());
-        (status, limits)
+        Present { status, limits, obstacle: server.obstacle() }
     }
 
     /// Keeps the node's estimate of its next snapshot up to date.
@@ -61,7 +61,7 @@ impl Clients {
     }
 
     pub async fn record_frames(self: Rc<Self>) {
-        let (now, server) = (|| self.status_and_limits(None), &self.server);
+        let (now, server) = (|| self.present(None), &self.server);
         let announce = |due| server.expect_poll_by(due);
         self.admin.record_frames(now, || server.take_client_latency(), announce).await;
     }
@@ -102,7 +102,7 @@ impl Backend for Clients {
     }
 
     fn describe(&self, server: &RedisServer, files: Option<Files>) -> Option<String> {
-        let now = self.status_and_limits(files);
+        let now = self.present(files);
         Some(self.admin.describe(now, server.needed_capacity(), server.is_locked_by_users()))
     }
 
@@ -119,7 +119,7 @@ impl Backend for Clients {
     }
 
     fn record(&self, from: u64) -> Option<String> {
-        Some(self.admin.record(self.status_and_limits(None), from))
+        Some(self.admin.record(self.present(None), from))
     }
 
     async fn files(&self) -> Option<Files> {
@@ -180,7 +180,10 @@ impl Backend for Clients {
     }
 
     fn cluster_metrics(&self) -> String {
-        self.admin.archive_metrics() + &self.admin.witness_metrics() + &self.admin.standby_metrics()
+        self.admin.health_metrics(self.server.obstacle())
+            + &self.admin.archive_metrics()
+            + &self.admin.witness_metrics()
+            + &self.admin.standby_metrics()
     }
 
     async fn take_over(&self, arguments: &[&[u8]]) -> Reply {

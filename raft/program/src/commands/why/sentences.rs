@@ -2,13 +2,27 @@
 
 use std::collections::BTreeSet;
 
+use admin::health::list;
 use client::history::{Account, Past, What};
 use client::status::ClusterStatus;
 use jiff::Timestamp;
 
+use crate::commands::link_faults::{self, LinkFault};
 use crate::commands::survey;
 
 const START_OR_RECOVER: &str = "start the voters that do not answer; if their data is lost for good, see `raft recover --help`";
+
+const START_OR_TAKE_OVER: &str = "start the voters that do not answer; if their site is lost, keep it \
+                                  off, and run `raft takeover --force` on a standby";
+
+/// What the advice for a cluster without a leader depends on, besides its status.
+#[derive(Default)]
+pub struct Shape {
+    /// The names of the nodes that do not vote until a leader has refilled them.
+    pub recovering: BTreeSet<String>,
+    pub has_standbys: bool,
+    pub transports_differ: bool,
+}
 
 /// Tells why the present leader leads. Returns `None` if there is none.
 pub fn why_leader(accounts: &[Account], status: &ClusterStatus) -> Option<Vec<String>> {
@@ -86,7 +100,7 @@ fn end_of(old: &str, began: u64, accounts: &[Account], status: &ClusterStatus) -
 pub fn why_no_leader(
     accounts: &[Account],
     status: &ClusterStatus,
-    recovering: &BTreeSet<String>,
+    Shape { recovering, has_standbys, transports_differ }: &Shape,
 ) -> Vec<String> {
     let names = || status.members.iter().filter(|one| one.voter).map(|one| &*one.name);
     let voters = names().count();
@@ -114,6 +128,11 @@ pub fn why_no_leader(
         )
     }));
     lines.extend(status.troubles.iter().map(survey::line));
+    // These nodes have stopped on purpose, and their warnings say how to go on. Starting or recovering
+    // the old voters could leave two clusters serving.
+    if status.troubles.iter().any(|it| ["takeover", "superseded"].contains(&&*it.kind)) {
+        return lines;
+    }
     // Before the first term, empty nodes may still elect each other, and nothing can be recovered.
     let lost = if status.term > 0 { is_recovering.clone() } else { BTreeSet::new() };
     if voters - lost.len() < majority && !lost.is_empty() {
@@ -125,16 +144,22 @@ pub fn why_no_leader(
         return lines;
     }
     if answers < majority + lost.len() && silent(accounts, status).is_some() {
-        lines.push(START_OR_RECOVER.to_owned());
+        lines.push(if *has_standbys { START_OR_TAKE_OVER } else { START_OR_RECOVER }.to_owned());
     }
     // A recovering node asks for no votes, so the others miss it on a working network, too.
-    let cut_off = missed(&(&answering - &lost), status);
+    let running = &answering - &lost;
+    let missed = status.troubles.iter().flat_map(link_faults::missed_by);
+    let (cut_off, mut faults): (BTreeSet<&str>, BTreeSet<LinkFault>) = missed
+        .filter(|(node, _)| running.contains(node))
+        .map(|(node, reason)| (node, LinkFault::of(reason, *transports_differ)))
+        .unzip();
     if !cut_off.is_empty() {
-        lines.push(format!(
-            "clients reach {}, but not all nodes do: check firewalls, peer.listen and the peer \
-             addresses in cluster.members",
-            nodes(&cut_off)
-        ));
+        // A node that cannot connect is also silent for the other end, which knows no cause.
+        if faults.len() > 1 {
+            faults.remove(&LinkFault::Network);
+        }
+        let remedies = Vec::from_iter(faults.into_iter().map(LinkFault::remedy)).join("; ");
+        lines.push(format!("clients reach {}, but not all nodes do: {remedies}", nodes(&cut_off)));
         return lines; // votes were refused before that
     }
     if status.troubles.is_empty() && answers >= majority + is_recovering.len() {
@@ -154,16 +179,6 @@ pub fn why_no_leader(
     }
     lines.extend(told);
     lines
-}
-
-/// Returns those of the nodes that another one does not reach or hear. Each version names them in
-/// the same way when it has no leader.
-fn missed<'a>(nodes: &BTreeSet<&'a str>, status: &ClusterStatus) -> BTreeSet<&'a str> {
-    let leaderless = || status.troubles.iter().filter(|warning| warning.kind == "no-leader");
-    let is_missed = |node: &&str| {
-        leaderless().any(|warning| warning.text.contains(&format!("; node {node}: ")))
-    };
-    nodes.iter().copied().filter(is_missed).collect()
 }
 
 /// Returns a line about the members that do not answer, if there are any for no known reason.
@@ -193,12 +208,7 @@ fn about<'a>(
 }
 
 fn nodes(names: &BTreeSet<&str>) -> String {
-    let names: Vec<&str> = names.iter().copied().collect();
-    match &names[..] {
-        [one] => format!("node {one}"),
-        [first @ .., last] => format!("nodes {} and {last}", first.join(", ")),
-        [] => "no node".to_owned(),
-    }
+    list(&Vec::from_iter(names))
 }
 
 fn time(past: &Past) -> String {
@@ -283,7 +293,8 @@ mod tests {
             [(&[][..], [true, false]), (&["3"], [false, false]), (&["2", "3"], [false, true])]
         {
             let recovering = recovering.iter().map(|name| name.to_string()).collect();
-            let said = why_no_leader(&accounts, &status, &recovering).join("\n");
+            let said = why_no_leader(&accounts, &status, &Shape { recovering, ..Shape::default() })
+                .join("\n");
             assert_eq!(
                 ["firewalls", "raft recover"].map(|word| said.contains(word)),
                 advice,
@@ -292,11 +303,38 @@ mod tests {
         }
     }
 
+    fn warned(kind: &str, text: &str) -> ClusterStatus {
+        let [node, kind, text] = ["2", kind, text].map(str::to_owned);
+        let troubles = vec![TroubleStatus { node, kind, about: None, lasts_ms: 0, text }];
+        ClusterStatus { troubles, ..status(None, 4) }
+    }
+
+    #[test]
+    fn the_remedy_for_unreachable_voters_follows_the_cause() {
+        let accounts = ["1", "2", "3"].map(|node| account(node, &[]));
+        let text = "no leader; node 1: silent; node 3: c:1 cannot be reached: the other end does not \
+                    accept this cluster.secret; it has another or none";
+        let lines = why_no_leader(&accounts, &warned("no-leader", text), &Shape::default());
+        let remedy = LinkFault::Secret.remedy();
+        let expected = format!("clients reach nodes 1 and 3, but not all nodes do: {remedy}");
+        assert_eq!(lines.last(), Some(&expected));
+    }
+
+    #[test]
+    fn a_cluster_with_two_sites_is_not_told_to_recover() {
+        let (accounts, shape) =
+            ([account("2", &[])], Shape { has_standbys: true, ..Shape::default() });
+        let lines = why_no_leader(&accounts, &status(None, 4), &shape);
+        assert_eq!(lines.last().unwrap(), START_OR_TAKE_OVER);
+        let lines = why_no_leader(&accounts, &warned("superseded", "it has stopped"), &shape);
+        assert_eq!(lines.last().unwrap(), "node 2 says: it has stopped");
+    }
+
     #[test]
     fn without_a_majority_the_missing_nodes_are_named() {
         let accounts = [account("2", &[(4, What::LogBehind, Some("1"))])];
         assert_eq!(
-            why_no_leader(&accounts, &status(None, 4), &BTreeSet::new()),
+            why_no_leader(&accounts, &status(None, 4), &Shape::default()),
             [
                 "1 of 3 voters answer, and a leader needs the votes of 2",
                 "nodes 1 and 3 do not answer now",

@@ -3,6 +3,7 @@
 use std::collections::BTreeSet;
 
 use admin::record::Host;
+use messages::NodeKind;
 
 use super::super::distance;
 use super::super::evidence::{ExaminedNode, Frame, MILLISECOND, SECOND, time};
@@ -66,20 +67,24 @@ pub fn slow_link(search: &Search) -> Option<Finding> {
             });
             search.weigh(peer, signs)
         }));
-        let check = match seen.len() > 1 && seen.len() == peers.count() {
-            true => format!(
+        let is_slow_to_all = seen.len() > 1 && seen.len() == peers.count();
+        let has_successor = evidence.candidates().any(|node| node != name);
+        let serves_clients = seen.iter().any(|it| evidence.kind_of(it.node) == NodeKind::Data);
+        let check = match () {
+            () if is_slow_to_all && has_successor => format!(
                 "Check the network of node {name}. If the others are closer to each other, let one \
                  of them lead with `raft transfer`."
             ),
-            false => {
+            () if serves_clients => {
                 "Check the network between them, and the load of the follower's host. Until then, \
                  connect clients to the leader."
                     .into()
             }
+            () => "Check the network between them, and the load of the other host.".into(),
         };
         let advice = check
-            + "\nIf the nodes are this far apart by design, set raft.heartbeat to the round trip, and \
-               raft.election to ten times that.";
+            + "\nIf the nodes are this far apart by design, raise raft.heartbeat to at least the round \
+               trip, and raft.election to ten times that, on all nodes.";
         let cause = |times| format!("a network round trip from node {name} takes {times}.");
         together("slow-link", &seen, cause, &advice)
     };

@@ -1,0 +1,134 @@
+//! Why one node cannot reach another, and the remedy for each cause. Nodes of all versions state the
+//! cause only in the text of their warnings, so it is recognized there.
+
+use std::collections::BTreeSet;
+
+use client::status::{ClusterStatus, TroubleStatus};
+
+/// The cause of a failing connection to a node that is running.
+#[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord)]
+pub enum LinkFault {
+    Transport,
+    Secret,
+    Certificate,
+    Rejected,
+    OtherProgram,
+    OtherNode,
+    Unresolved,
+    NotListening,
+    /// Packets are dropped, or nothing more is known.
+    Network,
+}
+
+/// The words that reveal each cause. The first match counts.
+const SIGNS: [(&str, LinkFault); 10] = [
+    ("cannot be looked up", LinkFault::Unresolved),
+    ("nothing listens at", LinkFault::NotListening),
+    ("nobody answers at", LinkFault::Network),
+    ("closes the connection", LinkFault::Rejected),
+    ("is not a node with this transport", LinkFault::OtherProgram),
+    (" answers at ", LinkFault::OtherNode),
+    ("cluster.secret", LinkFault::Secret),
+    ("certificate", LinkFault::Certificate),
+    ("TLS", LinkFault::Certificate),
+    ("the other end ", LinkFault::Certificate),
+];
+
+impl LinkFault {
+    /// Returns the cause in the reason that a node gives. A node with another transport shows several
+    /// symptoms, so the statuses of the nodes decide that.
+    pub fn of(reason: &str, transports_differ: bool) -> LinkFault {
+        let sign = SIGNS.iter().find(|(words, _)| reason.contains(words));
+        match sign.map_or(LinkFault::Network, |(_, fault)| *fault) {
+            LinkFault::Rejected | LinkFault::OtherProgram | LinkFault::Network
+                if transports_differ =>
+            {
+                LinkFault::Transport
+            }
+            fault => fault,
+        }
+    }
+
+    /// Returns what to do, as a clause.
+    pub fn remedy(self) -> &'static str {
+        match self {
+            LinkFault::Transport => {
+                "set the same peer.transport on all nodes, and restart those that you change"
+            }
+            LinkFault::Secret => {
+                "set the same cluster.secret and tls.peers on all nodes, and restart those that you \
+                 change"
+            }
+            LinkFault::Certificate => {
+                "correct the certificate as the message says, and check tls.peers and tls.authority \
+                 on both ends"
+            }
+            LinkFault::Rejected => {
+                "compare cluster.secret, tls.peers and peer.transport. The server log of the node \
+                 that closes the connection gives the reason"
+            }
+            LinkFault::OtherProgram => {
+                "correct the peer address in cluster.members, or stop the program that has taken \
+                 that port"
+            }
+            LinkFault::OtherNode => {
+                "correct the peer addresses in cluster.members, since one leads to another node"
+            }
+            LinkFault::Unresolved => "add the name to DNS, or correct it in cluster.members",
+            LinkFault::NotListening => {
+                "check that peer.listen is not a loopback address, that it matches the peer address \
+                 in cluster.members, and that no firewall rejects the port"
+            }
+            LinkFault::Network => {
+                "check firewalls, peer.listen and the peer addresses in cluster.members"
+            }
+        }
+    }
+}
+
+/// Returns whether these nodes use different transports.
+pub fn transports_differ<'a>(statuses: impl IntoIterator<Item = &'a ClusterStatus>) -> bool {
+    BTreeSet::from_iter(statuses.into_iter().filter_map(|it| it.transport.as_ref())).len() > 1
+}
+
+/// Returns the nodes that a `no-leader` warning misses, each with the reason.
+pub fn missed_by(warning: &TroubleStatus) -> impl Iterator<Item = (&str, &str)> {
+    let text = if warning.kind == "no-leader" { &*warning.text } else { "" };
+    text.split("; node ").skip(1).filter_map(|part| part.split_once(": "))
+}
+
+#[cfg(test)]
+mod tests {
+    use servers::transport::LinkFailure;
+
+    use super::*;
+
+    #[test]
+    fn each_failure_of_a_transport_is_recognized() {
+        let address = || "b.example:17001".to_owned();
+        let other = |why: &str| LinkFailure::Other { address: address(), why: why.to_owned() };
+        let secret = "the other end does not accept this cluster.secret; it has another or none, or \
+                      it requires certificates";
+        for (failure, expected) in [
+            (LinkFailure::Refused { address: address() }, LinkFault::NotListening),
+            (LinkFailure::Silent { address: address() }, LinkFault::Network),
+            (
+                LinkFailure::Unresolved { address: address(), why: String::new() },
+                LinkFault::Unresolved,
+            ),
+            (
+                LinkFailure::AnotherNode { address: address(), node: messages::NodeId(1) },
+                LinkFault::OtherNode,
+            ),
+            (LinkFailure::AnotherService { address: address() }, LinkFault::OtherProgram),
+            (LinkFailure::Closed { address: address() }, LinkFault::Rejected),
+            (other(secret), LinkFault::Secret),
+            (other("the certificate has expired; renew it"), LinkFault::Certificate),
+            (other("No route to host (os error 113)"), LinkFault::Network),
+        ] {
+            assert_eq!(LinkFault::of(&failure.to_string(), false), expected, "{failure}");
+        }
+        let closed = LinkFailure::Closed { address: address() }.to_string();
+        assert_eq!(LinkFault::of(&closed, true), LinkFault::Transport);
+    }
+}

@@ -1,0 +1,67 @@
+//! Presents the verdict on the cluster's health: the last lines of `raft status`, and the answer to
+//! `raft status --can-stop`.
+
+use admin::health::{Health, Obstacle, list};
+use admin::members::named;
+use client::status::ClusterStatus;
+use console::exit::{self, Failure};
+use console::{print, text};
+
+/// Returns the lines that explain a degraded or uncertain verdict. A healthy cluster has none.
+pub fn details(status: &ClusterStatus, health: &Health) -> Vec<String> {
+    let mut lines = Vec::from_iter(health.link_problems());
+    let voters = || status.members.iter().filter(|member| member.voter);
+    let is_degraded =
+        !lines.is_empty() || status.members.iter().any(|it| it.replicates == Some(false));
+    if is_degraded && health.writes {
+        let copies = if health.copies == 1 { "copy" } else { "copies" };
+        let mut line = format!("a new write gets {} {copies}", health.copies);
+        let essential = voters().map(|it| &it.name).filter(|it| !health.dispensable.contains(it));
+        let essential = Vec::from_iter(essential);
+        if !essential.is_empty() {
+            line += &format!(", and {} must keep running", list(&essential));
+        }
+        lines.push(line);
+    }
+    lines.extend(health.caveat());
+    lines.iter().map(|line| text::plain(line)).collect()
+}
+
+/// Returns the leader and the verdict in one line. `health` is `None` if no leader has answered.
+pub fn summary(status: &ClusterStatus, health: Option<&Health>) -> String {
+    let Some(leader) = &status.leader else {
+        return format!("term {}, {}", status.term, Obstacle::NoLeader.text());
+    };
+    let verdict = health.map_or_else(
+        || "only the leader knows how many failures it survives".to_owned(),
+        |health| text::plain(&health.summary()),
+    );
+    format!("term {}, leader {leader}; {verdict}", status.term)
+}
+
+/// Says that a node can be stopped without stopping the cluster.
+///
+/// # Errors
+/// If it cannot, or if no leader has answered.
+pub fn check_stop(
+    status: &ClusterStatus,
+    health: Option<&Health>,
+    node: &str,
+) -> anyhow::Result<()> {
+    let member = named(status, node)?;
+    let name = text::plain(&member.name);
+    let refuse = |why: &str| {
+        let text = format!("node {name} must keep running: {why}; see `raft status`");
+        Err(Failure::new(exit::UNAVAILABLE, text).into())
+    };
+    let Some(health) = health else { return refuse("no leader answers") };
+    // Nothing depends on a node that neither the leader nor this command hears.
+    if health.dispensable.contains(&member.name) || member.role.as_deref() == Some("silent") {
+        health.caveat().iter().try_for_each(|line| print::line(text::plain(line)))?;
+        return Ok(print::line(format_args!("node {name} can be stopped"))?);
+    }
+    match health.link_problems().next() {
+        Some(problem) => refuse(&text::plain(&problem)),
+        None => refuse("the other healthy voters are not a majority"),
+    }
+}
