@@ -75,6 +75,14 @@ onStage("after a kill the page names the leader that raft status names, and the 
   assert.deepEqual(stage.requests.filter((url) => !url.startsWith(stage.url.split("#")[0]) && !url.startsWith("data:")), []);
 });
 
+onStage("the headline says when writes are refused, and when they work again", async (stage) => {
+  stage.type(`set key ${"a".repeat(2000)}`);
+  stage.type("config set maxmemory 1000");
+  await stage.shows("#health", "Not accepting writes. The memory is full");
+  stage.type("config set maxmemory 100mb");
+  await stage.shows("#health", "Available.");
+});
+
 onStage("a one-way cut differs from a full one, also without colour", async (stage, page) => {
   const [one, other] = await stage.inRole("follower");
   const signs = (state) => page.locator(`.link[data-state=${state}] path`).getAttribute("d");
@@ -82,6 +90,7 @@ onStage("a one-way cut differs from a full one, also without colour", async (sta
   await stage.press("Cut its link", one, other);
   const arrow = await signs("one-way");
   await Promise.all([cell(one, other, "✕"), cell(other, one, "✓")]);
+  await stage.shows("#health", `No further node may fail. Messages from node ${one} do not reach node ${other}.`);
   await stage.press("Cut its link", other, one);
   assert.notEqual(await signs("cut"), arrow);
   await Promise.all([cell(one, other, "✕"), cell(other, one, "✕")]);

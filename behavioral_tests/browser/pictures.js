@@ -1,6 +1,7 @@
 // Takes pictures of the page over real clusters: that of README, or with a folder one for each size,
 // colour scheme and number of nodes, for a person to look at.
 
+const { connect } = require("node:net");
 const { setTimeout: sleep } = require("node:timers/promises");
 const { Stage, launch } = require("./stage.js");
 
@@ -19,10 +20,25 @@ async function stopAtVictory({ page }) {
   await page.evaluate(() => scrollTo(0, 0));
 }
 
+/** Sends twenty writes a second, which fill the graphs without loading the cluster. */
+async function trickle(address, seconds) {
+  const [host, port] = address.split(":");
+  const socket = connect(port, host).resume();
+  for (let count = 0; count < 20 * seconds; count++) {
+    socket.write("INCR hits\r\n");
+    await sleep(50);
+  }
+  socket.end();
+}
+
+/** Shows a healthy cluster that has been through one failover. */
 async function forReadme(browser) {
   const stage = await Stage.open(browser, [], { viewport: { width: 1280, height: 1200 } });
-  await failOver(stage);
-  await stopAtVictory(stage);
+  await stage.press("Kill the leader");
+  await stage.press("Restart", (await stage.inRole("unknown"))[0]);
+  await trickle(stage.status().leader_address, 32);
+  await stage.shows("#health", "One more node may fail");
+  await stage.page.mouse.move(0, 0);
   await stage.page.screenshot({ path: `${__dirname}/../../docs/page.png` });
   await stage.close();
 }

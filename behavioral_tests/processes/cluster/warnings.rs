@@ -64,6 +64,31 @@ fn a_node_says_whom_it_misses_and_when_they_are_back() {
 }
 
 #[test]
+fn the_verdict_follows_a_lost_node_and_a_full_memory() {
+    let mut cluster = Cluster::start_new(3, &[]);
+    let leader = cluster.leader();
+    let at = cluster.address(leader);
+    let run = |words: &[&str]| raft().env("RAFT_AT", &at).args(words).output().expect("it runs");
+    let can_stop = |node: usize| run(&["status", "--can-stop", &node.to_string()]).status.code();
+    await_some("any node may stop", || (1..=3).all(|node| can_stop(node) == Some(0)).then_some(()));
+
+    let others = cluster.others(leader);
+    cluster.kill(others[0]);
+    await_some("the leader is needed", || (can_stop(leader) == Some(69)).then_some(()));
+    assert_eq!([others[0], others[1]].map(can_stop), [Some(0), Some(69)]);
+
+    assert!(run(&["cli", "SET", "a", &"a".repeat(10_000)]).status.success());
+    assert!(run(&["cli", "CONFIG", "SET", "maxmemory", "1000"]).status.success());
+    let health = await_some("writes are refused", || {
+        Some(cluster.status(leader)["health"].take()).filter(|health| health["writes"] == false)
+    });
+    assert_eq!((&health["obstacle"], &health["reads"]), (&"full-memory".into(), &true.into()));
+    let told = status(&cluster, leader);
+    assert!(told.contains("survives 0 more failures; the memory is full: writes"), "{told}");
+    assert!(!run(&["cli", "SET", "b", "1"]).status.success());
+}
+
+#[test]
 #[ignore = "slow"]
 fn an_old_copy_of_a_directory_does_not_stay_unnoticed() {
     let mut cluster = Cluster::start_new(3, &[]);
