@@ -21,6 +21,7 @@ fn metrics_follow_requests_and_leaders() {
         assert!(cluster.is_witness(node) || metric(http(node), r#"raft_keys{db="0"}"#) == 1.0);
         assert_eq!(metric(http(node), "raft_members_listed"), 3.0);
     }
+    assert_eq!(metric(http(leader), "raft_writes_available"), 1.0);
     assert_eq!(metric(http(follower), r#"raft_commands_total{command="set"}"#), 1.0);
     for (node, stage) in
         [(follower, "queue"), (follower, "sync"), (leader, "replication"), (leader, "apply")]

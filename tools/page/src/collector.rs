@@ -131,8 +131,18 @@ impl Collector {
     /// Returns whether the node has more.
     fn take(&self, name: &str, mut reply: Value, reader: &mut Reader) -> Result<bool, String> {
         let mut all = self.lock();
-        if reply["node"] != name || reply["cluster"] != all.cluster {
+        if reply["node"] != name {
             return Err("another node answers at its address".to_owned());
+        }
+        // A forced takeover continues under a new id, and the page follows it there.
+        let is_successor = reply["superseded"]
+            .as_array()
+            .is_some_and(|ids| ids.iter().any(|id| *id == all.cluster));
+        if let Some(cluster) = reply["cluster"].as_str().filter(|_| is_successor) {
+            cluster.clone_into(&mut all.cluster);
+        }
+        if reply["cluster"] != all.cluster {
+            return Err("a node of another cluster answers at its address".to_owned());
         }
         let is_new = std::mem::replace(&mut reader.run, reply["run"].take()) != reader.run;
         if is_new && std::mem::take(&mut reader.next) > 0 {

@@ -11,6 +11,7 @@ use super::{NAMES, Site, logs};
 use crate::common::cluster::await_some;
 use crate::common::{Process, raft};
 use crate::program::output::failed;
+use crate::program::page::Page;
 
 impl Site {
     fn start_at_its_site(&self, node: usize) -> Process {
@@ -94,13 +95,19 @@ fn the_sites_trade_places_and_clients_stay_at_their_own() {
 #[test]
 #[ignore = "slow"]
 fn the_first_site_stops_for_its_successor_and_becomes_its_standby() {
-    let (site, mut nodes, _) = Site::two();
+    let (site, mut nodes, first_cluster) = Site::two();
+    let page = Page::start(&mut site.raft(2, &["web"]));
     nodes.drain(..2);
     site.await_no_leader();
     nodes.pop();
     failed(&site.run(2, &["takeover", "--force", "--yes"]), 1, "standby e does not answer");
     assert!(site.ok(2, "takeover --force --without e --yes").ends_with("done: c, d vote\n"));
     site.ok(2, "cli set later yes");
+    page.when("the page shows the successor", |data| {
+        let mut frames = data["now"].as_array().into_iter().flatten();
+        data["cluster"] != first_cluster && frames.any(|it| it["health"]["writes"] == true)
+    });
+    drop(page);
 
     let old = || {
         let mut old = [0, 1, 4].map(|node| site.start_at_its_site(node));

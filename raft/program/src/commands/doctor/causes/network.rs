@@ -115,12 +115,14 @@ pub fn election(search: &Search) -> Option<Finding> {
         let advice = "Check the network between them. Until then, connect clients to the leader.";
         return Some(Finding::new("lost-contact", cause, advice).during(period, []));
     }
-    let cause = match &search.evidence.status.leader {
-        Some(leader) => format!("there was an election, and node {leader} leads now."),
-        None => "the nodes are trying to elect a leader.".to_owned(),
+    let (cause, command) = match &search.evidence.status.leader {
+        Some(leader) => {
+            (format!("there was an election, and node {leader} leads now."), "why-leader")
+        }
+        None => ("the nodes are trying to elect a leader.".to_owned(), "why-no-leader"),
     };
-    let advice = "Requests wait during an election. `raft why-leader` says what led to it.";
-    Some(Finding::new("election", cause, advice).during(period, []))
+    let advice = format!("Requests wait during an election. `raft {command}` says what led to it.");
+    Some(Finding::new("election", cause, &advice).during(period, []))
 }
 
 pub fn slow_replication(search: &Search) -> Option<Finding> {
