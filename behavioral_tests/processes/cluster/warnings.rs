@@ -74,7 +74,7 @@ fn the_verdict_follows_a_lost_node_and_a_full_memory() {
 
     let others = cluster.others(leader);
     cluster.kill(others[0]);
-    await_some("the leader is needed", || (can_stop(leader) == Some(69)).then_some(()));
+    assert_eq!(can_stop(leader), Some(69), "at once, before the leader misses that node");
     assert_eq!([others[0], others[1]].map(can_stop), [Some(0), Some(69)]);
 
     assert!(run(&["cli", "SET", "a", &"a".repeat(10_000)]).status.success());

@@ -65,8 +65,10 @@ impl Recovery {
 pub fn status(options: options::Status) -> anyhow::Result<()> {
     let mut cluster = Cluster::new(options.at.as_deref())?;
     if let Some(node) = &options.can_stop {
-        let (status, _, health) = whole_view(status::ask(&mut cluster)?, cluster.address());
-        return verdict::check_stop(&status, health.as_ref(), node);
+        return verdict::check_stop(node, || {
+            let (status, _, health) = whole_view(status::ask(&mut cluster)?, cluster.address());
+            Ok((status, health))
+        });
     }
     if !options.watch {
         return show(&mut cluster, &options);
@@ -222,6 +224,7 @@ fn fill(
         member.level = seen.level;
         member.clock_ahead_ms = seen.clock_ahead_ms;
         member.lag_ms = seen.lag_ms;
+        member.frames = seen.frames;
         member.replicates = seen.replicates;
     }
 }

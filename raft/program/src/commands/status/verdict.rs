@@ -1,11 +1,21 @@
 //! Presents the verdict on the cluster's health: the last lines of `raft status`, and the answer to
 //! `raft status --can-stop`.
 
+use std::thread;
+use std::time::{Duration, Instant};
+
 use admin::health::{Health, Obstacle, list};
 use admin::members::named;
-use client::status::ClusterStatus;
+use client::status::{ClusterStatus, MemberStatus};
 use console::exit::{self, Failure};
 use console::{print, text};
+
+/// Interval and time limit for waiting until the leader has heard all healthy voters again.
+const POLL_INTERVAL: Duration = Duration::from_millis(100);
+const FRESH_WITHIN: Duration = Duration::from_secs(30);
+
+/// A cluster's status, and the verdict if its leader has answered.
+type View = (ClusterStatus, Option<Health>);
 
 /// Returns the lines that explain a degraded or uncertain verdict. A healthy cluster has none.
 pub fn details(status: &ClusterStatus, health: &Health) -> Vec<String> {
@@ -43,12 +53,9 @@ pub fn summary(status: &ClusterStatus, health: Option<&Health>) -> String {
 ///
 /// # Errors
 /// If it cannot, or if no leader has answered.
-pub fn check_stop(
-    status: &ClusterStatus,
-    health: Option<&Health>,
-    node: &str,
-) -> anyhow::Result<()> {
-    let member = named(status, node)?;
+pub fn check_stop(node: &str, ask: impl FnMut() -> Result<View, Failure>) -> anyhow::Result<()> {
+    let (status, health) = fresh_view(ask)?;
+    let member = named(&status, node)?;
     let name = text::plain(&member.name);
     let refuse = |why: &str| {
         let text = format!("node {name} must keep running: {why}; see `raft status`");
@@ -63,5 +70,24 @@ pub fn check_stop(
     match health.link_problems().next() {
         Some(problem) => refuse(&text::plain(&problem)),
         None => refuse("the other healthy voters are not a majority"),
+    }
+}
+
+/// Returns a view whose healthy voters were all heard after this call began. A node that the caller has
+/// just stopped would otherwise count for another election timeout or so.
+fn fresh_view(mut ask: impl FnMut() -> Result<View, Failure>) -> Result<View, Failure> {
+    let (began, (first, _)) = (Instant::now(), ask()?);
+    let is_unheard = |row: &MemberStatus| {
+        let is_unchanged = |old: &MemberStatus| old.name == row.name && old.frames == row.frames;
+        row.frames.is_some() && first.members.iter().any(is_unchanged)
+    };
+    loop {
+        thread::sleep(POLL_INTERVAL);
+        let (status, health) = ask()?;
+        let mut healthy =
+            status.members.iter().filter(|it| it.voter && it.replicates == Some(true));
+        if !healthy.any(is_unheard) || began.elapsed() >= FRESH_WITHIN {
+            return Ok((status, health));
+        }
     }
 }
