@@ -258,10 +258,11 @@ fn strict_client(cluster: &Cluster, authority: &Path) -> Process {
 #[test]
 #[ignore = "needs openssl"]
 fn a_strict_client_takes_the_recipe_and_sees_each_end_of_its_connection() {
-    let mut cluster = by_the_recipe(("-days 365 ", "-days 20 "));
+    let mut cluster = by_the_recipe(("-days 365 ", "-days 1 "));
     let trusted = cluster.folder().join("ca.crt");
     cluster.start_all();
-    cluster.log_where(1, |line| line.contains("n1.crt (tls.certificate) expires within 20 days"));
+    let status = succeeds(&mut tool(&cluster, 1, &trusted, "status"));
+    assert!(!status.contains("expires"), "the certificate has all its lifetime left: {status}");
     let mut killed = strict_client(&cluster, &trusted);
     succeeds(&mut tool(&cluster, 1, &trusted, "cli client kill type normal"));
     assert_eq!(killed.exit_code(), Some(0), "{:?}", killed.errors());

@@ -18,7 +18,7 @@ use rustls::{
     SignatureScheme,
 };
 
-use crate::expiry::{self, End};
+use crate::expiry::{self, End, Validity};
 use crate::pem::Pem;
 use crate::{describe, name_of};
 
@@ -129,20 +129,19 @@ impl Files {
     /// A chain ends with the first of its certificates. Of the authorities, only those count that
     /// vouch for this node, and the last of them: the file may hold all that a system trusts.
     fn ends(&self, chain: &[CertificateDer]) -> Result<Vec<End>, String> {
-        let first = |chain: &[CertificateDer]| chain.iter().filter_map(expiry::last_second).min();
+        let all = |chain: &[CertificateDer]| chain.iter().filter_map(Validity::of).collect();
         let authorities = self.authority.certificates()?;
         let vouching = authorities.iter().filter(|authority| vouches(authority, chain));
+        let latest = vouching.filter_map(Validity::of).max_by_key(|it| it.last);
         let mut ends = vec![
-            ("tls.certificate", &self.own.certificate, first(chain)),
-            ("tls.authority", &self.authority, vouching.filter_map(expiry::last_second).max()),
+            End::of("tls.certificate", &self.own.certificate.path, all(chain)),
+            End::of("tls.authority", &self.authority.path, Vec::from_iter(latest)),
         ];
         if let Some(Pair { certificate, .. }) = &self.public {
-            ends.push(("tls.public_certificate", certificate, first(&certificate.certificates()?)));
+            let chain = all(&certificate.certificates()?);
+            ends.push(End::of("tls.public_certificate", &certificate.path, chain));
         }
-        let end = |(key, file, at): (_, &Pem, Option<u64>)| {
-            Some(End { key, file: file.path.clone(), at: at? })
-        };
-        Ok(ends.into_iter().filter_map(end).collect())
+        Ok(ends.into_iter().flatten().collect())
     }
 }
 
