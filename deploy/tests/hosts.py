@@ -60,6 +60,31 @@ class Hosts(Site):
         run("promtool", "test", "rules", ROOT / "deploy/monitoring/alerts.test.yaml")
         run("shellcheck", *(ROOT / "deploy" / name for name in ("build", "package", "raft-backup", "test")))
 
+    def test_the_service_and_check_config_read_an_env_file_alike(self) -> None:
+        shutil.copytree(PACKAGES, self.folder / "home")
+        self.inits = {}
+        self.boot("b")
+        self.on("b", f"apt-get install -y ./raft_{VERSION}_*.deb; mkdir -p /etc/raft")
+
+        def check(text: str) -> str:
+            (self.folder / "home/raft.env").write_text(f"{text}\nRAFT_STANDALONE=true\n")
+            self.on("b", "systemctl stop raft; install -m 600 raft.env /etc/raft")
+            return self.on("b", "raft check-config /etc/raft/raft.env >/dev/null 2>&1 || echo $?")
+
+        line = "RAFT_CLIENT_PASSWORD=hush"
+        for text in f"export {line}", f"\ufeff{line}", f"# C:\\\n{line}", f"OPTIONS='\n{line}", f"RAFT_NAME=a {line}":
+            self.assertEqual(check(text), "64\n", text)
+            said = self.on("b", "systemctl start raft || (journalctl --sync; journalctl --cursor-file=seen)")
+            self.assertIn("systemd would ignore RAFT_CLIENT_PASSWORD", said, text)
+
+        # `raft cli` takes the password from the file, so it logs in only if it reads the same one as systemd.
+        plain = ["a #b", " a\r", r"'a\b$'", '"a b"', "it's", r'"a\b"']
+        for value in [*plain, r"a\b", r'"a\"b"', "'a' # b", '"a"b']:
+            is_accepted = not check(f"RAFT_CLIENT_PASSWORD={value}")
+            self.on("b", "systemctl start raft")
+            is_same = "PONG" in self.on("b", "raft cli ping 2>&1 || true")
+            self.assertEqual((is_accepted, is_same), (value in plain,) * 2, value)
+
     def test_from_nothing_to_production(self):
         shutil.copytree(PACKAGES, self.folder / "home")
         self.inits = {}

@@ -36,6 +36,20 @@ fn serve(data: &Path, variables: &[(&str, &str)]) -> Process {
 
 #[test]
 #[ignore = "needs the right to mount"]
+fn a_setting_that_the_service_would_lose_is_an_error() {
+    if !is_on_own_host("") {
+        return;
+    }
+    let text = "RAFT_STANDALONE=yes\nexport RAFT_CLIENT_PASSWORD=hush\n";
+    fs::write("/etc/raft/raft.env", text).expect("a file");
+    for line in ["check-config raft.env", "check-config --systemd raft.env"] {
+        let said = "raft.env:2: systemd would ignore RAFT_CLIENT_PASSWORD: remove `export`";
+        fails(tool(line).current_dir("/etc/raft"), said);
+    }
+}
+
+#[test]
+#[ignore = "needs the right to mount"]
 fn subcommands_find_the_settings_of_the_package() {
     if !is_on_own_host("") {
         return;

@@ -88,6 +88,23 @@ fn an_env_file_is_checked_on_any_host() {
 }
 
 #[test]
+fn an_env_file_is_checked_together_with_the_file_that_it_names() {
+    let variables = "RAFT_CONFIG=raft.toml\nRAFT_CLIENT_MAX_CLIENTS=7\nexport RAFT_PRIORITY=3";
+    let file = "node.standalone = true\nclient = { password = 'hush', max_clients = 9 }";
+    let output = check(&[("raft.env", variables), ("raft.toml", file)]);
+    assert!(output.status.success(), "{output:?}");
+    let said = String::from_utf8([output.stdout, output.stderr].concat()).expect("text");
+    for line in [
+        "client.password = \"(hidden)\"",
+        "client.max_clients = 7 ",
+        "node.data = \"/var/lib/raft\"",
+        "raft.env:3: if a service reads this file, systemd would ignore RAFT_PRIORITY",
+    ] {
+        assert!(said.contains(line), "no {line}: {said}");
+    }
+}
+
+#[test]
 fn every_directive_is_answered_and_no_password_is_shown() {
     let main = "requirepass hush\nmasterauth hush\nuser a on >hush\ninclude more.conf\ninclude gone.conf\n\
         databases 16\nproto-max-bulk-len 512mb\nsave 60 1\nloadmodule a.so\nloadmodule b.so\nflux 1";

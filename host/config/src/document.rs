@@ -15,6 +15,12 @@ pub(super) struct Document {
     pub member_line: Option<(String, usize)>,
     /// The file has variables instead of TOML.
     pub is_env_file: bool,
+    /// All variables of such a file.
+    #[cfg(feature = "files")]
+    pub variables: crate::env_file::Variables,
+    /// What systemd would read differently in it, by line.
+    #[cfg(feature = "files")]
+    pub systemd_differences: std::collections::BTreeMap<usize, String>,
     pub warnings: Vec<String>,
 }
 

@@ -1,12 +1,15 @@
-//! Reads a file of variables, as systemd, Docker and shells take them. Must never repeat a line in
-//! an error, since it may hold a password.
+//! Reads a file of variables, as people write them for systemd, Docker or a shell. Must never repeat
+//! a line in an error, since it may hold a password.
 
 use std::collections::BTreeMap;
 
 use console::split;
 
 use crate::document::{Document, Found, Value};
-use crate::{ConfigError, KEYS, MEMBERS_VARIABLE, file, strangers, unquoted};
+use crate::{ConfigError, KEYS, MEMBERS_VARIABLE, file, strangers, systemd, unquoted};
+
+/// The value and the line of each variable, by name.
+pub type Variables = BTreeMap<String, (String, usize)>;
 
 /// Returns whether a text sets variables of this program, and has no section of TOML.
 pub fn is_one(text: &str) -> bool {
@@ -15,12 +18,13 @@ pub fn is_one(text: &str) -> bool {
         && !lines().any(|line| line.starts_with('['))
 }
 
-fn exported(line: &str) -> Option<&str> {
+/// Returns the rest of a line that begins with `export`.
+pub fn exported(line: &str) -> Option<&str> {
     line.strip_prefix("export").filter(|rest| rest.starts_with(char::is_whitespace)).map(str::trim)
 }
 
-/// Returns each variable's value and line. The last assignment counts.
-pub fn variables(file: &str, text: &str) -> Result<BTreeMap<String, (String, usize)>, ConfigError> {
+/// Returns the variables. The last assignment counts.
+fn variables(file: &str, text: &str) -> Result<Variables, ConfigError> {
     let mut variables = BTreeMap::new();
     for (number, line) in file::lines(text).filter(|(_, line)| !line.starts_with(';')) {
         let wrong = |why| ConfigError::new(format!("{file}:{number}"), why);
@@ -51,6 +55,8 @@ pub fn parse(file: &str, text: &str) -> Result<Document, ConfigError> {
         member_line: value_of(MEMBERS_VARIABLE),
         is_env_file: true,
         warnings: strangers(all).iter().map(|warning| format!("{file}: {warning}")).collect(),
+        systemd_differences: systemd::differences(text, &variables),
+        variables,
     })
 }
 
@@ -87,7 +93,8 @@ fn without_comment(line: &str) -> &str {
     line
 }
 
-fn name_and_value(assignment: &str) -> Result<(&str, &str), &'static str> {
+/// Splits one `NAME=VALUE`.
+pub fn name_and_value(assignment: &str) -> Result<(&str, &str), &'static str> {
     let is_name = |name: &str| name.chars().all(|c| c.is_ascii_alphanumeric() || c == '_');
     match assignment.split_once('=') {
         Some((_, value)) if value.contains(" RAFT_") => Err("expected one variable in each line"),

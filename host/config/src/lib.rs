@@ -37,6 +37,9 @@ pub mod secret;
 mod standalone;
 #[cfg(feature = "files")]
 mod strangers;
+#[doc(hidden)]
+#[cfg(feature = "files")]
+pub mod systemd;
 #[cfg(feature = "files")]
 mod template;
 #[cfg(test)]

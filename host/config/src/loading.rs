@@ -1,11 +1,45 @@
 //! Loads a configuration from a file and the environment.
 
-use std::path::Path;
+use std::path::{Path, PathBuf};
 
 use crate::document::Document;
+use crate::env_file::Variables;
 use crate::extended::Extended;
-use crate::reading::Reading;
-use crate::{ConfigError, Loaded, Member, environment, members, parsing, strangers};
+use crate::local::{CONFIG_VARIABLE, DATA_VARIABLE, PACKAGE_SETTINGS};
+use crate::reading::{PACKAGE_DATA, Reading};
+use crate::{ConfigError, Loaded, Member, environment, members, parsing, strangers, unquoted};
+
+/// A configuration file, and the env file that has named it, if any.
+#[derive(Default)]
+pub(crate) struct Sources {
+    pub file: PathBuf,
+    pub document: Document,
+    /// The variables of that env file, which take precedence over the document.
+    pub service: Variables,
+}
+
+impl Sources {
+    /// Reads a file as the package's service does: an env file may name a configuration file.
+    pub fn open(file: Option<&Path>) -> Result<Sources, ConfigError> {
+        let given = Document::open(file)?;
+        let Some(named) = given.variables.get(CONFIG_VARIABLE).and_then(|it| unquoted(&it.0))
+        else {
+            let file = file.map(Path::to_owned).unwrap_or_default();
+            return Ok(Sources { file, document: given, service: Variables::new() });
+        };
+        let (file, mut service) = (PathBuf::from(named), given.variables);
+        service.entry(DATA_VARIABLE.to_owned()).or_insert((PACKAGE_DATA.to_owned(), 0));
+        let mut document = Document::open(Some(&file))?;
+        document.warnings.extend(given.warnings);
+        document.systemd_differences = given.systemd_differences;
+        Ok(Sources { file, document, service })
+    }
+
+    /// Returns a variable of this process, or else of the env file.
+    pub fn variable(&self, name: &str) -> Option<String> {
+        environment::variable(name).or_else(|| unquoted(&self.service.get(name)?.0))
+    }
+}
 
 /// Reads a file and this process's environment. `flags` are pairs of a flag's name without dashes,
 /// which is a key's [`short`](crate::Key::short), and its value.
@@ -20,19 +54,28 @@ pub fn load_extended(
     file: Option<&Path>,
     flags: &[(&str, String)],
 ) -> Result<(Extended, Loaded, Vec<String>), ConfigError> {
-    read_here(file, &Document::open(file)?, flags, members::line::on_this_host)
+    read_here(&Sources::open(file)?, flags, members::line::on_this_host)
 }
 
 /// Like [`load_extended`]. All members share an env file, so it is also checked on other hosts.
+/// A line that systemd reads differently is an error in the package's file, and a warning in others.
 #[doc(hidden)]
 pub fn check(file: Option<&Path>) -> Result<(Extended, Loaded, Vec<String>), ConfigError> {
-    let mut document = Document::open(file)?;
-    match read_here(file, &document, &[], members::line::on_this_host) {
-        Err(_) if document.is_env_file => {
+    let mut sources = Sources::open(file)?;
+    let given = file.unwrap_or(Path::new(""));
+    for (line, why) in &sources.document.systemd_differences {
+        let place = format!("{}:{line}", given.display());
+        if is_of_package(given) {
+            return Err(ConfigError::new(place, why));
+        }
+        sources.document.warnings.push(format!("{place}: if a service reads this file, {why}"));
+    }
+    match read_here(&sources, &[], members::line::on_this_host) {
+        Err(_) if sources.document.is_env_file => {
             let warning = "this host is not one of cluster.members, so these are the settings of the \
                            first member; a node here would need RAFT_NAME";
-            document.warnings.push(warning.to_owned());
-            read_here(file, &document, &[], |members| {
+            sources.document.warnings.push(warning.to_owned());
+            read_here(&sources, &[], |members| {
                 members::line::on_this_host(members).or_else(|| Some(members.first()?.name.clone()))
             })
         }
@@ -40,14 +83,18 @@ pub fn check(file: Option<&Path>) -> Result<(Extended, Loaded, Vec<String>), Con
     }
 }
 
+fn is_of_package(file: &Path) -> bool {
+    let package = Path::new(PACKAGE_SETTINGS).canonicalize();
+    package.is_ok_and(|package| file.canonicalize().is_ok_and(|file| file == package))
+}
+
 fn read_here(
-    file: Option<&Path>,
-    document: &Document,
+    sources: &Sources,
     flags: &[(&str, String)],
     own: fn(&[Member]) -> Option<String>,
 ) -> Result<(Extended, Loaded, Vec<String>), ConfigError> {
-    let file = file.unwrap_or(Path::new(""));
-    let reading = Reading::of(file, document, environment::variable, flags, own)?;
+    let Sources { file, document, .. } = sources;
+    let reading = Reading::of(file, document, |name| sources.variable(name), flags, own)?;
     let warnings =
         [document.warnings.clone(), reading.warnings.clone(), strangers(std::env::vars_os())]
             .concat();

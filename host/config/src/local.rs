@@ -1,17 +1,16 @@
 //! The settings of the node on this host, for the subcommands. Each is read when it is needed, so a
 //! subcommand never fails for a file that only the node may read, or for a key that it does not use.
 
-use std::collections::BTreeMap;
 use std::path::{Path, PathBuf};
 use std::time::Duration;
 
-use messages::NodeKind;
+use messages::{ClusterId, NodeKind};
 
-use crate::document::Document;
 use crate::environment::variable;
-use crate::reading::{PACKAGE_DATA, Reading};
+use crate::loading::Sources;
+use crate::reading::Reading;
 use crate::tls::{Mode, Tls};
-use crate::{Address, ConfigError, Password, env_file, file, members, password, secret, unquoted};
+use crate::{Address, ConfigError, Member, Password, members, password, secret, unquoted};
 
 /// The variable that names the node's configuration file.
 pub const CONFIG_VARIABLE: &str = "RAFT_CONFIG";
@@ -19,8 +18,8 @@ pub const CONFIG_VARIABLE: &str = "RAFT_CONFIG";
 pub const PASSWORD_FILE_VARIABLE: &str = "RAFT_PASSWORD_FILE";
 
 /// The variables of the package's service.
-const PACKAGE_SETTINGS: &str = "/etc/raft/raft.env";
-const DATA_VARIABLE: &str = "RAFT_DATA";
+pub(crate) const PACKAGE_SETTINGS: &str = "/etc/raft/raft.env";
+pub(crate) const DATA_VARIABLE: &str = "RAFT_DATA";
 /// The variable with the service's flags.
 const OPTIONS: &str = "OPTIONS";
 
@@ -35,13 +34,22 @@ fn package_settings() -> Option<PathBuf> {
     Some(PathBuf::from(PACKAGE_SETTINGS)).filter(|it| !is_told && it.try_exists().unwrap_or(true))
 }
 
+/// What the settings say about a node's data.
+pub struct NodeDirectory {
+    /// The data directory, which is empty if no setting names one.
+    pub data: PathBuf,
+    /// The kind of the node.
+    pub kind: NodeKind,
+    /// The listed members.
+    pub members: Vec<Member>,
+    /// The value of `cluster.id`.
+    pub pinned: Option<ClusterId>,
+}
+
 /// The variables of this process, and the file that they name.
 #[derive(Default)]
 pub struct LocalNode {
-    file: PathBuf,
-    document: Document,
-    /// The variables that the package's service would have besides the document.
-    service: BTreeMap<String, (String, usize)>,
+    sources: Sources,
     /// The file is the package's, and was not asked for.
     pub is_packaged: bool,
     /// Why the package's file is not used, although it exists.
@@ -65,62 +73,39 @@ impl LocalNode {
         })
     }
 
-    /// Reads a file as the package's service does: an env file may name a configuration file.
     fn of(file: Option<PathBuf>) -> Result<LocalNode, ConfigError> {
-        let document = Document::open(file.as_deref())?;
-        let mut node = LocalNode { file: file.unwrap_or_default(), document, ..Self::default() };
-        if !node.document.is_env_file {
-            return Ok(node);
-        }
-        let name = &node.document.file;
-        let text = file::read(&node.file).map_err(|why| ConfigError::new(name, why))?;
-        node.service = env_file::variables(name, &text)?;
-        node.service.entry(DATA_VARIABLE.to_owned()).or_insert((PACKAGE_DATA.to_owned(), 0));
-        match node.of_service(CONFIG_VARIABLE) {
-            Some(named) => {
-                node.file = named.into();
-                node.document = Document::open(Some(&node.file))?;
-            }
-            // The document has the others, with their lines for errors.
-            None => node.service.retain(|name, _| [DATA_VARIABLE, OPTIONS].contains(&&**name)),
-        }
-        Ok(node)
+        Ok(LocalNode { sources: Sources::open(file.as_deref())?, ..Self::default() })
     }
 
-    fn of_service(&self, name: &str) -> Option<String> {
-        unquoted(&self.service.get(name)?.0)
-    }
-
-    fn variable(&self, name: &str) -> Option<String> {
-        variable(name).or_else(|| self.of_service(name))
-    }
-
-    /// Returns the node's data directory, which is empty if no setting names one, its kind, and the
-    /// names of the members. Unless told otherwise, it reads the settings as the package's service does.
+    /// Returns the settings of the node's data. Unless told otherwise, it reads them as the package's
+    /// service does.
     pub fn directory(
         file: Option<&Path>,
         data: Option<&str>,
-    ) -> Result<(PathBuf, NodeKind, Vec<String>), ConfigError> {
+    ) -> Result<NodeDirectory, ConfigError> {
         let file = file.map(Path::to_owned).or_else(|| path_in(CONFIG_VARIABLE));
         let file = file.or_else(|| package_settings().filter(|_| data.is_none()));
-        let node = LocalNode::of(file.clone())?;
-        if data.is_none() && node.of_service(OPTIONS).is_some_and(|it| it.contains("--data")) {
+        let sources = Sources::open(file.as_deref())?;
+        let options = sources.service.get(OPTIONS).or(sources.document.variables.get(OPTIONS));
+        if data.is_none() && options.is_some_and(|(value, _)| value.contains("--data")) {
             let text = "OPTIONS has --data, so give that here, too";
             return Err(ConfigError::new(file.unwrap_or_default().display(), text));
         }
         let flags = Vec::from_iter(data.map(|data| ("data", data.to_owned())));
-        let environment = |name: &str| node.variable(name);
-        let mut reading = Reading::new(&node.file, &node.document);
-        let wanted = |name: &str| ["node.data", "node.standalone", "node.witness"].contains(&name);
-        reading.take_all(wanted, &node.document, &environment, &flags)?;
-        reading.take_members(&node.document, &environment)?;
-        let (kind, config) = (reading.config.kind(), reading.config.config);
-        Ok((config.data, kind, config.members.into_iter().map(|member| member.name).collect()))
+        let environment = |name: &str| sources.variable(name);
+        let mut reading = Reading::new(&sources.file, &sources.document);
+        let keys = ["node.data", "node.standalone", "node.witness", "cluster.id"];
+        reading.take_all(|name| keys.contains(&name), &sources.document, &environment, &flags)?;
+        reading.take_members(&sources.document, &environment)?;
+        let (kind, pinned) = (reading.config.kind(), reading.config.pinned());
+        let config = reading.config.config;
+        Ok(NodeDirectory { data: config.data, kind, members: config.members, pinned })
     }
 
     fn read(&self, wanted: impl Fn(&str) -> bool) -> Result<Reading, ConfigError> {
-        let mut reading = Reading::new(&self.file, &self.document);
-        reading.take_all(wanted, &self.document, &|name| self.variable(name), &[])?;
+        let Sources { file, document, .. } = &self.sources;
+        let mut reading = Reading::new(file, document);
+        reading.take_all(wanted, document, &|name| self.sources.variable(name), &[])?;
         Ok(reading)
     }
 
@@ -128,7 +113,7 @@ impl LocalNode {
     pub fn addresses(&self) -> Result<Vec<String>, ConfigError> {
         let keys = ["node.name", "node.standalone", "client.listen", "tls.clients", "tls.peers"];
         let mut reading = self.read(|name| keys.contains(&name))?;
-        reading.take_members(&self.document, &|name| self.variable(name))?;
+        reading.take_members(&self.sources.document, &|name| self.sources.variable(name))?;
         if reading.config.name.is_empty() {
             reading.config.name =
                 members::line::on_this_host(&reading.config.members).unwrap_or_default();

@@ -3,5 +3,6 @@
 mod file;
 mod keys;
 mod member_line;
+mod systemd;
 mod typed;
 mod values;

@@ -351,6 +351,9 @@ pub struct CheckConfig {
     /// environment
     #[structopt(value_name = "FILE", parse(from_os_str))]
     pub file: Option<PathBuf>,
+    /// Checks only that systemd would ignore no setting in FILE, as the services do at their start
+    #[structopt(long, requires = "file")]
+    pub systemd: bool,
 }
 
 /// Shows a cluster's nodes, leader and problems

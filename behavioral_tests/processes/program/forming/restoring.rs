@@ -46,6 +46,41 @@ impl Site {
 
 #[test]
 #[ignore = "slow"]
+fn a_restore_at_every_start_replaces_only_the_named_cluster() {
+    let site = Site::new();
+    let (nodes, old) = site.bootstrap();
+    site.ok(0, "backup good");
+    site.ok(0, "cli set kept no");
+    drop(nodes);
+    assert!(site.ok(0, "restore good --once").contains(&format!("this node holds cluster {old}")));
+    assert!(!site.files(0).contains("restore-pending"));
+
+    let line = format!("restore good --once --replaces {old}");
+    let start = |node| (site.ok(node, &line), site.start(node, &[]));
+    fs::remove_dir_all(site.data(1)).expect("a directory");
+    let nodes = [0, 1, 2].map(start);
+    site.await_key(1);
+    site.await_voters(3);
+    site.ok(0, "cli set later 1");
+
+    drop(nodes);
+    let [_a, b, _c] = [0, 1, 2].map(start);
+    site.awaits(1, &["cli", "get", "later"], |value| value == "1\n");
+    site.awaits(0, &["status"], |it| it.contains("survives 1 more"));
+
+    // A node that has lost its disk must rejoin, whether or not it can ask the others.
+    drop(b);
+    fs::remove_dir_all(site.data(1)).expect("a directory");
+    let mut pinned = site.raft(1, &Vec::from_iter(line.split(' ')));
+    let output = pinned.env("RAFT_CLUSTER_ID", "00000000000000ab").output().expect("it runs");
+    assert!(done(&output).contains("cluster.id names cluster 00000000000000ab"));
+    let (said, _b) = start(1);
+    assert!(said.contains("node a runs in cluster"), "{said}");
+    site.awaits(1, &["cli", "get", "later"], |value| value == "1\n");
+}
+
+#[test]
+#[ignore = "slow"]
 fn hosts_serve_only_when_all_have_restored_the_same() {
     let site = Site { authority: Some(CertificateAuthority::default()), ..Site::new() };
     let ([a, b, c], old) = site.bootstrap();

@@ -16,6 +16,10 @@ const FORMER_RATE: u64 = 12 << 20;
 
 /// Runs the subcommand.
 pub fn check_config(options: options::CheckConfig) -> anyhow::Result<()> {
+    if let Some(file) = options.file.as_deref().filter(|_| options.systemd) {
+        let checked = config::systemd::require_no_dropped_setting(file);
+        return Ok(checked.map_err(|error| Failure::new(exit::CONFIGURATION, error.to_string()))?);
+    }
     // A pipe can be read only once.
     if let Some(file) = options.file.as_deref().filter(|file| file.is_file())
         && config::file::read(file).is_ok_and(|text| redis_conf::is_one(&text))

@@ -2,6 +2,7 @@
 //! node's own directory or in new ones. Must never write anything before all was read, and never
 //! make a node that could join the cluster it was made of.
 
+mod once;
 pub mod pending;
 mod staging;
 
@@ -51,7 +52,13 @@ pub fn restore(options: options::Restore) -> anyhow::Result<()> {
     if let Some(path) = &options.save {
         return save(path, || read(open(file)?, &options));
     }
-    let node = staging::RestoreTarget::stopped(&options)?;
+    let settings = staging::settings(&options)?;
+    if options.once
+        && let Some(reason) = once::reason_to_skip(&settings, options.replaces)
+    {
+        return Ok(print::line(reason)?);
+    }
+    let node = staging::RestoreTarget::stopped(settings)?;
     if !node.kind.holds_data() {
         let next = node.stage(None, options.supersede)?;
         return Ok(print::line(format_args!("prepared the witness, which needs no data\n{next}"))?);

@@ -4,6 +4,7 @@ use std::ffi::OsString;
 use std::path::PathBuf;
 
 use config::Transport;
+use messages::ClusterId;
 use moving::files::Drops;
 use structopt::StructOpt;
 
@@ -52,6 +53,13 @@ pub struct Restore {
     /// Makes the nodes of the cluster that FILE comes from stop when they find the new one
     #[structopt(long, conflicts_with_all = &["members", "save"])]
     pub supersede: bool,
+    /// For an init container: does nothing if the node already belongs to a cluster, by its data,
+    /// its cluster.id or a running member
+    #[structopt(long, conflicts_with_all = &["members", "save", "drill"])]
+    pub once: bool,
+    /// With --once, restores all the same if that cluster has this ID
+    #[structopt(long, value_name = "ID", requires = "once", parse(try_from_str = cluster_id))]
+    pub replaces: Option<ClusterId>,
     /// Replays a log only up to this entry or time: 83001, 2027-01-31T14:05:00Z, @1801404300,
     /// '10 minutes ago', or the output of `date`
     #[structopt(long, value_name = "TIME|INDEX")]
@@ -69,4 +77,9 @@ pub struct Restore {
     pub transport: Option<Transport>,
     #[structopt(flatten)]
     pub protection: Protection,
+}
+
+fn cluster_id(text: &str) -> Result<ClusterId, &'static str> {
+    let id = admin::report::id(text).filter(|_| text.len() == 16);
+    id.map(ClusterId).ok_or("expected 16 hexadecimal digits, the cluster of `raft status -o json`")
 }

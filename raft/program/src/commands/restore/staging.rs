@@ -6,7 +6,7 @@ use std::io;
 use std::os::unix::fs::{MetadataExt, fchown, lchown};
 use std::path::{Path, PathBuf};
 
-use config::local::LocalNode;
+use config::local::{LocalNode, NodeDirectory};
 use console::exit::{self, Failure};
 use console::units::rounded_size;
 use messages::NodeKind;
@@ -31,17 +31,23 @@ pub struct RestoreTarget {
     pub members: Vec<String>,
 }
 
+/// Reads the settings of the node on this host.
+pub fn settings(options: &options::Restore) -> Result<NodeDirectory, Failure> {
+    let found = LocalNode::directory(options.config.as_deref(), options.data.as_deref())
+        .map_err(|error| unchanged(Failure::new(exit::CONFIGURATION, error.to_string())))?;
+    if found.data.as_os_str().is_empty() {
+        let text = "no settings of a node were found: give --config FILE or --data DIR, or create \
+                    a cluster with DIR and --members; see raft restore --help";
+        return Err(Failure::new(exit::USAGE, text));
+    }
+    Ok(found)
+}
+
 impl RestoreTarget {
-    /// Reads the node's settings. Fails if it runs, so that nobody waits for that answer.
-    pub fn stopped(options: &options::Restore) -> Result<RestoreTarget, Failure> {
-        let found = LocalNode::directory(options.config.as_deref(), options.data.as_deref());
-        let (data, mut kind, members) = found
-            .map_err(|error| unchanged(Failure::new(exit::CONFIGURATION, error.to_string())))?;
-        if data.as_os_str().is_empty() {
-            let text = "no settings of a node were found: give --config FILE or --data DIR, or \
-                        create a cluster with DIR and --members; see raft restore --help";
-            return Err(Failure::new(exit::USAGE, text));
-        }
+    /// Fails if the node runs, so that nobody waits for that answer.
+    pub fn stopped(settings: NodeDirectory) -> Result<RestoreTarget, Failure> {
+        let NodeDirectory { data, mut kind, members, .. } = settings;
+        let members = members.into_iter().map(|member| member.name).collect();
         if data.is_dir() {
             let disk = DirectoryDisk::open_read_only(&data).map_err(refusal)?;
             if let Some(superblock) =

@@ -1,0 +1,80 @@
+//! Env files as systemd reads them. `deploy/tests/hosts.py` compares that with a real systemd.
+
+use std::fs;
+
+use crate::env_file;
+use crate::systemd::{assignments, require_no_dropped_setting};
+
+fn at_start(text: &[u8]) -> Result<(), String> {
+    let file = tempfile::NamedTempFile::new().expect("a file");
+    fs::write(&file, text).expect("a file");
+    require_no_dropped_setting(file.path()).map_err(|error| error.to_string())
+}
+
+#[test]
+fn values_follow_the_rules_of_systemd() {
+    for (written, value) in [
+        (" a #b \t", "a #b"),
+        (r"a\b\\c\ ", r"ab\c "),
+        (r#"a"b""#, r#"a"b""#),
+        (r"'a\b$'", r"a\b$"),
+        (r#""a\b\$\"""#, r#"a\b$""#),
+        (r#""a" 'b' # c"#, "ab# c"),
+        ("a\\\nb", "ab"),
+        ("'a\nB=b", "a\nB=b"),
+    ] {
+        let found = assignments(&format!("; c\n\n A ={written}"));
+        let found = Vec::from_iter(found.iter().map(|it| (it.line, &*it.name, &*it.value)));
+        assert_eq!(found, [(3, "A", value)], "{written}");
+    }
+}
+
+#[test]
+fn a_service_does_not_start_without_a_setting_of_its_file() {
+    for (text, cause) in [
+        ("A=1\nexport RAFT_CLIENT_PASSWORD=hush", ":2: systemd would ignore RAFT_CLIENT_PASSWORD"),
+        ("export\tBACKUP_TO=hush:", "remove `export`"),
+        ("export OPTIONS=--hush", "remove `export`"),
+        ("declare -x RAFT_CLIENT_PASSWORD=hush", "one NAME=VALUE"),
+        ("\u{feff}RAFT_CLIENT_PASSWORD=hush", "byte order mark"),
+        ("\u{a0}RAFT_CLIENT_PASSWORD=hush", "would ignore RAFT_CLIENT_PASSWORD"),
+        ("RAFT_CLIENT_PASSWORD: hush", "one NAME=VALUE"),
+        ("RAFT_CLIENT_PASSWORD hush", "one NAME=VALUE"),
+        ("client.password = 'hush'", "ignore client.password"),
+        ("RAFT_NAME=a RAFT_CLIENT_PASSWORD=hush", "ignore RAFT_CLIENT_PASSWORD"),
+        ("RAFT_NAME='a\r\nRAFT_CLIENT_PASSWORD=hush\r\n", "an open quote"),
+        ("OPTIONS=a \\\nRAFT_CLIENT_PASSWORD=hush", "ends with a backslash"),
+        ("# in C:\\\nRAFT_CLIENT_PASSWORD=hush", "ends with a backslash"),
+        ("R\0A\0F\0T\0", "UTF-16"),
+    ] {
+        let error = at_start(text.as_bytes()).expect_err(text);
+        assert!(error.contains(cause) && !error.contains("hush"), "{text}: {error}");
+    }
+}
+
+#[test]
+fn a_service_that_gets_all_its_settings_starts() {
+    for text in [
+        &b"# caf\xe9\nRAFT_CLIENT_PASSWORD=$a\\b\r\n"[..],
+        b"RAFT_CLUSTER_MEMBERS=a,\\\n  b,c\n  RAFT_NAME = a",
+        b"set -a\nexport EDITOR=vi\n# export RAFT_NAME=a\n; RAFT_NAME: a",
+        b"\xef\xbb\xbf# settings\nRAFT_NAME=a",
+    ] {
+        assert_eq!(at_start(text), Ok(()), "{}", text.escape_ascii());
+    }
+    assert!(require_no_dropped_setting("/missing/backup.env".as_ref()).is_ok());
+}
+
+#[test]
+fn a_value_that_systemd_changes_is_reported() {
+    let differs = |value: &str| {
+        let document = env_file::parse("f", &format!("RAFT_CLIENT_PASSWORD={value}")).expect(value);
+        !document.systemd_differences.is_empty()
+    };
+    for value in [r"a\b", r#""a\"b""#, "'a' # b", "'a", r#""a"b"#] {
+        assert!(differs(value), "{value}");
+    }
+    for value in ["a #b", r"'a\b'", r#""a b""#, "it's", "", "a\\b\nRAFT_CLIENT_PASSWORD=c"] {
+        assert!(!differs(value), "{value}");
+    }
+}

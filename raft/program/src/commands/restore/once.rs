@@ -1,0 +1,40 @@
+//! `raft restore --once`, for an init container, which runs at every start of its node. It must
+//! never replace a cluster that the operator has not named. A restored cluster has a new ID, so the
+//! same command does nothing at later starts.
+
+use std::thread;
+use std::time::Duration;
+
+use config::local::NodeDirectory;
+use messages::ClusterId;
+use servers::storage::{DirectoryDisk, Superblock};
+
+/// Maximum time to wait for the members. A node that restores by mistake because none answers in
+/// time only waits: a new cluster needs all members to restore the same state.
+const TIMEOUT: Duration = Duration::from_secs(5);
+
+/// Returns why the node must not restore, if it belongs to a cluster other than `replaces`.
+pub fn reason_to_skip(node: &NodeDirectory, replaces: Option<ClusterId>) -> Option<String> {
+    let disk = DirectoryDisk::open_read_only(&node.data).ok();
+    let evidence = match disk.and_then(|disk| Superblock::read(&disk).ok()) {
+        Some(superblock) => vec![("this node holds".to_owned(), superblock.identity.cluster)],
+        None => {
+            let pinned = node.pinned.map(|id| ("cluster.id names".to_owned(), id));
+            pinned.into_iter().chain(running_clusters(node)).collect()
+        }
+    };
+    let (source, ClusterId(id)) = evidence.into_iter().find(|(_, id)| Some(*id) != replaces)?;
+    Some(format!("nothing is restored: {source} cluster {id:016x}, which --replaces does not name"))
+}
+
+/// Returns the cluster of each listed member that answers.
+fn running_clusters(node: &NodeDirectory) -> Vec<(String, ClusterId)> {
+    let ask = |member: &config::Member| {
+        let status = client::login::dialer().status(&member.client, TIMEOUT).ok()?;
+        Some((format!("node {} runs in", member.name), admin::report::read(&status)?.cluster))
+    };
+    thread::scope(|scope| {
+        let asking = Vec::from_iter(node.members.iter().map(|it| scope.spawn(move || ask(it))));
+        asking.into_iter().filter_map(|thread| thread.join().expect("no panic")).collect()
+    })
+}
