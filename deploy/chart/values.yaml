@@ -5,7 +5,7 @@ image:
   repository: localhost/raft
   tag: ""  # the chart's version
   pullPolicy: ""
-  pullSecrets: []
+  pullSecrets: []  # names of Secrets, such as [registry]
 
 # Three nodes survive the failure of one, five that of two. Remove members before you lower it.
 replicas: 3
@@ -23,6 +23,14 @@ spread: required
 # These replace the nodes' preference for different zones. The labelSelector defaults to the nodes.
 topologySpreadConstraints: []
 clusterDomain: cluster.local
+
+# For a cluster at two sites, with one release at each. See docs/kubernetes.md.
+# The other site's pods, by host names that resolve here.
+remoteMembers: []
+# The domain under which both sites resolve this release's pods, as POD.DOMAIN, if not that of the headless Service.
+memberDomain: ""
+# The nodes of this release join as standbys.
+standby: false
 
 # A small voter without the data, beside two or four `replicas`. See docs/witness.md.
 # Changes take effect when you delete its pod.
@@ -61,6 +69,10 @@ group: ""  # the same number
 
 # A Secret of yours with the keys "secret" and "password". Without one, the chart generates both once.
 existingSecret: ""
+# The keys of that Secret with the cluster secret, and with a second one that nodes accept during a rotation.
+# In its own Secret, the chart generates the keys that you name here, and deletes the others.
+secretKey: secret
+secondSecretKey: second_secret  # need not exist
 # The "cluster" of `raft status -o json`. With it, empty volumes never bootstrap a new, empty cluster.
 clusterId: ""
 # Environment variables of the nodes, as docs/configuration.md lists them.
@@ -91,6 +103,14 @@ backup:
 archive:
   enabled: false
   options: []  # of `raft archive`, such as [--keep, 14d]
+
+# Starts a new cluster from a backup or an archive. See docs/kubernetes.md.
+restore:
+  # An rclone path that backup.envSecret gives access to, or the absolute path of a file in every pod.
+  from: ""
+  until: ""  # for an archive: an index, or a time such as 2027-01-31T14:05:00Z
+  # The ID of the cluster whose data is replaced. Nodes of any other cluster restore nothing.
+  replaces: ""
 
 # Creates a PodMonitor and a PrometheusRule with these labels, for the Prometheus Operator.
 prometheus:

@@ -3,6 +3,7 @@
 import json
 import re
 import shutil
+from concurrent.futures import ThreadPoolExecutor
 from pathlib import Path
 
 from common import ROOT, attempt, run, until
@@ -103,6 +104,10 @@ class Values(Helm):
             del new["StatefulSet/shop"]["metadata"]["annotations"]
             for template in pod_templates(new).values():
                 self.assertLessEqual(template["metadata"].pop("annotations").keys(), {"raft/checksum"})
+            (node,) = new["StatefulSet/shop"]["spec"]["template"]["spec"]["containers"]
+            self.assertEqual(node["env"].pop(2)["valueFrom"]["secretKeyRef"]["key"], "second_secret")
+            for before in old["StatefulSet/shop"]["spec"]["template"]["spec"]["containers"]:
+                before.get("startupProbe", {})["failureThreshold"] = 2**31 - 1  # unless in maintenance
             self.assertEqual(new, old)
 
     def test_values_without_an_effect_are_refused(self) -> None:
@@ -114,6 +119,14 @@ class Values(Helm):
             "serviceAccount.annotations.role=backups": "serviceAccount.create=true",
             r"podLabels.app\.kubernetes\.io/component=node": "from podLabels",
             f"fullnameOverride={'x' * 30}": "shorter fullnameOverride",
+            "image.pullSecrets[0].secret=a": "pullSecrets",
+            "restore.from=monday.raft": "from",
+            "restore.until=7": "also clear restore.until",
+            "restore.from=s3:b,restore.until=1 hour ago": "another moment",
+            "restore.from=s3:b,clusterId=0123456789abcdef": "restore.replaces=0123456789abcdef",
+            "standby=true": "needs remoteMembers",
+            "remoteMembers=release-name-0.west.example": "its own release name",
+            "secretKey=password": "secretKey",
         }.items():
             self.assertIn(advice, self.refusal("template", CHART, f"--set={value}"))
 
@@ -149,6 +162,13 @@ class Values(Helm):
         hosts = {"topologyKey": "kubernetes.io/hostname", "labelSelector": selector}
         self.assertEqual(nodes["affinity"]["podAntiAffinity"][required], [term, hosts])
         self.assertEqual(nodes["topologySpreadConstraints"], [term | {"labelSelector": selector}])
+
+    def test_pull_secrets_in_every_usual_form(self) -> None:
+        both = [{"name": "a"}, {"name": "1"}]
+        forms = [(["a", 1], both), (["a", both[1]], both), ("a, 1", both), (both[0], both[:1]), ("", []), (None, [])]
+        for given, expected in forms:
+            objects = render(CHART, ALL_PODS, self.values_file({"image": {"pullSecrets": given}}))
+            self.assertEqual([it["spec"]["imagePullSecrets"] for it in pod_templates(objects).values()], [expected] * 4)
 
     def test_two_subcharts_keep_apart(self) -> None:
         parent, names = self.parent_chart(), ("cache", "queue")
@@ -225,16 +245,76 @@ class Upgrades(Helm):
             )
             until(f"the pod {name}", lambda patch=patch: run(*patch))
 
+    def upgrade_after_hook(self, *flags: str, phase: str = "Succeeded") -> int:
+        """Runs an upgrade that deletes pods, and lets its hook end in this phase. Returns Helm's exit code."""
+        with ThreadPoolExecutor() as pool:
+            helm = pool.submit(attempt, "helm", "upgrade", "raft", CHART, "--reuse-values", *flags)
+            pods = ("pods", "--selector=job-name=raft-members-removed", "--field-selector=status.phase=Pending")
+            (pod,) = until("the hook", lambda: self.fetch(*pods)["items"])
+            patch = json.dumps({"status": {"phase": phase}})
+            run("kubectl", "patch", "pod", pod["metadata"]["name"], "--subresource=status", "-p", patch)
+            return helm.result().returncode
+
+    def test_the_replica_count_follows_the_members(self) -> None:
+        run("helm", "install", "raft", CHART)
+        self.report(raft_0=True, raft_1=True, raft_2=True)
+        upgrade = ("upgrade", "raft", CHART, "--reuse-values")
+        for value in "replicas=1", "replicas=1,maintenance=true":
+            self.assertIn("raft member remove raft-1 raft-2 --yes", self.refusal(*upgrade, f"--set={value}"))
+        run("helm", *upgrade, "--set=replicas=0")
+        self.assertIn("data-raft-1 shows", self.refusal(*upgrade, "--set=replicas=1"))
+        run("helm", *upgrade, "--set=replicas=3")
+
+        self.report(raft_0=True, raft_1=True, raft_2=False)
+        self.assertEqual(self.upgrade_after_hook("--set=replicas=2", phase="Failed"), 1)
+        self.assertEqual(self.fetch("statefulset", "raft")["spec"]["replicas"], 3)
+        self.assertEqual(self.upgrade_after_hook("--set=replicas=2"), 0)
+        run("sh", "-c", re.search("kubectl .* delete pvc data-raft-2", self.refusal(*upgrade, "--set=replicas=5"))[0])
+        run("helm", *upgrade, "--set=replicas=5")
+
+    def test_no_round_of_a_rotation_can_be_skipped(self) -> None:
+        def restart(*pods: str) -> None:
+            run("kubectl", "delete", "pod", *pods)
+            self.report(**dict.fromkeys(pods, True))
+
+        run("helm", "install", "raft", CHART, WITNESS)
+        self.report(raft_0=True, raft_1=True, raft_witness_0=True)
+        upgrade = ("upgrade", "raft", CHART, "--reuse-values")
+        switch = "--set=secretKey=new,secondSecretKey=secret"
+        for value in switch, "--set=secretKey=second_secret,secondSecretKey=secret":
+            self.assertIn('raft-0 uses the secret in the key "secret"', self.refusal(*upgrade, value))
+        run("helm", *upgrade, "--set=secondSecretKey=new")
+        secrets = self.fetch("secret", "raft")["data"]
+        restart("raft-0", "raft-1")
+        self.assertIn("raft-witness-0 uses", self.refusal(*upgrade, switch))
+        restart("raft-witness-0")
+        self.assertIn("raft-0 uses", self.refusal(*upgrade, "--set=secretKey=new,secondSecretKey="))
+        run("helm", *upgrade, switch)
+        self.assertEqual(self.fetch("secret", "raft")["data"], secrets)
+        self.assertIn("raft-0 uses", self.refusal(*upgrade, "--set=secondSecretKey="))
+        self.assertIn('no key "typo"', self.refusal(*upgrade, "--set=existingSecret=raft,secondSecretKey=typo"))
+
+    def test_a_restore_over_existing_volumes_must_name_their_cluster(self) -> None:
+        install = ("install", "raft", CHART, "--set=restore.from=s3:bucket")
+        run("helm", *install)
+        self.report(raft_0=False, raft_1=True, raft_2=True)
+        upgrade = ("upgrade", "raft", CHART, "--reuse-values")
+        run("helm", *upgrade)
+        self.assertIn("restore.replaces=ID", self.refusal(*upgrade, "--set=restore.until=7"))
+        self.assertIn("delete pod -l", run("helm", *upgrade, "--set=restore.replaces=0123456789abcdef"))
+        run("helm", "uninstall", "raft", "--wait", "--cascade=foreground")
+        self.assertIn("restore.replaces=ID", self.refusal(*install))
+
     def test_no_pod_is_stopped_while_another_is_down(self) -> None:
         run("helm", "install", "raft", CHART, "--set=replicas=5")
         self.report(raft_0=False, raft_1=True, raft_2=True, raft_3=True, raft_4=True)
         upgrade = ("upgrade", "raft", CHART, "--reuse-values")
-        for value in "image.tag=next", "podAnnotations.a=b", "replicas=3":
+        for value in "image.tag=next", "podAnnotations.a=b":
             self.assertIn("Not ready: raft-0.", self.refusal(*upgrade, f"--set={value}"))
         self.assertEqual(self.fetch("statefulset", "raft")["metadata"]["generation"], 1)
 
         self.report(raft_3=False, raft_4=False)  # as removed members are
-        run("helm", *upgrade, ALL_PODS, "--set=replicas=3,clusterId=0123456789abcdef")
+        self.assertEqual(self.upgrade_after_hook(ALL_PODS, "--set=replicas=3,clusterId=0123456789abcdef"), 0)
         run("kubectl", "delete", "statefulset", "raft", "--cascade=orphan")
         self.assertIn("Not ready: raft-0.", self.refusal(*upgrade, "--set=image.tag=next"))
         run("helm", *upgrade, "--set=storage.size=40Gi")
@@ -281,12 +361,13 @@ class Upgrades(Helm):
         run("helm", *upgrade, "--set=witness.enabled=true")
         until("a rollout", lambda: "annotations" in self.fetch("pod", "raft-2")["metadata"])
         self.report(raft_2=False, raft_witness_0=True)  # as a removed member is
-        run("helm", *upgrade, WITNESS)
+        self.assertEqual(self.upgrade_after_hook(WITNESS), 0)
+        run("kubectl", "delete", "pvc", "data-raft-2")
 
         self.assertIn("raft member remove witness", self.refusal(*upgrade, "--set=replicas=3,witness.enabled=false"))
         run("helm", *upgrade, "--set=replicas=3")
         self.report(raft_witness_0=False)
-        run("helm", *upgrade, "--set=witness.enabled=false")
+        self.assertEqual(self.upgrade_after_hook("--set=witness.enabled=false"), 0)
         self.assertEqual(run("kubectl", "get", "statefulsets", "-o=name"), "statefulset.apps/raft\n")
 
     def test_a_release_of_0_3_0_with_values_that_it_ignored(self) -> None:

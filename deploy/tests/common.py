@@ -196,16 +196,18 @@ class Site(unittest.TestCase):
         self.addCleanup(end)
         return end
 
-    def write(self, addresses, password):
+    def write(self, addresses, password, first=0):
         """Adds numbers to a set, at one node after the other. The returned function ends that, and checks
         that each number is there whose write was answered."""
-        numbers, answered = itertools.count(), []
+        numbers, answered = itertools.count(first), []
+        self.write_times: list[float] = []
 
         def add():
             number, known = next(numbers), addresses()
             try:
                 if known and call(known[number % len(known)], password, "SADD", "numbers", str(number)) == ":1":
                     answered.append(number)
+                    self.write_times.append(time.monotonic())
             except OSError:
                 pass
 

@@ -2,6 +2,8 @@
 kubelet runs the pods in Podman."""
 
 import base64
+import contextlib
+import itertools
 import json
 import os
 import re
@@ -11,12 +13,17 @@ import textwrap
 import time
 from pathlib import Path
 
-from common import VERSION, Containers, blocks, call, get, run, until, until_now
+from common import VERSION, Containers, block, call, get, run, until, until_now
 from control_plane import CHART, ControlPlane, Json
 
 RELEASED = Path(os.environ["RELEASED_PACKAGES"])
 ASSIGNED_UID = 54321
-INSTALL, PIN, UPGRADE, GROW, SHRINK, ENLARGE, STOP_AND_START, BACKUPS, RESTORE = blocks("kubernetes.md")
+ENDED = ("Succeeded", "Failed")
+INSTALL, PIN, UPGRADE = (block("kubernetes.md", it) for it in ("install raft", "clusterId=$id", "raft upgrade"))
+GROW, SHRINK, ENLARGE = (block("kubernetes.md", it) for it in ("replicas=5", "member remove", "patch pvc"))
+STOP_AND_START, ROTATE, SITES = (block("kubernetes.md", it) for it in ("--replicas=0", "secretKey", "standby"))
+RESTORE, END_RESTORE, COPY = (block("kubernetes.md", it) for it in ("replaces=$id", "restore.from=,", "--save"))
+RESTORE_FILE = re.sub("restore.from=.*Z,", "restore.from=/data/monday.raft,", RESTORE)
 
 
 class Chart(ControlPlane, Containers):
@@ -25,10 +32,14 @@ class Chart(ControlPlane, Containers):
         shutil.copy(CHART, self.folder)
         run(*self.podman, "tag", self.image, f"registry.example/raft:{VERSION}")
         self.running = {}
+        self.ready: dict[str, str] = {}
+        self.failed_jobs: list[str] = []
+        self.addCleanup(lambda: self.assertEqual(self.failed_jobs, []))
         self.repeat(self.be_the_kubelet, 0.3)
 
-    def secret(self, name, key):
-        return base64.b64decode(self.fetch("secret", name)["data"][key]).decode()
+    def secret(self, name: str, key: str, optional: bool = False) -> str:
+        data = self.fetch("secret", name)["data"]
+        return base64.b64decode(data.get(key, "") if optional else data[key]).decode()
 
     def variables(self, name: str, container: Json) -> dict[str, str]:
         variables = {}
@@ -91,23 +102,42 @@ class Chart(ControlPlane, Containers):
             return False
         return True
 
+    def phase_of_job(self, uid: str) -> str:
+        """Returns the phase of a pod that is not restarted. One that has failed leaves only its output."""
+        name, _ = self.running[uid]
+        match run(*self.podman, "inspect", "--format={{.State.Running}} {{.State.ExitCode}}", name).split():
+            case ["true", _]:
+                return "Running"
+            case [_, "0"]:
+                return "Succeeded"
+        self.failed_jobs.append(run(*self.podman, "logs", name) + self.log(name))
+        run(*self.podman, "rm", self.running.pop(uid)[0])
+        return "Failed"
+
     def be_the_kubelet(self):
-        pods = {it["metadata"]["uid"]: it for it in self.fetch("pods")["items"] if it["status"]["phase"] != "Succeeded"}
+        pods = {it["metadata"]["uid"]: it for it in self.fetch("pods")["items"] if it["status"]["phase"] not in ENDED}
         for uid in self.running.keys() - pods.keys():
-            self.end_container(self.running.pop(uid)[0])
+            name, _ = self.running.pop(uid)
+            self.ready.pop(name, None)
+            self.end_container(name)
         for uid, pod in pods.items():
             name, spec = pod["metadata"]["name"], pod["spec"]
             if uid not in self.running:
                 self.running[uid] = name, self.run_pod(name, spec)
                 if "subdomain" in spec:
-                    self.name({f"{name}.{spec['subdomain']}.default.svc.cluster.local": self.running[uid][1]})
-            state = (*self.podman, "inspect", "--format={{.State.Running}}", name)
-            has_ended = spec["restartPolicy"] == "Never" and run(*state) == "false\n"
-            ready = str(not has_ended and self.is_ready(spec["containers"][0], self.running[uid][1]))
-            if ready != next((it["status"] for it in pod["status"].get("conditions", [])), None):
+                    site = pod["metadata"]["labels"]["app.kubernetes.io/instance"]
+                    domains = f"{spec['subdomain']}.default.svc.cluster.local", f"{site}.example"
+                    self.name({f"{name}.{domain}": self.running[uid][1] for domain in domains})
+            phase = self.phase_of_job(uid) if spec["restartPolicy"] == "Never" else "Running"
+            ready = str(phase == "Running" and self.is_ready(spec["containers"][0], self.running[uid][1]))
+            if ready == "True" and pod["metadata"]["labels"].get("app.kubernetes.io/component") == "node":
+                self.ready[name] = self.running[uid][1]
+            else:
+                self.ready.pop(name, None)
+            if phase in ENDED or ready != next((it["status"] for it in pod["status"].get("conditions", [])), None):
                 now = time.strftime("%FT%TZ", time.gmtime())
                 status = {
-                    "phase": "Succeeded" if has_ended else "Running",  # end_container checks that
+                    "phase": phase,
                     "conditions": [{"type": "Ready", "status": ready, "lastTransitionTime": now}],
                 }
                 patch = json.dumps({"metadata": {"uid": uid}, "status": status})
@@ -144,6 +174,24 @@ class Chart(ControlPlane, Containers):
         """Returns the addresses of the nodes. A pod that is replaced gets a new one."""
         return {address for name, address in list(self.running.values()) if re.fullmatch(r"raft-\d", name)}
 
+    def endpoints(self) -> list[str]:
+        """Returns the addresses to which the Services would send clients."""
+        return sorted(self.ready.copy().values())
+
+    def cluster_id(self) -> str:
+        return json.loads(self.shell("kubectl exec raft-0 -- raft status -o json"))["cluster"]
+
+    def await_tolerance(self, failures: int, pod: str = "raft-0") -> None:
+        until(
+            "all are healthy", lambda: f"survives {failures} more" in self.shell(f"kubectl exec {pod} -- raft status")
+        )
+
+    def start_bucket(self) -> dict[str, str]:
+        """Starts an S3 server, and stores its variables in the Secret `s3`."""
+        variables = self.start_s3()
+        run("kubectl", "create", "secret", "generic", "s3", *(f"--from-literal={k}={v}" for k, v in variables.items()))
+        return variables
+
     def back_up(self, job: str) -> None:
         run("kubectl", "create", "job", job, "--from=cronjob/raft-backup")
         until("the job is done", lambda: self.fetch("job", job)["status"].get("succeeded"))
@@ -175,18 +223,110 @@ class Chart(ControlPlane, Containers):
         self.assertEqual(self.secret("raft", "password"), password)
         for claim in self.fetch("pvc", "data-raft-0", "data-raft-4")["items"]:
             self.assertEqual(claim["spec"]["resources"]["requests"]["storage"], "40Gi")
-        until("all are healthy", lambda: "survives 2 more" in self.shell("kubectl exec raft-0 -- raft status"))
+        self.await_tolerance(2)
         self.shell(SHRINK)
         self.await_voters(3)
         self.shell(STOP_AND_START)
         check()
 
-        self.shell(BACKUPS.splitlines()[0])
+        self.shell(f"kubectl exec raft-0 -- raft backup - > monday.raft\n{COPY.splitlines()[1]}")
         numbers = call(min(self.nodes()), password, "SCARD", "numbers")
         self.assertEqual(call(min(self.nodes()), password, "DEL", "numbers"), ":1")
-        self.shell(RESTORE)
+        self.shell(RESTORE_FILE)
         self.await_voters(3)
         self.assertEqual([call(address, password, "SCARD", "numbers") for address in self.nodes()], [numbers] * 3)
+
+    def test_scaling_rotation_and_restore_under_load(self) -> None:
+        self.start_cluster()
+        bucket = self.start_bucket()["BACKUP_TO"]
+        values = f"--wait --set backup.to={bucket},backup.envSecret=s3,archive.enabled=true"
+        self.shell(f"{INSTALL.replace('--wait', values)}\n{PIN}")
+        password = self.secret("raft", "password")
+        check = self.write(self.endpoints, password)
+        self.shell(GROW)
+        self.await_voters(5)
+        self.await_tolerance(2)
+        self.check_that_members_keep_their_pods()
+        self.shell(SHRINK)
+        self.await_voters(3)
+        self.check_rotation()
+        self.await_tolerance(1)
+        pause = max(later - earlier for earlier, later in itertools.pairwise([*self.write_times, time.monotonic()]))
+        print(f"the longest pause between writes was {pause:.1f} s; ", end="", flush=True)
+        self.assertLess(pause, 10)
+        check()
+
+        def load() -> None:
+            with contextlib.suppress(OSError, IndexError):
+                call(self.endpoints()[0], password, "INCR", "load")
+
+        self.repeat(load, 0.02)
+        old, restore = self.cluster_id(), until_now(RESTORE)
+        self.shell("kubectl exec raft-0 -- raft cli flushall")
+        entries = "kubectl exec deploy/raft-archive -- sh -c 'raft inspect --times $BACKUP_TO'"
+        until("the mistake is archived", lambda: "flushall" in self.shell(entries).lower())
+        with self.assertRaisesRegex(AssertionError, f"restore.replaces={old}"):
+            self.shell(restore.replace(",restore.replaces=$id", ""))
+        self.shell(restore)
+        self.await_tolerance(1)
+        new = self.cluster_id()
+        self.assertNotEqual(new, old)
+        check()
+
+        # The values stay, and neither a restart nor the end of the restore may apply them again.
+        check_later = self.write(self.endpoints, password, first=10**9)
+        self.shell(f"{STOP_AND_START}\n{END_RESTORE}\nkubectl rollout status statefulset/raft")
+        self.assertEqual(self.cluster_id(), new)
+        check_later()
+
+    def check_that_members_keep_their_pods(self) -> None:
+        upgrade = f"helm upgrade raft {CHART} --reuse-values --set replicas="
+        with self.assertRaisesRegex(AssertionError, "raft member remove raft-3 raft-4 --yes"):
+            self.shell(f"{upgrade}3")
+        run(*self.podman, "stop", "raft-4")
+        with self.assertRaisesRegex(AssertionError, "raft-members-removed"):
+            self.shell(f"kubectl wait --for=condition=Ready=false pod raft-4\n{upgrade}4")
+        self.assertIn("Run 'raft member remove raft-4'", self.failed_jobs.pop())
+        self.assertEqual(self.fetch("statefulset", "raft")["spec"]["replicas"], 5)
+        run(*self.podman, "start", "raft-4")
+        self.await_tolerance(2)
+
+    def check_rotation(self) -> None:
+        def accepts(secret: str) -> list[bool]:
+            ask = f"env -u RAFT_CLIENT_PASSWORD RAFT_CLUSTER_SECRET={secret} raft status >/dev/null && echo yes || true"
+            return [self.shell(f"kubectl exec raft-{n} -- {ask}") == "yes\n" for n in range(3)]
+
+        old = self.secret("raft", "secret")
+        self.assertEqual(accepts(old), [True] * 3)
+        self.shell(ROTATE)
+        self.assertEqual(self.fetch("secret", "raft")["data"].keys(), {"new", "password"})
+        self.assertEqual((accepts(old), accepts(self.secret("raft", "new"))), ([False] * 3, [True] * 3))
+
+    def test_a_witness_takes_part_in_a_restore(self) -> None:
+        self.start_cluster()
+        self.shell(f"{INSTALL.replace('--wait', '--wait --set replicas=2,witness.enabled=true')}\n{PIN}")
+        cli = "kubectl exec raft-0 -- raft cli"
+        self.shell(f"{cli} set kept yes; kubectl exec raft-0 -- raft backup - > monday.raft; {cli} set kept no")
+        self.shell(f"{COPY.splitlines()[1].replace(' 2;', ';')}\n{RESTORE_FILE}")
+        self.await_tolerance(1)
+        self.assertEqual(self.shell(f"{cli} get kept"), "yes\n")
+
+    def test_a_standby_site_takes_over(self) -> None:
+        self.start_cluster()
+        keys = ("--from-literal=secret=the secret of both sites", "--from-literal=password=hush")
+        run("kubectl", "create", "secret", "generic", "keys", *keys)
+        self.shell(SITES)
+        until("both sites are ready", lambda: len(self.endpoints()) == 6)
+
+        def standbys() -> list[str]:
+            return re.findall(r"(?m)^(\S+) .* stands by", self.shell("kubectl exec west-0 -- raft member list"))
+
+        self.assertEqual(standbys(), ["west-0", "west-1", "west-2"])
+        check = self.write(self.endpoints, "hush")
+        self.shell("kubectl exec west-0 -- raft takeover --to west-0 --yes")
+        self.assertEqual(standbys(), ["east-0", "east-1", "east-2"])
+        self.await_tolerance(1, "west-0")
+        check()
 
     def test_backups_with_only_ipv6_a_quota_and_an_assigned_uid(self) -> None:
         self.has_only_ipv6 = True
@@ -200,8 +340,7 @@ class Chart(ControlPlane, Containers):
         self.assertEqual([it.stat().st_uid for it in self.folder.glob("*/raft-*Z.raft")], [ASSIGNED_UID])
         self.check_archive()
 
-        variables = self.start_s3()
-        run("kubectl", "create", "secret", "generic", "s3", *(f"--from-literal={k}={v}" for k, v in variables.items()))
+        variables = self.start_bucket()
         values = f"--set=backup.to={variables['BACKUP_TO']},backup.envSecret=s3"
         run("helm", "upgrade", "raft", CHART, "--reuse-values", "--wait", values)
         self.back_up("to-bucket")
@@ -213,7 +352,7 @@ class Chart(ControlPlane, Containers):
         cli = "kubectl exec raft-0 -- raft cli"
         entries = "kubectl exec deploy/raft-archive -- sh -c 'raft inspect --times $BACKUP_TO'"
         until("an archive", lambda: "late" in self.shell(f"{cli} set late 1; {entries}"))
-        save = until_now(BACKUPS.splitlines()[1])
+        save = until_now(COPY.splitlines()[0])
         self.shell(f"{cli} flushall")
         until("the mistake is archived", lambda: "flushall" in self.shell(entries).lower())
         self.assertIn("1 key", self.shell(f"{save}\nkubectl exec -i raft-1 -- raft import - --keys '*' <monday.raft"))

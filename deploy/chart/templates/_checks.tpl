@@ -3,6 +3,16 @@
 {{- range dir .Template.BasePath | splitList "/charts/" | rest }}{{ . }}.{{ end }}
 {{- end }}
 
+{{/* The flag that skips the checks. A plain switch would stay on for all later upgrades with --reuse-values. */}}
+{{- define "raft.force" -}}
+--set {{ include "raft.prefix" . }}forceRevision={{ .Release.Revision }}
+{{- end }}
+
+{{/* Prints nothing unless this is an upgrade without that flag. */}}
+{{- define "raft.isChecked" -}}
+{{- if and .Release.IsUpgrade (ne (int .Values.forceRevision) .Release.Revision) }}true{{ end }}
+{{- end }}
+
 {{/* Takes values, their defaults and their prefix, and prints the names that have no default. */}}
 {{- define "raft.unknownValues" -}}
 {{- range $key, $value := .values }}
@@ -27,6 +37,7 @@ Templates cannot read values.yaml, so defaults.yaml links to it. A default of {}
 {{- $values := omit .Values "settings" "global" }}
 {{- /* A parent's `condition` usually names this value. */}}
 {{- if and $prefix .Values.enabled }}{{ $values = omit $values "enabled" }}{{ end }}
+{{- $_ := set $values "image" (omit $values.image "pullSecrets") }}
 {{- $defaults := .Files.Get "defaults.yaml" | fromYaml }}
 {{- with include "raft.unknownValues" (dict "values" $values "defaults" $defaults "prefix" $prefix) }}
 {{- fail (printf `the chart does not know these values:%s
@@ -50,7 +61,9 @@ Use %[1]switness.enabled, witness.log and witness.abandonAfter instead.` $prefix
 {{- define "raft.checkWitness" -}}
 {{- $prefix := include "raft.prefix" .root }}
 {{- $replicas := int .root.Values.replicas }}
-{{- if not (has $replicas (list 0 2 3 4 5)) }}
+{{- if .root.Values.standby }}
+{{- fail (printf "a standby site has no witness: turn off %sstandby or %[1]switness.enabled" $prefix) }}
+{{- else if not (has $replicas (list 0 2 3 4 5)) }}
 {{- fail (printf "a witness needs two or four data nodes: set %sreplicas to 2 or 4" $prefix) }}
 {{- else if and (has $replicas (list 3 5)) .root.Release.IsInstall (ne (int .root.Values.forceRevision) .root.Release.Revision) }}
 {{- fail (printf `%d data nodes survive no more failures with a witness than without: add --set %sreplicas=%d
@@ -86,6 +99,13 @@ To upgrade anyway, add --set %[3]sforceRevision=%[4]d` .metadata.name (include "
 {{- end }}
 {{- end }}
 
+{{/* Prints nothing unless the release has a witness. Another cluster may have that name. */}}
+{{- define "raft.hasLiveWitness" -}}
+{{- $name := printf "%s-witness" (include "raft.name" .) }}
+{{- $found := lookup "apps/v1" "StatefulSet" .Release.Namespace $name | default (lookup "v1" "Pod" .Release.Namespace (print $name "-0")) }}
+{{- if eq (dig "metadata" "labels" "app.kubernetes.io/component" "" $found) "witness" }}true{{ end }}
+{{- end }}
+
 {{/*
 With the policy Parallel, Kubernetes stops a pod even if one with a lower number is down, and the disruption budget
 does not apply. Takes the root, the live StatefulSet, and the checksum of the new pod template.
@@ -94,33 +114,20 @@ does not apply. Takes the root, the live StatefulSet, and the checksum of the ne
 {{- $replicas := int .root.Values.replicas }}
 {{- $stopped := list }}
 {{- $unready := list }}
-{{- $wantsWitness := (.root.Values.witness).enabled }}
-{{- $force := printf "--set %sforceRevision=%d" (include "raft.prefix" .root) .root.Release.Revision }}
+{{- $force := include "raft.force" .root }}
 {{- /* While volumes are enlarged, the pods have no StatefulSet. */}}
-{{- range $number := dig "spec" "replicas" $replicas .live | int | until }}
+{{- range $number := dig "spec" "replicas" $replicas .live | min $replicas | int | until }}
 {{- $name := printf "%s-%d" (include "raft.name" $.root) $number }}
 {{- $pod := lookup "v1" "Pod" $.root.Release.Namespace $name }}
-{{- $isReady := include "raft.isReady" $pod }}
-{{- if lt $number $replicas }}
 {{- $checksum := dig "spec" "template" $pod $.live | dig "metadata" "annotations" "raft/checksum" "" }}
 {{- if and $pod (ne $checksum $.checksum) }}{{ $stopped = append $stopped $name }}{{ end }}
-{{- if not $isReady }}{{ $unready = append $unready $name }}{{ end }}
-{{- else if and $isReady $wantsWitness $replicas }}
-{{- fail (printf `%s is still a member, so the witness would keep all writes for it. A data node cannot become the witness.
-Add the witness first, then run "raft member remove %[1]s", and lower replicas when that pod is no longer ready.
-To upgrade anyway, add %s` $name $force) }}
-{{- else if $isReady }}
-{{- $stopped = append $stopped $name }}
+{{- if not (include "raft.isReady" $pod) }}{{ $unready = append $unready $name }}{{ end }}
 {{- end }}
-{{- end }}
+{{- if include "raft.hasLiveWitness" .root }}
 {{- $witness := printf "%s-witness" (include "raft.name" .root) }}
-{{- $pod := lookup "v1" "Pod" .root.Release.Namespace (print $witness "-0") }}
-{{- $found := lookup "apps/v1" "StatefulSet" .root.Release.Namespace $witness | default $pod }}
-{{- /* Another cluster may have that name. */}}
-{{- if eq (dig "metadata" "labels" "app.kubernetes.io/component" "" $found) "witness" }}
-{{- if not (include "raft.isReady" $pod) }}
+{{- if not (include "raft.isReady" (lookup "v1" "Pod" .root.Release.Namespace (print $witness "-0"))) }}
 {{- $unready = append $unready (print $witness "-0") }}
-{{- else if not $wantsWitness }}
+{{- else if not (.root.Values.witness).enabled }}
 {{- fail (printf `this upgrade would delete the witness, which is still a member and cannot become a data node.
 Keep %switness.enabled=true, and raise replicas to 3 or 5 first. Then run "raft member remove witness", turn the
 witness off when its pod is no longer ready, and delete the claim data-%s-0.
@@ -135,10 +142,14 @@ Repeat it when all pods are ready. If it is meant to repair them, add %s` (join 
 
 {{/* Takes the root, and the checksum of the new pod template. */}}
 {{- define "raft.checkUpgrade" -}}
-{{- /* A plain switch would stay on for all later upgrades with --reuse-values. */}}
-{{- if and .root.Release.IsUpgrade (ne (int .root.Values.forceRevision) .root.Release.Revision) }}
+{{- if include "raft.isChecked" .root }}
 {{- $live := lookup "apps/v1" "StatefulSet" .root.Release.Namespace (include "raft.name" .root) }}
 {{- if not $live }}{{ include "raft.checkName" .root }}{{ end }}
-{{- if not .root.Values.maintenance }}{{ include "raft.checkPods" (set . "live" $live) }}{{ end }}
+{{- $_ := set . "live" $live }}
+{{- include "raft.checkDroppedPods" .root }}
+{{- include "raft.checkClaims" . }}
+{{- include "raft.checkRotation" . }}
+{{- /* A restore stops all pods anyway, and is often needed because they are down. */}}
+{{- if not (or .root.Values.maintenance (include "raft.isNewRestore" .root)) }}{{ include "raft.checkPods" . }}{{ end }}
 {{- end }}
 {{- end }}

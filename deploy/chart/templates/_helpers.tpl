@@ -51,6 +51,13 @@ annotations: {{ include "raft.texts" .root.Values.podAnnotations }}
 {{- with .Values.serviceAccount }}{{ if .name }}{{ .name }}{{ else if .create }}{{ include "raft.name" $ }}{{ end }}{{ end }}
 {{- end }}
 
+{{/* Takes a list, or a text with commas, and prints a list as JSON. */}}
+{{- define "raft.list" -}}
+{{- if kindIs "string" . }}{{ regexFindAll `[^\s,]+` . -1 | default list | toJson }}
+{{- else if kindIs "map" . }}{{ list . | compact | toJson }}
+{{- else }}{{ default list . | toJson }}{{ end }}
+{{- end }}
+
 {{/* The pods' settings that nodes and backups share. */}}
 {{- define "raft.pod" -}}
 automountServiceAccountToken: {{ default false (.Values.serviceAccount).automount }}
@@ -61,7 +68,11 @@ serviceAccountName: {{ quote . }}
 priorityClassName: {{ quote . }}
 {{- end }}
 enableServiceLinks: false
-imagePullSecrets: {{ toJson .Values.image.pullSecrets }}
+{{- $secrets := list }}
+{{- range include "raft.list" .Values.image.pullSecrets | fromJsonArray }}
+{{- $secrets = append $secrets (kindIs "map" . | ternary . (dict "name" (include "raft.text" .))) }}
+{{- end }}
+imagePullSecrets: {{ toJson $secrets }}
 nodeSelector: {{ include "raft.texts" .Values.nodeSelector }}
 tolerations: {{ toJson .Values.tolerations }}
 securityContext:
@@ -126,27 +137,42 @@ securityContext:
 {{- mergeOverwrite $own (deepCopy (default dict .Values.resources)) | toJson }}
 {{- end }}
 
-{{/*
-The pod of a command that works on backups. Takes the root, a name, the command, and the claim that
-is used without a bucket. It names the same resources as a node, so that one quota admits both.
-*/}}
+{{/* Takes the root, and resources as JSON. rclone is one static program, so it runs in our image, too. */}}
+{{- define "raft.rcloneContainer" -}}
+- name: rclone
+  image: {{ quote .root.Values.backup.rcloneImage }}
+  {{- include "raft.container" .root | nindent 2 }}
+  command: [cp, /usr/local/bin/rclone, /etc/ssl/certs/ca-certificates.crt, /tmp]
+  resources: {{ .resources }}
+  volumeMounts: [{ name: tmp, mountPath: /tmp }]
+{{- end }}
+
+{{- define "raft.rcloneEnv" -}}
+- { name: HOME, value: /tmp }
+- { name: PATH, value: "/usr/bin:/tmp" }
+- { name: SSL_CERT_FILE, value: /tmp/ca-certificates.crt }
+{{- end }}
+
+{{/* The pod of a command that works on backups. Takes what raft.clientPod does, and the claim that is used without a bucket. */}}
 {{- define "raft.backupPod" -}}
-{{- $backup := .root.Values.backup }}
+{{- include "raft.clientPod" (set . "backup" .root.Values.backup) }}
+{{- end }}
+
+{{/*
+The pod of a subcommand. Takes the root, a name and the command. It names the same resources as a node, so that one
+quota admits both.
+*/}}
+{{- define "raft.clientPod" -}}
+{{- $backup := default dict .backup }}
+{{- $hasVolume := and $backup (not $backup.to) }}
 {{- $small := dict "requests" (dict "cpu" "50m" "memory" "64Mi") }}
-{{- $resources := mergeOverwrite (include "raft.resources" .root | fromJson) $small (default dict $backup.resources) }}
+{{- $resources := mergeOverwrite (include "raft.resources" .root | fromJson) $small (default dict .root.Values.backup.resources) }}
 {{- include "raft.pod" .root }}
 {{- with .root.Values.affinity }}
 affinity: {{ toJson . }}
 {{- end }}
 {{- if $backup.to }}
-# rclone is one static program, so it runs in our image, too.
-initContainers:
-  - name: rclone
-    image: {{ quote $backup.rcloneImage }}
-    {{- include "raft.container" .root | nindent 4 }}
-    command: [cp, /usr/local/bin/rclone, /etc/ssl/certs/ca-certificates.crt, /tmp]
-    resources: {{ toJson $resources }}
-    volumeMounts: [{ name: tmp, mountPath: /tmp }]
+initContainers: {{- include "raft.rcloneContainer" (dict "root" .root "resources" (toJson $resources)) | nindent 2 }}
 {{- end }}
 containers:
   - name: {{ .name }}
@@ -162,22 +188,22 @@ containers:
     {{- end }}
     env:
       - { name: RAFT_AT, value: "{{ include "raft.name" .root }}:6379" }
+      {{- if $backup }}
       - { name: BACKUP_TO, value: {{ default "/backups" $backup.to | quote }} }
       - { name: BACKUP_KEEP, value: {{ quote $backup.keep }} }
+      {{- end }}
       {{- if $backup.to }}
-      - { name: HOME, value: /tmp }
-      - { name: PATH, value: "/usr/bin:/tmp" }
-      - { name: SSL_CERT_FILE, value: /tmp/ca-certificates.crt }
+      {{- include "raft.rcloneEnv" . | nindent 6 }}
       {{- end }}
       {{- include "raft.env" .root | nindent 6 }}
     volumeMounts:
       {{- include "raft.mounts" .root | nindent 6 }}
-      {{- if not $backup.to }}
+      {{- if $hasVolume }}
       - { name: backups, mountPath: /backups }
       {{- end }}
 volumes:
   {{- include "raft.volumes" .root | nindent 2 }}
-  {{- if not $backup.to }}
+  {{- if $hasVolume }}
   - { name: backups, persistentVolumeClaim: { claimName: {{ .claim }} } }
   {{- end }}
 {{- end }}

@@ -1,4 +1,19 @@
 {{/* Takes the root, or its copy for the witness, which also has the key "witness". */}}
+{{- define "raft.nodeEnv" -}}
+- name: RAFT_NAME
+  {{- with .witness }}
+  value: witness
+- { name: RAFT_WITNESS, value: "true" }
+- { name: RAFT_WITNESS_LOG, value: {{ quote .log }} }
+- { name: RAFT_WITNESS_ABANDON_AFTER, value: {{ quote .abandonAfter }} }
+  {{- else }}
+  valueFrom: { fieldRef: { fieldPath: metadata.name } }
+  {{- end }}
+{{ include "raft.secretEnv" . }}
+{{ include "raft.env" . }}
+{{- end }}
+
+{{/* Takes the same. */}}
 {{- define "raft.nodePod" -}}
 {{- include "raft.pod" . }}
 {{- $selector := dict "matchLabels" (include "raft.nodeLabels" . | fromYaml) }}
@@ -14,24 +29,15 @@ topologySpreadConstraints:
   {{- range default (list $zones) .Values.topologySpreadConstraints }}
   - {{ set (deepCopy .) "labelSelector" (default $selector .labelSelector) | toJson }}
   {{- end }}
+{{- if and (.Values.restore).from (not .Values.maintenance) }}
+{{ include "raft.restoreContainers" . }}
+{{- end }}
 containers:
   - name: raft
     image: {{ include "raft.image" . }}
     {{- include "raft.container" . | nindent 4 }}
     envFrom: [{ configMapRef: { name: {{ include "raft.name" . | quote }} } }]
-    env:
-      - name: RAFT_NAME
-        {{- with .witness }}
-        value: witness
-      - { name: RAFT_WITNESS, value: "true" }
-      - { name: RAFT_WITNESS_LOG, value: {{ quote .log }} }
-      - { name: RAFT_WITNESS_ABANDON_AFTER, value: {{ quote .abandonAfter }} }
-        {{- else }}
-        valueFrom: { fieldRef: { fieldPath: metadata.name } }
-        {{- end }}
-      - name: RAFT_CLUSTER_SECRET
-        valueFrom: { secretKeyRef: { name: {{ include "raft.secret" . | quote }}, key: secret } }
-      {{- include "raft.env" . | nindent 6 }}
+    env: {{- include "raft.nodeEnv" . | nindent 6 }}
     ports:
       - { name: redis, containerPort: 7001 }
       - { name: http, containerPort: 9001 }
@@ -42,8 +48,9 @@ containers:
     command: {{ include "raft.idle" . }}
     {{- else }}
     command: [raft, serve]
-    # A node answers when it has a cluster and has loaded its data: an hour is allowed for that.
-    startupProbe: { httpGet: { path: /livez, port: http }, periodSeconds: 2, failureThreshold: 1800 }
+    # A node answers when it has a cluster and has loaded its data. A restart cannot help one that waits for the others,
+    # so there is no time limit. From then on, /livez does not depend on other nodes.
+    startupProbe: { httpGet: { path: /livez, port: http }, periodSeconds: 2, failureThreshold: 2147483647 }
     livenessProbe: { httpGet: { path: /livez, port: http }, periodSeconds: 10, timeoutSeconds: 5, failureThreshold: 6 }
     readinessProbe: { httpGet: { path: /readyz, port: http }, periodSeconds: 2, timeoutSeconds: 2, failureThreshold: 2 }
     {{- end }}
@@ -55,13 +62,24 @@ volumes: {{- include "raft.volumes" . | nindent 2 }}
 
 {{- include "raft.checkValues" . }}
 {{- $name := include "raft.name" . }}
+{{- include "raft.checkRestore" . }}
+{{- $domain := default (printf "%s-nodes.%s.svc.%s" $name .Release.Namespace .Values.clusterDomain) .Values.memberDomain }}
 {{- $members := list }}
 {{- range until (int .Values.replicas) }}
-{{- $members = append $members (printf "%s-%d.%s-nodes.%s.svc.%s" $name . $name $.Release.Namespace $.Values.clusterDomain) }}
+{{- $members = append $members (printf "%s-%d.%s" $name . $domain) }}
 {{- end }}
 {{- if (.Values.witness).enabled }}
 {{- /* The name of its pod could be too long for a member. */}}
-{{- $members = append $members (printf "witness=%s-witness-0.%[1]s-nodes.%s.svc.%s" $name .Release.Namespace .Values.clusterDomain) }}
+{{- $members = append $members (printf "witness=%s-witness-0.%s" $name $domain) }}
+{{- end }}
+{{- $remote := include "raft.list" .Values.remoteMembers | fromJsonArray }}
+{{- range $remote }}
+{{- if regexMatch (printf `^%s-\d+($|[.=])` $name) . }}
+{{- fail (printf "the remote member %s is named like a pod of this release: give each site its own release name" .) }}
+{{- end }}
+{{- end }}
+{{- if and .Values.standby (not (and $remote .Values.existingSecret)) }}
+{{- fail (printf "a standby site needs %sremoteMembers, and the first site's secret and password in %[1]sexistingSecret" (include "raft.prefix" .)) }}
 {{- end }}
 {{- $spec := include "raft.nodePod" . }}
 {{- $metadata := include "raft.podMetadata" (dict "root" . "labels" (include "raft.nodeLabels" . | fromYaml)) | fromYaml }}
@@ -76,7 +94,10 @@ metadata:
   name: {{ quote $name }}
   labels: {{- include "raft.labels" . | nindent 4 }}
 data:
-  RAFT_CLUSTER_MEMBERS: {{ join "," $members | quote }}
+  RAFT_CLUSTER_MEMBERS: {{ concat $members $remote | join "," | quote }}
+  {{- if .Values.standby }}
+  RAFT_STANDBY: "true"
+  {{- end }}
   RAFT_CLUSTER_ID: {{ quote .Values.clusterId }}
   # These accept IPv4 and IPv6.
   RAFT_CLIENT_LISTEN: "[::]:7001"

@@ -9,6 +9,12 @@ metadata:
     # It stays as the volumes do.
     helm.sh/resource-policy: keep
 data:
-  secret: {{ $kept.secret | default (randAlphaNum 48 | b64enc) | quote }}
+  {{- $first := include "raft.secretKey" . }}
+  {{- range list $first (include "raft.secondSecretKey" .) | compact | uniq }}
+  {{- /* The default second key exists only if the user has added it. */}}
+  {{- if or (eq . $first) (ne . "second_secret") (hasKey $kept .) }}
+  {{ quote . }}: {{ get $kept . | default (randAlphaNum 48 | b64enc) | quote }}
+  {{- end }}
+  {{- end }}
   password: {{ $kept.password | default (randAlphaNum 32 | b64enc) | quote }}
 {{- end }}
