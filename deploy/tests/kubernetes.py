@@ -229,10 +229,15 @@ class Chart(ControlPlane, Containers):
         self.shell(STOP_AND_START)
         check()
 
-        self.shell(f"kubectl exec raft-0 -- raft backup - > monday.raft\n{COPY.splitlines()[1]}")
+        self.shell("kubectl exec raft-0 -- raft backup - > monday.raft")
         numbers = call(min(self.nodes()), password, "SCARD", "numbers")
         self.assertEqual(call(min(self.nodes()), password, "DEL", "numbers"), ":1")
-        self.shell(RESTORE_FILE)
+        ask_for_id, restore = RESTORE_FILE.replace("--set-string", "--set maintenance=false --set-string").split(
+            "\n", 1
+        )
+        maintenance = f"helm upgrade raft {CHART} --reuse-values --set maintenance=true"
+        restart = "kubectl delete pod raft-{0,1,2} && kubectl rollout status statefulset/raft"
+        self.shell("\n".join([ask_for_id, maintenance, restart, COPY.splitlines()[1], restore]))
         self.await_voters(3)
         self.assertEqual([call(address, password, "SCARD", "numbers") for address in self.nodes()], [numbers] * 3)
 
