@@ -182,7 +182,10 @@ impl Rclone {
     fn upload_in_place(&self, file: &Path, mut content: File) -> io::Result<()> {
         content.rewind()?;
         let flag = match content.metadata()?.len() {
-            size @ ..SHORT_STREAM => Some(format!("--streaming-upload-cutoff={}B", size + 1)),
+            // rclone rounds other cutoffs, at times down to the size, and then uploads in parts.
+            size @ ..SHORT_STREAM => {
+                Some(format!("--streaming-upload-cutoff={}M", (size >> 20) + 1))
+            }
             size @ LONG_STREAM.. => Some(format!("--size={size}")),
             _ => None,
         };
