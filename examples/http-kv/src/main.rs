@@ -106,7 +106,9 @@ impl From<ProposeError> for Failure {
 impl IntoResponse for Failure {
     fn into_response(self) -> Response {
         let status = match self.0 {
-            ProposeError::NotApplied(_) | ProposeError::Stopped => StatusCode::SERVICE_UNAVAILABLE,
+            ProposeError::NotApplied(_) | ProposeError::Stopped | ProposeError::Witness(_) => {
+                StatusCode::SERVICE_UNAVAILABLE
+            }
             ProposeError::Refused(_) => StatusCode::PAYLOAD_TOO_LARGE,
             // The write may have been applied, or may still be.
             _ => StatusCode::GATEWAY_TIMEOUT,

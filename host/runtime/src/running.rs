@@ -12,6 +12,7 @@ use servers::group::api::{Batch, Outcome};
 use servers::group::requests::pending::Placement;
 use servers::group::status::Leadership;
 use servers::machine::StateMachine;
+use servers::machine::typed::large_stack;
 use servers::node::mailbox::Mailbox;
 use servers::os::clock::now;
 use servers::os::log;
@@ -207,8 +208,11 @@ impl RunningState {
         factory: impl FnMut() -> M + Send + 'static,
         published: Published,
     ) -> std::io::Result<RunningState> {
-        let runtime =
-            runtime::Builder::new_current_thread().thread_name("lifecycle").enable_all().build()?;
+        let mut runtime = runtime::Builder::new_current_thread();
+        if M::needs_large_stack() {
+            runtime.thread_stack_size(large_stack()); // a recovery replays the log there
+        }
+        let runtime = runtime.thread_name("lifecycle").enable_all().build()?;
         let executor = Arc::new(runtime.handle().clone());
         let (ended, result) = watch::channel(None);
         let shared = RunningState {

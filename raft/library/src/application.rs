@@ -4,12 +4,13 @@
 mod macros;
 
 pub(crate) mod codec;
-mod digest;
+pub(crate) mod digest;
 pub(crate) mod disk;
 mod exact;
+mod fields;
 mod host;
 mod memory;
-mod sample;
+pub(crate) mod nesting;
 mod snapshot;
 #[cfg(test)]
 mod tests;
@@ -30,11 +31,71 @@ use crate::{Builder, Node, StateMachine};
 /// The messages of a state machine. Implement it together with [`MemoryMachine`] or
 /// [`DiskMachine`].
 ///
-/// Values are stored with the names of fields and variants. So these may be reordered, but not
-/// renamed or removed. A new field needs `#[serde(default)]`.
+/// # Values
 ///
-/// A value arrives as it was serialized, or the call fails: each one is decoded and compared before
-/// it is sent.
+/// Use any serde types. A value arrives as it was serialized, or the call fails with
+/// [`ProposeError::Invalid`](crate::ProposeError::Invalid): each one is decoded and compared before it
+/// is sent. Commands and queries may have 4 MiB. Values may be nested 2,048 levels deep, of which
+/// about 1,000 may be structs, tuples and collections.
+///
+/// Values are stored with the names of fields and variants. So these may be reordered, but not
+/// renamed or removed.
+///
+/// # Rolling upgrades
+///
+/// To upgrade, restart the nodes with the new program one at a time: call
+/// [`shutdown`](crate::Handle::shutdown), start the new program with the same settings, and wait for
+/// [`ready`](crate::Handle::ready). Old and new nodes apply the same log meanwhile, and new nodes read
+/// what old ones have stored.
+///
+/// | change | what it needs |
+/// |---|---|
+/// | a new query, or a new field in a query or an answer | nothing: each node answers its own queries |
+/// | a new field in the state | `#[serde(default)]`; only commands of a new version may change it |
+/// | a new command | a higher [`VERSION`](Self::VERSION), and [`version_of`](Self::version_of) |
+/// | a new field in a command | the same, and `#[serde(default)]` |
+/// | another effect or reply for an existing command | a new command instead, since the log is applied again after a restart |
+///
+/// This is version 2 of an application, which adds `tag` to a command and `tags` to the state:
+///
+/// ```
+/// # extern crate library as raft;
+/// # use serde::{Deserialize, Serialize};
+/// #[derive(Clone, Default, Serialize, Deserialize)]
+/// struct Notes {
+///     texts: Vec<String>,
+///     #[serde(default)]
+///     tags: Vec<String>,
+/// }
+///
+/// #[derive(Serialize, Deserialize)]
+/// struct Add {
+///     text: String,
+///     #[serde(default, skip_serializing_if = "Option::is_none")]
+///     tag: Option<String>,
+/// }
+///
+/// impl raft::Application for Notes {
+///     type Command = Add;
+///     type Reply = ();
+///     type Query = ();
+///     type Answer = Vec<String>;
+///
+///     const VERSION: u32 = 2;
+///
+///     fn version_of(command: &Add) -> u32 {
+///         if command.tag.is_some() { 2 } else { 1 }
+///     }
+/// }
+/// ```
+///
+/// Commands with a tag fail with [`NotApplied`](crate::ProposeError::NotApplied) until all members run
+/// version 2, including learners and standbys. Then the cluster moves to it by itself, as
+/// [`Handle::version`](crate::Handle::version) shows. Until then you can go back; afterwards an older
+/// program stops with [`ErrorKind::Outdated`](crate::ErrorKind::Outdated).
+///
+/// While only some nodes have a new field of the state, they log the warning that their data differs.
+/// It ends with the upgrade.
 pub trait Application: Send + Sized + 'static {
     /// A change of the state.
     type Command: Serialize + DeserializeOwned + Send;
@@ -73,10 +134,14 @@ impl Application for Untyped {
     type Answer = Bytes;
 }
 
+/// # Starting a node
 impl Node {
-    /// Prepares a node whose state is in memory. `factory` returns the state before the first
-    /// command, the same on all nodes. Data directories and backups record the `application`'s
-    /// name, so that no other one opens them.
+    /// Prepares a node whose state is in memory. This is the usual way to start one: set at least
+    /// its [`address`](Builder::address) and [`data`](Builder::data), and call
+    /// [`start`](Builder::start).
+    ///
+    /// `factory` returns the state before the first command, the same on all nodes. Data directories
+    /// and backups record the `application`'s name, so that no other one opens them.
     pub fn builder<M: MemoryMachine>(
         application: &str,
         mut factory: impl FnMut() -> M + Send + 'static,

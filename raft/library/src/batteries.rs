@@ -1,8 +1,9 @@
 //! Replicated objects that are ready to use: [`Counter`], [`Map`], [`Set`], [`List`], [`Queue`] and
 //! [`Lock`].
 //!
-//! Start every node with the state machine [`Objects`], make [`Batteries`] from a node, and ask
-//! them for an object by its name: `Batteries::new(&node).counter("visits").add(1).await?`.
+//! Start every node with `Node::builder_of_bytes("name", Objects::default)`, make [`Batteries`] from
+//! its handle, and ask them for an object by its name:
+//! `Batteries::with_handle(&node).counter("visits").add(1).await?`.
 //!
 //! Writes take effect exactly once, also when the leader changes, and reads are linearizable. Every
 //! call can fail with an [`Error`], which says whether it had an effect. `docs/batteries.md` has an

@@ -20,6 +20,12 @@ type Starting = Pin<Box<dyn Future<Output = Result<Running, Error>> + Send>>;
 /// The settings of a node, from [`Node::builder`](crate::Node::builder). It needs an
 /// [`address`](Self::address) and a [`data`](Self::data) directory. [`start`](Self::start) checks
 /// all values.
+///
+/// # Security
+///
+/// Whoever reaches an unprotected port can read and change all data. So a node that listens beyond
+/// loopback needs `secret` or `certificates`, which come with the Cargo feature `tls`, or else
+/// [`insecure`](Self::insecure).
 #[must_use]
 pub struct Builder<A> {
     application: String,

@@ -85,10 +85,16 @@ impl<A: Application> Handle<A> {
         let command = self.admit(command).await?;
         // A machine that was written for `Node::start` may rely on an index for each command.
         let shares = !codec::is_untyped::<A>();
-        Self::reply(&route::propose(&self.running, command, placement, shares).await?)
+        match route::propose(&self.running, command, placement, shares).await? {
+            (reply, None) => Self::foreign_reply(&reply), // the leader has made it
+            (reply, Some(_)) => {
+                codec::decode::<A, _>(&reply).map_err(ProposeError::UnreadableReply)
+            }
+        }
     }
 
-    /// Asks the state machine a question.
+    /// Asks the state machine a question. A typed machine answers on this node, so the answer is that
+    /// of this version of your program. A linearizable query waits until the node has caught up.
     ///
     /// # Errors
     /// See [`ProposeError`]; never [`ProposeError::Unknown`].
@@ -97,26 +103,28 @@ impl<A: Application> Handle<A> {
         query: A::Query,
         consistency: Consistency,
     ) -> Result<A::Answer, ProposeError> {
-        let query = codec::query::<A>(&query).map_err(ProposeError::Invalid)?;
-        let (stale, mut placement) = (consistency == Consistency::Stale, Placement::Anywhere);
-        loop {
-            let operation = Operation::Query(query.clone());
-            let (answer, _) = self.route(placement).submit(operation, stale).await?;
-            match codec::decode::<A, _>(&answer) {
-                // A node that lags passes queries to its leader, which may run another program.
-                Err(_) if !stale && placement != Placement::Here => placement = Placement::Here,
-                answer => return answer.map_err(ProposeError::Invalid),
-            }
-        }
+        let query = Operation::Query(codec::query::<A>(query).map_err(ProposeError::Invalid)?);
+        // The leader may run another program, with other types for queries and answers.
+        let placement =
+            if codec::is_untyped::<A>() { Placement::Anywhere } else { Placement::Here };
+        let (answer, _) =
+            self.route(placement).submit(query, consistency == Consistency::Stale).await?;
+        codec::decode::<A, _>(&answer).map_err(ProposeError::Invalid)
     }
 
     /// Encodes a command, if all nodes know it.
     async fn admit(&self, command: A::Command) -> Result<Bytes, ProposeError> {
         let needed = A::version_of(&command);
+        if needed > A::VERSION {
+            return Err(ProposeError::Invalid(format!(
+                "`version_of` gives {needed} for the command, but `VERSION` is only {}",
+                A::VERSION
+            )));
+        }
         if needed > 1 && self.version() < Some(needed) {
             Box::pin(self.await_version(needed)).await?;
         }
-        let command = codec::command::<A>(&command).map_err(ProposeError::Invalid)?;
+        let command = codec::command::<A>(command).map_err(ProposeError::Invalid)?;
         let is_too_new = || self.status().is_none_or(|status| status.level < codec::LEVEL);
         if codec::is_exact::<A>(&command) && is_too_new() {
             let node = Box::pin(self.caught_up()).await?;
@@ -147,8 +155,8 @@ impl<A: Application> Handle<A> {
         }
     }
 
-    fn reply(bytes: &[u8]) -> Result<A::Reply, ProposeError> {
-        codec::decode::<A, _>(bytes).map_err(ProposeError::UnreadableReply)
+    fn foreign_reply(bytes: &[u8]) -> Result<A::Reply, ProposeError> {
+        codec::foreign_reply::<A>(bytes).map_err(ProposeError::UnreadableReply)
     }
 }
 

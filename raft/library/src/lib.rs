@@ -1,56 +1,16 @@
-//! Replicates a state machine of your own by Raft. Log, network and operations are included.
+//! Replicates a state machine of your own by Raft. The log, the network, snapshots and operations are
+//! included.
 //!
-//! ```
-//! # extern crate library as raft;
-//! use raft::{Application, At, Consistency, MemoryMachine, Node};
+//! Depend on it under the name `raft`, with the path of this package in your checkout:
 //!
-//! #[derive(Clone, Default, serde::Serialize, serde::Deserialize)]
-//! struct Counter(u64);
-//!
-//! impl Application for Counter {
-//!     type Command = u64;
-//!     type Reply = u64;
-//!     type Query = ();
-//!     type Answer = u64;
-//! }
-//!
-//! impl MemoryMachine for Counter {
-//!     fn apply(&mut self, _: At, amount: u64) -> u64 {
-//!         self.0 = self.0.saturating_add(amount);
-//!         self.0
-//!     }
-//!     fn query(&self, (): ()) -> u64 {
-//!         self.0
-//!     }
-//! }
-//!
-//! #[tokio::main(flavor = "current_thread")]
-//! async fn main() -> Result<(), Box<dyn std::error::Error>> {
-//!     let builder = || Node::builder("counter", Counter::default);
-//!     let cluster = raft::testing::typed_cluster(3, builder).await?;
-//!     cluster.nodes[0].propose(5).await?;
-//!     assert_eq!(cluster.nodes[2].query((), Consistency::Linearizable).await?, 5);
-//!     Ok(())
-//! }
+//! ```toml
+//! [dependencies]
+//! raft = { package = "raft-library", path = "raft/library" }
+//! serde = { version = "1", features = ["derive"] }
+//! tokio = { version = "1", features = ["macros", "rt", "signal", "time"] }
 //! ```
 //!
-//! That runs three nodes in one process. In production, each process starts one, with the
-//! [`address`](Builder::address), [`members`](Builder::members) and [`data`](Builder::data) of its
-//! [`Builder`]. The examples assume `cargo add raft-library --rename raft`.
-//!
-//! - [`MemoryMachine`], [`DiskMachine`] and [`StateMachine`]: the three kinds of machine;
-//! - [`Builder`]: a node's settings; [`Handle`]: what a running node offers;
-//! - [`batteries`]: a counter, map, set, list, queue and lock, without a machine of your own;
-//! - [`testing`]: real clusters in one process;
-//! - `simulation`: your machine in clusters with crashes and lost messages, from seeds.
-//!
-//! | Cargo feature | provides |
-//! |---|---|
-//! | `tls` | a shared secret or certificates between nodes; needs a C compiler |
-//! | `http` | metrics and probes over HTTP |
-//! | `config` | settings from files and environment variables |
-//! | `zeromq` | the ZeroMQ protocol between nodes, and `Node::start` |
-//! | `simulation` | the simulator |
+#![doc = include_str!("overview.md")]
 
 mod application;
 pub mod batteries;
@@ -63,23 +23,55 @@ pub mod session;
 pub mod simulation;
 pub mod testing;
 
-pub use application::{Application, DiskMachine, MemoryMachine, Untyped};
+pub use application::{Application, DiskMachine, MemoryMachine};
 pub use builder::Builder;
-pub use handle::{Barrier, Event, Events, Handle, Leader, Member, TypedSession};
-pub use messages::{Level, LogIndex, LogPosition, LogTime, NodeId, Term};
-pub use node::{Applied, Config, Consistency, Node, ProposeError, StartError};
-pub use runtime::{Error, ErrorKind};
-pub use servers::group::admin::levels::NotRaised;
-pub use servers::group::api::{
-    Filled, NoSnapshot, PeerStatus, Snapshot, Status, Trouble, Usage, WrongClock,
-};
-pub use servers::group::status::Leadership;
-pub use servers::machine::disk::{Note, SyncJob};
-pub use servers::machine::{
-    Applied as At, Chunks, DigestSteps, StateMachine, Unreadable, one_chunk,
-};
-#[allow(deprecated, reason = "old names go on working")]
-pub use servers::machine::{Pieces, one_piece};
-pub use servers::storage::WalError;
-pub use session::{Outcome, Session};
-pub use states::Role;
+pub use handle::Handle;
+#[doc(inline)]
+pub use node::{Consistency, Node, ProposeError};
+pub use runtime::Error;
+pub use servers::machine::Applied as At;
+
+// These were released at the root. Globs keep them there without listing each on the first page.
+#[doc(no_inline)]
+pub use self::{consensus::*, disk::*, events::*, monitoring::*, node::*, session::*, untyped::*};
+
+/// Log positions, terms, log time and node ids.
+pub mod consensus {
+    pub use messages::{Level, LogIndex, LogPosition, LogTime, NodeId, Term};
+}
+
+/// Further types for a [`DiskMachine`].
+pub mod disk {
+    pub use servers::machine::disk::{Note, SyncJob};
+
+    pub use crate::handle::Barrier;
+}
+
+/// Reacting to applied commands ([`Handle::events`]) and to leadership ([`Handle::while_leading`]).
+pub mod events {
+    pub use crate::handle::{Event, Events, Leader};
+}
+
+/// What a node reports: its [status](Handle::status), its [members](Handle::members), and why it has
+/// [ended](Handle::ended).
+pub mod monitoring {
+    pub use runtime::ErrorKind;
+    pub use servers::group::api::{
+        Filled, PeerStatus, Snapshot, Status, Trouble, Usage, WrongClock,
+    };
+    pub use servers::group::status::Leadership;
+    pub use states::Role;
+
+    pub use crate::handle::Member;
+}
+
+/// State machines on bytes, with an encoding and snapshots of their own.
+///
+/// Implement [`StateMachine`], and start it with [`Node::builder_of_bytes`].
+pub mod untyped {
+    pub use servers::machine::{Chunks, DigestSteps, StateMachine, Unreadable, one_chunk};
+    #[allow(deprecated, reason = "old names go on working")]
+    pub use servers::machine::{Pieces, one_piece};
+
+    pub use crate::application::Untyped;
+}

@@ -1,6 +1,7 @@
-//! Replicates a state machine of your own: implement [`StateMachine`], start a [`Node`] on each
-//! host, and send commands and queries to any of them. An error may claim that a command was not
-//! applied only if it never will be.
+//! The older API, `Node::start`: a [`StateMachine`] on bytes, with fixed members.
+//!
+//! It has no security, healing or tools. New programs use [`Node::builder`], and existing clusters can
+//! [move to it](crate::Builder::migrate_from).
 
 use std::path::PathBuf;
 use std::time::Duration;
@@ -9,8 +10,7 @@ use std::{fmt, io};
 use bytes::Bytes;
 use config::extended::Extended;
 use messages::{Level, LogPosition, Operation};
-use servers::group::admin::levels::NotRaised;
-use servers::group::api::{NoSnapshot, Snapshot, Status};
+use servers::group::api::{Snapshot, Status};
 use servers::group::status::Leadership;
 use servers::lifecycle::checks;
 use servers::lifecycle::directory::prepare_hashed;
@@ -18,7 +18,7 @@ use servers::machine::StateMachine;
 use servers::node::mailbox::Mailbox;
 use servers::os::log;
 use servers::storage::identity::by_names;
-use servers::storage::{Identity, Options, WalError};
+use servers::storage::{Identity, Options};
 #[cfg(feature = "zeromq")]
 use servers::transport::zeromq;
 use servers::transport::{Network, tcp};
@@ -27,12 +27,15 @@ use tokio::sync::{oneshot, watch};
 use crate::route::Route;
 use crate::session::Session;
 
+pub use servers::group::admin::levels::NotRaised;
+pub use servers::group::api::NoSnapshot;
 pub use servers::node::start::StartError;
+pub use servers::storage::WalError;
 
 /// Maximum size of a command or query in bytes; well below that of a frame between nodes.
 pub const MAX_COMMAND: usize = 4 << 20;
 
-/// Configuration of a node.
+/// Configuration of a node of `Node::start`. The builder has [setters](crate::Builder) instead.
 #[derive(Clone, Debug)]
 pub struct Config {
     /// This node's address for its peers, `host:port`; one of `members`.
@@ -89,6 +92,14 @@ pub enum Consistency {
 }
 
 /// Reason why a command or query got no reply.
+///
+/// | error | was the command applied? | what to do |
+/// |---|---|---|
+/// | [`NotApplied`](Self::NotApplied) | no | try again after a pause |
+/// | [`Unknown`](Self::Unknown) | perhaps | query before you repeat it, or use a [session](crate::Handle::session) |
+/// | [`Unresolved`](Self::Unresolved) | perhaps | ask the session for the outcome |
+/// | [`UnreadableReply`](Self::UnreadableReply), [`AnswerNotKept`](Self::AnswerNotKept) | yes | do not repeat it |
+/// | any other | no | repeating the same call does not help |
 #[derive(Clone, Debug, PartialEq, Eq)]
 #[non_exhaustive]
 pub enum ProposeError {
@@ -112,10 +123,12 @@ pub enum ProposeError {
     Refused(usize),
     /// The node has stopped; the command was not applied.
     Stopped,
-    /// The command, the query or its answer would not arrive as it was sent, or the session's number
-    /// is impossible, for this reason. Nothing was applied, and repeating the call does not help.
+    /// The command, the query or its answer would not arrive as it was sent or is nested too deeply,
+    /// or a version or a session's number is impossible. Nothing was applied, and repeating the call
+    /// does not help.
     Invalid(String),
-    /// The command was applied, but its reply cannot be serialized or read, for this reason.
+    /// The command was applied, but its reply cannot be serialized or read, or comes from another
+    /// version of the application and lacks a field.
     UnreadableReply(String),
     /// The session has ended, and this call has applied nothing. Open another one.
     SessionEnded,
@@ -125,6 +138,12 @@ pub enum ProposeError {
     /// The node has ended because its program is [too old](crate::ErrorKind::Outdated); the command was
     /// not applied.
     Outdated,
+    /// The node is a [witness](crate::Builder::witness), which refuses all commands and queries. Send
+    /// them to a data node; the message names these.
+    Witness(String),
+    /// The term of a [`Leader`](crate::Leader) is over, so it fails all further commands. This one was
+    /// not applied.
+    Deposed,
 }
 
 impl fmt::Display for ProposeError {
@@ -146,7 +165,9 @@ impl fmt::Display for ProposeError {
                 write!(f, "not applied: {size} bytes exceed the maximum of {MAX_COMMAND}")
             }
             ProposeError::Stopped => write!(f, "not applied: the node has stopped"),
-            ProposeError::Invalid(why) => write!(f, "not applied: {why}"),
+            ProposeError::Invalid(why) | ProposeError::Witness(why) => {
+                write!(f, "not applied: {why}")
+            }
             ProposeError::UnreadableReply(why) => write!(f, "applied, but without a reply: {why}"),
             ProposeError::SessionEnded => {
                 write!(f, "not applied: the session has ended; open another")
@@ -157,18 +178,26 @@ impl fmt::Display for ProposeError {
             ProposeError::Outdated => {
                 write!(f, "not applied: this program is too old for the cluster")
             }
+            ProposeError::Deposed => write!(f, "not applied: this node no longer leads that term"),
         }
     }
 }
 
 impl std::error::Error for ProposeError {}
 
-/// A running node. Dropping it stops it and blocks meanwhile; [`shutdown`](Node::shutdown) does not block.
+/// The entry point: [`Node::builder`] prepares a node, which you then use through its
+/// [`Handle`](crate::Handle).
+///
+/// Only the [older API](crate::node) has values of this type.
 #[derive(Debug)]
 pub struct Node {
     inner: servers::node::start::RunningNode,
 }
 
+/// # The older API
+///
+/// New programs need none of these. Dropping such a node stops it and blocks meanwhile;
+/// [`shutdown`](Node::shutdown) does not block.
 impl Node {
     /// Starts a node that uses ZeroMQ; initializes the data directory if it is empty. Works on any
     /// async runtime, since the node has threads of its own.

@@ -4,11 +4,13 @@
 use std::panic::{RefUnwindSafe, UnwindSafe};
 use std::time::Duration;
 
+use admin::witness::HAS_NO_DATA;
 use bytes::Bytes;
 use messages::{LogPosition, Operation};
 use runtime::{ErrorKind, Running};
 use servers::group::api::{ANY_AGE, AT_WITNESS, Batch, NodeRefusal, Outcome};
 use servers::group::requests::pending::Placement;
+use servers::monitoring::warnings::health::SNAPSHOT_FAILED;
 use servers::node::mailbox::Mailbox;
 use servers::os::clock::now;
 
@@ -51,7 +53,10 @@ impl Route {
     async fn send(&self, operations: Vec<Operation>, stale: bool) -> Result<Outcome, ProposeError> {
         let batch = Batch { arrived: now(), operations, stale: stale.then_some(ANY_AGE) };
         match self {
-            Route::Direct(mailbox) => Ok(mailbox.submit(batch).await),
+            Route::Direct(mailbox) => match mailbox.submit(batch).await {
+                Outcome::Busy if let Some(refusal) = failing_snapshots(mailbox) => Err(refusal),
+                outcome => Ok(outcome),
+            },
             Route::Runtime(running, placement) => submit(running, batch, *placement, false).await,
         }
     }
@@ -63,10 +68,10 @@ pub async fn propose(
     command: Bytes,
     placement: Placement,
     shares: bool,
-) -> Result<Bytes, ProposeError> {
+) -> Result<(Bytes, Option<LogPosition>), ProposeError> {
     let operations = checked(Operation::Command(command))?;
     let batch = Batch { arrived: now(), operations, stale: None };
-    Ok(only_reply(submit(running, batch, placement, shares).await?)?.0)
+    only_reply(submit(running, batch, placement, shares).await?)
 }
 
 async fn submit(
@@ -86,10 +91,27 @@ async fn submit(
         refusal @ (Outcome::Busy | AT_WITNESS)
             if let Some(why) = running.admin().and_then(|admin| admin.explain(&refusal)) =>
         {
-            Err(ProposeError::NotApplied(why))
+            Err(match refusal {
+                AT_WITNESS => ProposeError::Witness(why),
+                _ => ProposeError::NotApplied(why),
+            })
+        }
+        Outcome::Busy
+            if let Some(refusal) =
+                running.admin().and_then(|it| failing_snapshots(&it.mailbox)) =>
+        {
+            Err(refusal)
         }
         outcome => Ok(outcome),
     }
+}
+
+/// Explains backpressure by a snapshot that has failed. The leader has the same state as this node,
+/// so its snapshots usually fail alike.
+fn failing_snapshots(node: &Mailbox) -> Option<ProposeError> {
+    let status = node.published().status();
+    let failure = &status.troubles.iter().find(|it| it.kind == SNAPSHOT_FAILED)?.text;
+    Some(ProposeError::NotApplied(format!("commands are throttled: {failure}")))
 }
 
 fn checked(operation: Operation) -> Result<Vec<Operation>, ProposeError> {
@@ -112,11 +134,11 @@ fn result(outcome: Outcome) -> Result<(Vec<Bytes>, Option<LogPosition>), Propose
         Outcome::NoLeader { .. } if let Some(refusal) = NodeRefusal::of(&outcome) => {
             match refusal {
                 NodeRefusal::Behind => "this node has not caught up with the leader",
-                NodeRefusal::Deposed => "this node no longer leads that term",
+                NodeRefusal::Deposed => return Err(ProposeError::Deposed),
                 NodeRefusal::WrongData => "this node's data differs from that of the majority",
                 NodeRefusal::OtherCluster => "the other members belong to another cluster",
                 NodeRefusal::NoMember => "this node is not a member of the cluster",
-                NodeRefusal::Witness => admin::witness::HAS_NO_DATA,
+                NodeRefusal::Witness => return Err(ProposeError::Witness(HAS_NO_DATA.to_owned())),
             }
         }
         Outcome::NoLeader { waited, heard, members } => {

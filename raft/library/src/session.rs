@@ -1,11 +1,15 @@
-//! Sessions: commands that take effect once, and whose outcome can be queried later. Two commands
-//! must never have the same number if the first one may be in a log.
+//! Commands that take effect once, and whose outcome can be queried later.
+//!
+//! Open a [`TypedSession`] with [`Handle::session`](crate::Handle::session).
+
+// Two commands must never have the same number if the first one may be in a log.
 
 use bytes::Bytes;
 use messages::{CommandNumber, Level, LogPosition, Operation, SessionId};
 use servers::group::apply::sessions::{SessionAnswer, WINDOW};
 use servers::node::mailbox::Mailbox;
 
+pub use crate::handle::TypedSession;
 use crate::node::{Applied, ProposeError};
 use crate::route::Route;
 
@@ -106,7 +110,12 @@ impl Session {
             let is_in_no_log = match &submitted {
                 Ok((answer, _)) => is_too_high(answer),
                 Err(error) => {
-                    matches!(error, ProposeError::NotApplied(_) | ProposeError::Refused(_))
+                    matches!(
+                        error,
+                        ProposeError::NotApplied(_)
+                            | ProposeError::Refused(_)
+                            | ProposeError::Witness(_)
+                    )
                 }
             };
             if !is_in_no_log {
@@ -167,7 +176,8 @@ impl Session {
     /// never will be.
     ///
     /// # Errors
-    /// See [`ProposeError`]; it is safe to ask again after any of them.
+    /// See [`ProposeError`]; it is safe to ask again after any of them. [`ProposeError::Invalid`] if
+    /// the number is far above those that were used.
     pub async fn outcome(&mut self, number: u64) -> Result<Outcome, ProposeError> {
         let mut answer = self.ask(number).await?;
         if number <= self.last && is_too_high(&answer) {
@@ -181,7 +191,7 @@ impl Session {
             Some(SessionAnswer::NotKept) => Ok(Outcome::Applied(None)),
             Some(SessionAnswer::Closed) => Ok(Outcome::NotApplied),
             Some(SessionAnswer::TooHigh { .. }) => {
-                Err(ProposeError::NotApplied("this number was never used".into()))
+                Err(ProposeError::Invalid("this number was never used".into()))
             }
             Some(
                 SessionAnswer::Forgotten

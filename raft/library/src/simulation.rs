@@ -1,5 +1,7 @@
-//! Runs your state machine in simulated clusters: the production server, log and codec on one
-//! thread and virtual time. Faults are drawn from a seed: crashes that lose what was not synced,
+//! Runs your state machine in simulated clusters, with crashes and lost messages.
+//!
+//! The production server, log and codec run on one thread, in virtual time.
+//! Faults are drawn from a seed: crashes that lose what was not synced,
 //! lossy and cut links, pauses, failing disks. The simulation checks continuously what must hold
 //! for every state machine: the properties of the paper's Figure 3, that replicas give equal
 //! replies and have equal digests, that answers are linearizable, that no command is lost or
@@ -143,11 +145,11 @@ impl<A: Application, C: Clients<A>> Generator for Encoded<C, A> {
     }
 
     fn command(&mut self, chance: &mut Chance) -> Vec<u8> {
-        command::<A>(&self.0.command(chance))
+        command::<A>(self.0.command(chance))
     }
 
     fn query(&mut self, chance: &mut Chance) -> Vec<u8> {
-        query::<A>(&self.0.query(chance))
+        query::<A>(self.0.query(chance))
     }
 
     fn on_end(&mut self, exchange: Exchange) -> Result<(), Violation> {
@@ -161,11 +163,11 @@ impl<A: Application, C: Clients<A>> Generator for Encoded<C, A> {
     }
 }
 
-fn command<A: Application>(command: &A::Command) -> Vec<u8> {
+fn command<A: Application>(command: A::Command) -> Vec<u8> {
     codec::command::<A>(command).expect("a command").into()
 }
 
-fn query<A: Application>(query: &A::Query) -> Vec<u8> {
+fn query<A: Application>(query: A::Query) -> Vec<u8> {
     codec::query::<A>(query).expect("a query").into()
 }
 
@@ -175,6 +177,6 @@ fn typed<A: Application, M: StateMachine>(
     queries: impl Fn(&mut Chance) -> A::Query + Send + Sync + 'static,
 ) -> Simulation<M> {
     simulation
-        .commands(move |chance| command::<A>(&commands(chance)))
-        .queries(move |chance| query::<A>(&queries(chance)))
+        .commands(move |chance| command::<A>(commands(chance)))
+        .queries(move |chance| query::<A>(queries(chance)))
 }

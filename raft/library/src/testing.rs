@@ -1,6 +1,37 @@
-//! A whole cluster in one process, for tests of state machines: real nodes, with logs in temporary
-//! directories that are deleted afterwards. [`typed_cluster`] starts nodes of the builder, and
-//! [`cluster`] those of a [`StateMachine`], with memory instead of sockets between them.
+//! A whole cluster in one process, for tests.
+//!
+//! The nodes are real, with logs in temporary directories that are deleted afterwards.
+//! [`typed_cluster`] starts nodes of the builder, and [`cluster`] those of a [`StateMachine`], with
+//! memory instead of sockets between them.
+//!
+//! ```
+//! # extern crate library as raft;
+//! # use raft::{Application, At, Consistency, MemoryMachine, Node};
+//! # #[derive(Clone, Default, serde::Serialize, serde::Deserialize)]
+//! # struct Counter(u64);
+//! # impl Application for Counter {
+//! #     type Command = u64;
+//! #     type Reply = ();
+//! #     type Query = ();
+//! #     type Answer = u64;
+//! # }
+//! # impl MemoryMachine for Counter {
+//! #     fn apply(&mut self, _: At, amount: u64) {
+//! #         self.0 += amount;
+//! #     }
+//! #     fn query(&self, (): ()) -> u64 {
+//! #         self.0
+//! #     }
+//! # }
+//! # #[tokio::main(flavor = "current_thread")]
+//! # async fn main() -> Result<(), Box<dyn std::error::Error>> {
+//! let builder = || Node::builder("counter", Counter::default);
+//! let cluster = raft::testing::typed_cluster(3, builder).await?;
+//! cluster.nodes[0].propose(5).await?;
+//! assert_eq!(cluster.nodes[2].query((), Consistency::Linearizable).await?, 5);
+//! # Ok(())
+//! # }
+//! ```
 
 mod typed;
 

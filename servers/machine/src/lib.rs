@@ -210,6 +210,16 @@ pub trait StateMachine: Send {
         false
     }
 
+    /// Returns whether the machine recurses into an application's values, so that its threads need a
+    /// [`typed::large_stack`].
+    #[doc(hidden)]
+    fn needs_large_stack() -> bool
+    where
+        Self: Sized,
+    {
+        false
+    }
+
     /// Returns the earliest timer, if this version of the application knows its command.
     #[doc(hidden)]
     fn next_timer(&self, _version: u32) -> Option<typed::Timer> {

@@ -21,6 +21,7 @@ use crate::group::apply::disk_machine::{self, OnDisk};
 use crate::group::background::{BackgroundEvent, BackgroundTask};
 use crate::group::snapshots::{Replicated, restore};
 use crate::machine::disposal::{dispose_and_wait, trim};
+use crate::machine::typed::thread_for;
 use crate::machine::{DigestSteps, StateMachine};
 use crate::os::clock::now;
 use crate::os::log::{info, warn};
@@ -105,9 +106,7 @@ impl<M: StateMachine + 'static> Worker<M> {
             checkers: Threads::default(),
             interrupt: interrupt.clone(),
         };
-        let thread = std::thread::Builder::new()
-            .name("background".to_owned())
-            .spawn(move || worker.run())?;
+        let thread = thread_for::<M>("background").spawn(move || worker.run())?;
         let (assignments, thread) = (Some(assignments), Some(thread));
         Ok(Worker { assignments, results, demand, copies, is_guest: false, interrupt, thread })
     }
@@ -346,7 +345,7 @@ where
     /// Runs a check on a thread of its own, so that it holds up neither snapshots nor other checks.
     fn spawn_check(&self, check: impl FnOnce() -> Option<BackgroundEvent> + Send + 'static) {
         let (results, wake) = (Arc::clone(&self.results), Arc::clone(&self.wake));
-        let begun = self.checkers.spawn("check", move || {
+        let begun = self.checkers.spawn_as(thread_for::<M>("check"), move || {
             match catch(check) {
                 Ok(told) => lock(&results).reports.extend(told.map(WorkerReport::Event)),
                 Err(panic) => lock(&results).failed = Some(panic.into()),
@@ -376,7 +375,7 @@ where
         // ended.
         let files = &mut self.snapshot_files;
         let done = std::thread::scope(|scope| {
-            let thread = std::thread::Builder::new().name("restore".to_owned());
+            let thread = thread_for::<M>("restore");
             let begun = thread.spawn_scoped(scope, move || restored(files, whole, fresh));
             let begun = begun.map_err(|why| WalError::new(whole.name.clone(), "restore", why))?;
             begun.join().unwrap_or_else(|panic| std::panic::resume_unwind(panic))

@@ -8,12 +8,13 @@ mod lull;
 mod obsolete;
 mod passed;
 mod receiving;
+mod repairs;
 mod sending;
 
 use std::collections::BTreeMap;
 use std::sync::Arc;
 
-use messages::{LogIndex, LogPosition, NodeId, SnapshotMeta};
+use messages::{LogIndex, LogPosition, NodeId, Operation, SnapshotMeta};
 use states::{Log, Micros, Replica, Time};
 
 use crate::group::api::{NoSnapshot, SnapshotError};
@@ -35,12 +36,15 @@ use self::lull::Lull;
 use self::obsolete::Obsolete;
 use self::passed::Passed;
 use self::receiving::Receiving;
+use self::repairs::Repairs;
 use self::sending::Sending;
 
 /// Time without another attempt after a snapshot has failed.
 const RETRY: Micros = Micros(1_000_000);
 /// While the state machine keeps failing, that time doubles up to this, unless somebody waits.
 const LONGEST_RETRY: Micros = Micros(60_000_000);
+/// The longest such time while writes are throttled, if one of them may have repaired the state.
+const RETRY_AFTER_REPAIR: Micros = Micros(4_000_000);
 /// Factor by which the log must have grown less for a snapshot in a lull.
 const EARLIER_IN_A_LULL: u64 = 16;
 /// For a snapshot in a lull, the log must have grown by `storage.snapshot` divided by this.
@@ -127,6 +131,7 @@ pub(crate) struct Snapshots {
     /// Size of the entries between the newest snapshot in place and the last that began, in bytes.
     uncovered: u64,
     lull: Lull,
+    repairs: Repairs,
 }
 
 /// State of a snapshot of this node's state machine that is not in place yet.
@@ -193,6 +198,12 @@ impl Snapshots {
     /// applied since the last one began.
     pub fn is_overdue(&self, logged: u64) -> bool {
         (self.uncovered + logged) / 2 > self.room()
+    }
+
+    /// Returns whether a leader may append this batch. While a snapshot is overdue because of the
+    /// state machine, only a command can remove the cause, so a few small ones are admitted.
+    pub fn admits(&mut self, batch: &[Operation], logged: u64, now: Time) -> bool {
+        !self.is_overdue(logged) || (self.failure.is_some() && self.repairs.admit(batch, now))
     }
 
     /// Returns how many bytes of the present snapshot should be written after `logged` bytes of log.
@@ -306,8 +317,15 @@ impl Snapshots {
             || is_damaged
             || self.failure.is_some()
             || self.is_overdue(applier.logged());
-        let pause = self.failure.as_ref().filter(|_| self.wanted <= newest.index);
-        let retry = self.failed_at.map(|at| at + pause.map_or(RETRY, |(_, pause)| *pause));
+        let pause = match self.failure {
+            Some(_) if self.wanted > newest.index => RETRY,
+            Some((_, pause)) if applier.logged() > 0 && self.is_overdue(applier.logged()) => {
+                pause.min(RETRY_AFTER_REPAIR)
+            }
+            Some((_, pause)) => pause,
+            None => RETRY,
+        };
+        let retry = self.failed_at.map(|at| at + pause);
         if self.taking.is_some() || Some(now) < retry || !is_due {
             return None;
         }

@@ -86,6 +86,8 @@ pub struct Facts {
     pub is_disputed: bool,
     /// What the state machine cannot do.
     pub machine: MachineWarnings,
+    /// The silent members for which this leader waits before it raises the application's version.
+    pub awaited_for_version: Vec<NodeId>,
     /// This node has lately stepped down because it made no progress as the leader.
     pub yields: bool,
     /// What is known of a witness.
@@ -176,6 +178,7 @@ impl Facts {
             differing: server.differing().clone(),
             is_disputed: server.is_disputed(),
             machine: server.machine_warnings(),
+            awaited_for_version: server.awaited_for_version(),
             yields: replica.yields(server.now()),
             witness: WitnessFacts {
                 roles: Arc::clone(replica.log().roles()),

@@ -20,6 +20,7 @@ use crate::group::api::Status;
 use crate::group::apply::sessions::Sessions;
 use crate::group::server::ServerSettings;
 use crate::machine::StateMachine;
+use crate::machine::typed::thread_for;
 use crate::node::driver::{Driver, OnLeadership, Parts};
 use crate::node::ending::LAST_REPLIES_LIMIT;
 use crate::node::keep_alive::{KeepAlive, Pulse, SharedTransport};
@@ -149,8 +150,7 @@ impl RunningNode {
         F: Future<Output = ()> + 'static,
     {
         let (started, start) = mpsc::channel();
-        let thread = std::thread::Builder::new()
-            .name("node".to_owned())
+        let thread = thread_for::<M>("node")
             .spawn(move || {
                 let mut running = None;
                 let on_started = |node: Started| {

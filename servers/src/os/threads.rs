@@ -19,9 +19,18 @@ pub struct Threads(Arc<Mutex<Vec<JoinHandle<()>>>>);
 impl Threads {
     /// Starts a thread, unless the system refuses one.
     pub fn spawn(&self, name: &str, work: impl FnOnce() + Send + 'static) -> io::Result<()> {
+        self.spawn_as(thread::Builder::new().name(name.to_owned()), work)
+    }
+
+    /// Like [`spawn`](Self::spawn), for a thread with further settings.
+    pub fn spawn_as(
+        &self,
+        thread: thread::Builder,
+        work: impl FnOnce() + Send + 'static,
+    ) -> io::Result<()> {
         let mut threads = lock(&self.0);
         threads.extract_if(.., |it| it.is_finished()).for_each(|ended| drop(ended.join()));
-        threads.push(thread::Builder::new().name(name.to_owned()).spawn(work)?);
+        threads.push(thread.spawn(work)?);
         Ok(())
     }
 

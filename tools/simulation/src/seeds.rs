@@ -13,6 +13,7 @@ use std::sync::atomic::{AtomicU64, Ordering};
 use std::thread;
 
 use servers::machine::StateMachine;
+use servers::machine::typed::large_thread;
 
 use crate::coverage::{BATCH, Mark, OF_TIME, RETIRED, STARVED, STRANDED};
 use crate::profiles::Profile;
@@ -125,7 +126,7 @@ impl Seeds {
         };
         thread::scope(|scope| {
             for _ in 0..self.threads.max(1) {
-                scope.spawn(work);
+                large_thread("seeds").spawn_scoped(scope, work).expect("a thread");
             }
         });
         if let Some((plan, failure)) = failed.into_inner().expect("no panic under it") {

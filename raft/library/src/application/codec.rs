@@ -8,11 +8,14 @@ use std::io::Write;
 use bytes::Bytes;
 use messages::{Level, LogTime};
 use serde::Serialize;
-use serde::de::DeserializeOwned;
 use serde::de::value::{self, BytesDeserializer};
+use serde::de::{DeserializeOwned, IgnoredAny};
 use servers::machine::typed::{ALTERED, Timer};
+use servers::os::panics::catch;
 
 use super::digest::fingerprint;
+use super::fields::Fields;
+use super::nesting::{MAX_DECODED_DEPTH, MAX_DEPTH, SHALLOW, on_large_stack};
 use super::{Application, Untyped, exact};
 use crate::node::MAX_COMMAND;
 
@@ -20,12 +23,14 @@ use crate::node::MAX_COMMAND;
 pub const LEVEL: Level = Level::TWELFTH;
 
 /// Begins all that is not MessagePack, which never uses this byte. The rest is an error message,
-/// unless its first byte is one of the next two, which UTF-8 never uses.
+/// unless its first byte is one of the next three, which UTF-8 never uses.
 const OTHER: u8 = 0xc1;
 /// The exact encoding follows.
 const EXACT: u8 = 0xff;
-/// A query's [`seal`] follows, and then the query.
-const SEALED: u8 = 0xfe;
+/// A query of release 0.4.0 follows. Its node answers it by itself if the leader refuses.
+const FORWARDED_QUERY: u8 = 0xfe;
+/// A query follows, which the node that was asked answers.
+const OWN_QUERY: u8 = 0xfd;
 
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub enum Encoding {
@@ -55,17 +60,14 @@ pub fn is_untyped<A: Application>() -> bool {
     TypeId::of::<A>() == TypeId::of::<Untyped>()
 }
 
-/// Makes sure that the bytes decode as a `T` that equals `sent`.
-pub fn check<T: Serialize + DeserializeOwned>(
-    sent: &(impl Serialize + ?Sized),
-    bytes: &[u8],
-) -> Result<(), String> {
-    let arrived = fingerprint(&read::<T>(bytes)?).map_err(cannot_encode::<T>)?;
-    match fingerprint(sent).map_err(cannot_encode::<T>)? == arrived {
+/// Makes sure that the bytes decode as a `T` with the fingerprint `sent`.
+pub fn check<T: Serialize + DeserializeOwned>(sent: u64, bytes: &[u8]) -> Result<(), String> {
+    match fingerprint(&read::<T>(bytes)?, MAX_DEPTH).map_err(cannot_encode::<T>)? == sent {
         true => Ok(()),
         false => Err(cannot_encode::<T>(
             "it would be decoded as another value. Look for an untagged enum with an earlier variant \
-             that accepts it, for a field that is not deserialized, and in batteries for Some(None)",
+             that accepts it, a field that is not deserialized, keys that serialize alike, and in \
+             batteries for Some(None)",
         )),
     }
 }
@@ -76,15 +78,28 @@ pub fn append<T>(value: &T, level: Level, out: &mut Vec<u8>) -> Result<(), Strin
 where
     T: Serialize + DeserializeOwned,
 {
-    let begin = out.len();
-    let mut attempt = |encoding: Encoding| {
-        out.truncate(begin);
-        encoding.write(value, out).and_then(|()| check::<T>(value, &out[begin..]))
-    };
-    attempt(Encoding::MessagePack).or_else(|_| {
-        attempt(Encoding::Exact)?;
-        if level < LEVEL { Err(needs_upgrade::<T>()) } else { Ok(()) }
-    })
+    append_within(value, MAX_DEPTH, level, out)
+}
+
+fn append_within<T: Serialize + DeserializeOwned>(
+    value: &T,
+    max_depth: usize,
+    level: Level,
+    out: &mut Vec<u8>,
+) -> Result<(), String> {
+    // A `Deserialize` that asserts an invariant would otherwise end all nodes at the same entry.
+    let appended = catch(|| {
+        let (sent, begin) = (fingerprint(value, max_depth).map_err(cannot_encode::<T>)?, out.len());
+        let mut attempt = |encoding: Encoding| {
+            out.truncate(begin);
+            encoding.write(value, out).and_then(|()| check::<T>(sent, &out[begin..]))
+        };
+        attempt(Encoding::MessagePack).or_else(|_| {
+            attempt(Encoding::Exact)?;
+            if level < LEVEL { Err(needs_upgrade::<T>()) } else { Ok(()) }
+        })
+    });
+    appended.unwrap_or_else(|panic| Err(cannot_encode::<T>(panic.0)))
 }
 
 /// Returns whether an encoded command needs [`LEVEL`].
@@ -104,42 +119,88 @@ fn untyped<A: Application>(value: &dyn Any) -> Option<Bytes> {
     value.downcast_ref().filter(|_| is_untyped::<A>()).cloned()
 }
 
-pub fn command<A: Application>(command: &A::Command) -> Result<Bytes, String> {
-    untyped::<A>(command).map_or_else(|| encode(command, &[]), Ok)
+/// Encodes a command, on any thread.
+pub fn command<A: Application>(command: A::Command) -> Result<Bytes, String> {
+    untyped::<A>(&command).map_or_else(|| request(command, &[]), Ok)
 }
 
-/// Encodes a query, which is never stored and so needs no level. Programs that know no seal refuse it.
-pub fn query<A: Application>(query: &A::Query) -> Result<Bytes, String> {
-    if let Some(bytes) = untyped::<A>(query) {
-        return Ok(bytes);
-    }
-    encode(query, &[&[OTHER, SEALED], &seal::<A>(query)?])
+/// Encodes a query, on any thread. It is never stored, and so needs no level.
+pub fn query<A: Application>(query: A::Query) -> Result<Bytes, String> {
+    untyped::<A>(&query).map_or_else(|| request(query, &[OTHER, OWN_QUERY]), Ok)
 }
 
-/// Returns what a program must compute from its own reading of a query, to be allowed to answer it.
-fn seal<A: Application>(query: &A::Query) -> Result<[u8; 8], String> {
-    fingerprint(&(A::VERSION, query)).map(u64::to_le_bytes).map_err(cannot_encode::<A::Query>)
+/// Takes the value, since dropping it recurses too.
+fn request<T: Serialize + DeserializeOwned + Send>(value: T, head: &[u8]) -> Result<Bytes, String> {
+    encode(&value, SHALLOW, head)
+        .or_else(|_| on_large_stack(move || encode(&value, MAX_DEPTH, head)))
+        .map(Bytes::from)
 }
 
-fn encode<T: Serialize + DeserializeOwned>(value: &T, head: &[&[u8]]) -> Result<Bytes, String> {
+fn encode<T>(value: &T, max_depth: usize, head: &[u8]) -> Result<Vec<u8>, String>
+where
+    T: Serialize + DeserializeOwned,
+{
     let mut bytes = Vec::with_capacity(128);
-    head.iter().for_each(|part| bytes.extend_from_slice(part));
-    append(value, LEVEL, &mut bytes).map(|()| bytes.into())
+    bytes.extend_from_slice(head);
+    append_within(value, max_depth, LEVEL, &mut bytes).map(|()| bytes)
 }
 
-pub fn decode<A: Application, T: DeserializeOwned>(bytes: &[u8]) -> Result<T, String> {
+/// Decodes a value, on any thread.
+pub fn decode<A: Application, T: DeserializeOwned + Send>(bytes: &[u8]) -> Result<T, String> {
     match is_untyped::<A>() {
         true => T::deserialize(BytesDeserializer::<value::Error>::new(bytes))
             .map_err(cannot_decode::<T>),
-        false => read(bytes),
+        false => with_stack_for(bytes, || read(bytes)),
     }
 }
 
-fn read<T: DeserializeOwned>(bytes: &[u8]) -> Result<T, String> {
+/// Decodes a reply that another version of the application may have made, on any thread. Fails if
+/// the reply lacks a field, even if serde has a default for it.
+pub fn foreign_reply<A: Application>(bytes: &[u8]) -> Result<A::Reply, String> {
+    if is_untyped::<A>() {
+        return decode::<A, _>(bytes);
+    }
+    with_stack_for(bytes, || {
+        let (reply, mut own) = (read(bytes)?, Vec::with_capacity(bytes.len()));
+        let encoding = if is_exact::<A>(bytes) { Encoding::Exact } else { Encoding::MessagePack };
+        encoding.write(&reply, &mut own)?;
+        if own == bytes {
+            return Ok(reply);
+        }
+        let missing = match read::<Fields>(&own)?.missing_in(&read(bytes)?) {
+            None => return Ok(reply),
+            Some("") => "an element".to_owned(),
+            Some(name) => format!("the field `{name}`"),
+        };
+        Err(cannot_decode::<A::Reply>(format_args!(
+            "another version of the application has made this reply, without {missing}"
+        )))
+    })
+}
+
+/// Runs `decode` on this thread if the bytes are shallow, and otherwise on one with a large stack.
+fn with_stack_for<T: Send>(
+    bytes: &[u8],
+    decode: impl FnOnce() -> Result<T, String> + Send,
+) -> Result<T, String> {
+    let is_shallow = bytes.len() <= SHALLOW || read_within::<IgnoredAny>(bytes, SHALLOW).is_ok();
+    if is_shallow { decode() } else { on_large_stack(decode) }
+}
+
+/// Decodes a value on a node's thread.
+pub fn read<T: DeserializeOwned>(bytes: &[u8]) -> Result<T, String> {
+    read_within(bytes, MAX_DECODED_DEPTH)
+}
+
+fn read_within<T: DeserializeOwned>(bytes: &[u8], max_depth: usize) -> Result<T, String> {
     match bytes {
-        [OTHER, EXACT, rest @ ..] => exact::read(rest).map_err(cannot_decode::<T>),
+        [OTHER, EXACT, rest @ ..] => exact::read(rest, max_depth).map_err(cannot_decode::<T>),
         [OTHER, why @ ..] => Err(String::from_utf8_lossy(why).into_owned()),
-        _ => rmp_serde::from_slice(bytes).map_err(cannot_decode::<T>),
+        _ => {
+            let mut decoder = rmp_serde::Deserializer::from_read_ref(bytes);
+            decoder.set_max_depth(max_depth);
+            T::deserialize(&mut decoder).map_err(cannot_decode::<T>)
+        }
     }
 }
 
@@ -158,33 +219,30 @@ pub fn committed<A: Application>(at: crate::At, command: &[u8]) -> Result<A::Com
 pub fn reply<A: Application>(reply: &A::Reply, level: Level, out: &mut Vec<u8>) {
     let begin = out.len();
     let written = match level < LEVEL {
-        true => Encoding::MessagePack.write(reply, out).map(|()| {
-            if check::<A::Reply>(reply, &out[begin..]).is_err() {
+        true => fingerprint(reply, MAX_DEPTH).map_err(cannot_encode::<A::Reply>).and_then(|sent| {
+            Encoding::MessagePack.write(reply, out)?;
+            if check::<A::Reply>(sent, &out[begin..]).is_err() {
                 out.splice(begin..begin, ALTERED.iter().copied());
             }
+            Ok(())
         }),
         false => append(reply, level, out),
     };
     written.unwrap_or_else(|why| fail(&why, begin, out));
 }
 
-/// Lets `run` answer a query if this program understands all of it. Appends the answer, or else the
-/// reason why there is none.
+/// Lets `run` answer a query. Appends the answer, or else the reason why there is none.
 pub fn answer<A: Application, E>(
     query: &[u8],
     out: &mut Vec<u8>,
     run: impl FnOnce(A::Query) -> Result<A::Answer, E>,
 ) -> Result<(), E> {
-    let sealed = query.strip_prefix(&[OTHER, SEALED]).and_then(<[u8]>::split_first_chunk);
-    let (query, level) = match sealed {
-        Some((expected, query)) => {
-            let understood = read(query).and_then(|query| match seal::<A>(&query)? == *expected {
-                true => Ok(query),
-                false => Err("another version of the application has got the query".to_owned()),
-            });
-            (understood, LEVEL)
+    let (query, level) = match query {
+        [OTHER, OWN_QUERY, query @ ..] => (read(query), LEVEL),
+        [OTHER, FORWARDED_QUERY, ..] => {
+            (Err("the answer may have another type in the asking program".to_owned()), LEVEL)
         }
-        None => (read(query), Level::ELEVENTH), // from a node of 0.3.0
+        _ => (read(query), Level::ELEVENTH), // from a node of 0.3.0
     };
     let begin = out.len();
     let written = match query {
@@ -206,10 +264,10 @@ pub fn timer<A: Application>(
     (due, command): (LogTime, A::Command),
     (level, version): (Level, u32),
 ) -> Option<Timer> {
-    let encoded = match encode(&command, &[]) {
+    let encoded = match encode(&command, MAX_DEPTH, &[]) {
         _ if level < LEVEL => Err(format!("timers need level {LEVEL}; run `raft upgrade`")),
         Ok(bytes) if bytes.len() > MAX_COMMAND => Err("its command is too large".to_owned()),
-        encoded => encoded.map(Vec::from),
+        encoded => encoded,
     };
     (A::version_of(&command) <= version).then_some(Timer { due, command: encoded })
 }

@@ -1,11 +1,16 @@
 //! Hashes of any serializable value. Equal hash maps and hash sets serialize in different orders, so
 //! the order counts only in tuples, and for a digest in the standard lists.
+//!
+//! Hashing fails at a given depth, so it also protects the encoders that run after it.
 
 use std::any::type_name;
 
 use serde::de::value::Error;
+use serde::ser::Error as _;
 use serde::{Serialize, Serializer, ser};
 use siphasher::sip::SipHasher13;
+
+use super::nesting::MAX_DEPTH;
 
 /// The types that keep their order. To serde, a set is a sequence like these.
 const LISTS: [&str; 3] = ["Vec", "VecDeque", "LinkedList"];
@@ -14,13 +19,13 @@ type Hashed = Result<u64, Error>;
 
 /// Returns the digest by which replicas are compared. It must never change for a value.
 pub fn of<T: Serialize + ?Sized>(value: &T) -> Hashed {
-    value.serialize(Hashing::<false>)
+    value.serialize(Hashing::<false> { depth: 0, max_depth: MAX_DEPTH })
 }
 
 /// Returns a hash by which a value is compared with its decoded copy. It is quick, and also covers
 /// types, which are all that tells the variants of an untagged enum apart.
-pub fn fingerprint<T: Serialize + ?Sized>(value: &T) -> Hashed {
-    value.serialize(Hashing::<true>)
+pub fn fingerprint<T: Serialize + ?Sized>(value: &T, max_depth: usize) -> Hashed {
+    value.serialize(Hashing::<true> { depth: 0, max_depth })
 }
 
 #[inline]
@@ -36,9 +41,23 @@ fn quick_hash(key: u64, bytes: &[u8]) -> u64 {
 }
 
 #[derive(Clone, Copy)]
-struct Hashing<const IS_FINGERPRINT: bool>;
+struct Hashing<const IS_FINGERPRINT: bool> {
+    depth: usize,
+    max_depth: usize,
+}
 
 impl<const IS_FINGERPRINT: bool> Hashing<IS_FINGERPRINT> {
+    /// Returns the serializer for the parts of a value.
+    fn deeper(self) -> Result<Self, Error> {
+        let Hashing { depth, max_depth } = self;
+        if depth == max_depth {
+            return Err(Error::custom(format_args!(
+                "the value is nested too deeply: more than {max_depth} levels"
+            )));
+        }
+        Ok(Hashing { depth: depth + 1, max_depth })
+    }
+
     fn hash(self, key: u64, bytes: impl AsRef<[u8]>) -> u64 {
         match IS_FINGERPRINT {
             true => quick_hash(key, bytes.as_ref()),
@@ -62,7 +81,7 @@ impl<const IS_FINGERPRINT: bool> Hashing<IS_FINGERPRINT> {
         is_ordered: bool,
     ) -> Result<Parts<IS_FINGERPRINT>, Error> {
         Ok(Parts {
-            hashing: self,
+            hashing: self.deeper()?,
             sum: self.typed(name, self.hash(0, variant)),
             key: 0,
             is_ordered,
@@ -115,7 +134,7 @@ impl<const IS_FINGERPRINT: bool> Serializer for Hashing<IS_FINGERPRINT> {
         serialize_unit() = Ok(0);
         serialize_unit_struct(name: &str) = Ok(self.typed(name, 0));
         serialize_unit_variant(name: &str, _: u32, variant: &str) = self.of(name, variant);
-        serialize_newtype_struct<T>(name: &str, value: &T) = self.of(name, value);
+        serialize_newtype_struct<T>(name: &str, value: &T) = self.deeper()?.of(name, value);
         serialize_newtype_variant<T>(name: &str, _: u32, variant: &str, value: &T) = self.of(name, &(variant, value));
     }
 

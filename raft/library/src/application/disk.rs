@@ -9,6 +9,7 @@ use servers::group::apply::disk_machine::{OnDisk, on_disk};
 use servers::machine::disk::{DiskStateMachine, Note, SyncJob};
 use servers::machine::typed::Timer;
 
+use super::host::Hosted;
 use super::{Application, Host, codec};
 use crate::{At, Level, LogTime};
 
@@ -86,21 +87,21 @@ pub fn factory<M: DiskMachine>(
     let (open, import) = (Arc::new(open), Arc::new(import));
     move || {
         let (open, import, host) = (Arc::clone(&open), Arc::clone(&import), host());
+        let importer = host.clone();
         let open = move |directory: &Path| {
-            let _entered = host.enter();
-            Ok(Typed { machine: open(directory)?, host: host.clone() })
+            Ok(Typed { machine: host.hold(host.call(|| open(directory))?), host: host.clone() })
         };
-        on_disk(open, move |directory, from| import(directory, from))
+        on_disk(open, move |directory, from| importer.call(|| import(directory, from)))
     }
 }
 
 struct Typed<M> {
-    machine: M,
+    machine: Hosted<M>,
     host: Host,
 }
 
 impl<M: DiskMachine> DiskStateMachine for Typed<M> {
-    type View = M::View;
+    type View = Hosted<M::View>;
 
     const STABLE_DIGEST: bool = M::STABLE_DIGEST;
     const IS_TYPED: bool = true;
@@ -110,16 +111,14 @@ impl<M: DiskMachine> DiskStateMachine for Typed<M> {
     }
 
     fn next_timer(&self, version: u32) -> io::Result<Option<Timer>> {
-        let _entered = self.host.enter();
-        Ok(self
-            .machine
-            .next_timer()?
-            .and_then(|it| codec::timer::<M>(it, (self.host.level, version))))
+        self.machine.with(|machine| {
+            let timer = machine.next_timer()?;
+            Ok(timer.and_then(|it| codec::timer::<M>(it, (self.host.level, version))))
+        })
     }
 
     fn notes(&self) -> io::Result<Vec<Vec<u8>>> {
-        let _entered = self.host.enter();
-        self.machine.notes()
+        self.machine.with(M::notes)
     }
 
     fn apply(
@@ -129,10 +128,11 @@ impl<M: DiskMachine> DiskStateMachine for Typed<M> {
         command: &[u8],
         reply: &mut Vec<u8>,
     ) -> io::Result<()> {
-        let _entered = self.host.enter();
-        let command = codec::committed::<M>(at, command).map_err(io::Error::other)?;
-        codec::reply::<M>(&self.machine.apply(at, now, command)?, self.host.level, reply);
-        Ok(())
+        self.machine.with_mut(|machine| {
+            let command = codec::committed::<M>(at, command).map_err(io::Error::other)?;
+            codec::reply::<M>(&machine.apply(at, now, command)?, self.host.level, reply);
+            Ok(())
+        })
     }
 
     fn query(
@@ -141,30 +141,29 @@ impl<M: DiskMachine> DiskStateMachine for Typed<M> {
         (time, now): (LogTime, SystemTime),
         reply: &mut Vec<u8>,
     ) -> io::Result<()> {
-        let _entered = self.host.enter();
-        codec::answer::<M, _>(query, reply, |query| self.machine.query_at(query, time, now))
+        self.machine.with(|machine| {
+            codec::answer::<M, _>(query, reply, |query| machine.query_at(query, time, now))
+        })
     }
 
     fn commit(&mut self, note: Note<'_>) -> io::Result<()> {
-        let _entered = self.host.enter();
-        self.machine.commit(note)
+        self.machine.with_mut(|machine| machine.commit(note))
     }
 
     fn sync(&mut self) -> io::Result<SyncJob> {
-        let _entered = self.host.enter();
-        self.machine.sync()
+        let job = self.host.hold(self.machine.with_mut(M::sync)?);
+        Ok(Box::new(|| job.consume(|job| job())))
     }
 
-    fn view(&mut self) -> io::Result<M::View> {
-        let _entered = self.host.enter();
-        self.machine.view()
+    fn view(&mut self) -> io::Result<Self::View> {
+        Ok(self.host.hold(self.machine.with_mut(M::view)?))
     }
 
-    fn export(view: M::View, out: &mut dyn Write) -> io::Result<()> {
-        M::export(view, out)
+    fn export(view: Self::View, out: &mut dyn Write) -> io::Result<()> {
+        view.consume(|view| M::export(view, out))
     }
 
-    fn digest(view: M::View, out: &mut dyn Write) -> io::Result<()> {
-        M::digest(view, out)
+    fn digest(view: Self::View, out: &mut dyn Write) -> io::Result<()> {
+        view.consume(|view| M::digest(view, out))
     }
 }

@@ -1,7 +1,7 @@
 //! Where a typed machine runs.
 
 use messages::Level;
-use tokio::runtime::{EnterGuard, Handle};
+use tokio::runtime::Handle;
 
 #[derive(Clone)]
 pub struct Host {
@@ -26,9 +26,49 @@ impl Host {
         self.level = self.level.max(level);
     }
 
-    /// Makes a runtime the current one that runs while the machine blocks. That of the node's own
-    /// thread does not, so waiting for its timers or sockets would never end.
-    pub fn enter(&self) -> Option<EnterGuard<'_>> {
-        self.runtime.as_ref().map(Handle::enter)
+    /// Calls into the application with a current runtime that keeps running while the call blocks.
+    /// That of the node's own thread does not, and the node's other threads have none.
+    pub fn call<R>(&self, call: impl FnOnce() -> R) -> R {
+        let _entered = self.runtime.as_ref().map(Handle::enter);
+        call()
+    }
+
+    pub fn hold<T>(&self, value: T) -> Hosted<T> {
+        Hosted { value: Some(value), host: self.clone() }
+    }
+}
+
+/// A value of the application that can only be used and dropped through [`Host::call`].
+pub struct Hosted<T> {
+    /// `None` only while it is consumed.
+    value: Option<T>,
+    host: Host,
+}
+
+const PRESENT: &str = "the value is present until it is consumed";
+
+impl<T> Hosted<T> {
+    pub fn with<R>(&self, call: impl FnOnce(&T) -> R) -> R {
+        self.host.call(|| call(self.value.as_ref().expect(PRESENT)))
+    }
+
+    pub fn with_mut<R>(&mut self, call: impl FnOnce(&mut T) -> R) -> R {
+        self.host.call(|| call(self.value.as_mut().expect(PRESENT)))
+    }
+
+    pub fn consume<R>(mut self, call: impl FnOnce(T) -> R) -> R {
+        self.host.call(|| call(self.value.take().expect(PRESENT)))
+    }
+}
+
+impl<T: Clone> Clone for Hosted<T> {
+    fn clone(&self) -> Hosted<T> {
+        self.host.hold(self.with(T::clone))
+    }
+}
+
+impl<T> Drop for Hosted<T> {
+    fn drop(&mut self) {
+        self.host.call(|| self.value = None);
     }
 }

@@ -9,6 +9,7 @@ use servers::machine::DigestSteps;
 use servers::machine::typed::Timer;
 use servers::os::log;
 
+use super::host::Hosted;
 use super::snapshot::{LAST, MORE, Snapshot};
 use super::{Application, Host, codec, digest};
 use crate::{At, Chunks, Level, LogTime, StateMachine, Unreadable};
@@ -19,10 +20,29 @@ use crate::{At, Chunks, Level, LogTime, StateMachine, Unreadable};
 /// node. So it reads no clock, random numbers or files, and nothing depends on the order of a hash
 /// map.
 ///
-/// For snapshots and digests the state is cloned, while commands wait, and then serialized on
-/// another thread. A clone must not show later changes. For a large state, use persistent
-/// collections or a [`DiskMachine`](super::DiskMachine).
+/// # Snapshots and restarts
+///
+/// You write no code for these. As its log grows, a node takes snapshots, which replace the older
+/// commands; [`Handle::snapshot`](crate::Handle::snapshot) takes one at once. A node that is started
+/// again with the same settings loads its snapshot, and applies the later commands again.
+///
+/// For a snapshot the state is cloned, while commands wait. So a clone must not show later changes.
+/// Another thread serializes the clone, reads it back and compares the two, which takes about four
+/// times the memory of the state in all. For a large state, use persistent collections or a
+/// [`DiskMachine`](super::DiskMachine).
+///
+/// If the state cannot be read back, the snapshot fails and the log is kept. The node logs the reason,
+/// and has the warning `snapshot-failed` in its [`status`](crate::Handle::status). Once the log has
+/// reached its limit, only commands of up to 4 KiB are accepted, at a low rate, so that you can
+/// repair the state.
 pub trait MemoryMachine: Application + Clone + Serialize + DeserializeOwned {
+    /// Whether a snapshot is read back and compared before it replaces the log.
+    ///
+    /// With `false`, the clone is streamed to disk, which halves the peak memory. But a state that
+    /// `Deserialize` rejects or changes is then noticed only at a restart, when the commands are gone:
+    /// **the data is lost on all nodes.** The state may be nested only 512 levels deep.
+    const VERIFY_SNAPSHOTS: bool = true;
+
     /// Executes a committed command. To refuse one, say so in the reply: a panic stops the node.
     fn apply(&mut self, at: At, command: Self::Command) -> Self::Reply;
 
@@ -49,15 +69,18 @@ pub trait MemoryMachine: Application + Clone + Serialize + DeserializeOwned {
     fn on_restored(&mut self, _initial: &Self) {}
 
     /// Returns a number by which the nodes compare their states. By default it covers all that is
-    /// serialized, except the order within maps and sets.
+    /// serialized, except the order within maps and sets. It is zero for a state that cannot be
+    /// serialized, whose snapshots fail.
     fn digest(&self) -> u64 {
-        digest::of(self).expect("the state can be serialized")
+        digest::of(self)
+            .inspect_err(|why| log::warn!("the state has no digest: {why}"))
+            .unwrap_or(0)
     }
 }
 
 pub struct InMemory<M> {
-    state: M,
-    initial: M,
+    state: Hosted<M>,
+    initial: Hosted<M>,
     host: Host,
     /// The host before any level was raised.
     first_host: Host,
@@ -68,6 +91,7 @@ pub struct InMemory<M> {
 
 impl<M: MemoryMachine> InMemory<M> {
     pub fn new(initial: M, host: Host) -> InMemory<M> {
+        let initial = host.hold(initial);
         let (state, first_host) = (initial.clone(), host.clone());
         InMemory { state, initial, host, first_host, restored: Vec::new(), failure: None }
     }
@@ -76,13 +100,12 @@ impl<M: MemoryMachine> InMemory<M> {
 impl<M: MemoryMachine> StateMachine for InMemory<M> {
     fn apply(&mut self, at: At, command: &[u8], reply: &mut Vec<u8>) {
         if self.failure.is_none() {
-            let _entered = self.host.enter();
-            match codec::committed::<M>(at, command) {
-                Ok(command) => {
-                    codec::reply::<M>(&self.state.apply(at, command), self.host.level, reply)
-                }
-                Err(why) => self.failure = Some(why),
-            }
+            let applied = self.state.with_mut(|state| {
+                let command = codec::committed::<M>(at, command)?;
+                codec::reply::<M>(&state.apply(at, command), self.host.level, reply);
+                Ok(())
+            });
+            self.failure = applied.err();
         }
     }
 
@@ -94,23 +117,26 @@ impl<M: MemoryMachine> StateMachine for InMemory<M> {
         true
     }
 
+    fn needs_large_stack() -> bool {
+        true
+    }
+
     fn query(&self, query: &[u8], reply: &mut Vec<u8>) {
         self.query_at(query, LogTime::default(), reply);
     }
 
     fn query_at(&self, query: &[u8], now: LogTime, reply: &mut Vec<u8>) {
-        let _entered = self.host.enter();
-        let Ok(()) = codec::answer::<M, Infallible>(query, reply, |query| {
-            Ok(self.state.query_at(query, now))
+        let Ok(()) = self.state.with(|state| {
+            codec::answer::<M, Infallible>(query, reply, |query| Ok(state.query_at(query, now)))
         });
     }
 
     fn next_timer(&self, version: u32) -> Option<Timer> {
-        codec::timer::<M>(self.state.next_timer()?, (self.host.level, version))
+        self.state.with(|state| codec::timer::<M>(state.next_timer()?, (self.host.level, version)))
     }
 
     fn fresh(&self) -> InMemory<M> {
-        InMemory::new(self.initial.clone(), self.first_host.clone())
+        InMemory::new(self.initial.with(M::clone), self.first_host.clone())
     }
 
     fn snapshot(&mut self) -> Box<dyn Chunks> {
@@ -122,20 +148,21 @@ impl<M: MemoryMachine> StateMachine for InMemory<M> {
         let [bytes @ .., mark @ (MORE | LAST)] = chunk else { return Err(unreadable) };
         self.restored.extend_from_slice(bytes);
         if *mark == LAST {
-            let decoded = codec::decode::<M, M>(&mem::take(&mut self.restored));
-            self.state = decoded.inspect_err(|why| log::error!("{why}")).or(Err(unreadable))?;
-            self.state.on_restored(&self.initial);
+            let decoded = self.host.call(|| codec::read(&mem::take(&mut self.restored)));
+            let state = decoded.inspect_err(|why| log::error!("{why}")).or(Err(unreadable))?;
+            self.state = self.host.hold(state);
+            self.initial.with(|initial| self.state.with_mut(|state| state.on_restored(initial)));
         }
         Ok(())
     }
 
     fn digest(&self) -> u64 {
-        self.state.digest()
+        self.state.with(M::digest)
     }
 
     fn deep_digest(&mut self) -> DigestSteps {
         let state = self.state.clone();
-        Box::new(iter::once_with(move || state.digest()))
+        Box::new(iter::once_with(move || state.with(M::digest)))
     }
 
     fn has_stable_digest(&self) -> bool {

@@ -1,117 +1,67 @@
 //! The snapshot of a typed machine in memory: its encoded state, cut into chunks that each end with a
-//! byte that says whether more follow. Must never complete one that would restore another state.
+//! byte that says whether more follow.
 //!
-//! A small state is encoded and checked at once. A large one is checked [share by share](super::sample),
-//! and then streamed. If a share fails, perhaps only because its parts do not fit together, the whole
-//! state decides.
+//! Unless the application opts out, no chunk is returned before the whole state has been decoded and
+//! compared. Checking it in parts would not do, since `Deserialize` may relate any two elements.
 
-use std::io::{self, Write};
+use std::io;
 
 use bytes::Bytes;
 use messages::Level;
-use serde::Serialize;
-use serde::de::DeserializeOwned;
 use servers::group::apply::disk_machine::pipe::Pipe;
-use servers::os::panics::catch;
 
 use super::codec::{self, Encoding};
-use super::sample::{SHARES, sample};
-use crate::Chunks;
+use super::digest::fingerprint;
+use super::host::Hosted;
+use super::nesting::MAX_DECODED_DEPTH;
+use crate::{Chunks, MemoryMachine};
 
 /// Size of a chunk, in bytes.
 const CHUNK: usize = 64 << 10;
 pub const MORE: u8 = b'+';
 pub const LAST: u8 = b'.';
-/// Encoded size above which a state is streamed, in bytes.
-pub const LARGE: usize = 16 << 20;
+/// No trial decoding finds a state that is too deep to be read back, so an unverified one has a
+/// lower limit. The exact encoding takes up to two levels for each of the value's.
+const MAX_UNVERIFIED_DEPTH: usize = MAX_DECODED_DEPTH / 2;
 
 /// A copy of the state, which is serialized when its first chunk is wanted.
 pub struct Snapshot<M> {
-    /// Until an encoding is chosen.
-    state: Option<M>,
+    state: Option<Hosted<M>>,
     level: Level,
-    size: Option<usize>,
-    /// The encodings that no share has failed. The first has passed the shares before `share`.
-    candidates: &'static [Encoding],
-    share: usize,
+    /// The bytes that follow `rest`, if the snapshot is not verified.
     stream: Option<Pipe>,
     rest: Bytes,
     error: Option<io::Error>,
 }
 
-impl<M: Serialize + DeserializeOwned + Send + 'static> Snapshot<M> {
-    pub fn new(state: M, level: Level) -> Snapshot<M> {
-        let candidates: &[_] = match level {
-            _ if cfg!(panic = "abort") => &[], // a share may make `Deserialize` panic
-            level if level < codec::LEVEL => &[Encoding::MessagePack],
-            _ => &[Encoding::MessagePack, Encoding::Exact],
-        };
-        let (size, share, stream, rest, error) = Default::default();
-        Snapshot { state: Some(state), level, size, candidates, share, stream, rest, error }
+impl<M: MemoryMachine> Snapshot<M> {
+    pub fn new(state: Hosted<M>, level: Level) -> Snapshot<M> {
+        Snapshot { state: Some(state), level, stream: None, rest: Bytes::new(), error: None }
     }
 
-    /// Takes one step towards an encoding.
-    fn examine(&mut self, state: M) {
-        let size = *self.size.get_or_insert_with(|| encoded_size(&state));
-        let Some((&encoding, others)) = self.candidates.split_first().filter(|_| size > LARGE)
-        else {
-            let mut bytes = Vec::with_capacity(size);
-            match codec::append(&state, self.level, &mut bytes) {
+    fn encode(&mut self, state: Hosted<M>) {
+        // Without a comparison, only the exact encoding is known to keep values such as `Some(None)`.
+        if M::VERIFY_SNAPSHOTS || self.level < codec::LEVEL {
+            let mut bytes = Vec::new();
+            match state.consume(|state| codec::append(&state, self.level, &mut bytes)) {
                 Ok(()) => self.rest = bytes.into(),
                 Err(why) => self.error = Some(io::Error::other(why)),
             }
-            return;
-        };
-        match is_kept(&state, self.share, encoding, size) {
-            true => self.share += 1,
-            false => (self.candidates, self.share) = (others, 0),
-        }
-        if self.share < SHARES {
-            self.state = Some(state);
         } else {
             self.stream = Some(Pipe::new(Box::new(move |mut out| {
-                encoding.write(&state, &mut out).map_err(io::Error::other)
+                state.consume(|state| {
+                    fingerprint(&state, MAX_UNVERIFIED_DEPTH).map_err(io::Error::other)?;
+                    Encoding::Exact.write(&state, &mut out).map_err(io::Error::other)
+                })
             })));
         }
     }
 }
 
-/// Returns whether an encoding keeps a share of the state, and that share saves memory.
-fn is_kept<M>(state: &M, share: usize, encoding: Encoding, whole: usize) -> bool
-where
-    M: Serialize + DeserializeOwned,
-{
-    let (share, mut bytes) = (sample(state, share), Vec::new());
-    encoding.write(&share, &mut bytes).is_ok()
-        && bytes.len() <= whole / 2
-        && matches!(catch(|| codec::check::<M>(&share, &bytes)), Ok(Ok(())))
-}
-
-fn encoded_size(state: &impl Serialize) -> usize {
-    struct Counter(usize);
-
-    impl Write for Counter {
-        fn write(&mut self, bytes: &[u8]) -> io::Result<usize> {
-            self.0 += bytes.len();
-            Ok(bytes.len())
-        }
-
-        fn flush(&mut self) -> io::Result<()> {
-            Ok(())
-        }
-    }
-
-    let mut counter = Counter(0);
-    Encoding::MessagePack.write(state, &mut counter).map_or(0, |()| counter.0)
-}
-
-impl<M: Serialize + DeserializeOwned + Send + 'static> Chunks for Snapshot<M> {
+impl<M: MemoryMachine> Chunks for Snapshot<M> {
     fn next(&mut self) -> Option<Vec<u8>> {
         if let Some(state) = self.state.take() {
-            self.examine(state);
-        }
-        if self.state.is_some() {
-            return Some(vec![MORE]); // between two shares, the node can do other work or stop
+            self.encode(state);
         }
         while let Some(stream) = self.stream.as_mut().filter(|_| self.rest.len() <= CHUNK) {
             match stream.next() {

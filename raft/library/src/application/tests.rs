@@ -1,5 +1,6 @@
 //! Values arrive as they were sent or are refused, and those of 0.3.0 keep their bytes.
 
+mod invariants;
 mod model;
 mod snapshots;
 
@@ -8,9 +9,11 @@ use std::fmt::Debug;
 use messages::Level;
 use serde::de::{DeserializeOwned, IgnoredAny};
 use serde::{Deserialize, Serialize};
+use serde_json::json;
 
 use self::model::{Draw, Value};
 use super::codec::{self, Encoding};
+use super::nesting::MAX_DECODED_DEPTH;
 use super::{Application, digest, exact};
 
 const SEEDS: u64 = 2_000;
@@ -30,7 +33,7 @@ fn encode<T: Serialize + DeserializeOwned>(value: &T, level: Level) -> Result<Ve
 }
 
 fn decode<T: DeserializeOwned>(bytes: &[u8]) -> Result<T, String> {
-    codec::decode::<Typed, T>(bytes)
+    codec::read(bytes)
 }
 
 fn exactly(value: &impl Serialize) -> Vec<u8> {
@@ -51,8 +54,9 @@ fn every_value_of_the_data_model_arrives() {
         exact += u64::from(codec::is_exact::<Typed>(&bytes));
         assert_eq!(decode(&exactly(&value)).as_ref(), Ok(&value));
         assert_eq!(decode(&bytes).as_ref(), Ok(&value));
+        assert_eq!(codec::foreign_reply::<Typed>(&bytes).as_ref(), Ok(&value));
 
-        let (query, mut answer) = (codec::query::<Typed>(&value).unwrap(), Vec::new());
+        let (query, mut answer) = (codec::query::<Typed>(value.clone()).unwrap(), Vec::new());
         codec::answer::<Typed, ()>(&query, &mut answer, Ok).unwrap();
         assert_eq!(decode(&answer), Ok(value));
     }
@@ -156,13 +160,13 @@ fn damaged_bytes_never_cause_a_panic() {
         let mut draw = Draw(seed);
         let mut bytes = exactly(&draw.value(3)).split_off(2);
         let place = draw.below(bytes.len() as u64) as usize;
-        assert!(exact::read::<Value>(&bytes[..place]).is_err());
+        assert!(exact::read::<Value>(&bytes[..place], 99).is_err());
         for bound in [14, 256] {
             bytes[place] = draw.below(bound) as u8;
-            drop((exact::read::<Value>(&bytes), exact::read::<IgnoredAny>(&bytes)));
+            drop((exact::read::<Value>(&bytes, 99), exact::read::<IgnoredAny>(&bytes, 99)));
         }
     }
-    let deep = exact::read::<IgnoredAny>(&[2; 100_000]).unwrap_err();
+    let deep = exact::read::<IgnoredAny>(&[2; 100_000], MAX_DECODED_DEPTH).unwrap_err();
     assert!(deep.to_string().contains("nested too deeply"), "{deep}");
 }
 
@@ -173,35 +177,46 @@ fn the_default_digest_is_that_of_0_3_0() {
 }
 
 #[test]
-fn a_program_answers_only_the_queries_that_it_understands() {
-    #[derive(Serialize, Deserialize)]
-    struct Plain {
-        what: u8,
+fn a_query_of_0_4_0_is_sent_back_and_one_of_0_3_0_is_answered() {
+    let answer = |query: &[u8]| {
+        let mut answer = Vec::new();
+        codec::answer::<Typed, ()>(query, &mut answer, Ok).unwrap();
+        decode::<Value>(&answer)
+    };
+    assert_eq!(answer(b"\xa4Unit"), Ok(Value::Unit));
+    assert!(answer(b"\xc1\xfe12345678\xa4Unit").unwrap_err().contains("another type"));
+}
+
+#[test]
+fn a_reply_of_another_version_is_complete_or_refused() {
+    #[derive(Debug, PartialEq, Serialize, Deserialize)]
+    struct Item {
+        id: u8,
+        note: Option<String>,
+        size: Size,
     }
-    #[derive(Serialize, Deserialize)]
-    struct Filtered {
-        what: u8,
-        owner: Option<u8>,
-    }
-    struct Asks<Q, const VERSION: u32>(Q);
-    impl<Q: Serialize + DeserializeOwned + Send + 'static, const VERSION: u32> Application
-        for Asks<Q, VERSION>
-    {
+    #[derive(Debug, PartialEq, Serialize, Deserialize)]
+    struct Size(u8, #[serde(default)] u8);
+    struct Lists;
+    impl Application for Lists {
         type Command = ();
-        type Reply = ();
-        type Query = Q;
+        type Reply = Vec<Item>;
+        type Query = ();
         type Answer = ();
-        const VERSION: u32 = VERSION;
     }
 
-    let is_answered = |query: &[u8]| {
-        let mut answer = Vec::new();
-        codec::answer::<Asks<Plain, 1>, ()>(query, &mut answer, |_| Ok(())).unwrap();
-        decode::<()>(&answer).is_ok()
-    };
-    let (plain, filtered) = (Plain { what: 1 }, Filtered { what: 1, owner: Some(2) });
-    assert!(is_answered(&codec::query::<Asks<Plain, 1>>(&plain).unwrap()));
-    assert!(is_answered(&rmp_serde::to_vec_named(&plain).unwrap()), "as 0.3.0 asks");
-    assert!(!is_answered(&codec::query::<Asks<Plain, 2>>(&plain).unwrap()));
-    assert!(!is_answered(&codec::query::<Asks<Filtered, 1>>(&filtered).unwrap()));
+    let complete = json!({ "size": [2, 3], "removed": true, "note": "", "id": 1 });
+    let item = || Item { id: 1, note: Some(String::new()), size: Size(2, 3) };
+    for encoding in [Encoding::MessagePack, Encoding::Exact] {
+        let read = |second: &serde_json::Value| {
+            let mut bytes = Vec::new();
+            encoding.write(&[&complete, second], &mut bytes).unwrap();
+            codec::foreign_reply::<Lists>(&bytes)
+        };
+        let why = read(&json!({ "id": 1, "size": [2, 3] })).unwrap_err();
+        assert!(why.ends_with("without the field `note`"), "{why}");
+        let why = read(&json!({ "id": 1, "note": "", "size": [2] })).unwrap_err();
+        assert!(why.ends_with("without an element"), "{why}");
+        assert_eq!(read(&complete), Ok(vec![item(), item()]));
+    }
 }

@@ -171,9 +171,14 @@ impl Batteries {
     }
 
     async fn pause_or_give_up(&self, begun: Instant, cause: ProposeError) -> Result<(), Error> {
-        let has_ended =
-            matches!(cause, ProposeError::Stopped | ProposeError::Removed | ProposeError::Outdated);
-        if has_ended || begun.elapsed() >= self.timeout {
+        let is_permanent = matches!(
+            cause,
+            ProposeError::Stopped
+                | ProposeError::Removed
+                | ProposeError::Outdated
+                | ProposeError::Witness(_)
+        );
+        if is_permanent || begun.elapsed() >= self.timeout {
             return Err(Error::unavailable(cause));
         }
         pause().await

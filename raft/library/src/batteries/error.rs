@@ -2,6 +2,8 @@
 
 use std::fmt;
 
+use admin::witness::HAS_NO_DATA;
+
 use super::{Kind, MAX_NAME, MAX_VALUE};
 use crate::ProposeError;
 
@@ -44,8 +46,11 @@ pub enum Error {
     /// The node's state machine is not [`Objects`](super::Objects), or too old for the call. What
     /// another machine made of the call is not known.
     NotUnderstood,
-    /// The cluster did not take the call in time, or the node has stopped.
+    /// The cluster did not take the call in time, or the node has stopped. A node that has stopped
+    /// fails all further calls, so use another one.
     Unavailable(String),
+    /// The node is a [witness](crate::Builder::witness), and fails all calls. Use a data node.
+    Witness,
     /// The write **may have taken effect**, or may still, at most once. To find out, use
     /// [`Node::resume_session`](crate::Node::resume_session) on any node, and then
     /// [`Session::outcome`](crate::Session::outcome).
@@ -61,6 +66,7 @@ impl Error {
     /// Describes a failure that cannot have changed an object.
     pub(super) fn unavailable(cause: ProposeError) -> Error {
         Error::Unavailable(match cause {
+            ProposeError::Witness(_) => return Error::Witness,
             ProposeError::NotApplied(why) => why,
             ProposeError::Stopped => "the node has stopped".to_owned(),
             ProposeError::Removed => "the node was removed from the cluster".to_owned(),
@@ -93,7 +99,8 @@ impl fmt::Display for Error {
             Error::NotUnderstood => {
                 write!(f, "the node's state machine is not batteries::Objects of this version")
             }
-            Error::Unavailable(why) => write!(f, "no effect, safe to repeat: {why}"),
+            Error::Unavailable(why) => write!(f, "no effect: {why}"),
+            Error::Witness => write!(f, "no effect: {HAS_NO_DATA}"),
             &Error::Unresolved { session, number } => {
                 ProposeError::Unresolved { session, number }.fmt(f)
             }

@@ -26,7 +26,7 @@ impl<A: Application> Leader<A> {
     /// overwrite the decisions of a later leader.
     ///
     /// # Errors
-    /// [`ProposeError::NotApplied`] also if this node no longer leads the term.
+    /// Also [`ProposeError::Deposed`], if this node no longer leads the term.
     pub async fn propose(&self, command: A::Command) -> Result<A::Reply, ProposeError> {
         self.handle.propose_at(command, Placement::InTerm(self.term)).await
     }

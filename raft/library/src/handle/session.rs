@@ -46,7 +46,8 @@ impl<A: Application> TypedSession<A> {
     /// [`outcome`](Self::outcome). See [`Session::propose`] for a future that is dropped.
     pub async fn propose(&mut self, command: A::Command) -> Result<A::Reply, ProposeError> {
         let command = self.handle.admit(command).await?;
-        Handle::<A>::reply(&self.session.propose(command).await?.reply)
+        // A resumed session may get a reply that an earlier version has remembered.
+        Handle::<A>::foreign_reply(&self.session.propose(command).await?.reply)
     }
 
     /// Returns the reply to the command with this number, or `None` if it was not applied and never
@@ -58,7 +59,7 @@ impl<A: Application> TypedSession<A> {
     /// cluster are about this question, not about the command: ask again.
     pub async fn outcome(&mut self, number: u64) -> Result<Option<A::Reply>, ProposeError> {
         match self.session.outcome(number).await? {
-            Outcome::Applied(Some(reply)) => Handle::<A>::reply(&reply).map(Some),
+            Outcome::Applied(Some(reply)) => Handle::<A>::foreign_reply(&reply).map(Some),
             Outcome::Applied(None) => Err(ProposeError::AnswerNotKept),
             Outcome::NotApplied => Ok(None),
             Outcome::Unknown => Err(ProposeError::Unknown(None)),

@@ -61,7 +61,8 @@ async fn a_standby_takes_over() {
     assert_eq!((read(&nodes[1]).await, standbys()), (7, vec![true, false]));
     for _ in 0..2 {
         nodes[1].make_site_vote(&site.address(0)).await.unwrap();
-        assert_eq!((read(&nodes[1]).await, standbys()), (7, vec![false, true]));
+        assert_eq!(read(&nodes[1]).await, 7);
+        until("the first roles", async || (standbys() == [false, true]).then_some(())).await;
     }
 }
 

@@ -170,7 +170,7 @@ async fn the_leaders_task_ends_with_its_term_and_sees_all_earlier_commands() {
     let (second, seen, dropped) = in_time(terms.recv()).await.unwrap();
     assert!(second.term() > first.term());
     assert_eq!(seen, Ok(5));
-    assert_has(first.propose(100).await.unwrap_err(), "no longer leads");
+    assert_eq!(first.propose(100).await, Err(library::ProposeError::Deposed));
     assert_eq!(second.propose(1).await, Ok(6));
 
     nodes[0].shutdown().await.unwrap();

@@ -2,6 +2,7 @@
 
 mod administration;
 mod backups;
+mod callbacks;
 mod cancellation;
 mod cluster;
 mod failures;
@@ -10,8 +11,11 @@ mod guest;
 mod handle;
 mod lifecycle;
 mod migration;
+mod nesting;
 mod on_disk;
+mod repairs;
 mod settings;
+mod shapes;
 mod sharing;
 mod timers;
 mod upgrades;

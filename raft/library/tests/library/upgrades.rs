@@ -11,11 +11,11 @@ use crate::cluster::{Counter, Site, assert_has, counter, in_time, read, ready, u
 
 /// A later [`Counter`]. With version 1, its author has forgotten to declare the new command.
 #[derive(Clone, Default, Serialize, Deserialize)]
-struct Later<const VERSION: u32>(u64);
+pub struct Later<const VERSION: u32>(u64);
 
 #[derive(Clone, Serialize, Deserialize)]
 #[serde(untagged)]
-enum Command {
+pub enum Command {
     Add(u64),
     Multiply { factor: u64 },
 }
@@ -49,7 +49,7 @@ impl<const VERSION: u32> MemoryMachine for Later<VERSION> {
     }
 }
 
-fn later<const VERSION: u32>() -> Builder<Later<VERSION>> {
+pub fn later<const VERSION: u32>() -> Builder<Later<VERSION>> {
     Node::builder("counter", Later::default)
 }
 
@@ -202,69 +202,77 @@ async fn replicas_agree_although_the_fields_of_a_reply_are_reordered() {
     assert_has(until("a comparison", verify).await, "all members hold the same data");
 }
 
-/// A counter whose later release applies slowly, and has an offset in its query.
+/// A counter whose later release applies slowly, and has another field in its replies and answers.
 #[derive(Clone, Default, Serialize, Deserialize)]
-struct Asked<Q>(u64, #[serde(skip)] std::marker::PhantomData<Q>);
+struct Reporting<R>(u64, #[serde(skip)] std::marker::PhantomData<R>);
 
-#[derive(Clone, Serialize, Deserialize)]
-struct Total {}
+#[derive(Clone, Debug, Default, Serialize, Deserialize)]
+struct Short {
+    total: u64,
+}
 
-#[derive(Clone, Serialize, Deserialize)]
-struct TotalPlus {
+#[derive(Clone, Debug, Default, PartialEq, Serialize, Deserialize)]
+struct Long {
+    total: u64,
     #[serde(default)]
-    offset: u64,
+    double: u64,
 }
 
-trait Question: Clone + Serialize + serde::de::DeserializeOwned + Send + 'static {
+trait Report: Clone + Default + Serialize + serde::de::DeserializeOwned + Send + 'static {
     const DELAY: Duration;
-    fn offset(self) -> u64;
+    fn of(total: u64) -> Self;
 }
 
-impl Question for Total {
+impl Report for Short {
     const DELAY: Duration = Duration::ZERO;
-    fn offset(self) -> u64 {
-        0
+    fn of(total: u64) -> Short {
+        Short { total }
     }
 }
 
-impl Question for TotalPlus {
+impl Report for Long {
     const DELAY: Duration = Duration::from_millis(10);
-    fn offset(self) -> u64 {
-        self.offset
+    fn of(total: u64) -> Long {
+        Long { total, double: 2 * total }
     }
 }
 
-impl<Q: Question> Application for Asked<Q> {
+impl<R: Report> Application for Reporting<R> {
     type Command = ();
-    type Reply = ();
-    type Query = Q;
-    type Answer = u64;
+    type Reply = R;
+    type Query = ();
+    type Answer = R;
 }
 
-impl<Q: Question> MemoryMachine for Asked<Q> {
-    fn apply(&mut self, _: At, (): ()) {
-        std::thread::sleep(Q::DELAY);
+impl<R: Report> MemoryMachine for Reporting<R> {
+    fn apply(&mut self, _: At, (): ()) -> R {
+        std::thread::sleep(R::DELAY);
         self.0 += 1;
+        R::of(self.0)
     }
 
-    fn query(&self, query: Q) -> u64 {
-        self.0 + query.offset()
+    fn query(&self, (): ()) -> R {
+        R::of(self.0)
     }
 }
 
 #[tokio::test]
 #[ignore = "slow"]
-async fn a_lagging_node_answers_a_new_query_by_itself() {
-    fn asked<Q: Question>() -> Builder<Asked<Q>> {
-        Node::builder("counter", || Asked(0, std::marker::PhantomData))
-            .timeout(Duration::from_secs(20))
+async fn a_lagging_node_never_returns_defaults_for_fields_that_its_leader_lacks() {
+    fn reporting<R: Report>() -> Builder<Reporting<R>> {
+        Node::builder("counter", Reporting::default).timeout(Duration::from_secs(20))
     }
     let site = Site::new(3);
-    let old = site.start_all(|_| asked::<Total>()).await;
+    let old = site.start_all(|_| reporting::<Short>()).await;
     old[2].shutdown().await.unwrap();
-    for _ in 0..200 {
+    for _ in 0..300 {
         write(&old[0], ()).await;
     }
-    let new = site.start(2, asked::<TotalPlus>()).await;
-    assert_eq!(new.query(TotalPlus { offset: 7 }, Consistency::Linearizable).await, Ok(207));
+    let new = site.start(2, reporting::<Long>()).await;
+    let (answer, reply) = tokio::join!(new.query((), Consistency::Linearizable), new.propose(()));
+    assert!([Ok(Long::of(300)), Ok(Long::of(301))].contains(&answer), "{answer:?}");
+    match reply {
+        Err(ProposeError::UnreadableReply(why)) => assert_has(why, "without the field `double`"),
+        reply => assert_eq!(reply, Ok(Long::of(301))), // it has caught up before the leader's reply
+    }
 }

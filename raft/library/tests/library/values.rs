@@ -47,7 +47,7 @@ fn setting() -> Builder<Setting> {
 }
 
 /// Writes a backup as 0.3.0 does, so that a cluster restored from it is at level 11.
-fn old_backup(file: &Path, state: &impl Serialize) {
+pub fn old_backup(file: &Path, state: Vec<u8>) {
     let meta = SnapshotMeta {
         position: LogPosition { term: Term(1), index: LogIndex(5) },
         time: LogTime(1),
@@ -57,7 +57,7 @@ fn old_backup(file: &Path, state: &impl Serialize) {
         fences: Vec::new(),
         roles: Default::default(),
     };
-    let chunk = [rmp_serde::to_vec_named(state).unwrap(), b".".into()].concat();
+    let chunk = [state, b".".into()].concat();
     let snapshot = servers::group::snapshots::file(ClusterId(1), &meta, [chunk].into_iter());
     std::fs::write(file, [servers::storage::backup::label("setting"), snapshot].concat()).unwrap();
 }
@@ -87,7 +87,7 @@ async fn some_none_survives_commands_replies_events_and_a_restart() {
 async fn at_level_11_it_is_refused_until_the_upgrade() {
     let site = Site::new(1);
     let backup = site.directory.path().join("backup");
-    old_backup(&backup, &Setting(Some(Some(3))));
+    old_backup(&backup, rmp_serde::to_vec_named(&Setting(Some(Some(3)))).unwrap());
     let node = site.start(0, setting().restore(backup)).await;
     assert_eq!(read(&node).await, Some(Some(3)));
     assert_eq!(node.query(Some(None), Consistency::Linearizable).await, Ok(Some(None)));
@@ -113,7 +113,7 @@ async fn at_level_11_it_is_refused_until_the_upgrade() {
 async fn a_lost_cluster_at_level_11_is_recovered_with_it() {
     let (old, site) = (Site::new(1), Site::new(1));
     let backup = old.directory.path().join("backup");
-    old_backup(&backup, &Setting(None));
+    old_backup(&backup, rmp_serde::to_vec_named(&Setting(None)).unwrap());
     let node = old.start(0, setting().restore(backup)).await;
     read(&node).await;
     node.propose(Command::Clear).await.unwrap_err();

@@ -190,9 +190,12 @@ impl<M: StateMachine> Server<M> {
                 _ => self.reply(id, refused(&self.requests.pending[id], WRONG_DATA)),
             };
         }
-        let is_behind =
-            self.snapshots.own.is_overdue(self.applier.logged()) || self.outruns_replay();
-        if is_behind && self.requests.pending[id].writes && self.state().role() == Role::Leader {
+        let (request, logged) = (&self.requests.pending[id], self.applier.logged());
+        if request.writes
+            && self.state().role() == Role::Leader
+            && (self.outruns_replay()
+                || !self.snapshots.own.admits(&request.operations, logged, self.now))
+        {
             return self.on_answer(id, Answer::Busy);
         }
         let input =

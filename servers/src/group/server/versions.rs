@@ -1,6 +1,5 @@
 //! Versions of an embedding application. The log states the one whose commands may be proposed.
-//! Must never raise it before every data node has reported that version since its last start; only
-//! a standby that is away is not awaited.
+//! Must never raise it before every data node has reported that version since its last start.
 
 use messages::{Item, Level, NodeId};
 use states::{Input, Role};
@@ -26,15 +25,18 @@ impl<M: StateMachine> Server<M> {
 
     pub(super) fn versions(&self) -> Versions {
         let (own, applied) = (self.settings.version, self.applier.sessions().version());
-        let reported = self.data_nodes().filter_map(|node| self.version_of(node));
+        let reported = self.roster().data_holders().filter_map(|node| self.version_of(node));
         let lowest = if own > applied { reported.fold(own, u32::min) } else { own };
         Versions { own, applied, lowest }
     }
 
-    /// Returns the data nodes, except standbys that are away.
-    fn data_nodes(&self) -> impl Iterator<Item = NodeId> {
-        let is_away = |node| self.replica().is_standby(node) && self.version_of(node).is_none();
-        self.roster().data_holders().filter(move |node| !is_away(*node))
+    /// Returns the members that a leader does not hear, if only they keep it from raising the version.
+    pub(crate) fn awaited_for_version(&self) -> Vec<NodeId> {
+        let Versions { applied, lowest, .. } = self.versions();
+        if lowest <= applied || self.state().role() != Role::Leader {
+            return Vec::new();
+        }
+        self.roster().data_holders().filter(|node| self.version_of(*node).is_none()).collect()
     }
 
     /// Returns the version of a member that is heard.
@@ -56,7 +58,7 @@ impl<M: StateMachine> Server<M> {
         {
             return;
         }
-        let versions = self.data_nodes().map(|node| self.version_of(node));
+        let versions = self.roster().data_holders().map(|node| self.version_of(node));
         if let Some(common) = versions.min().flatten().filter(|common| *common > applied) {
             self.admin.raises_version_at = self.now + self.replica().config.election;
             let items = vec![Item::Version(common)];

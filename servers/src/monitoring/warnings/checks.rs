@@ -57,7 +57,7 @@ pub(super) struct View<'a> {
 
 type Check = fn(&View<'_>) -> Vec<Finding>;
 
-const CHECKS: [Check; 23] = [
+const CHECKS: [Check; 24] = [
     outsider,
     moved,
     no_leader,
@@ -70,6 +70,7 @@ const CHECKS: [Check; 23] = [
     unreached,
     replication::behind,
     replication::entries_lost,
+    replication::upgrade_waits,
     recovering,
     lacking,
     refused,

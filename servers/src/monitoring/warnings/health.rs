@@ -12,6 +12,8 @@ use crate::group::health::vitals::Integrity;
 pub const WRONG_DATA: &str = "wrong-data";
 /// Kind of the problem of a node whose log on disk is damaged.
 pub const DAMAGED_LOG: &str = "damaged-log";
+/// Kind of the problem of a node that cannot take a snapshot.
+pub const SNAPSHOT_FAILED: &str = "snapshot-failed";
 
 const SUSPECT: &str = "it serves no client until it agrees with them again, and keeps its files, since \
                        they may have copied wrong data. See \"A suspect node\" in docs/backups.md";
@@ -104,8 +106,8 @@ pub(super) fn machine(view: &View<'_>) -> Vec<Finding> {
     };
     let snapshot = machine.snapshot.as_ref().map(|why| {
         let why =
-            format!("{why}. It retries; once its log is too long, it refuses writes as leader");
-        finding("snapshot-failed", "take a snapshot", why)
+            format!("{why}. It retries; once its log is too long, it refuses writes as leader, except small ones that may repair the state");
+        finding(SNAPSHOT_FAILED, "take a snapshot", why)
     });
     let digest = machine.digest.as_ref().map(|why| {
         let why = format!("{why}. Its data is not compared with that of the others");

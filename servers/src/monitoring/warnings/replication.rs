@@ -1,5 +1,7 @@
 //! The checks for entries that do not reach a follower's disk.
 
+use messages::NodeId;
+
 use super::checks::{AT_ONCE, LATER, SOON, View};
 use super::episodes::Finding;
 use crate::group::api::PeerStatus;
@@ -61,4 +63,20 @@ pub(super) fn entries_lost(view: &View<'_>) -> Vec<Finding> {
         over: "this node may lead again".to_owned(),
         ..Finding::new("entries-lost", None, AT_ONCE)
     }]
+}
+
+/// Finds the silent members that keep the cluster from moving to the application's new version.
+pub(super) fn upgrade_waits(view: &View<'_>) -> Vec<Finding> {
+    let finding = |id: &NodeId| {
+        let node = view.node(*id);
+        Finding {
+            office: view.office(),
+            what: format!("the application's new version has been waiting for {node}"),
+            why: "all other members run it. Start that node with the new program, or remove it"
+                .to_owned(),
+            over: format!("the application's version no longer waits for {node} to answer"),
+            ..Finding::new("upgrade-waits", Some(*id), SOON)
+        }
+    };
+    view.facts.awaited_for_version.iter().map(finding).collect()
 }

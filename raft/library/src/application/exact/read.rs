@@ -8,20 +8,17 @@ use super::{
     BYTES, END, F32, F64, FALSE, MAP, NATURAL, NEGATIVE, NONE, SEQUENCE, SOME, STRING, TRUE, UNIT,
 };
 
-/// Maximum nesting of a value, as in `rmp_serde`.
-const MAX_DEPTH: usize = 1024;
-
 type Read<T> = Result<T, Error>;
 
-pub fn read<T: DeserializeOwned>(bytes: &[u8]) -> Read<T> {
-    let mut reader = Reader { rest: bytes, depth: 0 };
+pub fn read<T: DeserializeOwned>(bytes: &[u8], max_depth: usize) -> Read<T> {
+    let mut reader = Reader { rest: bytes, levels_left: max_depth };
     let value = T::deserialize(&mut reader)?;
     reader.rest.is_empty().then_some(value).ok_or_else(|| Error::custom("bytes follow the value"))
 }
 
 struct Reader<'de> {
     rest: &'de [u8],
-    depth: usize,
+    levels_left: usize,
 }
 
 impl<'de> Reader<'de> {
@@ -60,12 +57,12 @@ impl<'de> Reader<'de> {
     }
 
     fn nested<T>(&mut self, read: impl FnOnce(&mut Self) -> Read<T>) -> Read<T> {
-        if self.depth == MAX_DEPTH {
+        if self.levels_left == 0 {
             return Err(Error::custom("the value is nested too deeply"));
         }
-        self.depth += 1;
+        self.levels_left -= 1;
         let value = read(self);
-        self.depth -= 1;
+        self.levels_left += 1;
         value
     }
 

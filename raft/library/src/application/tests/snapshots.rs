@@ -1,4 +1,4 @@
-//! Snapshots restore the state that was taken, or fail. Large ones need little memory.
+//! Snapshots restore the state that was taken, or fail.
 
 use std::collections::BTreeMap;
 use std::fmt::Debug;
@@ -8,10 +8,13 @@ use messages::Level;
 use serde::de::DeserializeOwned;
 use serde::{Deserialize, Serialize};
 
+use super::invariants::Constrained;
 use super::model::{Draw, Value};
-use crate::application::snapshot::LARGE;
 use crate::application::{Host, InMemory};
 use crate::{Application, At, MemoryMachine, StateMachine};
+
+/// Release 0.4.0 checked states above this size in parts.
+const LARGE: usize = 16 << 20;
 
 trait State: Clone + Debug + PartialEq + Serialize + DeserializeOwned + Send + 'static {}
 impl<T: Clone + Debug + PartialEq + Serialize + DeserializeOwned + Send + 'static> State for T {}
@@ -19,20 +22,22 @@ impl<T: Clone + Debug + PartialEq + Serialize + DeserializeOwned + Send + 'stati
 /// Its query says whether it holds its setting, the state that it must be restored to.
 #[derive(Clone, Serialize, Deserialize)]
 #[serde(bound = "T: State")]
-struct Holder<T> {
+struct Holder<T, const VERIFIES: bool> {
     held: Option<(T,)>,
     #[serde(skip)]
     expected: Option<(T,)>,
 }
 
-impl<T: State> Application for Holder<T> {
+impl<T: State, const VERIFIES: bool> Application for Holder<T, VERIFIES> {
     type Command = ();
     type Reply = ();
     type Query = ();
     type Answer = bool;
 }
 
-impl<T: State> MemoryMachine for Holder<T> {
+impl<T: State, const VERIFIES: bool> MemoryMachine for Holder<T, VERIFIES> {
+    const VERIFY_SNAPSHOTS: bool = VERIFIES;
+
     fn apply(&mut self, _: At, (): ()) {}
 
     fn query(&self, (): ()) -> bool {
@@ -44,39 +49,37 @@ impl<T: State> MemoryMachine for Holder<T> {
     }
 }
 
-fn machine<T: State>(
-    held: Option<&T>,
-    expected: Option<&T>,
-    level: Level,
-) -> impl StateMachine + use<T> {
-    let [held, expected] = [held, expected].map(|it| it.cloned().map(|it| (it,)));
-    let mut machine = InMemory::new(Holder { held, expected }, Host::node());
-    machine.raise_level(level);
-    machine
-}
-
-/// Takes a snapshot and restores it. Returns the most memory that this thread took for the first.
-fn survives<T: State>(state: &T, level: Level) -> Result<usize, String> {
-    let mut taken = machine(Some(state), None, level);
-    let mut chunks = taken.snapshot();
-    let peak = allocation_counter::measure(|| while chunks.next().is_some() {}).bytes_max;
+/// Takes a snapshot and restores it. Panics if that gives another state. Returns the most memory that
+/// this thread took for the snapshot.
+fn round_trip<T: State, const VERIFIES: bool>(state: &T, level: Level) -> Result<usize, String> {
+    let machine = |held: Option<&T>, expected: Option<&T>| {
+        let [held, expected] = [held, expected].map(|it| it.cloned().map(|it| (it,)));
+        let mut machine = InMemory::new(Holder::<T, VERIFIES> { held, expected }, Host::node());
+        machine.raise_level(level);
+        machine
+    };
+    let (mut chunks, mut restored) =
+        (machine(Some(state), None).snapshot(), machine(None, Some(state)));
+    let mut next = None;
+    let peak = allocation_counter::measure(|| next = chunks.next()).bytes_max;
+    while let Some(chunk) = next {
+        restored.restore(&chunk).unwrap();
+        next = chunks.next();
+    }
     chunks.take_read_error().map_or(Ok(()), |error| Err(error.to_string()))?;
-    let (mut chunks, mut restored) = (taken.snapshot(), machine(None, Some(state), level));
-    std::iter::from_fn(|| chunks.next()).for_each(|chunk| restored.restore(&chunk).unwrap());
     let mut answer = Vec::new();
     restored.query(&[0xc0], &mut answer);
     assert_eq!(answer, [0xc3], "another state was restored");
     Ok(peak as usize)
 }
 
-fn blob(size: usize) -> Bytes {
-    vec![7; size].into()
+fn survives<T: State>(state: &T, level: Level) -> Result<usize, String> {
+    round_trip::<T, true>(state, level)
 }
 
-/// Returns a state just above the size from which it is streamed, with one value of another type.
-fn large<T>(odd: T, place: usize) -> Vec<(Bytes, Option<(T,)>)> {
-    let (blob, mut odd) = (blob(LARGE / 100), Some((odd,)));
-    (0..101).map(|index| (blob.clone(), odd.take_if(|_| index == place))).collect()
+/// Returns a large state that holds this value.
+fn large<T>(value: T) -> (Vec<Bytes>, T) {
+    (vec![vec![7; LARGE / 100].into(); 101], value)
 }
 
 #[test]
@@ -84,55 +87,54 @@ fn every_value_of_the_data_model_survives() {
     let values: Vec<Value> = (0..300).map(|seed| Draw(seed).value(4)).collect();
     for value in &values {
         survives(value, Level::TWELFTH).unwrap();
+        round_trip::<_, false>(value, Level::TWELFTH).unwrap();
     }
-    assert!(survives(&(values, blob(LARGE)), Level::TWELFTH).unwrap() < LARGE / 3);
+    survives(&large(values), Level::TWELFTH).unwrap();
 }
 
 #[test]
-fn a_large_state_is_not_copied() {
-    let level = Level::TWELFTH;
-    let map = BTreeMap::from_iter((0..20).map(|key| (key, blob(LARGE / 19))));
-    for peak in [
-        survives(&large(Some(None::<u8>), 37), level),
-        survives(&large(5, 0), Level::ELEVENTH),
-        survives(&vec![map], level),
-        survives(&"é".repeat(LARGE / 2 + 1), level),
-    ] {
-        assert!(peak.as_ref().is_ok_and(|peak| *peak < LARGE / 3), "{peak:?}");
+fn a_snapshot_fails_exactly_if_deserialize_would_reject_or_change_the_state() {
+    let mut seen = BTreeMap::new();
+    for seed in 0..600 {
+        let (state, is_valid) = Constrained::draw(&mut Draw(seed));
+        let result = survives(&state, Level::NEWEST);
+        assert_eq!(result.is_ok(), is_valid, "seed {seed}: {state:?}: {result:?}");
+        seen.insert((state.kind(), is_valid), state);
+    }
+    assert_eq!(seen.len(), 2 * Constrained::KINDS as usize);
+    for ((_, is_valid), state) in seen {
+        let result = survives(&large(state.clone()), Level::NEWEST);
+        assert_eq!(result.is_ok(), is_valid, "in a large state: {state:?}: {result:?}");
     }
 }
 
 #[test]
-fn a_state_that_would_change_fails_wherever_the_value_is() {
-    #[derive(Clone, Debug, PartialEq, Serialize, Deserialize)]
-    #[serde(untagged)]
-    enum Amount {
-        Single(f32),
-        Double(f64),
-    }
-    for place in [0, 15, 100] {
-        let why = survives(&large(Amount::Double(0.1), place), Level::TWELFTH).unwrap_err();
-        assert!(why.contains("another value"), "{why}");
-    }
-    let some_none = Some(None::<u8>);
-    for failed in
-        [survives(&some_none, Level::ELEVENTH), survives(&large(some_none, 9), Level::ELEVENTH)]
-    {
+fn below_level_12_a_state_that_needs_the_exact_encoding_fails() {
+    let (state, level) = (Some(None::<u8>), Level::ELEVENTH);
+    for failed in [survives(&state, level), round_trip::<_, false>(&state, level)] {
         assert!(failed.as_ref().is_err_and(|why| why.contains("raft upgrade")), "{failed:?}");
     }
 }
 
 #[test]
-fn a_large_state_that_accepts_no_share_of_itself_survives() {
-    #[derive(Clone, Debug, PartialEq, Serialize, Deserialize)]
-    #[serde(from = "(usize, Vec<Bytes>)")]
-    struct Counted(usize, Vec<Bytes>);
+fn an_unverified_snapshot_is_streamed() {
+    let peak = round_trip::<_, false>(&large(Some(None::<u8>)), Level::TWELFTH).unwrap();
+    assert!(peak < LARGE / 10, "{peak}");
+}
 
-    impl From<(usize, Vec<Bytes>)> for Counted {
-        fn from((count, items): (usize, Vec<Bytes>)) -> Counted {
-            assert_eq!(count, items.len());
-            Counted(count, items)
-        }
+#[test]
+fn an_unverified_snapshot_is_never_too_deep_to_be_read() {
+    #[derive(Clone, Debug, PartialEq, Serialize, Deserialize)]
+    enum Chain {
+        End,
+        Link { next: Box<Chain> },
     }
-    survives(&Counted(20, vec![blob(LARGE / 19); 20]), Level::TWELFTH).unwrap();
+    let take = |depth| {
+        let chain = (0..depth).fold(Chain::End, |next, _| Chain::Link { next: next.into() });
+        crate::application::nesting::on_large_stack(|| {
+            round_trip::<_, false>(&chain, Level::NEWEST)
+        })
+    };
+    take(509).unwrap(); // the holder takes three levels
+    assert!(take(510).unwrap_err().contains("nested too deeply"));
 }

@@ -209,6 +209,10 @@ impl StateMachine for OnDisk {
         self.engine.is_typed()
     }
 
+    fn needs_large_stack() -> bool {
+        true
+    }
+
     fn next_timer(&self, version: u32) -> Option<Timer> {
         self.ask(|database| database.next_timer(version))?
     }

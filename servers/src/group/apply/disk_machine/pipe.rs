@@ -3,10 +3,11 @@
 
 use std::io::{self, Write};
 use std::sync::mpsc::{self, Receiver, SyncSender};
-use std::thread::{self, JoinHandle};
+use std::thread::JoinHandle;
 
 use super::engine::Source;
 use crate::machine::Chunks;
+use crate::machine::typed::large_thread;
 
 /// Size of each chunk but the last, in bytes. Digests depend on it.
 pub const CHUNK: usize = 256 << 10;
@@ -33,7 +34,7 @@ impl Pipe {
 
 fn start(source: Source) -> io::Result<Running> {
     let (sender, chunks) = mpsc::sync_channel(1);
-    let thread = thread::Builder::new().name("view".to_owned()).spawn(move || {
+    let thread = large_thread("view").spawn(move || {
         let mut inlet = Inlet { chunk: Vec::new(), sender };
         source(&mut inlet)?;
         inlet.send()
