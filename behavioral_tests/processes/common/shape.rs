@@ -11,6 +11,8 @@ use std::ffi::OsString;
 pub use secure::{log_in_as_user, operator_variables, tool_variables};
 use standbys::Standbys;
 
+use super::application::is_embedded;
+
 /// Environment variables of a process.
 pub type Variables = Vec<(&'static str, OsString)>;
 
@@ -54,6 +56,9 @@ impl Shape {
     pub fn node_variables(self, name: &str) -> Variables {
         match self {
             Shape::Plain | Shape::Witness => Vec::new(),
+            // The standbys have no configuration file, so they use the library's default transport.
+            // With a secret, an application's port would answer only tools that have it.
+            Shape::Standby if is_embedded() => vec![("RAFT_PEER_TRANSPORT", "tcp".into())],
             Shape::Standby => vec![("RAFT_CLUSTER_SECRET", standbys::SECRET.into())],
             Shape::Secure => secure::node_variables(name),
         }

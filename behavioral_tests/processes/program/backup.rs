@@ -43,6 +43,7 @@ impl Restored {
         let (directory, ports) = (tempfile::tempdir().expect("a folder"), Ports::claim(3));
         let ports = ports.expect("free ports");
         let members = [0, 1, 2].map(|number| ports.address(number).to_string()).join(",");
+        let shape = Shape::current();
         if is_embedded() {
             let start = |name| {
                 let mut serve = application::serve();
@@ -50,7 +51,8 @@ impl Restored {
                 let named = members.split(',').zip(1..).map(|(at, name)| format!("{name}={at}"));
                 serve.env("RAFT_CLUSTER_MEMBERS", Vec::from_iter(named).join(","));
                 serve.env("RAFT_NAME", name).env("RAFT_CLUSTER_SECRET", "7c1f09b2e4d6a8350b9d");
-                Process::start(serve.envs(CALM))
+                serve.envs(Some(WITNESS).filter(|_| shape == Shape::Witness && name == "3"));
+                Process::start(serve.envs(CALM).envs(shape.node_variables(name)))
             };
             return Restored {
                 nodes: ["1", "2", "3"].map(start).into(),
@@ -59,7 +61,6 @@ impl Restored {
                 _additions: None,
             };
         }
-        let shape = Shape::current();
         let at_node = |number: usize, subcommand| {
             let (mut command, config) = (raft(), directory.path().join(format!("n{number}.toml")));
             command.arg(subcommand).arg("--config").arg(config).envs(CALM);

@@ -3,8 +3,9 @@
 
 use std::collections::BTreeMap;
 use std::error::Error;
-use std::io::{BufReader, Write};
+use std::io::{self, BufReader, Read};
 use std::net::{TcpListener, TcpStream};
+use std::sync::Arc;
 use std::thread;
 
 use admin::{Dialer, Reply, resp};
@@ -13,6 +14,10 @@ use console::logging;
 use console::signals::{self, Hangup};
 use library::{Application, At, Consistency, Handle, MemoryMachine, Node, ProposeError, Role};
 use serde::{Deserialize, Serialize};
+use servers::net::socket::{Encryption, Socket};
+use tls::NodeTls;
+use tokio::io::{AsyncReadExt, AsyncWriteExt};
+use tokio::runtime::{self, Runtime};
 
 use super::{NAME, data_address};
 use crate::common::TIMEOUT;
@@ -91,11 +96,23 @@ pub async fn run(flags: &[&str]) -> Result<(), Box<dyn Error>> {
     let admin = listen.unwrap_or(&config.client_listen).to_owned();
     let listener = TcpListener::bind(data_address(&admin))?;
     let node = builder.start().await?;
-    let client = Client { node: node.clone(), admin, consistency: Consistency::Linearizable };
+    let tls = NodeTls::watch_credentials(&config)?;
+    let client = Client {
+        node: node.clone(),
+        admin,
+        encryption: tls
+            .as_ref()
+            .filter(|_| config.tls.client_certificates)
+            .and_then(NodeTls::for_clients),
+        dialer: tls.map_or_else(Dialer::plain, |tls| {
+            Dialer::encrypted(move |to, socket| tls.connector().connect_to(to, socket))
+        }),
+        consistency: Consistency::Linearizable,
+    };
     thread::spawn(move || {
         for stream in listener.incoming().flatten() {
             let client = client.clone();
-            thread::spawn(move || client.serve(&stream));
+            thread::spawn(move || client.serve(stream));
         }
     });
     tokio::select! {
@@ -109,27 +126,53 @@ struct Client {
     node: Handle<Registers>,
     /// The node's administrative port.
     admin: String,
+    dialer: Dialer,
+    /// Set if clients need certificates, as at the administrative port.
+    encryption: Option<Arc<dyn Encryption>>,
     consistency: Consistency,
 }
 
+/// Lets the parser, which blocks, read from a socket that may be encrypted.
+struct Connection<'a>(Socket, &'a Runtime);
+
+impl Read for Connection<'_> {
+    fn read(&mut self, buffer: &mut [u8]) -> io::Result<usize> {
+        self.1.block_on(self.0.read(buffer))
+    }
+}
+
 impl Client {
-    #[tokio::main(flavor = "current_thread")]
-    async fn serve(mut self, mut stream: &TcpStream) -> Option<()> {
-        stream.set_nodelay(true).ok()?;
-        let mut input = BufReader::new(stream);
+    async fn accept(&self, stream: TcpStream) -> io::Result<Socket> {
+        stream.set_nodelay(true)?;
+        stream.set_nonblocking(true)?;
+        let stream = tokio::net::TcpStream::from_std(stream)?;
+        match &self.encryption {
+            Some(encryption) => encryption.accept(stream).await,
+            None => Ok(stream.into()),
+        }
+    }
+
+    fn serve(mut self, stream: TcpStream) -> Option<()> {
+        let runtime = runtime::Builder::new_current_thread().enable_all().build().ok()?;
+        let socket = runtime.block_on(self.accept(stream)).ok()?;
+        let mut input = BufReader::new(Connection(socket, &runtime));
         loop {
             let Ok(Reply::Array(words)) = resp::read(&mut input) else { return None };
             let words = Vec::from_iter(words.iter().filter_map(|word| match word {
                 Reply::Bulk(word) => str::from_utf8(word).ok(),
                 _ => None,
             }));
-            let reply = self.execute(&words).await.unwrap_or_else(|error| match error {
-                ProposeError::Unknown(_) => Reply::Error(format!("UNCERTAIN {error}")),
-                _ => Reply::Error(format!("CLUSTERDOWN {error}")),
-            });
+            let reply =
+                runtime.block_on(self.execute(&words)).unwrap_or_else(|error| match error {
+                    ProposeError::Unknown(_) => Reply::Error(format!("UNCERTAIN {error}")),
+                    _ => Reply::Error(format!("CLUSTERDOWN {error}")),
+                });
             let mut bytes = Vec::new();
             reply.encode(&mut bytes);
-            stream.write_all(&bytes).ok()?;
+            let socket = &mut input.get_mut().0;
+            runtime
+                .block_on(async { socket.write_all(&bytes).await.and(socket.flush().await) })
+                .ok()?;
         }
     }
 
@@ -159,14 +202,14 @@ impl Client {
             }
             ("INFO", _) => self.info().ok_or(ProposeError::Stopped)?,
             ("RAFT.STATUS", _) => {
-                Dialer::plain().call(&self.admin, TIMEOUT, words).or(Err(ProposeError::Stopped))?
+                self.dialer.call(&self.admin, TIMEOUT, words).or(Err(ProposeError::Stopped))?
             }
             _ => Reply::Error("ERR unknown command".into()),
         })
     }
 
     fn info(&self) -> Option<Reply> {
-        let (named, status) = (Dialer::plain().ask(&self.admin).ok()?, self.node.status()?);
+        let (named, status) = (self.dialer.ask(&self.admin).ok()?, self.node.status()?);
         Some(bulk(&format!(
             "raft_leader:{}\r\nraft_term:{}\r\nraft_last_index:{}\r\nraft_applied_index:{}\r\n\
              raft_snapshot_index:{}\r\n",

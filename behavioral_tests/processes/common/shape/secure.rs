@@ -2,6 +2,8 @@
 //!
 //! The client library keeps its credentials for the whole process, so a process can run only one
 //! test in this shape. Plain connections of that test log in as `default`.
+//!
+//! An application of the library has no users or passwords. Its clients show certificates instead.
 
 use std::sync::OnceLock;
 use std::thread::{self, ThreadId};
@@ -13,6 +15,7 @@ use tls::testing::CertificateAuthority;
 
 use super::Variables;
 use crate::common::TIMEOUT;
+use crate::common::application::is_embedded;
 use crate::common::cluster::{ask, await_some, ok};
 
 /// The nodes' `client.password`.
@@ -27,6 +30,8 @@ thread_local! {
 
 /// The test that has created a secure cluster, and the file with the authority's certificate.
 static OWNER: OnceLock<(ThreadId, std::path::PathBuf)> = OnceLock::new();
+/// The certificate and key that the clients of an application show.
+static CLIENT_CERTIFICATE: OnceLock<std::path::PathBuf> = OnceLock::new();
 /// Set once the cluster has the user.
 static HAS_USER: OnceLock<()> = OnceLock::new();
 
@@ -34,8 +39,13 @@ static HAS_USER: OnceLock<()> = OnceLock::new();
 pub fn node_variables(name: &str) -> Variables {
     let (own, trusted) = AUTHORITY.with(|authority| {
         let own = authority.member(name);
-        let connector = Connector::of_node(&authority.settings(own.clone())).expect("valid files");
-        login::enable(Password::new(NODE_PASSWORD).as_ref(), connector);
+        let mut settings = authority.settings(own.clone());
+        let mut password = Password::new(NODE_PASSWORD);
+        if is_embedded() {
+            (settings.client_certificates, password) = (true, None);
+            CLIENT_CERTIFICATE.get_or_init(|| authority.member("tester"));
+        }
+        login::enable(password.as_ref(), Connector::of_node(&settings).expect("valid files"));
         (own, authority.file())
     });
     let test = thread::current().id();
@@ -47,12 +57,18 @@ pub fn node_variables(name: &str) -> Variables {
         ("RAFT_TLS_CERTIFICATE", own.clone().into()),
         ("RAFT_TLS_KEY", own.into()),
         ("RAFT_TLS_AUTHORITY", trusted.into()),
-        ("RAFT_CLIENT_PASSWORD", NODE_PASSWORD.into()),
+        match is_embedded() {
+            true => ("RAFT_TLS_CLIENT_CERTIFICATES", "true".into()),
+            false => ("RAFT_CLIENT_PASSWORD", NODE_PASSWORD.into()),
+        },
     ]
 }
 
 /// Creates the user, and waits until every node knows it.
 pub fn create_user(nodes: &[(String, String)]) {
+    if is_embedded() {
+        return;
+    }
     let connect = |address| await_some("a connection", || Client::connect(address, TIMEOUT).ok());
     let rules = ["on", &format!(">{USER_PASSWORD}"), "~*", "&*", "+@all"];
     let words = [&["ACL", "SETUSER", USER], &rules[..]].concat();
@@ -75,13 +91,14 @@ pub fn log_in_as_user(mut client: Client) -> Client {
 /// Returns the variables with which a subcommand also reaches a new node, which has no users yet.
 pub fn operator_variables() -> Variables {
     let login = [("RAFT_USER", "default".into()), ("RAFT_PASSWORD", NODE_PASSWORD.into())];
-    OWNER.get().map_or(Vec::new(), |_| login.into())
+    OWNER.get().filter(|_| !is_embedded()).map_or(Vec::new(), |_| login.into())
 }
 
 /// Returns the variables with which a subcommand reaches the test's cluster.
 pub fn tool_variables() -> Variables {
     let Some((_, trusted)) = OWNER.get() else { return Vec::new() };
     let login = match HAS_USER.get() {
+        _ if let Some(file) = CLIENT_CERTIFICATE.get() => vec![("RAFT_CERT", file.into())],
         Some(()) => vec![("RAFT_USER", USER.into()), ("RAFT_PASSWORD", USER_PASSWORD.into())],
         None => vec![("RAFT_PASSWORD", NODE_PASSWORD.into())],
     };

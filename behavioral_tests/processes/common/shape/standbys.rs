@@ -4,7 +4,7 @@ use std::thread;
 
 use tempfile::TempDir;
 
-use super::Variables;
+use super::{Shape, Variables};
 use crate::common::application::serve;
 use crate::common::cluster::{CALM, await_some};
 use crate::common::{Ports, Process, raft};
@@ -32,14 +32,14 @@ impl Standbys {
         for name in NAMES {
             let variables = [
                 ("RAFT_CLUSTER_MEMBERS", &*members),
-                ("RAFT_CLUSTER_SECRET", SECRET),
                 ("RAFT_STANDBY", "true"),
                 ("RAFT_NAME", name),
                 ("RAFT_DATA", name),
             ];
             let [mut node, mut list] = [serve(), raft()];
             for command in [&mut node, &mut list] {
-                command.current_dir(&directory).envs(CALM).envs(variables).envs(settings.clone());
+                command.current_dir(&directory).envs(CALM).envs(variables);
+                command.envs(Shape::Standby.node_variables(name)).envs(settings.clone());
             }
             let mut node = Process::start(&mut node);
             node.log_where(|line| line.contains(" ready: "));
