@@ -17,9 +17,10 @@ use crate::{Application, Error, Handle, StateMachine, Untyped};
 
 type Starting = Pin<Box<dyn Future<Output = Result<Running, Error>> + Send>>;
 
-/// The settings of a node, from [`Node::builder`](crate::Node::builder). It needs an
-/// [`address`](Self::address) and a [`data`](Self::data) directory. [`start`](Self::start) checks
-/// all values.
+/// The settings of a node, from [`Node::builder`](crate::Node::builder).
+///
+/// It needs an [`address`](Self::address) and a [`data`](Self::data) directory, and for a cluster
+/// the [`members`](Self::members). [`start`](Self::start) checks all values.
 ///
 /// # Security
 ///

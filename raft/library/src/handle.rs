@@ -29,6 +29,16 @@ use crate::{
 
 /// A running node. A handle works on any async runtime, and stays valid while its node heals.
 ///
+/// | to | call |
+/// |---|---|
+/// | wait until the node can serve | [`ready`](Self::ready) |
+/// | write and read | [`propose`](Self::propose), [`query`](Self::query) |
+/// | find out whether a command that timed out was applied | [`session`](Self::session) |
+/// | react to changes | [`events`](Self::events), [`while_leading`](Self::while_leading) |
+/// | see the node's state and warnings | [`status`](Self::status), [`version`](Self::version), [`members`](Self::members) |
+/// | administer the cluster | [`snapshot`](Self::snapshot), [`backup`](Self::backup), [`add_member`](Self::add_member), [`remove_member`](Self::remove_member) |
+/// | stop the node, or learn of its failure | [`shutdown`](Self::shutdown), [`ended`](Self::ended) |
+///
 /// Clones share the node. Dropping the last one stops it in the background; await
 /// [`shutdown`](Self::shutdown) before the process exits or the directory is touched.
 ///

@@ -13,8 +13,9 @@ use super::host::Hosted;
 use super::{Application, Host, codec};
 use crate::{At, Level, LogTime};
 
-/// A deterministic state machine that lives in a directory, such as a database. It may be larger
-/// than memory, and a restart goes on from its last commit. Start it with
+/// A deterministic state machine that lives in a directory, such as a database.
+///
+/// It may be larger than memory, and a restart goes on from its last commit. Start it with
 /// [`Node::builder_on_disk`](crate::Node::builder_on_disk).
 ///
 /// Return an error only for a local failure, such as a full disk. A command that fails in the same
