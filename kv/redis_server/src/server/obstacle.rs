@@ -1,7 +1,6 @@
 //! The store's own reasons to refuse writes, for the verdict on the cluster's health.
 
 use admin::health::Obstacle;
-use store::upkeep::Gauge;
 
 use super::RedisServer;
 
@@ -15,12 +14,7 @@ impl RedisServer {
         } else if self.memory.pressure.refuses_growth() {
             Some(Obstacle::MemoryPressure)
         } else {
-            is_full(&gauge).then_some(Obstacle::FullMemory)
+            gauge.is_full().then_some(Obstacle::FullMemory)
         }
     }
-}
-
-/// Returns whether the memory limit makes the store refuse writes that add data.
-fn is_full(Gauge { used, capacity, .. }: &Gauge) -> bool {
-    capacity.limit().is_some_and(|limit| *used > limit) && !capacity.policy().evicts()
 }
