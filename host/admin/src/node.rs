@@ -220,7 +220,7 @@ impl Admin {
             let mut applied = 0;
             loop {
                 let (now, latency) = (now(), take_client_latency());
-                let before = std::mem::replace(&mut applied, now.0.applied_index.0);
+                let before = std::mem::replace(&mut applied, now.status.applied_index.0);
                 let work = latency.requests() + applied.saturating_sub(before);
                 is_quiet.store(work < QUIET_BELOW, Relaxed);
                 self.recording(now, |recorder, sight| recorder.add_frame(sight, &latency));
