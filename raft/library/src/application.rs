@@ -71,7 +71,7 @@ use crate::{Builder, Node, StateMachine};
 /// #[derive(Serialize, Deserialize)]
 /// struct Add {
 ///     text: String,
-///     #[serde(default, skip_serializing_if = "Option::is_none")]
+///     #[serde(default)]
 ///     tag: Option<String>,
 /// }
 ///
@@ -95,7 +95,7 @@ use crate::{Builder, Node, StateMachine};
 /// program stops with [`ErrorKind::Outdated`](crate::ErrorKind::Outdated).
 ///
 /// While only some nodes have a new field of the state, they log the warning that their data differs.
-/// It ends with the upgrade.
+/// It ends with the upgrade, and no node needs repair.
 pub trait Application: Send + Sized + 'static {
     /// A change of the state.
     type Command: Serialize + DeserializeOwned + Send;

@@ -247,7 +247,9 @@ impl<A: Application> Builder<A> {
     }
 
     /// Starts the node, on threads of its own. This does not wait for a cluster;
-    /// [`Handle::ready`] does. It does wait for a node of this process that is still stopping in the
+    /// [`Handle::ready`] does. The log line `ready` only says that the node has started.
+    ///
+    /// It does wait for a node of this process that is still stopping in the
     /// same directory or at the same ports. Relative paths are resolved now.
     ///
     /// # Errors

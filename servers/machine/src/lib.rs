@@ -23,7 +23,7 @@ const PLACES: u64 = 1024;
 /// processor fetches from memory at the same time.
 pub const MAX_PREFETCH: usize = 16;
 
-/// Position in the log at which a command is applied.
+/// Position in the log at which a command is applied. `At` and `Applied` are two names of this type.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub struct Applied {
     /// The entry's index. Commands of one batch share it.

@@ -62,7 +62,8 @@ pub(super) fn undecided(view: &View<'_>) -> Vec<Finding> {
     let is_right =
         |node| view.facts.conditions.get(node).is_some_and(|it| *it != Condition::WrongData);
     let doubt = if view.facts.machine.has_unstable_digest {
-        "unless their programs compute digests differently. Both keep serving"
+        "unless their programs compute digests differently, as in an upgrade, which ends this \
+         warning. Both keep serving"
     } else {
         "and no majority shows which is wrong"
     };
