@@ -21,6 +21,7 @@ impl<M: StateMachine> Server<M> {
             let observations = Observations {
                 cannot_lead: voters().filter(|voter| self.reports_wrong_data(*voter)).collect(),
                 cut_off: voters().filter(|voter| self.is_cut_off(*voter)).collect(),
+                receiving_snapshot: self.snapshots.sending.advancing(),
             };
             self.health.next_observation = self.now + replica.config.heartbeat;
             self.raft.observe(observations);

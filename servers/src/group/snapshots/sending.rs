@@ -48,6 +48,8 @@ struct Transfer {
     sent: u64,
     /// The follower was asked how much it has. Nothing is read before it replies.
     asked: bool,
+    /// The follower has taken a part of this transfer, and not only reported what it had before.
+    has_advanced: bool,
     /// Time when the follower last took something, or said that it has everything.
     progress: Time,
     /// Time when something was last sent or taken.
@@ -98,6 +100,11 @@ impl Sending {
     pub fn progress(&self, to: NodeId) -> Option<Filled> {
         let transfer = self.transfer.as_ref().filter(|transfer| transfer.to == to)?;
         Some(Filled { used: transfer.taken, limit: transfer.size })
+    }
+
+    /// Returns the follower whose snapshot is getting through. A transfer that stalls ends by itself.
+    pub fn advancing(&self) -> Option<NodeId> {
+        self.transfer.as_ref().filter(|transfer| transfer.has_advanced).map(|transfer| transfer.to)
     }
 
     /// Returns the present transfer if it sends this snapshot to this follower.
@@ -202,6 +209,7 @@ impl Sending {
         if wanted > transfer.taken {
             // This may be the late reply to a part. That to the question then comes behind the rest.
             transfer.last = now;
+            transfer.has_advanced |= !transfer.asked;
             transfer.asked &= wanted < transfer.sent;
         } else if std::mem::take(&mut transfer.asked) || wanted < transfer.taken {
             transfer.sent = wanted; // what was sent got lost, or the follower has lost its part
@@ -215,7 +223,18 @@ impl Sending {
 impl Transfer {
     fn new(to: NodeId, (meta, size): (&SnapshotMeta, u64), now: Time) -> Transfer {
         let (meta, progress, last, next) = (meta.clone(), now, now, now);
-        Transfer { to, meta, size, taken: 0, sent: 0, asked: false, progress, last, next }
+        Transfer {
+            to,
+            meta,
+            size,
+            taken: 0,
+            sent: 0,
+            asked: false,
+            has_advanced: false,
+            progress,
+            last,
+            next,
+        }
     }
 
     fn end_of_timeout(&self, silence: Micros) -> Time {

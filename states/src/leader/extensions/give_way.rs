@@ -33,6 +33,8 @@ pub struct Observations {
     pub cannot_lead: Vec<NodeId>,
     /// The voters that are running, but do not answer this leader's heartbeats.
     pub cut_off: Vec<NodeId>,
+    /// The follower to which a snapshot is getting through.
+    pub receiving_snapshot: Option<NodeId>,
 }
 
 /// What a leader remembers in order to decide whether it gives way.
@@ -60,7 +62,7 @@ struct Stall {
 #[derive(Clone, Copy, PartialEq, Eq)]
 enum Obstacle {
     /// The server has found wrong data, or another reason to stand back.
-    WrongData,
+    StandsBack,
     FullDisk,
     /// An entry is not committed yet, or not yet on this node's disk. That is normal for a while.
     PendingEntry,
@@ -118,13 +120,15 @@ impl Leader {
     fn obstacle(&self, replica: &Replica, entry: LogIndex) -> Option<Obstacle> {
         // The commit index only follows at the end of the turn, or when an earlier lease has ended.
         let has_stored = |voter| match self.progress.get(&voter) {
+            // Another leader would start its snapshot over, and might give way before the end, too.
+            Some(_) if self.give_way.observations.receiving_snapshot == Some(voter) => true,
             Some(progress) => progress.acknowledged() >= entry,
             None => voter == replica.id,
         };
         let is_stored =
             replica.commit_index >= entry || quorum::agrees(replica.membership(), has_stored);
         if replica.stands_back {
-            Some(Obstacle::WrongData)
+            Some(Obstacle::StandsBack)
         } else if replica.space != Space::Enough {
             Some(Obstacle::FullDisk)
         } else if !is_stored || replica.log.durable() < entry {
@@ -138,7 +142,7 @@ impl Leader {
     /// leader's own may need twice as long as a follower's, because another sync was under way.
     fn patience(&self, replica: &Replica, obstacle: Obstacle) -> Micros {
         match obstacle {
-            Obstacle::WrongData | Obstacle::FullDisk => Micros(0),
+            Obstacle::StandsBack | Obstacle::FullDisk => Micros(0),
             Obstacle::PendingEntry | Obstacle::WitnessBudget => {
                 let latency = self.give_way.follower_latency.map_or(0, |(_, latency)| latency.0);
                 Micros(PATIENCE * replica.config.election.0 + 2 * latency)
@@ -167,7 +171,7 @@ impl Leader {
         entry: LogIndex,
         evidence: Evidence,
     ) -> bool {
-        let is_unfit = matches!(obstacle, Obstacle::WrongData | Obstacle::FullDisk);
+        let is_unfit = matches!(obstacle, Obstacle::StandsBack | Obstacle::FullDisk);
         // Only a current echo shows that the other disk has not filled up at the same moment.
         let is_fit = |peer| {
             self.can_take_over(replica, peer, replica.log.last().index)
@@ -178,10 +182,10 @@ impl Leader {
         }
         let helps = |voter| match obstacle {
             // A node with wrong data still stores entries.
-            Obstacle::WrongData if voter == replica.id => true,
+            Obstacle::StandsBack if voter == replica.id => true,
             // Only data nodes can free the budget.
             Obstacle::WitnessBudget if self.is_witness(replica, voter) => false,
-            Obstacle::WrongData
+            Obstacle::StandsBack
             | Obstacle::FullDisk
             | Obstacle::PendingEntry
             | Obstacle::WitnessBudget => self.is_blameless(replica, voter, entry, evidence),
