@@ -2,14 +2,12 @@
 //! (paper, section 5.2). Must never start anything else by itself.
 
 use messages::{
-    AppendEntries, AppendEntriesReply, AppendOutcome, Entry, Heartbeat, HeartbeatReply, Level,
-    LogIndex, LogPosition, LogTime, Message, NodeId, Payload, RequestVote, SnapshotMeta,
-    SnapshotReply,
+    AppendEntries, AppendEntriesReply, AppendOutcome, Entry, Heartbeat, Level, LogIndex,
+    LogPosition, LogTime, Message, NodeId, Payload, RequestVote, SnapshotMeta, SnapshotReply,
 };
 
 use crate::extensions::fast_election::Hints;
-use crate::extensions::lending;
-use crate::{Candidate, Decision, PreCandidate, Replica, Role, Space, State, Time, voting};
+use crate::{Candidate, Decision, PreCandidate, Replica, Role, State, Time, extensions, voting};
 
 /// Facts that only a follower needs.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Hash)]
@@ -80,37 +78,12 @@ impl Follower {
                     return State::Candidate(Candidate::stand(replica, true));
                 }
             }
-            Message::Remind(promised) => {
-                if self.leader() == Some(from) {
-                    replica.on_reminded(promised);
-                    self.put_off_election(replica);
-                }
-            }
-            Message::Fenced(fence) => {
-                if self.leader() == Some(from) {
-                    replica.on_fence(fence);
-                }
-            }
-            Message::Trust(trust) => {
-                if self.leader() == Some(from) {
-                    replica.on_trust(from, trust);
-                    self.put_off_election(replica);
-                }
-            }
-            Message::AskForEntries(_) if self.hears_leader(replica) => {} // the leader sends them
-            Message::AskForEntries(after) => lending::on_ask_for_entries(replica, from, after),
-            Message::LentEntries(_) if self.leader.is_some() && !self.hints.suspects_leader() => {}
-            Message::LentEntries(lent) => {
-                let term = replica.term();
-                let is_complete = lending::accept_lent_entries(replica, from, lent);
-                // A node that has just started waits for its timeout: a third one may have more.
-                if is_complete && replica.heard_time.is_some() {
-                    return PreCandidate::probe(replica);
-                }
-                if replica.term() > term {
-                    self = self.into_leaderless();
-                }
-            }
+            // Plain Raft has none of these messages.
+            Message::Remind(promised) => self.on_remind(replica, from, promised),
+            Message::Fenced(fence) => self.on_fenced(replica, from, fence),
+            Message::Trust(trust) => self.on_trust(replica, from, trust),
+            Message::AskForEntries(after) => self.on_ask_for_entries(replica, from, after),
+            Message::LentEntries(lent) => return self.on_lent_entries(replica, from, lent),
             // Answers to a candidacy or leadership that this node has left.
             Message::PreVoteReply(_)
             | Message::RequestVoteReply(_)
@@ -168,23 +141,14 @@ impl Follower {
         if !self.note_leader(replica, from) {
             return;
         }
-        if heartbeat.time > LogTime(0) {
-            replica.heard_time = Some((heartbeat.time, replica.now));
-            replica.heard_term = replica.term();
-            replica.wrong_clocks = heartbeat.wrong_clocks;
-            replica.awaited = heartbeat.awaited;
-        }
         // Our own leaders tell no more than they know to match here; others may tell all that is
         // committed.
-        replica.commit(heartbeat.commit.min(replica.matched));
-        replica.on_released(heartbeat.released);
-        let full = replica.space != Space::Enough;
-        let (round, level, wall) = (heartbeat.round, Level::NEWEST, replica.wall.0);
-        let budget = replica.budget;
-        let reply = HeartbeatReply { round, full, level, wall, budget };
+        let leader_commit = heartbeat.commit;
+        replica.commit(leader_commit.min(replica.matched));
+        let reply = extensions::on_heartbeat(replica, heartbeat);
         replica.send(from, Message::HeartbeatReply(reply));
-        if heartbeat.commit > replica.log.last().index {
-            replica.decide(Decision::Lacks(from, heartbeat.commit));
+        if leader_commit > replica.log.last().index {
+            replica.decide(Decision::Lacks(from, leader_commit));
         }
     }
 
@@ -251,10 +215,8 @@ impl Follower {
         }
     }
 
-    fn put_off_election(&mut self, replica: &mut Replica) {
-        // A standby or a witness only gives up its leader then, so that it knows when it is cut off.
-        let only_forgets = !replica.kind().can_lead();
-        let times_out = replica.may_stand() || (self.leader.is_some() && only_forgets);
+    pub(crate) fn put_off_election(&mut self, replica: &mut Replica) {
+        let times_out = extensions::has_election_timer(replica, self.leader.is_some());
         self.deadline = times_out.then(|| replica.election_deadline());
     }
 }

@@ -20,13 +20,9 @@ use std::collections::{BTreeMap, BTreeSet};
 
 use messages::{Level, LogIndex, LogTime, Message, NodeId, Payload, Term};
 
-use self::extensions::clock::LogClock;
-use self::extensions::give_way::GiveWay;
 pub use self::extensions::give_way::Observations;
-use self::extensions::leases::Leases;
+use self::extensions::hooks::Extensions;
 use self::extensions::levels;
-use self::extensions::wall_clocks::WallClocks;
-use self::extensions::witnesses::Witnesses;
 use self::heartbeat::Rounds;
 use self::members::Changes;
 use self::progress::Progress;
@@ -48,20 +44,17 @@ pub struct Leader {
     /// a leader.
     reassured: BTreeSet<NodeId>,
     reads: Reads,
-    leases: Leases,
     /// Set while another node is to take the leadership over.
     transfer: Option<Box<Transfer>>,
     /// The voters to which a transfer has failed in this term, the most recent failure last.
     failed_successors: Vec<NodeId>,
-    give_way: Box<GiveWay>,
     changes: Changes,
-    clock: LogClock,
-    wall_clocks: WallClocks,
-    witnesses: Witnesses,
     /// Index up to which entries are committed and also durable on this node.
     settled: LogIndex,
     /// Size of the entries after `settled`, in bytes. This node must keep them in memory.
     unsettled_bytes: usize,
+    /// State that the leader of plain Raft does not have.
+    extensions: Extensions,
 }
 
 impl Leader {
@@ -75,8 +68,7 @@ impl Leader {
         is_successor: bool,
     ) -> Leader {
         replica.decide(Decision::Became(Role::Leader, replica.term()));
-        replica.remember(); // a recovering node wins only where there was nothing to forget
-        let clock = LogClock::start(replica, walls);
+        let extensions = Extensions::on_elected(replica, walls, is_successor);
         let next = replica.log.last().index.next();
         // "reinitialized after election ... initialized to leader last log index + 1" (Figure 2).
         let new = |peer| (peer, Progress::new(next, levels.get(&peer).copied(), replica.now));
@@ -89,16 +81,12 @@ impl Leader {
             rounds: Rounds::start(replica.now),
             reassured: BTreeSet::new(),
             reads: Reads::default(),
-            leases: Leases::start(replica, is_successor),
             transfer: None,
             failed_successors: Vec::new(),
-            give_way: Box::default(),
             changes: Changes::default(),
-            clock,
-            wall_clocks: WallClocks::start(replica, walls),
-            witnesses: Witnesses::default(),
             settled,
             unsettled_bytes: commit::bytes_after(replica, settled),
+            extensions,
         };
         // "having each leader commit a blank no-op entry into the log at the start of its term"
         // (paper, section 8).
@@ -109,13 +97,8 @@ impl Leader {
     }
 
     pub(crate) fn deadline(&self) -> Time {
-        let others = [self.leases.deferred_until(), self.reads.deadline()];
+        let others = [self.extensions.deadline(), self.reads.deadline()];
         others.into_iter().flatten().fold(self.rounds.deadline(), Time::min)
-    }
-
-    /// Returns the log time that an entry would get if it were appended now.
-    pub(crate) fn log_time(&self, replica: &Replica) -> LogTime {
-        self.clock.clone().read(replica.now, replica.wall)
     }
 
     /// Returns the index up to which this follower's log is known to match.
@@ -229,8 +212,8 @@ impl Leader {
         if self.has_asked_successor() {
             return Some(Answer::NotLeader); // the successor would not have the whole log
         }
-        if !self.can_be_appended(replica, payload) {
-            return Some(Answer::Full);
+        if let Some(refusal) = self.check_proposal(replica, payload) {
+            return Some(refusal);
         }
         // The cluster needs these few entries in order to recover, so the limit must not block them.
         let is_exempt =
@@ -238,8 +221,7 @@ impl Leader {
         let busy = !is_exempt
             && self.unsettled_bytes > 0
             && self.unsettled_bytes + payload.size() > replica.config.uncommitted_bytes;
-        let awaits_data_node = matches!(payload, Payload::Batch(_)) && !replica.awaited.is_empty();
-        (busy || awaits_data_node).then_some(Answer::Busy)
+        busy.then_some(Answer::Busy)
     }
 
     pub(crate) fn on_read(&mut self, id: RequestId) {
@@ -258,16 +240,17 @@ impl Leader {
 
     /// Ends the turn: commits first, then handles reads and heartbeats, then the members, then
     /// sends entries. Reads are confirmed twice: before the heartbeats, so that waiting reads can
-    /// start a round, and after them, because a sole voter confirms that round by itself.
+    /// start a round, and after them, because a sole voter confirms that round by itself. The
+    /// `before_` and `after_` steps belong to extensions, and do nothing in plain Raft.
     pub(crate) fn finish(&mut self, replica: &mut Replica) {
-        self.compare_clocks(replica);
+        self.before_commit(replica);
         self.advance_commit(replica);
         self.settle_entries(replica);
-        self.serve_witnesses(replica);
+        self.after_commit(replica);
         self.confirm_reads(replica);
         self.beat(replica);
         self.confirm_reads(replica);
-        self.restore_trust(replica);
+        self.after_heartbeats(replica);
         self.advance_members(replica);
         self.replicate(replica);
         self.advance_transfer(replica);
@@ -276,8 +259,7 @@ impl Leader {
 
     /// Steps down. Clients can send the waiting reads to another node.
     pub(crate) fn into_follower(self, replica: &mut Replica) -> Follower {
-        replica.heard_time = Some((self.log_time(replica), replica.now));
-        replica.heard_term = replica.log.last().term;
+        self.on_step_down(replica);
         for id in self.reads.into_requests() {
             replica.answer(id, Answer::NotLeader);
         }
@@ -285,9 +267,9 @@ impl Leader {
     }
 
     fn append(&mut self, replica: &mut Replica, payload: Payload) -> messages::LogPosition {
-        let time = self.clock.read(replica.now, replica.wall);
+        let time = self.extensions.clock.read(replica.now, replica.wall);
         let position = replica.append(time, payload);
-        self.clock.on_level(replica.log.level());
+        self.extensions.clock.on_level(replica.log.level());
         let entry = replica.log.entry(position.index).expect("the entry just appended");
         self.unsettled_bytes += entry.size();
         position

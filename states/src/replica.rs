@@ -5,17 +5,20 @@ use std::collections::BTreeMap;
 use std::sync::Arc;
 
 use messages::{
-    Budget, Entry, LogIndex, LogPosition, LogTime, Membership, Message, NodeId, NodeKind, Payload,
-    SnapshotMeta, Term, WrongClock,
+    Entry, LogIndex, LogPosition, LogTime, Membership, Message, NodeId, Payload, SnapshotMeta, Term,
 };
 use rand::RngExt;
 
 use crate::extensions::cut_tail::CutTail;
+use crate::extensions::fitness::Fitness;
+use crate::extensions::leader_clock::LeaderClock;
 use crate::extensions::lending::Loan;
+use crate::extensions::recovering::Recovery;
+use crate::extensions::witness::WitnessState;
 use crate::random::SplitMix64;
 use crate::{
-    Answer, Config, Decision, Effects, HardState, Log, Micros, RequestId, Space, Time, WallTime,
-    Write, WriteId, quorum,
+    Answer, Config, Decision, Effects, HardState, Log, Micros, RequestId, Time, WallTime, Write,
+    WriteId, extensions, quorum,
 };
 
 /// Approximate size of the entries that are removed from memory in one turn, in bytes. It is
@@ -41,44 +44,10 @@ pub struct Replica {
     pub(crate) commit_index: LogIndex,
     /// Index up to which the log is known to equal that of the present term's leader.
     pub(crate) matched: LogIndex,
-    /// The last log time that this node knew from a leader, and when that was.
-    pub(crate) heard_time: Option<(LogTime, Time)>,
-    /// The term of that leader.
-    pub(crate) heard_term: Term,
-    /// Nodes whose wall clocks are wrong, according to the leader.
-    pub(crate) wrong_clocks: Vec<WrongClock>,
-    /// Index up to which a witness may drop its entries, according to the leaders.
-    pub(crate) released: LogIndex,
-    /// Data nodes for which writes wait, according to the leader.
-    pub(crate) awaited: Vec<NodeId>,
-    /// The kind of this node's data directory. Only the log says whether a node is a standby.
-    pub(crate) directory_kind: NodeKind,
-    /// The budget that this node reports in its heartbeat replies.
-    pub(crate) budget: Budget,
     pub(crate) random: SplitMix64,
     pub(crate) hard_state: HardState,
-    /// Identifies this recovery of the node while that lasts.
-    pub(crate) run: u64,
-    /// The log was empty when the node started, and it has not been readmitted since.
-    pub(crate) was_empty: bool,
-    /// Set after a start that cut a tail off the log, until the node has caught up with a leader.
-    pub(crate) cut_tail: Option<CutTail>,
-    /// The entries that this node is lending, by borrower.
-    pub(crate) loans: BTreeMap<NodeId, Loan>,
-    /// The log of the present term's leader contradicts what is committed here.
-    pub(crate) rejects_leader: bool,
     /// The newest snapshot on this node's disk.
     snapshot: Option<SnapshotMeta>,
-    /// Space that the disk has for the log.
-    pub(crate) space: Space,
-    /// The disk lags behind those of a majority.
-    pub(crate) slow_disk: bool,
-    /// Time until which the node lets others go first, because it made no progress when it led.
-    pub(crate) yields_until: Time,
-    /// Number of election timeouts by which the node puts off its elections until then.
-    pub(crate) yield_delay: u64,
-    /// The node stands for no election.
-    pub(crate) stands_back: bool,
     /// As a leader, it keeps entries also for followers that it does not hear. For nodes whose
     /// snapshots are far larger than the log between two of them.
     pub pins_for_absent: bool,
@@ -91,6 +60,22 @@ pub struct Replica {
     /// The write with this node's latest vote, until it is durable.
     vote_write: Option<WriteId>,
     next_write: WriteId,
+
+    // Plain Raft needs none of the remaining fields. They belong to the `extensions`.
+    /// What this node last learned about the leader's clock.
+    pub(crate) leader_clock: LeaderClock,
+    /// Conditions such as a full disk, under which another node would be a better leader.
+    pub(crate) fitness: Fitness,
+    /// State for clusters with a witness, which is a voter without a state machine.
+    pub(crate) witness: WitnessState,
+    /// State of this node's recovery from lost data.
+    pub(crate) recovery: Recovery,
+    /// Set after a start that cut a tail off the log, until the node has caught up with a leader.
+    pub(crate) cut_tail: Option<CutTail>,
+    /// The entries that this node is lending, by borrower.
+    pub(crate) loans: BTreeMap<NodeId, Loan>,
+    /// The log of the present term's leader contradicts what is committed here.
+    pub(crate) rejects_leader: bool,
 }
 
 impl Replica {
@@ -117,29 +102,19 @@ impl Replica {
             effects: Effects::default(),
             commit_index: snapshot.as_ref().map_or(LogIndex(0), |meta| meta.position.index),
             matched: LogIndex(0),
-            heard_time: None,
-            heard_term: Term(0),
-            wrong_clocks: Vec::new(),
-            released: LogIndex(0),
-            awaited: Vec::new(),
-            directory_kind: NodeKind::Data,
-            budget: Budget::default(),
             snapshot,
-            space: Space::Enough,
-            slow_disk: false,
-            yields_until: Time::default(),
-            yield_delay: 0,
-            stands_back: false,
             pins_for_absent: false,
             covered: log.base().index,
             reset: None,
-            was_empty: hard_state.recovering && log.last() == LogPosition::ZERO,
+            leader_clock: LeaderClock::default(),
+            fitness: Fitness::default(),
+            witness: WitnessState::default(),
+            recovery: Recovery::new(seed, hard_state, &log),
             cut_tail: None,
             loans: BTreeMap::new(),
             rejects_leader: false,
             log,
             random: SplitMix64::new(seed),
-            run: SplitMix64::new(!seed).random(),
             hard_state,
             handed_out: hard_state,
             vote_write: None,
@@ -206,54 +181,9 @@ impl Replica {
         self.matched
     }
 
-    /// Returns the present log time, as far as this node knows it from a leader; `None` if it has
-    /// not heard any since its start.
-    pub fn heard_log_time(&self, now: Time) -> Option<LogTime> {
-        self.heard_time.map(|(time, at)| LogTime(time.0.saturating_add((now - at).0)))
-    }
-
-    /// Returns the nodes whose wall clocks are wrong, according to the leader.
-    pub fn wrong_clocks(&self) -> &[WrongClock] {
-        &self.wrong_clocks
-    }
-
     /// Returns the newest snapshot on this node's disk.
     pub fn snapshot(&self) -> Option<&SnapshotMeta> {
         self.snapshot.as_ref()
-    }
-
-    /// Returns the space that the disk has for the log.
-    pub fn space(&self) -> Space {
-        self.space
-    }
-
-    /// Returns whether the disk lags behind those of a majority.
-    pub fn has_slow_disk(&self) -> bool {
-        self.slow_disk
-    }
-
-    /// Returns whether this node lets others go first, because it made no progress when it led.
-    pub fn yields(&self, now: Time) -> bool {
-        now < self.yields_until
-    }
-
-    /// Keeps this node from standing for election, or lets it again. It still votes and stores
-    /// entries.
-    pub fn stand_back(&mut self, stands_back: bool) {
-        self.stands_back = stands_back;
-    }
-
-    /// Returns whether the disk has space for an entry with this payload.
-    pub(crate) fn has_room_for(&self, payload: &Payload) -> bool {
-        match payload {
-            Payload::NoOp
-            | Payload::Level(_)
-            | Payload::Clock(_)
-            | Payload::Members(_)
-            | Payload::Roles(_)
-            | Payload::Fence { .. } => self.space <= Space::Full,
-            Payload::Batch(_) => self.space == Space::Enough,
-        }
     }
 
     /// Returns the members of the cluster, by the last entry of the log that states them.
@@ -291,8 +221,7 @@ impl Replica {
         assert!(term > self.hard_state.term, "the term never falls");
         self.hard_state = HardState { term, voted_for: None, ..self.hard_state };
         self.matched = LogIndex(0);
-        self.rejects_leader = false;
-        self.awaited.clear();
+        extensions::on_new_term(self);
         self.decide(Decision::NewTerm(term));
     }
 
@@ -342,10 +271,7 @@ impl Replica {
         }
         let index = meta.position.index;
         assert!(index <= self.commit_index, "snapshot ≤ commit index");
-        assert!(
-            index <= self.released || !self.is_witness(),
-            "a witness drops only what is released"
-        );
+        assert!(extensions::may_compact(self, index), "a witness drops only what is released");
         self.covered = self.covered.max(self.log.droppable_up_to(index, self.config.kept_bytes));
         self.snapshot = Some(meta);
     }
@@ -412,17 +338,13 @@ impl Replica {
     }
 
     /// Returns when to start an election if no leader is heard: `[election, 1.5 × election)` from
-    /// now. A node with a full or slow disk waits two election timeouts longer, so that others go
-    /// first. A node that had to give way waits at least four, since its longer log would win
-    /// every election that it starts in time. Both do stand then, as the others may be no better.
+    /// now, or later if this node is unfit to lead.
     pub(crate) fn election_deadline(&mut self) -> Time {
         if self.is_quorum_alone() {
             return self.now; // nobody to wait for
         }
         let election = self.config.election.0;
-        let is_unfit = self.space != Space::Enough || self.slow_disk;
-        let extra = if self.yields(self.now) { self.yield_delay } else { 2 * u64::from(is_unfit) };
-        let from = self.now + Micros(extra * election);
+        let from = self.now + self.extra_election_delay();
         from + Micros(self.random.random_range(election..election + (election / 2).max(1)))
     }
 

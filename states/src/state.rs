@@ -72,11 +72,11 @@ impl State {
             Input::Timeout => self.on_timeout(replica),
             Input::Written(id) => self.on_written(replica, id),
             Input::Space(space) => {
-                replica.space = space;
+                replica.fitness.space = space;
                 self
             }
             Input::SlowDisk(is_slow) => {
-                replica.slow_disk = is_slow;
+                replica.fitness.slow_disk = is_slow;
                 replica.decide(Decision::SlowDisk(is_slow));
                 self
             }
@@ -234,7 +234,7 @@ impl State {
             State::Follower(follower)
                 if follower.leader().is_some() && !replica.is_recovering() =>
             {
-                let echo = HeartbeatReply::new(Round(0), replica.space != Space::Enough);
+                let echo = HeartbeatReply::new(Round(0), replica.fitness.space != Space::Enough);
                 Some(replica.stamped(Message::HeartbeatReply(echo)))
             }
             State::Follower(_) | State::PreCandidate(_) | State::Candidate(_) => None,

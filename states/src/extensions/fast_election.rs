@@ -97,7 +97,7 @@ impl Follower {
     pub(crate) fn on_peer_lost(&mut self, replica: &mut Replica, peer: NodeId) {
         if self.leader() != Some(peer)
             || self.hints.suspicion.is_some()
-            || replica.space != Space::Enough
+            || replica.fitness.space != Space::Enough
             || replica.now < self.hints.ignored_until
         {
             return;
@@ -105,7 +105,7 @@ impl Follower {
         replica.decide(Decision::Suspects(peer));
         let usual_deadline = self.deadline;
         self.hints.suspicion = Some(Suspicion { usual_deadline, has_yielded: false });
-        if replica.slow_disk || replica.yields(replica.now) {
+        if replica.fitness.slow_disk || replica.yields(replica.now) {
             return; // this node votes for another node at once, but does not stand sooner
         }
         let soon = hinted_deadline(replica, peer);

@@ -24,9 +24,28 @@ use messages::{
     AppendEntriesReply, AppendOutcome, LogIndex, LogPosition, Message, NodeId, Recovering, Round,
     Term, Trust,
 };
+use rand::RngExt;
 
 use crate::extensions::fencing;
-use crate::{Decision, Replica};
+use crate::random::SplitMix64;
+use crate::{Decision, HardState, Log, Replica};
+
+/// The state of a node's recovery from lost data that is kept only in memory.
+#[derive(Clone, Debug, PartialEq, Eq, Hash)]
+pub(crate) struct Recovery {
+    /// Identifies this recovery of the node while that lasts.
+    run: u64,
+    /// The log was empty when the node started, and it has not been readmitted since.
+    was_empty: bool,
+}
+
+impl Recovery {
+    /// Creates the state of a node that has just started with this hard state and log.
+    pub fn new(seed: u64, hard_state: HardState, log: &Log) -> Recovery {
+        let was_empty = hard_state.recovering && log.last() == LogPosition::ZERO;
+        Recovery { run: SplitMix64::new(!seed).random(), was_empty }
+    }
+}
 
 impl Replica {
     /// Returns whether this node may have forgotten votes and entries.
@@ -36,7 +55,10 @@ impl Replica {
 
     /// Returns whether this node may stand for election.
     pub(crate) fn may_stand(&self) -> bool {
-        self.is_voter() && self.kind().can_lead() && !self.stands_back && !self.must_follow()
+        self.is_voter()
+            && self.kind().can_lead()
+            && !self.fitness.stands_back
+            && !self.must_follow()
     }
 
     /// Returns whether this node may have no other role than that of a follower. A blank node may
@@ -53,7 +75,7 @@ impl Replica {
     /// Returns the round of pre-votes after an election timeout. The round of a recovering node
     /// names its incarnation, is never 0, and fits a signed integer in other languages.
     pub(crate) fn usual_round(&self) -> Round {
-        Round(if self.is_recovering() { (self.run >> 1) | 1 } else { 0 })
+        Round(if self.is_recovering() { (self.recovery.run >> 1) | 1 } else { 0 })
     }
 
     /// Returns whether a vote for a candidate with this last entry might contradict what this node
@@ -75,7 +97,7 @@ impl Replica {
     pub fn begin_recovering(&mut self, may_be_new: bool) {
         self.hard_state.recovering = true;
         self.hard_state.established |= !may_be_new;
-        self.was_empty = self.log.last() == LogPosition::ZERO;
+        self.recovery.was_empty = self.log.last() == LogPosition::ZERO;
     }
 
     /// Notes that the cluster has committed something.
@@ -109,7 +131,7 @@ impl Replica {
         self.hard_state.established = true;
         if !self.is_recovering() {
             self.hard_state.recovering = true;
-            self.run = self.run.wrapping_add(1); // a late Trust for an earlier recovery is void
+            self.recovery.run = self.recovery.run.wrapping_add(1); // a late Trust for an earlier recovery is void
             self.decide(Decision::Forgetful);
         }
     }
@@ -120,7 +142,7 @@ impl Replica {
     /// ignores the node until it has a promise.
     pub(crate) fn on_trust(&mut self, leader: NodeId, Trust { run, generation }: Trust) {
         if self.is_recovering() {
-            if run != self.run || generation != self.log.fence(self.id) {
+            if run != self.recovery.run || generation != self.log.fence(self.id) {
                 return;
             }
             if self.log.last().index > LogIndex(1) {
@@ -142,7 +164,7 @@ impl Replica {
     /// Ends the recovery of this node.
     pub(crate) fn remember(&mut self) {
         self.hard_state.recovering = false;
-        self.was_empty = false;
+        self.recovery.was_empty = false;
     }
 
     /// Marks a reply to a leader, so that it does not count, if this node is recovering. Programs
@@ -152,9 +174,9 @@ impl Replica {
         if !(self.is_recovering() && fencing::is_for_leader(&message)) {
             return self.stamped(message);
         }
-        let (established, was_empty) = (self.hard_state.established, self.was_empty);
+        let (established, was_empty) = (self.hard_state.established, self.recovery.was_empty);
         Message::Recovering(Recovering {
-            run: self.run,
+            run: self.recovery.run,
             reply: message.into(),
             established,
             was_empty,

@@ -12,7 +12,7 @@ impl Leader {
     /// matchIndex[i] ≥ N, and log[N].term == currentTerm: set commitIndex = N" (paper, Figure 2,
     /// leaders).
     pub(super) fn advance_commit(&mut self, replica: &mut Replica) {
-        if self.leases.defer(replica.now) {
+        if !self.extensions.may_commit(replica.now) {
             return;
         }
         let reached = quorum::reached(replica.membership(), |voter| {

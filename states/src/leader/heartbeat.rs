@@ -11,11 +11,11 @@
 
 use std::collections::{BTreeMap, BTreeSet, VecDeque};
 
-use messages::{Heartbeat, HeartbeatReply, Message, NodeId, Round, TermStart};
+use messages::{HeartbeatReply, Message, NodeId, Round};
 
 use super::Leader;
 use super::progress::Progress;
-use crate::{Config, Decision, Micros, Replica, Time, WallTime, quorum};
+use crate::{Config, Decision, Micros, Replica, Time, quorum};
 
 /// Time after which a round for reads also asks the followers that it left out.
 const TIMEOUT: Micros = Micros(2_000);
@@ -162,8 +162,7 @@ impl Leader {
         if reply.round == Round(0) {
             self.on_sign_of_life(replica, from);
         } else if let Some(progress) = self.progress.get_mut(&from) {
-            self.wall_clocks.note(replica, from, WallTime(reply.wall), replica.now);
-            self.witnesses.note(from, reply.budget);
+            self.extensions.on_heartbeat_reply(replica, from, reply);
             progress.on_echo(reply.round, reply.full);
             if progress.on_level(reply.level, replica.now) && reply.level < replica.log.level() {
                 replica.decide(Decision::Outdated(from));
@@ -193,21 +192,14 @@ impl Leader {
     /// `reassured`, and those that wait for the commit index, get the latest round in any case;
     /// repeating it does not change what its echo proves.
     pub(super) fn beat(&mut self, replica: &mut Replica) {
-        let for_reads = self.read_by_lease(replica) || self.reads_want_round(replica);
+        let for_reads = self.serve_reads_early(replica) || self.reads_want_round(replica);
         let mut asked = std::mem::take(&mut self.reassured);
         asked.extend(self.rounds.open_if_due(replica, for_reads, replica.now));
         self.add_readers(replica, for_reads, &mut asked);
-        let time = self.log_time(replica);
-        let is_committed = replica.commit_index >= self.no_op;
-        let start = TermStart { index: self.no_op, time: self.no_op_time, is_committed };
         for (peer, progress) in self.progress.iter().filter(|(peer, _)| asked.contains(peer)) {
             // A follower may commit only what it is known to hold.
             let commit = replica.commit_index.min(progress.matched());
-            let wrong_clocks = replica.wrong_clocks.clone();
-            let (round, released, awaited) =
-                (self.rounds.latest, replica.released, replica.awaited.clone());
-            let heartbeat =
-                Heartbeat { round, commit, time, wrong_clocks, start, released, awaited };
+            let heartbeat = self.heartbeat(replica, self.rounds.latest, commit);
             replica.send(*peer, Message::Heartbeat(heartbeat));
         }
         if for_reads {

@@ -12,8 +12,9 @@ use messages::{LONGEST_LEASE, Learner, Level, LogIndex, Membership, NodeId, Payl
 
 use self::stalled::Stalled;
 use super::Leader;
+use super::extensions::hooks;
 use super::progress::Progress;
-use crate::{Answer, Decision, Micros, Replica, Time, quorum};
+use crate::{Answer, Decision, Micros, Replica, Time};
 
 /// Number of election timeouts in which both majorities must commit a change. Meanwhile, nothing
 /// else is committed either.
@@ -66,9 +67,10 @@ impl Leader {
         if wanted.is_joint() || wanted.voters.is_empty() || wanted.lease > LONGEST_LEASE {
             return Answer::InvalidMembers;
         }
-        // No member can have the marks yet, so it need only keep up with the entries before.
+        // The next step may append an entry. No member can have that yet, so a member only needs to
+        // keep up with the entries before it.
         let (present, last) = (Arc::clone(present), replica.log.last().index);
-        let wanted = match self.mark_standbys(replica, &wanted) {
+        let wanted = match self.prepare_change(replica, &wanted) {
             Ok(wanted) => Arc::new(wanted),
             Err(refusal) => return refusal,
         };
@@ -91,7 +93,7 @@ impl Leader {
     }
 
     /// Appends the entry from which on both majorities decide, if most of the next voters have the
-    /// log up to `last` and answer, not counting a witness: otherwise the cluster might stand still.
+    /// log up to `last` and answer: otherwise the cluster might stand still.
     fn begin_change(
         &mut self,
         replica: &mut Replica,
@@ -99,18 +101,9 @@ impl Leader {
         next_voters: BTreeSet<NodeId>,
         last: LogIndex,
     ) -> Answer {
-        let is_witness = |voter| self.is_witness(replica, voter);
-        if quorum::why_unsuited(&next_voters, is_witness).is_some() {
-            return Answer::InvalidMembers;
-        }
-        let is_ready = |voter| {
-            self.is_data_node(replica, voter)
-                && (voter == replica.id || self.gets_all_up_to(replica, voter, last))
-        };
-        if !quorum::is_majority(&next_voters, is_ready) {
-            let lags =
-                next_voters.into_iter().find(|voter| !is_ready(*voter) && !is_witness(*voter));
-            return lags.map_or(Answer::InvalidMembers, Answer::Lags);
+        let has_log = |voter| voter == replica.id || self.gets_all_up_to(replica, voter, last);
+        if let Some(refusal) = self.check_next_voters(replica, &next_voters, has_log) {
+            return refusal;
         }
         let before = Arc::clone(replica.membership());
         let answer = self.append_members(replica, members.towards(next_voters));
@@ -131,8 +124,7 @@ impl Leader {
     /// Like [`keeps_up`](Self::keeps_up), for the log up to `last`.
     pub(super) fn gets_all_up_to(&self, replica: &Replica, member: NodeId, last: LogIndex) -> bool {
         let keeps_up = |progress: &Progress| {
-            // While clients write, some entries always wait for a distant standby's next reply.
-            let waiting = if replica.is_standby(member) { progress.next_batch(replica) } else { 0 };
+            let waiting = hooks::tolerated_lag(replica, member, progress);
             progress.counts() && progress.keeps_up(LogIndex(last.0.saturating_sub(waiting)))
         };
         self.hears(replica, member) && self.progress.get(&member).is_some_and(keeps_up)
@@ -168,9 +160,7 @@ impl Leader {
     /// Ends a change that both majorities have committed. A leader that is no voter afterwards lets
     /// one of the next voters do that.
     fn end_change(&mut self, replica: &mut Replica) {
-        // A witness may have dropped entries that only the leaving voters hold.
-        let (next, begun) = (&replica.membership().next_voters, replica.log.membership_index());
-        if !self.data_nodes_hold(replica, next, begun) {
+        if !self.may_end_change(replica) {
             return self.revert_if_stalled(replica);
         }
         self.changes.stalled = None;
@@ -202,12 +192,7 @@ impl Leader {
                 && self.keeps_up(replica, learner.node)
         };
         let mut ready: Vec<&Learner> = members.learners.iter().filter(is_ready).collect();
-        // A witness that has no place must not keep others out.
-        let is_witness = |learner: &&Learner| self.is_witness(replica, learner.node);
-        match ready.iter().all(is_witness) {
-            true => ready.truncate(1),
-            false => ready.retain(|learner| !is_witness(learner)),
-        }
+        self.limit_promotions(replica, &mut ready);
         if ready.is_empty() {
             return;
         }

@@ -67,7 +67,7 @@ impl Leader {
     /// Returns whether a voter would stand for election, as far as this leader knows.
     pub(super) fn stands_for_election(&self, replica: &Replica, voter: NodeId) -> bool {
         self.kind_of(replica, voter).can_lead()
-            && !self.give_way.observations.cannot_lead.contains(&voter)
+            && !self.extensions.give_way.observations.cannot_lead.contains(&voter)
     }
 
     /// Returns the refusal that names a voter whose program may not know what a leadership transfer
@@ -120,7 +120,7 @@ impl Leader {
             matched == Some(replica.log.last().index) && replica.commit_index >= self.no_op;
         if has_all && asked.is_none_or(|asked| replica.now >= asked + replica.config.heartbeat) {
             transfer.asked = Some(replica.now);
-            self.leases.end();
+            self.extensions.leases.end();
             replica.decide(Decision::HandsOver(to));
             replica.send(to, Message::TimeoutNow);
         }

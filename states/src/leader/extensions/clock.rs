@@ -39,7 +39,7 @@ impl LogClock {
         };
         let time = match replica.heard_log_time(now).filter(|_| level >= Level::NINTH) {
             // The leader of the last entry may have begun with a lower time than its predecessor's.
-            Some(heard) if replica.heard_term < log.last().term => heard.min(by_wall),
+            Some(heard) if replica.leader_clock.heard_term < log.last().term => heard.min(by_wall),
             Some(heard) => heard,
             None => by_wall,
         };

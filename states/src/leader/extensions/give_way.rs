@@ -79,7 +79,7 @@ enum Evidence {
 
 impl Leader {
     pub(crate) fn observe(&mut self, observations: Observations) {
-        self.give_way.observations = observations;
+        self.extensions.give_way.observations = observations;
     }
 
     /// Applies the rule, once in each heartbeat interval. The leader must hear a quorum.
@@ -90,11 +90,12 @@ impl Leader {
         let is_avoidable =
             |it: &Obstacle| self.others_could_serve(replica, *it, entry, Evidence::OneLoss);
         let Some(obstacle) = self.obstacle(replica, entry).filter(is_avoidable) else {
-            self.give_way.stall = None;
+            self.extensions.give_way.stall = None;
             return State::Leader(self);
         };
         let new = Stall { entry, since: replica.now, checked_at: replica.now, steps_down_at: None };
-        let mut stall = self.give_way.stall.filter(|stall| stall.entry == entry).unwrap_or(new);
+        let mut stall =
+            self.extensions.give_way.stall.filter(|stall| stall.entry == entry).unwrap_or(new);
         if stall.steps_down_at.is_none()
             && replica.now >= stall.since + self.patience(replica, obstacle)
             && self.others_could_serve(replica, obstacle, entry, Evidence::PersistentLosses)
@@ -113,7 +114,7 @@ impl Leader {
             self.roll_back(replica); // a change that has just become overdue
             return self.yield_to_others(replica);
         }
-        self.give_way.stall = Some(Stall { checked_at: replica.now, ..stall });
+        self.extensions.give_way.stall = Some(Stall { checked_at: replica.now, ..stall });
         State::Leader(self)
     }
 
@@ -121,20 +122,22 @@ impl Leader {
         // The commit index only follows at the end of the turn, or when an earlier lease has ended.
         let has_stored = |voter| match self.progress.get(&voter) {
             // Another leader would start its snapshot over, and might give way before the end, too.
-            Some(_) if self.give_way.observations.receiving_snapshot == Some(voter) => true,
+            Some(_) if self.extensions.give_way.observations.receiving_snapshot == Some(voter) => {
+                true
+            }
             Some(progress) => progress.acknowledged() >= entry,
             None => voter == replica.id,
         };
         let is_stored =
             replica.commit_index >= entry || quorum::agrees(replica.membership(), has_stored);
-        if replica.stands_back {
+        if replica.fitness.stands_back {
             Some(Obstacle::StandsBack)
-        } else if replica.space != Space::Enough {
+        } else if replica.fitness.space != Space::Enough {
             Some(Obstacle::FullDisk)
         } else if !is_stored || replica.log.durable() < entry {
             Some(Obstacle::PendingEntry)
         } else {
-            (!replica.awaited.is_empty()).then_some(Obstacle::WitnessBudget)
+            (!replica.witness.awaited.is_empty()).then_some(Obstacle::WitnessBudget)
         }
     }
 
@@ -144,7 +147,8 @@ impl Leader {
         match obstacle {
             Obstacle::StandsBack | Obstacle::FullDisk => Micros(0),
             Obstacle::PendingEntry | Obstacle::WitnessBudget => {
-                let latency = self.give_way.follower_latency.map_or(0, |(_, latency)| latency.0);
+                let latency =
+                    self.extensions.give_way.follower_latency.map_or(0, |(_, latency)| latency.0);
                 Micros(PATIENCE * replica.config.election.0 + 2 * latency)
             }
         }
@@ -152,14 +156,14 @@ impl Leader {
 
     /// Records how long the first follower took to store an entry that this node's disk still lacks.
     fn measure_follower_latency(&mut self, replica: &Replica, entry: LogIndex) {
-        self.give_way.follower_latency.take_if(|(measured, _)| *measured != entry);
+        self.extensions.give_way.follower_latency.take_if(|(measured, _)| *measured != entry);
         let has_stored = |(node, progress): (&NodeId, &Progress)| {
             progress.acknowledged() >= entry && self.is_answering(replica, *node)
         };
         if replica.log.durable() < entry && self.progress.iter().any(has_stored) {
             let appended = replica.log.time_at(entry).unwrap_or_default();
             let age = Micros(self.log_time(replica).0.saturating_sub(appended.0));
-            self.give_way.follower_latency.get_or_insert((entry, age));
+            self.extensions.give_way.follower_latency.get_or_insert((entry, age));
         }
     }
 
@@ -212,12 +216,13 @@ impl Leader {
             return false;
         };
         if !self.is_answering(replica, voter) {
-            return self.give_way.observations.cut_off.contains(&voter);
+            return self.extensions.give_way.observations.cut_off.contains(&voter);
         }
         let loses_entries = match evidence {
             Evidence::OneLoss => progress.losses.has_any(),
             Evidence::PersistentLosses => {
-                let checked_at = self.give_way.stall.map_or(replica.now, |stall| stall.checked_at);
+                let checked_at =
+                    self.extensions.give_way.stall.map_or(replica.now, |stall| stall.checked_at);
                 progress.losses.are_persistent(replica)
                     && self.has_recent_persistent_loss(replica, checked_at)
             }
@@ -236,11 +241,11 @@ impl Leader {
     /// it would win every election that it starts in time.
     fn yield_to_others(self, replica: &mut Replica) -> State {
         replica.decide(Decision::LostQuorum);
-        replica.yield_delay = match replica.yields(replica.now) {
-            true => (2 * replica.yield_delay).min(LONGEST_DELAY),
+        replica.fitness.yield_delay = match replica.yields(replica.now) {
+            true => (2 * replica.fitness.yield_delay).min(LONGEST_DELAY),
             false => FIRST_DELAY,
         };
-        replica.yields_until = replica.now + Micros(YIELD * replica.config.election.0);
+        replica.fitness.yields_until = replica.now + Micros(YIELD * replica.config.election.0);
         State::Follower(self.into_follower(replica))
     }
 }

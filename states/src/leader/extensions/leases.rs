@@ -83,7 +83,7 @@ impl Leader {
     }
 
     fn lease(&self, replica: &Replica) -> Option<Lease> {
-        if self.leases.are_over || replica.commit_index < self.no_op {
+        if self.extensions.leases.are_over || replica.commit_index < self.no_op {
             return None;
         }
         // A change of the length counts once it is committed.

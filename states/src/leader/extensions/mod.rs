@@ -1,4 +1,5 @@
-//! What this project adds to the leader of the paper and the thesis.
+//! What this project adds to the leader of the paper and the thesis. The paper's algorithm reaches
+//! these rules through the few calls in `hooks`.
 //!
 //! - `trust`, `readmission`: followers that may have lost what they promised;
 //! - `witnesses`: voters without a state machine;
@@ -14,6 +15,7 @@ pub mod clock;
 mod disk_space;
 pub mod fetched;
 pub mod give_way;
+pub mod hooks;
 pub mod leases;
 pub mod levels;
 pub mod lost_entries;

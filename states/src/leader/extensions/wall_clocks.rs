@@ -128,7 +128,7 @@ fn ahead(wall: u64, now: Time) -> i64 {
 impl Leader {
     /// Returns by how many microseconds a node's wall clock is ahead of the median of all.
     pub(crate) fn clock_ahead(&self, node: NodeId) -> Option<i64> {
-        self.wall_clocks.off.get(&node).copied()
+        self.extensions.wall_clocks.off.get(&node).copied()
     }
 
     /// Compares all clocks, once in each heartbeat interval. Appends an entry that records their
@@ -137,27 +137,30 @@ impl Leader {
     /// preferred.
     pub(in crate::leader) fn compare_clocks(&mut self, replica: &mut Replica) {
         let now = replica.now;
-        if now < self.wall_clocks.next {
+        if now < self.extensions.wall_clocks.next {
             return;
         }
         // What has waited for a busy leader looks like clocks that are behind.
-        let waited = now - std::mem::replace(&mut self.wall_clocks.compared, now);
+        let waited = now - std::mem::replace(&mut self.extensions.wall_clocks.compared, now);
         if waited.0 > 2 * replica.config.heartbeat.0 + TOLERATED {
-            self.wall_clocks.heard.clear();
+            self.extensions.wall_clocks.heard.clear();
         }
-        self.wall_clocks.next = now + replica.config.heartbeat;
-        self.wall_clocks.note(replica, replica.id, replica.wall, now);
-        let Some((low, high)) = self.wall_clocks.bounds(replica, now) else {
-            self.wall_clocks.off.clear();
+        self.extensions.wall_clocks.next = now + replica.config.heartbeat;
+        self.extensions.wall_clocks.note(replica, replica.id, replica.wall, now);
+        let Some((low, high)) = self.extensions.wall_clocks.bounds(replica, now) else {
+            self.extensions.wall_clocks.off.clear();
             return;
         };
         let time = self.log_time(replica);
         let said = ahead(time.0.saturating_add_signed(replica.log.wall_ahead()), now);
         let median = said.clamp(low, high);
         let off = |(node, ahead): (NodeId, i64)| (node, ahead.saturating_sub(median));
-        self.wall_clocks.off = self.wall_clocks.recent(replica, now).map(off).collect();
-        let wrong = self.wall_clocks.off.iter().filter(|(_, off)| off.unsigned_abs() > WRONG);
-        replica.wrong_clocks = wrong.map(|(node, off)| WrongClock::new(*node, *off)).collect();
+        self.extensions.wall_clocks.off =
+            self.extensions.wall_clocks.recent(replica, now).map(off).collect();
+        let wrong =
+            self.extensions.wall_clocks.off.iter().filter(|(_, off)| off.unsigned_abs() > WRONG);
+        replica.leader_clock.wrong_clocks =
+            wrong.map(|(node, off)| WrongClock::new(*node, *off)).collect();
         let was_provisional = is_provisional(replica.log.wall_ahead());
         // Two limits, so that a clock near one of them causes no stream of entries.
         let limit = if was_provisional { WRONG - TOLERATED } else { WRONG };
@@ -165,10 +168,10 @@ impl Leader {
         let payload = record(now.0.saturating_add_signed(median), time, provisional);
         if replica.log.level() >= Level::NINTH
             && (median.abs_diff(said) > TOLERATED || provisional != was_provisional)
-            && now >= self.wall_clocks.may_tell
+            && now >= self.extensions.wall_clocks.may_tell
             && self.refusal(replica, &payload).is_none()
         {
-            self.wall_clocks.may_tell = now + PACE;
+            self.extensions.wall_clocks.may_tell = now + PACE;
             self.append(replica, payload);
         }
     }

@@ -48,7 +48,7 @@ impl Witnesses {
 impl Leader {
     /// Returns a member's kind. A witness is known from its heartbeat replies before the log states it.
     pub(crate) fn kind_of(&self, replica: &Replica, node: NodeId) -> NodeKind {
-        let has_budget = self.witnesses.budgets.contains_key(&node);
+        let has_budget = self.extensions.witnesses.budgets.contains_key(&node);
         if has_budget { NodeKind::Witness } else { replica.kind_of(node) }
     }
 
@@ -60,7 +60,7 @@ impl Leader {
     /// Returns the budget of the fullest witness that is heard.
     pub(crate) fn budget(&self, replica: &Replica) -> Option<Budget> {
         let counts = |node| replica.membership().is_member(node) && self.hears(replica, node);
-        let heard = self.witnesses.budgets.iter().filter(|(node, _)| counts(**node));
+        let heard = self.extensions.witnesses.budgets.iter().filter(|(node, _)| counts(**node));
         heard.map(|(_, budget)| *budget).min_by_key(|it| it.limit.saturating_sub(it.used))
     }
 
@@ -95,19 +95,22 @@ impl Leader {
     /// Releases entries, decides whether writes wait, and logs the roles if they have changed.
     pub(in crate::leader) fn serve_witnesses(&mut self, replica: &mut Replica) {
         let Roles { witnesses, abandoned, .. } = &**replica.log.roles();
-        if self.witnesses.budgets.is_empty() && witnesses.is_empty() && abandoned.is_empty() {
-            return replica.awaited.clear();
+        if self.extensions.witnesses.budgets.is_empty()
+            && witnesses.is_empty()
+            && abandoned.is_empty()
+        {
+            return replica.witness.awaited.clear();
         }
         // A former member's echoes count again if it is added while it still gets the log.
-        self.witnesses.budgets.retain(|node, _| self.progress.contains_key(node));
+        self.extensions.witnesses.budgets.retain(|node, _| self.progress.contains_key(node));
         self.note_progress(replica);
         self.release(replica);
 
-        let is_stuck = replica.released < replica.commit_index
+        let is_stuck = replica.witness.released < replica.commit_index
             && self.budget(replica).is_some_and(|budget| budget.is_used_up());
         let lags =
             |node: &NodeId| is_stuck && self.held_as_data(replica, *node) < replica.commit_index;
-        replica.awaited = self.data_voters(replica).filter(lags).collect();
+        replica.witness.awaited = self.data_voters(replica).filter(lags).collect();
 
         let roles = self.present_roles(replica);
         if roles != **replica.log.roles() && replica.log.level() >= Level::TWELFTH {
@@ -158,14 +161,14 @@ impl Leader {
         let updated = self.progress.iter().map(|(node, progress)| {
             let matched = progress.matched();
             let first = LastProgress { matched, snapshot: (LogPosition::ZERO, 0), at: now };
-            let before = self.witnesses.progress.get(node).copied().unwrap_or(first);
+            let before = self.extensions.witnesses.progress.get(node).copied().unwrap_or(first);
             let is_up_to_date = progress.acknowledged() >= replica.commit_index
                 && !progress.is_full()
                 && self.hears(replica, *node);
             let at = if matched > before.matched || is_up_to_date { now } else { before.at };
             (*node, LastProgress { matched, at, ..before })
         });
-        self.witnesses.progress = updated.collect();
+        self.extensions.witnesses.progress = updated.collect();
     }
 
     /// Notes that a follower has stored this many bytes of the snapshot that ends at `position`.
@@ -176,7 +179,7 @@ impl Leader {
         position: LogPosition,
         bytes: u64,
     ) {
-        if let Some(progress) = self.witnesses.progress.get_mut(&follower)
+        if let Some(progress) = self.extensions.witnesses.progress.get_mut(&follower)
             && (position, bytes) > progress.snapshot
         {
             (progress.snapshot, progress.at) = ((position, bytes), replica.now);
@@ -187,19 +190,19 @@ impl Leader {
     fn present_roles(&self, replica: &Replica) -> Roles {
         let mut roles = Roles::clone(replica.log.roles());
         let is_member = |node: &NodeId| replica.membership().is_member(*node);
-        roles.witnesses.extend(self.witnesses.budgets.keys().copied().filter(is_member));
+        roles.witnesses.extend(self.extensions.witnesses.budgets.keys().copied().filter(is_member));
 
         let timeout = self.budget(replica).map_or(0, |budget| budget.abandon_after);
         let has_stalled = |node: &&NodeId| {
-            let since = self.witnesses.progress.get(node).map(|progress| progress.at);
+            let since = self.extensions.witnesses.progress.get(node).map(|progress| progress.at);
             timeout > 0 && since.is_some_and(|since| replica.now >= since + Micros(timeout))
         };
-        roles.abandoned.extend(replica.awaited.iter().filter(has_stalled));
+        roles.abandoned.extend(replica.witness.awaited.iter().filter(has_stalled));
         // Earlier leaders have released nothing beyond this term's first entry.
-        let dropped = replica.released.max(self.no_op);
+        let dropped = replica.witness.released.max(self.no_op);
         roles.abandoned.retain(|node| {
             self.held_as_data(replica, *node) < dropped
-                || replica.awaited.contains(node)
+                || replica.witness.awaited.contains(node)
                 || self.is_left_behind(replica, *node)
         });
 

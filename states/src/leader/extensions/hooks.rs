@@ -1,0 +1,214 @@
+//! The calls from the leader of the paper's algorithm into the extensions. Each comment first says
+//! what plain Raft does at that point, which is all that a reader of the algorithm needs.
+
+use std::collections::{BTreeMap, BTreeSet};
+
+use messages::{
+    Heartbeat, HeartbeatReply, Learner, LogIndex, LogTime, Membership, NodeId, Payload, Round,
+    TermStart,
+};
+
+use super::clock::LogClock;
+use super::give_way::GiveWay;
+use super::leases::Leases;
+use super::wall_clocks::WallClocks;
+use super::witnesses::Witnesses;
+use crate::leader::Leader;
+use crate::leader::progress::Progress;
+use crate::{Answer, Replica, Time, WallTime, quorum};
+
+/// The part of a leader's state that plain Raft does not have, with one field for each extension.
+#[derive(Clone, Debug, PartialEq, Eq, Hash)]
+pub(in crate::leader) struct Extensions {
+    /// The clock that gives each entry its log time.
+    pub clock: LogClock,
+    /// Readings of the members' wall clocks, which are compared to find wrong ones.
+    pub wall_clocks: WallClocks,
+    /// Whether this leader may hold a read lease, and whether an earlier leader still may.
+    pub leases: Leases,
+    /// State for deciding whether another node should lead instead of this one.
+    pub give_way: Box<GiveWay>,
+    /// What this leader knows about witnesses, which are voters without a state machine.
+    pub witnesses: Witnesses,
+}
+
+impl Extensions {
+    /// Creates the extensions' state for a node that has just won an election. `walls` has the voters'
+    /// wall clocks. `is_successor` says that the election followed a leadership transfer.
+    pub fn on_elected(
+        replica: &mut Replica,
+        walls: &BTreeMap<NodeId, WallTime>,
+        is_successor: bool,
+    ) -> Extensions {
+        replica.remember(); // a recovering node wins only where there was nothing to forget
+        Extensions {
+            clock: LogClock::start(replica, walls),
+            leases: Leases::start(replica, is_successor),
+            wall_clocks: WallClocks::start(replica, walls),
+            give_way: Box::default(),
+            witnesses: Witnesses::default(),
+        }
+    }
+
+    /// Returns whether the leader may advance its commit index. In plain Raft, it always may.
+    ///
+    /// With read leases, a new leader waits until the previous leader's lease has expired.
+    pub fn may_commit(&mut self, now: Time) -> bool {
+        !self.leases.defer(now)
+    }
+
+    /// Returns when an extension needs the leader to run again. Plain Raft has no such timer.
+    pub fn deadline(&self) -> Option<Time> {
+        self.leases.deferred_until()
+    }
+
+    /// Called for a follower's heartbeat reply, of which plain Raft uses only the round's number.
+    ///
+    /// The extensions record the follower's wall clock, and its budget if it is a witness.
+    pub fn on_heartbeat_reply(&mut self, replica: &Replica, from: NodeId, reply: &HeartbeatReply) {
+        self.wall_clocks.note(replica, from, WallTime(reply.wall), replica.now);
+        self.witnesses.note(from, reply.budget);
+    }
+}
+
+impl Leader {
+    /// Returns the log time that an entry would get if it were appended now.
+    pub(crate) fn log_time(&self, replica: &Replica) -> LogTime {
+        self.extensions.clock.clone().read(replica.now, replica.wall)
+    }
+
+    /// Returns an extension's reason to reject a proposed entry. Plain Raft has none.
+    ///
+    /// The reasons are full disks, and a witness that has no room for more commands.
+    pub(in crate::leader) fn check_proposal(
+        &self,
+        replica: &Replica,
+        payload: &Payload,
+    ) -> Option<Answer> {
+        if !self.can_be_appended(replica, payload) {
+            return Some(Answer::Full);
+        }
+        let awaits_data_node =
+            matches!(payload, Payload::Batch(_)) && !replica.witness.awaited.is_empty();
+        awaits_data_node.then_some(Answer::Busy)
+    }
+
+    /// Runs in each turn before the commit index advances. Plain Raft does nothing here.
+    ///
+    /// The leader compares the members' wall clocks, and may correct the log time.
+    pub(in crate::leader) fn before_commit(&mut self, replica: &mut Replica) {
+        self.compare_clocks(replica);
+    }
+
+    /// Runs in each turn after the commit index has advanced. Plain Raft does nothing here.
+    ///
+    /// The leader decides which entries a witness may drop.
+    pub(in crate::leader) fn after_commit(&mut self, replica: &mut Replica) {
+        self.serve_witnesses(replica);
+    }
+
+    /// Runs in each turn after heartbeats were sent. Plain Raft does nothing here.
+    ///
+    /// The leader readmits followers that had lost data and have caught up.
+    pub(in crate::leader) fn after_heartbeats(&mut self, replica: &mut Replica) {
+        self.restore_trust(replica);
+    }
+
+    /// Answers waiting reads without a round of heartbeats, which plain Raft never does. That takes a
+    /// read lease. Returns whether a round is needed to renew the lease.
+    pub(in crate::leader) fn serve_reads_early(&mut self, replica: &mut Replica) -> bool {
+        self.read_by_lease(replica)
+    }
+
+    /// Builds a heartbeat. In plain Raft, it consists of `round` and `commit`.
+    ///
+    /// The extensions add the log time, the start of the term, and news about clocks and witnesses.
+    pub(in crate::leader) fn heartbeat(
+        &self,
+        replica: &Replica,
+        round: Round,
+        commit: LogIndex,
+    ) -> Heartbeat {
+        let time = self.log_time(replica);
+        let is_committed = replica.commit_index >= self.no_op;
+        let start = TermStart { index: self.no_op, time: self.no_op_time, is_committed };
+        let wrong_clocks = replica.leader_clock.wrong_clocks.clone();
+        let (released, awaited) = (replica.witness.released, replica.witness.awaited.clone());
+        Heartbeat { round, commit, time, wrong_clocks, start, released, awaited }
+    }
+
+    /// Called when the leader steps down. Plain Raft has nothing to save.
+    ///
+    /// The node remembers its log time, in order to continue from it if it leads again.
+    pub(in crate::leader) fn on_step_down(&self, replica: &mut Replica) {
+        replica.leader_clock.heard_time = Some((self.log_time(replica), replica.now));
+        replica.leader_clock.heard_term = replica.log.last().term;
+    }
+
+    /// Returns the membership to append for a requested change. In plain Raft, that is `wanted`.
+    ///
+    /// If the change adds standbys, an entry that marks them is appended first.
+    pub(in crate::leader) fn prepare_change(
+        &mut self,
+        replica: &mut Replica,
+        wanted: &Membership,
+    ) -> Result<Membership, Answer> {
+        self.mark_standbys(replica, wanted)
+    }
+
+    /// Returns why a change to these voters must not begin. In plain Raft, the only reason is that
+    /// `has_log` is false for half of them or more.
+    ///
+    /// A witness does not count towards that majority, and a cluster can have only one.
+    pub(in crate::leader) fn check_next_voters(
+        &self,
+        replica: &Replica,
+        voters: &BTreeSet<NodeId>,
+        has_log: impl Fn(NodeId) -> bool,
+    ) -> Option<Answer> {
+        let is_witness = |voter| self.is_witness(replica, voter);
+        if quorum::why_unsuited(voters, is_witness).is_some() {
+            return Some(Answer::InvalidMembers);
+        }
+        let is_ready = |voter| self.is_data_node(replica, voter) && has_log(voter);
+        if !quorum::is_majority(voters, is_ready) {
+            let lags =
+                voters.iter().copied().find(|voter| !is_ready(*voter) && !is_witness(*voter));
+            return Some(lags.map_or(Answer::InvalidMembers, Answer::Lags));
+        }
+        None
+    }
+
+    /// Returns whether the leader may leave a committed joint configuration. In plain Raft, it always
+    /// may.
+    ///
+    /// A witness may have dropped entries that only the leaving voters hold, so the change waits until
+    /// a majority of the next voters has them, not counting the witness.
+    pub(in crate::leader) fn may_end_change(&self, replica: &Replica) -> bool {
+        let (next, begun) = (&replica.membership().next_voters, replica.log.membership_index());
+        self.data_nodes_hold(replica, next, begun)
+    }
+
+    /// Chooses which of the learners that have caught up become voters now. In plain Raft, all do.
+    ///
+    /// A witness is promoted alone and last, so that one without a place does not keep others out.
+    pub(in crate::leader) fn limit_promotions(&self, replica: &Replica, ready: &mut Vec<&Learner>) {
+        let is_witness = |learner: &&Learner| self.is_witness(replica, learner.node);
+        match ready.iter().all(is_witness) {
+            true => ready.truncate(1),
+            false => ready.retain(|learner| !is_witness(learner)),
+        }
+    }
+}
+
+/// Returns how many unsent entries a member may lack and still count as caught up. In plain Raft,
+/// none.
+///
+/// While clients write, some entries always wait for the next reply of a standby at a distant site.
+pub(in crate::leader) fn tolerated_lag(
+    replica: &Replica,
+    member: NodeId,
+    progress: &Progress,
+) -> u64 {
+    if replica.is_standby(member) { progress.next_batch(replica) } else { 0 }
+}
