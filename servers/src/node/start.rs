@@ -248,6 +248,7 @@ where
     D: FnOnce(Mailbox) -> F,
     F: Future<Output = ()> + 'static,
 {
+    let _kernel_files = crate::os::polled_file::KeepOpen::new();
     let pulse = Pulse::default();
     let (sleeping, waking) = (pulse.clone(), pulse.clone());
     let runtime = runtime::Builder::new_current_thread()

@@ -43,9 +43,42 @@ impl PolledFile {
     }
 }
 
-/// Reads a file whose content is the same for all threads. All nodes of a process share its descriptor.
+/// The files that all nodes of a process share.
+struct SharedFiles {
+    files: BTreeMap<PathBuf, PolledFile>,
+    /// The number of [`KeepOpen`] guards that exist.
+    guards: usize,
+}
+
+static SHARED: Mutex<SharedFiles> = Mutex::new(SharedFiles { files: BTreeMap::new(), guards: 0 });
+
+/// Keeps the files of [`read`] open. Each running node has one, so that a program which embeds nodes
+/// gets the descriptors back when its last node stops.
+#[derive(Debug)]
+pub(crate) struct KeepOpen(());
+
+impl KeepOpen {
+    pub fn new() -> KeepOpen {
+        lock(&SHARED).guards += 1;
+        KeepOpen(())
+    }
+}
+
+impl Drop for KeepOpen {
+    fn drop(&mut self) {
+        let mut shared = lock(&SHARED);
+        shared.guards -= 1;
+        if shared.guards == 0 {
+            shared.files.clear();
+        }
+    }
+}
+
+/// Reads a file whose content is the same for all threads. It stays open while any node is running.
 pub fn read(path: impl AsRef<Path>) -> Option<String> {
-    static FILES: Mutex<BTreeMap<PathBuf, PolledFile>> = Mutex::new(BTreeMap::new());
-    let path = path.as_ref();
-    lock(&FILES).entry(path.to_owned()).or_default().read(path)
+    let (path, mut shared) = (path.as_ref(), lock(&SHARED));
+    match shared.guards {
+        0 => PolledFile::default().read(path),
+        _ => shared.files.entry(path.to_owned()).or_default().read(path),
+    }
 }
