@@ -97,7 +97,7 @@ mod tests {
 
     #[test]
     fn completes_words_and_the_leader() {
-        assert_eq!(candidates("inc").1, ["incr ", "incrby ", "incrbyfloat "]);
+        assert_eq!(candidates("inc").1, ["incr ", "incrby ", "incrbyfloat ", "increx "]);
         assert_eq!(candidates("kill l"), (5, vec!["leader ".to_owned()]));
         assert_eq!(candidates("isolate l"), (8, vec!["leader ".to_owned()]));
         assert_eq!(candidates("load o").1, ["on ", "off "]);

@@ -116,6 +116,9 @@ pub fn for_warning(warning: &TroubleStatus, evidence: &Evidence) -> String {
         ),
         "wrong-address" => format!("Correct cluster.members on node {node}, and restart it."),
         "own-address" => format!("Correct cluster.members on node {reporter}, and restart it."),
+        "upgrade-waits" => format!(
+            "Start node {node} with the application's new version, or remove it if it is gone for good."
+        ),
         "newer-program" | "newer-frames" => format!("Upgrade node {reporter}."),
         "no-frames" | "many-senders" => format!(
             "Let only members reach the peer port of node {reporter}. Point clients and health checks \
