@@ -116,8 +116,10 @@ fn change_members(world: &mut World<impl Workload>, voters: &[usize], learners: 
     for node in learners.iter().map(|learner| world.nodes[*learner].id) {
         members.learners.insert(Learner { node, joins: false, replaces: BTreeSet::new() });
     }
-    world.administer(Order::Change(Arc::new(members)));
+    pass(world, SECOND); // a leader refuses the change while one of the next voters lags
+    world.administer(Order::Change(Arc::new(members.clone())));
     pass(world, 2 * SECOND);
+    assert_eq!(world.members().expect("a leader").voters, members.voters);
 }
 
 /// Restarts a node on the copy of its disk, which only these hosts can tell to be older. Returns
@@ -149,6 +151,7 @@ fn an_older_copy_is_called_by_an_informant_that_has_joined_since() {
     change_members(&mut world, &[leader, copied], &[]);
     world.nodes[copied].copy_disk();
     world.call_all_back().expect("the informant is added");
+    pass(&mut world, SECOND); // until the informant has heard how far the other log reaches
     assert!(comes_back_by_itself(world, copied, 1 << informant));
 }
 
