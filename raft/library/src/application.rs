@@ -1,4 +1,4 @@
-//! Typed state machines, and their adapters to the traits on bytes that a node runs.
+//! Typed state machines, and the adapters that wrap them in the byte-level traits that a node runs.
 
 #[macro_use]
 mod macros;
@@ -28,18 +28,19 @@ pub(crate) use self::memory::InMemory;
 pub use self::memory::MemoryMachine;
 use crate::{Builder, Node, StateMachine};
 
-/// The messages of a state machine. Implement it together with [`MemoryMachine`] or
-/// [`DiskMachine`].
+/// Defines the command, reply, query and answer types of a state machine, and its version.
+/// Implement it together with [`MemoryMachine`] or [`DiskMachine`].
 ///
 /// # Values
 ///
-/// Use any serde types. A value arrives as it was serialized, or the call fails with
-/// [`ProposeError::Invalid`](crate::ProposeError::Invalid): each one is decoded and compared before it
-/// is sent. Commands and queries may have 4 MiB. Values may be nested 2,048 levels deep, of which
-/// about 1,000 may be structs, tuples and collections.
+/// Any serde types can be used. Each value is decoded and compared with the original before it is
+/// sent, so it either arrives unchanged or the call fails with
+/// [`ProposeError::Invalid`](crate::ProposeError::Invalid). An encoded command or query may be up
+/// to 4 MiB. Values may be nested 2,048 levels deep, of which about 1,000 may be structs, tuples
+/// and collections.
 ///
-/// Values are stored with the names of fields and variants. So these may be reordered, but not
-/// renamed or removed.
+/// Values are stored with their field and variant names, so fields and variants may be reordered,
+/// but not renamed or removed.
 ///
 /// # Rolling upgrades
 ///
@@ -89,40 +90,48 @@ use crate::{Builder, Node, StateMachine};
 /// }
 /// ```
 ///
-/// Commands with a tag fail with [`NotApplied`](crate::ProposeError::NotApplied) until all members run
-/// version 2, including learners and standbys. Then the cluster moves to it by itself, as
-/// [`Handle::version`](crate::Handle::version) shows. Until then you can go back; afterwards an older
-/// program stops with [`ErrorKind::Outdated`](crate::ErrorKind::Outdated).
+/// Commands with a tag fail with [`NotApplied`](crate::ProposeError::NotApplied) until all members
+/// run version 2, including learners and standbys. The cluster then switches to version 2
+/// automatically, as [`Handle::version`](crate::Handle::version) shows. You can roll back until
+/// that point; afterwards an older program stops with
+/// [`ErrorKind::Outdated`](crate::ErrorKind::Outdated).
 ///
-/// While only some nodes have a new field of the state, they log the warning that their data differs.
-/// It ends with the upgrade, and no node needs repair.
+/// While only some nodes have a new field in their state, the nodes log a warning that their data
+/// differs. The warning clears when the upgrade is complete, and no node needs repair.
 pub trait Application: Send + Sized + 'static {
-    /// A change of the state.
+    /// A request to change the state. Commands are replicated through the log, and applied on every
+    /// node.
     type Command: Serialize + DeserializeOwned + Send;
     /// The result of a command. It must be the same on all nodes.
     type Reply: Serialize + DeserializeOwned + Send;
-    /// A question about the state.
+    /// A read-only request. Queries are not written to the log.
     type Query: Serialize + DeserializeOwned + Send;
     /// The result of a query.
     type Answer: Serialize + DeserializeOwned + Send;
 
-    /// The version of this program, from 1. A cluster moves to a version as soon as all its members
-    /// run it. From then on, older programs refuse to take part.
+    /// The version of the application, for rolling upgrades, starting at 1. The cluster switches to
+    /// a version as soon as all its members run it. From then on, programs with a lower version
+    /// refuse to run in the cluster.
     const VERSION: u32 = 1;
 
-    /// Whether equal states have equal digests in all builds and versions. If so, a node that
-    /// differs from the majority stops serving and heals. Otherwise it only warns.
-    /// The default [digest](MemoryMachine::digest) changes with each new field, so write your own.
+    /// Whether equal states have equal digests (checksums of the state) in all builds and versions
+    /// of the application.
+    ///
+    /// If `true`, a node whose digest differs from the majority's stops serving, and replaces its
+    /// data with a copy from the cluster. If `false`, a mismatch only raises a warning. The default
+    /// [digest](MemoryMachine::digest) changes whenever the state gains a field, so implement your
+    /// own before you enable this.
     const STABLE_DIGEST: bool = false;
 
-    /// Returns the first version that understands all of a command. The command is refused until
-    /// the cluster has reached that version.
+    /// Returns the lowest application [`VERSION`](Self::VERSION) that fully understands the given
+    /// command. Proposing the command fails until the cluster has reached that version.
     fn version_of(_: &Self::Command) -> u32 {
         1
     }
 }
 
-/// The [`Application`] of a [`StateMachine`], which gets and returns bytes as they are.
+/// Marker type that serves as the [`Application`] of a byte-level [`StateMachine`]. Commands,
+/// replies, queries and answers are raw bytes, and are passed through without encoding.
 #[derive(Debug)]
 #[non_exhaustive]
 pub enum Untyped {}
@@ -136,12 +145,13 @@ impl Application for Untyped {
 
 /// # Starting a node
 impl Node {
-    /// Prepares a node whose state is in memory. This is the usual way to start one: set at least
-    /// its [`address`](Builder::address) and [`data`](Builder::data), and call
-    /// [`start`](Builder::start).
+    /// Returns a builder for a node whose state machine is kept in memory. This is the usual way to
+    /// start a node: set at least its [`address`](Builder::address) and [`data`](Builder::data)
+    /// directory, and call [`start`](Builder::start).
     ///
-    /// `factory` returns the state before the first command, the same on all nodes. Data directories
-    /// and backups record the `application`'s name, so that no other one opens them.
+    /// `factory` must return the initial state, which must be the same on all nodes. `application`
+    /// is a name that is recorded in data directories and backups, so that a different application
+    /// cannot open them.
     pub fn builder<M: MemoryMachine>(
         application: &str,
         mut factory: impl FnMut() -> M + Send + 'static,
@@ -149,14 +159,15 @@ impl Node {
         Builder::new(application, move || InMemory::new(factory(), Host::node()))
     }
 
-    /// Like [`Node::builder`], for a state on disk, inside the data directory.
+    /// Like [`Node::builder`], but for a [`DiskMachine`], which keeps its state in files inside the
+    /// node's data directory.
     pub fn builder_on_disk<M: DiskMachine>(application: &str) -> Builder<M> {
         Node::builder_on_disk_with(application, M::open, M::import)
     }
 
-    /// Like [`Node::builder_on_disk`], for a machine that needs settings, such as a cache size or a
-    /// key. The node calls these functions in place of [`DiskMachine::open`] and
-    /// [`DiskMachine::import`].
+    /// Like [`Node::builder_on_disk`], but for a state machine that needs settings to be opened,
+    /// such as a cache size or a key. The node calls `open` and `import` instead of
+    /// [`DiskMachine::open`] and [`DiskMachine::import`].
     pub fn builder_on_disk_with<M: DiskMachine>(
         application: &str,
         open: impl Fn(&Path) -> io::Result<M> + Send + Sync + 'static,
@@ -165,7 +176,8 @@ impl Node {
         Builder::new(application, disk::factory(open, import, Host::node))
     }
 
-    /// Like [`Node::builder`], for a machine with an encoding and snapshots of its own.
+    /// Like [`Node::builder`], but for a [`StateMachine`] that works on raw bytes, and implements
+    /// its own encoding and snapshots.
     pub fn builder_of_bytes<M: StateMachine + 'static>(
         application: &str,
         factory: impl FnMut() -> M + Send + 'static,

@@ -1,13 +1,13 @@
-//! Replicated objects that are ready to use: [`Counter`], [`Map`], [`Set`], [`List`], [`Queue`] and
-//! [`Lock`].
+//! Ready-made replicated data structures, called objects: [`Counter`], [`Map`], [`Set`], [`List`],
+//! [`Queue`] and [`Lock`].
 //!
-//! Start every node with `Node::builder_of_bytes("name", Objects::default)`, make [`Batteries`] from
-//! its handle, and ask them for an object by its name:
+//! Start every node with `Node::builder_of_bytes("name", Objects::default)`, create a [`Batteries`]
+//! client from its handle, and look up objects by name:
 //! `Batteries::with_handle(&node).counter("visits").add(1).await?`.
 //!
-//! Writes take effect exactly once, also when the leader changes, and reads are linearizable. Every
-//! call can fail with an [`Error`], which says whether it had an effect. `docs/batteries.md` has an
-//! example of each kind of object.
+//! Writes take effect exactly once, even across leader changes, and reads are linearizable. Every
+//! call can fail with an [`Error`], which says whether the call had an effect. `docs/batteries.md`
+//! has an example of each kind of object.
 
 mod client;
 mod counter;

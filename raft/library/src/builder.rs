@@ -1,4 +1,5 @@
-//! The settings of a node. They are the keys of `raft serve`, and `config` checks them.
+//! The builder that configures and starts a node. Its settings map to the configuration keys of
+//! `raft serve`, and are validated by the `config` crate.
 
 use std::fmt;
 use std::marker::PhantomData;
@@ -17,16 +18,17 @@ use crate::{Application, Error, Handle, StateMachine, Untyped};
 
 type Starting = Pin<Box<dyn Future<Output = Result<Running, Error>> + Send>>;
 
-/// The settings of a node, from [`Node::builder`](crate::Node::builder).
+/// Configures and starts a node. Created by [`Node::builder`](crate::Node::builder).
 ///
-/// It needs an [`address`](Self::address) and a [`data`](Self::data) directory, and for a cluster
-/// the [`members`](Self::members). [`start`](Self::start) checks all values.
+/// An [`address`](Self::address) and a [`data`](Self::data) directory are required, and a
+/// multi-node cluster also needs [`members`](Self::members). [`start`](Self::start) validates all
+/// settings.
 ///
 /// # Security
 ///
-/// Whoever reaches an unprotected port can read and change all data. So a node that listens beyond
-/// loopback needs `secret` or `certificates`, which come with the Cargo feature `tls`, or else
-/// [`insecure`](Self::insecure).
+/// Anyone who can connect to an unprotected port can read and change all data. A node that listens
+/// on a non-loopback address therefore requires `secret` or `certificates` (Cargo feature `tls`),
+/// or an explicit opt-out with [`insecure`](Self::insecure).
 #[must_use]
 pub struct Builder<A> {
     application: String,
@@ -60,16 +62,20 @@ impl<A: Application> Builder<A> {
         }
     }
 
-    /// Sets this node's entry among the members, `HOST:PORT`. Tools such as `raft status` use that
-    /// port, and replication uses the port + 10000.
+    /// Sets this node's address, `HOST:PORT`, as it appears in the list of
+    /// [`members`](Self::members). `PORT` is the administrative port, used by tools such as
+    /// `raft status`. Replication between nodes uses `PORT` + 10000.
     pub fn address(mut self, address: impl Into<String>) -> Self {
         self.sources.address = Some(address.into());
         self
     }
 
-    /// Sets the addresses of all nodes, this one included, each as `HOST:PORT` or `NAME=HOST:PORT`.
-    /// If all have empty directories, they bootstrap a cluster. If the others have one, an empty
-    /// node joins it. Without members, the node runs alone, and lets nobody join.
+    /// Sets the addresses of all nodes, including this one, each as `HOST:PORT` or
+    /// `NAME=HOST:PORT`.
+    ///
+    /// If all nodes have empty data directories, they bootstrap a new cluster. If the others
+    /// already form a cluster, a node with an empty directory joins it. If no members are set, the
+    /// node runs as a single-node cluster that no other node can join.
     pub fn members(mut self, members: impl IntoIterator<Item = impl AsRef<str>>) -> Self {
         self.sources.members = Some(strings(members));
         self
@@ -81,59 +87,67 @@ impl<A: Application> Builder<A> {
         self
     }
 
-    /// Bootstraps a new cluster that begins with a [backup](Handle::backup) of this application.
-    /// Every listed member needs an empty data directory, this call and the same backup. The new
-    /// cluster has another id, so nodes of the old one cannot join it.
+    /// Bootstraps a new cluster from a [backup](Handle::backup) file of this application. Every
+    /// listed member must start with an empty data directory, and call this method with the same
+    /// backup. The new cluster gets a new id, so nodes of the old cluster cannot join it.
     ///
-    /// The call may stay in the program: a node that restarts keeps its data, and one that has lost
-    /// its directory gets the present data from the others. The file is needed only while the
-    /// directory is empty.
+    /// It is safe to leave this call in the program: a node that restarts keeps its data, and a
+    /// node that has lost its directory gets the current data from its peers. The backup file is
+    /// needed only while the data directory is empty.
     pub fn restore(mut self, backup: impl Into<PathBuf>) -> Self {
         self.source = Some(Source::Backup(backup.into()));
         self
     }
 
-    /// Like [`restore`](Self::restore), from the data directory of a stopped node, also one of
-    /// `Node::start`, for a cluster that has lost its majority for good. The directory is only read.
-    /// Its whole log is applied, including commands that were never acknowledged; commands that only
-    /// other nodes had are lost.
+    /// Bootstraps a new cluster from the data directory of a stopped node, to recover from the
+    /// permanent loss of a majority. Otherwise works like [`restore`](Self::restore).
+    ///
+    /// `directory` is not modified, and may also come from the older API, `Node::start`. Its whole
+    /// log is applied, including commands that were never acknowledged. Commands that only other
+    /// nodes had stored are lost.
     pub fn recover(mut self, directory: impl Into<PathBuf>) -> Self {
         self.source = Some(Source::Survivor(directory.into()));
         self
     }
 
-    /// Keeps a new node from asking a running cluster to make it a voter. It waits for
-    /// [`Handle::add_learner`], [`Handle::add_member`] or `raft member add`.
+    /// Disables automatic joining: a new node does not ask the running cluster to add it as a
+    /// voter, but waits to be added by [`Handle::add_learner`], [`Handle::add_member`] or
+    /// `raft member add`.
     pub fn wait_to_be_added(mut self) -> Self {
         self.waits_to_be_added = true;
         self
     }
 
-    /// Sets where the administrative port listens, as behind a port mapping. By default, that is
-    /// every interface, unless the node's address is a loopback address.
+    /// Sets the local address to which the administrative port binds, for example behind a port
+    /// mapping. By default, the node listens on all interfaces, unless its
+    /// [`address`](Self::address) is a loopback address.
     pub fn listen(self, address: impl Into<String>) -> Self {
         self.with("listen", "client.listen", address.into())
     }
 
-    /// Like [`listen`](Self::listen), for replication.
+    /// Sets the local address to which the replication (peer) port binds, as
+    /// [`listen`](Self::listen) does for the administrative port.
     pub fn peer_listen(self, address: impl Into<String>) -> Self {
         self.with("peer_listen", "peer.listen", address.into())
     }
 
-    /// Sets the secret that authenticates nodes and tools, and encrypts their traffic: at least 20
-    /// characters, the same on all nodes.
+    /// Sets the shared secret that authenticates nodes and tools, and encrypts their traffic. It
+    /// must have at least 20 characters, and be the same on all nodes.
     #[cfg(feature = "tls")]
     pub fn secret(self, secret: impl Into<String>) -> Self {
         self.with("secret", "cluster.secret", secret.into())
     }
 
-    /// Accepts another secret during a rotation. `"none"` accepts nodes without one.
+    /// Sets a second shared secret that the node also accepts, for use while rotating the
+    /// [`secret`](Self::secret). The value `"none"` accepts nodes that have no secret.
     #[cfg(feature = "tls")]
     pub fn second_secret(self, secret: impl Into<String>) -> Self {
         self.with("second_secret", "cluster.second_secret", secret.into())
     }
 
-    /// Requires mutual TLS at both ports, with these PEM files. They are reloaded when they change.
+    /// Requires mutual TLS on the administrative and replication ports. The arguments are the PEM
+    /// files of this node's certificate, its private key, and the CA certificate. The files are
+    /// reloaded when they change.
     #[cfg(feature = "tls")]
     pub fn certificates(
         self,
@@ -149,8 +163,8 @@ impl<A: Application> Builder<A> {
             .with("certificates", "tls.client_certificates", true)
     }
 
-    /// Allows the node to listen beyond loopback without a secret or certificates. Whoever reaches
-    /// its ports can then read and change all data.
+    /// Allows the node to listen on a non-loopback address without a secret or certificates. Anyone
+    /// who can connect to its ports can then read and change all data.
     pub fn insecure(mut self) -> Self {
         self.sources.is_insecure = true;
         self
@@ -162,99 +176,112 @@ impl<A: Application> Builder<A> {
         self.with("http", "http.listen", address.into())
     }
 
-    /// Replicates by ZeroMQ's protocol, as `Node::start` does, instead of plain TCP. All nodes must
-    /// use the same.
+    /// Uses the ZeroMQ protocol for replication instead of plain TCP, as `Node::start` does. All
+    /// nodes must use the same transport.
     #[cfg(feature = "zeromq")]
     pub fn zeromq(self) -> Self {
         self.with("zeromq", "peer.transport", "zeromq")
     }
 
-    /// Sets the priority; the up-to-date voter with the highest one leads. Default: 0.
+    /// Sets this node's leadership priority. The up-to-date voter with the highest priority becomes
+    /// the leader. Default: 0.
     pub fn priority(self, priority: u64) -> Self {
         self.with("priority", "node.priority", priority)
     }
 
-    /// Makes this node a witness, which votes and keeps recent commands, but has no state machine and
-    /// never leads. It needs two or four other members, and refuses all commands and queries.
+    /// Makes this node a witness: a voter that stores recent commands, but has no state machine and
+    /// never becomes the leader. A witness needs two or four other members, and rejects all
+    /// commands and queries.
     pub fn witness(self) -> Self {
         self.with("witness", "node.witness", true)
     }
 
-    /// Makes this node join as a standby: a copy at a second site that never votes, and that the
-    /// cluster never waits for. See [`Handle::take_over`](crate::Handle::take_over).
+    /// Makes this node join as a standby: a non-voting replica at a second site, which the cluster
+    /// never waits for. [`Handle::take_over`](crate::Handle::take_over) makes the standbys the
+    /// voters.
     pub fn standby(self) -> Self {
         self.with("standby", "node.standby", true)
     }
 
-    /// Lets the leader answer linearizable queries by itself for this long after a majority has
-    /// answered it: at most 100 ms, and zero for never. This relies on the rates of the clocks. The
-    /// node sets it for the whole cluster whenever it leads.
+    /// Sets the duration of the leader's read lease. For this long after a majority has confirmed
+    /// its leadership, the leader serves linearizable queries without contacting the other nodes.
+    /// Must be whole milliseconds and at most 100 ms; zero disables leases.
+    ///
+    /// Leases are safe only if the nodes' clocks run at nearly the same rate. The setting is
+    /// cluster-wide: this node applies it whenever it is the leader.
     pub fn lease(mut self, lease: Duration) -> Self {
         self.lease = Some(lease);
         self
     }
 
-    /// Sets the time within which a command or query is answered. Default: 2.5 s.
+    /// Sets how long a command or query may wait for its reply before it fails with a timeout.
+    /// Default: 2.5 s.
     pub fn timeout(self, timeout: Duration) -> Self {
         self.with("timeout", "client.timeout", format_args!("{timeout:?}"))
     }
 
-    /// Sets the interval of a leader's heartbeats. Default: 50 ms.
+    /// Sets the interval between the leader's heartbeats. Default: 50 ms.
     pub fn heartbeat(self, interval: Duration) -> Self {
         self.with("heartbeat", "raft.heartbeat", format_args!("{interval:?}"))
     }
 
-    /// Sets the election timeout, of at least two heartbeats. Default: 300 ms.
+    /// Sets the election timeout, which must be at least two heartbeat intervals. Default: 300 ms.
     pub fn election(self, timeout: Duration) -> Self {
         self.with("election", "raft.election", format_args!("{timeout:?}"))
     }
 
-    /// Sets by how many bytes the log grows at least between snapshots. Default: 16 MiB, or less
-    /// with little memory.
+    /// Sets the minimum number of bytes by which the log must grow before the node takes another
+    /// snapshot. Default: 16 MiB, or less if the node has little memory.
     pub fn snapshot_after(self, bytes: u64) -> Self {
         self.with("snapshot_after", "storage.snapshot", bytes)
     }
 
-    /// Sets how often replicas are compared and files are scrubbed; zero for never. Default: 10 min.
+    /// Sets how often the nodes check for corruption, by comparing the digests of their states and
+    /// scrubbing their files. Zero disables these checks. Default: 10 min.
     pub fn verify_every(self, interval: Duration) -> Self {
         self.with("verify_every", "storage.verify", format_args!("{}us", interval.as_micros()))
     }
 
-    /// Sets the memory to which the node fits its buffers and its log, in bytes. Default: the lowest
-    /// of cgroup, `ulimit` and RAM. It does not limit the state machine.
+    /// Sets the memory budget, in bytes, from which the node derives the sizes of its buffers and
+    /// its log. It does not limit the state machine. Default: the lowest of the cgroup limit, the
+    /// `ulimit` and the physical RAM.
     pub fn memory(self, bytes: u64) -> Self {
         self.with("memory", "node.memory", bytes)
     }
 
-    /// Sets any key of `raft serve` that is not about Redis or logging, such as
-    /// `set("storage.snapshot_rate", "50MiB")`.
+    /// Sets a `raft serve` configuration key by name, such as
+    /// `set("storage.snapshot_rate", "50MiB")`. All keys are supported except those for Redis and
+    /// logging.
     pub fn set(self, key: &str, value: impl fmt::Display) -> Self {
         self.with("set", key, value)
     }
 
-    /// Reads a configuration file of `raft serve`. Setters and variables take precedence.
+    /// Reads settings from a configuration file in the format of `raft serve`. The builder's
+    /// setters and [environment variables](Self::environment) take precedence over the file.
     #[cfg(feature = "config")]
     pub fn config_file(mut self, file: impl Into<PathBuf>) -> Self {
         self.sources.file = Some(file.into());
         self
     }
 
-    /// Reads the `RAFT_*` variables of `raft serve`. Setters take precedence.
+    /// Reads settings from the `RAFT_*` environment variables, as `raft serve` does. The builder's
+    /// setters take precedence over the variables.
     #[cfg(feature = "config")]
     pub fn environment(mut self) -> Self {
         self.sources.reads_environment = true;
         self
     }
 
-    /// Starts the node, on threads of its own. This does not wait for a cluster;
-    /// [`Handle::ready`] does. The log line `ready` only says that the node has started.
+    /// Starts the node on its own threads, and returns its handle. This does not wait until the
+    /// node is part of a cluster; use [`Handle::ready`] for that. The log line `ready` only means
+    /// that the node has started.
     ///
-    /// It does wait for a node of this process that is still stopping in the
-    /// same directory or at the same ports. Relative paths are resolved now.
+    /// If another node in this process is still shutting down and uses the same directory or ports,
+    /// this waits for it to stop. Relative paths are resolved during this call.
     ///
     /// # Errors
-    /// If a setting is wrong, a port is taken, or the directory is unusable, in use, or belongs to
-    /// another node or application. [`Handle::ended`] reports later failures.
+    /// Fails if a setting is invalid, a port is in use, or the data directory is unusable, in use,
+    /// or belongs to another node or application. [`Handle::ended`] reports later failures.
     pub async fn start(self) -> Result<Handle<A>, Error> {
         let embedded = self.configure()?;
         Ok(Handle::new((self.launch)(embedded).await?))
@@ -293,10 +320,12 @@ impl<A: Application> Builder<A> {
 }
 
 impl Builder<Untyped> {
-    /// Continues the cluster that `Node::start` has created with these
-    /// [`Config::members`](crate::Config::members). Every node of that cluster needs this call, also
-    /// one that joins later. These members keep their ports for replication, and answer tools at
-    /// the port + 10000 (− 10000 above 55535).
+    /// Migrates a cluster that was created with the older API, `Node::start`, to the builder.
+    /// `members` must be that cluster's original [`Config::members`](crate::Config::members).
+    ///
+    /// Every node of the cluster must make this call, including nodes that join later. The original
+    /// members keep their ports for replication. Their administrative port is that port + 10000, or
+    /// that port − 10000 if it is above 55535.
     pub fn migrate_from(mut self, members: impl IntoIterator<Item = impl AsRef<str>>) -> Self {
         self.sources.first_members = Some(strings(members));
         self

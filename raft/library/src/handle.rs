@@ -1,4 +1,4 @@
-//! The handle of a node that the builder has started.
+//! The handle through which an application uses a node that was started with the builder.
 
 mod admin;
 mod events;
@@ -27,7 +27,9 @@ use crate::{
     Application, Consistency, Error, ErrorKind, Leadership, ProposeError, Snapshot, Status,
 };
 
-/// A running node. A handle works on any async runtime, and stays valid while its node heals.
+/// A handle to a running node, used to propose commands, run queries and administer the cluster. It
+/// works on any async runtime, and stays valid while the node heals (replaces corrupted data with a
+/// copy from the cluster).
 ///
 /// | to | call |
 /// |---|---|
@@ -39,25 +41,27 @@ use crate::{
 /// | administer the cluster | [`snapshot`](Self::snapshot), [`backup`](Self::backup), [`add_member`](Self::add_member), [`remove_member`](Self::remove_member) |
 /// | stop the node, or learn of its failure | [`shutdown`](Self::shutdown), [`ended`](Self::ended) |
 ///
-/// Clones share the node. Dropping the last one stops it in the background; await
-/// [`shutdown`](Self::shutdown) before the process exits or the directory is touched.
+/// Clones refer to the same node. Dropping the last clone stops the node in the background, so
+/// await [`shutdown`](Self::shutdown) before you exit the process or touch the data directory.
 ///
-/// Every future may be dropped at any point. That cancels nothing which was sent: a command may still
-/// be applied.
+/// Any future returned by a handle may be dropped at any point. Dropping it does not cancel a
+/// request that was already sent, so a command may still be applied.
 pub struct Handle<A> {
     pub(crate) running: Running,
     application: PhantomData<fn() -> A>,
 }
 
-/// The result of [`Handle::read_barrier`].
+/// Returned by [`Handle::read_barrier`] once the node has caught up. Tells where to read the files
+/// of an on-disk state machine.
 #[derive(Clone, Debug)]
 pub struct Barrier {
     directory: Option<PathBuf>,
 }
 
 impl Barrier {
-    /// Returns the directory of a [`DiskMachine`](crate::DiskMachine). It changes when the node gets
-    /// a snapshot, so reopen connections to any other.
+    /// Returns the directory that currently holds the [`DiskMachine`](crate::DiskMachine)'s files,
+    /// or `None` for an in-memory state machine. The directory changes when the node installs a
+    /// snapshot, so reopen any connections that you have to a different directory.
     pub fn directory(&self) -> Option<&Path> {
         self.directory.as_deref()
     }
@@ -76,13 +80,14 @@ impl<A> fmt::Debug for Handle<A> {
 }
 
 impl<A: Application> Handle<A> {
-    /// Applies a command once a majority has stored it, and returns the reply. Works on any node.
-    /// Concurrent commands may share a log entry, so tell them apart by
-    /// [`At::revision`](crate::At::revision).
+    /// Proposes a command, waits until a majority has stored it and it has been applied, and
+    /// returns the reply. Works on any node, not only the leader. Concurrent commands may be
+    /// batched into one log entry, so identify a command by [`At::revision`](crate::At::revision),
+    /// not by its log index.
     ///
     /// # Errors
-    /// See [`ProposeError`], above all [`ProposeError::Unknown`]. In a [`session`](Self::session),
-    /// the outcome can be found out.
+    /// See [`ProposeError`]. In particular, after [`ProposeError::Unknown`] the command may or may
+    /// not have been applied. Use a [`session`](Self::session) if you need to find out.
     pub async fn propose(&self, command: A::Command) -> Result<A::Reply, ProposeError> {
         self.propose_at(command, Placement::Anywhere).await
     }
@@ -103,8 +108,9 @@ impl<A: Application> Handle<A> {
         }
     }
 
-    /// Asks the state machine a question. A typed machine answers on this node, so the answer is that
-    /// of this version of your program. A linearizable query waits until the node has caught up.
+    /// Runs a read-only query against the state machine. A linearizable query first waits until the
+    /// node has caught up. A typed state machine always answers on this node, so during a rolling
+    /// upgrade the answer comes from this node's version of your program.
     ///
     /// # Errors
     /// See [`ProposeError`]; never [`ProposeError::Unknown`].
@@ -179,12 +185,13 @@ impl<A> Handle<A> {
         Route::Runtime(self.running.clone(), placement)
     }
 
-    /// Waits until this node has applied every command that any node had answered before the call.
-    /// Afterwards, local reads are linearizable: stale queries, or connections of your own to a
-    /// [`DiskMachine`](crate::DiskMachine).
+    /// Waits until this node has applied every command that any node had acknowledged before the
+    /// call. Local reads made afterwards are linearizable, whether they are
+    /// [stale](Consistency::Stale) queries or use your own connections to a
+    /// [`DiskMachine`](crate::DiskMachine)'s database.
     ///
     /// # Errors
-    /// If there is no leader, or this node does not catch up in time.
+    /// Fails if there is no leader, or if this node does not catch up before the timeout.
     pub async fn read_barrier(&self) -> Result<Barrier, ProposeError> {
         Ok(Barrier { directory: self.caught_up().await?.published().machine_directory() })
     }
@@ -203,55 +210,62 @@ impl<A> Handle<A> {
     /// Waits, without a time limit, until the node is a member of a cluster and has caught up.
     ///
     /// # Errors
-    /// If the node ends before that, as when it was [removed](ErrorKind::Removed).
+    /// Fails if the node stops first, for example because it was [removed](ErrorKind::Removed) from
+    /// the cluster.
     pub async fn ready(&self) -> Result<(), Error> {
         self.running.ready().await
     }
 
-    /// Returns the node's view of itself and its peers; `None` while it has no cluster or heals, and
-    /// after its end.
+    /// Returns the node's current status, including what it knows about its peers. Returns `None`
+    /// before the node is part of a cluster, while it is replacing corrupted data, and after it has
+    /// stopped.
     pub fn status(&self) -> Option<Status> {
         Some(self.mailbox()?.published().status())
     }
 
     /// Returns a receiver that is notified when the node's role, its term or its leader changes.
-    /// [`members`](Self::members) has the leader's address. While there is no [`status`](Self::status),
-    /// the node is a follower without a leader. The channel closes when the node has ended.
+    /// Use [`members`](Self::members) to look up the leader's address. While
+    /// [`status`](Self::status) returns `None`, the node is reported as a follower without a
+    /// leader. The channel closes when the node has stopped.
     pub fn watch_role(&self) -> watch::Receiver<Leadership> {
         self.running.leadership()
     }
 
-    /// Returns the [version](Application::VERSION) that the cluster has reached, as far as this node
-    /// has applied the log; `None` while there is no [`status`](Self::status).
+    /// Returns the cluster's current [application version](Application::VERSION), according to the
+    /// log entries that this node has applied. Returns `None` whenever [`status`](Self::status)
+    /// does.
     pub fn version(&self) -> Option<u32> {
         Some(self.mailbox()?.published().versions().applied)
     }
 
-    /// Takes a snapshot, or a checkpoint of a machine on disk, and waits until it is complete. The
-    /// node also does so by itself as its log grows.
+    /// Takes a snapshot (for an on-disk state machine, a checkpoint), and waits until it is
+    /// complete. The node also does this automatically as its log grows.
     ///
     /// # Errors
-    /// If nothing was applied yet, the snapshot fails, or the node stops.
+    /// Fails if nothing has been applied yet, the snapshot cannot be taken, or the node stops.
     pub async fn snapshot(&self) -> Result<Snapshot, Error> {
         let node =
             self.running.node().await.ok_or_else(|| Error::new("the node is not running"))?;
         node.checkpoint().await.map_err(Error::new)
     }
 
-    /// Waits until the node has ended. It has then given up its role, and all calls fail.
+    /// Waits until the node has stopped, by a shutdown or a failure. A stopped node has given up
+    /// its role in the cluster, and fails all calls.
     ///
     /// # Errors
-    /// The reason, unless it was shut down: for example a failed disk, a panic of the machine, or
-    /// one of the [`ErrorKind`]s.
+    /// Returns the cause if the node stopped for any reason other than a shutdown: for example a
+    /// disk failure, a panic in the state machine, or one of the [`ErrorKind`]s.
     pub async fn ended(&self) -> Result<(), Error> {
         self.running.ended().await
     }
 
-    /// Transfers the leadership, finishes the work in progress, and stops the node for all clones.
-    /// Afterwards its threads have ended, and its ports and files are closed.
+    /// Shuts the node down gracefully, for all clones of this handle: transfers leadership if the
+    /// node is the leader, finishes the work in progress, and stops. When this returns, the node's
+    /// threads have exited, and its ports and files are closed.
     ///
     /// # Errors
-    /// If the node has failed, now or before. A removal is no failure.
+    /// Returns an error if the node failed before or during the shutdown. Having been removed from
+    /// the cluster does not count as a failure.
     pub async fn shutdown(&self) -> Result<(), Error> {
         self.running.stop();
         match self.ended().await {

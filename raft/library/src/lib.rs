@@ -1,5 +1,5 @@
-//! Replicates a state machine of your own by Raft. The log, the network, snapshots and operations are
-//! included.
+//! Replicates your own state machine with Raft. The log, networking, snapshots and operational
+//! tooling are included.
 //!
 //! Depend on it under the name `raft`, with the path of this package in your checkout:
 //!
@@ -40,7 +40,7 @@ pub mod consensus {
     pub use messages::{Level, LogIndex, LogPosition, LogTime, NodeId, Term};
 }
 
-/// Further types for a [`DiskMachine`].
+/// Supporting types for implementing and reading a [`DiskMachine`].
 pub mod disk {
     pub use servers::machine::disk::{Note, SyncJob};
 
@@ -52,8 +52,8 @@ pub mod events {
     pub use crate::handle::{Event, Events, Leader};
 }
 
-/// What a node reports: its [status](Handle::status), its [members](Handle::members), and why it has
-/// [ended](Handle::ended).
+/// Types for monitoring a node: its [status](Handle::status), the cluster's
+/// [members](Handle::members), and why it has [stopped](Handle::ended).
 pub mod monitoring {
     pub use runtime::ErrorKind;
     pub use servers::group::api::{
@@ -65,7 +65,7 @@ pub mod monitoring {
     pub use crate::handle::Member;
 }
 
-/// State machines on bytes, with an encoding and snapshots of their own.
+/// State machines that work on raw bytes, and implement their own encoding and snapshots.
 ///
 /// Implement [`StateMachine`], and start it with [`Node::builder_of_bytes`].
 pub mod untyped {

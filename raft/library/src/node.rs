@@ -1,7 +1,9 @@
-//! The older API, `Node::start`: a [`StateMachine`] on bytes, with fixed members.
+//! The older API, `Node::start`, which runs a [`StateMachine`] on raw bytes with a fixed
+//! membership.
 //!
-//! It has no security, healing or tools. New programs use [`Node::builder`], and existing clusters can
-//! [move to it](crate::Builder::migrate_from).
+//! It has no authentication or encryption, does not repair corrupted data automatically, and does
+//! not work with the command-line tools. New programs should use [`Node::builder`], and existing
+//! clusters can [migrate to it](crate::Builder::migrate_from).
 
 use std::path::PathBuf;
 use std::time::Duration;
@@ -32,31 +34,34 @@ pub use servers::group::api::NoSnapshot;
 pub use servers::node::start::StartError;
 pub use servers::storage::WalError;
 
-/// Maximum size of a command or query in bytes; well below that of a frame between nodes.
+/// Maximum size of an encoded command or query, in bytes. It is well below the maximum size of a
+/// network frame between nodes.
 pub const MAX_COMMAND: usize = 4 << 20;
 
-/// Configuration of a node of `Node::start`. The builder has [setters](crate::Builder) instead.
+/// Node configuration for the older API, `Node::start`. With [`Node::builder`], use the
+/// [setters of the builder](crate::Builder) instead.
 #[derive(Clone, Debug)]
 pub struct Config {
-    /// This node's address for its peers, `host:port`; one of `members`.
+    /// The `host:port` address at which this node listens for its peers. Must be one of `members`.
     pub listen: String,
-    /// The addresses of all nodes of the cluster, in any order, the same on every node. The cluster
-    /// and its nodes are identified by these addresses alone, so a data directory that was emptied
-    /// is taken for that of a new cluster.
+    /// The addresses of all nodes in the cluster, in any order. Every node must list the same ones.
+    /// These addresses alone identify the cluster and its nodes, so a node cannot distinguish a
+    /// wiped data directory from the first start of a new cluster.
     pub members: Vec<String>,
     /// This node's data directory, created if missing. No other process may use it.
     pub data: PathBuf,
-    /// Maximum time until a command or query is answered.
+    /// How long a command or query may wait for its reply before it fails with a timeout.
     pub timeout: Duration,
-    /// Interval of a leader's heartbeats.
+    /// The interval between the leader's heartbeats.
     pub heartbeat: Duration,
-    /// Minimum time without a leader after which an election begins. The actual time is random, up
-    /// to one and a half times this.
+    /// The election timeout: how long a node waits without hearing from a leader before it starts
+    /// an election. The actual timeout is randomized, between this value and 1.5 times this value.
     pub election: Duration,
 }
 
 impl Config {
-    /// Configuration of the node at `listen`, with the default times: 2.5 s, 50 ms, 300 ms.
+    /// Creates the configuration for the node at `listen`, with the default request timeout
+    /// (2.5 s), heartbeat interval (50 ms) and election timeout (300 ms).
     pub fn new(
         listen: impl Into<String>,
         members: impl IntoIterator<Item = impl Into<String>>,
@@ -82,16 +87,16 @@ pub struct Applied {
     pub position: Option<LogPosition>,
 }
 
-/// Consistency of a query.
+/// The consistency level of a query: linearizable, or local and possibly stale.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub enum Consistency {
-    /// The reply reflects every command that any node had answered before the query was sent.
+    /// The reply reflects every command that any node had acknowledged before the query was sent.
     Linearizable,
-    /// The node replies at once from its own state, however old that is.
+    /// The node replies immediately from its local state, which may be arbitrarily out of date.
     Stale,
 }
 
-/// Reason why a command or query got no reply.
+/// The error returned when a command or query fails or gets no reply.
 ///
 /// | error | was the command applied? | what to do |
 /// |---|---|---|
@@ -106,43 +111,47 @@ pub enum ProposeError {
     /// The command was not applied and never will be, so it is safe to repeat. Contains the reason,
     /// such as no leader in time or too many waiting commands.
     NotApplied(String),
-    /// The command may have been applied, or may still be, at this position if it is known. Never
-    /// returned for a query.
+    /// The outcome is unknown: the command may have been applied, or may still be applied later.
+    /// Contains the command's log position, if known. Never returned for a query.
     Unknown(Option<LogPosition>),
-    /// A session's command may have been applied, or may still be. [`Session::outcome`] finds out.
+    /// The outcome of a command proposed in a session is not known yet: it may have been applied,
+    /// or may still be applied later. Call [`Session::outcome`] to find out.
     Unresolved {
         /// The session's id.
         session: u64,
-        /// The command's number in the session.
+        /// The command's sequence number in the session.
         number: u64,
     },
-    /// A session's command was applied once, but its reply was lost and was too long to be
-    /// remembered.
+    /// A command proposed in a session was applied exactly once, but its reply is unavailable: the
+    /// original was lost, and it was too large (over 4 KiB) for the session to cache.
     AnswerNotKept,
-    /// The command or query has this size, which exceeds [`MAX_COMMAND`].
+    /// The command or query was rejected because it is larger than [`MAX_COMMAND`]. Contains its
+    /// size in bytes.
     Refused(usize),
     /// The node has stopped; the command was not applied.
     Stopped,
-    /// The command, the query or its answer would not arrive as it was sent or is nested too deeply,
-    /// or a version or a session's number is impossible. Nothing was applied, and repeating the call
+    /// The request is invalid; contains the reason. Either the command, query or answer does not
+    /// survive a serialization round trip unchanged or is nested too deeply, or an application
+    /// version or a session's sequence number is out of range. Nothing was applied, and retrying
     /// does not help.
     Invalid(String),
-    /// The command was applied, but its reply cannot be serialized or read, or comes from another
-    /// version of the application and lacks a field.
+    /// The command was applied, but its reply could not be serialized or deserialized, or was
+    /// produced by another version of the application and lacks a field. Contains the reason.
     UnreadableReply(String),
-    /// The session has ended, and this call has applied nothing. Open another one.
+    /// The session has expired or was closed, and this call applied nothing. Open a new session.
     SessionEnded,
-    /// The node has ended because it was [removed](crate::ErrorKind::Removed); the command was not
-    /// applied.
+    /// The node has stopped because it was [removed](crate::ErrorKind::Removed) from the cluster.
+    /// The command was not applied.
     Removed,
-    /// The node has ended because its program is [too old](crate::ErrorKind::Outdated); the command was
-    /// not applied.
+    /// The node has stopped because its program version is [too old](crate::ErrorKind::Outdated)
+    /// for the cluster. The command was not applied.
     Outdated,
-    /// The node is a [witness](crate::Builder::witness), which refuses all commands and queries. Send
-    /// them to a data node; the message names these.
+    /// The node is a [witness](crate::Builder::witness): it votes but has no state machine, so it
+    /// rejects all commands and queries. Send them to one of the data nodes named in the message.
     Witness(String),
-    /// The term of a [`Leader`](crate::Leader) is over, so it fails all further commands. This one was
-    /// not applied.
+    /// The command was proposed through a [`Leader`](crate::Leader), but the node is no longer the
+    /// leader of that term. The command was not applied, and all further commands through the same
+    /// `Leader` fail too.
     Deposed,
 }
 
@@ -185,10 +194,10 @@ impl fmt::Display for ProposeError {
 
 impl std::error::Error for ProposeError {}
 
-/// The entry point: [`Node::builder`] prepares a node, which you then use through its
-/// [`Handle`](crate::Handle).
+/// The library's entry point: [`Node::builder`] configures and starts a node, which you then use
+/// through its [`Handle`](crate::Handle).
 ///
-/// Only the [older API](crate::node) has values of this type.
+/// Only the [older API](crate::node) creates values of this type.
 #[derive(Debug)]
 pub struct Node {
     inner: servers::node::start::RunningNode,
@@ -196,16 +205,16 @@ pub struct Node {
 
 /// # The older API
 ///
-/// New programs need none of these. Dropping such a node stops it and blocks meanwhile;
-/// [`shutdown`](Node::shutdown) does not block.
+/// New programs do not need these methods. Dropping a `Node` stops it, and blocks the thread until
+/// it has stopped; [`shutdown`](Node::shutdown) does not block.
 impl Node {
-    /// Starts a node that uses ZeroMQ; initializes the data directory if it is empty. Works on any
-    /// async runtime, since the node has threads of its own.
+    /// Starts a node that talks to its peers over ZeroMQ, and initializes the data directory if it
+    /// is empty. Works on any async runtime, since the node runs on its own threads.
     ///
     /// # Errors
-    /// If the data directory is damaged, in use or belongs to another node, or the node cannot
-    /// listen at its address. Also if the machine cannot restore the snapshot, or a setting cannot
-    /// work; settings that are only unwise are logged as warnings.
+    /// Fails if the data directory is corrupt, in use or belongs to another node, if the node
+    /// cannot listen at its address, if the state machine cannot restore the snapshot, or if a
+    /// setting is invalid. Settings that are valid but inadvisable are only logged as warnings.
     #[cfg(feature = "zeromq")]
     pub async fn start<M>(config: Config, machine: M) -> Result<Node, StartError>
     where
@@ -217,13 +226,13 @@ impl Node {
         Node::start_over(config, machine, zeromq::network(listen, peers)).await
     }
 
-    /// Starts a node that uses plain TCP, as all nodes of its cluster then must; otherwise like
-    /// `Node::start`.
+    /// Like `Node::start`, but the node talks to its peers over plain TCP. All nodes of a cluster
+    /// must use the same transport.
     ///
     /// # Errors
-    /// If the data directory is damaged, in use or belongs to another node, or the node cannot
-    /// listen at its address. Also if the machine cannot restore the snapshot, or a setting cannot
-    /// work; settings that are only unwise are logged as warnings.
+    /// Fails if the data directory is corrupt, in use or belongs to another node, if the node
+    /// cannot listen at its address, if the state machine cannot restore the snapshot, or if a
+    /// setting is invalid. Settings that are valid but inadvisable are only logged as warnings.
     pub async fn start_over_tcp<M>(config: Config, machine: M) -> Result<Node, StartError>
     where
         M: StateMachine + 'static,
@@ -269,14 +278,16 @@ impl Node {
     /// same order. Works on every node, also on one that does not lead.
     ///
     /// # Errors
-    /// See [`ProposeError`], above all [`ProposeError::Unknown`].
+    /// See [`ProposeError`]. In particular, after [`ProposeError::Unknown`] the command may or may
+    /// not have been applied.
     pub async fn propose(&self, command: impl Into<Bytes>) -> Result<Applied, ProposeError> {
         let operation = Operation::Command(command.into());
         let (reply, position) = self.route().submit(operation, false).await?;
         Ok(Applied { reply, position })
     }
 
-    /// Opens a session, whose commands take effect once even if they are sent several times.
+    /// Opens a client session, which deduplicates commands: each takes effect only once, even if it
+    /// is sent several times.
     ///
     /// # Errors
     /// See [`ProposeError`]; it is safe to try again after any of them.
@@ -284,13 +295,14 @@ impl Node {
         Session::open(self.route()).await
     }
 
-    /// Resumes a session that was opened through this or another node. `last` is the highest number
-    /// used in it: a command with a number that was used before gets the reply to the first one.
+    /// Resumes the session `id`, which may have been opened through any node. `last` must be the
+    /// highest sequence number used in the session so far. A command that reuses a sequence number
+    /// is treated as a duplicate, and gets the reply to the original command.
     pub fn resume_session(&self, id: u64, last: u64) -> Session {
         Session::resume(self.route(), id, last)
     }
 
-    /// Sends a query to the state machine.
+    /// Runs a read-only query against the state machine, at the given consistency level.
     ///
     /// # Errors
     /// See [`ProposeError`]; never [`ProposeError::Unknown`].
@@ -304,28 +316,33 @@ impl Node {
         Ok(self.route().submit(operation, stale).await?.0)
     }
 
-    /// Returns the node's view of itself and its peers.
+    /// Returns the node's current status, including what it knows about its peers.
     pub fn status(&self) -> Status {
         self.inner.status()
     }
 
-    /// Takes a snapshot of everything that the node has applied, unless there is one already, and
-    /// waits until it is complete. The node also takes snapshots by itself as the log grows.
+    /// Takes a snapshot of everything that the node has applied, unless an up-to-date one exists,
+    /// and waits until it is complete. The node also takes snapshots automatically as the log
+    /// grows.
     ///
     /// # Errors
-    /// If nothing was applied yet, the disk is full, the machine's chunks fail, or the node stops.
+    /// Fails if nothing has been applied yet, the disk is full, the state machine fails to produce
+    /// the snapshot's chunks, or the node stops.
     pub async fn snapshot(&self) -> Result<Snapshot, NoSnapshot> {
         self.inner.mailbox().snapshot().await
     }
 
-    /// Raises the log's level to the newest that this version supports. From then on, commands are
-    /// applied by the rules of that level ([`StateMachine::raise_level`]). This cannot be undone.
-    /// Only the leader can do it, and only when all nodes run this version. A cluster that this
-    /// version has bootstrapped gets there by itself, once all its nodes have met.
+    /// Raises the cluster's feature level (the version of the rules by which log entries are
+    /// applied) to the highest that this library version supports, and returns that level. The
+    /// state machine is notified through [`StateMachine::raise_level`]. This cannot be undone.
+    ///
+    /// Must be called on the leader, and all nodes must run this library version. A cluster that
+    /// was bootstrapped by this version raises its level automatically, once all its nodes have
+    /// connected.
     ///
     /// # Errors
-    /// If this node does not lead, or another one does not respond or runs an older version; see
-    /// [`NotRaised`].
+    /// Fails if this node is not the leader, or if another node does not respond or runs an older
+    /// version; see [`NotRaised`].
     pub async fn raise_level(&self) -> Result<Level, NotRaised> {
         self.inner.mailbox().raise_level().await
     }
@@ -335,20 +352,23 @@ impl Node {
         self.inner.mailbox().published().leadership()
     }
 
-    /// Resolves when the node has ended, and its port and data directory are free. Such a node is a
-    /// follower without a leader, and fails all calls. The future does not borrow the node.
+    /// Returns a future that resolves when the node has stopped and released its port and data
+    /// directory. A stopped node reports itself as a follower without a leader, and fails all
+    /// calls. The future does not borrow the node.
     ///
     /// # Errors
-    /// If a write or sync has failed, or the state machine has panicked.
+    /// Returns an error if the node stopped because a disk write or sync failed, or because the
+    /// state machine panicked.
     pub fn ended(&self) -> impl Future<Output = Result<(), WalError>> + Send + use<> {
         let mailbox = self.mailbox().clone();
         async move { mailbox.ended().await }
     }
 
-    /// Finishes the work in progress, syncs, and stops.
+    /// Shuts the node down gracefully: finishes the work in progress, syncs to disk, and stops.
     ///
     /// # Errors
-    /// As for [`ended`](Node::ended), also if the node has ended before.
+    /// Returns the same errors as [`ended`](Node::ended), even if the node had failed before this
+    /// call.
     pub async fn shutdown(self) -> Result<(), WalError> {
         let ended = self.ended();
         drop(run_blocking(move || drop(self)).await); // without a thread, the node is dropped here

@@ -1,5 +1,5 @@
-//! The way of a request to its node, and of the outcome back. An error may claim that a command was
-//! not applied only if it never will be.
+//! Routes a request to its node, and translates the outcome for the caller. An error may report
+//! that a command was not applied only if the command can never be applied later.
 
 use std::panic::{RefUnwindSafe, UnwindSafe};
 use std::time::Duration;

@@ -1,4 +1,5 @@
-//! Commands that take effect once, and whose outcome can be queried later.
+//! Client sessions, which deduplicate commands so that each is applied at most once, and let a
+//! client look up a command's outcome later.
 //!
 //! Open a [`TypedSession`] with [`Handle::session`](crate::Handle::session).
 
@@ -16,9 +17,12 @@ use crate::route::Route;
 /// Maximum distance by which a resumed session may be ahead of the log.
 const MAX_GAP: u64 = 1024 * WINDOW;
 
-/// An open session, created by [`Node::session`](crate::Node::session). It takes one command at a
-/// time; open several sessions to propose concurrently. A session ends after an hour without use.
-/// If the cluster has more than 10,000 sessions, the one that was unused for the longest time ends.
+/// A client session for exactly-once commands, created by [`Node::session`](crate::Node::session).
+/// It numbers its commands, so that the cluster can detect duplicates.
+///
+/// A session handles one command at a time; open several to propose concurrently. It expires after
+/// an hour without use. If the cluster has more than 10,000 sessions, the least recently used one
+/// is evicted.
 ///
 /// ```no_run
 /// # extern crate library as raft;
@@ -50,15 +54,16 @@ pub struct Session {
     has_ended: bool,
 }
 
-/// Outcome of a session's command.
+/// Whether a command proposed in a session was applied. Returned by [`Session::outcome`].
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub enum Outcome {
-    /// The command was applied once, with this reply; `None` if the reply was longer than 4 KiB.
+    /// The command was applied exactly once. Contains its reply, or `None` if the reply was too
+    /// large for the session to cache (over 4 KiB).
     Applied(Option<Bytes>),
     /// The command was not applied and never will be.
     NotApplied,
-    /// The command may have been applied, but will not be from now on: the session has ended, or 64
-    /// or more commands followed.
+    /// The cluster no longer knows whether the command was applied, because the session has ended
+    /// or 64 or more commands followed it. If it has not been applied yet, it never will be.
     Unknown,
 }
 
@@ -79,26 +84,29 @@ impl Session {
         Session { route, id: SessionId(id), last, seen: last, is_resumed: true, has_ended: false }
     }
 
-    /// The session's id, for [`Node::resume_session`](crate::Node::resume_session) on any node.
+    /// Returns the session's id, which can be passed to
+    /// [`Node::resume_session`](crate::Node::resume_session) on any node.
     pub fn id(&self) -> u64 {
         self.id.0
     }
 
-    /// The number of the last command proposed in this session; the first one has number one.
+    /// Returns the sequence number of the last command proposed in this session. Numbers start at
+    /// 1.
     pub fn last_number(&self) -> u64 {
         self.last
     }
 
-    /// Proposes a command and waits until it is applied, once. While there is no answer, the node
-    /// hands the command to one leader after the other, until its timeout.
+    /// Proposes a command and waits until it is applied. Until it gets a reply or the request times
+    /// out, the node resends the command to each new leader. The command is still applied at most
+    /// once.
     ///
-    /// The future may be dropped. If [`last_number`](Session::last_number) has risen, that is the
-    /// command's number, and the [`outcome`](Session::outcome) tells whether it was applied. Otherwise
-    /// it was not.
+    /// The future may be dropped. If [`last_number`](Session::last_number) has increased by then,
+    /// it is the command's sequence number, and [`outcome`](Session::outcome) tells whether the
+    /// command was applied. If it has not increased, the command was not applied.
     ///
     /// # Errors
-    /// See [`ProposeError`], above all [`ProposeError::Unresolved`]: then ask for the
-    /// [`outcome`](Session::outcome).
+    /// See [`ProposeError`]. After [`ProposeError::Unresolved`], call [`outcome`](Session::outcome)
+    /// to find out whether the command was applied.
     pub async fn propose(&mut self, command: impl Into<Bytes>) -> Result<Applied, ProposeError> {
         let (number, command) = (self.last.saturating_add(1), command.into());
         let operation =
@@ -172,12 +180,12 @@ impl Session {
         Ok(())
     }
 
-    /// Returns the outcome of the command with this number. If the command was not applied yet, it
-    /// never will be.
+    /// Looks up whether the command with the sequence number `number` was applied. If it has not
+    /// been applied yet, this call also guarantees that it never will be.
     ///
     /// # Errors
-    /// See [`ProposeError`]; it is safe to ask again after any of them. [`ProposeError::Invalid`] if
-    /// the number is far above those that were used.
+    /// See [`ProposeError`]; it is safe to retry after any error. Returns [`ProposeError::Invalid`]
+    /// if `number` is far above the sequence numbers used so far.
     pub async fn outcome(&mut self, number: u64) -> Result<Outcome, ProposeError> {
         let mut answer = self.ask(number).await?;
         if number <= self.last && is_too_high(&answer) {
@@ -203,8 +211,8 @@ impl Session {
         }
     }
 
-    /// Ends the session, so that the cluster can forget it; a session that is merely dropped ends
-    /// after an hour. Afterwards, the outcomes of its commands are unknown.
+    /// Closes the session, so that the cluster can free its state. The outcomes of its commands can
+    /// no longer be looked up afterwards. A session that is only dropped expires after an hour.
     ///
     /// # Errors
     /// See [`ProposeError`]; it is safe to try again after any of them.

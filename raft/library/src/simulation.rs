@@ -1,11 +1,11 @@
 //! Runs your state machine in simulated clusters, with crashes and lost messages.
 //!
-//! The production server, log and codec run on one thread, in virtual time.
-//! Faults are drawn from a seed: crashes that lose what was not synced,
-//! lossy and cut links, pauses, failing disks. The simulation checks continuously what must hold
-//! for every state machine: the properties of the paper's Figure 3, that replicas give equal
-//! replies and have equal digests, that answers are linearizable, that no command is lost or
-//! applied twice, and that the cluster recovers when the faults end.
+//! The production server, log and codec run on one thread, in virtual time. Faults are generated
+//! from a random seed: crashes that lose unsynced data, lossy links and partitions, process pauses,
+//! and disk failures. The simulation continuously checks the invariants that hold for every state
+//! machine: the safety properties in Figure 3 of the Raft paper, that replicas return equal replies
+//! and have equal digests, that answers are linearizable, that no command is lost or applied twice,
+//! and that the cluster recovers when the faults end.
 //!
 //! ```
 //! # extern crate library as raft;
@@ -44,15 +44,16 @@
 //! assert!(report.commits > 100);
 //! ```
 //!
-//! `1..1001` is a good start: a minute in a release build, many more in a debug build. See the
-//! example `simulated_machine`.
+//! The seeds `1..1001` are a good start. They take about a minute in a release build, and much
+//! longer in a debug build. See the example `simulated_machine`.
 //!
-//! A seed that fails prints the last events, a table of the nodes, and two plans: the one that
-//! failed, and a smaller one that fails as well, such as
-//! `--seed 17 --steps 312 --without loss,pause`. [`Simulation::repeat`] runs a plan again.
+//! A failing seed prints the last events, a table of the nodes, and two plans (the parameters of a
+//! run): the one that failed, and a minimized one that also fails, such as
+//! `--seed 17 --steps 312 --without loss,pause`. [`Simulation::repeat`] replays a plan.
 //!
-//! [`in_memory`] and [`on_disk`] create the simulations of typed machines. With [`Clients`], or for
-//! a machine on bytes a [`Workload`], requests can depend on earlier replies, and you can add checks.
+//! [`in_memory`] and [`on_disk`] create simulations of typed state machines. To make requests
+//! depend on earlier replies, or to add your own checks, implement [`Clients`], or [`Workload`] for
+//! a byte-level state machine.
 
 use std::io::{self, Read};
 use std::marker::PhantomData;
@@ -79,7 +80,8 @@ pub use simulation::workload::Judged;
 pub use simulation::workload::{Answer, Checked, Exchange, Request, Workload};
 pub use simulation::{Chance, Failure, Outcomes, Plan, Report, Simulation, run, run_traced};
 
-/// Simulates a machine in memory, whose clients draw these commands and queries.
+/// Creates a simulation of a [`MemoryMachine`]. `factory` returns the initial state. The simulated
+/// clients call `commands` and `queries` to generate random requests.
 pub fn in_memory<M: MemoryMachine>(
     factory: impl Fn() -> M + Send + Sync + 'static,
     commands: impl Fn(&mut Chance) -> M::Command + Send + Sync + 'static,
@@ -92,7 +94,9 @@ pub fn in_memory<M: MemoryMachine>(
     )
 }
 
-/// Simulates a machine on disk, in temporary directories that lose unsynced commits in a crash.
+/// Creates a simulation of a [`DiskMachine`], which runs in temporary directories. A simulated
+/// crash discards the commits that were not synced. The simulated clients call `commands` and
+/// `queries` to generate random requests.
 pub fn on_disk<M: DiskMachine>(
     commands: impl Fn(&mut Chance) -> M::Command + Send + Sync + 'static,
     queries: impl Fn(&mut Chance) -> M::Query + Send + Sync + 'static,
@@ -101,23 +105,25 @@ pub fn on_disk<M: DiskMachine>(
     typed::<M, _>(Simulation::of(machine), commands, queries)
 }
 
-/// All clients of a typed simulation. Each seed begins with a clone.
+/// A model of all clients in the simulation of a typed state machine: it generates their requests
+/// and checks the replies. The run for each seed starts with a fresh clone.
 pub trait Clients<A: Application>: Clone + Send + Sync + 'static {
-    /// Draws a command.
+    /// Generates the next command, using `chance` as the source of randomness.
     fn command(&mut self, chance: &mut Chance) -> A::Command;
 
-    /// Draws a query.
+    /// Generates the next query, using `chance` as the source of randomness.
     fn query(&mut self, chance: &mut Chance) -> A::Query;
 
-    /// Tells of a reply. Replies may come in another order than their commands were applied, and faults
-    /// lose some.
+    /// Called when a client receives the reply to `command`. Replies may arrive in a different
+    /// order than their commands were applied, and injected faults lose some of them.
     ///
     /// # Errors
-    /// The property that did not hold, which fails the seed.
+    /// Return a [`Violation`] that describes the broken invariant to fail the run for this seed.
     fn on_reply(&mut self, command: A::Command, reply: A::Reply) -> Result<(), Violation>;
 }
 
-/// Like [`in_memory`], with clients that see their replies.
+/// Like [`in_memory`], but the requests come from `clients`, which also receives and can check the
+/// replies.
 pub fn in_memory_with<M: MemoryMachine>(
     factory: impl Fn() -> M + Send + Sync + 'static,
     clients: impl Clients<M>,
@@ -126,8 +132,9 @@ pub fn in_memory_with<M: MemoryMachine>(
         .generated_by(Encoded(clients, PhantomData))
 }
 
-/// Like [`on_disk`], with the functions of
-/// [`Node::builder_on_disk_with`](crate::Node::builder_on_disk_with), and clients that see their replies.
+/// Like [`on_disk`], but opens and imports the state machine with custom functions, as
+/// [`Node::builder_on_disk_with`](crate::Node::builder_on_disk_with) does. The requests come from
+/// `clients`, which also receives and can check the replies.
 pub fn on_disk_with<M: DiskMachine>(
     open: impl Fn(&Path) -> io::Result<M> + Send + Sync + 'static,
     import: impl Fn(&Path, &mut dyn Read) -> io::Result<()> + Send + Sync + 'static,

@@ -1,8 +1,8 @@
 //! A whole cluster in one process, for tests.
 //!
 //! The nodes are real, with logs in temporary directories that are deleted afterwards.
-//! [`typed_cluster`] starts nodes of the builder, and [`cluster`] those of a [`StateMachine`], with
-//! memory instead of sockets between them.
+//! [`typed_cluster`] starts nodes from a [`Builder`](crate::Builder). [`cluster`] starts nodes that
+//! run a byte-level [`StateMachine`], connected by an in-memory network instead of sockets.
 //!
 //! ```
 //! # extern crate library as raft;
@@ -83,12 +83,13 @@ impl Drop for TempDir {
     }
 }
 
-/// Starts a cluster of `nodes` nodes, each with a copy of `machine`, in the system's directory for
-/// temporary files. Returns when every node counts for the majority and has the newest level, so
-/// that a test may stop any minority at once.
+/// Starts a cluster of `nodes` nodes, each with a clone of `machine`, in the system's temporary
+/// directory. Returns once every node counts towards the quorum and has reached the newest feature
+/// level, so that a test can immediately stop any minority.
 ///
 /// # Errors
-/// If a directory or a thread cannot be created, or the nodes do not meet within a minute.
+/// Fails if a directory or a thread cannot be created, or the cluster does not form within a
+/// minute.
 pub async fn cluster<M>(nodes: usize, machine: M) -> Result<Cluster, StartError>
 where
     M: StateMachine + Clone + 'static,
@@ -100,7 +101,8 @@ where
 /// exist.
 ///
 /// # Errors
-/// If a directory or a thread cannot be created, or the nodes do not meet within a minute.
+/// Fails if a directory or a thread cannot be created, or the cluster does not form within a
+/// minute.
 pub async fn cluster_below<M>(
     directory: &Path,
     nodes: usize,
@@ -142,10 +144,10 @@ async fn until_trusted(nodes: &[Node]) -> io::Result<()> {
 }
 
 impl Cluster {
-    /// Waits until one of the nodes leads, and returns it.
+    /// Waits until one of the nodes is the leader, and returns that node.
     ///
     /// # Panics
-    /// If so many nodes have ended that none can be elected.
+    /// Panics if so many nodes have stopped that no leader can be elected.
     pub async fn leader(&self) -> &Node {
         let mut watches: Vec<_> = self.nodes.iter().map(Node::watch_role).collect();
         loop {
@@ -171,7 +173,7 @@ impl Cluster {
     /// Stops all nodes.
     ///
     /// # Panics
-    /// If a node has failed, so that a test notices it.
+    /// Panics if a node has failed, so that the test notices the failure.
     pub async fn shutdown(self) {
         for node in self.nodes {
             node.shutdown().await.expect("no node has failed");

@@ -1,4 +1,5 @@
-//! What a node knows of the library's typed machines beyond the trait on bytes.
+//! Support that a node needs for the library's typed (serde-based) state machines, beyond the
+//! byte-level [`StateMachine`] trait: timers, large thread stacks, and a marker for lossy replies.
 
 use std::thread;
 
@@ -6,35 +7,40 @@ use messages::LogTime;
 
 use crate::StateMachine;
 
-/// Begins a reply that would not be decoded as it was made, below level 12. The rest is the reply as
-/// older programs compute it, which sessions must remember. The client gets only this error.
+/// The prefix that marks a reply which would decode to a different value than the state machine
+/// returned. This happens only below feature level 12, which introduces the lossless encoding.
+///
+/// The prefix is followed by the reply as older versions encode it, which is what sessions must
+/// cache. The client receives only the prefix, as an error message.
 pub const ALTERED: &[u8] =
     b"\xc1the reply would change on its way. Values such as Some(None) need \
     level 12: upgrade all nodes, then call `Handle::raise_level` or run `raft upgrade`";
 
-/// A command that the leader proposes when its time has come.
+/// A command scheduled by the state machine, which the leader proposes once it is due.
 #[derive(Debug)]
 pub struct Timer {
-    /// The earliest log time for the command.
+    /// The log time (the cluster's replicated clock) at or after which the command is proposed.
     pub due: LogTime,
-    /// The command, or why it cannot be proposed.
+    /// The encoded command, or the reason why it cannot be proposed.
     pub command: Result<Vec<u8>, String>,
 }
 
-/// Returns the stack size of a thread that works on an application's values, in bytes: 32 KiB for each
-/// level of nesting that the library accepts. Only the pages that are touched take memory.
+/// Returns the stack size, in bytes, for threads that recurse into an application's values, as
+/// serde does. It allows 32 KiB for each nesting level that the library accepts, or is
+/// `RUST_MIN_STACK` if that is larger. Only the pages that are touched use memory.
 pub fn large_stack() -> usize {
     // An explicit size overrides this variable, on which an application may rely.
     let requested = std::env::var("RUST_MIN_STACK").ok().and_then(|size| size.parse().ok());
     requested.unwrap_or(0).max(64 << 20)
 }
 
-/// Prepares a thread with a [`large_stack`].
+/// Returns a builder for a thread with the given name and a stack of [`large_stack`] bytes.
 pub fn large_thread(name: &str) -> thread::Builder {
     thread::Builder::new().name(name.to_owned()).stack_size(large_stack())
 }
 
-/// Prepares a thread that calls a state machine of this type.
+/// Returns a builder for a named thread that will call a state machine of type `M`. The thread gets
+/// a [`large_stack`] if `M` needs one.
 pub fn thread_for<M: StateMachine>(name: &str) -> thread::Builder {
     match M::needs_large_stack() {
         true => large_thread(name),

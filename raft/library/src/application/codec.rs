@@ -1,6 +1,8 @@
-//! An application's values as bytes. Must never return bytes that decode as another value.
+//! Encodes and decodes an application's values. The encoder must never return bytes that decode to
+//! a different value.
 //!
-//! A value is MessagePack if that keeps it, and otherwise in the [exact](super::exact) encoding.
+//! A value is encoded as MessagePack if it survives the round trip unchanged, and otherwise in the
+//! lossless [exact](super::exact) encoding.
 
 use std::any::{Any, TypeId, type_name};
 use std::io::Write;

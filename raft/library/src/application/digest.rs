@@ -1,7 +1,9 @@
-//! Hashes of any serializable value. Equal hash maps and hash sets serialize in different orders, so
-//! the order counts only in tuples, and for a digest in the standard lists.
+//! Hashes any serializable value. Equal hash maps and hash sets serialize in different orders, so
+//! element order is ignored, except in tuples. The digest that compares replicas also respects the
+//! order in `Vec`, `VecDeque` and `LinkedList`.
 //!
-//! Hashing fails at a given depth, so it also protects the encoders that run after it.
+//! Hashing fails beyond a given nesting depth, which also protects the encoders that run afterwards
+//! from a stack overflow.
 
 use std::any::type_name;
 

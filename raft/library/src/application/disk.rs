@@ -1,4 +1,4 @@
-//! Typed state machines in files of their own.
+//! Typed state machines that store their state on disk, in files that they manage themselves.
 
 use std::io::{self, Read, Write};
 use std::path::Path;
@@ -13,35 +13,46 @@ use super::host::Hosted;
 use super::{Application, Host, codec};
 use crate::{At, Level, LogTime};
 
-/// A deterministic state machine that lives in a directory, such as a database.
+/// A deterministic state machine that stores its state in a directory, such as an embedded
+/// database.
 ///
-/// It may be larger than memory, and a restart goes on from its last commit. Start it with
-/// [`Node::builder_on_disk`](crate::Node::builder_on_disk).
+/// The state may be larger than memory, and after a restart the node resumes from the state
+/// machine's last commit. Start it with [`Node::builder_on_disk`](crate::Node::builder_on_disk).
 ///
-/// Return an error only for a local failure, such as a full disk. A command that fails in the same
-/// way on all nodes, such as by a violated constraint, gets a reply that says so.
+/// Return an error only for a local failure, such as a full disk. If a command fails in the same
+/// way on all nodes, for example by violating a constraint, report that in its reply.
 pub trait DiskMachine: Application {
-    /// The state at one moment, such as a read transaction.
+    /// A consistent, read-only view of the state at one point in time, such as a read transaction.
+    /// Used to export the state and to compute its digest.
     type View: Send + 'static;
 
-    /// Opens the machine at its last commit that has survived. In an empty directory, creates it.
-    /// Report damaged files as [`InvalidData`](io::ErrorKind::InvalidData), so that the node heals.
+    /// Opens the state machine in `directory` at its last surviving commit, or creates it if the
+    /// directory is empty. Report corrupt files as [`InvalidData`](io::ErrorKind::InvalidData), so
+    /// that the node replaces its data with a copy from the cluster.
     fn open(directory: &Path) -> io::Result<Self>;
 
-    /// Returns the bytes of all stored [notes](Note), in any order.
+    /// Returns the [`bytes`](Note::bytes) of all notes that [`commit`](Self::commit) has stored and
+    /// not deleted, in any order. Notes are the node's own metadata, from which it learns after a
+    /// restart how far the log was applied.
     fn notes(&self) -> io::Result<Vec<Vec<u8>>>;
 
-    /// Executes a command. `now` is the time of day, the same on all nodes. The changes must not
-    /// survive a crash or a drop before the next [`commit`](Self::commit).
+    /// Applies a command and returns its reply. `at` is the command's log position and log time.
+    /// `now` is the replicated wall-clock time, which is the same on all nodes.
+    ///
+    /// The changes must stay in an open transaction until the next [`commit`](Self::commit): if the
+    /// process crashes or the state machine is dropped before that, they must be rolled back.
     fn apply(&mut self, at: At, now: SystemTime, command: Self::Command)
     -> io::Result<Self::Reply>;
 
-    /// Answers a query, and sees all applied commands, committed or not. Commands wait meanwhile, so
-    /// run long reads after a [`read_barrier`](crate::Handle::read_barrier) instead.
+    /// Answers a read-only query. It must see the changes of all applied commands, including those
+    /// not yet stored by [`commit`](Self::commit). No commands are applied while a query runs, so
+    /// run long reads on your own connection after a [`read_barrier`](crate::Handle::read_barrier)
+    /// instead.
     fn query(&self, query: Self::Query) -> io::Result<Self::Answer>;
 
-    /// Like [`query`](Self::query), with both times that [`apply`](Self::apply) gets. The node calls
-    /// only this one, so implement it if answers depend on the time.
+    /// Like [`query`](Self::query), but also receives the current log time (the replicated clock of
+    /// [`At::time`]) and wall-clock time. The node always calls this method, which by default calls
+    /// `query`. Override it if answers depend on the time.
     fn query_at(
         &self,
         query: Self::Query,
@@ -51,31 +62,42 @@ pub trait DiskMachine: Application {
         self.query(query)
     }
 
-    /// See [`MemoryMachine::next_timer`](super::MemoryMachine::next_timer).
+    /// Returns the earliest scheduled command and the log time at which the leader should propose
+    /// it, or `None` if nothing is scheduled. See
+    /// [`MemoryMachine::next_timer`](super::MemoryMachine::next_timer) for the rules.
     fn next_timer(&self) -> io::Result<Option<(LogTime, Self::Command)>> {
         Ok(None)
     }
 
-    /// Commits the note and the commands since the last commit, if any, in one transaction. It
-    /// need not be durable, but a crash may lose only the newest commits.
+    /// Stores `note` (the node's metadata) together with the changes of all commands applied since
+    /// the last commit, if any, in one atomic transaction.
+    ///
+    /// The transaction need not be durable until [`sync`](Self::sync). A crash may lose the most
+    /// recent commits, but never an earlier commit while keeping a later one.
     fn commit(&mut self, note: Note<'_>) -> io::Result<()>;
 
-    /// Returns a job that makes all commits so far durable. Everything applied is committed.
+    /// Returns a job that makes all commits so far durable, which the node runs on another thread.
+    /// The node calls this method only when all applied commands have been stored by
+    /// [`commit`](Self::commit).
     fn sync(&mut self) -> io::Result<SyncJob>;
 
-    /// Returns a view that never shows later changes, at once. Everything applied is committed.
-    /// Several views may exist at a time, and may outlive the machine.
+    /// Returns a point-in-time view of the current state, which must never show later changes. This
+    /// method must return quickly. The node calls this method only when all applied commands have
+    /// been stored by [`commit`](Self::commit). Several views may exist at a time, and may outlive
+    /// the state machine.
     fn view(&mut self) -> io::Result<Self::View>;
 
-    /// Writes the whole state, with or without the notes, on another thread.
+    /// Serializes the whole state in `view` to `out`, as the contents of a snapshot. Including the
+    /// [notes](Note) is optional. Called on a background thread.
     fn export(view: Self::View, out: &mut dyn Write) -> io::Result<()>;
 
-    /// Fills an empty directory from an export, so that [`open`](Self::open) finds that state.
-    /// The node syncs the files afterwards.
+    /// Restores the output of [`export`](Self::export) into the empty `directory`, so that
+    /// [`open`](Self::open) finds the exported state there. The node syncs the files afterwards.
     fn import(directory: &Path, from: &mut dyn Read) -> io::Result<()>;
 
-    /// Writes bytes that are equal for equal states, without the notes, on another thread. The
-    /// nodes compare their hashes.
+    /// Writes a canonical form of the state in `view` to `out`: equal states must produce equal
+    /// bytes, and the [notes](Note) must be left out. The nodes hash these bytes and compare the
+    /// hashes to detect diverged replicas. Called on a background thread.
     fn digest(view: Self::View, out: &mut dyn Write) -> io::Result<()>;
 }
 

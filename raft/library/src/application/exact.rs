@@ -1,12 +1,15 @@
-//! The encoding of values that MessagePack would change, such as `Some(None)`. It describes itself,
-//! since serde's tagged, untagged and flattened forms need that.
+//! The "exact" encoding: a lossless format for values that do not survive a MessagePack round trip,
+//! such as `Some(None)`. It is self-describing, as serde's tagged, untagged and flattened
+//! representations require.
 //!
-//! A value is a tag and its content. Integers and lengths are LEB128, and a negative integer is
-//! stored as its complement. Floats are little-endian. Sequences and maps last until [`END`]. Structs
-//! are maps by name. A unit variant is its name, and any other a map of one entry.
+//! A value is a tag followed by its content. Integers and lengths are LEB128, and a negative
+//! integer is stored as its complement. Floats are little-endian. Sequences and maps are terminated
+//! by [`END`]. Structs are maps keyed by field name. A unit variant is encoded as its name, and any
+//! other variant as a map with one entry.
 //!
-//! It is human-readable to serde, because serde's buffers for those forms always claim to be. Types
-//! such as `IpAddr` could not be read inside them otherwise.
+//! The format reports itself to serde as human-readable, because serde's internal buffers for
+//! tagged, untagged and flattened representations always do. Otherwise, types such as `IpAddr`
+//! could not be deserialized inside those representations.
 
 mod read;
 mod write;

@@ -1,4 +1,5 @@
-//! Counts the fields of an encoded value, to notice those that a decoder has filled with defaults.
+//! Counts the fields of an encoded value, to detect missing fields that a decoder has filled in
+//! with defaults.
 
 use std::collections::BTreeMap;
 use std::fmt;

@@ -1,4 +1,5 @@
-//! Where a typed machine runs.
+//! The context in which a typed state machine is called: the Tokio runtime that its code can use,
+//! and the feature level that determines how its values are encoded.
 
 use messages::Level;
 use tokio::runtime::Handle;

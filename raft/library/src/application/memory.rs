@@ -1,4 +1,4 @@
-//! Typed state machines in memory.
+//! Typed state machines that keep their state in memory.
 
 use std::convert::Infallible;
 use std::{iter, mem};
@@ -14,63 +14,73 @@ use super::snapshot::{LAST, MORE, Snapshot};
 use super::{Application, Host, codec, digest};
 use crate::{At, Chunks, Level, LogTime, StateMachine, Unreadable};
 
-/// A state machine in memory. Start it with [`Node::builder`](crate::Node::builder).
+/// A replicated state machine that keeps its state in memory. Start it with
+/// [`Node::builder`](crate::Node::builder).
 ///
-/// It must be deterministic: the same commands lead to the same state and the same replies on every
-/// node. So it reads no clock, random numbers or files, and nothing depends on the order of a hash
-/// map.
+/// It must be deterministic: the same commands must produce the same state and the same replies on
+/// every node. It must therefore not read a clock, random numbers or files, or depend on the
+/// iteration order of a hash map.
 ///
 /// # Snapshots and restarts
 ///
-/// You write no code for these. As its log grows, a node takes snapshots, which replace the older
-/// commands; [`Handle::snapshot`](crate::Handle::snapshot) takes one at once. A node that is started
-/// again with the same settings loads its snapshot, and applies the later commands again.
+/// Both are automatic. As its log grows, a node takes snapshots, which replace the older commands;
+/// [`Handle::snapshot`](crate::Handle::snapshot) takes one on demand. A node that is restarted with
+/// the same settings loads its snapshot, and replays the later commands.
 ///
-/// For a snapshot the state is cloned, while commands wait. So a clone must not show later changes.
-/// Another thread serializes the clone, reads it back and compares the two, which takes about four
-/// times the memory of the state in all. For a large state, use persistent collections or a
+/// To take a snapshot, the node clones the state, and applies no commands while it does so. The
+/// clone must not be affected by later changes. A background thread serializes the clone,
+/// deserializes it again and compares the two, so peak memory is about four times the size of the
+/// state. For a large state, use persistent (structurally shared) collections or a
 /// [`DiskMachine`](super::DiskMachine).
 ///
-/// If the state cannot be read back, the snapshot fails and the log is kept. The node logs the reason,
-/// and has the warning `snapshot-failed` in its [`status`](crate::Handle::status). Once the log has
-/// reached its limit, only commands of up to 4 KiB are accepted, at a low rate, so that you can
-/// repair the state.
+/// If the state cannot be deserialized again, the snapshot fails and the log is kept. The node logs
+/// the reason, and reports the warning `snapshot-failed` in its [`status`](crate::Handle::status).
+/// Once the log has reached its size limit, only commands of up to 4 KiB are accepted, at a low
+/// rate, so that you can repair the state.
 pub trait MemoryMachine: Application + Clone + Serialize + DeserializeOwned {
-    /// Whether a snapshot is read back and compared before it replaces the log.
+    /// Whether each snapshot is deserialized and compared with the original state before it
+    /// replaces the log.
     ///
-    /// With `false`, the clone is streamed to disk, which halves the peak memory. But a state that
-    /// `Deserialize` rejects or changes is then noticed only at a restart, when the commands are gone:
-    /// **the data is lost on all nodes.** The state may be nested only 512 levels deep.
+    /// With `false`, the state is streamed to disk, which halves the peak memory. But if
+    /// `Deserialize` rejects or changes the state, that is noticed only at a restart, after the log
+    /// has been compacted: **the data is lost on all nodes.** With `false`, the state may also be
+    /// nested only 512 levels deep.
     const VERIFY_SNAPSHOTS: bool = true;
 
-    /// Executes a committed command. To refuse one, say so in the reply: a panic stops the node.
+    /// Applies a committed command and returns its reply. `at` is the command's log position and
+    /// log time. To reject a command, return an error in the reply; a panic stops the node.
     fn apply(&mut self, at: At, command: Self::Command) -> Self::Reply;
 
-    /// Answers a query. Commands wait meanwhile.
+    /// Answers a read-only query. No commands are applied while a query runs.
     fn query(&self, query: Self::Query) -> Self::Answer;
 
-    /// Like [`query`](Self::query), with the time, on the clock of [`At::time`]. The node calls only
-    /// this one, so implement it if answers depend on the time.
+    /// Like [`query`](Self::query), but also receives the current log time (the replicated clock of
+    /// [`At::time`]). The node always calls this method, which by default calls `query`. Override
+    /// it if answers depend on the time.
     fn query_at(&self, query: Self::Query, _now: LogTime) -> Self::Answer {
         self.query(query)
     }
 
-    /// Returns the command that is due first, and its time on the clock of [`At::time`]. The leader
-    /// proposes it at that time, and asks again after each change of the state.
+    /// Returns the earliest scheduled command and the log time (the replicated clock of
+    /// [`At::time`]) at which it is due, or `None` if nothing is scheduled. The leader proposes the
+    /// command at that time, and calls this method again after each state change.
     ///
-    /// Other commands may come before it, and a new leader may repeat it. So `apply` must look at
-    /// what is due by [`At::time`], and should handle all of that at once.
+    /// Other commands may be applied first, and a new leader may propose the command again. `apply`
+    /// must therefore check what is actually due at [`At::time`], and should handle all of it at
+    /// once.
     fn next_timer(&self) -> Option<(LogTime, Self::Command)> {
         None
     }
 
-    /// Completes a state that was restored from a snapshot. Its `#[serde(skip)]` fields have their
-    /// defaults: copy settings from `initial`, which the factory has made, and rebuild indexes.
+    /// Called after the state has been deserialized from a snapshot, to fill in its
+    /// `#[serde(skip)]` fields, which have their default values. Use it to rebuild indexes, and to
+    /// copy settings from `initial`, the state returned by the factory passed to
+    /// [`Node::builder`](crate::Node::builder).
     fn on_restored(&mut self, _initial: &Self) {}
 
-    /// Returns a number by which the nodes compare their states. By default it covers all that is
-    /// serialized, except the order within maps and sets. It is zero for a state that cannot be
-    /// serialized, whose snapshots fail.
+    /// Returns a checksum of the state, which the nodes compare to detect diverged replicas. The
+    /// default hashes everything that is serialized, ignoring the order within maps and sets. It
+    /// returns zero if the state cannot be serialized, in which case snapshots fail too.
     fn digest(&self) -> u64 {
         digest::of(self)
             .inspect_err(|why| log::warn!("the state has no digest: {why}"))

@@ -1,8 +1,8 @@
 //! Limits on the nesting of values. Serde recurses once for each level, and a stack overflow aborts
 //! the whole process.
 //!
-//! A node's threads have stacks that fit [`MAX_DEPTH`]. Nothing is known about a caller's stack, so
-//! only [`SHALLOW`] values are processed there.
+//! A node's threads have stacks large enough for [`MAX_DEPTH`]. The size of a caller's stack is
+//! unknown, so only values nested at most [`SHALLOW`] levels deep are processed on it.
 
 use std::{panic, thread};
 

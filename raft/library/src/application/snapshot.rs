@@ -1,8 +1,9 @@
-//! The snapshot of a typed machine in memory: its encoded state, cut into chunks that each end with a
-//! byte that says whether more follow.
+//! The snapshot format of a typed in-memory state machine: its encoded state, split into chunks.
+//! The last byte of each chunk says whether more chunks follow.
 //!
-//! Unless the application opts out, no chunk is returned before the whole state has been decoded and
-//! compared. Checking it in parts would not do, since `Deserialize` may relate any two elements.
+//! Unless the application opts out, no chunk is returned until the whole state has been decoded
+//! again and compared with the original. Verifying it piece by piece would not be enough, since a
+//! `Deserialize` implementation may check any element against any other.
 
 use std::io;
 

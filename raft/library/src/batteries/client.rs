@@ -1,5 +1,5 @@
-//! Gets commands and queries through the cluster. A command is proposed again only when it is
-//! certain that the earlier attempt will never be applied.
+//! The client that submits commands and queries on replicated objects, and retries them. A command
+//! is proposed again only when it is certain that the earlier attempt will never be applied.
 
 use std::collections::BTreeMap;
 use std::sync::{Arc, Mutex, MutexGuard, PoisonError, Weak};
@@ -24,8 +24,11 @@ const MAX_IDLE: Duration = Duration::from_secs(600);
 const DEFAULT_TIMEOUT: Duration = Duration::from_secs(10);
 const PAUSE: Duration = Duration::from_millis(50);
 
-/// Access to the objects of a cluster through one of its nodes. Make one for a node and clone it:
-/// clones and their handles share sessions. Works on any async runtime.
+/// A client for the cluster's ready-made replicated objects (counters, maps, sets, lists, queues
+/// and locks), which sends its requests through one node.
+///
+/// Create one per node and clone it: the clones and their object handles share a pool of sessions.
+/// Works on any async runtime.
 #[derive(Clone, Debug)]
 pub struct Batteries {
     shared: Arc<ClientState>,
@@ -43,12 +46,14 @@ struct ClientState {
 }
 
 impl Batteries {
-    /// Uses a node that was started with [`Objects`](super::Objects). It need not lead.
+    /// Creates a client for a node of the older API, `Node::start`. The node's state machine must
+    /// be [`Objects`](super::Objects). The node does not have to be the leader.
     pub fn new(node: &Node) -> Batteries {
         Batteries::over(node.route())
     }
 
-    /// Like [`new`](Batteries::new), for a node of [`Node::builder_of_bytes`].
+    /// Creates a client for a node that was started with [`Node::builder_of_bytes`]. The node's
+    /// state machine must be [`Objects`](super::Objects). The node does not have to be the leader.
     pub fn with_handle(node: &Handle<Untyped>) -> Batteries {
         Batteries::over(node.route(Placement::Anywhere))
     }
@@ -63,8 +68,9 @@ impl Batteries {
         Batteries { shared: Arc::new(shared), timeout: DEFAULT_TIMEOUT }
     }
 
-    /// Sets for how long a call makes new attempts while the cluster is unavailable; 10 s by
-    /// default. Each attempt can take [`Config::timeout`](crate::Config::timeout).
+    /// Sets the retry timeout: how long a call keeps retrying while the cluster is unavailable.
+    /// Default: 10 s. Each attempt can take up to the node's request timeout,
+    /// [`Config::timeout`](crate::Config::timeout).
     #[must_use]
     #[doc(alias = "with_timeout")]
     pub fn with_patience(self, timeout: Duration) -> Batteries {

@@ -1,4 +1,4 @@
-//! The handle of a counter.
+//! The client API of a replicated counter.
 
 use super::handle::Handle;
 use super::wire::{Read, Write};
@@ -21,7 +21,7 @@ impl Counter {
         self.0.write(Write::Add(amount)).await
     }
 
-    /// Sets the value, and returns the one before.
+    /// Sets the counter to `value`, and returns the previous value.
     pub async fn set(&self, value: i64) -> Result<i64, Error> {
         self.0.write(Write::Set(value)).await
     }

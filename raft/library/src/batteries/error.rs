@@ -1,4 +1,4 @@
-//! Why a call on an object fails.
+//! Errors from operations on replicated objects.
 
 use std::fmt;
 
@@ -7,17 +7,19 @@ use admin::witness::HAS_NO_DATA;
 use super::{Kind, MAX_NAME, MAX_VALUE};
 use crate::ProposeError;
 
-/// Reason why a call failed. It had no effect, unless the variant says otherwise.
+/// An error from an operation on a replicated object. The operation had no effect, unless the
+/// variant's documentation says otherwise.
 #[derive(Clone, Debug, PartialEq, Eq)]
 #[non_exhaustive]
 pub enum Error {
-    /// The name belongs to an object of another kind.
+    /// The name is already used by an object of another type, for example a map where a counter was
+    /// expected.
     WrongKind {
         /// The object's name.
         name: String,
-        /// The object's kind.
+        /// The type of the existing object.
         found: Kind,
-        /// The handle's kind.
+        /// The type that the caller asked for.
         expected: Kind,
     },
     /// The counter would leave the range of `i64`.
@@ -29,35 +31,39 @@ pub enum Error {
         /// The list's length.
         length: u64,
     },
-    /// The name has this size, which exceeds [`MAX_NAME`].
+    /// The object's name is longer than [`MAX_NAME`]. Contains its length in bytes.
     NameTooLong(usize),
-    /// An encoded key or value has this size, which exceeds [`MAX_VALUE`].
+    /// An encoded key or value is larger than [`MAX_VALUE`]. Contains its size in bytes.
     TooLarge(usize),
-    /// A key or value could not be serialized, or would be read back as another, for this reason.
+    /// A key or value could not be serialized, or would deserialize to a different value. Contains
+    /// the reason.
     Unencodable(String),
-    /// A stored key or value is not of the handle's type. A call that removes and returns a value
-    /// **has removed it**, so that it does not block those behind it.
+    /// A stored key or value cannot be deserialized as the requested type. If the call removes and
+    /// returns a value, as `pop` does, the value **has still been removed**, so that it does not
+    /// block the items behind it.
     Undecodable {
         /// The expected type, and what is wrong.
         reason: String,
         /// The value, in MessagePack.
         bytes: Vec<u8>,
     },
-    /// The node's state machine is not [`Objects`](super::Objects), or too old for the call. What
-    /// another machine made of the call is not known.
+    /// The state machine did not understand the request: it is not [`Objects`](super::Objects), or
+    /// its version is too old for this operation. If it is a different state machine, the effect of
+    /// the request is unknown.
     NotUnderstood,
-    /// The cluster did not take the call in time, or the node has stopped. A node that has stopped
-    /// fails all further calls, so use another one.
+    /// The cluster did not accept the request before the timeout, or the node has stopped. Contains
+    /// the reason. A stopped node fails all further calls, so use another node.
     Unavailable(String),
-    /// The node is a [witness](crate::Builder::witness), and fails all calls. Use a data node.
+    /// The node is a [witness](crate::Builder::witness): it votes but has no state machine, so all
+    /// calls fail. Use a node that stores data.
     Witness,
-    /// The write **may have taken effect**, or may still, at most once. To find out, use
-    /// [`Node::resume_session`](crate::Node::resume_session) on any node, and then
+    /// The write **may have taken effect**, or may still take effect later, but at most once. To
+    /// find out, call [`Node::resume_session`](crate::Node::resume_session) on any node, and then
     /// [`Session::outcome`](crate::Session::outcome).
     Unresolved {
         /// The session's id.
         session: u64,
-        /// The write's number in the session.
+        /// The write's sequence number in the session.
         number: u64,
     },
 }

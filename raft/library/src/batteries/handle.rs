@@ -1,4 +1,5 @@
-//! What all typed handles do: send requests about one object, and read the replies.
+//! The code shared by all typed object handles: sends requests for one named object, and decodes
+//! the replies.
 
 use std::time::Duration;
 

@@ -1,4 +1,4 @@
-//! The handle of a list.
+//! The client API of a replicated list.
 
 use std::marker::PhantomData;
 
@@ -32,7 +32,8 @@ impl<T: Value> List<T> {
         self.0.write(Write::Push(storable::<T>(item)?, None)).await
     }
 
-    /// Inserts an item at an index of at most the length, or returns [`Error::OutOfRange`].
+    /// Inserts an item at `index`. Returns [`Error::OutOfRange`] if `index` is greater than the
+    /// list's length.
     pub async fn insert(
         &self,
         index: u64,
@@ -61,8 +62,8 @@ impl<T: Value> List<T> {
         self.0.item(ItemPosition::Index(index)).await?.map(decode).transpose()
     }
 
-    /// Returns items from an index on. A page ends with 1,000 items or when it has 1 MiB; it is
-    /// empty only at the end of the list.
+    /// Returns one page of items, starting at the index `from`. A page ends once it has 1,000 items
+    /// or reaches 1 MiB. It is empty only at the end of the list.
     pub async fn page(&self, from: u64) -> Result<Vec<T>, Error> {
         let items: Vec<Bytes> = self.0.read(Read::ItemsFrom(from)).await?;
         items.into_iter().map(decode).collect()

@@ -1,4 +1,4 @@
-//! The handle of a lock.
+//! The client API of a replicated lock.
 
 use std::time::Duration;
 
@@ -8,13 +8,15 @@ use super::handle::{Handle, micros};
 use super::wire::{Read, Write};
 use super::{Batteries, Error, Kind};
 
-/// A replicated lock, held until it is released or its lease ends by log time. A holder that is
-/// paused can lose it without noticing, so let what the lock protects check the [`Token`].
+/// A replicated lock, which is held until it is released or its lease expires. Leases are measured
+/// in log time, the cluster's replicated clock. A holder that is paused can lose the lock without
+/// noticing, so the protected resource should check the fencing [`Token`].
 #[derive(Clone, Debug)]
 pub struct Lock(Handle);
 
-/// A fencing token: greater than every one that the cluster gave out before. What the lock protects
-/// should refuse a token that is less than one it has seen.
+/// A fencing token, returned when a [`Lock`] is acquired. Each token is greater than all that the
+/// cluster issued before. The protected resource should reject a token that is lower than one it
+/// has already seen.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord, Hash, Serialize, Deserialize)]
 #[serde(transparent)]
 pub struct Token(pub u64);
@@ -27,14 +29,16 @@ impl Batteries {
 }
 
 impl Lock {
-    /// Acquires the lock, or returns `None` if anybody holds it, the caller included. The lease
-    /// begins during this call, so count it from before the call.
+    /// Tries to acquire the lock for the duration `lease`, and returns its fencing token. Returns
+    /// `None` if the lock is already held, even by the caller. The lease starts at some point
+    /// during this call, so to be safe, measure it from before the call.
     pub async fn try_acquire(&self, lease: Duration) -> Result<Option<Token>, Error> {
         self.0.write(Write::Acquire(micros(lease))).await
     }
 
-    /// Waits until the lock is free, and acquires it. The calls of one [`Batteries`] and its clones
-    /// are served in their order. If this is cancelled, the lock may stay held for the lease.
+    /// Waits until the lock is free, acquires it for the duration `lease`, and returns its fencing
+    /// token. Callers that share a [`Batteries`] client or its clones are served in FIFO order. If
+    /// the future is dropped, the lock may stay held until the lease expires.
     pub async fn acquire(&self, lease: Duration) -> Result<Token, Error> {
         let attempt = || async {
             if self.holder().await?.is_some() { Ok(None) } else { self.try_acquire(lease).await }
@@ -46,7 +50,8 @@ impl Lock {
         }
     }
 
-    /// Lets the lease end `lease` from now. Returns `false` if the token no longer holds the lock.
+    /// Renews the lease, so that it expires `lease` from now. Returns `false` if `token` no longer
+    /// holds the lock.
     pub async fn renew(&self, token: Token, lease: Duration) -> Result<bool, Error> {
         self.0.write(Write::Renew(token.0, micros(lease))).await
     }
@@ -56,7 +61,7 @@ impl Lock {
         self.0.write(Write::Release(token.0)).await
     }
 
-    /// Returns the token that holds the lock.
+    /// Returns the fencing token of the current holder, or `None` if the lock is free.
     pub async fn holder(&self) -> Result<Option<Token>, Error> {
         self.0.read(Read::Holder).await
     }

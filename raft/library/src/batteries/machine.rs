@@ -1,4 +1,5 @@
-//! The state machine: objects by their names, and the ends of leases. A blank object is not kept.
+//! The state machine that stores the replicated objects by name, and tracks when their leases
+//! expire. An object that is in its initial state, such as an empty map, is not stored.
 
 mod blocks;
 mod object;
@@ -20,7 +21,8 @@ use crate::{At, Chunks, DigestSteps, Level, LogTime, StateMachine, Unreadable};
 /// Maximum number of leases that one entry ends. Further locks count as absent meanwhile.
 const REMOVED_AT_ONCE: usize = 64;
 
-/// The state machine behind [`Batteries`](super::Batteries). Start every node with
+/// The state machine that stores the replicated counters, maps, sets, lists, queues and locks that
+/// are accessed through [`Batteries`](super::Batteries). Start every node with
 /// `Objects::default()`.
 #[derive(Clone, Debug, Default)]
 pub struct Objects {

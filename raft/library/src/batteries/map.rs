@@ -1,4 +1,4 @@
-//! The handle of a map.
+//! The client API of a replicated map.
 
 use std::marker::PhantomData;
 
@@ -38,7 +38,7 @@ impl<K: Value, V: Value> Map<K, V> {
         Ok(!existed)
     }
 
-    /// Sets the value of a key that has none. Returns whether it did.
+    /// Inserts an entry only if the key is not present. Returns whether it was inserted.
     pub async fn insert_if_absent(
         &self,
         key: &(impl EncodesAs<K> + ?Sized),
@@ -47,8 +47,9 @@ impl<K: Value, V: Value> Map<K, V> {
         self.0.write(Write::PutIf(storable::<K>(key)?, None, Some(storable::<V>(value)?))).await
     }
 
-    /// Atomically replaces a key's value by what `change` makes of it, and returns the new value.
-    /// `None` stands for no entry. `change` is called again if the value has changed meanwhile.
+    /// Atomically replaces a key's value with the result of `change`, and returns the new value.
+    /// `change` receives `None` if the key is absent, and can return `None` to remove it. This is a
+    /// compare-and-swap loop, so `change` is called again if the value was modified concurrently.
     pub async fn update(
         &self,
         key: &(impl EncodesAs<K> + ?Sized),
@@ -82,8 +83,9 @@ impl<K: Value, V: Value> Map<K, V> {
         self.0.read(Read::Contains(encode(key)?)).await
     }
 
-    /// Returns the first entries, or those after a key, in the order of the encoded keys. A page
-    /// ends with 1,000 entries or when it has 1 MiB; it is empty only at the end of the map.
+    /// Returns one page of entries, ordered by their encoded keys. The page starts after the key
+    /// `after`, or at the beginning if that is `None`. A page ends once it has 1,000 entries or
+    /// reaches 1 MiB. It is empty only at the end of the map.
     pub async fn page(&self, after: Option<&K>) -> Result<Vec<(K, V)>, Error> {
         let after = after.map(encode).transpose()?;
         let pairs: Vec<Pair> = self.0.read(Read::PairsAfter(after)).await?;

@@ -1,4 +1,4 @@
-//! The handle of a queue.
+//! The client API of a replicated queue.
 
 use std::marker::PhantomData;
 use std::time::Duration;
@@ -33,7 +33,8 @@ impl<T: Value> Queue<T> {
         self.0.write(Write::Push(storable::<T>(item)?, None)).await
     }
 
-    /// Appends an item if there are fewer than `capacity`. Returns whether it did.
+    /// Appends an item if the queue has fewer than `capacity` items. Returns whether it was
+    /// appended.
     pub async fn try_push(
         &self,
         item: &(impl EncodesAs<T> + ?Sized),
@@ -44,21 +45,24 @@ impl<T: Value> Queue<T> {
         Ok(length.is_some())
     }
 
-    /// Removes and returns the oldest item; does not wait for one. The item may be lost if this
-    /// call is cancelled.
+    /// Removes and returns the oldest item, or returns `None` without waiting if the queue is
+    /// empty. The item may be lost if this call is cancelled.
     pub async fn pop(&self) -> Result<Option<T>, Error> {
         self.0.take(ItemPosition::Index(0)).await?.map(decode).transpose()
     }
 
-    /// Like [`pop`](Queue::pop), and waits up to `timeout` for an item.
+    /// Like [`pop`](Queue::pop), but waits up to `timeout` for an item if the queue is empty.
     pub async fn pop_within(&self, timeout: Duration) -> Result<Option<T>, Error> {
         let attempt = || async { if self.is_empty().await? { Ok(None) } else { self.pop().await } };
         self.0.wait_for(timeout, attempt).await
     }
 
-    /// Takes the oldest item for `lease`, and waits up to `timeout` for one. Unless it is
-    /// [acknowledged](Queue::acknowledge) in time, it returns to the front of the queue; so no item
-    /// is lost with its caller. Needs level 10.
+    /// Leases the oldest item for the duration `lease`, waiting up to `timeout` if the queue is
+    /// empty. Unless the item is [acknowledged](Queue::acknowledge) with the returned receipt
+    /// before the lease expires, it returns to the front of the queue, so it is not lost if the
+    /// consumer crashes.
+    ///
+    /// Requires the cluster's [feature level](crate::Handle::raise_level) to be at least 10.
     pub async fn take(
         &self,
         lease: Duration,
@@ -80,17 +84,18 @@ impl<T: Value> Queue<T> {
         taken.map(|(item, receipt)| Ok((decode(item)?, receipt))).transpose()
     }
 
-    /// Removes a taken item for good. Returns `false` if its lease has ended before.
+    /// Permanently removes an item that was leased with [`take`](Queue::take). Returns `false` if
+    /// the lease has already ended.
     pub async fn acknowledge(&self, receipt: Receipt) -> Result<bool, Error> {
         self.0.write(Write::Acknowledge(receipt)).await
     }
 
-    /// Returns the oldest item.
+    /// Returns the oldest item without removing it, or `None` if the queue is empty.
     pub async fn peek(&self) -> Result<Option<T>, Error> {
         self.0.item(ItemPosition::Index(0)).await?.map(decode).transpose()
     }
 
-    /// Returns the number of items, without those that are taken.
+    /// Returns the number of items, excluding those currently leased with [`take`](Queue::take).
     pub async fn len(&self) -> Result<u64, Error> {
         self.0.read(Read::Length).await
     }
@@ -100,7 +105,7 @@ impl<T: Value> Queue<T> {
         self.0.is_empty().await
     }
 
-    /// Removes all items, also those that are taken.
+    /// Removes all items, including those currently leased with [`take`](Queue::take).
     pub async fn clear(&self) -> Result<(), Error> {
         self.0.write(Write::Clear).await
     }

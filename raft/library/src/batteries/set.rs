@@ -1,4 +1,4 @@
-//! The handle of a set.
+//! The client API of a replicated set.
 
 use std::marker::PhantomData;
 
@@ -37,12 +37,14 @@ impl<T: Value> Set<T> {
         self.0.write(Write::Put(encode(member)?, None)).await
     }
 
-    /// Returns whether this is a member.
+    /// Returns whether the set contains `member`.
     pub async fn contains(&self, member: &(impl EncodesAs<T> + ?Sized)) -> Result<bool, Error> {
         self.0.read(Read::Contains(encode(member)?)).await
     }
 
-    /// Returns the first members, or those after one, like [`Map::page`](super::Map::page).
+    /// Returns one page of members, ordered by their encoded bytes. The page starts after the
+    /// member `after`, or at the beginning if that is `None`. It has the same size limits as
+    /// [`Map::page`](super::Map::page), and is empty only at the end of the set.
     pub async fn page(&self, after: Option<&T>) -> Result<Vec<T>, Error> {
         let after = after.map(encode).transpose()?;
         let pairs: Vec<Pair> = self.0.read(Read::PairsAfter(after)).await?;

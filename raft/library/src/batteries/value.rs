@@ -1,4 +1,5 @@
-//! Keys and values of the user's types. Only handles decode them; the state machine sees bytes.
+//! Encoding of user-defined keys and values. Only the client-side handles decode them; the state
+//! machine treats them as opaque bytes.
 
 use std::any::type_name;
 
@@ -14,12 +15,14 @@ use crate::application::digest::fingerprint;
 /// be `Send`, and so are processed on the caller's stack.
 const MAX_DEPTH: usize = 256;
 
-/// A type that objects can hold: any that serde can write and read.
+/// A type that can be stored in a replicated map, set, list or queue. Implemented for every type
+/// that serde can serialize and deserialize.
 pub trait Value: Serialize + DeserializeOwned {}
 
 impl<T: Serialize + DeserializeOwned> Value for T {}
 
-/// A type that can be passed for a `T`, because it is encoded the same way.
+/// A type that serializes to the same bytes as `T`, and so can be passed where a key or value of
+/// type `T` is expected: for example `str` for `String`, or `[T]` for `Vec<T>`.
 pub trait EncodesAs<T>: Serialize {}
 
 impl<T: Serialize> EncodesAs<T> for T {}

@@ -1,5 +1,6 @@
-//! Commands, queries and replies, in MessagePack. Logs keep commands and sessions keep replies, so
-//! the name, fields and meaning of a variant must never change, nor may the limits.
+//! The MessagePack wire format of commands, queries and replies on replicated objects. Commands are
+//! persisted in logs and replies in sessions, so the size limits and each variant's name, fields
+//! and meaning must never change.
 
 use std::fmt;
 
@@ -15,7 +16,7 @@ pub const MAX_VALUE: usize = 1 << 20;
 /// value that was removed must not get lost with its reply.
 pub const MAX_TAKEN: usize = 1 << 10;
 
-/// The kind of an object.
+/// The type of a replicated object: counter, map, set, list, queue or lock.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize, Deserialize)]
 #[non_exhaustive]
 pub enum Kind {
@@ -108,7 +109,9 @@ pub enum Read {
     Lent(Receipt),
 }
 
-/// Names an item that a queue has lent, and only for that one time.
+/// Identifies one lease of a queue item. Returned by [`Queue::take`](super::Queue::take), and
+/// passed to [`Queue::acknowledge`](super::Queue::acknowledge). If the same item is leased again,
+/// it gets a new receipt.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Hash, Serialize, Deserialize)]
 pub struct Receipt {
     /// The log time at which the item returns to the queue.

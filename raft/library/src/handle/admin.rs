@@ -1,5 +1,5 @@
-//! Administration through a handle. Like the tools, it sends admin requests to the leader's
-//! administrative port, so it works on any node.
+//! Cluster administration through a [`Handle`]. Like the command-line tools, these methods send
+//! admin requests to the leader's administrative port, so they work on any node.
 
 use std::path::Path;
 use std::sync::Arc;
@@ -15,29 +15,31 @@ use crate::Error;
 #[derive(Clone, Debug, PartialEq, Eq)]
 #[non_exhaustive]
 pub struct Member {
-    /// Its name.
+    /// The member's name.
     pub name: String,
-    /// The address of its administrative port, `HOST:PORT`.
+    /// The address of the member's administrative port, `HOST:PORT`.
     pub address: String,
-    /// It votes. Otherwise it is a learner.
+    /// Whether the member is a voter. If not, it is a learner.
     pub is_voter: bool,
-    /// It leads.
+    /// Whether the member is the current leader, as far as this node knows.
     pub is_leader: bool,
-    /// It is a [witness](crate::Builder::witness).
+    /// Whether the member is a [witness](crate::Builder::witness): a voter without a state machine.
     pub is_witness: bool,
-    /// It is a [standby](crate::Builder::standby).
+    /// Whether the member is a [standby](crate::Builder::standby): a non-voting replica at a second
+    /// site.
     pub is_standby: bool,
 }
 
-/// Administration. All of it works on any node. A member is given by its name or its address.
+/// Cluster administration. These methods work on any node. A `member` argument is the member's name
+/// or address.
 ///
-/// Membership changes return when they are complete; adding or promoting twice is no error.
-/// They fail after ten seconds without a leader or an answer of the new member, and after five
-/// minutes without progress. An error says whether the change may still happen. Dropping the future
-/// does not cancel it.
+/// Membership changes return when they are complete. Adding or promoting a member twice is not an
+/// error. A change fails after ten seconds without a leader or without a response from the new
+/// member, and after five minutes without progress. The error says whether the change may still
+/// take effect. Dropping the future does not cancel the change.
 impl<A> Handle<A> {
-    /// Returns the members as this node knows them, without asking another. The list is empty while
-    /// there is no [`status`](Self::status).
+    /// Returns the cluster's members according to this node's local state, without contacting other
+    /// nodes. The list is empty while [`status`](Self::status) returns `None`.
     pub fn members(&self) -> Vec<Member> {
         let Some(admin) = self.running.admin() else { return Vec::new() };
         let status = admin.cluster();
@@ -90,8 +92,9 @@ impl<A> Handle<A> {
         .await
     }
 
-    /// Removes a member, which may be down, the leader, or this node. Fails if there is no such
-    /// member. The removed node soon [ends](Self::ended).
+    /// Removes a member from the cluster. The member may be unreachable, the leader, or this node
+    /// itself. Fails if there is no such member. The removed node [stops](Self::ended) shortly
+    /// afterwards.
     pub async fn remove_member(&self, member: &str) -> Result<(), Error> {
         let members = [member.to_owned()];
         self.blocking(move |admin| {
@@ -100,9 +103,12 @@ impl<A> Handle<A> {
         .await
     }
 
-    /// Makes the [standbys](crate::Builder::standby) the voters, and the voters standbys, as
-    /// `raft takeover` does. No command is lost. Another call swaps them back, so after an error
-    /// prefer [`make_site_vote`](Self::make_site_vote), which is safe to repeat.
+    /// Switches the cluster over to its second site, as `raft takeover` does: the
+    /// [standbys](crate::Builder::standby) (the non-voting replicas there) become the voters, and
+    /// the voters become standbys. No command is lost.
+    ///
+    /// A second call switches back. After an error, therefore, retry with
+    /// [`make_site_vote`](Self::make_site_vote), which is idempotent.
     pub async fn take_over(&self) -> Result<(), Error> {
         self.blocking(|admin| {
             // The site is chosen once, so that a retry after a lost reply does not swap back.
@@ -113,9 +119,10 @@ impl<A> Handle<A> {
         .await
     }
 
-    /// Makes the site of this member vote, and the other site [stand by](crate::Builder::standby),
-    /// as `raft takeover --to` does. No command is lost. If the member votes already, this does
-    /// nothing.
+    /// In a cluster with two sites, switches over to the site that contains `member`, as
+    /// `raft takeover --to` does: that site's nodes become the voters, and the other site's nodes
+    /// become non-voting [standbys](crate::Builder::standby). No command is lost. Does nothing if
+    /// `member` is already a voter.
     pub async fn make_site_vote(&self, member: &str) -> Result<(), Error> {
         let member = member.to_owned();
         self.blocking(move |admin| {
@@ -125,7 +132,8 @@ impl<A> Handle<A> {
         .await
     }
 
-    /// Lets this voter lead, or without one any other than the present leader.
+    /// Transfers leadership to the voter `to`, given by name or address. If `to` is `None`,
+    /// transfers it to any voter other than the current leader.
     pub async fn transfer_leadership(&self, to: Option<&str>) -> Result<(), Error> {
         let to = to.map(str::to_owned);
         self.blocking(move |admin| {
@@ -135,8 +143,9 @@ impl<A> Handle<A> {
         .await
     }
 
-    /// Raises the log's level to the leader's newest, as `raft upgrade` does. Fails unless all nodes
-    /// run that version of this library. This cannot be undone.
+    /// Raises the cluster's feature level (the version of the rules by which log entries are
+    /// applied) to the highest that the leader supports, as `raft upgrade` does. Fails unless all
+    /// nodes run a version of this library that supports that level. This cannot be undone.
     pub async fn raise_level(&self) -> Result<(), Error> {
         self.blocking(|admin| {
             admin.at_leader(|status| {
@@ -146,21 +155,22 @@ impl<A> Handle<A> {
         .await
     }
 
-    /// Writes a backup for [`Builder::restore`](crate::Builder::restore), with every command that
-    /// any node had acknowledged before the call. The file appears when it is complete, checked and
-    /// synced.
+    /// Writes a backup to `file`, for use with [`Builder::restore`](crate::Builder::restore). The
+    /// backup includes every command that any node had acknowledged before the call. The file
+    /// appears only once it is complete, verified and synced to disk.
     ///
     /// # Errors
-    /// If the file exists or cannot be written, there is no leader, or the snapshot fails.
+    /// Fails if the file exists or cannot be written, there is no leader, or the snapshot fails.
     pub async fn backup(&self, file: impl AsRef<Path>) -> Result<(), Error> {
         let file = std::path::absolute(file).map_err(Error::new)?;
         self.blocking(move |admin| admin.write_backup(&file)).await
     }
 
-    /// Returns this node's metrics in the text format of Prometheus, for an endpoint of your own.
+    /// Returns this node's metrics in the Prometheus text format, so that you can serve them from
+    /// your own HTTP endpoint.
     ///
     /// # Errors
-    /// While there is no [`status`](Self::status).
+    /// Fails while [`status`](Self::status) returns `None`.
     pub async fn metrics(&self) -> Result<String, Error> {
         let admin = self.admin().await?;
         self.running.run(async move { admin.metrics().await }).await.ok_or_else(not_running)

@@ -7,24 +7,26 @@ use servers::node::mailbox::Mailbox;
 use crate::application::codec;
 use crate::{Application, Handle};
 
-/// A change of a node's state.
+/// A change to a node's state machine, as delivered by [`Events`].
 #[derive(Clone, Debug, PartialEq, Eq)]
 #[non_exhaustive]
 pub enum Event<C> {
     /// The node has applied a command.
     #[non_exhaustive]
     Applied {
-        /// The command's [revision](crate::At::revision), which is the same on all nodes.
+        /// The command's [revision](crate::At::revision): a unique number that increases along the
+        /// log, and is the same on all nodes.
         revision: u64,
         /// The command.
         command: C,
     },
-    /// Commands were skipped, so read the state again. What you read may already include the next
-    /// events; a state that records its last revision can tell.
+    /// The stream has just started or has skipped some commands, so the subscriber must read the
+    /// state again. That read may already reflect the events that follow. To detect this, record
+    /// the last applied revision in the state.
     Reset,
 }
 
-/// The result of [`Handle::events`].
+/// A stream of the commands that a node applies. Created by [`Handle::events`].
 #[derive(Debug)]
 pub struct Events<A> {
     handle: Handle<A>,
@@ -32,24 +34,26 @@ pub struct Events<A> {
 }
 
 impl<A: Application> Handle<A> {
-    /// Returns the commands that this node applies from now on, in order.
+    /// Subscribes to the commands that this node applies from now on, in log order.
     ///
-    /// The first event is a [`Reset`](Event::Reset). Another one comes when the node gets a snapshot
-    /// or heals, or when the reader falls too far behind: the node never waits for it. All readers share
-    /// one buffer of 16 MiB, or an eighth of the [memory](crate::Builder::memory) if that is less.
+    /// The first event is always a [`Reset`](Event::Reset). Another `Reset` is sent when the node
+    /// installs a snapshot or replaces corrupted data, or when the subscriber falls too far behind,
+    /// because the node never waits for subscribers. All subscribers share one buffer of 16 MiB, or
+    /// an eighth of the [memory budget](crate::Builder::memory) if that is less.
     pub fn events(&self) -> Events<A> {
         Events { handle: self.clone(), source: self.mailbox().map(subscribe) }
     }
 }
 
 impl<A: Application> Events<A> {
-    /// Waits for the next event. Returns `None` when the node has ended. Cancel safe.
+    /// Waits for the next event. Returns `None` once the node has stopped. This method is cancel
+    /// safe.
     pub async fn next(&mut self) -> Option<Event<A::Command>> {
         Some(event::<A>(&self.next_change().await?))
     }
 
-    /// Like [`next`](Self::next), with the command's reply. There is none for a
-    /// [`Reset`](Event::Reset), or if it [cannot be read](crate::ProposeError::UnreadableReply).
+    /// Like [`next`](Self::next), but also returns the command's reply. The reply is `None` for a
+    /// [`Reset`](Event::Reset), or if it [cannot be decoded](crate::ProposeError::UnreadableReply).
     pub async fn next_with_reply(&mut self) -> Option<(Event<A::Command>, Option<A::Reply>)> {
         let change = self.next_change().await?;
         Some(match (event::<A>(&change), change) {

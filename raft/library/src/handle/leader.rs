@@ -1,4 +1,4 @@
-//! Tasks that run only while their node leads.
+//! Tasks that run only while their node is the leader.
 
 use std::future::pending;
 
@@ -7,7 +7,8 @@ use servers::node::mailbox::Mailbox;
 
 use crate::{Application, Handle, ProposeError, Role, Term};
 
-/// A node's leadership of one term.
+/// A handle to this node's leadership in one specific term. It is passed to the task of
+/// [`Handle::while_leading`], and can propose commands only in that term.
 #[derive(Debug)]
 pub struct Leader<A> {
     handle: Handle<A>,
@@ -15,27 +16,31 @@ pub struct Leader<A> {
 }
 
 impl<A: Application> Leader<A> {
-    /// Returns the term. A leader that was paused or cut off learns late that another one leads, so
-    /// send the term to outside systems as a fencing token. A restored or recovered cluster begins a
-    /// billion terms above its source, so terms only repeat if one source is used twice.
+    /// Returns the term of this leadership.
+    ///
+    /// A leader that was paused or partitioned may not know yet that it has been replaced, so pass
+    /// the term to external systems as a fencing token. A restored or recovered cluster starts a
+    /// billion terms above its backup or source directory, so terms repeat only if the same source
+    /// is used twice.
     pub fn term(&self) -> Term {
         self.term
     }
 
-    /// Like [`Handle::propose`], but the command enters the log in this term or never. So it cannot
-    /// overwrite the decisions of a later leader.
+    /// Like [`Handle::propose`], but the command is appended to the log in this leader's term or
+    /// not at all, so it cannot overwrite the decisions of a later leader.
     ///
     /// # Errors
-    /// Also [`ProposeError::Deposed`], if this node no longer leads the term.
+    /// Returns the errors of [`Handle::propose`], and [`ProposeError::Deposed`] if this node is no
+    /// longer the leader of this term.
     pub async fn propose(&self, command: A::Command) -> Result<A::Reply, ProposeError> {
         self.handle.propose_at(command, Placement::InTerm(self.term)).await
     }
 }
 
 impl<A: Application> Handle<A> {
-    /// Runs a task once in each term that this node leads. It begins when the node has applied the
-    /// commands of all earlier terms, and is dropped when the leadership ends. Returns when the node
-    /// has ended.
+    /// Runs `task` once in each term in which this node is the leader. The task starts after the
+    /// node has applied the commands of all earlier terms, and its future is dropped when the node
+    /// loses leadership. This method returns only when the node has stopped.
     pub async fn while_leading<F>(&self, mut task: impl FnMut(Leader<A>) -> F)
     where
         F: Future<Output = ()>,

@@ -4,7 +4,8 @@ use servers::group::requests::pending::Placement;
 
 use crate::{Application, Handle, Outcome, ProposeError, Session};
 
-/// A [`Session`] with the commands and replies of an application.
+/// A client session for exactly-once commands, created by [`Handle::session`]. It works like
+/// [`Session`], but uses the application's command and reply types instead of bytes.
 #[derive(Debug)]
 pub struct TypedSession<A> {
     handle: Handle<A>,
@@ -12,7 +13,8 @@ pub struct TypedSession<A> {
 }
 
 impl<A: Application> Handle<A> {
-    /// Opens a session, in which the outcome of every command can be found out.
+    /// Opens a client session. Its commands are applied at most once, and after a timeout you can
+    /// ask whether a command was applied.
     ///
     /// # Errors
     /// See [`ProposeError`]; it is safe to try again after any of them.
@@ -21,7 +23,9 @@ impl<A: Application> Handle<A> {
         Ok(TypedSession { handle: self.clone(), session })
     }
 
-    /// See [`Node::resume_session`](crate::Node::resume_session).
+    /// Resumes the session `id`, which may have been opened through any node. `last` must be the
+    /// highest sequence number used in the session so far. A command that reuses a sequence number
+    /// is treated as a duplicate, and gets the reply to the original command.
     pub fn resume_session(&self, id: u64, last: u64) -> TypedSession<A> {
         let session = Session::resume(self.route(Placement::Anywhere), id, last);
         TypedSession { handle: self.clone(), session }
@@ -29,34 +33,38 @@ impl<A: Application> Handle<A> {
 }
 
 impl<A: Application> TypedSession<A> {
-    /// See [`Session::id`].
+    /// Returns the session's id, which can be passed to [`Handle::resume_session`] on any node.
     pub fn id(&self) -> u64 {
         self.session.id()
     }
 
-    /// See [`Session::last_number`].
+    /// Returns the sequence number of the last command proposed in this session. Numbers start at
+    /// 1.
     pub fn last_number(&self) -> u64 {
         self.session.last_number()
     }
 
-    /// Applies a command once, and returns the reply.
+    /// Proposes a command, waits until it is applied, and returns the reply. The command is applied
+    /// at most once, even if it has to be resent to a new leader.
     ///
     /// # Errors
-    /// See [`ProposeError`]. After [`ProposeError::Unresolved`], ask for the
-    /// [`outcome`](Self::outcome). See [`Session::propose`] for a future that is dropped.
+    /// See [`ProposeError`]. After [`ProposeError::Unresolved`], call [`outcome`](Self::outcome) to
+    /// find out whether the command was applied. [`Session::propose`] explains what to do if the
+    /// future is dropped.
     pub async fn propose(&mut self, command: A::Command) -> Result<A::Reply, ProposeError> {
         let command = self.handle.admit(command).await?;
         // A resumed session may get a reply that an earlier version has remembered.
         Handle::<A>::foreign_reply(&self.session.propose(command).await?.reply)
     }
 
-    /// Returns the reply to the command with this number, or `None` if it was not applied and never
-    /// will be.
+    /// Looks up the outcome of the command with the sequence number `number`. Returns its reply if
+    /// it was applied, or `None` if it was not applied and never will be.
     ///
     /// # Errors
-    /// [`ProposeError::AnswerNotKept`] if the reply was longer than 4 KiB, and
-    /// [`ProposeError::Unknown`] if the session has ended or 64 commands have followed. Errors of the
-    /// cluster are about this question, not about the command: ask again.
+    /// Returns [`ProposeError::AnswerNotKept`] if the command was applied but its reply was larger
+    /// than 4 KiB, and [`ProposeError::Unknown`] if the session has ended or 64 or more commands
+    /// have followed. Errors from an unavailable cluster mean that this lookup failed, and say
+    /// nothing about the command: retry the lookup.
     pub async fn outcome(&mut self, number: u64) -> Result<Option<A::Reply>, ProposeError> {
         match self.session.outcome(number).await? {
             Outcome::Applied(Some(reply)) => Handle::<A>::foreign_reply(&reply).map(Some),
@@ -66,7 +74,8 @@ impl<A: Application> TypedSession<A> {
         }
     }
 
-    /// See [`Session::close`].
+    /// Closes the session, so that the cluster can free its state. The outcomes of its commands can
+    /// no longer be looked up afterwards. A session that is only dropped expires after an hour.
     ///
     /// # Errors
     /// See [`ProposeError`]; it is safe to try again after any of them.

@@ -1,4 +1,4 @@
-//! Nodes of the builder in one process, at free ports of the loopback interface.
+//! A test cluster of builder-configured nodes in one process, listening on free loopback ports.
 
 use std::net::{Ipv4Addr, TcpListener, UdpSocket};
 use std::ops::Range;
@@ -14,8 +14,8 @@ use crate::{Application, Builder, Error, Handle, Role};
 /// Their ports for replication are below the ephemeral ones, which any connection may take.
 const PORTS: Range<u16> = 22_001..22_768;
 
-/// The result of [`typed_cluster`]. Dropping it stops the nodes, waits for that, and deletes their
-/// directories.
+/// An in-process test cluster, created by [`typed_cluster`]. Dropping it stops the nodes, waits for
+/// them to exit, and deletes their data directories.
 pub struct TypedCluster<A> {
     /// The nodes. [`Handle::shutdown`] stops one.
     pub nodes: Vec<Handle<A>>,
@@ -25,11 +25,12 @@ pub struct TypedCluster<A> {
     data: TempDir,
 }
 
-/// Starts a cluster of `nodes` nodes, and waits until all are ready. Each is made by `builder`, and gets
-/// an address, the members, and a directory among the system's temporary files.
+/// Starts an in-process test cluster of `nodes` nodes, and waits until all are ready. Each node is
+/// configured by calling `builder`; this function then sets its address, the members, and a
+/// temporary data directory.
 ///
 /// # Errors
-/// If there are too few free ports, or a node does not start.
+/// Fails if there are too few free ports, or a node does not start.
 pub async fn typed_cluster<A: Application>(
     nodes: usize,
     builder: impl Fn() -> Builder<A> + Send + Sync + 'static,
@@ -57,10 +58,10 @@ fn claim(port: u16) -> Option<(u16, UdpSocket)> {
 }
 
 impl<A: Application> TypedCluster<A> {
-    /// Waits until one of the nodes leads, and returns it.
+    /// Waits until one of the nodes is the leader, and returns that node.
     ///
     /// # Panics
-    /// If none does within a minute.
+    /// Panics if there is no leader within a minute.
     pub async fn leader(&self) -> &Handle<A> {
         let end = Instant::now() + TIMEOUT;
         loop {
@@ -74,11 +75,11 @@ impl<A: Application> TypedCluster<A> {
         }
     }
 
-    /// Stops the node at this index unless it has ended, and starts it again with its data. This does
-    /// not wait until it is [ready](Handle::ready).
+    /// Restarts the node at index `node` with its existing data, shutting it down first if it is
+    /// still running. Does not wait until the node is [ready](Handle::ready).
     ///
     /// # Errors
-    /// If the node has failed, or does not start.
+    /// Returns an error if the node had failed, or does not start.
     pub async fn restart(&mut self, node: usize) -> Result<(), Error> {
         self.nodes[node].shutdown().await?;
         self.nodes[node] = self.start(node).await?;

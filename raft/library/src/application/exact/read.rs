@@ -1,4 +1,5 @@
-//! Reads the exact encoding. Must never panic, and never allocate for a length that is only claimed.
+//! The deserializer for the lossless "exact" encoding. It must never panic, and never allocate
+//! based on an unverified length in the input.
 
 use serde::de::value::{BorrowedStrDeserializer, Error, MapAccessDeserializer};
 use serde::de::{DeserializeOwned, DeserializeSeed, Error as _, MapAccess, SeqAccess, Visitor};

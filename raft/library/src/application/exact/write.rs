@@ -1,4 +1,4 @@
-//! Writes the exact encoding, without buffering anything.
+//! The serializer for the lossless "exact" encoding. It streams its output without buffering.
 
 use std::io::Write;
 

@@ -1,6 +1,7 @@
-//! A sequence in blocks that its clones share, so that a snapshot copies only pointers to blocks,
-//! and a later change only the block that it touches. Sorted by keys, it serves as a map. Nothing
-//! outside may depend on where blocks end, which differs after a snapshot was restored.
+//! A copy-on-write sequence, stored in blocks that are shared between clones. A snapshot copies
+//! only the pointers to the blocks, and a later write copies only the block that it modifies. When
+//! sorted by key, the sequence serves as a map. Callers must not depend on block boundaries,
+//! because those differ after a snapshot is restored.
 
 use std::collections::VecDeque;
 use std::mem;

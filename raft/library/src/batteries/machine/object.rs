@@ -1,4 +1,4 @@
-//! What each write and read does to one object. A write that is refused changes nothing.
+//! Executes reads and writes on a single replicated object. A rejected write changes nothing.
 
 use std::mem;
 

@@ -1,5 +1,6 @@
-//! The objects in a snapshot: records in the order of the names, cut into chunks. Files keep them,
-//! so the name, fields and meaning of a record must never change.
+//! The snapshot format of the replicated objects: a sequence of records, ordered by object name and
+//! split into chunks. Records are persisted in files, so a record's name, fields and meaning must
+//! never change.
 
 use std::iter::once;
 use std::sync::Arc;
