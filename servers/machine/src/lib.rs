@@ -1,4 +1,5 @@
-//! The state machine that a user provides. It must never know of terms, votes or peers.
+//! The interface of the replicated state machine that a user provides. A state machine only sees
+//! commands and queries, and must never learn of terms, votes or peers.
 
 #![cfg_attr(docsrs, doc(hidden))] // an internal of `raft-library`
 
@@ -15,34 +16,37 @@ pub mod typed;
 
 use messages::{Level, LogIndex, LogTime};
 
-/// Number of different places that [`Applied::revision`] can tell apart in an entry; the maximum
-/// number of commands in a batch.
+/// Maximum number of commands in one log entry, and so in one client batch. [`Applied::revision`]
+/// reserves this many revision numbers for each entry.
 const PLACES: u64 = 1024;
 
 /// Maximum number of commands that [`StateMachine::prefetch`] gets at once: about as many as a
 /// processor fetches from memory at the same time.
 pub const MAX_PREFETCH: usize = 16;
 
-/// Position in the log at which a command is applied. `At` and `Applied` are two names of this type.
+/// The position in the log at which a command is applied. `At` and `Applied` are two names for this
+/// type.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub struct Applied {
-    /// The entry's index. Commands of one batch share it.
+    /// Index of the log entry that contains the command. All commands of one batch share an entry.
     pub index: LogIndex,
-    /// The command's place in its entry, from zero.
+    /// Zero-based position of the command among the commands of its log entry.
     pub place: usize,
-    /// The entry's log time. Never decreases from one command to the next.
+    /// Timestamp of the log entry on the cluster's replicated clock (log time). It is the same on
+    /// every node, and never decreases from one command to the next.
     pub time: LogTime,
 }
 
 impl Applied {
-    /// Returns a number that is unique to the command and rises along the log: the entry's index ×
-    /// 1024 + the command's place. Commands from the 1,024th on would share a number; the nodes
-    /// make no such batch.
+    /// Returns a number that identifies the command and increases along the log: `index * 1024 +
+    /// place`. Commands from the 1,024th of an entry on would share a number, but nodes never
+    /// create a batch with more than 1,024 commands.
     pub fn revision(self) -> u64 {
         self.index.0.saturating_mul(PLACES) + (self.place as u64).min(PLACES - 1)
     }
 
-    /// Returns the index of the entry with the command of this revision.
+    /// Returns the index of the log entry that contains the command with this
+    /// [`revision`](Applied::revision).
     pub fn index_of(revision: u64) -> LogIndex {
         LogIndex(revision / PLACES)
     }
@@ -58,28 +62,30 @@ impl Applied {
 /// the same replies on every node. So it must not read a clock, random numbers or files, and
 /// nothing may depend on the iteration order of a randomly seeded hash map.
 ///
-/// A panic ends the node: it gives up its role, fails all calls and reports the panic's message.
-/// Only a panic in a digest is just a warning.
+/// A panic in the state machine stops the node: the node steps down, fails all calls and reports
+/// the panic's message. The exception is a panic while computing a digest, which only causes a
+/// warning.
 pub trait StateMachine: Send {
     /// Executes a committed command and appends its reply to `reply`. The buffer may hold earlier
     /// replies, so only append, and let nothing depend on its content. A command can be any bytes,
     /// also ones that this version does not know: reply with an error of your own, do not panic.
     fn apply(&mut self, at: Applied, command: &[u8], reply: &mut Vec<u8>);
 
-    /// Tells the machine that the log has reached this level: later commands are applied, and
-    /// snapshots are written, by its rules. A machine to which nothing was applied is at
-    /// [`Level::FIRST`]. A machine that is about to be restored gets the snapshot's level before
-    /// the first chunk. Ignore this if your commands never change their meaning.
+    /// Tells the machine that the cluster has moved to this [`Level`], the replicated version of
+    /// the rules for applying the log. Later commands must be applied, and snapshots written, by
+    /// the rules of that level. A machine to which nothing was applied is at [`Level::FIRST`]. A
+    /// machine that is about to be restored gets the snapshot's level before the first chunk.
+    /// Ignore this if your commands never change their meaning.
     fn raise_level(&mut self, _: Level) {}
 
-    /// Shows the machine, when its node starts, each command that the log holds after the snapshot.
-    /// It is not applied until a leader says so, and may never be. Must change nothing that is
-    /// replicated.
+    /// Called at node startup for each command in the log after the snapshot. The command is not
+    /// being applied: that only happens once a leader reports it as committed, which may be never.
+    /// Must not change replicated state.
     fn on_recovered(&self, _command: &[u8]) {}
 
-    /// Tells the machine which commands and queries probably come next, at most [`MAX_PREFETCH`]. A
-    /// machine larger than the processor's caches can look up all their data at once, so that it
-    /// waits for memory once and not for each command. Must change nothing.
+    /// Hints which commands and queries will probably run next, at most [`MAX_PREFETCH`] of them. A
+    /// machine whose data exceeds the CPU caches can prefetch the data for all of them together, so
+    /// that it waits for memory once instead of once per command. Must not change any state.
     fn prefetch(&self, commands: &[&[u8]]) {
         #[allow(deprecated, reason = "machines that implement the old name go on working")]
         self.foresee(commands);
@@ -89,34 +95,37 @@ pub trait StateMachine: Send {
     #[deprecated(note = "implement `prefetch`")]
     fn foresee(&self, _commands: &[&[u8]]) {}
 
-    /// Advances the machine's time to that of a committed entry, before the entry's commands are
-    /// applied; the entry may have none. Changes that depend on time alone happen here, in bounded
-    /// steps. `at.place` is zero.
+    /// Advances the machine's clock to the timestamp of a committed entry. Called before the
+    /// entry's commands are applied, even if it has none. Make changes that depend only on time
+    /// here, such as expiring keys, and bound the work per call. The `place` of the argument is
+    /// zero.
     fn advance(&mut self, _: Applied) {}
 
-    /// Tells the machine the time of day: at the log time `at.time`, the median of the nodes' wall
-    /// clocks was `wall` microseconds since the UNIX epoch. Called after `advance`, and only when
-    /// the two times have moved against each other; between two calls they advance together. Log
-    /// time alone does not tell the time of day, since it advances steadily whatever the clocks are
-    /// set to. What the machine remembers of this belongs in its snapshots.
+    /// Tells the machine how log time maps to wall-clock time: at the log time `at.time`, the
+    /// median of the nodes' wall clocks was `wall` microseconds since the UNIX epoch. Called after
+    /// `advance`, and only when the offset between the two clocks has changed; between two calls,
+    /// they advance together. Log time alone does not give the time of day, because it advances
+    /// steadily however the wall clocks are set. If the machine stores the mapping, it must include
+    /// it in its snapshots.
     fn on_wall_time(&mut self, _at: Applied, _wall: u64) {}
 
-    /// Returns the log time from which on `advance` has something to do, or `None` if nothing waits
-    /// for time. If no entry comes by then, the leader adds a no-op entry. Every `advance` at or
-    /// after that time must make progress towards a later time or `None`, or the no-op entries
-    /// never end.
+    /// Returns the earliest log time at which `advance` has work to do, such as expiring a key, or
+    /// `None` if nothing is scheduled. If no entry is appended by then, the leader appends a no-op
+    /// entry. Every `advance` at or after that time must make progress towards a later time or
+    /// `None`, or the leader keeps appending no-op entries forever.
     fn next_due(&self) -> Option<LogTime> {
         None
     }
 
-    /// Returns whether an entry of the time `now` could change the reply to a query. If so, a
-    /// linearizable read waits for a no-op entry; `now` is then the leader's log time.
+    /// Returns whether advancing the machine's clock to `now` could change the reply to a query,
+    /// for example because a key would expire. If so, a linearizable read first waits for a no-op
+    /// entry that advances the clock. For such a read, `now` is the leader's log time.
     fn is_due(&self, _query: &[u8], now: LogTime) -> bool {
         self.next_due().is_some_and(|due| due <= now)
     }
 
-    /// Returns whether a command could change the reply to a query. No node asks this: all reads
-    /// wait until a new leader has committed an entry.
+    /// Returns whether a command could change the reply to a query. This method is never called,
+    /// because all reads wait until a new leader has committed an entry.
     #[deprecated(note = "it is never called; remove your implementation")]
     fn may_change(&self, _command: &[u8], _query: &[u8]) -> bool {
         true
@@ -125,93 +134,98 @@ pub trait StateMachine: Send {
     /// Answers a query and changes nothing; appends the reply to `reply`.
     fn query(&self, query: &[u8], reply: &mut Vec<u8>);
 
-    /// Answers a query at the log time `now`, which is that of the last entry or later, as time
-    /// also passes while nobody writes. Implement it if replies tell how much of a time is left. A
-    /// query inside a batch of commands is answered as of their entry, by
-    /// [`query`](StateMachine::query).
+    /// Answers a query as of the log time `now`. That is the timestamp of the last applied entry or
+    /// later, because time also passes while nobody writes. Implement this if replies report a
+    /// remaining time, such as a TTL. A query inside a batch of commands uses
+    /// [`query`](StateMachine::query) instead, and is answered as of the batch's entry.
     fn query_at(&self, query: &[u8], _now: LogTime, reply: &mut Vec<u8>) {
         self.query(query, reply);
     }
 
-    /// Returns a machine with the same settings to which nothing was applied. Snapshots are
-    /// restored into it, while the present machine goes on serving.
+    /// Returns a new machine in its initial state, with the same settings as this one. A snapshot
+    /// is restored into the new machine while this one keeps serving.
     fn fresh(&self) -> Self
     where
         Self: Sized;
 
-    /// Returns a copy of the present state, which is written chunk by chunk while commands go on.
-    /// So this must not take time that grows much with the state, and the copy must not show later
-    /// changes.
+    /// Returns a point-in-time copy of the state, which is written to disk chunk by chunk while
+    /// further commands are applied. The copy must not reflect those later changes. This call
+    /// blocks commands, so its duration must not grow much with the size of the state.
     fn snapshot(&mut self) -> Box<dyn Chunks>;
 
-    /// Restores the next chunk of a snapshot of this or an earlier version. The chunks come in the
-    /// order in which [`Chunks`] returned them, the first one to a [`fresh`](StateMachine::fresh)
-    /// machine. After the last chunk the machine must be as it was when the snapshot was taken:
-    /// same replies, same digest.
+    /// Restores the next chunk of a snapshot that this or an earlier version of the program wrote.
+    /// The chunks arrive in the order in which [`Chunks`] returned them, starting on a
+    /// [`fresh`](StateMachine::fresh) machine. After the last chunk the machine must be as it was
+    /// when the snapshot was taken: same replies, same digest.
     ///
     /// # Errors
-    /// If the bytes are not such a chunk. They are as they were written, but perhaps by another
-    /// machine or version.
+    /// If the bytes are not a valid chunk for this machine. They are exactly the bytes that were
+    /// written, but another kind of machine or another version may have written them.
     fn restore(&mut self, chunk: &[u8]) -> Result<(), Unreadable>;
 
-    /// Returns a number that (very probably) differs when the states of two machines differ, so
-    /// that diverged replicas are noticed. Nodes compare it after a start, after a snapshot from the
-    /// leader, and periodically. Commands wait meanwhile, so a large machine should also implement
-    /// [`deep_digest`](StateMachine::deep_digest).
+    /// Returns a checksum of the state, which very probably differs when the states of two machines
+    /// differ. Nodes compare it to detect diverged replicas: after startup, after installing a
+    /// snapshot from the leader, and periodically. This call blocks commands, so a large machine
+    /// should also implement [`deep_digest`](StateMachine::deep_digest).
     fn digest(&self) -> u64;
 
     /// Returns whether equal states have equal digests in every version and build of the program,
-    /// which `DefaultHasher` does not guarantee. If so, a node that differs from a majority stops
-    /// serving. By default a difference only causes a warning.
+    /// which `DefaultHasher` does not guarantee. If so, a node whose digest differs from that of a
+    /// majority stops serving. By default a mismatch only causes a warning.
     fn has_stable_digest(&self) -> bool {
         self.quick_digest().is_some()
     }
 
-    /// Returns why the machine cannot continue, from its first error on. The node then ends, and no
-    /// reply, digest or snapshot of that state leaves it. Called several times in each turn.
+    /// Returns the machine's first fatal error, or `None` if it has had none. After an error the
+    /// node stops, and releases no reply, digest or snapshot of the failed state. Called several
+    /// times in each iteration of the event loop.
     #[doc(hidden)]
     fn failure(&self) -> Option<String> {
         None
     }
 
-    /// Is called when this machine, restored from a snapshot, begins to serve: at a start, or in the
-    /// place of a running one.
+    /// Called when this machine, restored from a snapshot, becomes the node's active state machine:
+    /// at startup, or when it replaces the running one.
     #[doc(hidden)]
     fn on_installed(&self) {}
 
-    /// Is called when an entry continues that was interrupted for other work.
+    /// Called when the node resumes a log entry or an atomic batch of reads that it had paused
+    /// partway through to do other work.
     #[doc(hidden)]
     fn on_resumed(&self) {}
 
-    /// Returns at once a digest of a part of the state, which nodes compare each second.
-    /// What it returns for a state must never change at a level.
+    /// Returns a cheap checksum of part of the state, which nodes compare every second, or `None`
+    /// if the machine has none. For a given state and [`Level`], the value must be the same in
+    /// every version of the program.
     #[doc(hidden)]
     fn quick_digest(&self) -> Option<u64> {
         None
     }
 
-    /// Returns a digest of the whole present state, to be computed on another thread while commands
-    /// go on. Like a snapshot, it must not show later changes. Nodes compare it in place of
-    /// [`digest`](StateMachine::digest).
+    /// Returns an iterator that computes a checksum of the whole current state on another thread,
+    /// while further commands are applied. Like a snapshot, it must not reflect those later
+    /// changes. Nodes compare the result instead of [`digest`](StateMachine::digest).
     fn deep_digest(&mut self) -> DigestSteps {
         Box::new(std::iter::once(self.digest()))
     }
 
-    /// Returns the adapter of a machine on disk, if this is or wraps one.
+    /// Returns the adapter for a disk-backed state machine, for downcasting, if this machine is or
+    /// wraps one. Returns `None` for an in-memory machine.
     #[doc(hidden)]
     fn on_disk(&mut self) -> Option<&mut dyn std::any::Any> {
         None
     }
 
-    /// Returns whether this adapts a typed machine. Its queries always get a time, and equal replies
-    /// may have different bytes in different versions.
+    /// Returns whether this machine is the adapter for a [`typed`] state machine, whose commands
+    /// and replies are serialized Rust values. Queries to such a machine are always given a log
+    /// time, and equal replies may be encoded differently by different versions.
     #[doc(hidden)]
     fn is_typed(&self) -> bool {
         false
     }
 
-    /// Returns whether the machine recurses into an application's values, so that its threads need a
-    /// [`typed::large_stack`].
+    /// Returns whether the machine recurses into an application's values, so that the threads that
+    /// run it need a [`typed::large_stack`].
     #[doc(hidden)]
     fn needs_large_stack() -> bool
     where
@@ -220,22 +234,26 @@ pub trait StateMachine: Send {
         false
     }
 
-    /// Returns the earliest timer, if this version of the application knows its command.
+    /// Returns the earliest scheduled timer: a command that the leader proposes once its time has
+    /// come. Returns `None` if there is no timer, or if the given application version does not know
+    /// its command.
     #[doc(hidden)]
     fn next_timer(&self, _version: u32) -> Option<typed::Timer> {
         None
     }
 
-    /// Takes one step of a defragmentation.
+    /// Performs one incremental step of a memory defragmentation pass.
     #[doc(hidden)]
     fn defragment(&mut self, _: &mut defrag::Pass) {}
 
-    /// Takes a request of this node alone, between two entries. It must not change replicated state.
+    /// Handles a node-local request, which does not go through the log. Called between two log
+    /// entries. Must not change replicated state.
     #[doc(hidden)]
     fn act_locally(&mut self, _request: &[u8]) {}
 }
 
-/// The numbers whose wrapping sum is a digest. Each should take about a millisecond to compute.
+/// An incremental computation of a state checksum: the digest is the wrapping sum of all items.
+/// Each item should take about a millisecond to compute.
 pub type DigestSteps = Box<dyn Iterator<Item = u64> + Send>;
 
 /// The state of a machine at one moment, to be written to a file on another thread.
@@ -244,14 +262,15 @@ pub trait Chunks: Send {
     /// a single element is larger.
     fn next(&mut self) -> Option<Vec<u8>>;
 
-    /// Returns why the chunks have ended early. Called once `next` has returned `None`. After an
-    /// error the node discards the snapshot, keeps its log, warns, and tries again later.
+    /// Returns the error that ended the chunks early, if there was one. Called once `next` has
+    /// returned `None`. After an error the node discards the snapshot, keeps its log, warns, and
+    /// tries again later.
     fn take_read_error(&mut self) -> Option<std::io::Error> {
         None
     }
 }
 
-/// Returns the state of a small machine as one piece.
+/// Wraps the serialized state of a small machine as a snapshot that consists of a single chunk.
 pub fn one_chunk(bytes: Vec<u8>) -> Box<dyn Chunks> {
     struct One(Option<Vec<u8>>);
 
@@ -273,6 +292,7 @@ pub fn one_piece(bytes: Vec<u8>) -> Box<dyn Chunks> {
     one_chunk(bytes)
 }
 
-/// Error of a machine that cannot restore a chunk of a snapshot. Names what it expected.
+/// The error that a state machine returns if it cannot restore a snapshot chunk. The string
+/// describes what the machine expected to find.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub struct Unreadable(pub &'static str);

@@ -1,9 +1,11 @@
-//! The server: it holds the state object, passes inputs to it, and performs the effects. A turn
-//! receives events, steps the state, performs the effects, applies committed entries, and replies.
+//! The server wraps the Raft state: it feeds it inputs and carries out the resulting effects. It
+//! works in *turns*. A turn is one iteration of the event loop: receive events, step Raft, carry
+//! out the effects, apply committed entries, and reply to clients.
 //!
-//! Synchronous: no clock, no I/O, no tasks. A driver passes in events and the time, and empties the
-//! outbox; the same events always lead to the same outbox. Must never take a decision of the
-//! protocol: elections, votes and commitment are up to the state.
+//! The server is synchronous and deterministic: it has no clock, I/O or tasks. A driver passes in
+//! events and the time, and drains the outbox; the same events always produce the same outbox. The
+//! server must never make a protocol decision: elections, votes and commitment are up to the Raft
+//! state.
 
 mod admin;
 mod background;
@@ -50,33 +52,46 @@ use crate::group::trace;
 use crate::machine::StateMachine;
 use crate::storage::snapshot_files::Whole;
 
-/// One group's replica on one node: rules, state machine and waiting requests.
+/// One node's replica of a Raft group: the Raft state, the state machine and the pending requests.
+/// It does no I/O. In each iteration of the event loop (a *turn*), a driver calls
+/// [`receive`](Server::receive) and [`apply`](Server::apply), and drains the
+/// [`outbox`](Server::outbox).
 pub struct Server<M> {
     settings: ServerSettings,
     raft: Raft,
+    /// Owns the state machine, and applies committed entries and reads to it.
     applier: Applier<M>,
+    /// Schedules the loading of log entries that startup left on disk, so that they can be applied.
     replay: Replay,
+    /// The pending requests of clients and of other nodes.
     requests: RequestTables,
     snapshots: SnapshotTables<M>,
+    /// State of the checks for diverged data, corrupt files and rolled-back data directories.
     health: HealthTables,
+    /// State of leadership transfers, membership changes and upgrades.
     admin: AdminTables,
+    /// Information about other nodes that Raft itself does not track, such as their incarnations.
     peers: Peers,
     outbox: Outbox,
+    /// Tracks whether periodic bookkeeping is due, so that read-only turns can skip it.
     routine: Routine,
-    /// The time of this turn.
+    /// Monotonic time at the start of the current event loop iteration.
     now: Time,
-    /// This node's wall clock at that time.
+    /// This node's wall-clock time at the start of the current event loop iteration.
     wall: WallTime,
-    /// Log time in this turn, if this node leads.
+    /// Current value of the replicated clock that timestamps log entries. `None` unless this node
+    /// is the leader.
     log_time: Option<LogTime>,
-    /// Recovery has cut a tail off the log. The wait for other nodes that hold the tail begins with
-    /// the first turn, since loading a snapshot may take longer than that wait.
+    /// Whether crash recovery truncated the end of the log. If so, the node waits for a limited
+    /// time for peers that still have those entries. This flag defers the start of that wait to the
+    /// first `receive` call, because loading a snapshot may take longer than the wait itself.
     pub(crate) has_cut_tail: bool,
 }
 
 impl<M: StateMachine> Server<M> {
-    /// Creates a server from what was recovered from disk. State machine and sessions are as in the
-    /// snapshot there, whose file has `snapshot_size` bytes, or nothing was applied to them.
+    /// Creates a server from the state that was recovered from disk. `replicated` holds the state
+    /// machine and client sessions: restored from the replica's snapshot, or in their initial state
+    /// if there is none. `snapshot_size` is the size of the snapshot file in bytes.
     pub fn new(
         settings: ServerSettings,
         mut replica: Replica,
@@ -120,9 +135,11 @@ impl<M: StateMachine> Server<M> {
         server
     }
 
-    /// Begins a turn: passes events through the rules. Afterwards the outbox has the messages and
-    /// writes that others wait for; they may leave before [`apply`](Server::apply) ends the turn.
-    /// The caller must read the time after it has gathered the events ("Messages before the clock"
+    /// Runs the first half of an event loop iteration: handles the events and expired deadlines,
+    /// and steps Raft. Afterwards the outbox holds the messages and log writes that other nodes are
+    /// waiting for. The caller may dispatch them before it calls [`apply`](Server::apply).
+    ///
+    /// The caller must read the clock after it has gathered the events ("Messages before the clock"
     /// in `docs/internals/design.md`). Without events, the call only handles deadlines.
     pub fn receive(&mut self, now: Time, wall: WallTime, events: impl IntoIterator<Item = Event>) {
         self.begin_turn(now, wall);
@@ -138,7 +155,8 @@ impl<M: StateMachine> Server<M> {
         self.perform(effects);
     }
 
-    /// Sets the clocks and the budgets, and evicts applied entries from memory.
+    /// Prepares an event loop iteration: updates the clocks, resets the per-iteration work budgets,
+    /// and evicts applied entries from the in-memory log.
     fn begin_turn(&mut self, now: Time, wall: WallTime) {
         (self.now, self.wall) = (self.now.max(now), wall);
         self.raft.replica.evict(self.applier.applied(), self.resident_bytes());
@@ -150,7 +168,8 @@ impl<M: StateMachine> Server<M> {
         self.applier.begin_turn();
     }
 
-    /// Handles the events, and only then the rules' timeout, which an event may have put off.
+    /// Handles the events, and then fires Raft's timeout if it has expired. The order matters,
+    /// because an event such as a heartbeat may postpone the timeout.
     fn take_inputs(&mut self, events: impl IntoIterator<Item = Event>) {
         let mut is_empty = true;
         for event in events {
@@ -159,15 +178,15 @@ impl<M: StateMachine> Server<M> {
             self.on_event(event);
         }
         if is_empty {
-            self.routine.interrupt(); // a deadline has come, or the driver has changed something
+            self.routine.interrupt(); // a deadline expired, or the driver changed something
         }
         if self.state().deadline().is_some_and(|deadline| deadline <= self.now) {
             self.step(Input::Timeout);
         }
     }
 
-    /// Takes the rare steps that must precede new requests: after a rollback of the data directory,
-    /// after a restore, in a new cluster, and during an upgrade of the application.
+    /// Does the rarely needed work that must come before new requests: after a rollback of the data
+    /// directory, after a snapshot restore, in a new cluster, and during an application upgrade.
     fn prepare_for_requests(&mut self) {
         self.exceed_logged_incarnation();
         self.install_if_unloaded();
@@ -175,8 +194,9 @@ impl<M: StateMachine> Server<M> {
         self.raise_version();
     }
 
-    /// Ends a turn: applies committed entries within the budget, and replies to the requests that
-    /// are finished or have timed out. May be called again if there is more to apply.
+    /// Runs the second half of an event loop iteration: applies committed entries, up to about
+    /// `apply_budget` operations, and replies to the requests that have finished or timed out. May
+    /// be called again if there is more to apply.
     pub fn apply(&mut self) {
         let commit = self.health.digests.stop_before(self.applicable());
         let budget = self.settings.apply_budget;
@@ -209,18 +229,20 @@ impl<M: StateMachine> Server<M> {
         self.take_snapshot_if_due();
     }
 
-    /// Returns where changes of the state machine are recorded, if they are.
+    /// Returns the buffer that records the changes applied to the state machine, for subscribers.
+    /// Set it to `Some` to enable recording, or to `None` to disable it.
     pub fn changes(&mut self) -> &mut Option<Vec<Change>> {
         &mut self.applier.changes
     }
 
-    /// Returns the work that is to be done. The driver empties it during each turn and after it.
+    /// Returns the queued output for the driver: messages, disk writes, client replies and
+    /// background tasks. The driver drains it after `receive` and again after `apply`.
     pub fn outbox(&mut self) -> &mut Outbox {
         &mut self.outbox
     }
 
-    /// Returns the time when `receive` should be called even if nothing happens. A time in the past
-    /// means at once.
+    /// Returns the time at which `receive` must be called even if no event arrives. A time in the
+    /// past means immediately.
     pub fn deadline(&self) -> Option<Time> {
         if self.has_more() {
             return Some(Time(0));
@@ -239,7 +261,8 @@ impl<M: StateMachine> Server<M> {
         deadlines.into_iter().flatten().min()
     }
 
-    /// Returns whether the last turn left work that only needs another turn.
+    /// Returns whether work is left that needs no new event or deadline, so that the event loop
+    /// should run again immediately.
     pub fn has_more(&self) -> bool {
         self.requests.place_again
             || self.snapshots.sending.has_more()
@@ -254,18 +277,21 @@ impl<M: StateMachine> Server<M> {
         self.applier.has_more(self.applicable())
     }
 
-    /// Transfers leadership if this node leads, since it is about to stop. Until then it serves on.
+    /// Prepares for a shutdown by starting a leadership transfer if this node is the leader. The
+    /// node keeps serving requests until [`stop`](Server::stop). Repeated calls do nothing.
     pub fn retire(&mut self) {
         if !std::mem::replace(&mut self.admin.is_retiring, true)
             && self.state().role() == Role::Leader
         {
-            self.health.handshake.exchange_kept(&self.raft); // while it knows what the others have
+            // Record how far the followers' logs reach while this node, as leader, still knows.
+            self.health.handshake.exchange_kept(&self.raft);
             self.administer(Order::HandOver(None));
         }
     }
 
-    /// Refuses all later batches as `Stopped`, and those that nobody has taken yet. A leader
-    /// transfers leadership.
+    /// Stops accepting client requests. New requests, and pending ones that have not been passed to
+    /// Raft or forwarded yet, are rejected with `Stopped`. A leader also starts a leadership
+    /// transfer.
     pub fn stop(&mut self) {
         self.retire();
         if !std::mem::replace(&mut self.admin.is_stopping, true) {
@@ -278,8 +304,9 @@ impl<M: StateMachine> Server<M> {
         }
     }
 
-    /// Returns whether no client of this node waits, nor another node for a reply, no other node is
-    /// taking the leadership over, and nothing is left to tell the others.
+    /// Returns whether the server has no work in flight and can shut down: no request is pending,
+    /// no large reply is being sent to a peer, no leadership transfer from this node is in
+    /// progress, and no handshake message is waiting to be sent.
     pub fn is_idle(&self) -> bool {
         self.requests.pending.count() == 0
             && self.requests.long_replies.count() == 0
@@ -287,18 +314,21 @@ impl<M: StateMachine> Server<M> {
             && !self.health.handshake.has_more()
     }
 
-    /// Replies to every client that still waits, as if its time were over.
+    /// Fails every pending client request as if it had timed out.
     pub fn abandon(&mut self) {
         for id in self.requests.pending.of_clients() {
             self.time_out(id);
         }
     }
 
+    /// On the leader, proposes the command of the state machine's earliest timer if it is due.
     fn fire_timer(&mut self) {
         let proposal = self.log_time.and_then(|time| self.requests.timers.input(self.now, time));
         self.step(proposal);
     }
 
+    /// On the leader, fetches the state machine's earliest timer. Clears the timer if this node is
+    /// not the leader or its data is suspect.
     fn update_timer(&mut self) {
         match self.log_time.is_some() && !self.health.own.withholds_data() {
             true => self.requests.timers.update(self.raft.replica.log(), &self.applier),
@@ -306,7 +336,8 @@ impl<M: StateMachine> Server<M> {
         }
     }
 
-    /// Passes an input, if there is one, to the state object, which the next state replaces.
+    /// Steps the Raft state with the input, which may change the node's role. Does nothing for
+    /// `None`.
     fn step(&mut self, input: impl Into<Option<Input>>) {
         let Some(input) = input.into() else { return };
         trace::received(&self.raft.replica, self.state(), &input);
@@ -319,7 +350,9 @@ impl<M: StateMachine> Server<M> {
         }
     }
 
-    /// Performs the effects of a turn, except `commit`: `apply` applies the log.
+    /// Carries out the effects that Raft produced in this event loop iteration, mostly by queueing
+    /// them in the outbox. The `commit` effect is ignored, because `apply` reads the commit index
+    /// itself.
     fn perform(&mut self, mut effects: Effects) {
         if self.settings.is_detached {
             (effects.sends, effects.promises) = Default::default();
@@ -337,12 +370,12 @@ impl<M: StateMachine> Server<M> {
             install,
             decisions,
         } = effects;
-        let keep = install.map(|meta| self.install(&meta));
+        let installed = install.map(|meta| self.install(&meta));
         for (to, term, message) in sends {
             trace::sent(&self.raft.replica, to, &message);
             self.send(to, Content::Raft { term, message });
         }
-        self.queue_write(keep, write, promises);
+        self.queue_write(installed, write, promises);
         self.outbox.tasks.extend(fetches.into_iter().map(BackgroundTask::Fetch));
         self.queue_for_snapshot(snapshots);
         self.receive_parts(&receive);
@@ -364,7 +397,9 @@ impl<M: StateMachine> Server<M> {
         self.send_answers();
     }
 
-    /// Gives the writer what the turn has to store, with the messages that must wait for that.
+    /// Queues a job for the log writer thread, if there is anything to persist or to send after it.
+    /// The job holds a received snapshot to install, the log write, and the messages (`promises`)
+    /// that must not be sent until both are durable.
     fn queue_write(
         &mut self,
         keep: Option<Whole>,
@@ -373,13 +408,13 @@ impl<M: StateMachine> Server<M> {
     ) {
         let group = self.settings.group;
         let known_incarnations = self.health.handshake.take_changed(&self.raft.replica);
-        let told = self.health.handshake.take_promises();
+        let handshakes = self.health.handshake.take_promises();
         if write.is_some()
             || known_incarnations.is_some()
-            || !(promises.is_empty() && told.is_empty())
+            || !(promises.is_empty() && handshakes.is_empty())
         {
             let mut parcels = Parcels::default();
-            for (to, content) in told {
+            for (to, content) in handshakes {
                 parcels.add(to, group, content);
             }
             for (to, term, message) in promises {
@@ -395,6 +430,7 @@ impl<M: StateMachine> Server<M> {
         }
     }
 
+    /// Queues a message to another node in the outbox. It does not wait for any disk write.
     fn send(&mut self, to: NodeId, content: Content) {
         self.outbox.sends.add(to, self.settings.group, content);
     }

@@ -1,6 +1,7 @@
-//! The server's part in snapshots: taking them, receiving them from a leader, and sending them to
-//! followers whose next entry is no longer in the log. Must never touch a disk. The rules decide
-//! which follower needs a snapshot.
+//! The server's snapshot handling: taking snapshots, receiving them from the leader, and sending
+//! them to followers whose next entry has been compacted away. This module must never do disk I/O.
+//! The Raft state decides which follower needs a snapshot. A snapshot is *installed* once its file
+//! has its final name and is durable.
 
 mod chunks;
 mod exports;
@@ -39,42 +40,53 @@ use self::receiving::Receiving;
 use self::repairs::Repairs;
 use self::sending::Sending;
 
-/// Time without another attempt after a snapshot has failed.
+/// Initial delay before a failed snapshot is retried.
 const RETRY: Micros = Micros(1_000_000);
-/// While the state machine keeps failing, that time doubles up to this, unless somebody waits.
+/// Upper limit of the retry delay, which doubles each time the state machine fails to produce a
+/// snapshot. An explicitly requested snapshot ignores this backoff.
 const LONGEST_RETRY: Micros = Micros(60_000_000);
-/// The longest such time while writes are throttled, if one of them may have repaired the state.
+/// Upper limit of the snapshot retry delay while writes are throttled, if a write was applied since
+/// the last attempt. That write may have fixed the cause of the failure.
 const RETRY_AFTER_REPAIR: Micros = Micros(4_000_000);
-/// Factor by which the log must have grown less for a snapshot in a lull.
+/// While there are almost no writes, the log growth that triggers a snapshot is divided by this.
 const EARLIER_IN_A_LULL: u64 = 16;
-/// For a snapshot in a lull, the log must have grown by `storage.snapshot` divided by this.
+/// Even while there are almost no writes, the log must grow by at least the `storage.snapshot`
+/// setting divided by this to trigger a snapshot.
 const LEAST_IN_A_LULL: u64 = 4;
-/// Bytes of the log that a microsecond of applying counts for, since a start repeats that work.
-/// Plain writes take less time for their size.
+/// Converts time spent applying entries into equivalent log growth. Slow commands thus trigger a
+/// snapshot sooner, because a restart has to replay them. For plain writes, size dominates.
 const BYTES_A_MICROSECOND: u64 = 8;
-/// Work below this is not worth a snapshot, however small `storage.snapshot` is.
+/// Time spent applying entries only triggers a snapshot once it reaches this total, however small
+/// the `storage.snapshot` setting is.
 const LEAST_WORK: Micros = Micros(500_000);
 
-/// What a server remembers about snapshots.
+/// All of a server's snapshot state: its own snapshots, and transfers to and from other nodes.
 pub(super) struct SnapshotTables<M> {
+    /// This node's newest snapshot, and the scheduling of its next one.
     pub own: Snapshots,
-    /// Set if the state machine is on disk.
+    /// Full copies of a disk-backed state machine, for followers and backups. `None` if in memory.
     pub exports: Option<Exports>,
-    /// Set at a witness.
+    /// On a witness (a voter without a state machine), the log positions at which it can compact.
     pub passed: Option<Passed>,
+    /// Files that newer snapshots have superseded, kept while a follower still needs them.
     pub obsolete: Obsolete,
+    /// The outgoing snapshot transfer, and the followers that are waiting for one.
     pub sending: Sending,
-    /// The witnesses that were told to skip to a snapshot, and until when they have to do so.
+    /// Witnesses (voters without a state machine) that were sent a snapshot's metadata so that they
+    /// skip ahead to it, each with the deadline for its acknowledgement.
     pub skipping: BTreeMap<NodeId, Time>,
+    /// The snapshot that is being received from the leader or restored.
     pub receiving: Receiving<M>,
-    /// The commit index when the leader's last snapshot could not be restored.
+    /// If the last snapshot from the leader failed to restore, the commit index at that time.
     pub unrestored_at: Option<LogIndex>,
-    /// No entries are applied, since a copy of the state would take too much memory.
+    /// Whether applying entries is paused because memory is low while a snapshot or digest holds a
+    /// copy of the state.
     pub has_backpressure: bool,
 }
 
 impl<M: StateMachine> SnapshotTables<M> {
-    /// Creates the tables for a replica whose snapshot, if it has one, has `size` bytes.
+    /// Creates the initial state. `size` is the size in bytes of the replica's snapshot, if it has
+    /// one, and `is_on_disk` says whether the state machine is disk-backed.
     pub fn new(settings: &ServerSettings, replica: &Replica, size: u64, is_on_disk: bool) -> Self {
         let newest = replica.snapshot().map(|meta| (meta.clone(), size));
         SnapshotTables {
@@ -91,54 +103,57 @@ impl<M: StateMachine> SnapshotTables<M> {
     }
 }
 
-/// What is known of the file of the newest snapshot.
+/// Whether the newest snapshot's file is believed to be intact.
 #[derive(Clone, Copy, Default, PartialEq, Eq)]
 enum File {
-    /// Nothing speaks against it.
+    /// There is no sign that the file is corrupt.
     #[default]
     Sound,
-    /// It is to be read again.
+    /// The file must be scrubbed (read back and verified), which has not started yet.
     Doubted,
-    /// It is being read.
+    /// A background task is reading the file to verify it.
     BeingRead,
-    /// It is damaged, and is to be replaced from memory.
+    /// The file is corrupt, and must be replaced by a new snapshot of the in-memory state.
     Damaged,
 }
 
-/// The snapshot that is in place, and the next one of this node's own state machine.
+/// Tracks this node's newest installed snapshot, and decides when to take the next one.
 #[derive(Default)]
 pub(crate) struct Snapshots {
-    /// The newest snapshot in place, and the size of its file in bytes.
+    /// The newest installed snapshot, and the size of its file in bytes.
     newest: Option<(SnapshotMeta, u64)>,
     file: File,
     taking: Option<Taking>,
-    /// When a snapshot has last failed.
+    /// When the last failed attempt to take a snapshot ended.
     failed_at: Option<Time>,
-    /// Why a snapshot has failed since the last `take_error`.
+    /// The error of the last failed snapshot, until `take_error` collects it.
     error: Option<SnapshotError>,
-    /// The state machine's last error and the pause after it, until a snapshot is in place.
+    /// The state machine's last snapshot error and the retry delay. Cleared by the next install.
     failure: Option<(String, Micros)>,
-    /// The system's error if the disk was too full, until a snapshot is in place.
+    /// The OS error if a snapshot failed because the disk was full. Cleared by the next install.
     no_space: Option<String>,
-    /// Index that a requested snapshot must cover, whatever the growth of the log.
+    /// Index that an explicitly requested snapshot must cover, however little the log has grown.
     wanted: LogIndex,
     /// Configured growth of the log after which a snapshot is taken, in bytes.
     growth: u64,
-    /// Configured limit of the log that is kept for followers, in bytes.
+    /// Configured limit on the size of the log that is retained for lagging followers, in bytes.
     pinned_bytes: usize,
-    /// See [`ServerSettings::log_bytes`].
+    /// Configured size budget for the log after the newest snapshot; see
+    /// [`ServerSettings::log_bytes`].
     log_bytes: u64,
-    /// Size of the entries between the newest snapshot in place and the last that began, in bytes.
+    /// Log bytes between the newest installed snapshot and the start of the latest attempt.
     uncovered: u64,
+    /// Detects periods with almost no writes, in which a snapshot is taken earlier.
     lull: Lull,
+    /// Rate limit for the writes that are admitted while the log is full and snapshots fail.
     repairs: Repairs,
 }
 
-/// State of a snapshot of this node's state machine that is not in place yet.
+/// Progress of a snapshot that this node is taking and has not installed yet.
 enum Taking {
-    /// The snapshot is being written.
+    /// A background task is writing the snapshot file.
     Begun,
-    /// The snapshot is complete; the writer thread puts it in place.
+    /// The snapshot file is complete, and is waiting for the log writer thread to install it.
     Whole(Whole),
 }
 
@@ -152,6 +167,7 @@ impl Snapshots {
         Snapshots { newest, growth, pinned_bytes, log_bytes, ..Snapshots::default() }
     }
 
+    /// Returns the newest installed snapshot's metadata, and its file size in bytes.
     pub fn newest(&self) -> Option<&(SnapshotMeta, u64)> {
         self.newest.as_ref()
     }
@@ -161,13 +177,14 @@ impl Snapshots {
         self.size().max(self.growth)
     }
 
-    /// Returns how long the log after the newest snapshot should get at most, in bytes. A start
-    /// replays it, and the disk must hold it.
+    /// Returns the target maximum size of the log after the newest snapshot, in bytes. It is
+    /// limited because a restart replays that log, and the disk must hold it.
     fn room(&self) -> u64 {
         self.log_bytes.max(self.pinned_bytes as u64).max(2 * self.size())
     }
 
-    /// Estimates the size of the next snapshot, as if each entry had added data.
+    /// Estimates the next snapshot's size in bytes, assuming that every entry added data. `logged`
+    /// is the number of log bytes applied since the last snapshot attempt began.
     pub fn next_size(&self, logged: u64) -> u64 {
         self.size() + self.uncovered + logged
     }
@@ -176,55 +193,62 @@ impl Snapshots {
         self.newest().map_or(0, |(_, size)| *size)
     }
 
-    /// Returns the growth of the log from which on a snapshot is taken in a lull, in bytes. Else a
-    /// store that was filled and is then only read would repeat all that at each start.
+    /// Returns the lower log growth, in bytes, that triggers a snapshot while there are almost no
+    /// writes. Without it, a store that is loaded once and then only read would replay that load at
+    /// every restart.
     fn due_in_a_lull_after(&self) -> u64 {
         (self.due_after() / EARLIER_IN_A_LULL).max(self.growth / LEAST_IN_A_LULL)
     }
 
-    /// Returns the limit of the log: the larger the snapshots are, the more may stay for followers
-    /// that are behind.
+    /// Returns how many bytes of log may be retained for lagging followers. The limit grows with
+    /// the size of the newest snapshot, which they would otherwise have to be sent.
     pub fn log_limit(&self) -> usize {
         self.log_limit_for(self.size())
     }
 
+    /// Returns how many bytes of log may be retained for followers if a snapshot has `size` bytes.
     pub fn log_limit_for(&self, size: u64) -> usize {
         let usual = self.growth.max(1);
         let grown = self.pinned_bytes as u128 * u128::from(size) / u128::from(usual);
         usize::try_from(grown).unwrap_or(usize::MAX).max(self.pinned_bytes)
     }
 
-    /// Returns whether the log may not grow until a snapshot is in place. `logged` bytes were
-    /// applied since the last one began.
+    /// Returns whether the log has outgrown twice its size budget, so that writes must wait for a
+    /// snapshot. `logged` is the number of log bytes applied since the last attempt began.
     pub fn is_overdue(&self, logged: u64) -> bool {
         (self.uncovered + logged) / 2 > self.room()
     }
 
-    /// Returns whether a leader may append this batch. While a snapshot is overdue because of the
-    /// state machine, only a command can remove the cause, so a few small ones are admitted.
+    /// Returns whether the leader may append this batch, which it may not while a snapshot is
+    /// overdue. If the state machine is failing to produce snapshots, only a command can fix the
+    /// cause, so small batches are still admitted at a low rate.
     pub fn admits(&mut self, batch: &[Operation], logged: u64, now: Time) -> bool {
         !self.is_overdue(logged) || (self.failure.is_some() && self.repairs.admit(batch, now))
     }
 
-    /// Returns how many bytes of the present snapshot should be written after `logged` bytes of log.
-    /// Then it ends before the log has twice its size, or half of its room more.
+    /// Returns how many bytes of the snapshot in progress should have been written once `logged`
+    /// bytes of log have been applied. At this pace, the snapshot finishes before the log grows by
+    /// twice the snapshot's size, or by half of the log's size budget.
     pub fn owed(&self, logged: u64) -> u64 {
         self.share(self.size(), logged).max(logged / 2)
     }
 
-    /// Like [`owed`](Self::owed), but only for the room, and even if each entry has added data.
+    /// Returns how many bytes of the snapshot in progress must have been written after `logged`
+    /// bytes of log, to finish within half of the log's size budget even if every entry added data.
+    /// Returns 0 if no snapshot is being written.
     pub fn due(&self, logged: u64) -> u64 {
         let is_begun = matches!(self.taking, Some(Taking::Begun));
         if is_begun { self.share(self.size() + self.uncovered, logged) } else { 0 }
     }
 
+    /// Scales `size` by the ratio of `logged` to half of the log's size budget.
     fn share(&self, size: u64, logged: u64) -> u64 {
         let half = self.room() / 2 + 1;
         u64::try_from(u128::from(logged) * u128::from(size) / u128::from(half)).unwrap_or(u64::MAX)
     }
 
-    /// Requests a snapshot that covers this index. Returns the index, unless there is nothing to
-    /// cover.
+    /// Requests a snapshot that covers `index`. If the newest one already does, its file is
+    /// verified instead. Returns `index`, or `None` if it is zero and there is nothing to snapshot.
     pub fn want(&mut self, index: LogIndex) -> Option<LogIndex> {
         self.wanted = index;
         if self.newest_position().index >= index {
@@ -237,23 +261,24 @@ impl Snapshots {
         self.newest().map_or(LogPosition::ZERO, |(meta, _)| meta.position)
     }
 
-    /// Returns whether a snapshot was begun, and is not in place yet.
+    /// Returns whether a snapshot has been started and is not installed yet.
     pub fn is_taking(&self) -> bool {
         self.taking.is_some()
     }
 
-    /// Returns whether nothing speaks against the file of the newest snapshot.
+    /// Returns whether the newest snapshot's file is neither corrupt nor awaiting verification.
     pub fn is_sound(&self) -> bool {
         self.file == File::Sound
     }
 
-    /// Has the file of the newest snapshot read again, if there is one.
+    /// Requests that the newest snapshot's file, if any, be read back and checked for corruption.
     pub fn doubt(&mut self) {
         if self.is_sound() && self.newest.is_some() {
             self.file = File::Doubted;
         }
     }
 
+    /// Returns the task that verifies the newest snapshot's file, if that has been requested.
     pub fn scrub_if_doubted(&mut self) -> Option<BackgroundTask> {
         (self.file == File::Doubted).then(|| {
             self.file = File::BeingRead;
@@ -261,7 +286,9 @@ impl Snapshots {
         })
     }
 
-    /// Has the newest snapshot replaced if it is damaged, and older ones removed.
+    /// Handles the result of a corruption check of the snapshot at `only`, or of all files. Marks
+    /// the newest snapshot for replacement if it is damaged. Returns a task that deletes damaged
+    /// older ones.
     pub fn on_scrub(
         &mut self,
         only: Option<LogPosition>,
@@ -288,17 +315,20 @@ impl Snapshots {
         self.error.take()
     }
 
+    /// Returns why snapshots are failing: the state machine's error, or else a disk-full error.
     pub fn failure(&self) -> Option<&str> {
         self.failure.as_ref().map(|(why, _)| why.as_str()).or(self.no_space.as_deref())
     }
 
-    /// Returns when the last snapshot has failed for lack of space, unless another has begun.
+    /// Returns the time of the last failed attempt, if a snapshot has run out of disk space since
+    /// the last install and no retry is in progress.
     pub fn lacked_space_at(&self) -> Option<Time> {
         self.failed_at.filter(|_| self.no_space.is_some() && self.taking.is_none())
     }
 
-    /// Takes a snapshot if the log has grown enough since the last one, in bytes or in work, or if
-    /// one was requested.
+    /// Starts a snapshot if one is due, and returns the background task that writes it. One is due
+    /// if enough log bytes or apply time have accumulated, if it was requested, or if the last one
+    /// failed or is damaged.
     pub fn take_if_due(
         &mut self,
         now: Time,
@@ -306,7 +336,7 @@ impl Snapshots {
         applier: &mut Applier<impl StateMachine>,
     ) -> Option<BackgroundTask> {
         let (newest, is_damaged) = (self.newest_position(), self.file == File::Damaged);
-        let is_on_disk = applier.machine.on_disk().is_some(); // then a start repeats no work
+        let is_on_disk = applier.machine.on_disk().is_some(); // if so, restarts replay no work
         let worked =
             if is_on_disk || applier.worked() < LEAST_WORK { 0 } else { applier.worked().0 };
         let grown = applier.logged().max(worked * BYTES_A_MICROSECOND);
@@ -334,8 +364,8 @@ impl Snapshots {
         if newest > position || (newest == position && !is_damaged) {
             return None;
         }
-        // A node that has joined does not know the initial members, and others may install its
-        // snapshot.
+        // A node that joined later may not know the initial membership. It must not take a snapshot
+        // without one, because other nodes may install it.
         if meta.membership.voters.is_empty() && !is_damaged {
             return None;
         }
@@ -349,23 +379,24 @@ impl Snapshots {
         Some(task)
     }
 
-    /// Takes a witness's snapshot at this place, or else replaces a damaged one.
+    /// Starts a metadata-only snapshot on a witness (a voter without a state machine), and returns
+    /// the task that writes it. If `meta` is `None`, only rewrites a damaged newest snapshot.
     pub fn take_without_state(
         &mut self,
         now: Time,
-        place: Option<SnapshotMeta>,
+        meta: Option<SnapshotMeta>,
     ) -> Option<BackgroundTask> {
         if self.taking.is_some() || self.failed_at.is_some_and(|at| now < at + RETRY) {
             return None;
         }
         let damaged = self.newest().filter(|_| self.file == File::Damaged);
-        let meta = place.or_else(|| damaged.map(|(meta, _)| meta.clone()))?;
+        let meta = meta.or_else(|| damaged.map(|(meta, _)| meta.clone()))?;
         self.taking = Some(Taking::Begun);
         Some(BackgroundTask::Take { meta, chunks: chunks::without_state() })
     }
 
-    /// Returns the job that puts a snapshot in place. It goes through the writer's queue: the
-    /// entries that the snapshot covers are in it already.
+    /// Handles the end of the task that wrote a snapshot file. On success, returns the log writer
+    /// job that installs it, which thus runs after the queued writes of the entries that it covers.
     pub fn on_taken(&mut self, taken: Taken, now: Time) -> Option<Job> {
         self.error = Some(match taken {
             Taken::NoSpace { why } => {
@@ -385,15 +416,15 @@ impl Snapshots {
             }
         });
         (self.taking, self.failed_at) = (None, Some(now));
-        self.wanted = LogIndex(0); // those who wait for one are told
+        self.wanted = LogIndex(0); // the requesters get the error instead
         None
     }
 
-    /// Notes that a snapshot is in place, whether it was taken here or received. Returns the
-    /// position of a damaged one that it replaces.
+    /// Records that a snapshot was installed, whether it was taken locally or received. If it
+    /// replaces a damaged snapshot, returns the position of that one.
     pub fn on_in_place(&mut self, whole: &Whole) -> Option<LogPosition> {
         self.taking.take_if(|taking| matches!(taking, Taking::Whole(own) if own == whole));
-        // A received snapshot may have been put in place before, and be newer.
+        // A newer snapshot from the leader may have been installed in the meantime.
         if self.newest_position().index > whole.meta.position.index {
             return None;
         }
@@ -404,7 +435,7 @@ impl Snapshots {
     }
 }
 
-/// Returns what a snapshot of the applied state covers.
+/// Returns the metadata for a snapshot at the applied index, or `None` if its term is unknown.
 pub(crate) fn meta_at(log: &Log, applier: &Applier<impl StateMachine>) -> Option<SnapshotMeta> {
     let index = applier.applied();
     let (position, time) = (LogPosition { term: log.term_at(index)?, index }, applier.time);

@@ -1,6 +1,6 @@
-//! The driver of a real server: gathers what has arrived, reads the clock, runs a turn, and does
-//! what the turn left in the outbox. One task on the node's thread. Must never wait for the disk or
-//! a peer.
+//! The event loop of a real node. Each iteration (a *turn*) gathers the pending events, reads the
+//! clock, runs the server, and dispatches the server's outbox. It runs as one task on the node's
+//! thread, and must never block on the disk or a peer.
 
 mod publish;
 
@@ -37,62 +37,79 @@ use crate::peers::gate::Gate;
 use crate::storage::{WalError, Writer};
 use crate::transport::Lane;
 
-/// Maximum number of times that a turn applies committed entries, each time up to
-/// `ServerSettings::apply_budget`.
+/// Maximum number of `Server::apply` calls in one event loop iteration. Each call executes up to
+/// about `ServerSettings::apply_budget` operations.
 const APPLIED_A_TURN: usize = 8;
-/// Maximum number of times that a turn is put off so that the runtime looks at the sockets. By then
-/// signs of life have gone out, and the sockets of all peers that answer are known to be readable.
+/// Maximum number of times that the event loop yields before an iteration so that the runtime polls
+/// the sockets. By then keep-alive messages have been sent, and the runtime has marked the sockets
+/// of all responsive peers as readable.
 const REFRESHES: usize = 3;
-/// Time after which a transport that could not send everything is tried again.
+/// Delay before the transport is flushed again if it could not send all buffered data.
 const RETRY_SENDING: Duration = Duration::from_millis(1);
 
 /// A function that is called with each change of role, term or leader.
 pub type OnLeadership = Box<dyn FnMut(Leadership) + Send>;
 
-/// A server and everything that connects it to the outside.
+/// The components that a [`Driver`] runs: a server, and its network, disk and client interfaces.
 pub struct Parts<M> {
-    /// The server.
+    /// The deterministic core of the node: Raft state, state machine and pending requests.
     pub server: Server<M>,
     /// The connections to other nodes.
     pub transport: SharedTransport,
-    /// The thread that sends signs of life while this one is busy.
+    /// The thread that sends heartbeats on this node's behalf while the event loop is busy.
     pub keep_alive: KeepAlive,
-    /// The gate that checks frames.
+    /// Validates incoming network frames (integrity, cluster, sender), and encodes outgoing ones.
     pub gate: Gate,
-    /// The writer thread. Wakes the mailbox when it has news.
+    /// The thread that writes the log. It wakes the event loop through the mailbox when it has
+    /// results.
     pub writer: Writer,
-    /// The background worker. Wakes the mailbox when it has news.
+    /// Runs background tasks such as writing snapshots. It wakes the event loop through the mailbox
+    /// when it has results.
     pub worker: Worker<M>,
-    /// The queue for requests.
+    /// The queue through which client and admin requests reach the event loop.
     pub mailbox: Mailbox,
-    /// Called with each change of role, term or leader, before it is logged.
+    /// Called with each change of role, term or leader, before the change is written to the server
+    /// log.
     pub on_leadership: OnLeadership,
 }
 
-/// Drives a server.
+/// The event loop of a node: connects a deterministic [`Server`] to the real clock, network, disk
+/// and clients.
 pub struct Driver<M> {
     parts: Parts<M>,
+    /// Wakes the event loop at its next deadline.
     alarm: Alarm,
-    /// A time after which the runtime has certainly looked at the sockets.
+    /// When the event loop last yielded on purpose so that the runtime would poll the sockets.
     refreshed: Time,
+    /// The reply channels of the client requests that are in progress.
     waiting: OutcomeChannels,
+    /// Events that are queued for the server's next `receive` call.
     events: Vec<Event>,
-    /// The buffer for [`RealEdges::arrivals`].
+    /// Arrival time and number of callers of each client batch in this iteration; see
+    /// [`RealEdges::arrivals`].
     arrivals: Vec<(Time, usize)>,
+    /// The role, term and leader that were last reported.
     leadership: Leadership,
-    /// When the status was last published, and its applied index.
+    /// When the node's status was last published, and the applied index at that time.
     published: (Time, LogIndex),
-    /// A turn has changed the status, and has left it to a later one to publish that.
+    /// Whether the node's status has changed since it was last published, so that a later iteration
+    /// must publish it.
     is_status_behind: bool,
     admin_requests: OpenAdminRequests,
-    /// The members to which there are connections.
+    /// The membership for which peer connections were last set up.
     members: Arc<Membership>,
-    /// The sign of life that the keep-alive thread has, and the leader and incarnation at that time.
+    /// The heartbeat message that was last given to the keep-alive thread, with the leader and this
+    /// node's incarnation at that time. Used to detect when the thread needs an update.
     sign: (Option<Envelope>, Option<NodeId>, Boot),
+    /// Produces log warnings about replication to followers, and suppresses repeats.
     notices: Notices,
+    /// Detects lasting problems, and logs when each begins and ends.
     warnings: Warnings,
+    /// Decides when the event loop busy-polls instead of sleeping, to reduce read latency.
     polling: Polling,
+    /// Tracks which members appear to be down, for clients that choose a node.
     failure_detector: FailureDetector,
+    /// Balances background work, such as snapshots, against client requests.
     throttle: Throttle,
 }
 
@@ -123,8 +140,9 @@ impl<M: StateMachine + 'static> Driver<M> {
         }
     }
 
-    /// Runs until the mailbox is told to stop, the disk or the state machine fails, or a thread
-    /// panics. In each case the node gives up its role before it fails the requests under way.
+    /// Runs the event loop until a shutdown is requested through the mailbox, the disk or the state
+    /// machine fails, or a thread panics. In every case the node gives up its role before it fails
+    /// the requests that are in progress.
     pub async fn run(mut self) -> Result<(), WalError> {
         let turns = catch_async(self.take_turns()).await;
         let is_consistent = turns.is_ok();
@@ -133,7 +151,7 @@ impl<M: StateMachine + 'static> Driver<M> {
         if is_consistent {
             result = result.and(try_catch(|| self.abandon()));
         }
-        drop((self.waiting, self.admin_requests)); // writes that are left get `Uncertain`
+        drop((self.waiting, self.admin_requests)); // unanswered writes get `Uncertain`
         let Parts { server, transport, keep_alive, gate, writer, worker, mailbox, .. } = self.parts;
         if result.is_ok() {
             result = writer.stop().map(|done| {
@@ -146,13 +164,14 @@ impl<M: StateMachine + 'static> Driver<M> {
                 transport.flush();
             });
         }
-        drop((keep_alive, transport)); // no signs of life while the rest is freed
+        drop((keep_alive, transport)); // stop heartbeats before the rest is freed
         let freed = catch(|| drop(server)).and(catch(|| drop(worker)));
         result.and(freed.map_err(WalError::from))
     }
 
-    /// Takes turns until a stop is complete. A leader transfers leadership first, while clients'
-    /// connections still answer what they have read.
+    /// Runs event loop iterations until a graceful shutdown completes or an error occurs. On
+    /// shutdown, a leader first transfers leadership, while client connections finish the requests
+    /// that they have already read.
     async fn take_turns(&mut self) -> Result<(), WalError> {
         let mut ending: Option<Ending> = None;
         loop {
@@ -174,21 +193,21 @@ impl<M: StateMachine + 'static> Driver<M> {
         }
     }
 
-    /// Waits for news or a deadline. Always lets the clients' connections run before it returns, so
-    /// that the next turn has what they read meanwhile.
+    /// Waits for an event, the next deadline, or `stop_at`. Always lets the client connection tasks
+    /// run before it returns, so that the next iteration includes the requests that they have read.
     async fn wait(&mut self, stop_at: Option<Time>) {
-        let left_over = self.parts.transport.lock().flush();
+        let has_unsent = self.parts.transport.lock().flush();
         let warnings_due = self.warnings.deadline() + lazy_timer::SLACK.into();
         let deadlines = [self.parts.server.deadline(), Some(warnings_due), stop_at];
         let deadline = deadlines.into_iter().flatten().min();
         let now = now();
         let span = deadline.map(|deadline| Duration::from_micros((deadline - now).0));
         let span =
-            if left_over { Some(span.unwrap_or(RETRY_SENDING).min(RETRY_SENDING)) } else { span };
+            if has_unsent { Some(span.unwrap_or(RETRY_SENDING).min(RETRY_SENDING)) } else { span };
         if span == Some(Duration::ZERO) || !self.events.is_empty() {
             return tokio::task::yield_now().await;
         }
-        let nap = async {
+        let timeout = async {
             match span {
                 Some(span) => self.alarm.ring(span).await,
                 None => pending().await,
@@ -199,7 +218,7 @@ impl<M: StateMachine + 'static> Driver<M> {
                 biased;
                 () = self.parts.mailbox.news() => {}
                 () = poll_fn(|cx| self.parts.transport.lock().poll_readable(cx)) => {}
-                () = nap => {}
+                () = timeout => {}
             }
         };
         let waiting = self.parts.server.waiting().max(self.waiting.callers());
@@ -209,8 +228,9 @@ impl<M: StateMachine + 'static> Driver<M> {
         }
     }
 
-    /// A turn reads only the sockets that the runtime has seen readable. If other tasks have held
-    /// the thread since it last looked, the turn would take the peers for silent.
+    /// Yields to the runtime so that it polls the sockets, unless this was done within the last
+    /// heartbeat interval. An iteration only reads sockets that the runtime has marked readable. If
+    /// other tasks have blocked the thread since the last poll, live peers would appear silent.
     async fn refresh_sockets(&mut self) {
         for _ in 0..REFRESHES {
             let now = now();
@@ -222,14 +242,15 @@ impl<M: StateMachine + 'static> Driver<M> {
         }
     }
 
-    /// Runs one turn of the server with everything that has arrived.
+    /// Runs one event loop iteration: passes all pending events to the server, sends messages,
+    /// applies committed entries, and replies to clients.
     fn turn(&mut self) -> Result<(), WalError> {
         self.receive()?;
         self.free_replaced_machine()?;
         self.throttle.apply_backpressure(&mut self.parts.server, &self.parts.worker);
         self.follow_members();
         self.update_sign_of_life();
-        self.deliver(); // messages leave before commands are applied
+        self.deliver(); // send messages before commands are applied
         for request in self.parts.mailbox.take_admin_requests() {
             self.parts.server.interrupt_routine();
             self.admin_requests.add(request, &mut self.parts.server, &self.parts.worker);
@@ -239,7 +260,8 @@ impl<M: StateMachine + 'static> Driver<M> {
         }
         let applied_at = self.apply()?;
         self.parts.server.check_machine()?;
-        self.publish(applied_at); // before the replies: a client with a reply can see its effects
+        // Publish before replying, so that a client that has its reply can also see the effects.
+        self.publish(applied_at);
         self.deliver();
         self.admin_requests.answer(&mut self.parts.server);
         self.admin_requests.lend_state(&mut self.parts.server);
@@ -247,7 +269,8 @@ impl<M: StateMachine + 'static> Driver<M> {
         Ok(())
     }
 
-    /// Passes the news of the worker, the disk, the clients and the peers through the rules.
+    /// Collects the events from the background worker, the log writer, clients and peers, and
+    /// passes them to the server.
     fn receive(&mut self) -> Result<(), WalError> {
         let Parts { server, transport, keep_alive, gate, writer, mailbox, worker, .. } =
             &mut self.parts;
@@ -256,7 +279,7 @@ impl<M: StateMachine + 'static> Driver<M> {
         }
         for report in worker.take()? {
             match report {
-                WorkerReport::Event(told) => self.events.push(Event::Background(told)),
+                WorkerReport::Event(event) => self.events.push(Event::Background(event)),
                 WorkerReport::Restored(meta, restored) => {
                     server.interrupt_routine();
                     server.restored(meta, restored);
@@ -280,7 +303,8 @@ impl<M: StateMachine + 'static> Driver<M> {
         turn::take(server, &mut edges, &mut self.events)?;
         server.check_machine()?;
         server.check_replay()?;
-        // Only now, since whoever has submitted one of this turn's batches may have subscribed before.
+        // Check for subscribers only after taking the requests: a client may have subscribed just
+        // before it submitted one of them, and must see its changes.
         server.changes().take_if(|_| !mailbox.feed().has_subscribers());
         Ok(())
     }
@@ -306,8 +330,9 @@ impl<M: StateMachine + 'static> Driver<M> {
         Ok(())
     }
 
-    /// Applies committed entries. Between two steps, promises leave that the disk has released
-    /// meanwhile: a leader waits for them. Returns when it has ended.
+    /// Applies committed entries in bounded steps, and returns the time at which it finished.
+    /// Between steps, it sends the messages whose log writes have become durable, because the
+    /// leader is waiting for those acknowledgements.
     fn apply(&mut self) -> Result<Time, WalError> {
         let Parts { server, transport, gate, writer, mailbox, .. } = &mut self.parts;
         let has_entries = server.has_entries_to_apply();
@@ -331,7 +356,8 @@ impl<M: StateMachine + 'static> Driver<M> {
         Ok(ended)
     }
 
-    /// Gives the keep-alive thread the sign of life, if that has changed.
+    /// Updates the heartbeat frames that the keep-alive thread sends while the event loop is busy,
+    /// if the message, the leader or this node's incarnation has changed.
     fn update_sign_of_life(&mut self) {
         let Parts { server, keep_alive, gate, .. } = &self.parts;
         let sign = (server.sign_of_life(), server.leadership().leader, server.incarnation());
@@ -344,13 +370,15 @@ impl<M: StateMachine + 'static> Driver<M> {
         }
     }
 
-    /// Connects to members that are new or have moved, and learns their names.
+    /// After a membership change, connects to members that are new or have a new address, and
+    /// records their names.
     fn follow_members(&mut self) {
         let members = self.parts.server.replica().membership();
         if Arc::ptr_eq(members, &self.members) {
             return;
         }
-        (self.members, self.sign.1) = (Arc::clone(members), None); // the sign has other receivers
+        // Invalidate the keep-alive frames, because their recipients may have changed.
+        (self.members, self.sign.1) = (Arc::clone(members), None);
         let mut transport = self.parts.transport.lock();
         for contact in &members.contacts {
             if self.parts.gate.directory.learn(contact) {
@@ -364,7 +392,8 @@ impl<M: StateMachine + 'static> Driver<M> {
         }
     }
 
-    /// Does what the turn left to be done, beginning with what others wait for.
+    /// Drains the server's outbox: submits background tasks, sends messages to peers, queues log
+    /// writes, and then replies to clients. Work that others are waiting for goes first.
     fn deliver(&mut self) {
         let Parts { server, transport, gate, writer, worker, mailbox, .. } = &mut self.parts;
         if server.outbox().is_empty() && server.outbox().decisions.is_empty() {
@@ -379,9 +408,9 @@ impl<M: StateMachine + 'static> Driver<M> {
             worker.submit(task, || server.fresh());
         }
         let sends = server.outbox().sends.take();
-        let stayed =
+        let unsent =
             send_all(transport.lock().as_mut(), (gate, server.incarnation(), mailbox), &sends);
-        for (to, _, envelopes) in stayed {
+        for (to, _, envelopes) in unsent {
             server.not_sent(*to, envelopes);
         }
         let now = server.now();
@@ -402,7 +431,8 @@ impl<M: StateMachine + 'static> Driver<M> {
         self.log_decisions();
     }
 
-    /// Replies to all clients that still wait, unless the outbox may hold what a failed machine made.
+    /// Fails all pending client requests at shutdown. If the state machine has failed, returns its
+    /// error and sends nothing, because the outbox may hold replies from the failed state.
     fn abandon(&mut self) -> Result<(), WalError> {
         self.parts.server.check_machine()?;
         if !self.parts.server.is_idle() {

@@ -1,25 +1,28 @@
-//! The log on disk: one sequence of batches. Synchronous: the caller decides when to sync, and must
-//! promise nothing about a staged batch before `sync` has returned. Must never continue after a
-//! write or sync has failed.
+//! The write-ahead log: one sequence of record batches, stored in segment files. The API is
+//! synchronous. The caller decides when to sync, and must not acknowledge a batch before `sync` has
+//! returned. The log must never be used again after a write or sync has failed.
 //!
-//! Staged batches wait in memory, and one write takes all of them: a write that bypasses the page
-//! cache costs a round trip to the device, however small it is.
+//! Batches are first *staged* in memory and then written together, because a write that bypasses
+//! the page cache costs a round trip to the device, however small it is.
 //!
-//! `proven ≤ synced ≤ end`: offsets in the whole log, which include the heads of segments. Later
-//! batches prove that a sync has returned up to `proven`.
+//! Each batch records how far the log had been synced when it was staged. A later batch thus
+//! *proves* that earlier ones were durable, which lets recovery tell corruption from a torn write.
+//! The invariant is `proven ≤ synced ≤ end`, as byte offsets in the whole log, including segment
+//! headers.
 
 mod options;
+mod segments;
 mod settling;
 
 use std::collections::VecDeque;
 
 use messages::{Entry, LogIndex, LogPosition, SnapshotMeta};
-use states::{EvictedEntries, HardState, Space, Write, WriteId};
+use states::{EvictedEntries, HardState, Write, WriteId};
 
 pub use self::options::Options;
-use crate::storage::files::disk::{Blank, is_no_space};
+use crate::storage::files::disk::Blank;
 use crate::storage::format::record::{self, HEADER, Header, mix};
-use crate::storage::format::segment::{HEAD, Head, SegmentId, segment_length};
+use crate::storage::format::segment::{Head, SegmentId, segment_length};
 use crate::storage::format::snapshot;
 use crate::storage::manifest::SharedManifest;
 use crate::storage::recovery::{self, Examined, Reach, Segment};
@@ -27,63 +30,66 @@ use crate::storage::snapshot_files::{InPlace, SnapshotFiles, Whole};
 use crate::storage::staged::Staged;
 use crate::storage::{Cut, Disk, OpenError, Owner, Superblock, WalError};
 
-/// The content of a log when it was opened. All of it is durable.
+/// The Raft state that was read from disk when the log was opened. All of it is durable.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct Recovered {
     /// Term and vote.
     pub hard_state: HardState,
-    /// The snapshot before the log.
+    /// Metadata of the snapshot that the recovered entries follow, if there is one.
     pub snapshot: Option<SnapshotMeta>,
-    /// The entries after the snapshot that did not fit into memory.
+    /// The first entries after the snapshot, which were left on disk because memory is limited.
     pub evicted: EvictedEntries,
-    /// The entries after those.
+    /// The entries that were loaded into memory. They follow the snapshot and any `evicted` ones.
     pub entries: Vec<Entry>,
     /// Descriptions of damaged snapshots. Recovery used an older snapshot and the log instead.
     pub lost: Vec<String>,
-    /// The end of the log that was cut off because no promise depended on it.
+    /// The tail that recovery truncated as a torn write, since it lay beyond every recorded sync.
     pub cut: Option<Cut>,
 }
 
-/// An open log.
+/// An open write-ahead log, which stores Raft entries, the term and the vote in segment files.
+/// [`stage`](Wal::stage) buffers a write, and [`sync`](Wal::sync) makes it durable.
 #[derive(Debug)]
 pub struct Wal<D: Disk> {
     disk: D,
+    /// The cluster and node that this log belongs to.
     owner: Owner,
     options: Options,
-    /// Random number of this opening. Distinguishes its batches from all others.
+    /// Random number chosen when the log was opened. It is stored in each batch, to distinguish the
+    /// batches written since then from all others.
     run: u64,
     /// The segment that is being written.
     segment: Segment,
-    /// Name of that segment's file.
+    /// File name of the segment that is being written.
     name: String,
-    /// Hash over all staged batches.
+    /// Running hash over all batches so far, which links each batch to its predecessor.
     chain: u64,
     hard_state: HardState,
+    /// Index and term of the last entry, including staged ones.
     last: LogPosition,
-    /// The segments, oldest first, each with the highest index of an entry in it.
+    /// The segments, oldest first, each with the highest entry index that it contains.
     row: VecDeque<(SegmentId, LogIndex)>,
-    /// Offset up to which a sync has returned.
+    /// Byte offset in the whole log up to which it is durable.
     synced: u64,
-    /// Offset in the segment of the last batch that was staged since the opening.
+    /// Offset of the last staged batch in its segment. `None` if none was staged since opening.
     last_batch: Option<u64>,
+    /// The list of files that the data directory must contain, shared with the scrubber.
     pub(super) manifest: SharedManifest,
-    /// Whether a batch on disk may not be proven by a later one yet.
+    /// Whether the last batch may still lack a later batch that records it as synced.
     unproven: bool,
-    /// Earlier segments with bytes that are not synced. The next `sync` syncs them, too.
+    /// Names of earlier segments that still have unsynced bytes. The next `sync` syncs them too.
     left: Vec<String>,
     /// Batches at the end of the segment that are staged but not written.
     staged: Staged,
+    /// The I/O error that made the log unusable. All later writes and syncs return it.
     failed: Option<WalError>,
 }
 
 /// Number of snapshots that are kept: the newest, and one in case it is damaged.
 const KEPT_SNAPSHOTS: usize = 2;
-/// Factor by which each segment is larger than the one before, up to the full size. Filling a
-/// segment slows down every sync of the log. So it must not take more than in proportion to what is
-/// logged, and must finish before the present segment is full.
-const GROWTH: u64 = 2;
-/// Size at which staged batches are written at the latest, in bytes. A buffer that has grown beyond
-/// it shrinks only when the log is idle, as fresh pages of memory cost more than the copy.
+/// Size in bytes at which buffered batches are written without waiting for a sync. A buffer that
+/// has grown larger is only shrunk when the log is idle, because faulting in fresh memory pages
+/// costs more than copying the data.
 const STAGED: usize = 4 << 20;
 
 impl<D: Disk> Wal<D> {
@@ -98,8 +104,8 @@ impl<D: Disk> Wal<D> {
         Wal::create_after(LogPosition::ZERO, disk, owner, options, seed)
     }
 
-    /// Creates a log that begins after a snapshot, which must be in place; see
-    /// [`create`](Wal::create).
+    /// Like [`create`](Wal::create), but the empty log starts after the snapshot at this position.
+    /// The snapshot file must already be installed.
     pub(crate) fn create_after(
         snapshot: LogPosition,
         disk: &mut D,
@@ -128,9 +134,9 @@ impl<D: Disk> Wal<D> {
         made.map_err(|error| WalError::new(disk.describe(&name), "create", error).into())
     }
 
-    /// Opens a log and makes its content durable. Cuts off its end as far as no promise depends on
-    /// it. An error leaves the log unchanged, unless a write has failed. `seed` must be random, and
-    /// different at each call.
+    /// Opens and recovers an existing log, and makes its content durable. Truncates a torn tail,
+    /// but only beyond every recorded sync. An error leaves the log unchanged, unless it is a
+    /// failed write. `seed` must be random, and different at each call.
     pub fn open(
         disk: D,
         owner: Owner,
@@ -180,7 +186,8 @@ impl<D: Disk> Wal<D> {
         let cut = wal.settle(&examined)?;
         let Examined { hard_state, snapshot, entries, contradicted, lost, .. } = examined;
         if let Some(meta) = snapshot.as_ref().filter(|_| contradicted) {
-            // The next entry follows the snapshot, and not what the log held.
+            // The log conflicts with the snapshot. Reset it, so that the next entry follows the
+            // snapshot.
             let reset = Some(meta.position);
             wal.stage(&Write { id: WriteId(0), hard_state, reset, entries: Vec::new() })?;
             wal.sync()?;
@@ -190,12 +197,12 @@ impl<D: Disk> Wal<D> {
         Ok((wal, Recovered { hard_state, snapshot, evicted, entries, lost, cut }))
     }
 
-    /// Returns the offset at which the log ends, including what is staged.
+    /// Returns the byte offset of the end of the whole log, including batches not yet written.
     pub fn end(&self) -> u64 {
         self.segment.base + self.segment.end
     }
 
-    /// Returns the offset up to which the log is durable.
+    /// Returns the byte offset in the whole log up to which it is durable.
     pub fn synced(&self) -> u64 {
         self.synced
     }
@@ -213,7 +220,7 @@ impl<D: Disk> Wal<D> {
         &mut self.disk
     }
 
-    /// Returns a reader for the snapshot in place that covers the log up to `position`.
+    /// Opens the installed snapshot that covers the log up to `position` for reading.
     ///
     /// # Errors
     /// If the snapshot does not exist or was changed.
@@ -227,12 +234,12 @@ impl<D: Disk> Wal<D> {
             .beside(self.manifest.clone(), self.options)
     }
 
-    /// Stages one batch. It is durable when a later `sync` has returned. Until then a crash leaves
-    /// it whole or not at all.
+    /// Appends a write to the in-memory buffer as one batch. It is durable once a later `sync` has
+    /// returned. If the node crashes before then, the batch is recovered entirely or not at all.
     ///
     /// # Errors
-    /// If the disk has no space for the batch, it was not staged, the log remains usable, and the
-    /// call may be repeated. Any other error is final.
+    /// If the disk is full, the batch is not staged, the log remains usable, and the call may be
+    /// retried. Any other error is fatal.
     pub fn stage(&mut self, write: &Write) -> Result<(), WalError> {
         assert!(write.hard_state.term >= self.hard_state.term, "the term never falls");
         let last = write.reset.unwrap_or(self.last);
@@ -251,9 +258,10 @@ impl<D: Disk> Wal<D> {
         Ok(())
     }
 
-    /// Puts a snapshot in place, and syncs the log first. Both are durable when this returns. Only
-    /// the newest snapshot, a fallback and the log after that are still needed. Returns the names
-    /// of all other files, because removing large files takes too long for the writer thread.
+    /// Syncs the log, and then installs a complete snapshot file by renaming it. Both are durable
+    /// on return. Only the newest snapshot, one fallback snapshot and the log after the fallback
+    /// are still needed. Returns the names of the other files for the caller to delete, because
+    /// deleting large files would block the writer thread for too long.
     pub fn keep(&mut self, whole: Whole) -> Result<InPlace, WalError> {
         self.sync()?;
         let name = snapshot::name(whole.meta.position);
@@ -268,7 +276,8 @@ impl<D: Disk> Wal<D> {
         if let [older, _] = newest[..] {
             obsolete.extend(self.drop_segments(older.index));
         }
-        // Until the next snapshot, the log grows by the size of this one, or as much as last time.
+        // Keep enough spare segments to last until the next snapshot. By then the log will have
+        // grown by the size of this snapshot, or by as much as last time.
         let by_size = whole.size.div_ceil(self.next_length(0)) as usize;
         self.disk.limit_spares(by_size.max(self.row.len()));
         let mut manifest = self.manifest.lock();
@@ -283,40 +292,30 @@ impl<D: Disk> Wal<D> {
         Ok(InPlace { whole, obsolete })
     }
 
-    /// Forgets the oldest segments, as far as they only hold entries up to `covered`. Returns their
-    /// names.
-    fn drop_segments(&mut self, covered: LogIndex) -> Vec<String> {
-        let mut names = Vec::new();
-        while self.row.len() > 1 && self.row[0].1 <= covered {
-            let (id, _) = self.row.pop_front().expect("one of several");
-            self.disk.close(&id.name());
-            names.push(id.name());
-        }
-        names
-    }
-
-    /// Makes all staged batches durable, with one write and one sync unless a segment was begun.
+    /// Makes all staged batches durable. This takes one write and one fsync, unless a new segment
+    /// was started since the last sync.
     pub fn sync(&mut self) -> Result<(), WalError> {
         self.check_usable()?;
         if self.synced == self.end() {
             return Ok(());
         }
         self.write()?;
-        let begun = !self.left.is_empty();
+        let has_new_segment = !self.left.is_empty();
         for name in std::mem::take(&mut self.left) {
             self.disk.sync(&name).map_err(|error| self.fail(&name, "sync", error))?;
         }
         if let Err(error) = self.disk.sync(&self.name) {
             return Err(self.fail(&self.name.clone(), "sync", error));
         }
-        if begun {
-            // A batch is not durable while the name of its segment can still be lost.
+        if has_new_segment {
+            // A batch in a new segment is only durable once the directory entry is, too.
             self.disk.sync_dir().map_err(|error| self.fail("", "sync", error))?;
         }
         self.note_synced(self.end());
         Ok(())
     }
 
+    /// Records that the log is durable up to `offset`, and updates the manifest to match.
     fn note_synced(&mut self, offset: u64) {
         self.synced = offset;
         let mut manifest = self.manifest.lock();
@@ -326,9 +325,10 @@ impl<D: Disk> Wal<D> {
         }
     }
 
-    /// Syncs the log, then writes and syncs an empty batch that proves the last one, unless that is
-    /// proven: from then on, bad bytes in it count as damage. To be called after a while without
-    /// work. Returns whether an empty batch was written.
+    /// Syncs the log, and then appends and syncs an empty marker batch, unless the log already ends
+    /// with one. The marker records that the previous batch was durable, so recovery treats bad
+    /// bytes in that batch as corruption instead of a torn write. Call this after the log has been
+    /// idle for a while. Returns whether a marker was written.
     pub fn mark(&mut self) -> Result<bool, WalError> {
         self.sync()?;
         self.staged.shrink_to(STAGED);
@@ -341,6 +341,7 @@ impl<D: Disk> Wal<D> {
         Ok(true)
     }
 
+    /// Encodes one batch into the write buffer, and starts a new segment if it does not fit.
     fn stage_batch(
         &mut self,
         hard_state: HardState,
@@ -374,15 +375,15 @@ impl<D: Disk> Wal<D> {
         if self.staged.bytes().len() >= STAGED {
             self.write()?;
         }
-        self.space(); // prepares the next segment in time
+        self.space(); // preallocates the next segment if due
         Ok(())
     }
 
-    /// Writes the staged batches, and zeros up to the end of the last page: the system need not
-    /// read a page that is written as a whole. `sync` calls this, too.
+    /// Writes the staged batches to the segment file without syncing. Pads them with zeros to a
+    /// page boundary, so that the OS need not read the last page first. `sync` also calls this.
     ///
     /// # Errors
-    /// Any error is final.
+    /// Any error is fatal.
     pub fn write(&mut self) -> Result<(), WalError> {
         self.check_usable()?;
         if self.staged.bytes().is_empty() {
@@ -398,58 +399,6 @@ impl<D: Disk> Wal<D> {
         Ok(())
     }
 
-    /// Begins the next segment, with space for a batch of `length` bytes, and stages its head.
-    fn begin_segment(&mut self, length: u64) -> Result<(), WalError> {
-        let sequence = self.segment.id.sequence + 1;
-        let id = SegmentId { sequence, salt: mix(self.run ^ mix(self.chain ^ sequence)) };
-        let mut head = Head {
-            owner: self.owner,
-            base: self.end(),
-            synced: self.synced,
-            chain: self.chain,
-            length: self.next_length(length),
-            hard_state: self.hard_state,
-            last: self.last,
-            blank: Blank::Zeros,
-        };
-        let name = id.name();
-        head.blank =
-            self.disk.create(&name, head.length).map_err(|error| match is_no_space(&error) {
-                true => self.error(&name, "allocate space for", error),
-                false => self.fail(&name, "create", error),
-            })?;
-        self.write()?;
-        self.left.push(std::mem::replace(&mut self.name, name));
-        self.row.push_back((id, LogIndex(0)));
-        let Head { base, length, blank, .. } = head;
-        self.segment = Segment { id, base, length, end: HEAD as u64, blank };
-        self.staged.tail(0).extend_from_slice(&head.encode(id));
-        Ok(())
-    }
-
-    /// Returns the disk space for the log, and prepares the next segment in time: when half of the
-    /// present one is used, or at once if the next will be larger, as that takes longer. If the
-    /// next one cannot be prepared, the rest of the present one is all that is left.
-    pub fn space(&mut self) -> Space {
-        let Segment { length, end, .. } = self.segment;
-        let (left, next) = (length - end, self.next_length(0));
-        let is_half_used = left < length / 2;
-        let is_made = (is_half_used || next > length) && self.disk.prepare(next);
-        if is_made || !is_half_used {
-            Space::Enough
-        } else if left >= length / 8 {
-            Space::Full
-        } else {
-            Space::Exhausted
-        }
-    }
-
-    /// Returns the size of the next segment if it begins with a batch of `batch` bytes.
-    fn next_length(&self, batch: u64) -> u64 {
-        let grown = self.segment.length.saturating_mul(GROWTH);
-        segment_length(grown.min(self.options.segment), batch)
-    }
-
     /// Returns whether the log can be used, that is, whether no error other than a full disk has
     /// occurred.
     pub fn is_usable(&self) -> bool {
@@ -460,11 +409,13 @@ impl<D: Disk> Wal<D> {
         self.failed.clone().map_or(Ok(()), Err)
     }
 
+    /// Wraps an I/O error with the file's path and the operation. The log remains usable.
     fn error(&self, name: &str, operation: &'static str, error: std::io::Error) -> WalError {
         WalError::new(self.disk.describe(name), operation, error)
     }
 
-    /// Makes the log unusable after an error: the content of the disk is no longer known.
+    /// Records an I/O error as fatal and returns it. The log becomes unusable, because the content
+    /// of the disk is no longer known.
     fn fail(&mut self, name: &str, operation: &'static str, error: std::io::Error) -> WalError {
         let error = self.error(name, operation, error);
         self.failed = Some(error.clone());

@@ -1,7 +1,9 @@
-//! The thread that owns the log, so that heartbeats and reads never wait for a disk. Must never
-//! release a promise before the writes that it depends on are durable, and must never repeat a
-//! failed write. A full disk is treated like a slow one: writes without space wait for it, in
-//! order.
+//! The thread that owns the write-ahead log, so that heartbeats and reads never wait for the disk.
+//! It must never release a *promise* (a message such as a vote or an append acknowledgement) before
+//! the writes that it depends on are durable, and must never retry a failed write. A full disk is
+//! treated like a slow one: writes wait, in order, until there is space.
+
+mod group_commit;
 
 use std::collections::VecDeque;
 use std::mem;
@@ -12,6 +14,7 @@ use std::time::Duration;
 use messages::{Envelope, NodeId};
 use states::{Micros, Space, Time, Write, WriteId};
 
+pub use self::group_commit::GroupCommit;
 use crate::histogram::Histogram;
 use crate::os::clock::now;
 use crate::os::panics::try_catch;
@@ -19,30 +22,33 @@ use crate::storage::snapshot_files::{InPlace, Whole};
 use crate::storage::{Disk, KnownIncarnations, Wal, WalError};
 use crate::transport::Lane;
 
-/// The work of one turn for the disk.
+/// A unit of work for the log writer: the data that one event loop iteration needs to persist, and
+/// the messages to send once it is durable.
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
 pub struct Job {
-    /// A snapshot to put in place before the write, after all earlier writes are durable.
+    /// A complete snapshot file to install, after all earlier writes are durable and before
+    /// `write`.
     pub keep: Option<Whole>,
-    /// Data that must become durable.
+    /// The log entries, term and vote to persist.
     pub write: Option<Write>,
-    /// The starts that the directory is to know, once the write and all earlier ones are durable.
-    /// The synced offset of the log is recorded with them.
+    /// The node incarnations (process lifetimes) to record in the superblock, along with the log's
+    /// synced offset, once this write and all earlier ones are durable.
     pub known_incarnations: Option<KnownIncarnations>,
-    /// Messages that may leave when all of this and all earlier jobs are durable.
+    /// Messages, such as votes and append acknowledgements, that may only be sent once this job and
+    /// all earlier ones are durable.
     pub promises: Vec<(NodeId, Lane, Vec<Envelope>)>,
 }
 
-/// Results of jobs, in order.
+/// The accumulated results of the log writer's completed jobs, in job order.
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
 pub struct Done {
-    /// Messages that may leave now.
+    /// Messages that may now be sent, because the writes that they depend on are durable.
     pub promises: Vec<(NodeId, Lane, Vec<Envelope>)>,
-    /// The last write that is durable, as are all before it.
+    /// The ID of the latest write that became durable. All earlier writes are durable too.
     pub written: Option<WriteId>,
-    /// Snapshots that are in place.
+    /// The snapshots that were installed, each with the files that it made obsolete.
     pub kept: Vec<InPlace>,
-    /// Disk space for the log, if it has changed.
+    /// The new status of the log's free disk space, if it has changed.
     pub space: Option<Space>,
 }
 
@@ -53,6 +59,7 @@ impl Done {
         promises.is_empty() && written.is_none() && kept.is_empty() && space.is_none()
     }
 
+    /// Appends the results of later jobs to these.
     fn add(&mut self, later: Done) {
         self.promises.extend(later.promises);
         self.kept.extend(later.kept);
@@ -61,145 +68,49 @@ impl Done {
     }
 }
 
-/// The writer without its thread. Stages any number of jobs, then writes and syncs once for all of
-/// them.
-#[derive(Debug)]
-pub struct GroupCommit<D: Disk> {
-    wal: Wal<D>,
-    /// Results that the next sync releases.
-    staged: Done,
-    /// The known incarnations that were staged last. Only those are written, or a slow disk would
-    /// never catch up.
-    known_incarnations: Option<KnownIncarnations>,
-    /// Disk space that was last reported.
-    space: Space,
-    /// A job is waiting for disk space. No later job may be tried before it.
-    stalled: bool,
-}
-
-impl<D: Disk> GroupCommit<D> {
-    /// Creates a writer for an open log.
-    pub fn new(wal: Wal<D>) -> GroupCommit<D> {
-        GroupCommit {
-            wal,
-            staged: Done::default(),
-            known_incarnations: None,
-            space: Space::Enough,
-            stalled: false,
-        }
-    }
-
-    /// Stages a job; its promises wait for `sync`. Returns the job if the disk has no space for it.
-    /// It must then be tried again later, before all other jobs.
-    pub fn stage(&mut self, mut job: Job) -> Result<Option<Job>, WalError> {
-        if let Some(whole) = job.keep.take() {
-            self.staged.kept.push(self.wal.keep(whole)?);
-        }
-        if let Some(write) = &job.write {
-            let staged = self.wal.stage(write);
-            self.stalled = staged.is_err() && self.wal.is_usable();
-            if self.stalled {
-                return Ok(Some(job));
-            }
-            staged?;
-            self.staged.written = Some(write.id);
-        }
-        self.known_incarnations = job.known_incarnations.or(self.known_incarnations.take());
-        self.staged.promises.extend(job.promises);
-        Ok(None)
-    }
-
-    /// Writes everything that was staged.
-    pub fn write(&mut self) -> Result<(), WalError> {
-        let Some(known_incarnations) = self.known_incarnations.take() else {
-            return self.wal.write();
-        };
-        self.record(Some(known_incarnations))
-    }
-
-    /// Syncs the log, and then records its end in the superblock. In the other order, a power cut
-    /// would look like damage.
-    fn record(&mut self, known_incarnations: Option<KnownIncarnations>) -> Result<(), WalError> {
-        self.wal.sync()?;
-        let Some(mut superblock) = self.wal.manifest.lock().superblock.clone() else {
-            return Ok(());
-        };
-        let known_incarnations =
-            known_incarnations.unwrap_or_else(|| superblock.known_incarnations.clone());
-        let (synced, is_idle) = (self.wal.synced(), self.wal.is_idle());
-        superblock.update(self.wal.disk(), known_incarnations, synced, is_idle)?;
-        self.wal.manifest.lock().superblock = Some(superblock);
-        Ok(())
-    }
-
-    /// Makes everything that was staged durable, and returns the results that have waited for it.
-    pub fn sync(&mut self) -> Result<Done, WalError> {
-        self.write()?;
-        self.wal.sync()?;
-        let space = if self.stalled { Space::Exhausted } else { self.wal.space() };
-        if mem::replace(&mut self.space, space) != space {
-            self.staged.space = Some(space);
-        }
-        Ok(mem::take(&mut self.staged))
-    }
-
-    /// Returns whether the log waits for disk space. `sync` must then be called from time to time,
-    /// even without jobs.
-    pub fn awaits_room(&self) -> bool {
-        self.space != Space::Enough
-    }
-
-    /// Proves the last batch if there is space for the batch that does so. To be called after
-    /// [`IDLE`] without work. Also syncs.
-    pub fn mark(&mut self) -> Result<(), WalError> {
-        match self.wal.mark() {
-            Err(_) if self.wal.is_usable() => Ok(()),
-            marked => marked.map(|_| ()),
-        }
-    }
-
-    /// Records the end of the log at a clean stop: from then on, any loss in it counts as damage.
-    pub fn close(&mut self) -> Result<(), WalError> {
-        self.mark()?;
-        self.record(None)
-    }
-}
-
-/// Time without a write after which an empty batch proves the last one. The next write would prove it
-/// at no cost. This ends just before the superblock is updated, which then fills both its slots.
+/// Idle time after which the writer appends an empty marker batch, which records that the last
+/// batch is durable. Under load, the next write does that for free. The delay ends just before the
+/// superblock is updated, so that this update sees an idle log and writes both superblock slots.
 pub const IDLE: Duration = Duration::from_millis(900);
 
-/// Interval at which the writer looks for disk space while it waits for some.
+/// Interval at which the writer checks for free space while the disk is full.
 const POLL_INTERVAL: Duration = Duration::from_millis(200);
 
-/// A handle to the writer thread, for the node's thread.
+/// The event loop's handle to the log writer thread, used to submit jobs and collect their results.
 #[derive(Debug)]
 pub struct Writer {
     shared: Arc<WriterState>,
     thread: Option<JoinHandle<()>>,
 }
 
+/// The state that the event loop and the log writer thread share.
 #[derive(Debug, Default)]
 struct WriterState {
     queues: Mutex<Queues>,
+    /// Wakes the writer thread when a job is queued or the writer is closed.
     work: Condvar,
 }
 
+/// The jobs, results and flags that the event loop and the writer thread exchange under a mutex.
 #[derive(Debug, Default)]
 struct Queues {
+    /// Submitted jobs that the writer thread has not picked up yet.
     jobs: Vec<Job>,
-    /// The thread sleeps until it is notified.
+    /// Whether the writer thread is waiting on the condition variable, and needs a notification.
     asleep: bool,
-    /// Number of times that the thread has begun to work.
+    /// Counts the iterations of the writer thread's loop, so that a hung disk can be detected.
     round: u64,
-    /// No more jobs will come.
+    /// Whether shutdown was requested. The writer thread exits after the queued jobs.
     closing: bool,
+    /// Results that the event loop has not collected yet.
     done: Done,
+    /// How long each group commit took to write and sync.
     syncs: Histogram,
-    /// The node was woken for `done`, and has not taken it yet.
+    /// Whether the event loop was already woken for the results and has not collected them yet.
     told: bool,
+    /// The error or panic that stopped the writer thread.
     failed: Option<WalError>,
-    /// The thread has ended.
+    /// Whether the writer thread has exited.
     ended: bool,
 }
 
@@ -212,22 +123,22 @@ impl WriterState {
 }
 
 impl Writer {
-    /// Starts the thread. It calls `wake` when [`Writer::take`] has something new and the node has
-    /// taken everything before.
+    /// Spawns the log writer thread. The thread calls `wake` when [`Writer::take`] has new results,
+    /// at most once between two calls of that method, and also when it exits.
     ///
     /// # Panics
-    /// If the system refuses a thread.
+    /// If the OS cannot spawn a thread.
     pub fn start<D, W>(wal: Wal<D>, wake: W) -> Writer
     where
         D: Disk + 'static,
         W: Fn() + Send + 'static,
     {
         let shared = Arc::new(WriterState::default());
-        let rounds = GroupCommit::new(wal);
+        let group_commit = GroupCommit::new(wal);
         let side = Side { shared: Arc::clone(&shared), wake };
         let thread = std::thread::Builder::new()
             .name("writer".to_owned())
-            .spawn(move || side.run(rounds))
+            .spawn(move || side.run(group_commit))
             .expect("a thread for the writer");
         Writer { shared, thread: Some(thread) }
     }
@@ -243,8 +154,8 @@ impl Writer {
         }
     }
 
-    /// Returns the number of the thread's present round, or `None` while it waits for work. If the
-    /// number stays the same, the disk hangs.
+    /// Returns the number of the writer thread's current loop iteration, or `None` if the thread is
+    /// idle or has exited. A number that stays the same for long means that disk I/O is hanging.
     pub fn round(&self) -> Option<u64> {
         let queues = self.shared.lock();
         (!queues.asleep && !queues.ended).then_some(queues.round)
@@ -255,7 +166,8 @@ impl Writer {
         mem::take(&mut self.shared.lock().syncs)
     }
 
-    /// Returns the results since the last call. An error is final: the log must not be used again.
+    /// Returns the results of the jobs completed since the last call. An error is fatal: the log
+    /// must not be used again.
     pub fn take(&self) -> Result<Done, WalError> {
         let mut queues = self.shared.lock();
         queues.told = false;
@@ -276,6 +188,7 @@ impl Writer {
         }
     }
 
+    /// Asks the writer thread to exit after the queued jobs, and waits until it has.
     fn close(&mut self) {
         let Some(thread) = self.thread.take() else { return };
         let mut queues = self.shared.lock();
@@ -283,7 +196,7 @@ impl Writer {
         queues.asleep = false;
         drop(queues);
         self.shared.work.notify_one();
-        drop(thread.join()); // a panic shows as `failed`
+        drop(thread.join()); // a panic is reported through `Queues::failed`
     }
 }
 
@@ -293,44 +206,52 @@ impl Drop for Writer {
     }
 }
 
-/// The state of the thread itself. When it is dropped, the node learns that the thread has ended.
+/// The state that the log writer thread owns. Dropping it tells the event loop that the thread has
+/// exited.
 struct Side<W: Fn()> {
     shared: Arc<WriterState>,
     wake: W,
 }
 
-/// The next thing that the thread does.
+/// The writer thread's next action.
 enum Next {
+    /// Write and sync the submitted jobs.
     Work,
+    /// Append an empty batch which records that the last batch is durable.
     Mark,
-    /// Look for disk space.
+    /// Check for free disk space, and retry any jobs that are waiting for it.
     Look,
+    /// Close the log and exit the thread.
     End,
 }
 
-/// Things that the thread waits for in addition to jobs.
+/// The reasons for the writer thread to wake up other than a new job.
 #[derive(Clone, Copy)]
 struct Waits {
-    /// When the last batch is to be proven; `None` if it is, or cannot be now.
+    /// When to append the empty batch that records the last batch as durable. `None` if it was
+    /// already written, or if jobs are waiting for disk space.
     mark_at: Option<Time>,
+    /// Whether the log is short of disk space, so that the thread must poll for it.
     room: bool,
 }
 
 impl<W: Fn()> Side<W> {
-    fn run<D: Disk>(self, mut rounds: GroupCommit<D>) {
-        if let Err(error) = try_catch(|| self.work(&mut rounds)) {
+    /// Runs the writer thread, and stores any error or panic for the event loop to collect.
+    fn run<D: Disk>(self, mut group_commit: GroupCommit<D>) {
+        if let Err(error) = try_catch(|| self.work(&mut group_commit)) {
             self.shared.lock().failed = Some(error);
         }
     }
 
-    fn work<D: Disk>(&self, rounds: &mut GroupCommit<D>) -> Result<(), WalError> {
+    /// Writes and syncs jobs in groups until the writer is closed or an error occurs.
+    fn work<D: Disk>(&self, group_commit: &mut GroupCommit<D>) -> Result<(), WalError> {
         let mut jobs = Vec::new();
         let mut queued = VecDeque::new();
         let mut mark_at = Some(now() + IDLE.into());
         loop {
             let waits = Waits {
                 mark_at: mark_at.filter(|_| queued.is_empty()),
-                room: rounds.awaits_room(),
+                room: group_commit.awaits_room(),
             };
             match self.next(&mut jobs, waits) {
                 Next::Work | Next::Look => {
@@ -340,25 +261,25 @@ impl<W: Fn()> Side<W> {
                         if job.write.is_some() {
                             mark_at = Some(begun + IDLE.into());
                         }
-                        if let Some(job) = rounds.stage(job)? {
+                        if let Some(job) = group_commit.stage(job)? {
                             queued.push_front(job);
                             break;
                         }
                     }
-                    rounds.write()?;
-                    let done = rounds.sync()?;
+                    group_commit.write()?;
+                    let done = group_commit.sync()?;
                     self.tell(done, now() - begun);
                 }
                 Next::Mark => {
-                    rounds.mark()?;
+                    group_commit.mark()?;
                     mark_at = None;
                 }
-                Next::End => return rounds.close(),
+                Next::End => return group_commit.close(),
             }
         }
     }
 
-    /// Waits for jobs and takes all of them.
+    /// Blocks until the writer thread has something to do. Moves all submitted jobs into `jobs`.
     fn next(&self, jobs: &mut Vec<Job>, waits: Waits) -> Next {
         let mut queues = self.shared.lock();
         queues.round += 1;
@@ -381,9 +302,8 @@ impl<W: Fn()> Side<W> {
         }
     }
 
-    /// Sleeps until there is work, but at most until the last batch is to be proven, and at
-    /// most [`POLL_INTERVAL`] while the log waits for disk space. Returns whether that time has
-    /// passed.
+    /// Sleeps until notified, until the sync marker is due, or for [`POLL_INTERVAL`] if the disk is
+    /// full, whichever comes first. Returns the lock guard, and whether the wait timed out.
     fn wait<'a>(
         &self,
         queues: MutexGuard<'a, Queues>,
@@ -400,8 +320,8 @@ impl<W: Fn()> Side<W> {
         (woken, timeout.timed_out())
     }
 
-    /// Passes on results. Wakes the node unless it was woken before and has not taken the results
-    /// yet.
+    /// Hands results to the event loop, and records `took` as the sync latency if they include a
+    /// write. Wakes the event loop, unless an earlier wakeup is still pending.
     fn tell(&self, done: Done, took: Micros) {
         if done.is_empty() {
             return;

@@ -1,5 +1,12 @@
-//! The way of a request through the tables, in its order: it arrives, is passed to the rules or to
-//! the leader, is answered by them, perhaps comes back, and ends.
+//! The life cycle of a request, which is a batch of operations. It arrives from a client or a peer,
+//! and is *dispatched*: passed to the local Raft state on the leader, or else forwarded to the
+//! leader. If it is refused or the leader changes, it may be dispatched again. `completion` replies
+//! to it and removes it.
+//!
+//! A follower can serve reads itself. It sends the leader one read-index request for a group of
+//! reads, and runs them once it has applied the log up to that index.
+
+mod completion;
 
 use messages::{
     Boot, Content, Envelope, Forward, ForwardOutcome, ForwardReply, LogIndex, Message, NodeId,
@@ -16,11 +23,14 @@ use crate::group::requests::forward::Replied;
 use crate::group::requests::pending::{
     ForwardedCopy, Grouping, PeerCopy, Placement, Request, RequestStage, Requester,
 };
-use crate::group::requests::proposals::{ask, refused, timed_out};
+use crate::group::requests::proposals::{ask, refused};
 use crate::group::requests::read_index::{NEVER, end_of_timeout, may_ask, may_run_here};
 use crate::machine::StateMachine;
 
 impl<M: StateMachine> Server<M> {
+    /// Handles a new batch of operations from a client of this node. Rejects it if this node cannot
+    /// serve it, and answers it immediately if it is a read under the leader's lease. Otherwise
+    /// adds it to the pending requests. `token` identifies the client's reply channel.
     pub(super) fn on_batch(
         &mut self,
         token: Token,
@@ -46,7 +56,7 @@ impl<M: StateMachine> Server<M> {
         {
             return self.outbox.replies.push((token, Outcome::Done { replies, position: None }));
         }
-        // A node that was removed gets no more writes, so its own state is no answer.
+        // A removed node no longer receives entries, so it must not answer from its own state.
         let replica = self.replica();
         if !replica.membership().is_member(replica.id) && (stale.is_some() || !self.may_forward()) {
             return self.outbox.replies.push((token, NO_MEMBER));
@@ -66,23 +76,26 @@ impl<M: StateMachine> Server<M> {
         }
     }
 
-    /// Returns whether a leader can be expected to answer this node. A request that stays here can
-    /// still be refused for certain.
+    /// Returns whether requests should be forwarded to the leader: this node is in contact with the
+    /// leader, and is a member or still catching up. Otherwise it is better to hold a request,
+    /// because one that was never sent can be rejected with the guarantee that it had no effect.
     fn may_forward(&self) -> bool {
         let replica = self.replica();
-        // A node that joins passes older statements of the members until it has caught up.
+        // While a joining node catches up, it replays older memberships that do not include it.
         let is_behind = replica.log().last().index < self.requests.leader_commit;
         (is_behind || replica.membership().is_member(replica.id))
             && self.state().hears_leader(replica)
     }
 
+    /// Returns whether `placement` requires this node to be the leader of a specific term, and it
+    /// is not.
     fn is_deposed(&self, placement: Placement) -> bool {
         let Placement::InTerm(term) = placement else { return false };
         term != self.replica().term() || self.state().role() != Role::Leader
     }
 
-    /// Returns the number of nodes that are known to hold a committed entry on their disks. A
-    /// follower also asks its leader, so that a later call knows more.
+    /// Returns how many nodes are known to have persisted the committed entry at `index`. A
+    /// follower also requests an update from the leader, so a later call may return a higher count.
     pub fn count_holders(&mut self, index: LogIndex) -> usize {
         if let Some(leader) = self.requests.holders.ask(&self.raft, self.applier.level(), self.now)
         {
@@ -91,7 +104,9 @@ impl<M: StateMachine> Server<M> {
         self.requests.holders.count(index, &self.raft, &self.peers, self.now)
     }
 
-    /// Handles a batch that another node forwards to the leader, which this node may be.
+    /// Handles a client batch that another node has forwarded to this one, believing it to be the
+    /// leader. A retry of a batch that is already in progress here is attached to the existing
+    /// request.
     pub(super) fn on_forward(&mut self, from: NodeId, incarnation: Boot, forward: Forward) {
         if !self.replica().membership().is_member(from)
             || !self.peers.admit(from, incarnation, &forward)
@@ -118,29 +133,34 @@ impl<M: StateMachine> Server<M> {
         }
     }
 
-    /// Handles the deadlines of requests, and passes new and returned ones on.
+    /// Handles expired request deadlines, and then dispatches new and requeued requests.
     pub(super) fn advance_requests(&mut self) {
         self.wake_requests();
         self.place_requests();
     }
 
-    /// Reads a leader's log time, and proposes a no-op entry if something waits for that time.
+    /// Refreshes `log_time`, the leader's reading of the replicated clock. Proposes a no-op entry
+    /// if the state machine or a read is waiting for an entry to advance that clock.
     pub(super) fn advance_log_time(&mut self) {
         self.log_time = self.raft.log_time();
         let no_op = self.requests.no_ops.input(self.now, self.no_op_deadline());
         self.step(no_op);
     }
 
+    /// Returns when the leader should propose a no-op entry to trigger time-based work in the state
+    /// machine. `None` if no such work is scheduled, or this node is not the leader.
     pub(super) fn no_op_deadline(&self) -> Option<Time> {
         self.requests.no_ops.deadline(self.now, self.log_time?, self.replica().log(), &self.applier)
     }
 
-    /// Passes every request that nobody has to the rules, or forwards it if another node leads.
+    /// Dispatches the requests that are not in progress anywhere. The leader passes them to Raft. A
+    /// follower forwards them to the leader, or requests a read index for reads that it can serve
+    /// itself. Requests keep waiting while there is no leader or leadership is being transferred.
     fn place_requests(&mut self) {
         self.requests.place_again = false;
         self.requests.questions.clear_deadline();
         if self.state().successor().is_some() {
-            return; // its successor gets them, within milliseconds
+            return; // leadership is being transferred; the new leader gets them in milliseconds
         }
         for id in self.requests.pending.take_new_of_peers() {
             self.pass_to_rules(id);
@@ -168,9 +188,11 @@ impl<M: StateMachine> Server<M> {
             } else if may_run_here(request, replica, self.applier.level()) && !self.is_unloaded() {
                 reads.push(id);
             } else if request.placement == Placement::Here {
-                // It waits until this node can run it.
+                // The request must run on this node, so it waits until that is possible.
             } else if request.grouping == Grouping::Shared && !request.writes {
-                self.split(id, Vec::new()); // the leader could only answer them together
+                // These reads are from different clients, but the leader could only answer them
+                // all at once.
+                self.split(id, Vec::new());
             } else {
                 self.forward(id, leader, term);
             }
@@ -183,6 +205,8 @@ impl<M: StateMachine> Server<M> {
         }
     }
 
+    /// Passes a request to the local Raft state, as a proposal or a read. Rejects it instead if
+    /// this node's data is suspect, or if it is a write and the leader is applying backpressure.
     fn pass_to_rules(&mut self, id: RequestId) {
         if self.health.own.withholds_data() {
             return match self.requests.pending[id].requester {
@@ -203,6 +227,8 @@ impl<M: StateMachine> Server<M> {
         self.step(input);
     }
 
+    /// Sends a request to the leader of `term`, unless the request is being held back or is backing
+    /// off from that leader.
     fn forward(&mut self, id: RequestId, leader: NodeId, term: Term) {
         let (to, level) = ((leader, term, self.peers.incarnation(leader)), self.applier.level());
         let generation = self.replica().generation();
@@ -218,9 +244,11 @@ impl<M: StateMachine> Server<M> {
         }
     }
 
-    /// Handles what the rules answer to a request.
+    /// Handles Raft's answer to a submitted request: the write was appended, the read may run at a
+    /// given index, or the request was rejected.
     pub(super) fn on_answer(&mut self, id: RequestId, answer: Answer) {
-        let Some(request) = self.requests.pending.get(id) else { return }; // a read may have timed out
+        // A read may have timed out in the meantime.
+        let Some(request) = self.requests.pending.get(id) else { return };
         match answer {
             Answer::Appended(position) => {
                 self.applier.wait_for(position, id);
@@ -237,7 +265,7 @@ impl<M: StateMachine> Server<M> {
             Answer::NotLeader => self.not_appended(id),
             Answer::Busy => self.reply(id, refused(request, Outcome::Busy)),
             Answer::Full => self.reply(id, refused(request, Outcome::Full)),
-            // Only to admin requests.
+            // Raft gives these answers only to admin requests.
             Answer::Unheard(_)
             | Answer::Outdated(..)
             | Answer::Transferring(_)
@@ -249,8 +277,9 @@ impl<M: StateMachine> Server<M> {
         }
     }
 
-    /// Handles what the rules answer to a no-op entry: the reads that wait for it go on, or are
-    /// refused.
+    /// Handles Raft's answer to a proposed no-op entry. If the entry was appended, the reads that
+    /// were waiting for it are scheduled at its index. Otherwise they are rejected or dispatched
+    /// again.
     pub(super) fn on_no_op(&mut self, answer: Answer) {
         for id in self.requests.no_ops.take_held() {
             match answer {
@@ -262,6 +291,8 @@ impl<M: StateMachine> Server<M> {
         }
     }
 
+    /// Handles the leader's reply to a forwarded request: the final outcome, a read index for the
+    /// reads that wait on this node, or a report that the leader does not have the request.
     pub(super) fn on_forward_reply(
         &mut self,
         from: NodeId,
@@ -289,7 +320,9 @@ impl<M: StateMachine> Server<M> {
         }
     }
 
-    /// Handles what has become of a request that waited in the applier.
+    /// Handles the applier's result for a request that was waiting for an entry to be applied.
+    /// Usually replies to it, but may dispatch it again, for example if another entry replaced its
+    /// own.
     pub(super) fn on_finished(&mut self, finished: Finished) {
         match finished {
             Finished::Applied { id, position, replies } => {
@@ -300,8 +333,8 @@ impl<M: StateMachine> Server<M> {
             }
             Finished::Split { id, replies } => self.split(id, replies),
             Finished::Replaced { id } => self.not_appended(id),
-            // The result is lost if a snapshot covered it here. A peer is not told that: it has the
-            // result from its own log.
+            // The entry is a duplicate, and the original's result is lost if a snapshot covered it
+            // on this node. A forwarding peer is not told so: it gets the result from its own log.
             Finished::Repeated { id, position } => {
                 self.reply(id, Outcome::Uncertain { position: Some(position) });
             }
@@ -313,15 +346,16 @@ impl<M: StateMachine> Server<M> {
         }
     }
 
-    /// Wakes the requests that need attention: some can be placed again, others are too old for
-    /// that.
+    /// Handles the requests whose timer has fired: times out expired ones that were not dispatched,
+    /// ends the backoff of others, and follows up on overdue forwarded requests and slow local
+    /// reads.
     fn wake_requests(&mut self) {
         for id in self.requests.pending.due(self.now) {
             self.extend_timeout(id);
             let expired = self.requests.pending[id].expires <= self.now;
             match self.requests.pending[id].stage {
                 RequestStage::Unplaced { .. } if expired => self.time_out(id),
-                _ if expired => {} // may still be answered in this turn
+                _ if expired => {} // `apply` may still answer it, and otherwise times it out
                 RequestStage::Unplaced { .. } => {
                     self.requests.pending.set(id, RequestStage::Unplaced { avoid: None })
                 }
@@ -331,7 +365,7 @@ impl<M: StateMachine> Server<M> {
                 RequestStage::ReadAt(index, until) if until <= self.now => {
                     self.on_late_read(id, index)
                 }
-                // It was only woken to get more time.
+                // The timer only fired so that the timeout could be extended.
                 RequestStage::Forwarded(_)
                 | RequestStage::ReadAt(..)
                 | RequestStage::Asked
@@ -340,8 +374,9 @@ impl<M: StateMachine> Server<M> {
         }
     }
 
-    /// Handles messages that certainly never left for `to`: forwarded batches are placed again,
-    /// replies are sent in parts instead, and a leader learns that its entries cannot leave.
+    /// Handles messages to `to` that the transport refused, and that were therefore definitely not
+    /// sent. Forwarded requests are dispatched again, and replies are resent in smaller parts. If
+    /// even an empty `AppendEntries` was refused, Raft is told that replication to `to` is blocked.
     pub fn not_sent(&mut self, to: NodeId, envelopes: &[Envelope]) {
         for envelope in envelopes {
             match &envelope.content {
@@ -357,7 +392,8 @@ impl<M: StateMachine> Server<M> {
                     let copy = PeerCopy { node: to, number: reply.number, first: reply.number };
                     self.requests.long_replies.add(copy, &reply.outcome, self.now);
                 }
-                // An append with entries may only have been too long for the queue of a slow link.
+                // Only an empty append shows that the link is blocked. One with entries may just
+                // have been too large for the send queue of a slow link.
                 Content::Raft { message: Message::AppendEntries(append), .. }
                     if append.entries.is_empty() =>
                 {
@@ -368,7 +404,8 @@ impl<M: StateMachine> Server<M> {
         }
     }
 
-    /// Polls the leader for a copy without a reply. Where that is not possible, another copy goes.
+    /// Handles a forwarded request whose reply is overdue. Polls the leader for the request's
+    /// status if possible, and otherwise requeues the request so that it is sent again.
     fn on_overdue(&mut self, id: RequestId) {
         let replica = &self.raft.replica;
         let is_of_term = |copy: ForwardedCopy| copy.term == replica.term();
@@ -386,94 +423,9 @@ impl<M: StateMachine> Server<M> {
         self.requeue(id);
     }
 
-    /// Gives up waiting for the present copy of a request.
+    /// Stops waiting for the current attempt of a request, and queues it to be dispatched again.
     fn requeue(&mut self, id: RequestId) {
         self.leave_stage(id);
         self.requests.pending.requeue(id);
-    }
-
-    /// Handles a request that is certainly not in the log: a client's request is placed again, and
-    /// a peer is told.
-    pub(super) fn not_appended(&mut self, id: RequestId) {
-        let Some(request) = self.requests.pending.get(id) else { return };
-        if let Requester::Peer { copy, .. } = request.requester {
-            self.requests.pending.remove(id);
-            self.reply_to_peer(copy, ForwardOutcome::NotAppended(NotAppended::NotLeader));
-        } else {
-            self.requests.pending.set(id, RequestStage::Unplaced { avoid: None });
-            self.requests.place_again = true;
-        }
-    }
-
-    /// Ends a request whose time is over. A peer gets no reply, since it has a time-out of its own.
-    pub(super) fn time_out(&mut self, id: RequestId) {
-        let request = self.release(id).expect("it waits");
-        if let Requester::Client(token) = request.requester {
-            let outcome = match request.stage {
-                RequestStage::ReadAt(..) | RequestStage::Unplaced { .. }
-                    if request.placement == Placement::Here && self.requests.led_by.is_some() =>
-                {
-                    BEHIND
-                }
-                RequestStage::Unplaced { .. } if self.requests.forwarded.holds_back(&request) => {
-                    refused(&request, Outcome::Busy)
-                }
-                _ => timed_out(&request, self.now, self.replica(), &self.peers),
-            };
-            self.outbox.replies.push((token, outcome));
-        }
-    }
-
-    /// Replies to a request and removes it.
-    pub(super) fn reply(&mut self, id: RequestId, outcome: Outcome) {
-        let Some(request) = self.release(id) else { return };
-        match request.requester {
-            Requester::Client(token) => self.outbox.replies.push((token, outcome)),
-            Requester::Peer { copy, .. } => {
-                let (writes, parts) = (request.writes, self.peers.takes_parts(copy.node));
-                if let Some(short) =
-                    self.requests.long_replies.reply(copy, outcome, writes, parts, self.now)
-                {
-                    self.reply_to_peer(copy, short);
-                }
-            }
-            Requester::Reads => {}
-        }
-    }
-
-    /// Sends the parts of long replies that may leave now.
-    pub(super) fn send_answers(&mut self) {
-        for (to, part) in self.requests.long_replies.next(self.now) {
-            self.send(to, Content::ForwardReplyPart(part));
-        }
-    }
-
-    fn reply_to_peer(&mut self, copy: PeerCopy, outcome: ForwardOutcome) {
-        self.send(copy.node, Content::ForwardReply(ForwardReply { number: copy.number, outcome }));
-    }
-
-    /// Removes a request from all tables. If it is a question, its reads are placed again.
-    pub(super) fn release(&mut self, id: RequestId) -> Option<Box<Request>> {
-        self.leave_stage(id);
-        let request = self.requests.pending.remove(id)?;
-        if request.requester == Requester::Reads {
-            for read in self.requests.questions.close(&self.requests.pending, id) {
-                self.requests.pending.set(read, RequestStage::Unplaced { avoid: None });
-            }
-            self.requests.place_again = true; // other reads, too, may have waited for a question to end
-        }
-        Some(request)
-    }
-
-    /// Removes a request from the table that has it in its present stage.
-    pub(super) fn leave_stage(&mut self, id: RequestId) {
-        let Some(request) = self.requests.pending.get(id) else { return };
-        match request.stage {
-            RequestStage::Forwarded(copy) => self.requests.forwarded.forget(copy.number),
-            RequestStage::Appended(position) => self.applier.forget_proposal(position),
-            RequestStage::ReadAt(index, _) => self.applier.forget_read(index, id),
-            RequestStage::Asked => self.requests.no_ops.forget(id),
-            RequestStage::Unplaced { .. } => {}
-        }
     }
 }

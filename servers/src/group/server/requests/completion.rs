@@ -1,0 +1,103 @@
+//! The end of a request's life cycle: replying to it, timing it out, and removing it from the
+//! server's tables.
+
+use messages::{Content, ForwardOutcome, ForwardReply, NotAppended};
+use states::RequestId;
+
+use crate::group::api::{BEHIND, Outcome};
+use crate::group::requests::pending::{PeerCopy, Placement, Request, RequestStage, Requester};
+use crate::group::requests::proposals::{refused, timed_out};
+use crate::group::server::Server;
+use crate::machine::StateMachine;
+
+impl<M: StateMachine> Server<M> {
+    /// Handles a request that is definitely not in the log. A local client's request is dispatched
+    /// again. A peer that forwarded the request gets a `NotLeader` reply.
+    pub(in crate::group::server) fn not_appended(&mut self, id: RequestId) {
+        let Some(request) = self.requests.pending.get(id) else { return };
+        if let Requester::Peer { copy, .. } = request.requester {
+            self.requests.pending.remove(id);
+            self.reply_to_peer(copy, ForwardOutcome::NotAppended(NotAppended::NotLeader));
+        } else {
+            self.requests.pending.set(id, RequestStage::Unplaced { avoid: None });
+            self.requests.place_again = true;
+        }
+    }
+
+    /// Removes an expired request, and fails it if it came from a local client. A peer that
+    /// forwarded the request gets no reply, because it has its own timeout.
+    pub(in crate::group::server) fn time_out(&mut self, id: RequestId) {
+        let request = self.release(id).expect("it waits");
+        if let Requester::Client(token) = request.requester {
+            let outcome = match request.stage {
+                RequestStage::ReadAt(..) | RequestStage::Unplaced { .. }
+                    if request.placement == Placement::Here && self.requests.led_by.is_some() =>
+                {
+                    BEHIND
+                }
+                RequestStage::Unplaced { .. } if self.requests.forwarded.holds_back(&request) => {
+                    refused(&request, Outcome::Busy)
+                }
+                _ => timed_out(&request, self.now, self.replica(), &self.peers),
+            };
+            self.outbox.replies.push((token, outcome));
+        }
+    }
+
+    /// Replies to a request and removes it.
+    pub(in crate::group::server) fn reply(&mut self, id: RequestId, outcome: Outcome) {
+        let Some(request) = self.release(id) else { return };
+        match request.requester {
+            Requester::Client(token) => self.outbox.replies.push((token, outcome)),
+            Requester::Peer { copy, .. } => {
+                let (writes, parts) = (request.writes, self.peers.takes_parts(copy.node));
+                if let Some(short) =
+                    self.requests.long_replies.reply(copy, outcome, writes, parts, self.now)
+                {
+                    self.reply_to_peer(copy, short);
+                }
+            }
+            Requester::Reads => {}
+        }
+    }
+
+    /// Sends the next parts of replies to forwarded requests that are too large for one message.
+    pub(in crate::group::server) fn send_answers(&mut self) {
+        for (to, part) in self.requests.long_replies.next(self.now) {
+            self.send(to, Content::ForwardReplyPart(part));
+        }
+    }
+
+    /// Sends the outcome of a forwarded request back to the node that forwarded it.
+    pub(super) fn reply_to_peer(&mut self, copy: PeerCopy, outcome: ForwardOutcome) {
+        self.send(copy.node, Content::ForwardReply(ForwardReply { number: copy.number, outcome }));
+    }
+
+    /// Removes a request from all tables without replying, and returns it. If it is a read-index
+    /// request to the leader, the reads that were waiting for its answer are dispatched again.
+    pub(in crate::group::server) fn release(&mut self, id: RequestId) -> Option<Box<Request>> {
+        self.leave_stage(id);
+        let request = self.requests.pending.remove(id)?;
+        if request.requester == Requester::Reads {
+            for read in self.requests.questions.close(&self.requests.pending, id) {
+                self.requests.pending.set(read, RequestStage::Unplaced { avoid: None });
+            }
+            // Other reads may also have been waiting for this read-index request to finish.
+            self.requests.place_again = true;
+        }
+        Some(request)
+    }
+
+    /// Removes a request from the component that tracks it in its current stage: the table of
+    /// forwarded requests, the applier, or the reads waiting for a no-op entry. It stays pending.
+    pub(in crate::group::server) fn leave_stage(&mut self, id: RequestId) {
+        let Some(request) = self.requests.pending.get(id) else { return };
+        match request.stage {
+            RequestStage::Forwarded(copy) => self.requests.forwarded.forget(copy.number),
+            RequestStage::Appended(position) => self.applier.forget_proposal(position),
+            RequestStage::ReadAt(index, _) => self.applier.forget_read(index, id),
+            RequestStage::Asked => self.requests.no_ops.forget(id),
+            RequestStage::Unplaced { .. } => {}
+        }
+    }
+}

@@ -1,0 +1,116 @@
+//! Group commit: makes many of the log writer's jobs durable with one write and one sync.
+
+use std::mem;
+
+use states::Space;
+
+use super::{Done, Job};
+use crate::storage::{Disk, KnownIncarnations, Wal, WalError};
+
+/// The log writer's logic, without the thread. Buffers any number of jobs, and then makes all of
+/// them durable with one write and one sync.
+#[derive(Debug)]
+pub struct GroupCommit<D: Disk> {
+    wal: Wal<D>,
+    /// Results of the staged jobs, which are held back until the next sync.
+    staged: Done,
+    /// The most recently staged incarnations, to be written to the superblock. Earlier staged
+    /// values are skipped, because a slow disk would never catch up if each one were written.
+    known_incarnations: Option<KnownIncarnations>,
+    /// The disk space status that was last reported to the node.
+    space: Space,
+    /// Whether a job is waiting for disk space. No later job may be tried before it.
+    stalled: bool,
+}
+
+impl<D: Disk> GroupCommit<D> {
+    /// Creates a writer for an open log.
+    pub fn new(wal: Wal<D>) -> GroupCommit<D> {
+        GroupCommit {
+            wal,
+            staged: Done::default(),
+            known_incarnations: None,
+            space: Space::Enough,
+            stalled: false,
+        }
+    }
+
+    /// Buffers a job's write, and holds back its messages until `sync`. If the disk is full,
+    /// returns the job, which the caller must retry later, before any other job.
+    pub fn stage(&mut self, mut job: Job) -> Result<Option<Job>, WalError> {
+        if let Some(whole) = job.keep.take() {
+            self.staged.kept.push(self.wal.keep(whole)?);
+        }
+        if let Some(write) = &job.write {
+            let staged = self.wal.stage(write);
+            self.stalled = staged.is_err() && self.wal.is_usable();
+            if self.stalled {
+                return Ok(Some(job));
+            }
+            staged?;
+            self.staged.written = Some(write.id);
+        }
+        self.known_incarnations = job.known_incarnations.or(self.known_incarnations.take());
+        self.staged.promises.extend(job.promises);
+        Ok(None)
+    }
+
+    /// Writes all staged data to the log file. If incarnations were staged, also syncs the log and
+    /// updates the superblock.
+    pub fn write(&mut self) -> Result<(), WalError> {
+        let Some(known_incarnations) = self.known_incarnations.take() else {
+            return self.wal.write();
+        };
+        self.record(Some(known_incarnations))
+    }
+
+    /// Syncs the log, and then records its synced offset, and any given incarnations, in the
+    /// superblock. In the opposite order, a power failure could leave the log shorter than
+    /// recorded, which would look like corruption.
+    fn record(&mut self, known_incarnations: Option<KnownIncarnations>) -> Result<(), WalError> {
+        self.wal.sync()?;
+        let Some(mut superblock) = self.wal.manifest.lock().superblock.clone() else {
+            return Ok(());
+        };
+        let known_incarnations =
+            known_incarnations.unwrap_or_else(|| superblock.known_incarnations.clone());
+        let (synced, is_idle) = (self.wal.synced(), self.wal.is_idle());
+        superblock.update(self.wal.disk(), known_incarnations, synced, is_idle)?;
+        self.wal.manifest.lock().superblock = Some(superblock);
+        Ok(())
+    }
+
+    /// Makes everything that was staged durable, and returns the results that have waited for it.
+    pub fn sync(&mut self) -> Result<Done, WalError> {
+        self.write()?;
+        self.wal.sync()?;
+        let space = if self.stalled { Space::Exhausted } else { self.wal.space() };
+        if mem::replace(&mut self.space, space) != space {
+            self.staged.space = Some(space);
+        }
+        Ok(mem::take(&mut self.staged))
+    }
+
+    /// Returns whether the log waits for disk space. `sync` must then be called from time to time,
+    /// even without jobs.
+    pub fn awaits_room(&self) -> bool {
+        self.space != Space::Enough
+    }
+
+    /// Syncs the log, and appends an empty marker batch which records that the last batch is
+    /// durable. Skips the marker if the disk is full. Call this after [`IDLE`](super::IDLE)
+    /// without writes.
+    pub fn mark(&mut self) -> Result<(), WalError> {
+        match self.wal.mark() {
+            Err(_) if self.wal.is_usable() => Ok(()),
+            marked => marked.map(|_| ()),
+        }
+    }
+
+    /// Records the end of the log at a clean shutdown. From then on, recovery treats any missing
+    /// data as corruption instead of a torn write.
+    pub fn close(&mut self) -> Result<(), WalError> {
+        self.mark()?;
+        self.record(None)
+    }
+}
