@@ -76,7 +76,8 @@ impl Published {
         Published { admin, needs_others, leadership: watch::Sender::new(leadership), interrupt }
     }
 
-    /// Tells that no incarnation runs.
+    /// Publishes that the node is not running: clears the admin handle, and reports a follower
+    /// without a leader.
     pub fn withdraw(&self) {
         self.admin.send_replace(None);
         let term = self.leadership.borrow().term;

@@ -69,9 +69,11 @@ struct Lenient(Arc<WebPkiServerVerifier>, Also);
 
 #[derive(Debug)]
 enum Also {
-    /// One for the host that was called: no public authority vouches for the names of nodes.
+    /// Also accepts a certificate for the dialed host, because public CAs do not certify node
+    /// names.
     ForHost(Option<ServerName<'static>>),
-    /// One of these, whoever has signed it, and even if it is marked as a CA.
+    /// Also accepts any of these certificates, whoever has signed it, and even if it is marked as a
+    /// CA.
     Pinned(Vec<CertificateDer<'static>>),
 }
 

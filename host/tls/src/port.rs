@@ -146,8 +146,9 @@ impl Port {
     }
 }
 
-/// Closes a connection so that the other end gets the reason, which unread bytes here would
-/// discard.
+/// Sends `last_words`, shuts down the sending side, and drains the socket within the limits of
+/// `LINGER`. Closing with unread data would reset the connection, and the peer could lose the
+/// message.
 async fn close(mut socket: Socket, last_words: &[u8]) {
     let closing = async {
         socket.write_all(last_words).await?;

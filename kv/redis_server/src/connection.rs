@@ -1,6 +1,8 @@
-//! One client's connection: collects a batch, has it executed, and sends all its replies together.
-//! Must never have two batches in flight, and never close because an outcome is unknown,
-//! unless the client waits or listens.
+//! Serves one Redis client. A connection collects the client's pipelined requests into a batch,
+//! submits the batch to the node, and writes all its replies together.
+//!
+//! A connection must never have two batches in flight. It must not close merely because the outcome
+//! of a batch is unknown, unless the client is in a blocking command or is subscribed to messages.
 
 mod admission;
 mod ahead;
@@ -14,6 +16,7 @@ mod latency;
 mod listening;
 mod monitors;
 mod order;
+mod reading;
 mod replica;
 mod requests;
 mod routing;
@@ -34,9 +37,9 @@ mod writing;
 use std::cell::Cell;
 use std::future::poll_fn;
 use std::io;
-use std::pin::{Pin, pin};
+use std::pin::pin;
 use std::rc::Rc;
-use std::task::{Context, Poll, ready};
+use std::task::Poll;
 use std::time::Duration;
 
 use messages::Operation;
@@ -45,7 +48,6 @@ use servers::machine::MAX_PREFETCH;
 use servers::net::socket::Socket;
 use states::Time;
 use store::reply;
-use tokio::io::{AsyncRead, ReadBuf};
 
 use crate::backend::Backend;
 use crate::fetch::NOTHING_FETCHED;
@@ -63,57 +65,67 @@ use requests::Pipeline;
 use size_limit::SizeLimit;
 use submission::{NEEDS_LEVEL, Submission};
 
-/// Number of bytes read ahead at which reading pauses while a batch is in flight.
-const MAX_AHEAD: usize = 256 << 10;
-
-/// Number of bytes read ahead at which reading pauses while the client reads no replies, unless a
-/// transaction may be larger. Many clients send a whole pipeline before they read; with a small
-/// limit, both sides would wait for each other.
+/// Limit of the read-ahead buffer while the client is not reading its replies or is blocked, in
+/// bytes. While replies are being written, the size limit of a transaction applies if it is larger.
+///
+/// Many clients send a whole pipeline before they read any reply. With a small limit, client and
+/// server would deadlock, each waiting for the other to read.
 const MAX_AHEAD_UNREAD: usize = 16 << 20;
 
-/// Time that a request waits for a majority if an earlier one of the connection waited in vain.
-/// Without it, clients would repeat requests as fast as they can.
+/// Delay before a request is rejected because no majority is reachable, if an earlier request of
+/// the connection has already failed during the same outage. Without the delay, clients would retry
+/// in a tight loop.
 const SHORT_WAIT: Duration = Duration::from_millis(100);
 
-/// Number of bytes below which a read is taken to have emptied the socket.
-const SHORT_READ: usize = 4 << 10;
-
-/// Maximum size of a read before the client has logged in, in bytes.
-const STRANGERS_READ: usize = 1 << 10;
-
+/// One client's connection: its socket, buffers and protocol state. [`Connection::serve`] drives
+/// it.
 pub struct Connection<B> {
     stream: Socket,
+    /// The connection's slot among `max_clients` or in the reserve. Also gives access to the
+    /// server.
     place: ClientPermit,
+    /// The node that executes the batches.
     backend: Rc<B>,
     state: ConnectionState,
+    /// Parsed requests that have no reply yet, and the start of the next request.
     requests: Pipeline,
+    /// Bytes that were read from the socket but not parsed yet, with their arrival times.
     ahead: Ahead,
     /// Whether the client has closed its side of the connection.
     ended: bool,
-    /// Time when a request of this client last ended without a leader or with an unknown outcome.
+    /// When a batch of this client last failed for lack of a leader or ended with an unknown
+    /// outcome. Later batches fail faster while the same outage lasts.
     gave_up: Option<Time>,
-    /// Time until which the requests that were read ahead have waited for this client, or for its
-    /// earlier requests to be executed. That does not count for their time-out.
+    /// Earliest time from which a batch's timeout is counted. Until then, requests that were read
+    /// ahead were only waiting for the client's earlier requests to be executed, or for the client
+    /// to read replies. That delay must not count towards their timeout.
     held_back_until: Time,
+    /// Latency of the current batch that its arrival time does not show, such as the time that its
+    /// bytes lay in the socket while the thread was busy.
     unseen: Unseen,
+    /// Encoded replies that have not been written to the socket yet.
     out: Vec<u8>,
-    /// Its buffers are among the [`spares`].
+    /// Whether the connection returned its large buffers to the pool in [`spares`] when it became
+    /// idle, and should take buffers from there when the next request arrives.
     borrows: bool,
-    /// See [`Holding::kept_bytes`].
+    /// Memory charged to this client for its names, subscriptions, tracking prefixes and the keys
+    /// that it is blocked on, in bytes. Part of [`Holding::kept_bytes`].
     kept: usize,
-    /// Whether the hub expects a change of its subscriptions.
+    /// Whether the pub/sub hub was told that this client has a subscribe or unsubscribe request
+    /// pending. Later batches of other clients may wait for that request.
     is_changing: bool,
     /// Size of the replies to the last batch, in bytes.
     replied: usize,
 }
 
-/// A part of one of the server's sums, until dropped. `CLIENT KILL` ends a task wherever it waits.
+/// A guard that adds an amount to a server-wide counter, and subtracts it again when dropped. This
+/// keeps the counter correct when `CLIENT KILL` aborts the task at an `await`.
 struct Counted<'a>(&'a Cell<usize>, usize);
 
 impl Counted<'_> {
-    fn new(sum: &Cell<usize>, part: usize) -> Counted<'_> {
-        sum.update(|sum| sum + part);
-        Counted(sum, part)
+    fn new(counter: &Cell<usize>, amount: usize) -> Counted<'_> {
+        counter.update(|sum| sum + amount);
+        Counted(counter, amount)
     }
 }
 
@@ -155,17 +167,18 @@ impl<B: Backend> Connection<B> {
         }
     }
 
-    /// Serves the client until either side closes the connection. Each round collects a batch, has
-    /// it executed, and replies.
+    /// Serves the client until either side closes the connection. Each iteration collects a batch
+    /// of requests, submits it for execution, and writes the replies.
     ///
-    /// The whole future is prefetched at each poll, so it must stay small: the phases are plain
-    /// functions, and whatever an ordinary request does not wait for is boxed.
+    /// The whole future is prefetched into the CPU cache at each poll, so it must stay small. The
+    /// steps are therefore synchronous functions where possible, and futures that an ordinary
+    /// request does not await are boxed.
     pub async fn serve(&mut self) -> io::Result<()> {
         if !self.admit_client() {
             return self.close_with(PROTECTED).await;
         }
-        // Polled once, so that the task is woken when the server stops, and no request pays for
-        // that.
+        // Poll the stop signal once to register this task's waker. The task is then woken when the
+        // server stops, without the cost of polling the signal for every request.
         let server = Rc::clone(&self.place.server);
         let mut stopped = pin!(server.stopped());
         let _ = poll_fn(|cx| Poll::Ready(stopped.as_mut().poll(cx))).await;
@@ -227,7 +240,9 @@ impl<B: Backend> Connection<B> {
         }
     }
 
-    /// Returns false if protected mode shuts the client out.
+    /// Decides whether a new connection may be served: returns false if protected mode rejects the
+    /// client. A client that has proved the cluster's secret is always admitted, and is logged in
+    /// as a node.
     fn admit_client(&mut self) -> bool {
         self.requests.admission.is_reserved = self.place.is_reserved();
         if self.stream.knows_secret() {
@@ -237,7 +252,8 @@ impl<B: Backend> Connection<B> {
         !self.place.server.guard.shuts_out(self.state.login.client)
     }
 
-    /// Announces the batch to the hub and to `CLIENT LIST`.
+    /// Prepares a batch for submission: tells the pub/sub hub about any pending change of
+    /// subscriptions, and updates the client's entry in `CLIENT LIST`.
     #[inline]
     fn begin_batch(&mut self) {
         self.expect_change(self.requests.next_subscription());
@@ -248,7 +264,9 @@ impl<B: Backend> Connection<B> {
         self.show();
     }
 
-    /// Keeps what later batches need of this one, and prefetches the replies.
+    /// Updates the connection's state after a batch has run: stores its log position, leaves the
+    /// requests that the node deferred for the next batch, and carries over an unused `CLIENT
+    /// CACHING`. Also prefetches the replies into the CPU cache.
     #[inline]
     fn note_outcome(&mut self, outcome: Option<&Outcome>) {
         self.prefetch();
@@ -260,8 +278,8 @@ impl<B: Backend> Connection<B> {
         self.keep_exception();
     }
 
-    /// Removes the answered requests. Returns whether a violation of the protocol follows them,
-    /// after which the connection must close.
+    /// Removes the answered requests from the pipeline. If the input that follows them violates the
+    /// protocol, reports that error and returns true; the caller must then close the connection.
     #[inline]
     fn end_batch(&mut self) -> bool {
         self.requests.admission.reads_locally = self.surely_reads_locally();
@@ -275,7 +293,8 @@ impl<B: Backend> Connection<B> {
         is_broken
     }
 
-    /// Lets the timeouts of the requests that were read ahead begin now.
+    /// Restarts the timeout of the requests that have been received but not yet submitted, so that
+    /// the time spent behind the previous batch does not count against them.
     #[inline]
     fn restart_timeouts(&mut self) {
         if self.ahead.bytes > 0 || self.requests.size() > 0 {
@@ -283,7 +302,8 @@ impl<B: Backend> Connection<B> {
         }
     }
 
-    /// Asks for the memory outside the task that each request needs.
+    /// Prefetches into the CPU cache the heap data that every request touches: the client's record,
+    /// its login, and the request and reply buffers.
     fn prefetch(&self) {
         prefetch::value(&*self.state.client);
         prefetch::value(&*self.state.login);
@@ -291,7 +311,8 @@ impl<B: Backend> Connection<B> {
         self.requests.prefetch();
     }
 
-    /// Updates what `CLIENT LIST` tells of this connection, and what it counts for.
+    /// Publishes the connection's state for `CLIENT LIST`, and charges its buffers to the server's
+    /// memory budget for clients. Disconnects the client if it may not hold that much memory.
     fn show(&self) {
         let client = &self.state.client;
         if let Some((slot, arrived)) = self.requests.last() {
@@ -316,7 +337,8 @@ impl<B: Backend> Connection<B> {
         }
     }
 
-    /// Ends the requests. A client that has sent `SYNC` or `PSYNC` stays, as a replica.
+    /// Leaves the request loop. If the client has sent `SYNC` or `PSYNC`, serves it as a Redis
+    /// replica from here on. Otherwise closes the connection gracefully.
     async fn close_or_replicate(&mut self) -> io::Result<()> {
         if let Some(handshake) = self.state.handshake.take_if(|it| it.command.is_some()) {
             return Box::pin(self.serve_replica(handshake)).await;
@@ -324,6 +346,7 @@ impl<B: Backend> Connection<B> {
         self.linger().await
     }
 
+    /// Sends an encoded error reply, counts the connection as refused, and closes it gracefully.
     async fn close_with(&mut self, error: &[u8]) -> io::Result<()> {
         self.place.server.count_refused();
         self.out.extend_from_slice(error);
@@ -331,67 +354,17 @@ impl<B: Backend> Connection<B> {
         self.linger().await
     }
 
-    /// Reads until there is a request, then until the socket has no more bytes or the batch is
-    /// full. Leaves `requests` empty if the client closes the connection, the server stops or a
-    /// message comes before a request arrives.
-    fn poll_collect(&mut self, cx: &mut Context, has_slept: bool) -> Poll<io::Result<()>> {
-        if has_slept {
-            self.prefetch();
-        }
-        while !self.place.server.stopping.get() && !self.requests.is_full() && !self.ended {
-            match self.poll_read(cx, false)? {
-                Poll::Pending if self.requests.is_empty() => {
-                    self.expect_change(None);
-                    if self.requests.size() == 0 {
-                        self.borrows |= spares::put_back(&mut self.requests, &mut self.out);
-                    }
-                    if self.requests.size() + self.requests.parser.buffered() > 0 {
-                        self.show();
-                    }
-                    let inbox = &self.state.client.inbox;
-                    inbox.on_mail(cx.waker());
-                    return if inbox.bytes() > 0 { Poll::Ready(Ok(())) } else { Poll::Pending };
-                }
-                Poll::Ready(count) if self.requests.is_empty() || count >= SHORT_READ => {}
-                Poll::Ready(_) | Poll::Pending => break,
-            }
-        }
-        Poll::Ready(Ok(()))
-    }
-
-    /// Reads once from the socket, and returns the number of bytes. Those that `requests` cannot
-    /// take, because it is full or a batch is in flight, are kept in `ahead`.
-    fn poll_read(&mut self, cx: &mut Context, in_flight: bool) -> Poll<io::Result<usize>> {
-        let server = &self.place.server;
-        let mut buffer = server.buffer.borrow_mut();
-        let most = if self.state.login.is_stranger() { STRANGERS_READ } else { buffer.len() };
-        let mut buffer = ReadBuf::new(&mut buffer[..most]);
-        ready!(Pin::new(&mut self.stream).poll_read(cx, &mut buffer))?;
-        let mut bytes = buffer.filled();
-        self.ended = bytes.is_empty();
-        server.statistics.borrow_mut().received_bytes += bytes.len() as u64;
-        self.state.client.traffic.borrow_mut().received += bytes.len() as u64;
-        let now = (server.settings.clock)();
-        self.state.client.idle_since.set(now);
-        if !in_flight {
-            if std::mem::take(&mut self.borrows) && self.requests.size() == 0 {
-                spares::borrow(&mut self.requests, &mut self.out);
-            }
-            self.unseen.note_read(now, server.poll_due.get());
-            self.requests.read(&mut bytes, now);
-        }
-        if !bytes.is_empty() {
-            self.ahead.push(now, bytes);
-        }
-        Poll::Ready(Ok(buffer.filled().len()))
-    }
-
+    /// Submits a batch to the node, and waits for its outcome. The node neither merges the batch
+    /// with those of other clients nor splits it.
     fn submit(&mut self, batch: Batch) -> impl Future<Output = io::Result<Outcome>> {
         self.submit_as(batch, false)
     }
 
-    /// Has a batch executed. Reads ahead meanwhile, so that requests get their true time of
-    /// arrival.
+    /// Submits a batch to the node, waits for its outcome, and counts failures in the statistics.
+    /// Keeps reading from the socket meanwhile, so that later requests get accurate arrival times.
+    ///
+    /// If `shares` is true, the node may merge a small request into one batch with those of other
+    /// clients, and may answer only the first of several queries.
     async fn submit_as(&mut self, mut batch: Batch, shares: bool) -> io::Result<Outcome> {
         batch.arrived = batch.arrived.max(self.held_back_until);
         let backend = Rc::clone(&self.backend);
@@ -403,10 +376,10 @@ impl<B: Backend> Connection<B> {
         let _counted = Counted::new(&server.waiting, 1);
         let mut refusal = None;
         if let Some(gave_up) = self.gave_up.filter(|_| batch.stale.is_none() && !server.is_led()) {
-            let mut asked = Box::pin(early_refusal(&*backend, &server, gave_up));
-            refusal = poll_fn(|cx| self.poll_reading(cx, asked.as_mut())).await?;
+            let mut check = Box::pin(early_refusal(&*backend, &server, gave_up));
+            refusal = poll_fn(|cx| self.poll_reading(cx, check.as_mut())).await?;
         }
-        let answer = match refusal {
+        let outcome = match refusal {
             Some(refusal) => refusal,
             None if let Some(large) = large::find(&batch, &server) => {
                 Box::pin(self.submit_large(batch, large)).await?
@@ -419,7 +392,7 @@ impl<B: Backend> Connection<B> {
         if writes {
             (self.state.written, self.state.expects_master) = (None, true);
         }
-        match answer {
+        match outcome {
             Outcome::Done { position: Some(position), .. } if writes => {
                 self.state.written = Some(position.index);
             }
@@ -427,30 +400,15 @@ impl<B: Backend> Connection<B> {
             _ if writes => server.statistics.borrow_mut().failed_proposals += 1,
             _ => server.statistics.borrow_mut().failed_reads += 1,
         }
-        if let Outcome::NoLeader { .. } | Outcome::Uncertain { .. } = answer {
+        if let Outcome::NoLeader { .. } | Outcome::Uncertain { .. } = outcome {
             self.gave_up = Some((server.settings.clock)());
         }
-        Ok(answer)
+        Ok(outcome)
     }
 
-    /// Polls what a batch waits for, and reads ahead while that is not ready.
-    fn poll_reading<F: Future>(
-        &mut self,
-        cx: &mut Context,
-        awaited: Pin<&mut F>,
-    ) -> Poll<io::Result<F::Output>> {
-        if let Poll::Ready(output) = awaited.poll(cx) {
-            return Poll::Ready(Ok(output));
-        }
-        while !self.ended && self.ahead.bytes < MAX_AHEAD && !self.state.login.is_stranger() {
-            ready!(self.poll_read(cx, true))?;
-            self.show();
-        }
-        Poll::Pending
-    }
-
-    /// Reports a violation of the protocol: to the client, or to the log if the client speaks
-    /// another protocol.
+    /// Reports the protocol error that the parser has found, if any. The client gets an error
+    /// reply, unless it speaks a protocol other than RESP; that is noted for the server log
+    /// instead.
     fn refuse(&mut self) {
         let Some(error) = self.requests.broken else { return };
         let server = &self.place.server;
@@ -467,8 +425,11 @@ impl<B: Backend> Connection<B> {
     }
 }
 
-/// Returns a refusal after `SHORT_WAIT` if no leader was known since an earlier request of the
-/// client waited in vain until `gave_up`, and no majority is heard.
+/// Fails a request quickly during an outage, so that it does not wait for its full timeout.
+///
+/// `gave_up` is when an earlier request of the same client failed. If no leader has been known
+/// since then, and no majority of the voters is reachable, waits for `SHORT_WAIT` and returns
+/// `Outcome::NoLeader` if both still hold. Otherwise returns `None`: submit the request as usual.
 async fn early_refusal<B: Backend>(
     backend: &B,
     server: &RedisServer,

@@ -1,4 +1,4 @@
-//! Accepts clients, and starts a task for each.
+//! The accept loop of the Redis server: accepts TCP connections, and spawns one task per client.
 
 use std::rc::Rc;
 
@@ -15,27 +15,31 @@ use crate::server::pressure::Measured;
 use crate::server::roster::Client;
 use crate::server::{ACCEPT_PAUSE, RedisServer, reserve};
 
-/// Accepts clients until the server stops. Must run where local tasks can be spawned.
+/// Accepts client connections until the server stops, and spawns a task for each. Also spawns the
+/// server's background tasks: the initial fetch of ACL users, closing idle clients, sampling rates,
+/// background saves, and the hub that serves pub/sub and blocking commands.
+///
+/// Must run in a context that allows `tokio::task::spawn_local`.
 pub async fn serve<B: Backend>(
     listeners: impl Into<Listeners>,
     server: Rc<RedisServer>,
     backend: Rc<B>,
 ) {
     let mut listeners = listeners.into();
-    let mut failing = false;
-    let (asking, asked) = (Rc::clone(&server), Rc::clone(&backend));
+    let mut has_logged_error = false;
+    let (task_server, task_backend) = (Rc::clone(&server), Rc::clone(&backend));
     tokio::task::spawn_local(async move {
-        let all = async {
+        let chores = async {
             tokio::join!(
-                user_sync::make_sure(&asking, &*asked),
-                chores::close_idle(&asking),
-                chores::sample_rates(&asking),
-                chores::save_in_background(&asking, &*asked),
+                user_sync::make_sure(&task_server, &*task_backend),
+                chores::close_idle(&task_server),
+                chores::sample_rates(&task_server),
+                chores::save_in_background(&task_server, &*task_backend),
             )
         };
         tokio::select! {
-            _ = all => {}
-            () = asking.stopped() => {}
+            _ = chores => {}
+            () = task_server.stopped() => {}
         }
     });
     tokio::task::spawn_local(errands::drive_hub(Rc::clone(&server), Rc::clone(&backend)));
@@ -47,19 +51,21 @@ pub async fn serve<B: Backend>(
         match accepted {
             Ok(stream) => welcome(stream, &server, &backend),
             Err(error) => {
-                if !failing {
+                if !has_logged_error {
                     log::warn!("cannot accept clients, trying again: {error}");
                 }
                 tokio::time::sleep(ACCEPT_PAUSE).await;
-                failing = true;
+                has_logged_error = true;
                 continue;
             }
         }
-        failing = false;
+        has_logged_error = false;
     }
 }
 
-/// Tells a server what its process uses. Under pressure, it gives up what it can.
+/// Records a new sample of the process's memory usage, and updates the memory budget for clients.
+/// If memory is short, frees the pooled connection buffers, and disconnects the clients that use
+/// the most memory until the others fit the budget.
 pub fn on_measured(server: &RedisServer, measured: Measured) {
     server.memory.pressure.note(measured, server.connected(), (server.settings.clock)());
     if let Some(listeners) = &server.listeners {
@@ -71,40 +77,51 @@ pub fn on_measured(server: &RedisServer, measured: Measured) {
     }
 }
 
+/// Spawns the task that serves a newly accepted connection, and adds the client to the roster.
+///
+/// Beyond `max_clients`, a connection may still get one of a few slots that are reserved for
+/// cluster members and operators. It must then send its first byte promptly, and is closed after
+/// `reserve::LIFETIME`. If no slot is free, the connection is rejected.
 fn welcome<B: Backend>(stream: TcpStream, server: &Rc<RedisServer>, backend: &Rc<B>) {
-    // All replies of a batch leave together, so Nagle's algorithm could only delay them.
+    // All replies of a batch are written together, so Nagle's algorithm could only delay them.
     let _ = stream.set_nodelay(true);
-    let Some(place) = server.admit().or_else(|| server.admit_to_reserve()) else {
+    let Some(permit) = server.admit().or_else(|| server.admit_to_reserve()) else {
         return turn_away(&stream);
     };
     let now = (server.settings.clock)();
-    let listed = Rc::new(Client::new(place.id, &stream, &server.guard, now));
-    let (client, backend) = (Rc::clone(&listed), Rc::clone(backend));
-    let task = if place.is_reserved() {
+    let roster_entry = Rc::new(Client::new(permit.id, &stream, &server.guard, now));
+    let (client, backend) = (Rc::clone(&roster_entry), Rc::clone(backend));
+    let task = if permit.is_reserved() {
         tokio::task::spawn_local(async move {
             match timeout(reserve::FIRST_BYTE, stream.peek(&mut [0])).await {
-                Ok(_) => _ = timeout(reserve::LIFETIME, talk(stream, place, client, backend)).await,
+                Ok(_) => {
+                    _ = timeout(reserve::LIFETIME, talk(stream, permit, client, backend)).await
+                }
                 Err(_) => turn_away(&stream),
             }
         })
     } else {
-        tokio::task::spawn_local(Prefetching { future: talk(stream, place, client, backend) })
+        tokio::task::spawn_local(Prefetching { future: talk(stream, permit, client, backend) })
     };
-    server.roster.add(listed, task.abort_handle());
+    server.roster.add(roster_entry, task.abort_handle());
 }
 
+/// Performs the TLS handshake, if one is needed, and then serves the client until the connection
+/// closes.
 async fn talk<B: Backend>(
     stream: TcpStream,
-    place: ClientPermit,
+    permit: ClientPermit,
     client: Rc<Client>,
     backend: Rc<B>,
 ) {
-    if let Some(socket) = place.server.secure(stream).await {
-        // An error on the socket concerns only this client, which is gone.
-        let _ = Connection::new(socket, place, client, backend).serve().await;
+    if let Some(socket) = permit.server.secure(stream).await {
+        // A socket error affects only this client, whose connection is closed anyway.
+        let _ = Connection::new(socket, permit, client, backend).serve().await;
     }
 }
 
+/// Sends the error "max number of clients reached", if the socket accepts it without blocking. The
+/// caller then closes the connection.
 fn turn_away(stream: &TcpStream) {
     let _ = stream.try_write(reserve::FULL);
 }

@@ -1,4 +1,4 @@
-//! The types by which clients' connections and the library talk to a server: batches of requests,
+//! The types that client connections and the library use to talk to a server: batches of requests,
 //! their outcomes, and the node's status.
 
 use std::fmt;
@@ -10,70 +10,82 @@ use states::{Micros, Role, Space, Time};
 
 pub use messages::WrongClock;
 
-/// Identifies a batch that a driver passed to its server. Chosen by the driver; the server never
-/// interprets it.
+/// An opaque id that matches a submitted batch with its outcome. The caller chooses it, and the
+/// server returns it unchanged.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq, PartialOrd, Ord, Hash)]
 pub struct Token(pub u64);
 
-/// One connection's batch of requests. They take effect in order, with nothing of another
-/// connection between them.
+/// Requests that one connection submits together. They take effect in order, and no request of
+/// another connection is interleaved with them.
 #[derive(Debug)]
 pub struct Batch {
-    /// Time when the first bytes of the batch were read. Its time-out starts here.
+    /// When the first bytes of the batch were read. The client timeout is counted from this time.
     pub arrived: Time,
-    /// The requests. A batch with commands becomes one log entry; a batch without is one
-    /// linearizable read.
+    /// The requests. A batch that contains a command (a write) becomes one log entry. A batch of
+    /// only queries is executed as one linearizable read, unless `stale` allows a local read.
     pub operations: Vec<Operation>,
-    /// Queries may be answered from this node's own state if it is at most so old. Ignored if the
-    /// batch has commands.
+    /// The maximum staleness that the client accepts. If set, queries are answered from this node's
+    /// local state, without contacting the leader, provided that the state is no older than this.
+    /// Ignored if the batch contains commands. See also [`ANY_AGE`] and [`WHILE_LED`].
     pub stale: Option<Micros>,
 }
 
-/// The staleness of queries that this node answers from its own state, however old it is.
+/// A value for [`Batch::stale`] that lets the node answer queries from its local state, however
+/// stale that is.
 pub const ANY_AGE: Micros = Micros(u64::MAX);
 
-/// Like [`ANY_AGE`] while this node hears a leader, or leads and hears a majority. Otherwise the
-/// queries are refused at once.
+/// A value for [`Batch::stale`] that allows local reads of any staleness, but only while the node
+/// is in contact with a leader, or is the leader and in contact with a majority. Otherwise the
+/// batch is rejected at once with [`BEHIND`].
 pub const WHILE_LED: Micros = Micros(u64::MAX - 1);
 
-/// The outcome of every batch at a node whose data differs from a majority's.
+/// The outcome with which a node rejects every batch because its data differs from that of a
+/// majority of the nodes.
 pub const WRONG_DATA: Outcome = Outcome::NoLeader { waited: 0, heard: 0, members: 0 };
 
-/// The outcome of every batch at a node that is no member.
+/// The outcome with which a node rejects a batch because it is not a member of the cluster, for
+/// example after its removal.
 pub const NO_MEMBER: Outcome = Outcome::NoLeader { waited: 0, heard: 1, members: 0 };
 
-/// The outcome of every batch at a node that must not serve beside another cluster.
+/// The outcome with which a node rejects every batch because one of its configured hosts belongs,
+/// or may belong, to a different cluster, which could serve the same clients.
 pub const OTHER_CLUSTER: Outcome = Outcome::NoLeader { waited: 0, heard: 2, members: 0 };
 
-/// The outcome of a batch that is bound to a term which its node does not lead.
+/// The outcome of a batch that may only run while this node is the leader of a given term, if the
+/// node is not, or no longer, that leader.
 pub const DEPOSED: Outcome = Outcome::NoLeader { waited: 0, heard: 3, members: 0 };
 
-/// The outcome of a read that has to run at its node, which has a leader but lacks entries.
+/// The outcome of a read that must run on this node, if the node knows a leader but does not catch
+/// up with the log before the timeout. Also the outcome of a rejected [`WHILE_LED`] read.
 pub const BEHIND: Outcome = Outcome::NoLeader { waited: 0, heard: 4, members: 0 };
 
-/// The outcome of a client's batch at a witness.
+/// The outcome with which a witness rejects a client's batch. A witness votes, but keeps only
+/// recent writes, and so cannot serve clients.
 pub const AT_WITNESS: Outcome = Outcome::NoLeader { waited: 0, heard: 5, members: 0 };
 
-/// A reason of the node itself to refuse a batch. [`Outcome`] is released and takes no further
-/// variant, so each of these is one of the constants above.
+/// A reason why this particular node rejects a batch, other than that it found no leader.
+///
+/// [`Outcome`] is part of the released API and cannot gain variants. Each reason is therefore
+/// encoded as a special value of [`Outcome::NoLeader`], which [`NodeRefusal::of`] decodes.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub enum NodeRefusal {
-    /// See [`WRONG_DATA`].
+    /// The node's data differs from that of a majority. Encoded as [`WRONG_DATA`].
     WrongData,
-    /// See [`NO_MEMBER`].
+    /// The node is not a member of the cluster. Encoded as [`NO_MEMBER`].
     NoMember,
-    /// See [`OTHER_CLUSTER`].
+    /// One of the configured hosts may belong to a different cluster. Encoded as [`OTHER_CLUSTER`].
     OtherCluster,
-    /// See [`DEPOSED`].
+    /// The node is not the leader of the term that the batch requires. Encoded as [`DEPOSED`].
     Deposed,
-    /// See [`BEHIND`].
+    /// The node is not up to date enough for a read that must run locally. Encoded as [`BEHIND`].
     Behind,
-    /// See [`AT_WITNESS`].
+    /// The node is a witness, which votes but has no data to serve. Encoded as [`AT_WITNESS`].
     Witness,
 }
 
 impl NodeRefusal {
-    /// Returns the reason in an outcome, unless it has none or the node merely found no leader.
+    /// Decodes the reason from an outcome. Returns `None` for any other outcome, including an
+    /// ordinary failure to find a leader.
     pub fn of(outcome: &Outcome) -> Option<NodeRefusal> {
         Some(match *outcome {
             OTHER_CLUSTER => NodeRefusal::OtherCluster,
@@ -87,60 +99,65 @@ impl NodeRefusal {
     }
 }
 
-/// Result of a batch.
+/// The result of submitting a batch of requests: their replies, or why there are none.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub enum Outcome {
     /// The batch was executed; one reply for each operation, in order.
     Done {
-        /// The replies.
+        /// The state machine's replies, in the order of the batch's operations.
         replies: Vec<Bytes>,
-        /// The batch's position in the log, if it has commands and this node applied it.
+        /// The index and term of the batch's log entry, if the batch has commands and this node has
+        /// applied it.
         position: Option<LogPosition>,
     },
     /// The batch was not applied and never will be: no leader was found in time.
     NoLeader {
-        /// Time that the batch waited, in microseconds.
+        /// How long the batch waited for a leader, in microseconds.
         waited: u64,
-        /// Number of nodes heard within the last election timeout, this one included; zero if its
-        /// data is wrong, so that others must be asked.
+        /// Number of nodes that this node has heard from within the last election timeout,
+        /// including itself. Zero means that this node's data differs from a majority's; retry on
+        /// another node.
         heard: usize,
-        /// Number of voters in the cluster; zero if this node is no member, so that others must be
-        /// asked.
+        /// Number of voters in the cluster. Zero means that this node rejects the batch for a
+        /// reason of its own, such as not being a member, and `heard` is then not a count; retry on
+        /// another node.
         members: usize,
     },
-    /// The batch was not applied and never will be: too many bytes wait already.
+    /// The batch was not applied and never will be: the node is overloaded, with too many bytes of
+    /// requests already pending.
     Busy,
-    /// The batch was not applied and never will be: the leader's disk is full, or those of so many
-    /// followers that no majority could append.
+    /// The batch was not applied and never will be: the leader's disk is full, or so many
+    /// followers' disks are full that no majority could append it.
     Full,
     /// The batch may have been applied, or may still be. Never the result of a batch that only has
     /// queries.
     Uncertain {
-        /// The batch's position in a log, if known. Its entry may still be replaced.
+        /// The index and term at which the batch was appended to a log, if known. That entry may be
+        /// uncommitted, so a later leader may still overwrite it.
         position: Option<LogPosition>,
     },
-    /// The batch was not applied: the server stopped before it took the batch.
+    /// The batch was not applied: the server stopped before accepting it.
     Stopped,
 }
 
-/// A snapshot that is in place on disk.
+/// Describes a complete snapshot that is stored on disk.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub struct Snapshot {
-    /// Last position that the snapshot covers.
+    /// Index and term of the last log entry that the snapshot includes.
     pub position: LogPosition,
-    /// Size of its file, in bytes.
+    /// Size of the snapshot file, in bytes.
     pub bytes: u64,
 }
 
 /// Reason why a requested snapshot was not taken.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub enum NoSnapshot {
-    /// Nothing was applied yet.
+    /// The node has not applied any log entry yet.
     NothingApplied,
-    /// The disk has no space for a snapshot. Also returned if the state machine's chunks end with an
-    /// error, which the node's log and warnings then show.
+    /// The disk has no space for a snapshot. Also returned if the state machine fails while
+    /// producing the snapshot's data; the server log and the node's warnings then show that error.
     NoSpace,
-    /// The node has stopped, or stops before the snapshot is in place.
+    /// The node has stopped, or stopped before the snapshot was complete.
     Stopped,
 }
 
@@ -156,17 +173,19 @@ impl fmt::Display for NoSnapshot {
 
 impl std::error::Error for NoSnapshot {}
 
-/// [`NoSnapshot`], whose variants are fixed, or a further reason.
+/// Reason why a requested snapshot was not taken. Extends [`NoSnapshot`], which is part of the
+/// released API and cannot gain variants.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub enum SnapshotError {
-    /// A reason of the node.
+    /// The node could not take the snapshot, for a reason that [`NoSnapshot`] covers.
     NotTaken(NoSnapshot),
-    /// The state machine's chunks have ended with this error.
+    /// The state machine failed with this error while producing the snapshot's data.
     Machine(String),
 }
 
 impl SnapshotError {
-    /// Returns the nearest error of the released API.
+    /// Converts this error to the [`NoSnapshot`] of the released API. A failure of the state
+    /// machine becomes [`NoSnapshot::NoSpace`].
     pub fn released(self) -> NoSnapshot {
         match self {
             SnapshotError::NotTaken(why) => why,
@@ -197,7 +216,8 @@ pub struct Status {
     pub term: Term,
     /// The leader of that term, if known.
     pub leader: Option<NodeId>,
-    /// The node may have forgotten what it promised, and does not vote until it has everything.
+    /// Whether the node is recovering from a loss of data. It may have lost its vote or entries
+    /// that it had acknowledged, so it does not vote until it has caught up.
     #[doc(alias = "recovering")]
     pub forgetful: bool,
     /// Last index that the node knows to be committed.
@@ -206,33 +226,37 @@ pub struct Status {
     pub applied_index: LogIndex,
     /// Position of the last entry in the log.
     pub last: LogPosition,
-    /// Last index that is durable on this node.
+    /// Index of the last log entry that is synced to this node's disk.
     pub durable: LogIndex,
-    /// Position before the first entry that is still in memory.
+    /// Position just before the first entry of the log. Entries up to here have been compacted
+    /// away. The index is zero if the log is complete.
     pub log_base: LogPosition,
     /// Size of the log in memory, in bytes.
     pub log_bytes: usize,
-    /// Disk space for the log.
+    /// Whether the disk has enough space for the log.
     pub space: Space,
-    /// The newest snapshot in place.
+    /// The latest complete snapshot on this node's disk.
     pub snapshot: Option<Snapshot>,
-    /// Whether the leader itself is healthy, like a peer that replicates; `None` on other nodes.
+    /// On the leader, whether it is itself healthy, by the criteria of [`PeerStatus::replicates`].
+    /// `None` on other nodes.
     pub replicates: Option<bool>,
-    /// Number of further nodes that may fail before writes stop; negative if writes have stopped.
-    /// Counts only the nodes that replicate, and the links that work. `None` on nodes that do not
-    /// lead.
+    /// Number of additional node failures that the cluster can tolerate before writes stop;
+    /// negative if they have stopped already. Only healthy nodes and working network links are
+    /// counted. `None` unless this node is the leader.
     pub survives: Option<i64>,
-    /// The other members. Much is known of them only while this node leads.
+    /// The status of the other members. Several of its fields are set only on the leader.
     pub peers: Vec<PeerStatus>,
-    /// The members of the cluster, as this node's log states them last.
+    /// The latest cluster membership in this node's log.
     pub membership: Arc<Membership>,
-    /// Number of frames that were dropped on arrival, for any reason.
+    /// Number of frames (packets of messages between nodes) that this node has dropped on arrival,
+    /// for any reason.
     pub refused_frames: u64,
-    /// Use of everything whose amount is limited.
+    /// The node's current use of its limited resources, with their limits.
     pub usage: Usage,
-    /// The log's level, as far as this node has applied the log.
+    /// The cluster's feature level at this node's applied index: the version of the rules by which
+    /// log entries are applied.
     pub level: Level,
-    /// Present problems that have lasted for a while.
+    /// The node's active warnings: problems that have persisted for some time.
     #[doc(alias = "warnings")]
     pub troubles: Arc<[Trouble]>,
     /// Nodes whose wall clocks differ by more than a second from the median of all, according to
@@ -241,14 +265,15 @@ pub struct Status {
 }
 
 impl Status {
-    /// Returns whether this node leads, and knows a member to be healthy.
+    /// Returns whether this node is the leader and knows that `node`, which may be itself, is
+    /// healthy.
     pub(crate) fn is_healthy(&self, node: NodeId) -> bool {
         let peer = || self.peers.iter().find(|peer| peer.id == node)?.replicates;
         (if node == self.id { self.replicates } else { peer() }) == Some(true)
     }
 }
 
-/// Used amount of something, and its limit.
+/// The current use of a resource, and its limit.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
 pub struct Filled {
     /// The amount in use.
@@ -257,27 +282,31 @@ pub struct Filled {
     pub limit: u64,
 }
 
-/// Use of everything whose amount a node limits, at one moment. In bytes unless stated otherwise.
+/// A node's current use of each resource that has a limit. Amounts are in bytes unless stated
+/// otherwise.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
 pub struct Usage {
-    /// Entries applied since the last snapshot began. At the limit, the next one begins.
+    /// Bytes of log entries applied since the last snapshot was started. At the limit, the node
+    /// starts the next snapshot.
     pub since_snapshot: Filled,
-    /// Entries in memory. Above the limit, none is kept for a follower that is behind.
+    /// Bytes of log entries in memory. Above the limit, entries are no longer kept in memory for
+    /// lagging followers.
     pub log: Filled,
     /// Number of entries in memory.
     pub log_entries: u64,
-    /// Number of sessions. Above the limit, the session that was unused for longest ends.
+    /// Number of open client sessions. Above the limit, the least recently used session is closed.
     pub sessions: Filled,
-    /// Replies that sessions remember. Above the limit, the session that was unused for longest
-    /// ends.
+    /// Bytes of replies that sessions cache to answer retried commands. Above the limit, the least
+    /// recently used session is closed.
     pub answers: Filled,
-    /// Batches that wait for a reply. Above the limit, further ones are refused as `Busy`.
+    /// Bytes of request batches that are waiting for a reply. Above the limit, new batches are
+    /// rejected as `Busy`.
     pub waiting: Filled,
-    /// Entries that the leader has appended and that are uncommitted or not yet durable on it.
-    /// Above the limit, further batches are refused as `Busy`.
+    /// Bytes of entries that the leader has appended, but that are not yet committed or not yet on
+    /// its own disk. Above the limit, new batches are rejected as `Busy`. Zero on other nodes.
     pub uncommitted: Filled,
-    /// Entries under way to the follower with most of them. At the limit, it gets no more until it
-    /// has acknowledged some.
+    /// Bytes of entries sent but not yet acknowledged, for the follower that has the most. At the
+    /// limit, the leader sends that follower no more until it acknowledges some.
     pub in_flight: Filled,
 }
 
@@ -286,38 +315,42 @@ pub struct Usage {
 pub struct PeerStatus {
     /// The peer's id.
     pub id: NodeId,
-    /// Last index up to which the peer's log is known to match and to be durable; `None` unless
-    /// this node leads.
+    /// Raft's `matchIndex`: the last index up to which the peer's log is known to match the
+    /// leader's and to be durable. `None` unless this node is the leader.
     pub matched: Option<LogIndex>,
-    /// Time since the peer was last heard, in microseconds.
+    /// Time since this node last heard from the peer, in microseconds.
     pub heard_ago: Option<u64>,
-    /// The highest level that the peer's program knows; `None` unless this node leads.
+    /// The highest feature level (version of the rules for applying the log) that the peer's
+    /// software supports. `None` unless this node is the leader.
     pub level: Option<Level>,
-    /// The newest start of the peer that this node has heard of.
+    /// The peer's latest incarnation that this node knows of. The value increases each time that
+    /// the peer restarts.
     #[doc(alias = "incarnation")]
     pub boot: Option<Boot>,
-    /// Number of frames from the peer since this node's start.
+    /// Number of frames (packets of messages) received from the peer since this node started.
     pub frames: u64,
-    /// Whether the peer is healthy: it answers, counts, has passed its checks, and has all but the
-    /// newest entries on its disk. `None` unless this node leads.
+    /// Whether the peer is healthy: it responds, is not recovering from a loss of data, has passed
+    /// its integrity checks, and has all but the newest entries on disk. `None` unless this node is
+    /// the leader.
     pub replicates: Option<bool>,
-    /// Microseconds by which the peer's wall clock is ahead of the median of all; `None` unless
-    /// this node leads.
+    /// Microseconds by which the peer's wall clock is ahead of the median of all nodes' clocks;
+    /// negative if it is behind. `None` unless this node is the leader.
     pub clock_ahead: Option<i64>,
-    /// What the peer has of a snapshot that this node sends it, in bytes.
+    /// Progress of the snapshot that this node is sending to the peer, if any: `used` is the number
+    /// of bytes that the peer has received, and `limit` the snapshot's size.
     pub snapshot: Option<Filled>,
 }
 
-/// A problem that has lasted for a while.
+/// A warning: a problem that a node has observed for some time.
 #[derive(Clone, Debug, PartialEq, Eq)]
 #[doc(alias = "warning")]
 pub struct Trouble {
-    /// Kind of the problem, for programs.
+    /// Machine-readable name of the kind of warning, such as `wrong-data`.
     pub kind: &'static str,
     /// The other node that the problem is about, if there is one.
     pub about: Option<NodeId>,
-    /// Duration so far, in microseconds.
+    /// How long the problem has lasted so far, in microseconds.
     pub lasts: u64,
-    /// Description for people: one line without control characters.
+    /// Human-readable description: one line without control characters.
     pub text: String,
 }

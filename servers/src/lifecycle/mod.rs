@@ -1,7 +1,10 @@
-//! The lifecycle of a node: when its data directory is created, started, and quarantined, and when
-//! the node serves and is ready. A pure state machine: the program, the library and the simulator supply
-//! [`Fact`]s and perform [`Action`]s. Must never count a node towards a quorum; `states` does that,
-//! so a stale fact can cost availability, but no acknowledged write.
+//! The lifecycle of a node: decides when its data directory is created or quarantined, when the
+//! node starts, and when it serves clients and reports ready.
+//!
+//! This is a pure state machine without I/O. A driver (the program, the library or the simulator)
+//! passes in [`Fact`]s and performs the returned [`Action`]s. The lifecycle must never count a node
+//! towards a quorum; only the `states` crate does that. A stale fact can therefore cost
+//! availability, but never an acknowledged write.
 //!
 //! ```text
 //!         bootstrap, join or readmission           no twin, right cluster
@@ -11,15 +14,24 @@
 //!    └───────────── quarantine ◀──────── Damaged ◀────────────────────────────┘
 //! ```
 //!
-//! In reading order: `api`, the facts and actions; `round`, one round of questions to the other
-//! nodes; `hosts`, how long these take to answer;
-//! `empty`, `intact`, `running` and `quarantine`, the decisions in each phase; `bootstrap`,
-//! how empty nodes agree on a new cluster; `members`, which members a new directory begins with;
-//! `roles`, who may be a witness or a standby; `takeover`, how a cluster gets a successor.
+//! A *twin* is another process that runs as the same node. Decisions are based on *rounds*: in
+//! each, the node asks other hosts for their status, and waits for their answers or a timeout.
+//!
+//! In reading order:
+//!
+//! - `api`: the facts and actions
+//! - `round`: one round of status requests
+//! - `hosts`: how long each host takes to answer
+//! - `empty`, `intact`, `running`, `quarantine`: the decisions in each phase
+//! - `bootstrap`: how empty nodes agree on a new cluster
+//! - `members`: which members a new directory starts with
+//! - `roles`: which nodes may be a witness (a voter that keeps only recent writes) or a standby (a
+//!   learner at a second site)
+//! - `takeover`: how standbys create a successor cluster in a forced takeover
 //!
 //! All drivers share the operations on a data directory: [`directory`] performs the actions,
-//! [`creation`] fills a new directory, and [`survivor`] reads that of a stopped node. [`checks`]
-//! says which settings a node accepts.
+//! [`creation`] fills a new directory, and [`survivor`] reads the directory of a stopped node.
+//! [`checks`] validates a node's settings.
 
 mod api;
 #[doc(hidden)]
@@ -51,63 +63,93 @@ use crate::lifecycle::bootstrap::Bootstrapper;
 use crate::os::log::Level::Warn;
 use crate::storage::OpenError;
 
-/// Time between two rounds of a node that cannot start yet.
+/// Default delay between the end of one round of status requests to other hosts and the next tick.
 const RETRY_INTERVAL: Micros = Micros(100_000);
-/// Time for which a reason to wait must last to be logged.
+/// How long the node must wait for the same reason before that reason is logged.
 const LOG_AFTER: Micros = Micros(200_000);
-/// Time, besides two election timeouts, after which a node that cannot start exits if nobody
-/// answers: its configuration may be wrong.
+/// A node that cannot start exits if no other host answers for this long plus two election
+/// timeouts, because its configuration may be wrong.
 const GIVE_UP_AFTER: Micros = Micros(3_000_000);
 
-/// The lifecycle of one process. Its first fact is [`Fact::Directory`].
+/// The state machine that decides when a process creates its data directory, starts its node,
+/// quarantines damaged files, or exits. It does no I/O: a driver calls [`Lifecycle::step`] with
+/// each event, and performs the returned actions. The first event must be [`Fact::Directory`].
 #[derive(Debug)]
 pub struct Lifecycle {
     phase: Phase,
     context: Context,
 }
 
+/// The states of the lifecycle.
 #[derive(Debug)]
 #[expect(clippy::large_enum_variant, reason = "a process has one phase")]
 enum Phase {
+    /// Waiting for the driver to report the state of the data directory.
     Inspecting,
+    /// The data directory is empty. The node has to bootstrap a cluster, join one, or be readmitted
+    /// as the member that it was.
     Empty(Option<Bootstrapper>),
+    /// The data directory belongs to this node. Before starting, the node checks with other hosts
+    /// that it is in the right cluster, is no outdated copy, and is not already running elsewhere.
     Intact(Intact),
+    /// The node has been started.
     Running(Running),
+    /// The data directory cannot be opened, because of this error. Its files are quarantined once a
+    /// quorum of healthy voters is known to continue without this node.
     Damaged(OpenError),
+    /// The driver was told to end the process.
     Exited,
 }
 
-/// What all phases share.
+/// The lifecycle's state that is shared by all phases.
 #[derive(Debug)]
 struct Context {
     settings: LifecycleSettings,
-    /// The node's cluster, once the configuration or the directory has named it.
+    /// The id of the node's cluster, once it is known from the configuration or the data directory.
     cluster: Option<ClusterId>,
-    /// This process has seen itself as a member, and so never joins as a new one.
+    /// Whether this process has ever seen its node in the membership. If so, it never joins as a
+    /// new member.
     was_member: bool,
-    /// See [`Found::is_suspect`].
+    /// Whether the data directory disagrees with other nodes but may hold the only correct data. If
+    /// such a directory is damaged, the process exits instead of quarantining it. See
+    /// [`Found::is_suspect`].
     is_suspect: bool,
-    /// The end of a leader's log when it first reported a membership from the log.
+    /// The leader's term, and its last log index when it first reported a logged membership in that
+    /// term. Once the leader has committed this index, that membership is committed too, and a new
+    /// data directory can rely on it.
     awaited_commit: Option<(Term, LogIndex)>,
+    /// The monotonic time of the current step.
     now: Time,
+    /// The wall-clock time of the current step.
     wall: WallTime,
+    /// The round of status requests to other hosts that is in progress, if any.
     round: Option<Round>,
+    /// Number of rounds of status requests started so far, which is also the id of the latest.
     rounds: u64,
+    /// The response times seen from each host, so that later rounds wait longer for slow hosts.
     hosts: Hosts,
-    /// When the next tick is due, unless a round is open.
+    /// When the next [`Fact::Tick`] is due. While a round of status requests is in progress, that
+    /// round's deadline applies instead.
     wakes: Option<Time>,
-    /// When the phase began, or another node last answered in it.
+    /// When another node last answered a status request, or when the current phase began if that is
+    /// later.
     answered: Time,
-    /// When the phase began, or a node that is to join a successor last found its leader.
+    /// When the cluster that this node is to join after a forced takeover was last seen with a
+    /// leader, or when the current phase began if that is later. After a timeout, the node returns
+    /// to its earlier files.
     leaderless_since: Time,
-    /// Why the node waits, and since when; no time once that is logged.
+    /// The reason why the node is waiting, and since when. The time is cleared once the reason has
+    /// been logged.
     waits: (String, Option<Time>),
+    /// Whether it was logged that a host rejected this node's credentials. That is logged only
+    /// once.
     has_logged_denial: bool,
+    /// The actions that the current step will return.
     actions: Vec<Action>,
 }
 
 impl Lifecycle {
-    /// Creates the lifecycle of a process that has not looked at its directory yet.
+    /// Creates the lifecycle of a process that has not inspected its data directory yet.
     pub fn new(settings: LifecycleSettings) -> Lifecycle {
         let mut context = Context {
             cluster: settings.origin.pinned(),
@@ -136,12 +178,13 @@ impl Lifecycle {
         &self.context.settings
     }
 
-    /// Returns when [`Fact::Tick`] is due.
+    /// Returns when the driver must next pass [`Fact::Tick`], or `None` if no timer is set.
     pub fn deadline(&self) -> Option<Time> {
         self.context.round.as_ref().map(Round::deadline).or(self.context.wakes)
     }
 
-    /// Handles a fact. The driver performs the actions in order, before it passes the next fact.
+    /// Advances the state machine by one event, and returns the resulting actions. The driver must
+    /// perform them in order before it passes the next event.
     pub fn step(&mut self, (now, wall): (Time, WallTime), fact: Fact) -> Vec<Action> {
         (self.context.now, self.context.wall) = (now, wall);
         match fact {
@@ -161,6 +204,8 @@ impl Lifecycle {
         std::mem::take(&mut self.context.actions)
     }
 
+    /// Enters the phase that fits the reported state of the data directory, and runs its first
+    /// tick.
     fn on_directory(&mut self, directory: Directory) {
         let context = &mut self.context;
         let phase = match directory {
@@ -178,6 +223,7 @@ impl Lifecycle {
         self.on_tick(None);
     }
 
+    /// Switches to `phase`, abandons any round of status requests, and resets the per-phase timers.
     fn enter(&mut self, phase: Phase) {
         let context = &mut self.context;
         context.wakes = matches!(phase, Phase::Running(_)).then_some(context.now);
@@ -186,6 +232,8 @@ impl Lifecycle {
         self.phase = phase;
     }
 
+    /// Lets the current phase do its periodic work, which is usually to start a round of status
+    /// requests. `own` is this node's status report, if the node is running.
     fn on_tick(&mut self, own: Option<Report>) {
         let context = &mut self.context;
         match (&mut self.phase, own) {
@@ -197,6 +245,8 @@ impl Lifecycle {
         }
     }
 
+    /// If the round of status requests is complete or has timed out, passes its answers to the
+    /// current phase, which may choose a new phase. Otherwise does nothing.
     fn end_round(&mut self) {
         let context = &mut self.context;
         let is_over = |round: &mut Round| {
@@ -220,20 +270,24 @@ impl Lifecycle {
 }
 
 impl Context {
-    fn wake_in(&mut self, span: Micros) {
-        self.wakes = Some(self.now + span);
+    /// Schedules the next tick for `delay` from now.
+    fn wake_in(&mut self, delay: Micros) {
+        self.wakes = Some(self.now + delay);
     }
 
-    /// Returns whether nobody has answered for so long that waiting seems pointless.
+    /// Returns whether the node should give up waiting: no other node has answered within the
+    /// give-up timeout, and no answer is still expected.
     fn has_waited_too_long(&self) -> bool {
         self.now >= self.answered + self.patience() && !self.hosts.is_any_pending(self.now)
     }
 
+    /// Returns how long the node waits for an answer or for a leader before it gives up.
     fn patience(&self) -> Micros {
         Micros(GIVE_UP_AFTER.0 + 2 * self.settings.election.0)
     }
 
-    /// Logs why the node waits, once, and only if the reason lasts.
+    /// Records why the node cannot proceed. Logs the reason as a warning, once, if it is still the
+    /// same after `LOG_AFTER`.
     fn wait(&mut self, why: String) {
         if self.waits.0 != why {
             self.waits = (why, Some(self.now));
@@ -242,11 +296,14 @@ impl Context {
         }
     }
 
+    /// Emits an action that modifies the data directory, followed by a request to inspect the
+    /// directory again. Returns the phase to enter.
     fn change_directory(&mut self, change: Action) -> Phase {
         self.actions.extend([change, Action::Inspect]);
         Phase::Inspecting
     }
 
+    /// Tells the driver to end the process. Returns the phase to enter.
     fn exit(&mut self, why: Exit) -> Phase {
         self.actions.push(Action::Exit(why));
         Phase::Exited

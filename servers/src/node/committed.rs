@@ -13,7 +13,8 @@ pub enum Committed {
     Resident {
         /// The position at that index.
         after: LogPosition,
-        /// The first of them.
+        /// The committed entries that follow `after`, up to about [`Committed::BYTES`]. More may
+        /// remain.
         entries: Vec<Entry>,
         /// The cluster's time of day, if no further entry is committed.
         now: Option<WallTime>,

@@ -20,7 +20,8 @@ use crate::os::log::warn;
 use crate::os::panics::{Panic, catch, lock};
 use crate::transport::{Lane, Transport};
 
-/// What the node's thread is doing. Clones share it.
+/// Lets the keep-alive thread see whether the node's event loop is idle, making progress, or stuck
+/// in one iteration. Clones share the same state.
 #[derive(Clone, Debug, Default)]
 pub struct Pulse(Arc<PulseState>);
 

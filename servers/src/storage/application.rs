@@ -99,7 +99,7 @@ pub fn mark(disk: &mut impl Disk, name: &str) -> Result<(), OpenError> {
     Ok(marked.map_err(|error| WalError::new(disk.describe(&file), "create", error))?)
 }
 
-/// Returns the application that a file names.
+/// Returns the application name in the name of a marker file, or `None` for any other file.
 pub(crate) fn name_in(file: &str) -> Option<&str> {
     file.strip_prefix(PREFIX)
 }

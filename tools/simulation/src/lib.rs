@@ -1,27 +1,30 @@
-//! Runs clusters of production servers, with the real codec, gate and log, on one thread and
-//! virtual time.
+//! Deterministic simulation testing. Runs a cluster of production servers, with the real codec,
+//! frame checks and log, on one thread and in virtual time.
 //!
-//! A seed draws the size of the cluster, its faults and how strong they are: loss, duplication,
-//! delay, reordering, corruption, partitions, pauses, disks that fail, fill up and lose what was
-//! not synced, crashes between any two effects. Clients send requests all the time. After every
-//! turn of a node the properties of the paper's Figure 3 are checked, and every reply against what
-//! was committed. At the end the faults stop, and the cluster must recover.
+//! A seed determines the size of the cluster, and which faults are injected at what intensity:
+//! message loss, duplication, delay, reordering and corruption; partitions; pauses; disks that
+//! fail, fill up or lose unsynced data; and crashes between any two side effects. Clients send
+//! requests throughout. After each *turn* of a node (one iteration of its event loop), the
+//! simulator checks the safety properties in Figure 3 of the Raft paper. It also checks every reply
+//! against the committed log. Finally the faults stop, and the cluster must recover.
 //!
 //! In reading order:
 //!
-//! - what a user supplies: [`workload`]
-//! - what a seed draws: [`settings`], [`profiles`]
-//! - what happens: [`world`], `turns`, `crashes`, `connections`, `faults`, `lost_disks`,
-//!   `operator`, `scenarios`, `twins`, `small_mtu`, `lifecycle`, `majority`, `recovery`, `figure8`,
-//!   `witness`, `sites`, `sick_minority`
-//! - what is avoided or excused: `guards`
-//! - who takes part: `node`, `network`, `clients`, `inside`, `numbered`, [`disk`], [`recorder`]
-//! - what is checked: [`checks`], [`stated`], [`durable_state`], [`node_checks`],
-//!   [`message_checks`], [`stickiness`], `once`, `ledger`, [`damage`]; `observe` feeds these
-//! - state machines on disk: `mount`, `databases`, and `journal`, which is one
-//! - situations that a batch of seeds must reach: [`coverage`]
-//! - the last events before a failure: [`trace`]
-//! - a world of its own, for the time before there is a cluster: `bootstrap`
+//! - the state machine and requests that a user supplies: [`workload`]
+//! - the parameters generated from a seed: [`settings`], [`profiles`]
+//! - the event loop, faults and scenarios: [`world`], `turns`, `crashes`, `connections`, `faults`,
+//!   `lost_disks`, `operator`, `scenarios`, `twins`, `small_mtu`, `lifecycle`, `majority`,
+//!   `recovery`, `figure8`, `witness`, `sites`, `sick_minority`
+//! - situations that the simulator avoids, or does not count as failures: `guards`
+//! - the simulated components: `node`, `network`, `clients`, `inside`, `numbered`, [`disk`],
+//!   [`recorder`]
+//! - the invariants: [`checks`], [`stated`], [`durable_state`], [`node_checks`],
+//!   [`message_checks`], [`stickiness`], `once`, `ledger`, [`damage`]; `observe` passes events to
+//!   them
+//! - on-disk state machines: `mount`, `databases`, and the example `journal`
+//! - situations that a set of seeds must reach at least once: [`coverage`]
+//! - the record of the last events before a failure: [`trace`]
+//! - a separate simulation of how empty nodes form a cluster: `bootstrap`
 
 #![cfg_attr(docsrs, doc(hidden))] // an internal of `raft-library`
 
@@ -96,38 +99,40 @@ pub use world::{Report, World};
 use crate::checks::Violation;
 use crate::settings::Kind;
 
-/// One run: its seed, its length, and the faults to leave out.
+/// The parameters of one simulation run: its seed, its length, and the faults to disable.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct Plan {
-    /// Determines the whole run.
+    /// Seed of the random number generator. The same plan and workload always give the same run.
     pub seed: u64,
-    /// Number of inputs that the servers take before the faults stop.
+    /// Length of the fault-injection phase, as the number of inputs that the servers process. After
+    /// that, the faults stop and the cluster must recover.
     pub steps: u64,
-    /// Kinds of faults to leave out.
+    /// Kinds of faults that are never injected in this run.
     pub without: Vec<Kind>,
-    /// Number of nodes, at least one. `None`: the seed draws it.
+    /// Number of nodes, at least one. If `None`, it is chosen at random from the seed.
     pub nodes: Option<usize>,
 }
 
-/// A plan that failed.
+/// The report of a failed simulation run.
 #[derive(Debug)]
 pub struct Failure {
-    /// The property that did not hold.
+    /// The name of the violated property, and a description of what happened.
     pub violation: Violation,
-    /// Number of inputs that the servers had taken.
+    /// Number of inputs that the servers had processed when the run failed.
     pub steps: u64,
-    /// The settings that the seed drew.
+    /// The cluster and fault settings that were generated from the seed, as debug text.
     #[doc(alias = "settings")]
     pub trouble: String,
-    /// The last events.
+    /// The last events before the failure.
     pub trace: Vec<String>,
-    /// The state of each node at that moment.
+    /// A description of each node's state at the time of the failure.
     pub nodes: Vec<String>,
 }
 
 impl Failure {
-    /// A failure of which only the violation is known, as after a panic. The trace is what this
-    /// thread has recorded.
+    /// Builds a report for a run whose final state is not available, for example after a panic. The
+    /// report has no node states, `steps` is the planned number, and the trace is taken from the
+    /// events that this thread has recorded.
     pub fn untold<W: Workload>(violation: Violation, workload: W, plan: &Plan) -> Failure {
         let conditions = format!("{:?}", World::new(workload, plan, false).conditions());
         Failure {
@@ -141,40 +146,42 @@ impl Failure {
 }
 
 impl Plan {
-    /// A plan with every fault that the seed draws.
+    /// Creates a plan in which no fault is disabled, and the seed chooses the number of nodes.
     pub fn new(seed: u64, steps: u64) -> Plan {
         Plan { seed, steps, without: Vec::new(), nodes: None }
     }
 }
 
-/// Runs a plan. If it fails, it is run again with a trace: a plan always does the same, so that
-/// runs that pass need no trace. `workload` must return an equal workload each time.
+/// Runs one simulation. Runs are deterministic, so the first attempt records no trace; if it fails,
+/// the run is repeated with tracing. `workload` must return an equal workload each time.
 ///
 /// # Errors
-/// The property that did not hold, and how that happened.
+/// Returns the violated property, with the events that led to it. If the repeated run behaves
+/// differently, the violation says that the run is not deterministic.
 ///
 /// # Panics
-/// If an assert of the program fails.
+/// If an assertion in the simulated code fails.
 pub fn run<W: Workload>(workload: impl Fn() -> W, plan: &Plan) -> Result<Report, Box<Failure>> {
     World::new(workload(), plan, false).run(plan.steps).map_err(|violation| {
-        let mut again = match run_traced(workload(), plan) {
-            Err(again) => again,
+        let mut failure = match run_traced(workload(), plan) {
+            Err(failure) => failure,
             Ok(_) => Box::new(Failure::untold(String::new(), workload(), plan)),
         };
-        if again.violation != violation {
-            again.violation = format!(
+        if failure.violation != violation {
+            failure.violation = format!(
                 "determinism: {violation}; and repeated, the plan did something else: does the \
                  machine use a clock, chance, or the order of a hash map?"
             );
         }
-        again
+        failure
     })
 }
 
-/// Runs a plan with a trace. After a panic, [`trace::take`] returns it.
+/// Runs one simulation, and records a trace of its last events. If the run panics, [`trace::take`]
+/// returns that trace.
 ///
 /// # Errors
-/// The property that did not hold, and how that happened.
+/// Returns the violated property, with the events that led to it.
 pub fn run_traced<W: Workload>(workload: W, plan: &Plan) -> Result<Report, Box<Failure>> {
     drop(trace::take());
     let mut world = World::new(workload, plan, true);

@@ -22,7 +22,8 @@ fn memory_of_names(count: usize, bytes: usize) -> usize {
 }
 
 impl<B: Backend> Connection<B> {
-    /// Returns what a change of subscriptions takes, or the reason to refuse it.
+    /// Returns the memory that subscribing to `names` (if `adds`) or unsubscribing from them needs,
+    /// in bytes, or an error reply if the server cannot spare it.
     pub(super) fn price_names(
         &self,
         names: &[Arguments],

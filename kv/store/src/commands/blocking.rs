@@ -39,7 +39,7 @@ pub const ROWS: &[Row] = &[
         .writes(pop_several),
 ];
 
-/// The arguments of any of these commands.
+/// The parsed arguments of a blocking command that pops from a list or a sorted set.
 pub struct Pops<'a> {
     pub kind: Kind,
     pub keys: Arguments<'a>,

@@ -1,4 +1,4 @@
-//! Commands on lists.
+//! The Redis list commands (`LPUSH`, `LPOP`, `LRANGE` and so on), apart from the blocking ones.
 
 use crate::commands::elements::{self, Pop, Shape, Span};
 use crate::commands::row::Price::PerArgument;
@@ -18,6 +18,9 @@ use crate::protocol::keys::Keys::{Counted, Two};
 use crate::protocol::numbers::{at_least, integer};
 use crate::protocol::reply::{self, SYNTAX_ERROR};
 
+/// The command table's entries for the list commands. Each gives the command's name, its arity as
+/// in Redis, the feature level that introduced it, its ACL categories, its keys, its cost, example
+/// arguments for tests, and its handler.
 #[rustfmt::skip]
 pub const ROWS: &[Row] = &[
     row("lpush", -3, NINTH, &[LIST, FAST], key(INSERTS), PerArgument, "l N N N")
@@ -56,11 +59,14 @@ pub const ROWS: &[Row] = &[
         .reads(lpos),
 ];
 
+/// Handles `LPUSH` and `RPUSH`: adds the elements at `end`, and replies with the list's new length.
 fn push(store: &mut Store, call: &mut Call, end: End) -> Result {
     push_all(store, call.shift(), end, &mut call.arguments)
         .map(|length| reply::count(call.reply, length))
 }
 
+/// Adds `members` one by one at `end` of the list at `key`, creating the list if necessary. Returns
+/// its new length.
 fn push_all<'a>(
     store: &mut Store,
     key: &[u8],
@@ -76,6 +82,7 @@ fn push_all<'a>(
     })
 }
 
+/// Handles `LPUSHX` and `RPUSHX`: pushes only if the key exists, and replies 0 otherwise.
 fn push_if_there(store: &mut Store, call: &mut Call, end: End) -> Result {
     if store.contains(call.arguments.clone().shift()) {
         return push(store, call, end);
@@ -84,6 +91,7 @@ fn push_if_there(store: &mut Store, call: &mut Call, end: End) -> Result {
     Ok(())
 }
 
+/// Handles `LPOP` and `RPOP`, with or without a count.
 fn pop(store: &mut Store, call: &mut Call, end: End) -> Result {
     let key = call.shift();
     if call.arguments.len() > 1 {
@@ -99,6 +107,7 @@ fn pop(store: &mut Store, call: &mut Call, end: End) -> Result {
     Ok(())
 }
 
+/// Removes the element at `end` of the list, and writes it to `reply`, or null if there is none.
 fn pop_one(store: &mut Store, key: &[u8], end: End, reply: &mut Vec<u8>) -> Result {
     store.name_changes(elements::name_of_pop(List, end));
     let popped = store.edit(key, List, |list| {
@@ -108,49 +117,59 @@ fn pop_one(store: &mut Store, key: &[u8], end: End, reply: &mut Vec<u8>) -> Resu
     popped.map(drop)
 }
 
+/// Returns the first or last element of the list, or `None` if the list is empty.
 fn outermost(list: &Collection, end: End) -> Option<&[u8]> {
     end.part(0..list.len(), 0, 1).next().map(|at| list.get(at).member)
 }
 
-/// `LMOVE`, or without ends `RPOPLPUSH`.
+/// Handles `LMOVE` and `RPOPLPUSH`. The latter has no direction arguments, and moves from the back
+/// of the source to the front of the target.
 fn lmove(store: &mut Store, call: &mut Call) -> Result {
     let (source, target) = (call.shift(), call.shift());
-    let mut end = |usual| call.arguments.next().map_or(Ok(usual), |word| elements::end(word, List));
+    let mut end =
+        |default| call.arguments.next().map_or(Ok(default), |word| elements::end(word, List));
     move_one(store, (source, end(Back)?), (target, end(Front)?), call.reply)
 }
 
+/// Moves one element from the given end of the list `source` to the given end of the list `target`,
+/// which may be the same. Writes the element to `reply`, or null if `source` is empty.
 pub fn move_one(
     store: &mut Store,
     (source, from): (&[u8], End),
     (target, to): (&[u8], End),
     reply: &mut Vec<u8>,
 ) -> Result {
-    // The push comes first: it may fail, and a list that is rotated must keep its time to live.
+    // Push before popping. The push may fail, and must then leave the source unchanged. Also,
+    // popping first would delete a one-element list that is rotated, and lose its TTL.
     if let Some(member) = outermost(store.collection(source, List)?, from).map(<[u8]>::to_vec) {
         push_all(store, target, to, [&member[..]])?;
     }
     pop_one(store, source, from, reply)
 }
 
-/// Iterates over the places of a member among the first `most` elements from an end.
+/// Iterates over the indexes at which `member` occurs in the list. Scans at most `max_scanned`
+/// elements, starting at the end `from`, and charges the scan to the command's work budget. The
+/// indexes always count from the front.
 fn places_of<'a>(
     view: View<'a>,
     list: &'a Collection,
     member: &'a [u8],
     from: End,
-    most: usize,
+    max_scanned: usize,
 ) -> impl Iterator<Item = usize> {
-    /// Number of short neighbours whose comparison is one unit of work.
-    const NEIGHBOURS: usize = 32;
-    let elements = list.elements(0..list.len(), from).take(most).enumerate();
-    elements.filter_map(move |(passed, element)| {
-        if passed.is_multiple_of(NEIGHBOURS) {
+    /// Number of short elements whose comparison is charged as one unit of work.
+    const ELEMENTS_PER_WORK_UNIT: usize = 32;
+    let elements = list.elements(0..list.len(), from).take(max_scanned).enumerate();
+    elements.filter_map(move |(offset, element)| {
+        if offset.is_multiple_of(ELEMENTS_PER_WORK_UNIT) {
             view.spend(1 + member.len() / work::BYTES);
         }
-        (element.member == member).then(|| from.part(0..list.len(), passed, 1).start)
+        (element.member == member).then(|| from.part(0..list.len(), offset, 1).start)
     })
 }
 
+/// Handles `LINSERT`. Replies with the new length, 0 if the key does not exist, or -1 if the pivot
+/// is not found.
 fn linsert(store: &mut Store, call: &mut Call) -> Result {
     let key = call.shift();
     let offset = match &call.shift().to_ascii_uppercase()[..] {
@@ -170,10 +189,13 @@ fn linsert(store: &mut Store, call: &mut Call) -> Result {
     length.map(|length| reply::count(call.reply, length))
 }
 
+/// Parses an index argument, which counts from the back if it is negative. Returns the index from
+/// the front, or `None` if it is out of range.
 fn place(list: &Collection, index: &[u8]) -> Result<Option<usize>> {
     Ok(Span::parse(index, index)?.among(list.len()).next())
 }
 
+/// Handles `LSET`: replaces the element at an index.
 fn lset(store: &mut Store, call: &mut Call) -> Result {
     let key = call.shift();
     store.pair(key).ok_or("ERR no such key")?;
@@ -185,29 +207,33 @@ fn lset(store: &mut Store, call: &mut Call) -> Result {
     replaced.map(|_| reply::ok(call.reply))
 }
 
-/// Splits a number into the end that its sign means, and its amount.
+/// Splits a signed argument (`LREM`'s count, `LPOS`'s rank) into the end to scan from, which is the
+/// back if it is negative, and its absolute value.
 fn directed(number: i64) -> (End, usize) {
     (if number < 0 { Back } else { Front }, number.unsigned_abs() as usize)
 }
 
+/// Maps a count of 0, which means "no limit" in Redis, to `usize::MAX`.
 fn zero_is_all(count: usize) -> usize {
     if count == 0 { usize::MAX } else { count }
 }
 
+/// Handles `LREM`: removes occurrences of an element, and replies with the number removed.
 fn lrem(store: &mut Store, call: &mut Call) -> Result {
     let (key, (from, count)) = (call.shift(), directed(integer(call.shift())?));
     let found =
         places_of(store.view(), store.collection(key, List)?, call.shift(), from, usize::MAX);
-    let places = Vec::from_iter(found.take(zero_is_all(count)));
-    store.check_old_values(key, places.len())?;
+    let indexes = Vec::from_iter(found.take(zero_is_all(count)));
+    store.check_old_values(key, indexes.len())?;
     store
-        .edit(key, List, |list| list.remove_each(places))
+        .edit(key, List, |list| list.remove_each(indexes))
         .map(|count| reply::count(call.reply, count))
 }
 
+/// Handles `LTRIM`: removes all elements outside a range of indexes.
 fn ltrim(store: &mut Store, call: &mut Call) -> Result {
     let (key, span) = (call.shift(), Span::parse(call.shift(), call.shift())?);
-    // In Redis it counts as a change even if all stay.
+    // Redis counts `LTRIM` as a change even if it removes nothing, hence the `1 +`.
     let trimmed = store.edit(key, List, |list| {
         let kept = span.among(list.len());
         1 + list.remove(kept.end..list.len()) + list.remove(0..kept.start)
@@ -215,6 +241,7 @@ fn ltrim(store: &mut Store, call: &mut Call) -> Result {
     trimmed.map(|_| reply::ok(call.reply))
 }
 
+/// Handles `LINDEX`: replies with the element at an index, or null.
 fn lindex(view: View, call: &mut Call) -> Result {
     let list = view.collection(call.shift(), List)?;
     let at = if list.is_empty() { None } else { place(list, call.shift())? };
@@ -222,34 +249,37 @@ fn lindex(view: View, call: &mut Call) -> Result {
     Ok(())
 }
 
+/// Handles `LRANGE`: replies with the elements in a range of indexes.
 fn lrange(view: View, call: &mut Call) -> Result {
     let (key, span) = (call.shift(), Span::parse(call.shift(), call.shift())?);
     let list = view.collection(key, List)?;
-    let places = span.among(list.len());
-    elements::put_all(view, call.reply, Shape::Members, places.len(), list.elements(places, Front))
+    let range = span.among(list.len());
+    elements::put_all(view, call.reply, Shape::Members, range.len(), list.elements(range, Front))
 }
 
+/// Handles `LPOS`: replies with the index of a matching element, or with an array of indexes if
+/// `COUNT` is given.
 fn lpos(view: View, call: &mut Call) -> Result {
     const ZERO_RANK: &str = "ERR RANK can't be zero: use 1 to start from the first match, 2 from the \
         second ... or use negative to start from the end of the list";
     let (key, member) = (call.shift(), call.shift());
-    let (mut from, mut rank, mut count, mut most) = (Front, 1, None, 0);
+    let (mut from, mut rank, mut count, mut max_len) = (Front, 1, None, 0);
     while let Some(option) = call.arguments.next() {
         let value = call.arguments.next().ok_or(SYNTAX_ERROR)?;
         match &option.to_ascii_uppercase()[..] {
             b"RANK" if integer(value)? == 0 => return Err(ZERO_RANK.into()),
             b"RANK" => (from, rank) = directed(integer(value)?),
             b"COUNT" => count = Some(at_least(0, value, "ERR COUNT can't be negative")?),
-            b"MAXLEN" => most = at_least(0, value, "ERR MAXLEN can't be negative")?,
+            b"MAXLEN" => max_len = at_least(0, value, "ERR MAXLEN can't be negative")?,
             _ => return Err(SYNTAX_ERROR.into()),
         }
     }
-    let found = places_of(view, view.collection(key, List)?, member, from, zero_is_all(most));
-    let places: Vec<usize> = found.skip(rank - 1).take(count.map_or(1, zero_is_all)).collect();
+    let found = places_of(view, view.collection(key, List)?, member, from, zero_is_all(max_len));
+    let indexes: Vec<usize> = found.skip(rank - 1).take(count.map_or(1, zero_is_all)).collect();
     if count.is_some() {
-        reply::array(call.reply, places.len());
-    } else if places.is_empty() {
+        reply::array(call.reply, indexes.len());
+    } else if indexes.is_empty() {
         reply::null(call.reply);
     }
-    elements::put_each(view, call.reply, places, reply::count)
+    elements::put_each(view, call.reply, indexes, reply::count)
 }

@@ -166,8 +166,8 @@ pub const fn container(
 }
 
 impl Draft {
-    /// Its changes are told under this name, and not under its own. If that is empty, the handler
-    /// tells them.
+    /// Sets the name of the command's keyspace events, which defaults to the command's name. If
+    /// `name` is empty, the handler emits the events itself.
     pub const fn tells(mut self, name: &'static str) -> Draft {
         self.0.event.name = name;
         self

@@ -34,7 +34,7 @@ pub fn copy(ticket: u64) -> Vec<u8> {
     encode([COPY, &word(ticket)])
 }
 
-/// Executes that command; `None` if the request is none.
+/// Executes `RAFT.COPY`. Returns `None` for any other request, or if the ticket is not a number.
 pub(super) fn apply(store: &mut Store, request: &Arguments) -> Option<()> {
     store.open_tap(number(request.behind_name(COPY)?.shift())?, fill);
     Some(())

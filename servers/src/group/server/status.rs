@@ -1,4 +1,5 @@
-//! A server's view of itself and its peers, for people and for clients. Must never change anything.
+//! Read-only accessors for a server's state, used for status reports, clients and tests. Nothing
+//! here may modify the server.
 
 use std::sync::Arc;
 
@@ -11,98 +12,109 @@ use crate::group::api::{Filled, PeerStatus, Snapshot, Status, Usage};
 use crate::group::apply::sessions::Sessions;
 use crate::machine::StateMachine;
 
-/// The leader and the node's own role, as one node sees them. Changes are logged.
+/// A node's own role and term, and the leader that it knows of. The node logs each change.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub struct Leadership {
     /// The node's own role.
     pub role: Role,
     /// The node's term.
     pub term: Term,
-    /// The leader of that term, if known.
+    /// The leader of the node's current term, if known.
     pub leader: Option<NodeId>,
 }
 
-/// Number of things that wait inside a server, counted anew for each call. Used to check that a
-/// server stays within its limits, and that nothing waits when no client asks anything.
+/// The lengths of a server's internal queues, recounted on each call of `Server::load`. Used to
+/// check that a server stays within its limits, and that its queues drain when clients are idle.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
 pub struct Load {
-    /// Batches of clients and other nodes that wait for a reply.
+    /// Number of request batches, from clients or forwarded by other nodes, that await a reply.
     pub requests: usize,
-    /// Size of these batches in bytes, as it counts towards the limit.
+    /// Total size of the batches that await a reply, in bytes, as counted towards their limit.
     pub request_bytes: usize,
-    /// Those of them that only ask for a read index.
+    /// Number of outstanding requests to the leader for a read index. They are included in
+    /// `requests`.
     pub questions: usize,
-    /// Batches in the log that are not applied yet.
+    /// Number of batches that were appended to the log but are not applied yet.
     pub proposals: usize,
-    /// Batches of reads that wait until the log is applied.
+    /// Number of read batches that wait for the log to be applied up to their read index.
     pub reads: usize,
-    /// Batches of reads that wait for a no-op entry.
+    /// Number of read batches that wait for a no-op entry to advance the log's clock.
     pub held: usize,
-    /// Copies sent to a leader that may still be answered.
+    /// Number of copies of batches that were forwarded to a leader and may still be answered. A
+    /// batch can have several, since it is forwarded again after a change of leader.
     pub copies: usize,
-    /// Long replies under way to other nodes.
+    /// Number of replies that are being sent to other nodes in parts, because they did not fit into
+    /// one frame or into the transport's queue.
     pub answers: usize,
 }
 
 impl<M: StateMachine> Server<M> {
-    /// Returns the time of the last turn.
+    /// Returns the monotonic time of the server's latest event loop iteration.
     pub(crate) fn now(&self) -> Time {
         self.now
     }
 
-    /// Returns the leader's log time, as far as this node knows it.
+    /// Returns the current log time (the replicated clock): this node's own on the leader,
+    /// otherwise an estimate from what a leader last sent. `None` if no leader has sent any since
+    /// this node started.
     pub(crate) fn present_log_time(&self) -> Option<LogTime> {
         self.log_time.or_else(|| self.raft.replica.heard_log_time(self.now))
     }
 
-    /// Returns what all states share: term, vote and log.
+    /// Returns the Raft state that is common to all roles: term, vote and log.
     pub fn replica(&self) -> &Replica {
         &self.raft.replica
     }
 
-    /// Returns the last index that is applied completely. The next entry may be applied in part.
+    /// Returns the index of the last entry that is completely applied. The next entry may be partly
+    /// applied.
     pub fn applied(&self) -> LogIndex {
         self.applier.applied()
     }
 
-    /// Returns whether the entry after `applied` was begun, even if only its time was applied.
+    /// Returns whether the entry after `applied` is partly applied, even if it has only advanced
+    /// the state machine's clock so far.
     pub fn is_within_entry(&self) -> bool {
         self.applier.is_within_entry()
     }
 
-    /// Returns the state machine, to compare replicas.
+    /// Returns the state machine, for example to compare it with those of other replicas.
     pub fn machine(&self) -> &M {
         self.applier.machine()
     }
 
-    /// Returns the sessions of all clients, to compare replicas.
+    /// Returns the table of client sessions, for example to compare it with those of other
+    /// replicas.
     pub fn sessions(&self) -> &Sessions {
         self.applier.sessions()
     }
 
-    /// Returns the state object between two inputs.
+    /// Returns the role-specific Raft state (follower, candidate, leader and so on). Only valid
+    /// between two inputs.
     pub fn state(&self) -> &State {
         self.raft.state()
     }
 
-    /// Returns the number of requests that wait.
+    /// Returns the number of request batches that await a reply.
     pub fn waiting(&self) -> usize {
         self.requests.pending.count()
     }
 
-    /// Returns whether the rules get the messages of a node.
+    /// Returns whether messages from `node` are passed to the Raft core, which the handshake
+    /// between the two nodes decides.
     pub fn listens_to(&self, node: NodeId) -> bool {
         self.health.handshake.admits(node)
     }
 
-    /// Returns the leader as this server sees it.
+    /// Returns this node's role and term, and the leader that it knows of.
     pub fn leadership(&self) -> Leadership {
         let (state, replica) = (self.state(), self.replica());
         Leadership { role: state.role(), term: replica.term(), leader: state.leader(replica) }
     }
 
-    /// Returns the server's view of itself and its peers. The node adds what only it knows: refused
-    /// frames, and what must be observed over time.
+    /// Returns the server's view of itself and its peers. `refused_frames`, `survives` and
+    /// `troubles` are left empty: the node that drives the server fills them in, since they come
+    /// from the transport or from observation over time.
     pub fn status(&self) -> Status {
         let (state, replica) = (self.state(), self.replica());
         let log = replica.log();
@@ -144,7 +156,7 @@ impl<M: StateMachine> Server<M> {
         }
     }
 
-    /// Returns the use of everything whose amount is limited.
+    /// Returns the current use of each resource that has a limit.
     fn usage(&self) -> Usage {
         let filled = |used: usize, limit: usize| Filled { used: used as u64, limit: limit as u64 };
         let (replica, sessions) = (self.replica(), self.sessions());
@@ -170,13 +182,13 @@ impl<M: StateMachine> Server<M> {
         }
     }
 
-    /// Returns the newest snapshot in place.
+    /// Returns the latest complete snapshot on this node's disk.
     pub fn snapshot(&self) -> Option<Snapshot> {
         let (meta, bytes) = self.snapshots.own.newest()?;
         Some(Snapshot { position: meta.position, bytes: *bytes })
     }
 
-    /// Returns the number of requests, copies and replies that wait in the server.
+    /// Counts the requests, forwarded batches and replies that are queued in the server.
     pub fn load(&self) -> Load {
         let (requests, request_bytes) = self.requests.pending.load();
         let (proposals, reads) = self.applier.waiting();

@@ -141,7 +141,7 @@ pub trait Source {
     /// Reads up to `length` bytes of a file from `offset` on. Returns fewer only at its end.
     fn read_part(&self, name: &str, offset: u64, length: usize) -> io::Result<Vec<u8>>;
 
-    /// Returns the name of the file for people.
+    /// Returns the path of the file `name` as it is shown in error messages.
     fn title(&self, name: &str) -> String;
 
     /// Returns whether the node that reads this is stopping.

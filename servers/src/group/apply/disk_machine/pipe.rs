@@ -15,7 +15,8 @@ pub const CHUNK: usize = 256 << 10;
 /// Yields at least one chunk, unless the writing function fails. Dropping the pipe makes that
 /// function's next write fail.
 pub struct Pipe {
-    /// Until the first chunk is asked for.
+    /// The function that writes the data. It is taken and started on its own thread when the first
+    /// chunk is requested.
     source: Option<Source>,
     running: Option<Running>,
     error: Option<io::Error>,

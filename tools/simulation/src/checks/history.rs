@@ -1,0 +1,182 @@
+//! Checks the nodes' applied state and their replies against the command history: the sequence of
+//! all committed commands that have taken effect, as executed by the reference state machine.
+
+use bytes::Bytes;
+use messages::{Entry, NodeId, Operation, Payload, SessionId, split_origin};
+use servers::machine::{Applied, StateMachine};
+
+use super::{Checks, Progress, Violation};
+use crate::coverage::Mark;
+use crate::recorder::{OF_TIMER, Seen, Shown, number_of, own_part};
+
+impl<M: StateMachine> Checks<M> {
+    /// Checks that a node's command history, state machine and sessions are those expected at its
+    /// applied index. All nodes must have the same state at the same index, also after restarts.
+    pub fn on_applied(&mut self, node: NodeId, progress: Progress) -> Result<(), Violation> {
+        let Progress { applied, seen, digest, sessions } = progress;
+        if let Some(sessions) = sessions
+            && *self.tables.entry(applied).or_insert(sessions) != sessions
+        {
+            return Err(format!("state-machine safety: {node}'s sessions differ at {applied}"));
+        }
+        let place = applied.0 as usize;
+        let (full, expected) = match place.checked_sub(1) {
+            None => (0, None),
+            Some(place) => match self.after.get(place) {
+                Some((full, digest)) => (*full, Some(*digest)),
+                None => {
+                    return Err(format!("state-machine safety: {node} applied {applied} early"));
+                }
+            },
+        };
+        let next = self.after.get(place).map_or(full, |(next, _)| *next);
+        if self.list_of(seen.length) != Some(seen) || seen.length < full || seen.length > next {
+            return Err(format!(
+                "state-machine safety: {node} at {applied} has a list of {}, not {full} to {next}",
+                seen.length
+            ));
+        }
+        let comparable = (seen.length == full).then(|| expected.zip(digest)).flatten();
+        if comparable.is_some_and(|(expected, digest)| expected != digest) {
+            return Err(format!("state-machine safety: {node}'s machine differs at {applied}"));
+        }
+        Ok(())
+    }
+
+    /// Returns whether the node has already executed some commands of the entry after
+    /// `progress.applied`.
+    pub fn is_within(&self, progress: Progress) -> bool {
+        let place = progress.applied.0 as usize;
+        let full = place.checked_sub(1).map_or(0, |place| self.after[place].0);
+        progress.seen.length > full
+    }
+
+    /// Applies a newly committed entry to the reference state machine, and appends its commands to
+    /// the history. Fails if a command takes effect twice, or after its client was told that it
+    /// never would.
+    pub(super) fn note_commands(&mut self, entry: &Entry) -> Result<(), Violation> {
+        let mut at = Applied { index: entry.position.index, place: 0, time: entry.time };
+        let before = self.reference.machine().digest();
+        if let Payload::Level(level) = entry.payload {
+            self.reference.raise_level(level);
+        }
+        self.reference.advance(at);
+        if let Payload::Clock(wall) = entry.payload {
+            self.reference.on_wall_time(at, wall);
+        }
+        self.aged |= self.reference.machine().digest() != before;
+        self.once.begin(entry);
+        let Payload::Batch(items) = &entry.payload else { return Ok(()) };
+        for (place, item) in split_origin(items).1.iter().enumerate() {
+            let executes = self.once.executes(place, item);
+            let Some(command) = item.command().filter(|_| executes) else { continue };
+            at.place = place;
+            let number = number_of(command);
+            self.reference.apply(at, command, &mut Vec::new());
+            self.aged = false;
+            self.fresh.push(own_part(command));
+            self.seen.push(self.reference.seen());
+            if self.applied.insert(number, self.seen.len() as u64).is_some() && number != OF_TIMER {
+                return Err(format!("exactly once: command {number} takes effect twice"));
+            }
+            if self.refused.contains(&number) {
+                return Err(format!("outcome: {number} was refused, and committed afterwards"));
+            }
+        }
+        Ok(())
+    }
+
+    /// Returns whether the reference state machine has changed since the last command without
+    /// executing one, for example because time has passed.
+    pub fn is_aged(&self) -> bool {
+        self.aged
+    }
+
+    /// Returns the commands committed since the last call, in log order, as the workload generated
+    /// them (without the simulator's header).
+    pub fn take_fresh(&mut self) -> Vec<Bytes> {
+        std::mem::take(&mut self.fresh)
+    }
+
+    /// Returns the coverage marks that the model of sessions has reached since the last call.
+    pub fn take_marks(&mut self) -> Vec<Mark> {
+        std::mem::take(&mut self.once.marks)
+    }
+
+    /// Returns whether a client session is open after all committed entries are applied.
+    pub fn is_open(&self, session: SessionId) -> bool {
+        self.once.is_open(session.0)
+    }
+
+    /// Records that a client was told that the command with this number will never take effect.
+    /// Fails if it already has.
+    pub fn on_refused(&mut self, number: u64) -> Result<(), Violation> {
+        self.refused.insert(number);
+        match self.applied.get(&number) {
+            Some(_) => Err(format!("outcome: {number} was committed, and refused afterwards")),
+            None => Ok(()),
+        }
+    }
+
+    /// Returns the number of committed commands, whether or not they were acknowledged. An
+    /// operation that starts now must observe all of them, since no quorum follows a leader that
+    /// lacks one.
+    pub fn length(&self) -> u64 {
+        self.seen.len() as u64
+    }
+
+    /// Checks the reply to an operation that started when `floor` commands were committed.
+    ///
+    /// Every reply carries the length and hash of the command history from which it was computed.
+    /// That must be a prefix of the committed history with at least `floor` commands; for an
+    /// append-only history this is stricter than linearizability. The state machine's own reply
+    /// must equal that of the reference state machine. For a query, this is checked only if the
+    /// reference is still in the same state.
+    pub fn on_answer(
+        &self,
+        operation: &Operation,
+        shown: &Shown,
+        floor: u64,
+    ) -> Result<(), Violation> {
+        let (seen, own) = (shown.seen, &shown.own[..]);
+        let length = seen.length;
+        if self.list_of(length) != Some(seen) {
+            return Err(format!("answer: it shows a list of {length} that never was"));
+        }
+        let commands = match operation {
+            Operation::Command(command) | Operation::Session { command, .. } => {
+                let number = number_of(command);
+                if self.applied.get(&number) != Some(&length) {
+                    return Err(format!("answer: command {number} got another's place"));
+                }
+                if self.list_of(length - 1).map(|list| list.then(command, own)) != Some(seen) {
+                    return Err(format!("answer: command {number} got another's reply"));
+                }
+                1
+            }
+            Operation::Query(query) => {
+                let comparable = self.reference.seen() == seen && !self.aged;
+                if comparable && self.reference.ask(query, shown.now) != own {
+                    return Err(format!("answer: a query at {length} got another's reply"));
+                }
+                0
+            }
+            Operation::OpenSession | Operation::Outcome { .. } | Operation::CloseSession(_) => 0,
+        };
+        if length < floor + commands {
+            return Err(format!(
+                "stale: an answer shows {length} commands, {floor} were there before it was asked"
+            ));
+        }
+        Ok(())
+    }
+
+    /// Returns the length and hash of the first `length` commands of the history, or `None` if
+    /// fewer are committed.
+    fn list_of(&self, length: u64) -> Option<Seen> {
+        match length {
+            0 => Some(Seen::EMPTY),
+            length => self.seen.get(length as usize - 1).copied(),
+        }
+    }
+}
