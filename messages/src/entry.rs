@@ -12,100 +12,108 @@ use crate::{
 /// One entry of the replicated log (paper, Figure 2 and section 5.3).
 #[derive(Clone, Debug, PartialEq, Eq, Hash)]
 pub struct Entry {
-    /// Index and term.
+    /// The entry's index and term.
     pub position: LogPosition,
-    /// The leader's log time when it made the entry.
+    /// The leader's log time (the replicated clock) when it created the entry.
     pub time: LogTime,
     /// The entry's content.
     pub payload: Payload,
 }
 
-/// Content of an entry. The kinds are numbers on the wire and on disk. An unknown kind halts the
-/// node; it is never skipped.
+/// The content of a log entry. Variants are encoded as numbers on the wire and on disk. A node that
+/// finds an unknown variant in its log halts, and never skips the entry.
 #[derive(Clone, Debug, PartialEq, Eq, Hash)]
 pub enum Payload {
     /// No-op: the entry with which a leader starts its term (paper, section 8), or one that only
     /// advances the log time.
     NoOp,
-    /// Commands for the state machine: one connection's batch, in order. Shared, so that an entry
-    /// is never copied for a follower or the disk.
+    /// Commands for the state machine: a batch from one client connection, in order. The `Arc`
+    /// avoids copying the entry for each follower and for the disk.
     Batch(Arc<[Item]>),
-    /// Raises the log's level: later entries are applied by the rules of this one.
+    /// Raises the cluster's feature level. Later entries are applied by the rules of the new level.
     Level(Level),
-    /// Median of the nodes' wall clocks at the entry's time, in microseconds since the UNIX epoch.
-    /// Used from [`Level::NINTH`] on.
+    /// Records the median of the nodes' wall clocks at this entry's log time, in microseconds since
+    /// the UNIX epoch, so that log time can be mapped to the time of day. Requires
+    /// [`Level::NINTH`].
     Clock(u64),
-    /// The members from here on. In force as soon as it is in a node's log, committed or not.
-    /// Exists from [`Level::NINTH`] on.
+    /// A membership change. It takes effect on a node as soon as it is in that node's log, whether
+    /// committed or not. Requires [`Level::NINTH`].
     Members(Arc<Membership>),
-    /// The earlier data directories of a member no longer count. The entry's index is the generation
-    /// of the next one. In force as soon as it is in a node's log, committed or not. Exists from
-    /// [`Level::ELEVENTH`] on.
+    /// Invalidates all earlier data directories of a member that has lost data, so that their votes
+    /// and acknowledgements no longer count. The entry's index becomes the *generation* of the
+    /// member's new directory. It takes effect on a node as soon as it is in that node's log,
+    /// whether committed or not. Requires [`Level::ELEVENTH`].
     Fence {
-        /// The member.
+        /// The member whose earlier data directories are invalidated.
         node: NodeId,
-        /// The member has returned with an empty directory.
+        /// Whether the member came back with an empty data directory.
         emptied: bool,
     },
-    /// The members' roles from here on. Exists from [`Level::TWELFTH`] on.
+    /// Replaces the record of which members are witnesses or standbys. Requires [`Level::TWELFTH`].
     Roles(Arc<Roles>),
 }
 
-/// One item of a batch.
+/// One element of a batch in a log entry: a command, a session operation, or metadata.
 #[derive(Clone, Debug, PartialEq, Eq, Hash)]
 pub enum Item {
     /// A command for the state machine, as its client sent it.
     Command(Bytes),
-    /// A command that takes effect once, even if the log contains it several times.
+    /// A command within a client session. It takes effect at most once, even if the log contains it
+    /// several times.
     Session {
-        /// The session it belongs to.
+        /// The session that the command belongs to.
         session: SessionId,
-        /// The command's number in the session.
+        /// The command's sequence number within the session.
         number: CommandNumber,
-        /// The command.
+        /// The command for the state machine.
         command: Bytes,
     },
-    /// Opens a session; its id is the item's revision.
+    /// Opens a client session. The session's id is this item's revision, a unique number derived
+    /// from the entry's index and the item's position in the batch.
     OpenSession,
-    /// Asks for the outcome of a session's command, and closes its number if it was not applied.
+    /// Asks whether an earlier command of a session was applied. If it was not, its sequence number
+    /// is retired, so that a delayed copy can never be applied.
     Outcome {
-        /// The session.
+        /// The session that the command belongs to.
         session: SessionId,
-        /// The command's number in the session.
+        /// The sequence number of the command in question.
         number: CommandNumber,
     },
-    /// Ends a session.
+    /// Closes a client session.
     CloseSession(SessionId),
-    /// The first item of a batch that may be in the log several times, as it was handed from one
-    /// leader to the next, and takes effect once. Exists from [`Level::NINTH`] on.
+    /// Identifies the batch for deduplication, and must be its first item. A batch that is retried
+    /// with a new leader may be in the log several times, but takes effect only once. Requires
+    /// [`Level::NINTH`].
     Origin(Origin),
-    /// Raises the version of the embedding application, alone in its batch. Exists from
-    /// [`Level::ELEVENTH`] on.
+    /// Raises the version of the application that embeds this library. It is the only item in its
+    /// batch. Requires [`Level::ELEVENTH`].
     Version(u32),
 }
 
-/// Where a batch comes from: it is the same in all its copies.
+/// Identifies a client's batch for deduplication. The node, incarnation and batch number are the
+/// same in every retry of the batch.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Hash)]
 pub struct Origin {
     /// The node whose client sent the batch.
     pub node: NodeId,
-    /// The start of that node.
+    /// The incarnation (process lifetime) of the node that received the batch from its client.
     pub incarnation: Boot,
-    /// The node's number for the batch; unique since that start.
+    /// The originating node's sequence number for the batch, unique within one incarnation.
     pub number: u64,
-    /// The lowest number of a batch whose client still waited when this copy was made. Nothing
-    /// below it takes effect any more.
+    /// The originating node's low-water mark when it sent this copy: the lowest batch number for
+    /// which a client was still waiting. Once this is applied, lower-numbered batches are ignored.
     pub floor: u64,
 }
 
-/// Size of an origin.
+/// The size in bytes that an [`Origin`] counts towards size limits.
 const ORIGIN_BYTES: usize = 32;
 
-/// Size of a session's id and a command's number.
+/// The size in bytes of a session id plus a command's sequence number.
 pub(crate) const SESSION_BYTES: usize = 16;
 
 impl Payload {
-    /// Size of the commands, for limits in bytes; their encoding's overhead is not counted.
+    /// Returns the approximate size in bytes of the commands, membership or roles, for size limits.
+    /// The overhead of encoding commands is not counted.
     pub fn size(&self) -> usize {
         match self {
             Payload::NoOp | Payload::Level(_) | Payload::Clock(_) | Payload::Fence { .. } => 0,
@@ -117,7 +125,7 @@ impl Payload {
 }
 
 impl Item {
-    /// Size of the command, its session's id and number included.
+    /// Returns the item's size in bytes, including any session id and sequence number.
     pub fn size(&self) -> usize {
         match self {
             Item::Command(command) => command.len(),
@@ -128,7 +136,7 @@ impl Item {
         }
     }
 
-    /// The command for the state machine, if it has one.
+    /// Returns the state machine command that this item carries, if any.
     pub fn command(&self) -> Option<&Bytes> {
         match self {
             Item::Command(command) | Item::Session { command, .. } => Some(command),
@@ -141,7 +149,8 @@ impl Item {
     }
 }
 
-/// Splits a batch into its origin, if it has one, and the items that answer its operations.
+/// Splits a batch into its leading [`Origin`], if it has one, and the remaining items, which
+/// correspond to the client's operations.
 pub fn split_origin(items: &[Item]) -> (Option<&Origin>, &[Item]) {
     match items {
         [Item::Origin(origin), rest @ ..] => (Some(origin), rest),
@@ -150,7 +159,7 @@ pub fn split_origin(items: &[Item]) -> (Option<&Origin>, &[Item]) {
 }
 
 impl Entry {
-    /// Approximate size in memory and on the wire, for limits in bytes.
+    /// Returns the entry's approximate size in bytes, in memory and on the wire, for size limits.
     pub fn size(&self) -> usize {
         32 + self.payload.size()
     }

@@ -1,4 +1,9 @@
-//! Contents of a frame: Raft messages, and messages between the servers themselves.
+//! The messages that a frame carries: Raft messages, and those that the servers handle outside
+//! Raft, such as forwarded client requests, snapshot transfers and handshakes.
+//!
+//! An *incarnation* is one lifetime of a node's process. The *generation* of a data directory is
+//! the index of the [fence entry](crate::Payload::Fence) that readmitted it after data loss, or
+//! zero.
 
 use bytes::Bytes;
 
@@ -9,7 +14,7 @@ use crate::{
     SnapshotPart, SnapshotPartReply, Term,
 };
 
-/// A message to one consensus group.
+/// A message together with the consensus group that it is addressed to.
 #[derive(Clone, Debug, PartialEq, Eq, Hash)]
 pub struct Envelope {
     /// The receiving group.
@@ -18,197 +23,225 @@ pub struct Envelope {
     pub content: Content,
 }
 
-/// A message between two nodes. Only `Raft` reaches the consensus rules (crate `states`); the
-/// servers handle the others.
+/// Any message between two nodes. Only the `Raft` variant is passed to the Raft state machine
+/// (crate `states`). The `servers` crate handles the others.
 #[derive(Clone, Debug, PartialEq, Eq, Hash)]
 pub enum Content {
     /// A Raft message.
     Raft {
-        /// The sender's term when its handler made the message.
+        /// The sender's term at the time it created the message.
         term: Term,
         /// The message.
         message: Message,
     },
-    /// A client's batch, forwarded to the leader.
+    /// A batch of client requests that a follower forwards to the leader.
     Forward(Forward),
     /// Result of a forwarded batch.
     ForwardReply(ForwardReply),
-    /// A part of a long result of a forwarded batch.
+    /// One chunk of a forwarded batch's result, if the result is too large for a single message.
     ForwardReplyPart(ForwardReplyPart),
-    /// Acknowledges parts of a long result.
+    /// Acknowledges the chunks of a forwarded batch's result received so far.
     ForwardReplyAck(ForwardReplyAck),
-    /// A part of a snapshot, for a follower that needs entries which the leader's log does not hold
-    /// any more.
+    /// One chunk of a snapshot, for a follower that needs entries which the leader has compacted.
     SnapshotPart(SnapshotPart),
-    /// Acknowledges parts of a snapshot.
+    /// Acknowledges the snapshot chunks received so far.
     SnapshotPartReply(SnapshotPartReply),
-    /// A node tells another one which of its starts its data directory knows. Exists from
-    /// [`Level::NINTH`](crate::Level::NINTH) on, like the answer.
+    /// Opens a handshake. The sender lists the incarnations (process lifetimes) that its data
+    /// directory has recorded, so that the receiver can detect a stale copy of that directory. The
+    /// handshake requires [`Level::NINTH`](crate::Level::NINTH).
     Introduction(Introduction),
-    /// Answers an introduction, when the present start of the other node is remembered durably.
-    /// Also answers a frame that was dropped because a later start is known, and silent.
+    /// Answers a handshake, once the sender has persisted the peer's current incarnation or found
+    /// the peer's data directory to be stale. Also sent when a frame is dropped because a later
+    /// incarnation of its sender is known.
     Recognition(Recognition),
-    /// The sender's log is committed, and durable on its disk, up to here. Exists from
-    /// [`Level::NINTH`](crate::Level::NINTH) on.
+    /// Reports the position up to which the sender's log is both committed and on its disk. Peers
+    /// persist it, to detect later whether the sender has lost entries. Requires
+    /// [`Level::NINTH`](crate::Level::NINTH).
     Kept(LogPosition),
-    /// A follower is fit to lead, and tells its leader this priority. With `u64::MAX`, a person has
-    /// asked it for another leader. Exists from [`Level::TENTH`](crate::Level::TENTH) on.
+    /// Tells the leader that this follower is ready to take over, and with which configured
+    /// priority. The value `u64::MAX` instead relays an operator's request to transfer leadership
+    /// to any suitable voter. Requires [`Level::TENTH`](crate::Level::TENTH).
     Offer(u64),
-    /// The sender's digests. Exists from [`Level::TENTH`](crate::Level::TENTH) on.
+    /// The sender's periodic health report, which includes digests of its data. Requires
+    /// [`Level::TENTH`](crate::Level::TENTH).
     Health(Health),
-    /// A follower asks its leader how far the nodes hold the log. Exists from
-    /// [`Level::TENTH`](crate::Level::TENTH) on, like the answer.
+    /// Asks the leader how much of the committed log each data node has persisted, for a client's
+    /// `WAIT`. The request and its reply require [`Level::TENTH`](crate::Level::TENTH).
     AskHeld,
-    /// For the leader and each data node that it hears: up to where the committed log is on its disk.
+    /// The leader's answer to [`Content::AskHeld`]: the highest committed index that is on disk,
+    /// for the leader itself and for each data node that it has recently heard from.
     Held(Vec<LogIndex>),
 }
 
-/// The newest starts of a node that its data directory knows, and where to answer.
+/// A handshake request. It lists the sender's recent incarnations (process lifetimes) as recorded
+/// in its data directory, and the sender's addresses. If the receiver remembers an incarnation that
+/// is not listed, the directory is a stale copy.
 #[derive(Clone, Debug, Default, PartialEq, Eq, Hash)]
 pub struct Introduction {
-    /// The starts, in order; the present one is the last.
+    /// The most recent incarnations recorded in the sender's data directory, in ascending order.
+    /// The last is the current one.
     pub starts: Vec<Boot>,
-    /// What starts before this one have promised is taken for forgotten, so they need not be known.
+    /// The sender has been through recovery since all incarnations below this one. Their votes and
+    /// acknowledgements are already treated as lost, so they may be missing from its list.
     pub forgotten: Boot,
-    /// The directory's generation. Starts of earlier ones need not be known either.
+    /// The generation of the sender's data directory, which rises when the node is readmitted after
+    /// data loss. Incarnations of earlier generations may be missing from the sender's list.
     pub generation: LogIndex,
-    /// Where other nodes reach the sender, by its log and by its configuration; each `host:port`.
+    /// The sender's peer addresses as `host:port`: first from the membership in its log, then from
+    /// its configuration.
     pub addresses: Vec<String>,
-    /// The version of the membership that states the first address; zero if none does.
+    /// The version of the membership that the sender's first address comes from; zero if the
+    /// membership has no address for the sender.
     pub members_version: u64,
-    /// The sender has heard nothing from the receiver for a while.
+    /// Whether the sender has not heard from the receiver for a while. If so, the receiver repeats
+    /// its own handshake to test the connection.
     pub misses_receiver: bool,
 }
 
-/// What a node remembers of another one that has introduced itself.
+/// A handshake reply: what the sender remembers about the receiver. The receiver uses it to detect
+/// that its own data directory is a stale copy.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Hash)]
 pub struct Recognition {
-    /// The start that is answered.
+    /// The receiver's incarnation that this reply is addressed to. Other incarnations ignore it.
     pub incarnation: Boot,
-    /// A start that the other node's directory does not know, so it is an older copy; zero if there
-    /// is none.
+    /// An incarnation of the receiver that the sender knows but the receiver's data directory does
+    /// not, which suggests that the directory is a stale copy. Zero if there is none.
     pub missing: Boot,
-    /// The other node's log reached at least up to here, and all of that was committed.
+    /// The position up to which the receiver's log is known to have been committed and on disk. If
+    /// the receiver lacks this entry, it has lost data.
     pub kept: LogPosition,
-    /// The generation of the newest start that may have counted. A later one has lost nothing.
+    /// The data directory generation of the receiver's newest incarnation that may have counted
+    /// towards a quorum; `u64::MAX` if unknown. A directory of a later generation has been
+    /// readmitted since, so it is not stale.
     pub generation: LogIndex,
-    /// The lowest generation that may continue above `missing`.
+    /// The lowest generation that the receiver's data directory must have for the receiver to
+    /// supersede the missing incarnation, by switching to a higher incarnation number.
     pub fence: LogIndex,
-    /// No start after `incarnation` is known to have counted, so `missing` only has to be exceeded.
+    /// Whether no later incarnation of the receiver is known to have counted towards a quorum. If
+    /// so, the receiver need not enter recovery. It only needs an incarnation number above the
+    /// missing one.
     pub is_harmless: bool,
 }
 
-/// One client connection's batch, forwarded to the leader by the node that received it.
+/// A batch of requests from one client connection, which the node that received it forwards to the
+/// leader. The same batch may be forwarded several times.
 #[derive(Clone, Debug, PartialEq, Eq, Hash)]
 pub struct Forward {
-    /// Number of this copy; rises with each copy that the sender forwards during one incarnation.
+    /// Identifies this forwarding attempt, and is echoed in the reply. It increases with every
+    /// attempt, including retries, within one incarnation of the sender.
     pub number: u64,
-    /// The term of the leader that the copy is meant for. It is appended in no other term.
+    /// The term of the leader that this request is addressed to. The batch is not appended in any
+    /// other term.
     pub leader_term: Term,
     /// The operations, in the order in which the client sent them.
     pub operations: Vec<Operation>,
-    /// The number of the first copy of this batch for the same leader and term; `number` or zero in
-    /// the first copy itself. A leader that still holds the batch does not execute it again, and
-    /// sends the result to the newest copy.
+    /// In a retry, the request id of the first attempt to send this batch to the same leader in the
+    /// same term. In the first attempt, its own id or zero. A leader that is still processing the
+    /// batch does not execute it again, and replies to the latest attempt.
     pub first: u64,
-    /// The sender accepts a long result in parts.
+    /// Whether the sender accepts a large result in chunks, as [`ForwardReplyPart`] messages.
     pub takes_parts: bool,
-    /// The sender's number for the batch, the same in all copies ([`Origin`](crate::Origin)). Zero
-    /// from older programs.
+    /// The sender's sequence number for the batch. It is the same in all retries, and is logged in
+    /// an [`Origin`](crate::Origin) for deduplication. Zero from older versions.
     pub batch: u64,
-    /// The lowest such number whose client still waits.
+    /// The sender's low-water mark: the lowest batch number for which a client is still waiting.
     pub floor: u64,
-    /// The generation of the sender's data directory.
+    /// The generation of the sender's data directory. If the leader has fenced (invalidated) that
+    /// generation, a read index request does not count as the sender's confirmation of leadership.
     pub generation: LogIndex,
 }
 
-/// One request of a client's batch.
+/// One request in a client's batch.
 #[derive(Clone, Debug, PartialEq, Eq, Hash)]
 pub enum Operation {
-    /// A command for the state machine; enters the log.
+    /// A command for the state machine, which is appended to the log.
     Command(Bytes),
-    /// A query to the state machine; never enters the log.
+    /// A read-only query to the state machine, which is never appended to the log.
     Query(Bytes),
-    /// A command that takes effect once, even if it enters the log several times.
+    /// A command within a client session. It takes effect at most once, even if retries append it
+    /// to the log several times.
     Session {
-        /// The session it belongs to.
+        /// The session that the command belongs to.
         session: SessionId,
-        /// The command's number in the session.
+        /// The command's sequence number within the session.
         number: CommandNumber,
-        /// The command.
+        /// The command for the state machine.
         command: Bytes,
     },
-    /// Opens a session; enters the log.
+    /// Opens a client session for exactly-once commands. Appended to the log.
     OpenSession,
-    /// Asks for the outcome of a session's command; enters the log.
+    /// Asks whether an earlier command of a session was applied, and with what reply. Appended to
+    /// the log.
     Outcome {
-        /// The session.
+        /// The session that the command belongs to.
         session: SessionId,
-        /// The command's number in the session.
+        /// The sequence number of the command in question.
         number: CommandNumber,
     },
-    /// Ends a session; enters the log.
+    /// Closes a client session. Appended to the log.
     CloseSession(SessionId),
 }
 
-/// Result of the forwarded batch of the same number.
+/// The leader's reply to a [`Forward`].
 #[derive(Clone, Debug, PartialEq, Eq, Hash)]
 pub struct ForwardReply {
-    /// The number of the forward.
+    /// The request id of the [`Forward`] that this reply answers.
     pub number: u64,
-    /// The result.
+    /// The result of the forwarded batch.
     pub outcome: ForwardOutcome,
 }
 
-/// A part of an encoded [`ForwardOutcome`].
+/// One chunk of an encoded [`ForwardOutcome`] that is too large for a single message.
 #[derive(Clone, Debug, PartialEq, Eq, Hash)]
 pub struct ForwardReplyPart {
-    /// The number of the forward.
+    /// The request id of the [`Forward`] whose result this chunk belongs to.
     pub number: u64,
-    /// Size of the encoded outcome, in bytes.
+    /// The total size of the encoded outcome, in bytes.
     pub size: u64,
-    /// Offset of this part.
+    /// The byte offset of this chunk within the encoded outcome.
     pub offset: u64,
-    /// This part's bytes.
+    /// The content of this chunk.
     pub bytes: Bytes,
 }
 
-/// Acknowledges a [`ForwardReplyPart`], so that the next one can follow.
+/// Acknowledges a [`ForwardReplyPart`], so that the leader can send the next chunk.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Hash)]
 pub struct ForwardReplyAck {
-    /// The number of the forward.
+    /// The request id of the [`Forward`] whose result is being acknowledged.
     pub number: u64,
-    /// The receiver has the bytes up to this offset. Equals the whole size if it does not wait for
-    /// the result any more.
+    /// The number of bytes of the result received so far. Set to the total size if the forwarding
+    /// node no longer waits for the result.
     pub taken: u64,
 }
 
 /// Result of a forwarded batch.
 #[derive(Clone, Debug, PartialEq, Eq, Hash)]
 pub enum ForwardOutcome {
-    /// The batch was executed; one reply for each operation.
+    /// The batch was executed. Contains one reply for each operation, in order.
     Done(Vec<Bytes>),
-    /// The batch was not appended and never will be: it can be forwarded to another leader.
+    /// The batch was not appended and never will be, so it is safe to forward it to another leader.
     NotAppended(NotAppended),
-    /// The batch was empty, which asks when reads may run elsewhere: as soon as the log is applied
-    /// up to this index. The time is the leader's log time. Exists from
-    /// [`Level::NINTH`](crate::Level::NINTH) on.
+    /// The answer to an empty batch, which is a read index request: the follower may serve its
+    /// pending reads once it has applied the log up to this index. The second field is the leader's
+    /// log time. Requires [`Level::NINTH`](crate::Level::NINTH).
     ReadAt(LogIndex, LogTime),
 }
 
 /// Reason why a forwarded batch was not appended.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Hash)]
 pub enum NotAppended {
-    /// The receiver does not lead the term that the copy was meant for.
+    /// The receiver is not the leader of the term that the request was addressed to.
     NotLeader,
-    /// Too many uncommitted bytes wait.
+    /// The leader is applying backpressure, because too many bytes are waiting to be committed.
     Busy,
-    /// The leader's disk is full, or those of so many followers that no majority could append.
+    /// The leader's disk is full, or so many followers' disks are full that no majority could
+    /// append the entry.
     Full,
 }
 
 impl Content {
-    /// Size of the commands in it, which may enter the log and stay in memory.
+    /// Returns the size in bytes of the entry payloads in an append, or of the operations in a
+    /// forwarded batch; zero for other messages. These bytes may enter the log and stay in memory.
     pub fn commands_size(&self) -> usize {
         match self {
             Content::Raft { message: Message::AppendEntries(append), .. } => {
@@ -231,9 +264,9 @@ impl Content {
         }
     }
 
-    /// Approximate size in a frame, envelope included, for limits in bytes.
+    /// Returns the approximate encoded size in bytes, including the envelope. Used for size limits.
     pub fn size(&self) -> usize {
-        let carried = match self {
+        let body_size = match self {
             Content::Raft { message: Message::AppendEntries(append), .. } => {
                 append.entries.iter().map(Entry::size).sum()
             }
@@ -247,13 +280,14 @@ impl Content {
             | Content::Offer(_)
             | Content::AskHeld
             | Content::Kept(_) => 0,
-            Content::Held(held) => 9 * held.len(),
+            Content::Held(indexes) => 9 * indexes.len(),
             Content::Health(health) => {
                 let checks = health.checks.len() + health.digests.len();
                 32 * checks + health.sentinel.len() + 9 * health.heard.len()
             }
-            Content::Introduction(told) => {
-                8 * told.starts.len() + told.addresses.iter().map(|it| 5 + it.len()).sum::<usize>()
+            Content::Introduction(request) => {
+                let addresses: usize = request.addresses.iter().map(|it| 5 + it.len()).sum();
+                8 * request.starts.len() + addresses
             }
             Content::SnapshotPart(part) => part.meta.membership.size() + part.bytes.len(),
             Content::Forward(forward) => {
@@ -262,12 +296,12 @@ impl Content {
             Content::ForwardReply(reply) => reply.outcome.size(),
             Content::ForwardReplyPart(part) => part.bytes.len(),
         };
-        64 + carried
+        64 + body_size
     }
 }
 
 impl ForwardOutcome {
-    /// Approximate size when encoded.
+    /// Returns the approximate encoded size in bytes.
     pub fn size(&self) -> usize {
         match self {
             ForwardOutcome::Done(replies) => replies.iter().map(|each| 8 + each.len()).sum(),
@@ -276,11 +310,11 @@ impl ForwardOutcome {
     }
 }
 
-/// Returns whether a batch may be executed a second time, on any leader: nothing takes effect
-/// twice, and the replies are as good as the first ones. Sessions remember the replies to their
-/// commands, but
-/// - a query reads again, and would see the effect of a command that follows it in the batch;
-/// - a closed session remembers nothing of the commands before its end.
+/// Returns whether a batch can safely be retried on any leader: nothing takes effect twice, and the
+/// replies are as valid as the first ones. That excludes commands outside a session. Sessions cache
+/// the replies to their commands, but two more cases are unsafe:
+/// - a command after a query, because the repeated query would see that command's effect;
+/// - closing a session after another operation, because that discards the cached replies.
 pub fn is_repeatable(batch: &[Operation]) -> bool {
     let is_plain = |each: &Operation| matches!(each, Operation::Command(_));
     let closes = |each: &Operation| matches!(each, Operation::CloseSession(_));
@@ -291,12 +325,12 @@ pub fn is_repeatable(batch: &[Operation]) -> bool {
 }
 
 impl Operation {
-    /// Whether the operation enters the log.
+    /// Returns whether the operation is appended to the log, which is true of all except queries.
     pub fn is_command(&self) -> bool {
         !matches!(self, Operation::Query(_))
     }
 
-    /// The command for the state machine, if it has one.
+    /// Returns the state machine command that this operation carries, if any.
     pub fn command(&self) -> Option<&Bytes> {
         match self {
             Operation::Command(command) | Operation::Session { command, .. } => Some(command),
@@ -307,7 +341,7 @@ impl Operation {
         }
     }
 
-    /// Size of the request, its session's id and number included.
+    /// Returns the size of the request in bytes, including any session id and sequence number.
     pub fn size(&self) -> usize {
         match self {
             Operation::Command(bytes) | Operation::Query(bytes) => bytes.len(),

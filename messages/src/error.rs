@@ -1,8 +1,8 @@
-//! The error of decoding frames and entries.
+//! The error type for decoding frames and log entries.
 
 use std::fmt;
 
-/// Reason why a frame or an entry was refused. Nothing of it is used.
+/// The reason why a frame or a log entry could not be decoded. The input is rejected as a whole.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub enum DecodeError {
     /// The frame is shorter than a header.
@@ -26,14 +26,14 @@ pub enum DecodeError {
         /// Number of bytes after the header.
         actual: usize,
     },
-    /// The checksum is wrong: the frame was damaged on its way.
+    /// The checksum does not match: the frame was corrupted in transit.
     Checksum,
-    /// A valid encoding of a kind that only newer versions of this program know. An entry of an
-    /// unknown kind is never skipped: the node halts. Names the type and the kind.
+    /// The input is well-formed, but has an enum variant that only newer versions know. The string
+    /// names the type and the variant's number. A node halts rather than skip such a log entry.
     UnknownKind(String),
-    /// The bytes are not the MessagePack of the expected type. Describes what was expected.
+    /// The input is not valid MessagePack for the expected type. The string describes the problem.
     Body(String),
-    /// There are more bytes after the value.
+    /// The input has extra bytes after the decoded value.
     Trailing,
 }
 

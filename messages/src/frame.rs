@@ -1,47 +1,50 @@
-//! Frames: a fixed header with sender and receiver, then the envelopes. No byte of the body may be
-//! interpreted before the checksum was verified.
+//! Frames, the packets that nodes exchange: a fixed-size header that names the sender and receiver,
+//! followed by a list of envelopes. The body must not be interpreted until the checksum has been
+//! verified.
 
 use bytes::Bytes;
 
 use crate::{Boot, ClusterId, DecodeError, Envelope, NodeId, wire};
 
-/// Size of the header, in bytes.
+/// The size of a frame's header, in bytes.
 pub const HEADER: usize = 48;
 
-/// Maximum size of a frame in bytes, header included. Receivers refuse longer frames, so senders
-/// put less than this into each. Programs that do not know [`Level::NINTH`](crate::Level::NINTH)
-/// take 8 MiB.
+/// The maximum size of a frame in bytes, including the header. Receivers reject larger frames, so
+/// senders stay below it. Versions that do not support [`Level::NINTH`](crate::Level::NINTH) accept
+/// only 8 MiB.
 pub const MAX_FRAME: usize = 20 << 20;
 
-/// A frame stays in memory for the commands in it if it is at most this many times larger than they
-/// are; otherwise the commands are copied.
+/// The maximum ratio of a frame's size to the size of its commands for zero-copy decoding. Above it
+/// the commands are copied, so that small commands do not keep a large frame in memory.
 const MAX_FRAME_TO_COMMANDS: usize = 4;
 
 /// Version of the frame format. The header has the same layout in all versions; the body may
 /// change.
 pub const VERSION: u8 = 1;
 
+/// The bytes with which every frame begins.
 const MAGIC: [u8; 4] = *b"RFT1";
 
-/// Offset of the checksum, which covers everything before and after it.
+/// The byte offset of the checksum in the header. The checksum covers all other bytes of the frame.
 const CHECKSUM: usize = 44;
 
-/// Sender and receiver of a frame.
+/// The decoded header of a frame, which identifies its sender and receiver.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub struct Header {
-    /// The connection that carries the frame: 0 control, 1 log, 2 bulk.
+    /// Which of the three connections to a peer carries the frame: 0 for control messages, 1 for
+    /// log entries, 2 for bulk data such as snapshots.
     pub lane: u8,
     /// The cluster of sender and receiver.
     pub cluster: ClusterId,
     /// The sender.
     pub from: NodeId,
-    /// The sender's incarnation.
+    /// The sender's incarnation number, which increases each time its process starts.
     pub incarnation: Boot,
     /// The receiver.
     pub to: NodeId,
 }
 
-/// Encodes a frame.
+/// Encodes a header and envelopes into a frame, and fills in the length and checksum.
 pub fn encode(header: &Header, envelopes: &[Envelope]) -> Vec<u8> {
     let size: usize = envelopes.iter().map(|envelope| envelope.content.size()).sum();
     let mut frame = Vec::with_capacity(HEADER + size);
@@ -52,22 +55,23 @@ pub fn encode(header: &Header, envelopes: &[Envelope]) -> Vec<u8> {
     }
     frame.resize(HEADER, 0);
     wire::encode(envelopes, &mut frame);
-    // Beyond u32 it is far beyond MAX_FRAME, and refused in any case.
-    let body = u32::try_from(frame.len() - HEADER).unwrap_or(u32::MAX);
-    frame[CHECKSUM - 4..CHECKSUM].copy_from_slice(&body.to_le_bytes());
+    // Saturating is safe: such a body is far above `MAX_FRAME`, so receivers reject it anyway.
+    let body_length = u32::try_from(frame.len() - HEADER).unwrap_or(u32::MAX);
+    frame[CHECKSUM - 4..CHECKSUM].copy_from_slice(&body_length.to_le_bytes());
     let checksum = checksum(&frame);
     frame[CHECKSUM..HEADER].copy_from_slice(&checksum.to_le_bytes());
     frame
 }
 
-/// Decodes a frame: header, checksum, body, in this order.
+/// Validates a frame's header, verifies its checksum, and then decodes its envelopes.
 pub fn decode(frame: &[u8]) -> Result<(Header, Vec<Envelope>), DecodeError> {
     let (header, body) = open(frame)?;
     Ok((header, wire::decode(body)?))
 }
 
-/// Decodes the header alone and checks magic, version and length. The checksum is *not* verified
-/// yet: the header may be used to refuse the frame, but must not be remembered.
+/// Decodes only the header, and validates the magic bytes, version and length. The checksum is
+/// *not* verified, so the caller may use the header to reject the frame but must not store anything
+/// from it.
 pub fn header(frame: &[u8]) -> Result<Header, DecodeError> {
     if frame.len() < HEADER {
         return Err(DecodeError::Short { length: frame.len() });
@@ -94,7 +98,8 @@ pub fn header(frame: &[u8]) -> Result<Header, DecodeError> {
     })
 }
 
-/// Decodes the header, verifies the checksum, and returns the body, which [`envelopes`] decodes.
+/// Decodes the header and verifies the checksum. Returns the header and the undecoded body. Use
+/// [`envelopes`] to decode the body.
 pub fn open(frame: &[u8]) -> Result<(Header, &[u8]), DecodeError> {
     let header = header(frame)?;
     if u32_at(frame, CHECKSUM) != checksum(frame) {
@@ -103,8 +108,8 @@ pub fn open(frame: &[u8]) -> Result<(Header, &[u8]), DecodeError> {
     Ok((header, &frame[HEADER..]))
 }
 
-/// Decodes the body of a frame whose checksum [`open`] has verified. The commands share the frame's
-/// memory, unless the frame is much larger than they are: then they are copied.
+/// Decodes the envelopes of a frame whose checksum [`open`] has already verified. Commands share
+/// the frame's buffer without copying, unless the frame is much larger than they are.
 pub fn envelopes(frame: &Bytes) -> Result<Vec<Envelope>, DecodeError> {
     let envelopes: Vec<Envelope> = wire::decode_parts(frame, HEADER)?;
     let commands: usize = envelopes.iter().map(|envelope| envelope.content.commands_size()).sum();
@@ -114,14 +119,17 @@ pub fn envelopes(frame: &Bytes) -> Result<Vec<Envelope>, DecodeError> {
     wire::decode(&frame[HEADER..])
 }
 
+/// Computes the CRC-32C of a frame, excluding the checksum field itself.
 fn checksum(frame: &[u8]) -> u32 {
     crc32c::crc32c_append(crc32c::crc32c(&frame[..CHECKSUM]), &frame[HEADER..])
 }
 
+/// Reads the little-endian `u32` at byte offset `at`.
 fn u32_at(frame: &[u8], at: usize) -> u32 {
     u32::from_le_bytes(frame[at..at + 4].try_into().expect("four bytes"))
 }
 
+/// Reads the little-endian `u64` at byte offset `at`.
 fn u64_at(frame: &[u8], at: usize) -> u64 {
     u64::from_le_bytes(frame[at..at + 8].try_into().expect("eight bytes"))
 }

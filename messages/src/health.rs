@@ -1,78 +1,86 @@
-//! What nodes tell each other to find out whether they hold the same data, and that they are there.
-//! Exists from [`Level::TENTH`](crate::Level::TENTH) on.
+//! Health reports, which nodes exchange to detect diverged data and to show that they are alive.
+//! The leader requests a digest (checksum) of the state at some log index, and the nodes compare
+//! their results. Requires [`Level::TENTH`](crate::Level::TENTH).
 
 use crate::{LogIndex, NodeId};
 
-/// How much a check looks at.
+/// How thoroughly a consistency check examines a node's data.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord, Hash)]
 pub enum Depth {
-    /// A digest that the state machine keeps up to date.
+    /// Uses the cheap digest that the state machine maintains incrementally.
     Quick,
-    /// A digest of every byte of the state.
+    /// Computes a digest over every byte of the state.
     Deep,
-    /// That, and the node reads its files again.
+    /// Computes a digest over every byte of the state, and also scrubs the node's files: reads them
+    /// back from disk to detect corruption.
     Files,
 }
 
-/// A leader's request for a digest of the state after one entry.
+/// The leader's request that every node compute a digest of its state at a given log index, so that
+/// the nodes can compare their data.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Hash)]
 pub struct Check {
-    /// Tells the check from others of the same entry.
+    /// Distinguishes this check from other checks at the same log index.
     pub number: u64,
-    /// The entry's index.
+    /// The digest covers the state just after the entry with this index was applied.
     pub index: LogIndex,
-    /// How much it looks at.
+    /// How thoroughly the nodes examine their data.
     pub depth: Depth,
 }
 
-/// A node's answer to a check.
+/// The digest (checksum) of its state that a node computed for a [`Check`].
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Hash)]
 pub struct Digest {
-    /// The check.
+    /// The request that this digest answers.
     pub check: Check,
-    /// Equal on nodes with the same state.
+    /// The checksum, which is equal on nodes that have the same state.
     pub value: u64,
 }
 
-/// What a node has found out about itself.
+/// The integrity of a node's data, as diagnosed by the node itself.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq, PartialOrd, Ord, Hash)]
 pub enum Condition {
-    /// Nothing is known against it.
+    /// No damage or divergence has been detected.
     #[default]
     Well,
-    /// Its log on disk is damaged, so it could not start again. Its memory is right.
+    /// The node's log on disk is corrupt, so it could not restart. Its state in memory is still
+    /// correct.
     DamagedLog,
-    /// A majority holds other data.
+    /// The node's state differs from that of a majority.
     WrongData,
 }
 
-/// A node's report to all others. It replaces the one before.
+/// The health report that a node periodically sends to all other members. Each report replaces the
+/// sender's previous one.
 #[derive(Clone, Debug, Default, PartialEq, Eq, Hash)]
 pub struct Health {
-    /// From a leader, its newest quick check and its newest deep one.
+    /// If the sender is the leader, its latest requests for a quick digest and for a deep digest.
     pub checks: Vec<Check>,
-    /// The sender's newest quick digest and its newest deep one.
+    /// The latest quick digest and the latest deep digest of the sender's state.
     pub digests: Vec<Digest>,
-    /// Since its start and the last snapshot that it received, the sender has had the same deep
-    /// digest as two confirmed nodes, or as all members. Only then does it count against others.
+    /// Whether peers have verified the sender's data: since it last started or installed a
+    /// snapshot, its deep digest has matched those of two confirmed nodes, or of all members. Only
+    /// a confirmed node's digest counts towards discarding another node's data.
     pub is_confirmed: bool,
-    /// What the sender has found out about itself.
+    /// Whether the sender has found its own data to be damaged or diverged.
     pub condition: Condition,
-    /// The sender has missed the last deep check, or has had none.
+    /// Whether the sender asks the leader for a deep check, because it missed the last one or has
+    /// never had one.
     pub wants_check: bool,
-    /// The sender is computing a deep digest, or reading its files.
+    /// Whether the sender is currently computing a deep digest or scrubbing its files.
     pub is_checking: bool,
-    /// Where the sender answers clients of Redis Sentinel: `host:port`, `off`, or empty for the
-    /// usual port beside its address for clients.
+    /// The address at which the sender serves Redis Sentinel clients: `host:port`, `off` if
+    /// disabled, or empty for the default port, which is derived from its client address.
     pub sentinel: String,
-    /// The other voters that the sender hears; empty from programs before 0.3.0.
+    /// The other voters that the sender has recently heard from; empty from versions before 0.3.0.
     pub heard: Vec<NodeId>,
-    /// The version of the sender's application; zero unless the library's builder has started it.
+    /// The version of the application that embeds the sender; zero unless the node was started
+    /// through the library's builder.
     pub version: u32,
 }
 
 impl Check {
-    /// Returns whether the check looks at every byte of the state.
+    /// Returns whether the check computes a digest over every byte of the state.
     pub fn is_deep(self) -> bool {
         self.depth >= Depth::Deep
     }

@@ -1,5 +1,5 @@
-//! The numbers in messages and log entries, each a type of its own, so that a term cannot be passed
-//! as an index.
+//! Newtypes for the ids and counters in messages and log entries, so that, for example, a term
+//! cannot be passed as an index.
 
 use std::fmt;
 
@@ -19,18 +19,19 @@ macro_rules! number {
 }
 
 number! {
-    /// Identifies a cluster; drawn at random when it is created. Frames of other clusters are
-    /// dropped.
+    /// Identifies a cluster, and is assigned when the cluster is created. Nodes drop frames from
+    /// other clusters.
     ClusterId
 }
 number! {
-    /// Identifies a node's data directory; created with the directory and never reused. Users know
-    /// a node by its *name*, which configuration maps to an id.
+    /// Identifies a node in messages and in the log. It is assigned when the node's data directory
+    /// is created. Users refer to a node by its *name*, which the configuration maps to an id.
     NodeId
 }
 number! {
-    /// One run of one data directory: a counter in the high 32 bits (one more at each start,
-    /// durable before the first frame) and a random part in the low 32.
+    /// An incarnation number, which identifies one lifetime of a node's process. The high 32 bits
+    /// are a counter that increases at each start, and the low 32 bits are random. A node persists
+    /// its incarnation number before it sends its first frame.
     #[doc(alias = "incarnation")]
     Boot
 }
@@ -47,13 +48,14 @@ number! {
     LogIndex
 }
 number! {
-    /// Microseconds since about the UNIX epoch, by the leaders' clock. Never decreases along the
-    /// log, and advances steadily even when wall clocks are set. Entries of the kind
-    /// `Payload::Clock` record the wall clocks' time.
+    /// The replicated clock that leaders stamp on entries, in microseconds since approximately the
+    /// UNIX epoch. It never decreases along the log, and advances steadily even when wall clocks
+    /// are adjusted. `Payload::Clock` entries record the corresponding wall clock time.
     LogTime
 }
 number! {
-    /// Number of a leader's heartbeat round, which its followers echo; rises by one with each.
+    /// The sequence number of a leader's heartbeat broadcast, which followers echo in their
+    /// replies. It increases by one with each broadcast.
     Round
 }
 
@@ -62,45 +64,50 @@ number! {
     SessionId
 }
 number! {
-    /// The number that a client gives to a command within its session, from one.
+    /// The sequence number that a client assigns to a command within its session, starting at one.
     CommandNumber
 }
 
-/// In seconds.
+/// The number of seconds in an hour.
 const HOUR: u64 = 3_600;
-/// The latest time that an incarnation follows, in 2097. An absurd clock must leave room to count
-/// on.
+/// The cap on the UNIX time, in seconds, from which an incarnation number is derived (in 2097). It
+/// leaves room to increment the counter even if the clock is set absurdly far ahead.
 const LAST_SECOND: u64 = 0xF000_0000;
 
 impl Boot {
-    /// The incarnation after this one, with a fresh random part.
+    /// Returns the next incarnation number: the counter plus one, with `random` as the low 32 bits.
     pub fn next(self, random: u32) -> Boot {
         Boot((((self.0 >> 32) + 1) << 32) | u64::from(random))
     }
 
-    /// The incarnation of a node that starts at this moment, in microseconds since the UNIX epoch:
-    /// the seconds, what is left, and room for twelve random bits.
+    /// Derives an incarnation number from the wall clock time `now`, in microseconds since the UNIX
+    /// epoch. The high 32 bits hold the seconds, the next 20 the microseconds, and the low 12 are
+    /// left zero for random bits.
     pub fn at(now: u64) -> Boot {
         Boot(((now / 1_000_000).min(LAST_SECOND) << 32) | ((now % 1_000_000) << 12))
     }
 
-    /// This incarnation with a mark, its lowest bit, if the node's directory was found empty within
-    /// an hour before it. Its starts are counted from `began` on; zero if the directory was never
-    /// found empty.
+    /// Returns this incarnation number with its lowest bit set if the node's data directory was
+    /// found empty less than an hour before it, and cleared otherwise. `began` is the incarnation
+    /// number assigned when the directory was found empty, or zero if it never was.
     #[must_use]
     pub fn marked(self, began: Boot) -> Boot {
-        let is_fresh = began != Boot(0) && self.seconds_since(began).is_some_and(|ago| ago < HOUR);
-        Boot((self.0 & !1) | u64::from(is_fresh))
+        let was_just_emptied =
+            began != Boot(0) && self.seconds_since(began).is_some_and(|ago| ago < HOUR);
+        Boot((self.0 & !1) | u64::from(was_just_emptied))
     }
 
-    /// Returns how many seconds before `now` a node started whose directory was found empty within
-    /// an hour before that, if it was within an hour again.
+    /// Detects a recent disk loss. If this incarnation is [marked](Boot::marked) as having started
+    /// within an hour of its data directory being found empty, and is itself within an hour of
+    /// `now`, returns how many seconds before `now` it started. Otherwise returns `None`.
     pub fn emptied_before(self, now: Boot) -> Option<u64> {
-        // Starts in quick succession count ahead of the clock.
-        let is_near = (now.0 >> 32).abs_diff(self.0 >> 32) < HOUR;
-        (is_near && self.0 & 1 == 1).then(|| now.seconds_since(self).unwrap_or(0))
+        // Rapid restarts can push the counter ahead of the clock, hence the absolute difference.
+        let is_recent = (now.0 >> 32).abs_diff(self.0 >> 32) < HOUR;
+        (is_recent && self.0 & 1 == 1).then(|| now.seconds_since(self).unwrap_or(0))
     }
 
+    /// Returns the difference between two incarnations' counters, which is in seconds if they were
+    /// derived from the clock. Returns `None` if the counter of `earlier` is the higher one.
     fn seconds_since(self, earlier: Boot) -> Option<u64> {
         (self.0 >> 32).checked_sub(earlier.0 >> 32)
     }
@@ -144,7 +151,7 @@ impl LogPosition {
     /// The position before the first entry.
     pub const ZERO: LogPosition = LogPosition { term: Term(0), index: LogIndex(0) };
 
-    /// The position with this index and term.
+    /// Creates a position from a raw index and term.
     pub fn new(index: u64, term: u64) -> LogPosition {
         LogPosition { term: Term(term), index: LogIndex(index) }
     }

@@ -1,12 +1,13 @@
-//! The kinds of node, and the questions that depend on them: who votes, who holds the data, who may
-//! lead, and who serves clients. Code that goes through the members asks a [`Roster`], so that it
-//! does not take every member for an ordinary data node.
+//! The kinds of node (data node, witness and standby), and what each may do: vote, hold data, lead
+//! and serve clients. Code that iterates over the members should use a [`Roster`], so that it does
+//! not treat every member as an ordinary data node.
 
 use std::fmt;
 
 use crate::{Membership, NodeId};
 
-/// What a node is for. Unlike its role in Raft, this does not change with elections.
+/// Whether a node is an ordinary data node, a witness or a standby. Unlike a node's Raft role, its
+/// kind does not change with elections.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq, PartialOrd, Ord, Hash)]
 pub enum NodeKind {
     /// An ordinary node. It holds the data, and is either a voter or a learner.
@@ -40,8 +41,8 @@ impl NodeKind {
         self.holds_data() && self.can_vote()
     }
 
-    /// Returns whether a node of kind `asked` may send its clients to a node of this kind. Clients
-    /// stay at their site, and never go to a witness.
+    /// Returns whether a node of kind `asked` may redirect its clients to a node of this kind.
+    /// Clients stay at their own site, and are never redirected to a witness.
     pub fn serves_clients_of(self, asked: NodeKind) -> bool {
         match self {
             NodeKind::Data => asked != NodeKind::Standby,
@@ -50,8 +51,8 @@ impl NodeKind {
         }
     }
 
-    /// Returns the kind that the node's data directory records. A standby has the directory of a
-    /// data node, because a takeover turns one into the other.
+    /// Returns the kind that is recorded in the data directory of a node of this kind. A standby is
+    /// recorded as a data node, because a takeover by its site turns one into the other.
     pub fn of_directory(self) -> NodeKind {
         match self {
             NodeKind::Data | NodeKind::Standby => NodeKind::Data,
@@ -59,7 +60,7 @@ impl NodeKind {
         }
     }
 
-    /// Returns the word for this kind in a status.
+    /// Returns the name of this kind in status output: `data`, `witness` or `standby`.
     pub fn name(self) -> &'static str {
         match self {
             NodeKind::Data => "data",
@@ -68,8 +69,8 @@ impl NodeKind {
         }
     }
 
-    /// Returns the kind of a node that reports this role in its status. Witnesses and standbys
-    /// report their kind there, and data nodes their role in Raft.
+    /// Derives a node's kind from the role string in its status output. Witnesses and standbys
+    /// report their kind as their role. Any other string is the Raft role of a data node.
     pub fn of_reported_role(role: &str) -> NodeKind {
         let special = [NodeKind::Witness, NodeKind::Standby];
         special.into_iter().find(|kind| kind.name() == role).unwrap_or(NodeKind::Data)
@@ -85,15 +86,18 @@ impl fmt::Display for NodeKind {
     }
 }
 
-/// The members of a cluster, together with a function that returns each member's kind.
+/// A view of the cluster membership that knows each member's [`NodeKind`], and can list members by
+/// what they may do.
 #[derive(Clone, Copy)]
 pub struct Roster<'a, K> {
     members: &'a Membership,
+    /// Returns the kind of a member.
     kind_of: K,
 }
 
 impl<'a, K: Fn(NodeId) -> NodeKind + Copy> Roster<'a, K> {
-    /// Creates a roster. The log's knowledge of the kinds is in [`Roles::kind_of`](crate::Roles::kind_of).
+    /// Creates a view of `members` that looks up each member's kind with `kind_of`. For the kinds
+    /// as recorded in the log, use [`Roles::kind_of`](crate::Roles::kind_of).
     pub fn new(members: &'a Membership, kind_of: K) -> Self {
         Roster { members, kind_of }
     }
@@ -103,18 +107,19 @@ impl<'a, K: Fn(NodeId) -> NodeKind + Copy> Roster<'a, K> {
         self.members.voters.union(&self.members.next_voters).copied()
     }
 
-    /// Returns the members that hold the data, including learners and standbys.
+    /// Returns the members that have a state machine (all but witnesses), including learners and
+    /// standbys.
     pub fn data_holders(self) -> impl Iterator<Item = NodeId> + use<'a, K> {
         self.members.all().filter(move |node| (self.kind_of)(*node).holds_data())
     }
 
-    /// Returns the voters that hold the data. Only these may lead.
+    /// Returns the voters that have a state machine (all but witnesses). Only these may lead.
     pub fn data_voters(self) -> impl Iterator<Item = NodeId> + use<'a, K> {
         self.voters().filter(move |node| (self.kind_of)(*node).can_lead())
     }
 
-    /// Returns the number of data nodes that every committed entry has reached, whichever majority
-    /// has committed it. While the voters change, only one is certain.
+    /// Returns the minimum number of data nodes that store any committed entry, given that the
+    /// majority which committed it may include witnesses. During joint consensus, this is one.
     pub fn guaranteed_copies(self) -> usize {
         if self.members.is_joint() {
             return 1;
@@ -124,8 +129,9 @@ impl<'a, K: Fn(NodeId) -> NodeKind + Copy> Roster<'a, K> {
         (voters / 2 + 1).saturating_sub(witnesses).max(1)
     }
 
-    /// Returns whether this node is a data voter whose data no majority could show to be wrong,
-    /// because every majority without it needs the witness.
+    /// Returns whether `node` is a data voter and, because of a witness, the other data voters do
+    /// not form a majority. A witness has no data to compare, so no majority could then prove that
+    /// the node's data has diverged.
     pub fn cannot_be_outvoted(self, node: NodeId) -> bool {
         let (voters, data_voters) = (self.voters().count(), self.data_voters().count());
         self.data_voters().any(|voter| voter == node)

@@ -1,50 +1,52 @@
-//! Levels: versions of the rules by which log entries are applied. These rules may change with a
-//! version of the program. The log itself states the level in force, so that programs of different
-//! versions compute the same state from the same log.
+//! Feature levels: versions of the rules by which log entries are applied. A release may change
+//! these rules. The log itself records the level in effect, so that nodes running different
+//! releases compute the same state from the same log.
 
 use std::fmt;
 
-/// A level of the log. An entry is applied by the rules of the level that the log has reached with
-/// it, never by the newest rules that the program knows.
+/// A cluster-wide feature level: the version of the rules by which log entries are applied. Each
+/// entry is applied by the rules of the level that the log has reached at that entry, even if the
+/// binary supports a higher level.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord, Hash)]
 pub struct Level(pub u64);
 
 impl Level {
-    /// The level of a log that states none, and of a node that reports none.
+    /// Feature level 1, which is assumed for a log that records no level and for a node that
+    /// reports none.
     pub const FIRST: Level = Level(1);
 
-    /// The level of version d0e0c67. `docs/levels.md` lists what it brings. No release has had a
-    /// level between the first and this one.
+    /// Feature level 9, introduced by version 0.1.0 (commit d0e0c67). `docs/levels.md` lists the
+    /// features of each level. No release used levels 2 to 8.
     pub const NINTH: Level = Level(9);
 
-    /// The level of version 0.2.0.
+    /// Feature level 10, introduced by version 0.2.0.
     pub const TENTH: Level = Level(10);
 
-    /// The level of version 0.3.0.
+    /// Feature level 11, introduced by version 0.3.0.
     pub const ELEVENTH: Level = Level(11);
 
-    /// The level of version 0.4.0.
+    /// Feature level 12, introduced by version 0.4.0.
     pub const TWELFTH: Level = Level(12);
 
-    /// The level of version 0.5.0.
+    /// Feature level 13, introduced by version 0.5.0.
     pub const THIRTEENTH: Level = Level(13);
 
-    /// The highest level that this program supports.
+    /// The highest feature level that this binary supports.
     pub const NEWEST: Level = Level::THIRTEENTH;
 
-    /// Another name of [`Level::NINTH`].
+    /// A compatibility alias of [`Level::NINTH`]. No release used level 2.
     pub const SECOND: Level = Level::NINTH;
-    /// Another name of [`Level::NINTH`].
+    /// A compatibility alias of [`Level::NINTH`]. No release used level 3.
     pub const THIRD: Level = Level::NINTH;
-    /// Another name of [`Level::NINTH`].
+    /// A compatibility alias of [`Level::NINTH`]. No release used level 4.
     pub const FOURTH: Level = Level::NINTH;
-    /// Another name of [`Level::NINTH`].
+    /// A compatibility alias of [`Level::NINTH`]. No release used level 5.
     pub const FIFTH: Level = Level::NINTH;
-    /// Another name of [`Level::NINTH`].
+    /// A compatibility alias of [`Level::NINTH`]. No release used level 6.
     pub const SIXTH: Level = Level::NINTH;
-    /// Another name of [`Level::NINTH`].
+    /// A compatibility alias of [`Level::NINTH`]. No release used level 7.
     pub const SEVENTH: Level = Level::NINTH;
-    /// Another name of [`Level::NINTH`].
+    /// A compatibility alias of [`Level::NINTH`]. No release used level 8.
     pub const EIGHTH: Level = Level::NINTH;
 }
 

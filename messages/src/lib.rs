@@ -2,16 +2,19 @@
 //! decisions belong to `states` and `servers`.
 //!
 //! In reading order:
-//! - [`ids`]: the numbers, each a type of its own;
-//! - [`level`]: versions of the rules by which entries are applied;
-//! - [`membership`]: the members of the cluster; [`roles`]: which of them are witnesses or standbys;
+//! - [`ids`]: newtypes for ids, terms, indexes and times;
+//! - [`level`]: feature levels, the versions of the rules by which entries are applied;
+//! - [`membership`]: the voters and learners of the cluster;
+//! - [`kind`] and [`roles`]: witnesses (voters without a state machine) and standbys (learners at a
+//!   second site);
 //! - [`entry`]: log entries and the commands in them;
-//! - [`message`]: Raft's own messages;
-//! - [`envelope`]: contents of a frame: Raft's messages, and those between the servers;
-//! - [`snapshot`]: snapshots, which replace a part of the log;
-//! - [`wire`]: encoding in MessagePack (specified in `docs/internals/wire.md`);
-//! - [`frame`]: the header, which is checked before the body is decoded;
-//! - [`error`]: the error of decoding.
+//! - [`message`]: the messages of the Raft protocol;
+//! - [`envelope`]: all messages between nodes, including those that are handled outside Raft;
+//! - [`snapshot`]: snapshot metadata and transfer;
+//! - [`health`]: the reports by which nodes compare their data;
+//! - [`wire`]: the MessagePack encoding (specified in `docs/internals/wire.md`);
+//! - [`frame`]: the packet format, whose header is validated before the body is decoded;
+//! - [`error`]: decoding errors.
 
 #![cfg_attr(docsrs, doc(hidden))] // an internal of `raft-library`
 

@@ -1,93 +1,96 @@
-//! The members of a cluster: who decides, who only follows, and where each can be reached. The log
-//! states them, from the list of initial members on.
+//! Cluster membership: the voters, the learners and their addresses. A cluster starts with its list
+//! of initial members, and the log records every later change.
 
 use std::collections::BTreeSet;
 
 use crate::NodeId;
 
-/// The members of the cluster, as an entry of the log or a snapshot states them.
+/// The members of the cluster (the paper's *configuration*), as recorded in a log entry or a
+/// snapshot.
 #[derive(Clone, Debug, Default, PartialEq, Eq, Hash)]
 pub struct Membership {
-    /// The nodes whose majority decides.
+    /// The voting members, a majority of which is needed to elect a leader or commit an entry.
+    /// During joint consensus, these are the outgoing voters.
     pub voters: BTreeSet<NodeId>,
-    /// Number of changes since the cluster was created.
+    /// The number of membership changes since the cluster was created.
     pub version: u64,
-    /// While the voters change: the voters after the change, whose majority must agree, too (paper,
+    /// During joint consensus, the incoming voters, a majority of which must also agree (paper,
     /// section 6). Otherwise empty.
     pub next_voters: BTreeSet<NodeId>,
-    /// Nodes that get the log and do not vote.
+    /// The members that replicate the log but do not vote.
     pub learners: BTreeSet<Learner>,
-    /// Names and addresses. Initial members of which nothing is stated keep those of the
-    /// configuration.
+    /// The members' names and addresses. An initial member that is not listed keeps the name and
+    /// addresses from the node's configuration.
     pub contacts: BTreeSet<Contact>,
-    /// For how long after a quorum has answered a leader answers reads by itself, in microseconds;
-    /// at most [`LONGEST_LEASE`]. Above zero only from [`Level::NINTH`](crate::Level::NINTH) on.
+    /// The duration of the leader lease, in microseconds: how long after a quorum has confirmed it
+    /// the leader may serve reads without contacting followers. At most [`LONGEST_LEASE`]. Zero
+    /// disables leases, and other values require [`Level::NINTH`](crate::Level::NINTH).
     pub lease: u64,
 }
 
-/// The longest lease of a leader, in microseconds. Writes may wait this long after a leader has
-/// died.
+/// The maximum duration of a leader lease, in microseconds. After a leader fails, writes may have
+/// to wait this long for its lease to expire.
 pub const LONGEST_LEASE: u64 = 100_000;
 
-/// A node that gets the log and does not vote.
+/// A member that replicates the log but does not vote.
 #[derive(Clone, Debug, PartialEq, Eq, PartialOrd, Ord, Hash)]
 pub struct Learner {
-    /// The node.
+    /// The learner's node id.
     pub node: NodeId,
-    /// Whether the learner becomes a voter as soon as it has the log.
+    /// Whether the leader promotes the learner to a voter as soon as it has caught up.
     pub joins: bool,
-    /// The voters that leave when the learner becomes a voter.
+    /// The voters that are removed when this learner is promoted.
     pub replaces: BTreeSet<NodeId>,
 }
 
-/// Where people and nodes find a member.
+/// A member's name and network addresses.
 #[derive(Clone, Debug, PartialEq, Eq, PartialOrd, Ord, Hash)]
 pub struct Contact {
-    /// The member.
+    /// The member's node id.
     pub node: NodeId,
-    /// The name that people use for it.
+    /// The member's human-readable name.
     pub name: String,
-    /// Where other nodes reach it, `host:port`.
+    /// The address at which other nodes connect to the member, as `host:port`.
     pub peer: String,
-    /// Where clients reach it, `host:port`.
+    /// The address at which clients connect to the member, as `host:port`.
     pub client: String,
 }
 
 impl Membership {
-    /// The members of a new cluster, all of which vote.
+    /// Creates the initial membership of a cluster, in which all the given nodes are voters.
     pub fn of(voters: impl IntoIterator<Item = NodeId>) -> Membership {
         Membership { voters: voters.into_iter().collect(), ..Membership::default() }
     }
 
-    /// Whether the voters are being changed.
+    /// Returns whether the cluster is in joint consensus, between two sets of voters.
     pub fn is_joint(&self) -> bool {
         !self.next_voters.is_empty()
     }
 
-    /// Whether this node votes, before or after a change that is under way.
+    /// Returns whether `node` is a voter. During joint consensus, either set of voters counts.
     pub fn is_voter(&self, node: NodeId) -> bool {
         self.voters.contains(&node) || self.next_voters.contains(&node)
     }
 
-    /// Whether this node votes or learns.
+    /// Returns whether `node` is a voter or a learner.
     pub fn is_member(&self, node: NodeId) -> bool {
         self.is_voter(node) || self.learners.iter().any(|learner| learner.node == node)
     }
 
-    /// All members: voters first, then learners.
+    /// Returns all members: voters first, then learners.
     pub fn all(&self) -> impl Iterator<Item = NodeId> {
         let learners = self.learners.iter().map(|learner| learner.node);
         let only_learners = learners.filter(|learner| !self.is_voter(*learner));
         self.all_voters().chain(only_learners)
     }
 
-    /// All voters except this node, in the order of their ids.
+    /// Returns all voters except `node`, ordered by id.
     pub fn others(&self, node: NodeId) -> impl Iterator<Item = NodeId> {
         self.all_voters().filter(move |voter| *voter != node)
     }
 
-    /// The present and the next voters, in the order of their ids. A union of sets is slow for how often
-    /// this is called, so it is formed only during a change.
+    /// Returns the outgoing and incoming voters, ordered by id. This is called often and a set
+    /// union is slow, so the union is only computed during joint consensus.
     fn all_voters(&self) -> impl Iterator<Item = NodeId> {
         let mut plain = self.voters.iter();
         let mut union =
@@ -97,24 +100,26 @@ impl Membership {
         })
     }
 
-    /// All members except this node.
+    /// Returns all members except `node`, including learners.
     pub fn followers(&self, node: NodeId) -> impl Iterator<Item = NodeId> {
         self.all().filter(move |member| *member != node)
     }
 
-    /// Returns a member's name and addresses, if they are stated.
+    /// Returns a member's name and addresses, if this membership records them.
     pub fn contact(&self, node: NodeId) -> Option<&Contact> {
         self.contacts.iter().find(|contact| contact.node == node)
     }
 
-    /// The next statement after this one: the voters are being changed to these.
+    /// Returns the membership that enters joint consensus between the current voters and
+    /// `next_voters`. Learners among `next_voters` are promoted, and the version increases by one.
     pub fn towards(&self, next_voters: BTreeSet<NodeId>) -> Membership {
         let mut next = Membership { version: self.version + 1, next_voters, ..self.clone() };
         next.learners.retain(|learner| !next.next_voters.contains(&learner.node));
         next
     }
 
-    /// The next statement after this one: the change of the voters has ended.
+    /// Returns the membership that leaves joint consensus: the incoming voters become the only
+    /// voters, the contacts of removed nodes are dropped, and the version increases by one.
     pub fn changed(&self) -> Membership {
         let mut next = Membership {
             voters: self.next_voters.clone(),
@@ -126,15 +131,15 @@ impl Membership {
         next
     }
 
-    /// Removes what is stated about nodes that are no members.
+    /// Removes the contacts (names and addresses) of nodes that are not members.
     pub fn forget_strangers(&mut self) {
         let mut contacts = std::mem::take(&mut self.contacts);
         contacts.retain(|contact| self.is_member(contact.node));
         self.contacts = contacts;
     }
 
-    /// Describes the members, such as `voters: 1, 2, 3, becoming 1, 2; learners: 4`. `name` returns
-    /// the name that people use for a node.
+    /// Formats the membership for display, such as `voters: 1, 2, 3, becoming 1, 2; learners: 4`.
+    /// `name` maps a node id to its human-readable name.
     pub fn describe(&self, name: impl Fn(NodeId) -> String) -> String {
         let names = |nodes: &mut dyn Iterator<Item = NodeId>| {
             let mut names: Vec<String> = nodes.map(&name).collect();
@@ -153,7 +158,7 @@ impl Membership {
         text
     }
 
-    /// Approximate size when encoded.
+    /// Returns the approximate encoded size in bytes.
     pub fn size(&self) -> usize {
         let learners = self.learners.iter().map(|learner| 16 + 9 * learner.replaces.len());
         let text = |each: &Contact| 16 + each.name.len() + each.peer.len() + each.client.len();

@@ -1,28 +1,36 @@
-//! Raft's remote calls (paper, Figure 2) and their replies.
+//! Raft's RPCs (paper, Figure 2), their replies, and the messages of this project's extensions.
+//!
+//! The extensions protect against nodes that lose data. A node whose disk was emptied or replaced
+//! by an older copy is *recovering*: it receives the log, but does not vote or count towards a
+//! quorum until the leader readmits it. To do so, the leader commits a *fence* entry, which
+//! invalidates the node's earlier data directories. The index of that entry becomes the
+//! *generation* of the node's current directory.
 
 use std::sync::Arc;
 
 use crate::{Budget, Entry, Level, LogIndex, LogPosition, LogTime, NodeId, Round, Term};
 
-/// A Raft message. The sender's term is not part of it, but of `Content::Raft`.
+/// A message that the Raft state machine handles. The sender's term travels next to it, in
+/// [`Content::Raft`](crate::Content::Raft).
 #[derive(Clone, Debug, PartialEq, Eq, Hash)]
 pub enum Message {
     // The paper's messages. A snapshot itself travels in parts, as `Content::SnapshotPart`.
     /// Asks for a vote (paper, section 5.2).
     RequestVote(RequestVote),
-    /// Answers a [`RequestVote`]. To grant a vote is a promise, so it must be durable first.
+    /// Answers a [`RequestVote`]. The voter must persist its term and vote before it sends this.
     RequestVoteReply(RequestVoteReply),
-    /// Entries to append (paper, section 5.3).
+    /// Replicates log entries from the leader to a follower (paper, section 5.3).
     AppendEntries(AppendEntries),
-    /// Answers an [`AppendEntries`]. A match promises to keep the entries, so they must be durable
-    /// first.
+    /// Answers an [`AppendEntries`]. The follower must persist the entries before it acknowledges
+    /// them.
     AppendEntriesReply(AppendEntriesReply),
-    /// The sender holds everything up to the end of a snapshot, which it installed or did not need.
+    /// Tells the leader that the follower has everything that a snapshot covers, because it either
+    /// installed the snapshot or already had the entries.
     SnapshotReply(SnapshotReply),
-    /// Announces the leader, which prevents elections; asks for an echo; carries the commit index.
-    /// The paper uses an empty [`AppendEntries`] for this.
+    /// The leader's periodic message, which prevents elections and carries the commit index. The
+    /// replies confirm its leadership. The paper uses an empty [`AppendEntries`] for this.
     Heartbeat(Heartbeat),
-    /// Echoes a [`Heartbeat`].
+    /// Acknowledges a [`Heartbeat`].
     HeartbeatReply(HeartbeatReply),
 
     // The additions of Ongaro's thesis.
@@ -30,30 +38,35 @@ pub enum Message {
     PreVote(PreVote),
     /// Answers a [`PreVote`].
     PreVoteReply(PreVoteReply),
-    /// Asks a follower to stand for election at once, since the leader transfers leadership
-    /// (thesis, section 3.10). Only for programs that know [`Level::NINTH`].
+    /// Tells a follower to start an election immediately, as part of a leadership transfer (thesis,
+    /// section 3.10). Only sent to nodes that support [`Level::NINTH`].
     TimeoutNow,
 
     // This project's additions, for the rules in `states/src/extensions`.
-    /// A reply of a node that may have forgotten what it promised. It counts for no quorum.
+    /// Wraps a reply from a recovering node, which may have lost votes or acknowledged entries. The
+    /// leader uses the reply to replicate its log, but does not count it towards any quorum.
     Recovering(Recovering),
-    /// Tells a follower that it had acknowledged all entries up to this one, which it seems to
-    /// lack. The term is zero if the leader does not know it any more.
+    /// Sent by the leader to a follower that seems to have lost entries. Carries the position of
+    /// the last entry that the follower acknowledged, with term zero if the leader no longer knows
+    /// that entry's term. A follower that really lacks the entry enters recovery.
     Remind(LogPosition),
-    /// Tells a recovering node that it may vote again: it has everything that it could have
-    /// promised.
+    /// Sent by the leader to end a node's recovery. The node again has every entry that it could
+    /// have acknowledged before it lost data, so it may vote and count towards quorums.
     Trust(Trust),
-    /// Asks a node with a longer log for the entries after this position. Exists from
-    /// [`Level::NINTH`] on, like the answer.
+    /// Asks a peer with a more up-to-date log for the entries after this position, while there is
+    /// no leader. The peer answers with [`LentEntries`]. Both require [`Level::NINTH`].
     AskForEntries(LogPosition),
-    /// Entries for a node that gets no vote because it lacks them. Follows such a refusal, or
-    /// answers [`AskForEntries`](Message::AskForEntries).
+    /// Log entries from a node that is not the leader, for a peer whose log is too far behind to
+    /// win an election. Sent after rejecting that peer's pre-vote, or in reply to
+    /// [`AskForEntries`](Message::AskForEntries).
     LentEntries(LentEntries),
-    /// A reply from a data directory whose generation is not zero. Exists from [`Level::ELEVENTH`]
-    /// on.
+    /// Wraps a reply with the generation of the sender's data directory, so that the receiver can
+    /// ignore replies from a directory that has been replaced. Only used if the generation is above
+    /// zero. Requires [`Level::ELEVENTH`].
     Stamped(Stamped),
-    /// Tells a follower that its generations below this one are fenced. Exists from
-    /// [`Level::ELEVENTH`] on.
+    /// Tells a follower that its data directory has been replaced and no longer counts, so it must
+    /// enter recovery. Carries the index of the node's newest fence entry, which is the lowest
+    /// directory generation that still counts. Requires [`Level::ELEVENTH`].
     Fenced(LogIndex),
 }
 
@@ -64,9 +77,10 @@ pub struct PreVote {
     pub proposed: Term,
     /// Position of the last entry of the sender's log.
     pub last: LogPosition,
-    /// The round to repeat in the reply. Above zero if the sender asks because of a hint that its
-    /// leader is gone, and asks repeatedly; zero if its election timeout has passed. A recovering
-    /// sender names its start instead.
+    /// An id that the reply echoes. Zero if the sender's election timeout has expired. Above zero
+    /// if the sender is polling early and repeatedly because it suspects that the leader is gone,
+    /// for example after a broken connection. A recovering sender uses a random id of its current
+    /// process instead, so that late replies to an earlier process cannot elect it.
     pub round: Round,
 }
 
@@ -75,7 +89,7 @@ pub struct PreVote {
 pub struct PreVoteReply {
     /// The proposed term of the [`PreVote`].
     pub proposed: Term,
-    /// The vote would be granted.
+    /// Whether the sender would grant its vote in the proposed term.
     pub granted: bool,
     /// The round of the [`PreVote`].
     pub round: Round,
@@ -86,33 +100,36 @@ pub struct PreVoteReply {
 pub struct RequestVote {
     /// Position of the last entry of the candidate's log (paper, section 5.4.1).
     pub last: LogPosition,
-    /// The leader has asked the candidate to stand, so that voters need not protect the leader.
+    /// Whether the election is part of a leadership transfer. If so, voters consider the request
+    /// even though they are still in contact with the current leader.
     pub is_transfer: bool,
 }
 
 /// Grants or denies a vote.
 #[derive(Clone, Debug, PartialEq, Eq, Hash)]
 pub struct RequestVoteReply {
-    /// The term of the [`RequestVote`].
+    /// The term of the [`RequestVote`] that this reply answers.
     pub request_term: Term,
     /// The vote is granted.
     pub granted: bool,
-    /// The voter's wall clock, in microseconds since the UNIX epoch: the new leader may step the
-    /// log time to the median of a quorum.
+    /// The voter's wall clock, in microseconds since the UNIX epoch. The new leader may advance the
+    /// log time (the replicated clock) to the median of a quorum's wall clocks.
     pub wall: u64,
-    /// The highest level that the voter's program supports.
+    /// The highest feature level that the voter's binary supports.
     pub level: Level,
-    /// The `last` of the [`RequestVote`]; zero from older programs. The reply may reach another
-    /// process with the candidate's id, whose log the voter has not examined.
+    /// The candidate's last log position, echoed from the [`RequestVote`]; zero from older
+    /// versions. The candidate checks it because the reply may reach another process with the same
+    /// node id, whose log the voter has not compared with its own.
     pub request_last: LogPosition,
 }
 
-/// Entries that follow `previous` in the leader's log.
+/// The leader's request to append entries to a follower's log (paper, section 5.3).
 #[derive(Clone, Debug, PartialEq, Eq, Hash)]
 pub struct AppendEntries {
-    /// The position before the first entry; the follower's log must contain it.
+    /// The position just before the first entry (the paper's `prevLogIndex` and `prevLogTerm`). The
+    /// follower rejects the request unless its log contains this position.
     pub previous: LogPosition,
-    /// The entries, without gaps; empty for a probe.
+    /// Consecutive entries to append. Empty if the leader is only probing where the logs match.
     pub entries: Vec<Entry>,
     /// The leader's commit index.
     pub commit: LogIndex,
@@ -121,7 +138,7 @@ pub struct AppendEntries {
 /// Answers an [`AppendEntries`].
 #[derive(Clone, Debug, PartialEq, Eq, Hash)]
 pub struct AppendEntriesReply {
-    /// The result.
+    /// Whether the follower accepted or rejected the request.
     pub outcome: AppendOutcome,
 }
 
@@ -130,56 +147,64 @@ pub struct AppendEntriesReply {
 pub enum AppendOutcome {
     /// The follower's log is durable and equal to the leader's up to this index.
     Matched(LogIndex),
-    /// The follower's log does not contain `previous`.
+    /// The follower rejected the request, because its log does not contain the position that
+    /// precedes the new entries.
     Mismatched {
-        /// The request's `previous.index`, by which the leader recognizes a stale reply; zero in
-        /// the reply to a request of an older term.
+        /// The `prevLogIndex` of the rejected request, which lets the leader detect a stale reply.
+        /// Zero if the request was from an older term.
         rejected: LogIndex,
-        /// The last position of the follower's log at or before `previous` whose term is not above
-        /// `previous.term`. Nothing after it can match, so the leader goes back by whole terms
-        /// instead of single entries (paper, end of section 5.3).
+        /// A hint for where the leader should retry: the follower's last position whose index and
+        /// term do not exceed the request's `prevLogIndex` and `prevLogTerm`. No later entry can
+        /// match, so the leader backs up by whole terms instead of single entries (paper, end of
+        /// section 5.3).
         try_at: LogPosition,
     },
 }
 
-/// Announces the leader of a term.
+/// The leader's periodic message to a follower. It asserts leadership and carries the commit index.
 #[derive(Clone, Debug, PartialEq, Eq, Hash)]
 pub struct Heartbeat {
-    /// The round to echo. Zero is a mere sign of life, from a leader that is busy.
+    /// The sequence number of this heartbeat broadcast, which the reply echoes. Zero marks a
+    /// keep-alive from a busy leader, which cannot confirm leadership.
     pub round: Round,
     /// The leader's commit index, limited to the index up to which this follower is known to match.
     pub commit: LogIndex,
-    /// The leader's log time; zero if unknown.
+    /// The leader's current log time (the replicated clock); zero if unknown.
     pub time: LogTime,
-    /// The nodes whose wall clocks are wrong.
+    /// The nodes whose wall clocks are too far from the cluster's median. Only used for reporting.
     pub wrong_clocks: Vec<WrongClock>,
-    /// Where the leader's term begins.
+    /// The first entry of the leader's term. The follower checks that it does not contradict the
+    /// follower's own committed entries.
     pub start: TermStart,
-    /// The index up to which a witness may drop its entries.
+    /// The index up to which a witness (a voter without a state machine) may discard committed
+    /// entries, because a quorum of data nodes has stored them.
     pub released: LogIndex,
-    /// The data nodes for which writes wait, since a witness's budget is used up.
+    /// The lagging data nodes that are blocking writes: a witness has to retain entries for them,
+    /// and has reached its disk limit.
     pub awaited: Vec<NodeId>,
 }
 
-/// The first entry of a leader's term. Unlike the end of its log, it is still true when a heartbeat
-/// arrives late.
+/// Describes the first entry of a leader's term. Heartbeats carry this rather than the end of the
+/// leader's log, because it is still accurate if a heartbeat is delayed.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq, Hash)]
 pub struct TermStart {
-    /// The entry's index; zero if unknown.
+    /// The index of the term's first entry; zero if unknown.
     pub index: LogIndex,
-    /// The entry's log time.
+    /// The log time of the term's first entry.
     pub time: LogTime,
-    /// The entry is committed.
+    /// Whether the leader has committed the first entry of its term.
     pub is_committed: bool,
 }
 
 impl Message {
-    /// Returns the reply within a [`Stamped`], and any other message as it is.
+    /// Returns the inner reply if this message is a [`Stamped`] wrapper, and otherwise the message
+    /// itself.
     pub fn unstamped(&self) -> &Message {
         if let Message::Stamped(stamped) = self { &stamped.reply } else { self }
     }
 
-    /// Returns whether this is the sign of life of a busy node, or the echo of one.
+    /// Returns whether this is a heartbeat or heartbeat reply with round zero. Busy nodes send
+    /// these as keep-alives, which show that the sender is running but do not confirm leadership.
     pub fn is_sign_of_life(&self) -> bool {
         matches!(
             self.unstamped(),
@@ -190,7 +215,8 @@ impl Message {
 }
 
 impl Heartbeat {
-    /// A heartbeat without information about clocks, the start of the term or a witness.
+    /// Creates a heartbeat with the given round and commit index. All other fields are zero or
+    /// empty.
     pub fn new(round: Round, commit: LogIndex) -> Heartbeat {
         Heartbeat {
             round,
@@ -204,107 +230,121 @@ impl Heartbeat {
     }
 }
 
-/// A node whose wall clock differs from the median of all nodes.
+/// A node whose wall clock is too far from the median of all nodes' clocks, and by how much.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Hash)]
 pub struct WrongClock {
-    /// The node.
+    /// The node whose clock is off.
     pub node: NodeId,
-    /// The clock is ahead of the median; otherwise it is behind.
+    /// `true` if the node's clock is ahead of the median, `false` if it is behind.
     pub ahead: bool,
-    /// The difference, in microseconds.
+    /// The absolute difference between the node's clock and the median, in microseconds.
     pub by: u64,
 }
 
 impl WrongClock {
-    /// A node whose clock is `ahead` microseconds ahead; negative if it is behind.
+    /// Creates the report for a node whose clock is `ahead` microseconds ahead of the median. A
+    /// negative value means that the clock is behind.
     pub fn new(node: NodeId, ahead: i64) -> WrongClock {
         WrongClock { node, ahead: ahead > 0, by: ahead.unsigned_abs() }
     }
 
-    /// Microseconds by which the clock is ahead; negative if it is behind.
+    /// Returns the clock's offset from the median in microseconds: positive if it is ahead,
+    /// negative if it is behind.
     pub fn signed(&self) -> i64 {
         let by = i64::try_from(self.by).unwrap_or(i64::MAX);
         if self.ahead { by } else { -by }
     }
 }
 
-/// Echoes a [`Heartbeat`].
+/// A follower's acknowledgement of a [`Heartbeat`], with some of the follower's status.
 #[derive(Clone, Debug, PartialEq, Eq, Hash)]
 pub struct HeartbeatReply {
-    /// The heartbeat's round; zero in the reply to a heartbeat of an older term, so that it does
-    /// not confirm the leader of the present one.
+    /// The round of the heartbeat being acknowledged. Zero in a keep-alive, and in the reply to a
+    /// heartbeat from an older term, so that the reply cannot confirm leadership in the current
+    /// term.
     pub round: Round,
-    /// The sender's disk is full: it appends no commands.
+    /// Whether the sender's disk is full, in which case it does not append client commands.
     pub full: bool,
-    /// The highest level that the sender's program supports.
+    /// The highest feature level that the sender's binary supports.
     pub level: Level,
     /// The sender's wall clock, in microseconds since the UNIX epoch; zero if unknown.
     pub wall: u64,
-    /// Set if the sender is a witness, and the round is not zero.
+    /// The sender's disk usage and limit if it is a witness (a voter without a state machine). All
+    /// zero if the sender is a data node, or if the round is zero.
     pub budget: Budget,
 }
 
 impl HeartbeatReply {
-    /// An echo of this program without information about its clock or a budget.
+    /// Creates a reply that reports this binary's highest feature level, with no wall clock time
+    /// and no witness budget. `full` says whether the sender's disk is full.
     pub fn new(round: Round, full: bool) -> HeartbeatReply {
         HeartbeatReply { round, full, level: Level::NEWEST, wall: 0, budget: Budget::default() }
     }
 }
 
-/// Promises that the sender keeps everything up to the end of a snapshot, in the snapshot or in its
-/// log.
+/// A follower's acknowledgement that it has persisted everything that a snapshot covers, either as
+/// that snapshot or as entries in its log.
 #[derive(Clone, Debug, PartialEq, Eq, Hash)]
 pub struct SnapshotReply {
     /// The position of the last entry that the snapshot covers.
     pub position: LogPosition,
 }
 
-/// A reply to a leader, of a node that may have forgotten votes or entries.
+/// A reply to the leader from a recovering node, which may have lost votes or log entries. It does
+/// not count towards any quorum.
 #[derive(Clone, Debug, PartialEq, Eq, Hash)]
 pub struct Recovering {
-    /// Identifies the present start of the node.
+    /// A random id of this recovery attempt, which changes with each restart and each recovery. The
+    /// leader echoes it in [`Trust`].
     pub run: u64,
-    /// The reply: to entries, a heartbeat or a snapshot.
+    /// The wrapped [`AppendEntriesReply`], [`HeartbeatReply`] or [`SnapshotReply`].
     pub reply: Arc<Message>,
-    /// The node knows that its cluster is not new.
+    /// Whether the sender knows that the cluster is not newly created. If so, the leader must not
+    /// readmit it immediately, as it does with the empty nodes of a new cluster.
     pub established: bool,
-    /// The node's log was empty when it started.
+    /// Whether the sender's log was empty when its process started.
     pub was_empty: bool,
 }
 
-/// A reply that counts unless the receiver's log fences its generation.
+/// A reply tagged with the generation of the sender's data directory. The receiver ignores it if
+/// its own log has a later fence entry for the sender, which means that the directory has been
+/// replaced.
 #[derive(Clone, Debug, PartialEq, Eq, Hash)]
 pub struct Stamped {
-    /// The generation of the sender's data directory when it made the reply.
+    /// The generation of the sender's data directory when it created the reply: the index of the
+    /// fence entry that readmitted the directory.
     pub generation: LogIndex,
-    /// The reply: to a pre-vote, a request for a vote, entries, a heartbeat or a snapshot.
+    /// The wrapped reply to a pre-vote, vote request, append, heartbeat or snapshot.
     pub reply: Arc<Message>,
 }
 
-/// Ends the recovery of a node.
+/// The leader's notice that a recovering node has caught up, and may vote and count towards quorums
+/// again.
 #[derive(Clone, Debug, PartialEq, Eq, Hash)]
 pub struct Trust {
-    /// The start of the node for which this is meant.
+    /// The id of the recovery attempt that this message ends, echoed from [`Recovering`].
     pub run: u64,
-    /// The index of the fence that was committed for this start; zero if there is none.
+    /// The new generation of the node's data directory: the index of the fence entry that the
+    /// leader committed for this recovery. Zero if there is no such entry.
     pub generation: LogIndex,
 }
 
-/// Entries that follow `previous` in the log of a node that does not lead.
+/// Log entries that a non-leader sends to a peer whose log is behind, so that the peer can catch up
+/// and win an election.
 #[derive(Clone, Debug, PartialEq, Eq, Hash)]
 pub struct LentEntries {
-    /// The end of the sender's log.
+    /// The position of the last entry in the sender's log.
     pub last: LogPosition,
-    /// The position before the first entry; the receiver's log must contain it.
+    /// The position just before the first entry sent. The receiver's log must contain it.
     pub previous: LogPosition,
-    /// The entries, without gaps.
+    /// Consecutive entries from the sender's log.
     pub entries: Vec<Entry>,
-    /// The sender's commit index; zero from programs before 0.4.0.
+    /// The sender's commit index; zero from versions before 0.4.0.
     pub commit: LogIndex,
 }
 
 impl Message {
-    /// Returns whether this answers an earlier message. Replies count only from members.
+    /// Returns whether this message answers an earlier one. Replies from non-members are ignored.
     pub fn is_reply(&self) -> bool {
         match self {
             Message::PreVoteReply(_)

@@ -1,45 +1,54 @@
-//! Members that are not plain data nodes, and what a witness tells its leader. Exists from
-//! [`Level::TWELFTH`](crate::Level::TWELFTH) on.
+//! The special roles that a member can have, and the disk budget that a witness reports to its
+//! leader. Requires [`Level::TWELFTH`](crate::Level::TWELFTH).
+//!
+//! A *witness* votes and stores recent entries, but has no state machine. A *standby* is a learner
+//! at a second site. In a *takeover*, the standbys become the voters.
 
 use std::collections::BTreeSet;
 
 use crate::{ClusterId, Learner, Membership, NodeId, NodeKind};
 
-/// What the log states about members besides their [`Membership`], whose fields
-/// are fixed.
+/// The replicated record of which members are witnesses or standbys, with related state. It is
+/// separate from [`Membership`] because no fields can be added to that type.
 #[derive(Clone, Debug, Default, PartialEq, Eq, Hash)]
 pub struct Roles {
     /// Members that store entries and vote, but have no state machine and never lead.
     pub witnesses: BTreeSet<NodeId>,
-    /// Data nodes that may lack entries which a witness has dropped.
+    /// The data nodes that the leader has stopped waiting for. A witness may discard entries that
+    /// these nodes still lack.
     pub abandoned: BTreeSet<NodeId>,
-    /// Members that are standbys whenever they only learn. The mark stays while they vote, so that
-    /// a takeover, and its rollback, change nothing but the membership.
+    /// The members that are marked as standbys (replicas at a second site). A marked member only
+    /// acts as a standby while it is a learner. It keeps the mark while it is a voter, so that a
+    /// takeover by the second site, and its rollback, change nothing but the membership.
     pub standbys: BTreeSet<NodeId>,
-    /// The clusters that this one has replaced, and whose nodes must stop.
+    /// The ids of earlier clusters that this cluster has replaced, as in a forced takeover. Their
+    /// nodes must stop.
     pub superseded: BTreeSet<ClusterId>,
 }
 
-/// The disk space that a witness has for entries which it may not drop yet.
+/// The disk usage and limit that a witness (a voter without a state machine) reports to the leader.
+/// A witness must retain entries until a quorum of data nodes has stored them.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq, Hash)]
 pub struct Budget {
-    /// Size of those entries, in bytes.
+    /// The total size in bytes of the entries that the witness may not discard yet.
     pub used: u64,
-    /// The size from which on the leader refuses writes; zero from a data node.
+    /// The size in bytes of the witness's retained entries at which the leader starts to reject
+    /// writes. Zero if the sender is a data node.
     pub limit: u64,
-    /// The time after which the leader may instead abandon a data node that makes no progress, in
-    /// microseconds; zero for never.
+    /// How long a data node may make no progress before the leader may stop waiting for it instead
+    /// of rejecting writes, in microseconds. Zero means never.
     pub abandon_after: u64,
 }
 
 impl Roles {
-    /// Approximate size when encoded.
+    /// Returns the approximate encoded size in bytes.
     pub fn size(&self) -> usize {
         let nodes = self.witnesses.len() + self.abandoned.len() + self.standbys.len();
         9 * (nodes + self.superseded.len())
     }
 
-    /// Returns the kind of one of these members.
+    /// Returns whether `node` is a witness, a standby or an ordinary data node in the membership
+    /// `members`.
     pub fn kind_of(&self, members: &Membership, node: NodeId) -> NodeKind {
         if self.witnesses.contains(&node) {
             NodeKind::Witness
@@ -50,20 +59,22 @@ impl Roles {
         }
     }
 
-    /// Returns whether a node is a standby among these members.
+    /// Returns whether `node` currently acts as a standby: it is marked as one, and in `members` it
+    /// is a learner that is not waiting for promotion.
     pub fn is_standby(&self, members: &Membership, node: NodeId) -> bool {
         self.standbys.contains(&node)
             && !members.is_voter(node)
             && members.learners.iter().any(|learner| learner.node == node && !learner.joins)
     }
 
-    /// Returns the standbys among these members.
+    /// Returns the nodes that currently act as standbys in the membership `members`.
     pub fn standbys_among(&self, members: &Membership) -> BTreeSet<NodeId> {
         self.standbys.iter().copied().filter(|node| self.is_standby(members, *node)).collect()
     }
 
-    /// Returns the nodes with which a node may take over by force, itself included: the standbys,
-    /// or its site in a planned takeover that is stuck. Other nodes have none.
+    /// Returns the nodes, including `node`, that would form the new cluster if `node` forced a
+    /// takeover. For a standby, these are all standbys. In a planned takeover that is stuck in
+    /// joint consensus, they are the voters at the same site as `node`. Otherwise the set is empty.
     pub fn heirs(&self, members: &Membership, node: NodeId) -> BTreeSet<NodeId> {
         if self.is_standby(members, node) {
             return self.standbys_among(members);
@@ -75,7 +86,8 @@ impl Roles {
         sites.into_iter().find(|site| is_swap && site.contains(&node)).cloned().unwrap_or_default()
     }
 
-    /// Returns the change to ask for in a planned takeover: voters and standbys trade places.
+    /// Returns the membership to request for a planned takeover by the second site: the standbys
+    /// become the voters, and the voters become standbys.
     pub fn swapped(&self, members: &Membership) -> Membership {
         let mut wanted = Membership { voters: self.standbys_among(members), ..members.clone() };
         wanted.learners.extend(members.voters.iter().copied().map(Learner::standby));
@@ -84,8 +96,9 @@ impl Roles {
 }
 
 impl Learner {
-    /// Returns how a requested change names a new standby: as a learner that replaces itself. The
-    /// log gets a mark in its [`Roles`] and a plain learner instead.
+    /// Returns the value that stands for a new standby in a membership change request: a learner
+    /// that replaces itself. The leader logs a plain learner instead, and marks the node as a
+    /// standby in [`Roles`].
     #[doc(hidden)]
     pub fn standby(node: NodeId) -> Learner {
         Learner { node, joins: false, replaces: [node].into() }
@@ -93,13 +106,13 @@ impl Learner {
 }
 
 impl Budget {
-    /// Returns the kind of data directory that the sender of this budget has. A heartbeat reply has
-    /// no field for the kind, so a data node sends a budget without a limit.
+    /// Returns whether this budget came from a witness or from a data node. A heartbeat reply has
+    /// no field for the node's kind, so a limit of zero identifies a data node.
     pub fn kind_of_sender(&self) -> NodeKind {
         if self.limit == 0 { NodeKind::Data } else { NodeKind::Witness }
     }
 
-    /// Returns whether the witness holds as much as it should.
+    /// Returns whether the entries that the witness retains have reached its size limit.
     pub fn is_used_up(&self) -> bool {
         self.used >= self.limit
     }

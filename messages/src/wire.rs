@@ -1,10 +1,12 @@
-//! Encoding of all types in MessagePack, as specified in `docs/internals/wire.md`. Received bytes may claim
-//! anything: reading them must not panic, recurse without limit or allocate by a claimed length.
+//! The MessagePack encoding of all types, as specified in `docs/internals/wire.md`. Input is
+//! untrusted: decoding must not panic, recurse without limit, or allocate memory based on a length
+//! that the input claims.
 //!
-//! A struct is the array of its fields; an enum is the array of its kind's number and that kind's
-//! fields. Fields are only ever appended, and a reader skips those that it does not know. The
-//! tables of all types are in `tables`. The encoder writes only a few forms (`encoder`);
-//! the decoder accepts all of MessagePack through rmp-serde.
+//! A struct is encoded as an array of its fields. An enum is encoded as an array of the variant's
+//! number (its *kind*) followed by the variant's fields. New fields are only ever appended, and the
+//! decoder skips fields that it does not know. The `tables` module lists the fields of every type.
+//! The `encoder` module writes only a few MessagePack formats, while the decoder accepts all of
+//! MessagePack through rmp-serde.
 
 mod encoder;
 mod lists;
@@ -19,13 +21,15 @@ use serde::de::{DeserializeSeed, Deserializer, Error as _, IgnoredAny, SeqAccess
 
 use crate::{DecodeError, Entry};
 
-/// Maximum nesting of arrays. No type reaches it, so that fields can still be added.
+/// The maximum nesting depth of arrays that the decoder accepts. It is well above the depth of any
+/// type, to leave room for new fields.
 const MAX_DEPTH: usize = 32;
 
-/// Prefix of the error for an unknown kind, by which it is recognized: serde passes errors as text.
+/// The prefix of the error message for an unknown enum variant. serde passes custom errors as text,
+/// so the decoder recognizes this error by its prefix.
 const UNKNOWN_KIND: &str = "unknown kind";
 
-/// Appends an encoded entry, for the log on disk, to `out`.
+/// Encodes a log entry for storage on disk, and appends it to `out`.
 pub fn encode_entry(entry: &Entry, out: &mut Vec<u8>) {
     encode(entry, out);
 }
@@ -40,29 +44,32 @@ pub fn encode<T: Encode + ?Sized>(value: &T, out: &mut Vec<u8>) {
     value.write(out);
 }
 
-/// Decodes the value that `bytes` consist of.
+/// Decodes one value, which must occupy all of `bytes`.
 pub fn decode<T: Decode>(bytes: &[u8]) -> Result<T, DecodeError> {
     decode_from(bytes, Source(None))
 }
 
-/// Decodes the value that `whole` consists of from `start` on. [`Bytes`] in it are not copied: they
-/// share the memory of `whole` and keep all of it.
+/// Decodes one value from `whole[start..]` without copying. [`Bytes`] fields in the result are
+/// slices of `whole`, and keep its entire allocation alive.
 pub fn decode_parts<T: Decode>(whole: &Bytes, start: usize) -> Result<T, DecodeError> {
     decode_from(&whole[start..], Source(Some(whole)))
 }
 
+/// Decodes one value from `bytes`, enforcing the nesting limit and rejecting trailing bytes.
+/// `source` determines whether byte strings are shared or copied.
 fn decode_from<T: Decode>(bytes: &[u8], source: Source<'_>) -> Result<T, DecodeError> {
     let mut deserializer = rmp_serde::Deserializer::from_read_ref(bytes);
     deserializer.set_max_depth(MAX_DEPTH);
     let value = T::read(&mut deserializer, source).map_err(refusal)?;
-    // rmp-serde does not report its position, but at the end of the bytes it fails to read a
-    // marker.
+    // rmp-serde does not report its position, so detect trailing bytes by reading one more value.
+    // Only at the end of the input does that fail with `InvalidMarkerRead`.
     match bool::read(&mut deserializer, source) {
         Err(ReadError::InvalidMarkerRead(_)) => Ok(value),
         _ => Err(DecodeError::Trailing),
     }
 }
 
+/// Converts an rmp-serde error into a [`DecodeError`].
 fn refusal(error: ReadError) -> DecodeError {
     match error {
         ReadError::Syntax(what) if what.starts_with(UNKNOWN_KIND) => DecodeError::UnknownKind(what),
@@ -70,29 +77,30 @@ fn refusal(error: ReadError) -> DecodeError {
     }
 }
 
-/// A type that can be encoded.
+/// A type that can be encoded in the MessagePack wire format.
 pub trait Encode {
     /// Appends the encoded value to `out`.
     fn write(&self, out: &mut Vec<u8>);
 }
 
-/// A type that can be decoded. Not serde's own trait, which would invite decoding without this
-/// module's limits.
+/// A type that can be decoded from the MessagePack wire format. The types do not implement serde's
+/// `Deserialize`, which would make it easy to bypass this module's limits.
 pub trait Decode: Sized {
-    /// Decodes a value. `source` holds the bytes that are read, if the value may share their
-    /// memory.
+    /// Decodes a value from `deserializer`. If `source` holds the input buffer, byte strings in the
+    /// value share that buffer instead of being copied.
     fn read<'de, D: Deserializer<'de>>(
         deserializer: D,
         source: Source<'_>,
     ) -> Result<Self, D::Error>;
 }
 
-/// The bytes that are decoded, if decoded values may share their memory.
+/// The input buffer for zero-copy decoding, or `None` if decoded byte strings must be copied.
 #[derive(Clone, Copy, Debug)]
 pub struct Source<'a>(Option<&'a Bytes>);
 
 impl Source<'_> {
-    /// Returns `bytes` as a part of the source if it contains them, otherwise as a copy.
+    /// Returns `bytes` as a zero-copy slice of the input buffer if they lie within it, and
+    /// otherwise as a copy.
     fn take(self, bytes: &[u8]) -> Bytes {
         match self.0 {
             Some(whole) if whole.as_ptr_range().contains(&bytes.as_ptr()) => whole.slice_ref(bytes),
@@ -101,7 +109,7 @@ impl Source<'_> {
     }
 }
 
-/// Adapter from [`Decode`] to serde.
+/// A serde [`DeserializeSeed`] that decodes a `T` through its [`Decode`] implementation.
 struct Reader<'a, T>(Source<'a>, PhantomData<T>);
 
 impl<'de, T: Decode> DeserializeSeed<'de> for Reader<'_, T> {
@@ -112,7 +120,7 @@ impl<'de, T: Decode> DeserializeSeed<'de> for Reader<'_, T> {
     }
 }
 
-/// Returns the next field of an array, or `None` at its end.
+/// Decodes the next element of an array, or returns `None` at the end of the array.
 fn next<'de, T: Decode, A: SeqAccess<'de>>(
     fields: &mut A,
     source: Source<'_>,
@@ -120,17 +128,18 @@ fn next<'de, T: Decode, A: SeqAccess<'de>>(
     fields.next_element_seed(Reader(source, PhantomData))
 }
 
-/// A type that is an array of fields.
+/// A struct or enum that is encoded as a MessagePack array of its fields.
 trait Record: Sized {
-    /// The type's name in errors.
+    /// The type's name, for error messages.
     const NAME: &'static str;
 
-    /// Reads the known fields, which are the first of the array.
+    /// Builds the value from the leading elements of the array. Any further elements are fields
+    /// from newer versions, which the caller skips.
     fn take<'de, A: SeqAccess<'de>>(fields: &mut A, source: Source<'_>) -> Result<Self, A::Error>;
 }
 
-/// Reads an array of fields and skips those after the known ones. Used with `deserialize_any`,
-/// since rmp-serde's `deserialize_seq` would accept bytes, too.
+/// A serde visitor that decodes a [`Record`] and skips unknown trailing fields. It is used with
+/// `deserialize_any`, because rmp-serde's `deserialize_seq` would also accept a byte string.
 struct Fields<'a, T>(Source<'a>, PhantomData<T>);
 
 impl<'de, T: Record> Visitor<'de> for Fields<'_, T> {
@@ -161,8 +170,8 @@ macro_rules! field {
     };
 }
 
-/// Writes an array of fields. Those after a semicolon are left out if all fields from there on have
-/// their default values.
+/// Writes an array of fields. A group of fields after a semicolon is omitted if it and all later
+/// groups have their default values.
 macro_rules! write_fields {
     ($out:ident, $($field:ident),+) => {{
         encoder::array($out, [$(stringify!($field)),+].len());
@@ -254,7 +263,7 @@ macro_rules! kinds {
     };
 }
 
-/// Defines the encoding of newtypes: their number.
+/// Defines the encoding of `u64` newtypes, which are encoded as the number that they wrap.
 macro_rules! numbers {
     ($($name:ident)+) => {
         $(impl Encode for $name {
@@ -338,7 +347,7 @@ impl Decode for Bytes {
     }
 }
 
-/// A text is encoded as its bytes in UTF-8.
+/// A string is encoded as a byte string (MessagePack `bin`) that holds its UTF-8.
 impl Encode for String {
     fn write(&self, out: &mut Vec<u8>) {
         encoder::bytes(out, self.as_bytes());

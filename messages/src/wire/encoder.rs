@@ -1,7 +1,7 @@
 //! Encoder for the few forms of MessagePack that are used. Always takes the shortest form, so that
 //! each value has exactly one encoding.
 
-/// Appends an unsigned integer.
+/// Appends an unsigned integer to `out`, in the shortest MessagePack format that holds it.
 #[inline]
 pub fn number(out: &mut Vec<u8>, number: u64) {
     match number {
@@ -13,13 +13,13 @@ pub fn number(out: &mut Vec<u8>, number: u64) {
     }
 }
 
-/// Appends a boolean.
+/// Appends a MessagePack boolean to `out`.
 #[inline]
-pub fn boolean(out: &mut Vec<u8>, yes: bool) {
-    out.push(if yes { 0xc3 } else { 0xc2 });
+pub fn boolean(out: &mut Vec<u8>, value: bool) {
+    out.push(if value { 0xc3 } else { 0xc2 });
 }
 
-/// Appends the header of an array; the caller appends the elements.
+/// Appends the header of a MessagePack array to `out`. The caller appends the elements.
 #[inline]
 pub fn array(out: &mut Vec<u8>, length: usize) {
     match length {
@@ -29,7 +29,7 @@ pub fn array(out: &mut Vec<u8>, length: usize) {
     }
 }
 
-/// Appends a byte string.
+/// Appends a byte string to `out`, in MessagePack's `bin` format.
 #[inline]
 pub fn bytes(out: &mut Vec<u8>, bytes: &[u8]) {
     match bytes.len() {
@@ -40,7 +40,7 @@ pub fn bytes(out: &mut Vec<u8>, bytes: &[u8]) {
     out.extend_from_slice(bytes);
 }
 
-/// Appends a marker and its number at once.
+/// Appends a MessagePack format marker followed by the big-endian bytes of a number, in one write.
 #[inline]
 fn marked<const N: usize>(out: &mut Vec<u8>, marker: u8, number: [u8; N]) {
     let mut bytes = [marker; 9];
@@ -48,8 +48,8 @@ fn marked<const N: usize>(out: &mut Vec<u8>, marker: u8, number: [u8; N]) {
     out.extend_from_slice(&bytes[..=N]);
 }
 
-/// Limits a length to 32 bits. One that exceeds them is far above the limits of frames and
-/// commands, so that every reader refuses it.
+/// Converts a length to `u32`, saturating on overflow. Such a length is far above the size limits
+/// of frames and commands, so every receiver rejects it anyway.
 fn longest(length: usize) -> u32 {
     u32::try_from(length).unwrap_or(u32::MAX)
 }

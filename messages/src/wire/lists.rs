@@ -1,4 +1,5 @@
-//! Encoding of lists and sets. A claimed length must not make the decoder reserve much memory.
+//! Encoding of lists and sets. The length in a list's header is untrusted, and must not make the
+//! decoder preallocate much memory.
 
 use std::collections::BTreeSet;
 use std::fmt;
@@ -9,7 +10,7 @@ use serde::de::{Deserializer, SeqAccess, Visitor};
 
 use super::{Decode, Encode, Source, encoder, next};
 
-/// Maximum number of elements for which a list reserves memory because of its claimed length.
+/// The maximum number of elements to preallocate based on the untrusted length in a list's header.
 const MAX_RESERVED: usize = 1024;
 
 impl<T: Encode> Encode for [T] {
@@ -65,7 +66,7 @@ impl<T: Decode> Decode for Vec<T> {
     }
 }
 
-/// Reads a list of any length into `L`.
+/// A serde visitor that decodes a MessagePack array of any length into the collection `L`.
 struct List<'a, L>(Source<'a>, PhantomData<L>);
 
 impl<'de, L: FromElements> Visitor<'de> for List<'_, L> {
@@ -81,9 +82,9 @@ impl<'de, L: FromElements> Visitor<'de> for List<'_, L> {
     }
 }
 
-/// A collection that is built from the elements of a list.
+/// A collection that can be decoded from the elements of a MessagePack array.
 trait FromElements: Sized {
-    /// Reads all elements.
+    /// Decodes all elements of the array into a collection.
     fn take<'de, A: SeqAccess<'de>>(elements: A, source: Source<'_>) -> Result<Self, A::Error>;
 }
 
@@ -106,8 +107,8 @@ impl<T: Decode> FromElements for Arc<[T]> {
         mut elements: A,
         source: Source<'_>,
     ) -> Result<Arc<[T]>, A::Error> {
-        // Most entries have an origin and one command: built directly, they need no `Vec` that is
-        // copied.
+        // Fast path: most batches consist of an origin and one command. Building the `Arc` directly
+        // avoids allocating and copying a temporary `Vec`.
         if elements.size_hint() == Some(2)
             && let Some(first) = next(&mut elements, source)?
             && let Some(second) = next(&mut elements, source)?

@@ -1,4 +1,9 @@
-//! The fields and kinds of all types, in the order and with the numbers of `docs/internals/wire.md`.
+//! The wire layout of every type: the order of its fields and the numbers of its variants, as
+//! specified in `docs/internals/wire.md`.
+//!
+//! The names in brackets appear in decoding errors. `= value` is the default of a field that the
+//! input may lack. Fields after a semicolon are only written if they or later fields differ from
+//! their defaults.
 
 use super::*;
 use crate::health::{Check, Condition, Depth, Digest, Health};
@@ -115,8 +120,8 @@ kinds! { NotAppended {
     3 [] (Full)
 } }
 
-// The defaults have no effect: a commit index of zero commits nothing, and a reply with round zero
-// answers no pre-vote that was asked on a hint.
+// The defaults for missing fields are harmless: a commit index of zero commits nothing, and a reply
+// with round zero matches no pre-vote that was sent early, on suspicion that the leader is gone.
 kinds! { Message {
     1 [proposed, last, round = Round(0)] (PreVote(PreVote { proposed, last, round }))
     2 [proposed, granted, round = Round(0)]
