@@ -1,5 +1,5 @@
-//! The candidate: stands for election in a new term (paper, section 5.2). Until its own vote is
-//! durable, it must never count that vote or become leader.
+//! The candidate role: starts an election in a new term and collects votes (paper, section 5.2). A
+//! candidate must not count its own vote, or become leader, until that vote is durable.
 
 use std::collections::BTreeMap;
 
@@ -11,46 +11,54 @@ use crate::{
     Decision, Follower, Leader, PreCandidate, Replica, Role, State, Time, WallTime, WriteId,
 };
 
-/// Facts that only a candidate needs.
+/// The state of a node that has started an election and is collecting votes.
 #[derive(Clone, Debug, PartialEq, Eq, Hash)]
 pub struct Candidate {
+    /// The votes received so far.
     ballot: Ballot,
+    /// Whether this node's vote for itself is durable yet.
     own_vote: OwnVote,
-    /// The leader of the term before has asked for the election.
+    /// Whether this election is part of a leadership transfer, requested by the previous leader.
     is_transfer: bool,
-    /// The highest level that the program of each voter knows.
+    /// The highest level (version of the rules for applying entries) that each voter supports, as
+    /// reported in its vote reply.
     levels: BTreeMap<NodeId, Level>,
 }
 
-/// State of a candidate's vote for itself.
+/// Whether a candidate's vote for itself has been persisted.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Hash)]
 enum OwnVote {
-    /// In a write that is not durable yet. The vote does not count, and the election timeout has
-    /// not started.
+    /// The vote is in the given disk write, which is not durable yet. The vote does not count, and
+    /// the election timer has not started.
     Writing(WriteId),
-    /// Durable and counted. The election fails at the deadline.
+    /// The vote is durable and has been counted. The election times out at `deadline`.
     Durable { deadline: Time },
 }
 
-/// An election that has timed out while votes were missing. The voters' disks may only be slow, so
-/// the votes still count when they arrive, until the node begins another term.
+/// An election that timed out while still undecided. The missing votes may only be delayed by slow
+/// disks, so they still count when they arrive, until this node moves to another term.
 #[derive(Clone, Debug, PartialEq, Eq, Hash)]
 pub(crate) struct OverdueElection {
+    /// The candidate state at the timeout, plus any votes received since.
     candidate: Candidate,
+    /// The term of the election.
     term: Term,
-    /// The end of the log for which the votes were requested.
+    /// This node's last log position when the election timed out. Late votes count only while it is
+    /// unchanged.
     last: LogPosition,
 }
 
 impl OverdueElection {
-    /// Counts a late vote, and returns the leader if the election is won now.
+    /// Counts a vote that arrived after the election timeout. Returns the new leader state if the
+    /// vote wins the election.
     pub fn on_vote(
         &mut self,
         replica: &mut Replica,
         from: NodeId,
         reply: RequestVoteReply,
     ) -> Option<Leader> {
-        // Lent entries or a snapshot may have changed the members, or fenced a voter.
+        // Entries from a peer or a snapshot may have changed the membership since, or invalidated
+        // the data directory of a voter. The votes collected so far could then be wrong.
         if (self.term, self.last) != (replica.term(), replica.log.last()) {
             return None;
         }
@@ -62,6 +70,8 @@ impl OverdueElection {
         None
     }
 
+    /// Discards the level that a disconnected peer has reported, as [`Candidate::on_peer_lost`]
+    /// does.
     pub fn on_peer_lost(&mut self, peer: NodeId) {
         self.candidate.on_peer_lost(peer);
     }
@@ -70,7 +80,8 @@ impl OverdueElection {
 impl Candidate {
     /// Starts an election. "To begin an election, a follower increments its current term and
     /// transitions to candidate state. It then votes for itself and issues RequestVote RPCs"
-    /// (paper, section 5.2). `is_transfer` says that the leader has asked for it.
+    /// (paper, section 5.2). `is_transfer` is true if the leader requested the election to transfer
+    /// its leadership.
     pub(crate) fn stand(replica: &mut Replica, is_transfer: bool) -> Candidate {
         let term = replica.term().next();
         replica.adopt_term(term);
@@ -78,13 +89,16 @@ impl Candidate {
         replica.decide(Decision::Became(Role::Candidate, term));
         let request = RequestVote { last: replica.log.last(), is_transfer };
         for peer in replica.peers() {
-            // A promise: it says that this node's vote is given away.
+            // The request implies that this node has voted for itself, so it must wait until that
+            // vote is durable.
             replica.promise(peer, Message::RequestVote(request.clone()));
         }
         let own_vote = OwnVote::Writing(replica.upcoming_write());
         Candidate { ballot: Ballot::default(), own_vote, is_transfer, levels: BTreeMap::new() }
     }
 
+    /// Returns when the election times out, or `None` while this node's own vote is not durable
+    /// yet.
     pub(crate) fn deadline(&self) -> Option<Time> {
         match self.own_vote {
             OwnVote::Writing(_) => None,
@@ -92,6 +106,8 @@ impl Candidate {
         }
     }
 
+    /// Handles a message of the current term. Becomes the leader if a vote completes a quorum, or a
+    /// follower if another node has won the election.
     pub(crate) fn on_message(self, replica: &mut Replica, from: NodeId, message: Message) -> State {
         match message {
             Message::PreVote(request) => {
@@ -113,7 +129,8 @@ impl Candidate {
                 lending::on_ask_for_entries(replica, from, after);
                 State::Candidate(self)
             }
-            // Replies to earlier pre-votes or to an earlier leadership.
+            // Replies to this node's earlier pre-vote or leadership, and messages that a candidate
+            // has no use for.
             Message::TimeoutNow
             | Message::Remind(_)
             | Message::Fenced(_)
@@ -128,6 +145,8 @@ impl Candidate {
         }
     }
 
+    /// Handles the election timeout by starting a new pre-vote. If the election is still undecided,
+    /// it is kept so that late votes can win it.
     pub(crate) fn on_timeout(self, replica: &mut Replica) -> State {
         match self.own_vote {
             OwnVote::Writing(_) => State::Candidate(self),
@@ -139,6 +158,7 @@ impl Candidate {
         }
     }
 
+    /// Keeps this timed-out election, so that votes that arrive late can still be counted.
     fn suspend(self, replica: &Replica) -> Box<OverdueElection> {
         Box::new(OverdueElection {
             candidate: self,
@@ -147,6 +167,8 @@ impl Candidate {
         })
     }
 
+    /// Handles a completed disk write. Once this node's own vote is durable, counts that vote and
+    /// starts the election timer. Becomes the leader if it then has a quorum.
     pub(crate) fn on_written(mut self, replica: &mut Replica, id: WriteId) -> State {
         if let OwnVote::Writing(write) = self.own_vote
             && write <= id
@@ -158,12 +180,13 @@ impl Candidate {
         self.count(replica)
     }
 
-    /// Forgets the level of a peer whose connection was lost, since the peer may come back with
-    /// another program.
+    /// Discards the level (version of the rules for applying entries) that a disconnected peer has
+    /// reported, because the peer may restart with a different software version.
     pub(crate) fn on_peer_lost(&mut self, peer: NodeId) {
         self.levels.remove(&peer);
     }
 
+    /// Records a voter's reply, unless it is stale, and becomes the leader if the election is won.
     fn on_request_vote_reply(
         mut self,
         replica: &mut Replica,
@@ -171,20 +194,22 @@ impl Candidate {
         reply: RequestVoteReply,
     ) -> State {
         if reply.request_term != replica.term() {
-            return State::Candidate(self); // answers an earlier election
+            return State::Candidate(self); // a reply to an earlier election
         }
         if reply.request_last > replica.log.last() {
-            return State::Candidate(self); // answers another process with this id
+            return State::Candidate(self); // a reply to another process with this node's id
         }
-        let lost_before = self.ballot.is_lost(replica);
+        let was_lost = self.ballot.is_lost(replica);
         self.ballot.record(from, reply.granted, WallTime(reply.wall));
         self.levels.insert(from, reply.level);
-        if !lost_before {
+        if !was_lost {
             self.retry_sooner_if_lost(replica);
         }
         self.count(replica)
     }
 
+    /// Shortens the election timeout if so many voters have refused that the election cannot be
+    /// won.
     fn retry_sooner_if_lost(&mut self, replica: &mut Replica) {
         if let OwnVote::Durable { deadline } = &mut self.own_vote
             && self.ballot.is_lost(replica)
@@ -193,6 +218,8 @@ impl Candidate {
         }
     }
 
+    /// Becomes the leader if a quorum has granted its vote and this node's own vote is durable.
+    /// Otherwise remains a candidate.
     fn count(self, replica: &mut Replica) -> State {
         match self.own_vote {
             OwnVote::Durable { .. } if self.ballot.is_won(replica) => {
@@ -202,6 +229,7 @@ impl Candidate {
         }
     }
 
+    /// Creates the leader state after the election is won.
     fn into_leader(self, replica: &mut Replica) -> Leader {
         let vote = replica.hard_state().voted_for;
         assert_eq!(vote, Some(replica.id), "a leader voted for itself, durably");

@@ -1,34 +1,38 @@
-//! Settings of the Raft rules. Safety depends on none of them.
+//! Timeouts and size limits of the Raft core. They affect availability and performance, but never
+//! safety.
 
 use messages::Level;
 
 use crate::Micros;
 
-/// Settings of one node.
+/// The timeouts and size limits of one Raft node.
 #[derive(Clone, Debug, PartialEq, Eq, Hash)]
 pub struct Config {
-    /// Time between two heartbeats of a leader.
+    /// Interval between a leader's heartbeats.
     pub heartbeat: Micros,
-    /// Minimum election timeout. Each timeout is drawn from `[election, 1.5 × election)`.
+    /// Minimum election timeout. Each actual timeout is chosen at random from
+    /// `[election, 1.5 × election)`.
     pub election: Micros,
     /// Maximum size of the entries in one AppendEntries, in bytes. A single larger entry is sent
     /// alone.
     pub append_bytes: usize,
     /// Maximum number of AppendEntries in flight to one follower.
     pub window_messages: usize,
-    /// Size of the entries in flight to one follower, in bytes, from which on no more are sent to
-    /// it.
+    /// Limit on the unacknowledged entries in flight to one follower, in bytes. Once it is reached,
+    /// the leader sends that follower no more entries until some are acknowledged.
     pub window_bytes: usize,
     /// Maximum size of the entries that are uncommitted or not yet durable on the leader, in bytes.
-    /// Proposals beyond it are answered with `Busy`. Members, roles and fences are exempt.
+    /// Proposals beyond it are rejected with `Busy`. Entries that change the membership or node
+    /// roles, or that fence a replaced data directory, are exempt.
     pub uncommitted_bytes: usize,
-    /// Size of the entries that stay in memory although a snapshot covers them, in bytes. They
-    /// spare followers that are a little behind a snapshot.
+    /// How many bytes of the latest entries that a snapshot covers stay in memory after compaction.
+    /// They let a follower that is slightly behind catch up without a snapshot.
     pub kept_bytes: usize,
-    /// Size of the log, in bytes, above which it keeps no entries for a slow follower.
-    /// The follower gets a snapshot instead.
+    /// Log size in bytes above which the leader stops holding back compaction for slow followers.
+    /// Those followers get a snapshot instead.
     pub pinned_bytes: usize,
-    /// Level at which the cluster's first leader begins the log.
+    /// The level (version of the rules for applying entries) with which a new cluster starts. Only
+    /// used by a leader whose log is empty.
     pub first_level: Level,
 }
 

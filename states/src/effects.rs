@@ -1,4 +1,5 @@
-//! What the rules ask of the server after a turn. The server does it in the order of the fields.
+//! The output of the Raft core: the I/O and other work that the server must do after a turn (one
+//! batch of inputs).
 
 use std::fmt;
 
@@ -6,94 +7,111 @@ use messages::{Entry, Level, LogIndex, LogPosition, Message, NodeId, SnapshotMet
 
 use crate::{Answer, Log, Micros, RequestId, WriteId};
 
-/// What a server must do after a turn.
+/// The work that the server must do after Raft has processed a batch of inputs (a *turn*), similar
+/// to `Ready` in etcd. The server executes the fields in the order of their declaration.
 ///
-/// A turn is atomic: its only write comes before all its promises, so after a crash the turn
-/// happened entirely or not at all. Therefore the messages in `sends` must be correct even if the
-/// turn is lost.
+/// A turn is atomic. It has at most one disk write, and its votes and acknowledgements (`promises`)
+/// are sent only once that write is durable. So after a crash, the turn has happened either
+/// entirely or not at all. The messages in `sends` do not wait for the write, and must therefore be
+/// correct even if the turn is lost.
 #[derive(Clone, Debug, Default, PartialEq, Eq, Hash)]
 pub struct Effects {
-    /// The state machine restored from this snapshot replaces the present one. The log now begins
-    /// after the snapshot.
+    /// If set, the server must replace its state machine with the one that it has restored from
+    /// this snapshot. The log now begins after the snapshot.
     pub install: Option<SnapshotMeta>,
-    /// Messages that can leave at once, without waiting for the write, each with the sender's term.
+    /// Messages to send immediately, without waiting for the disk write, as (recipient, sender's
+    /// term, message).
     pub sends: Vec<(NodeId, Term, Message)>,
-    /// What must become durable. `Input::Written` with its id follows.
+    /// The hard state and entries to persist. The server reports completion with `Input::Written`.
     pub write: Option<Write>,
-    /// Votes and acknowledgements. They can leave when this write and all earlier ones are durable.
+    /// Messages to send only after this turn's write and all earlier writes are durable, such as
+    /// votes and acknowledgements. Each is (recipient, sender's term, message).
     pub promises: Vec<(NodeId, Term, Message)>,
-    /// Evicted entries that other nodes need. `Input::Fetched` follows for each.
+    /// Entries to read from disk, because another node needs them and they were evicted from the
+    /// in-memory log. The server answers each request with `Input::Fetched`.
     pub fetches: Vec<Fetch>,
-    /// Followers that need the newest snapshot.
+    /// Followers to which the server must send the latest snapshot.
     pub snapshots: Vec<NodeId>,
-    /// Snapshots that this node needs: the sender, and the last position that the snapshot covers.
+    /// Incoming snapshots whose data the server should accept, as (sender, last position that the
+    /// snapshot covers).
     pub receive: Vec<(NodeId, LogPosition)>,
-    /// A complete snapshot from which to restore a second state machine. `Input::SnapshotRestored`
-    /// follows.
+    /// If set, the server must load this fully received snapshot into a new state machine, separate
+    /// from the current one, and then report `Input::SnapshotRestored`.
     pub restore: Option<SnapshotMeta>,
-    /// Answers to requests.
+    /// Results of the server's requests, such as proposals and reads, with the id of each request.
     pub answers: Vec<(RequestId, Answer)>,
-    /// If set, the log is committed up to this index and can be applied.
+    /// The new commit index, if it has advanced. The server can apply entries up to this index.
     pub commit: Option<LogIndex>,
-    /// What was decided in the turn, and why. For logs, and for tests that check which cases
-    /// occurred.
+    /// Notable events of this turn, such as role changes and refused votes. They are used for
+    /// logging, and by tests that check which cases occurred.
     pub decisions: Vec<Decision>,
 }
 
-/// Entries that are to be read from the disk: the first, and some more of its term.
+/// A request to read log entries from disk, because another node needs them and they are no longer
+/// in memory. The server reads the entry at `first`, and may add the following entries of the same
+/// term, up to `last`.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Hash)]
 pub struct Fetch {
-    /// The node that needs them.
+    /// The node to which the entries will be sent.
     pub to: NodeId,
-    /// The first entry.
+    /// The position of the first entry to read.
     pub first: LogPosition,
-    /// The last entry that may be among them.
+    /// The highest index to read. The server may stop earlier.
     pub last: LogIndex,
 }
 
 impl Fetch {
-    /// Asks for the evicted entries from `index` on.
+    /// Creates a request to read entries from disk for node `to`, starting at `index`. Panics
+    /// unless the entry at `index` has been evicted from memory.
     pub(crate) fn of(log: &Log, to: NodeId, index: LogIndex) -> Fetch {
         let piece = log.evicted().piece_from(index).expect("an evicted entry");
         Fetch { to, first: piece.first, last: piece.last }
     }
 }
 
-/// A write to the disk. It must take effect entirely or not at all.
+/// The changes to the hard state and log that the server must persist, atomically.
 #[derive(Clone, Debug, PartialEq, Eq, Hash)]
 pub struct Write {
-    /// The id that `Input::Written` repeats.
+    /// The id that the server passes back in `Input::Written` once the write is durable.
     pub id: WriteId,
-    /// Term and vote at the end of the turn.
+    /// The term, vote and other persistent state at the end of the turn.
     pub hard_state: HardState,
-    /// If set, a snapshot replaces the whole old log, and the log now begins after this position.
+    /// If set, a snapshot was installed: the entire old log is discarded, and the new log begins
+    /// after this position.
     pub reset: Option<LogPosition>,
-    /// Entries that replace everything in the log from the index of the first one on. If empty, the
-    /// log does not change.
+    /// Entries to append. They replace all stored entries from the index of the first one on. If
+    /// empty, the log does not change.
     pub entries: Vec<Entry>,
 }
 
-/// What a node must never forget, apart from its log (paper, Figure 2: persistent state).
+/// The state, apart from the log, that a node must persist across restarts (paper, Figure 2:
+/// persistent state).
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq, Hash)]
 pub struct HardState {
     /// The highest term seen. Never decreases.
     pub term: Term,
-    /// The candidate that got the vote of this node in that term.
+    /// The candidate that this node voted for in the current term, if any.
     pub voted_for: Option<NodeId>,
-    /// The node may have forgotten votes and entries that it had promised to keep, so it counts for
-    /// no quorum until a leader trusts it again.
+    /// Whether the node may have lost votes or acknowledged entries, for example because its disk
+    /// was replaced. If so, it counts towards no quorum until it has caught up and a leader
+    /// readmits it.
     pub recovering: bool,
-    /// The cluster is known not to be new, so no empty log may win an election. Only recorded while
+    /// Whether the cluster is known to have existed before, as opposed to being bootstrapped. If
+    /// so, this node helps no candidate with an empty log to win an election. Only recorded while
     /// the node is recovering or its log is empty.
     pub established: bool,
-    /// The index of the fence through which this data directory was admitted; zero if it needed none.
+    /// Distinguishes this data directory from earlier ones of the same node. It is the index of the
+    /// fence entry that invalidated the earlier directories when this one was admitted, or zero if
+    /// no fence was needed.
     pub generation: LogIndex,
-    /// The node's committed entries contradict those of a leader, so it takes part in nothing.
+    /// Whether the node has stopped participating in Raft, because its committed entries conflict
+    /// with those of a leader (split brain).
     pub halted: bool,
 }
 
 impl HardState {
-    /// The state of a node that has never run, like `default`.
+    /// The hard state of a node that has never run. Equal to `HardState::default()`, but usable in
+    /// constants.
     pub const NEW: HardState = HardState {
         term: Term(0),
         voted_for: None,
@@ -104,136 +122,161 @@ impl HardState {
     };
 }
 
-/// The role of a node.
+/// The Raft role of a node.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord, Hash)]
 pub enum Role {
-    /// Answers leaders and candidates, and starts an election when it hears no leader.
+    /// Replicates the leader's log and responds to vote requests. Starts an election if it stops
+    /// hearing from the leader.
     Follower,
-    /// Asks whether the others would vote for it.
+    /// Runs a pre-vote, to check whether it could win an election before it increments its term.
     PreCandidate,
-    /// Asks for votes.
+    /// Has started an election and is collecting votes.
     Candidate,
-    /// Replicates its log.
+    /// Accepts proposals and replicates its log to the followers.
     Leader,
 }
 
-/// A decision of the rules. Its name says the reason.
+/// A notable event in the Raft core, such as a role change or a refused vote. Events are reported
+/// in [`Effects::decisions`], for logging and tests.
 #[derive(Clone, Debug, PartialEq, Eq, Hash)]
 pub enum Decision {
-    /// This node changed its role, in this term.
+    /// This node changed to the given role, in the given term.
     Became(Role, Term),
-    /// This node adopted a higher term.
+    /// This node moved to the given higher term.
     NewTerm(Term),
-    /// This node voted for this candidate.
+    /// This node voted for the given candidate in the given term.
     VoteGranted(NodeId, Term),
-    /// This node refused a vote or pre-vote.
+    /// This node refused the given candidate's vote or pre-vote request, for the given reason.
     VoteRefused(NodeId, Refusal),
-    /// This node led and stepped down: it heard no quorum for an election timeout, or it could not
-    /// serve writes while the other voters could, and no transfer succeeded.
+    /// This node stepped down as leader. Either it did not hear from a quorum for an election
+    /// timeout, or it could not serve writes while the other voters could, and no leadership
+    /// transfer succeeded.
     LostQuorum,
-    /// This node removed its entries from this index on, because they conflict with the leader's
-    /// (paper, section 5.3).
+    /// This node truncated its log from the given position's index on, because those entries
+    /// conflict with the leader's (paper, section 5.3).
     Truncated(LogPosition),
-    /// This node has got what its log lacked from this one, which had refused its vote for that
-    /// reason.
+    /// This node has caught up with the log of the given peer, which is not a leader. The peer had
+    /// sent the missing entries, for example after refusing a pre-vote because this node's log was
+    /// behind.
     Completed(NodeId),
-    /// This node has no entry at this position, on which the leader's append builds.
+    /// This node rejected an AppendEntries from the given node, because its log has no entry at the
+    /// given position (`prevLogIndex` and `prevLogTerm` in the paper).
     Mismatched(NodeId, LogPosition),
-    /// An election ended without a winner.
+    /// This node's election or pre-vote for the given term timed out before it had won.
     ElectionFailed(Term),
-    /// This follower was silent or its connection was lost, so the leader probes again where its
-    /// log matches.
+    /// The leader is probing where the given follower's log matches its own, because the follower
+    /// stopped acknowledging entries or its connection was lost.
     Probing(NodeId),
-    /// This follower no longer has entries that it had acknowledged: its log ends here. This
-    /// happens if a disk loses synced data, or was restored from an older copy.
+    /// The leader detected that the given follower has lost entries that it had acknowledged, and
+    /// that its log ends at the given position. This happens if a disk loses synced data, or is
+    /// restored from an older copy.
     Forgot(NodeId, LogPosition),
-    /// This leader knows of a match beyond the end of this node's log. So this node has lost
-    /// entries that it had acknowledged: it is `Forgot`, as the follower sees it.
+    /// This follower detected that it has lost entries that it had acknowledged: the given leader
+    /// sent the given commit index, which is beyond the end of this node's log. The leader reports
+    /// the same condition as [`Decision::Forgot`].
     Lacks(NodeId, LogIndex),
-    /// This follower may have forgotten votes and entries. It does not count until it has
-    /// everything.
+    /// The leader stopped counting the given follower towards quorums, because the follower may
+    /// have lost votes and entries. It counts again once it has caught up.
     Distrusts(NodeId),
-    /// This follower has everything that it may have forgotten, and counts again.
+    /// The leader counts the given follower towards quorums again, because the follower has
+    /// recovered all entries that it may have lost.
     Trusts(NodeId),
-    /// This node may have forgotten votes and entries: it does not vote until a leader trusts it.
+    /// This node entered recovery, because it may have lost votes and acknowledged entries. It does
+    /// not vote until it has caught up and a leader readmits it.
     #[doc(alias = "recovering")]
     Forgetful,
-    /// This node votes again, as a leader trusts it.
+    /// This node finished recovering from data loss: a leader has readmitted it, so it votes again.
     Trusted,
-    /// This follower needs entries that the log no longer has, so it gets a snapshot.
+    /// The given follower needs entries that the leader has already compacted, so the leader sends
+    /// it a snapshot.
     NeedsSnapshot(NodeId),
-    /// This follower accepted no part of its snapshot for too long, or a newer snapshot replaced
-    /// that one. The leader probes the follower again and keeps no entries for it.
+    /// Sending a snapshot to the given follower failed: the follower accepted no chunk for too
+    /// long, or a newer snapshot replaced the one being sent. The leader probes the follower again,
+    /// and stops retaining entries for it.
     SnapshotFailed(NodeId),
-    /// The entries that this follower needs next were forgotten although it makes progress,
-    /// because the log was too long.
+    /// The leader compacted entries that the given follower needs next, although the follower was
+    /// making progress, because the log exceeded its size limit.
     Unpinned(NodeId),
-    /// This follower has everything up to this position, from a snapshot or in its log.
+    /// The given follower acknowledged a snapshot: it has everything up to the given position,
+    /// either from the snapshot or in its own log.
     Snapshotted(NodeId, LogPosition),
-    /// A snapshot up to this position replaced this node's log.
+    /// This node replaced its log with a received snapshot that ends at the given position.
     Installed(LogPosition),
-    /// This node got a hint that its leader is gone.
+    /// This follower suspects that the given leader has failed, because their connection was lost
+    /// or the leader's process restarted.
     Suspects(NodeId),
-    /// This node heard its leader again, so the hint was false.
+    /// This follower heard from the given leader again, after wrongly suspecting that it had
+    /// failed.
     HeardAgain(NodeId),
-    /// This node lets another one go first: it would stand for election only because of a hint.
+    /// This node postponed its early election to let the given node campaign first. It was about to
+    /// campaign only because it suspects that the leader has failed, not because of an election
+    /// timeout.
     MadeWay(NodeId),
-    /// The disk is full, so a leader gives way or a follower does not append.
+    /// This node's disk is full. A leader therefore gives up leadership, and a follower drops the
+    /// entries that it was sent.
     NoSpace,
-    /// This node has begun, or has ceased, to leave the lead to others because its disk is slow.
+    /// This node's disk became slow (`true`) or is no longer slow (`false`). A node with a slow
+    /// disk leaves leadership to other nodes if it can.
     SlowDisk(bool),
-    /// This node leads and raises the log's level.
+    /// The leader appended an entry that raises the cluster's level (version of the rules for
+    /// applying entries) to the given one.
     Raises(Level),
-    /// This node asks that voter to stand for election at once, and to lead in its place.
+    /// The leader is transferring leadership: it sent `TimeoutNow` to the given voter, which tells
+    /// that voter to start an election immediately.
     #[doc(alias = "leadership_transfer")]
     HandsOver(NodeId),
-    /// The chosen voter did not take the leadership over in time, so this node leads on.
+    /// A leadership transfer to the given voter timed out, so this node remains the leader.
     LeadsOn(NodeId),
-    /// This node leads, and commits nothing for this long, since an earlier leader may hold a
-    /// lease.
+    /// This newly elected leader will commit nothing for the given duration, because an earlier
+    /// leader may still hold a read lease.
     Defers(Micros),
-    /// This node leads and begins to change the voters, with the entry at this index.
+    /// The leader began a change of the voters: the entry at the given index enters joint
+    /// consensus.
     ChangesVoters(LogIndex),
-    /// This node leads and ends a change of the voters, with the entry at this index.
+    /// The leader finished a change of the voters: the entry at the given index leaves joint
+    /// consensus.
     ChangedVoters(LogIndex),
-    /// This node leads and takes a change of the voters back, with the entry at this index, because
-    /// no majority of the next voters answers.
+    /// The leader rolled back a change of the voters with the entry at the given index, because no
+    /// majority of the new voters is responding.
     TakesChangeBack(LogIndex),
-    /// This follower's program does not know the log's level, so the follower gets only heartbeats.
+    /// The given follower's software is too old for the cluster's level (version of the rules for
+    /// applying entries), so the leader sends it only heartbeats.
     Outdated(NodeId),
-    /// A reply or a part of a snapshot was ignored, because its sender is no voter or claims to be
-    /// this node.
+    /// This node ignored a reply, because the given sender is not a member of the cluster.
     StrangerIgnored(NodeId),
-    /// A message was ignored that no correct node sends.
+    /// This node ignored a message from the given node, because no correct node sends such a
+    /// message. The string describes the protocol violation.
     Impossible(NodeId, &'static str),
 }
 
 /// Reason why a vote or pre-vote was refused.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Hash)]
 pub enum Refusal {
-    /// This node hears a leader (thesis, section 4.2.3).
+    /// This node has recently heard from a leader, or is itself an active leader (thesis, section
+    /// 4.2.3).
     HearsLeader,
     /// The request belongs to an older term.
     OldTerm,
-    /// This node voted for another candidate in this term. A pre-vote is only refused while that
-    /// vote is being written.
+    /// This node has already voted for another candidate in this term. A pre-vote is refused for
+    /// this reason only while that vote is still being written to disk.
     VotedForOther,
     /// The candidate's log is less up-to-date than this node's (paper, section 5.4.1).
     LogBehind,
-    /// This node may have forgotten a vote, or entries that the candidate lacks.
+    /// This node may have lost data, so it cannot vote safely: it may have voted already, or
+    /// acknowledged entries that the candidate lacks.
     #[doc(alias = "recovering")]
     Forgetful,
 }
 
 impl Decision {
-    /// The reason in [`Decision::Impossible`] if the sender's log lacks entries that are committed
-    /// here.
+    /// The description in [`Decision::Impossible`] for a split brain: the sender's log conflicts
+    /// with entries that this node knows to be committed.
     #[doc(alias = "split_brain")]
     pub const TWO_PASTS: &'static str = "committed entries are never replaced";
 }
 
 impl Role {
-    /// The role's name, as logs, scripts and clients see it.
+    /// Returns the role's lowercase name, as shown in logs, test scripts and replies to clients.
     pub fn name(self) -> &'static str {
         match self {
             Role::Follower => "follower",
@@ -251,7 +294,7 @@ impl fmt::Display for Role {
 }
 
 impl Effects {
-    /// Returns whether there is nothing to do.
+    /// Returns whether the server has nothing to do.
     pub fn is_empty(&self) -> bool {
         *self == Effects::default()
     }

@@ -1,5 +1,6 @@
-//! The follower: answers leaders and candidates, and starts an election when it hears no leader
-//! (paper, section 5.2). Must never start anything else by itself.
+//! The follower role: responds to leaders and candidates, and starts an election when it stops
+//! hearing from a leader (paper, section 5.2). Apart from that, a follower is passive and must
+//! never initiate anything.
 
 use messages::{
     AppendEntries, AppendEntriesReply, AppendOutcome, Entry, Heartbeat, Level, LogIndex,
@@ -9,25 +10,30 @@ use messages::{
 use crate::extensions::fast_election::Hints;
 use crate::{Candidate, Decision, PreCandidate, Replica, Role, State, Time, extensions, voting};
 
-/// Facts that only a follower needs.
+/// The state of a node in the follower role: its current leader and its election timer.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Hash)]
 pub struct Follower {
+    /// The leader of the current term and when it was last heard from, or `None` if no leader is
+    /// known.
     leader: Option<Heard>,
-    /// Time when the follower starts an election if it hears no leader; `None` on most nodes that
-    /// may not stand.
+    /// When the election timer expires. `None` if no timer is running, as on most nodes that are
+    /// not eligible to campaign.
     pub(crate) deadline: Option<Time>,
+    /// Tracks whether a lost connection suggests that the leader has failed, which triggers an
+    /// early election.
     pub(crate) hints: Hints,
 }
 
-/// The leader of the present term, and when it was heard last.
+/// A follower's most recent contact with the leader of the current term.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Hash)]
 struct Heard {
     leader: NodeId,
+    /// When the follower last received a heartbeat, entries or a snapshot chunk from the leader.
     at: Time,
 }
 
 impl Follower {
-    /// Creates a follower that knows no leader.
+    /// Creates a follower with no known leader, and starts its election timer if it needs one.
     pub(crate) fn new(replica: &mut Replica) -> Follower {
         replica.decide(Decision::Became(Role::Follower, replica.term()));
         let mut follower = Follower { leader: None, deadline: None, hints: Hints::default() };
@@ -35,29 +41,32 @@ impl Follower {
         follower
     }
 
-    /// Turns this follower into one of a new term, whose leader it does not know yet. A new term
-    /// does not prove that there is a leader, so the follower keeps its deadline, but not one that
-    /// a hint about the old leader has set.
+    /// Forgets the current leader, usually because a new term has begun. The election timer is not
+    /// reset, since a new term does not prove that there is a leader. A deadline that was shortened
+    /// on suspicion of the old leader's failure reverts to the regular one.
     pub(crate) fn into_leaderless(self) -> Follower {
         let hints = self.hints.in_new_term();
         Follower { leader: None, hints, ..self.with_usual_deadline() }
     }
 
+    /// Returns when the election timer expires, or `None` if it is not running.
     pub(crate) fn deadline(&self) -> Option<Time> {
         self.deadline
     }
 
+    /// Returns the leader of the current term, if known.
     pub(crate) fn leader(&self) -> Option<NodeId> {
         self.leader.map(|heard| heard.leader)
     }
 
-    /// Returns whether a leader was heard within the minimum election timeout, and no hint since
-    /// then says that it is gone.
+    /// Returns whether this follower has heard from the leader within the minimum election timeout,
+    /// and has not begun to suspect a failure since then because of a lost connection.
     pub(crate) fn hears_leader(&self, replica: &Replica) -> bool {
         !self.hints.suspects_leader()
             && self.leader.is_some_and(|heard| replica.now < heard.at + replica.config.election)
     }
 
+    /// Handles a message of the current term, and returns the next state.
     pub(crate) fn on_message(
         mut self,
         replica: &mut Replica,
@@ -84,7 +93,7 @@ impl Follower {
             Message::Trust(trust) => self.on_trust(replica, from, trust),
             Message::AskForEntries(after) => self.on_ask_for_entries(replica, from, after),
             Message::LentEntries(lent) => return self.on_lent_entries(replica, from, lent),
-            // Answers to a candidacy or leadership that this node has left.
+            // Late replies to requests that this node sent as a candidate or leader.
             Message::PreVoteReply(_)
             | Message::RequestVoteReply(_)
             | Message::AppendEntriesReply(_)
@@ -96,6 +105,8 @@ impl Follower {
         State::Follower(self)
     }
 
+    /// Handles the expiry of the election timer by starting a pre-vote, if this node is eligible to
+    /// campaign.
     pub(crate) fn on_timeout(self, replica: &mut Replica) -> State {
         if self.stands_on_hint(replica.now) && replica.may_stand_early() {
             return PreCandidate::probe_on_hint(self, replica);
@@ -103,6 +114,7 @@ impl Follower {
         PreCandidate::probe(replica)
     }
 
+    /// Answers a RequestVote, and resets the election timer if the vote is granted.
     fn on_request_vote(&mut self, replica: &mut Replica, from: NodeId, request: RequestVote) {
         // "If election timeout elapses without receiving AppendEntries RPC from current leader or
         // granting vote to candidate: convert to candidate" (paper, Figure 2, followers).
@@ -111,6 +123,9 @@ impl Follower {
         }
     }
 
+    /// Handles AppendEntries (paper, Figure 2): updates the log and the commit index, and queues a
+    /// reply to be sent once the entries are durable. Sends no reply if the request is invalid or
+    /// the disk is full.
     pub(crate) fn on_append_entries(
         &mut self,
         replica: &mut Replica,
@@ -123,8 +138,8 @@ impl Follower {
         let Some(outcome) = splice(replica, from, &mut request) else { return };
         if let AppendOutcome::Matched(matched) = outcome {
             replica.matched = replica.matched.max(matched);
-            // Step 5: "set commitIndex = min(leaderCommit, index of last new entry)", so only what
-            // this message proved to match.
+            // Step 5: "set commitIndex = min(leaderCommit, index of last new entry)". Entries
+            // beyond those that this request has verified may still differ from the leader's.
             replica.commit(request.commit.min(matched));
             replica.note_caught_up(request.commit);
         }
@@ -132,6 +147,8 @@ impl Follower {
         replica.promise(from, Message::AppendEntriesReply(reply));
     }
 
+    /// Handles a heartbeat: resets the election timer, advances the commit index, and replies
+    /// without waiting for the disk.
     pub(crate) fn on_heartbeat(
         &mut self,
         replica: &mut Replica,
@@ -141,8 +158,8 @@ impl Follower {
         if !self.note_leader(replica, from) {
             return;
         }
-        // Our own leaders tell no more than they know to match here; others may tell all that is
-        // committed.
+        // This implementation's leaders cap the commit index at the follower's match index, but
+        // other implementations may send their full commit index. So cap it here too.
         let leader_commit = heartbeat.commit;
         replica.commit(leader_commit.min(replica.matched));
         let reply = extensions::on_heartbeat(replica, heartbeat);
@@ -152,8 +169,10 @@ impl Follower {
         }
     }
 
-    /// Handles a part of a snapshot from the leader. Asks for the data, has the complete snapshot
-    /// restored, or promises that this node already has what the snapshot covers.
+    /// Handles a snapshot chunk from the leader. If this node already has all entries that the
+    /// snapshot covers, it acknowledges the snapshot without downloading it. Otherwise it tells the
+    /// server to receive the data or, if the snapshot is `complete`, to load it into a new state
+    /// machine.
     pub(crate) fn on_snapshot_part(
         &mut self,
         replica: &mut Replica,
@@ -170,7 +189,7 @@ impl Follower {
             return;
         }
         if replica.holds_up_to(meta.position) {
-            // The leader has applied what its snapshot covers, so that is committed.
+            // The leader has applied the entries that its snapshot covers, so they are committed.
             replica.matched = replica.matched.max(meta.position.index);
             replica.commit(meta.position.index);
             self.promise_snapshotted(replica, &meta);
@@ -181,13 +200,15 @@ impl Follower {
         }
     }
 
+    /// Installs a snapshot that the server has loaded, unless the log has caught up in the
+    /// meantime, and acknowledges it to the leader.
     pub(crate) fn on_snapshot_restored(&mut self, replica: &mut Replica, meta: SnapshotMeta) {
         replica.on_restored(meta.clone());
         self.promise_snapshotted(replica, &meta);
     }
 
-    /// Promises the leader, if one is known, that this node has everything that the snapshot
-    /// covers.
+    /// Acknowledges to the leader, if one is known, that this node has everything that the snapshot
+    /// covers. The reply is sent once pending writes are durable.
     fn promise_snapshotted(&self, replica: &mut Replica, meta: &SnapshotMeta) {
         if let Some(leader) = self.leader() {
             let reply = SnapshotReply { position: meta.position };
@@ -195,8 +216,9 @@ impl Follower {
         }
     }
 
-    /// Records that the leader of this term was heard. Returns false if another node already leads
-    /// the term.
+    /// Records contact with `from` as the leader of the current term, and resets the election
+    /// timer. Returns false if a different node is already known to lead this term, in which case
+    /// the message must be ignored.
     fn note_leader(&mut self, replica: &mut Replica, from: NodeId) -> bool {
         if self.leader().is_some_and(|leader| leader != from) {
             replica.decide(Decision::Impossible(from, "two leaders in one term"));
@@ -208,23 +230,28 @@ impl Follower {
         true
     }
 
-    /// Starts the election timeout of a node that was not allowed to stand so far.
+    /// Starts the election timer if it is not running but should be, for example because this node
+    /// has just become a voter.
     pub(crate) fn ensure_deadline(&mut self, replica: &mut Replica) {
         if self.deadline.is_none() {
             self.put_off_election(replica);
         }
     }
 
+    /// Resets the election timer to a new random timeout, or stops it if this node needs none.
     pub(crate) fn put_off_election(&mut self, replica: &mut Replica) {
-        let times_out = extensions::has_election_timer(replica, self.leader.is_some());
-        self.deadline = times_out.then(|| replica.election_deadline());
+        let has_timer = extensions::has_election_timer(replica, self.leader.is_some());
+        self.deadline = has_timer.then(|| replica.election_deadline());
     }
 }
 
-/// Makes the log equal to the leader's up to the request's last entry, and takes the appended
-/// entries out of the request. These are steps 2 to 4 of the receiver of AppendEntries (paper,
-/// Figure 2); step 1 is `answer_older_term` in `terms`. Returns `None` for a request that no
-/// correct leader sends, and for one that does not fit on the disk.
+/// Merges the entries of an AppendEntries request into the log: checks that the previous entry
+/// matches, truncates conflicting entries, and appends the new ones, which are moved out of
+/// `request`. These are steps 2 to 4 of the AppendEntries receiver (paper, Figure 2); step 1 is
+/// `answer_older_term` in `terms`.
+///
+/// Returns the outcome to report to the sender, or `None` if the request must be dropped because it
+/// violates the protocol or the disk has no space for it.
 pub(crate) fn splice(
     replica: &mut Replica,
     from: NodeId,
@@ -251,23 +278,24 @@ pub(crate) fn splice(
             try_at: replica.log.last_not_above(request.previous),
         });
     }
-    let held = request.entries.iter().take_while(|entry| replica.log.holds(entry.position)).count();
-    let new = &request.entries[held..];
+    let existing =
+        request.entries.iter().take_while(|entry| replica.log.holds(entry.position)).count();
+    let new = &request.entries[existing..];
     if !new.iter().all(|entry| replica.has_room_for(&entry.payload)) {
-        replica.decide(Decision::NoSpace); // as if it had been lost on the way
+        replica.decide(Decision::NoSpace); // drop the request, as if the network had lost it
         return None;
     }
     if let Some(first) = new.first() {
         let last = replica.log.last().index;
-        let before = replica.log.time_at(LogIndex(first.position.index.0 - 1));
-        if before.is_some_and(|time| first.time < time) {
+        let previous_time = replica.log.time_at(LogIndex(first.position.index.0 - 1));
+        if previous_time.is_some_and(|time| first.time < time) {
             replica.decide(Decision::Impossible(from, "log time decreases along the entries"));
             return None;
         }
         if first.position.index <= last {
             // Step 3: "If an existing entry conflicts with a new one (same index but different
-            // terms), delete the existing entry and all that follow it". Never because a message is
-            // merely shorter than the log.
+            // terms), delete the existing entry and all that follow it". Only a conflict truncates
+            // the log, never a request that merely ends before the log does.
             if first.position.index <= replica.commit_index {
                 replica.decide(Decision::Impossible(from, Decision::TWO_PASTS));
                 return None;
@@ -276,14 +304,15 @@ pub(crate) fn splice(
             replica.log.truncate(first.position.index);
         }
         // Step 4: "Append any new entries not already in the log".
-        request.entries.drain(held..).for_each(|entry| replica.log.append(entry));
+        request.entries.drain(existing..).for_each(|entry| replica.log.append(entry));
         replica.on_fence(replica.log.fence(replica.id));
     }
     Some(AppendOutcome::Matched(matched))
 }
 
-/// Removes the entries that a snapshot of this node covers from the request. They are committed, so
-/// the leader has the same ones (paper, section 5.4).
+/// Removes the entries up to `base`, which this node has already compacted, from the front of the
+/// request. They are committed, so the leader's entries are the same (paper, section 5.4). Fails if
+/// the request has a different term at `base`.
 fn skip_covered(base: LogPosition, request: &mut AppendEntries) -> Result<(), &'static str> {
     let Some(covered) = base.index.0.checked_sub(request.previous.index.0) else { return Ok(()) };
     let covered = usize::try_from(covered).unwrap_or(usize::MAX).min(request.entries.len());
@@ -296,8 +325,10 @@ fn skip_covered(base: LogPosition, request: &mut AppendEntries) -> Result<(), &'
     Ok(())
 }
 
-/// Checks what holds for every request of a correct leader: entries follow `previous` without a
-/// gap, terms and log times never decrease, and no term is above the leader's.
+/// Validates an AppendEntries request: its entries must follow `previous` without a gap, their
+/// terms and timestamps must never decrease, no term may exceed the leader's, and no entry may
+/// raise the cluster's level beyond what this software supports. Returns a description of the first
+/// violation.
 fn check(replica: &Replica, request: &AppendEntries) -> Result<(), &'static str> {
     let mut last = request.previous;
     let mut time = LogTime(0);

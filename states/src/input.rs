@@ -1,4 +1,4 @@
-//! The inputs of the rules, and their answers to requests.
+//! The inputs that the server passes to the Raft core, and the results of those that are requests.
 
 use std::sync::Arc;
 
@@ -8,151 +8,183 @@ use messages::{
 
 use crate::Fetch;
 
-/// Identifies a request of the server that holds the state. Never reused within an incarnation.
+/// Identifies a request to the Raft core, such as a proposal or read, so that the server can match
+/// it with its [`Answer`]. The server chooses the id, and never reuses one until the node restarts.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq, PartialOrd, Ord, Hash)]
 pub struct RequestId(pub u64);
 
-/// Identifies a write to the disk. Rises by one with each write of an incarnation.
+/// The sequence number of a disk write. It increases by one with each write, and starts over when
+/// the node restarts.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq, PartialOrd, Ord, Hash)]
 pub struct WriteId(pub u64);
 
-/// Space that the disk has for the log. Space is claimed before it is used, so that only claiming
-/// can find the disk full, never writing.
+/// How much disk space is left for the log. Space is preallocated, so a full disk is detected when
+/// allocating, never in the middle of a write.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq, PartialOrd, Ord, Hash)]
 pub enum Space {
-    /// There is enough space.
+    /// There is enough disk space for all writes.
     #[default]
     Enough,
-    /// No more space can be claimed. The rest is reserved for votes and for entries without
-    /// commands.
+    /// No more disk space can be allocated. The remaining reserve is used only for votes and for
+    /// entries without client commands.
     Full,
-    /// Only a little of the reserve is left, for votes alone.
+    /// The disk is full and even the reserve is nearly used up. Votes can still be persisted, but
+    /// no entries.
     Exhausted,
 }
 
-/// An event that the rules handle.
+/// An event or request that the server passes to [`Raft::step`](crate::Raft::step).
 #[derive(Clone, Debug, PartialEq, Eq, Hash)]
 pub enum Input {
-    /// A message of another node has arrived.
+    /// A Raft message has arrived from another node.
     Message {
         /// The sender.
         from: NodeId,
-        /// The sender's term when it made the message.
+        /// The sender's term when it created the message.
         term: Term,
         /// The message.
         message: Message,
     },
-    /// The state's deadline has passed.
+    /// The deadline returned by [`State::deadline`](crate::State::deadline) has passed.
     Timeout,
-    /// This write and all earlier ones are durable.
+    /// The disk write with this id, and all earlier writes, are durable.
     Written(WriteId),
-    /// The space for the log has changed.
+    /// The disk space available for the log has changed to the given state.
     Space(Space),
-    /// This node's disk has begun, or has ceased, to lag behind those of a majority.
+    /// This node's disk has become slower than those of a majority (`true`), or no longer is
+    /// (`false`).
     SlowDisk(bool),
-    /// Another node remembers this one.
+    /// A peer has reported, in the connection handshake, what it remembers about this node. This
+    /// lets the node detect that it has lost data, for example because its disk was restored from
+    /// an older copy.
     Recognized {
-        /// The other node.
+        /// The peer that sent the report.
         by: NodeId,
-        /// Whether `by` knows of a later start than this node's disk, which holds an older copy.
+        /// Whether the peer knows of a later incarnation (start) of this node than the disk
+        /// records. If so, the disk holds an outdated copy.
         is_older: bool,
-        /// This node's log reached at least up to here, and all of that was committed.
+        /// A committed position that this node's log is known to have reached. If the log lacks it,
+        /// the node has lost data.
         kept: LogPosition,
     },
-    /// Another node holds committed entries, so the cluster is not new.
+    /// Another node is known to hold committed entries, so the cluster already exists and is not
+    /// being bootstrapped.
     Established,
-    /// The connection to this peer was lost, or its process was restarted. All its earlier messages
-    /// have been passed in. This is only a hint: the peer may still be running.
+    /// The connection to the given peer was lost, or the peer's process restarted. All messages
+    /// received from it before that have already been passed in. This is only a hint of a failure:
+    /// the peer may still be running.
     PeerLost(NodeId),
-    /// Append these commands as one entry.
+    /// Requests that client commands be appended to the log, as a single entry.
     Propose {
-        /// The id that the answer will have.
+        /// The id with which the result is reported in `Effects::answers`.
         id: RequestId,
-        /// If set, append only if this node leads in exactly this term.
+        /// If set, the entry is appended only if this node is the leader in exactly this term.
         leader_term: Option<Term>,
-        /// The commands.
+        /// The client commands to append.
         items: Vec<Item>,
     },
-    /// Append an entry without commands, so that log time advances. Answered like a proposal, with
-    /// this id.
+    /// Requests an entry without commands, which advances the replicated clock (log time). The
+    /// result is reported as for a proposal.
     NoOp(RequestId),
-    /// Raise the log's level, if every member's program knows the new one. Answered like a
-    /// proposal, with this id.
+    /// Requests that the cluster's level (version of the rules for applying entries) be raised to
+    /// the given one. Refused unless every member's software supports it. The result is reported as
+    /// for a proposal.
     Raise(RequestId, Level),
-    /// Find an index at which a linearizable read may run.
+    /// Requests the index that must be applied before a linearizable read can run (ReadIndex;
+    /// thesis, section 6.4).
     Read(RequestId),
-    /// The same for reads that had arrived at this other node when it was in this term, had this
-    /// generation, and was not recovering.
+    /// Requests a read index on behalf of a follower. The fields are the request id, the follower,
+    /// and the follower's term and data directory generation after its reads had arrived. The
+    /// follower must not have been recovering from data loss at that time.
+    ///
+    /// The request itself confirms that the follower was still in that term. If leader and follower
+    /// form a quorum, the leader can answer without a round of heartbeats. Otherwise this is
+    /// handled like [`Input::Read`].
     ReadFor(RequestId, NodeId, Term, LogIndex),
-    /// Let this voter lead, or the one that is best prepared.
+    /// Requests a leadership transfer to the given voter, or to the best-suited voter if `None`.
     Transfer(RequestId, Option<NodeId>),
-    /// Change the members to these. The version must be that of the present members, which the
-    /// caller has edited; `next_voters` must be empty. Answered like a proposal, with this id.
+    /// Requests a change to the given membership. Its `version` must equal that of the current
+    /// membership, which guards against concurrent changes, and its `next_voters` must be empty.
+    /// The result is reported as for a proposal.
     Change(RequestId, Arc<Membership>),
-    /// A snapshot of this node is complete on its disk, and will be loaded at the next start.
+    /// A snapshot of this node's own state machine is completely stored on disk, and will be loaded
+    /// at the next start.
     SnapshotTaken(SnapshotMeta),
-    /// A part of a snapshot has arrived from a leader (paper, Figure 13).
+    /// A snapshot chunk has arrived from a leader (InstallSnapshot; paper, Figure 13).
     SnapshotPart {
         /// The sender.
         from: NodeId,
-        /// The sender's term when it sent the part.
+        /// The sender's term when it sent the chunk.
         term: Term,
-        /// The snapshot.
+        /// Metadata of the snapshot that the chunk belongs to.
         meta: SnapshotMeta,
         /// Whether the whole snapshot is on this node's disk and was verified.
         complete: bool,
     },
-    /// A received snapshot is on the disk, and a second state machine was restored from it.
+    /// A received snapshot is on disk and has been loaded into a new state machine, as
+    /// `Effects::restore` requested. That state machine is not in use yet.
     SnapshotRestored(SnapshotMeta),
-    /// Sending a snapshot to this follower failed: it accepted no part for too long, or a newer
-    /// snapshot has replaced the one being sent.
+    /// Sending a snapshot to the given follower failed: the follower accepted no chunk for too
+    /// long, or a newer snapshot replaced the one being sent.
     SnapshotFailed(NodeId),
-    /// A follower has stored a part of the snapshot that it is sent.
+    /// A follower has acknowledged a chunk of the snapshot that this leader is sending to it.
     SnapshotAccepted {
-        /// The follower.
+        /// The follower that is receiving the snapshot.
         by: NodeId,
         /// The last position that the snapshot covers.
         position: LogPosition,
-        /// The number of bytes that the follower has of the snapshot.
+        /// How many bytes of the snapshot the follower has received so far.
         bytes: u64,
     },
-    /// Entries were read from the disk; none if they could not be.
+    /// The entries requested in `Effects::fetches` have been read from disk. The list is empty if
+    /// they could not be read.
     Fetched(Fetch, Vec<Entry>),
 }
 
-/// Answer of the rules to a request; each request gets one. After `Appended` and `ReadAt`, the
-/// request is finished when the log is applied.
+/// The result of a request to the Raft core, such as a proposal or read. Each request gets exactly
+/// one. After `Appended` or `ReadAt`, the server must still wait until the log is applied up to the
+/// given index.
 #[derive(Clone, Debug, PartialEq, Eq, Hash)]
 pub enum Answer {
-    /// The request's entry is at this position in this leader's log. Another entry may still
-    /// replace it, which is known once an entry is applied at this index.
+    /// The entry was appended to the leader's log at the given position, but is not committed yet.
+    /// A later leader may still overwrite it. The outcome is known once an entry is applied at that
+    /// index.
     Appended(LogPosition),
-    /// The read can run once the log is applied up to this index.
+    /// The read can run once the log is applied up to the given index.
     ReadAt(LogIndex),
-    /// Not appended, and never will be: this node does not lead, or not in the requested term.
+    /// The request was rejected and will never take effect, because this node is not the leader, or
+    /// not in the requested term.
     NotLeader,
-    /// Not appended, and never will be: too many bytes wait to be committed or written.
+    /// The proposal was rejected and will never take effect, because too many bytes are waiting to
+    /// be committed or persisted.
     Busy,
-    /// Not appended, and never will be: this node's disk is full, or those of so many others that
-    /// no quorum could append the entry.
+    /// The proposal was rejected and will never take effect, because this node's disk is full, or
+    /// so many other disks are that no quorum could store the entry.
     Full,
-    /// Refused: this member was not heard lately, or not since its last start.
+    /// The request was rejected because the leader cannot tell which software version the given
+    /// member runs: it has not heard from that member recently, or not since the member restarted.
     Unheard(NodeId),
-    /// Refused: this member's program knows no level above this one.
+    /// The request was rejected because it needs a higher level (version of the rules for applying
+    /// entries) than the given one. That is the highest level that the given member supports or, if
+    /// the member is the leader itself, the cluster's current level.
     Outdated(NodeId, Level),
-    /// This node transfers its leadership to that one. It may fail within an election timeout.
+    /// A leadership transfer to the given node is in progress. It may still fail, within an
+    /// election timeout.
     Transferring(NodeId),
-    /// Leadership is not transferred: there is no voter that could lead, or not this one.
+    /// The leadership transfer was rejected, because the requested node cannot lead or, if none was
+    /// requested, no other voter can.
     NoSuccessor,
-    /// The members are not changed: another change is under way, or this leader is so new that it
-    /// does not know yet whether one is.
+    /// The membership change was rejected because another one is in progress, or because the leader
+    /// was elected too recently to know whether one is.
     Changing,
-    /// The members are not changed, because the present ones have this version.
+    /// The membership change was rejected because it was not based on the current membership, whose
+    /// version is given.
     OtherVersion(u64),
-    /// The members are not changed: no majority of the next voters has the log and answers. This
-    /// one does not.
+    /// The membership change was rejected because no majority of the new voters is both caught up
+    /// and responding. The given node is one that is not.
     Lags(NodeId),
-    /// The members cannot be changed to these: they have no voter, are in the middle of a change,
-    /// have too long a lease, or too many witnesses for their data nodes.
+    /// The membership change was rejected because the requested membership is invalid: it has no
+    /// voter, is a joint configuration, has too long a read lease, or has too many witnesses
+    /// (voters without a state machine) for its data nodes.
     InvalidMembers,
 }

@@ -1,5 +1,6 @@
-//! The pre-candidate: asks whether the others would vote for it, before it disturbs them with a new
-//! term (thesis, section 9.6). Must never raise its term, nor vote for itself.
+//! The pre-candidate role: checks whether a quorum would vote for this node, before it disrupts the
+//! cluster with a new term (PreVote; thesis, section 9.6). A pre-vote must never increment the term
+//! or cast a real vote.
 
 use messages::{Message, NodeId, PreVote, PreVoteReply, RequestVote, RequestVoteReply, Round};
 
@@ -9,21 +10,23 @@ use crate::extensions::lending;
 use crate::voting::{self, Ballot};
 use crate::{Candidate, Decision, Follower, Replica, Role, State, Time};
 
-/// Facts that only a pre-candidate needs.
+/// The state of a node that is running a pre-vote, to check whether it could win an election.
 #[derive(Clone, Debug, PartialEq, Eq, Hash)]
 pub struct PreCandidate {
+    /// The pre-votes received so far.
     ballot: Ballot,
+    /// When the current round of pre-votes times out.
     deadline: Time,
-    /// Set if this node asks because of a hint that its leader is gone; `None` if it asks after an
-    /// election timeout.
+    /// Set if the pre-vote was started early, because a lost connection suggested that the leader
+    /// has failed. `None` for a regular pre-vote.
     hinted: Option<Hinted>,
-    /// This node's election in the present term, if late votes can still win it.
+    /// This node's timed-out election in the current term, if late votes can still win it.
     overdue: Option<Box<OverdueElection>>,
 }
 
 impl PreCandidate {
-    /// Sends pre-votes to all voters after an election timeout. A node that may not stand becomes a
-    /// follower.
+    /// Starts a regular pre-vote, as after an election timeout, by sending PreVote requests to all
+    /// other voters. A node that is not eligible to campaign becomes a follower instead.
     pub(crate) fn probe(replica: &mut Replica) -> State {
         if !replica.may_stand() {
             return State::Follower(Follower::new(replica));
@@ -33,7 +36,8 @@ impl PreCandidate {
         PreCandidate::ask(replica, replica.usual_round(), deadline, None)
     }
 
-    /// Like [`probe`](Self::probe), for a node whose last election may still be won.
+    /// Starts another pre-vote after an election or pre-vote has timed out. `overdue` is the
+    /// timed-out election, if late votes can still win it.
     pub(crate) fn probe_again(
         replica: &mut Replica,
         overdue: Option<Box<OverdueElection>>,
@@ -45,7 +49,9 @@ impl PreCandidate {
         state
     }
 
-    /// Sends pre-votes and counts this node's own answer.
+    /// Sends a round of PreVote requests and grants this node's own pre-vote. Returns a
+    /// pre-candidate, or a candidate if this node is a quorum by itself and can start the election
+    /// at once.
     pub(crate) fn ask(
         replica: &mut Replica,
         round: Round,
@@ -54,14 +60,17 @@ impl PreCandidate {
     ) -> State {
         send_pre_votes(replica, round);
         let mut ballot = Ballot::default();
-        ballot.record(replica.id, true, replica.wall); // no promise, so it needs no disk
+        ballot.record(replica.id, true, replica.wall); // a pre-vote is not persisted
         PreCandidate { ballot, deadline, hinted, overdue: None }.count(replica)
     }
 
+    /// Returns when the current round of pre-votes times out.
     pub(crate) fn deadline(&self) -> Time {
         self.deadline
     }
 
+    /// Handles a message of the current term. Starts an election if a quorum has granted the
+    /// pre-vote, or becomes a follower on hearing from a leader or voting for another candidate.
     pub(crate) fn on_message(self, replica: &mut Replica, from: NodeId, message: Message) -> State {
         match message {
             Message::RequestVoteReply(reply) => self.on_late_vote(replica, from, reply),
@@ -78,14 +87,17 @@ impl PreCandidate {
             Message::LentEntries(lent) => {
                 let term = replica.term();
                 let is_complete = lending::accept_lent_entries(replica, from, lent);
-                // A hint is about the leader of one term.
+                // Restart the pre-vote if the log has caught up with the peer's. Also restart an
+                // early pre-vote if the term has changed, since the suspicion concerned the old
+                // term's leader.
                 if is_complete || (self.hinted.is_some() && replica.term() > term) {
                     return PreCandidate::probe(replica);
                 }
                 State::PreCandidate(self)
             }
-            // Replies to an earlier candidacy or leadership. A leader that transfers leadership
-            // asks again.
+            // Replies to this node's earlier election or leadership, and messages for followers.
+            // Dropping `TimeoutNow` is harmless, because a leader that is transferring leadership
+            // resends it.
             Message::TimeoutNow
             | Message::Remind(_)
             | Message::Fenced(_)
@@ -98,6 +110,9 @@ impl PreCandidate {
         }
     }
 
+    /// Handles the timeout of a pre-vote round. A regular pre-vote starts over. An early one,
+    /// started on a suspected leader failure, is retried a few times before this node becomes a
+    /// follower again.
     pub(crate) fn on_timeout(mut self, replica: &mut Replica) -> State {
         let Some(hinted) = &mut self.hinted else {
             replica.decide(Decision::ElectionFailed(replica.term().next()));
@@ -109,12 +124,15 @@ impl PreCandidate {
         }
     }
 
+    /// Passes a lost connection on to the timed-out election, if there is one.
     pub(crate) fn on_peer_lost(&mut self, peer: NodeId) {
         if let Some(election) = &mut self.overdue {
             election.on_peer_lost(peer);
         }
     }
 
+    /// Counts a real vote for this node's timed-out election, and becomes the leader if it
+    /// completes a quorum.
     fn on_late_vote(
         mut self,
         replica: &mut Replica,
@@ -125,8 +143,9 @@ impl PreCandidate {
         leader.map_or(State::PreCandidate(self), State::Leader)
     }
 
-    /// Turns this node back into a follower. If it asked because of a hint, the follower keeps what
-    /// it knew before.
+    /// Abandons the pre-vote and becomes a follower. If the pre-vote was started early, on a
+    /// suspected leader failure, the previous follower state is restored, with its leader and
+    /// regular election deadline.
     pub(crate) fn into_follower(self, replica: &mut Replica) -> Follower {
         match self.hinted {
             Some(hinted) => hinted.into_follower(replica),
@@ -134,19 +153,21 @@ impl PreCandidate {
         }
     }
 
+    /// Answers a competing node's pre-vote request. If this node started its own pre-vote early, on
+    /// a suspected leader failure, it may become a follower to let the other node campaign first.
     fn on_pre_vote(mut self, replica: &mut Replica, from: NodeId, request: PreVote) -> State {
-        let yielded = match &mut self.hinted {
+        let follower = match &mut self.hinted {
             Some(hinted) => hinted.on_pre_vote(replica, from, request),
             None => {
                 voting::answer_pre_vote(replica, from, request);
                 None
             }
         };
-        yielded.map_or(State::PreCandidate(self), State::Follower)
+        follower.map_or(State::PreCandidate(self), State::Follower)
     }
 
-    /// Answers a request for a vote. If the vote is granted, this node waits for the result of the
-    /// election as a follower.
+    /// Answers a RequestVote. If the vote is granted, this node becomes a follower and waits for
+    /// the result of that election.
     fn on_request_vote(self, replica: &mut Replica, from: NodeId, request: RequestVote) -> State {
         if voting::answer_request_vote(replica, from, request) {
             return State::Follower(Follower::new(replica));
@@ -154,6 +175,8 @@ impl PreCandidate {
         State::PreCandidate(self)
     }
 
+    /// Records a reply to this node's pre-vote, unless it is stale, and starts an election if a
+    /// quorum has granted.
     fn on_pre_vote_reply(
         mut self,
         replica: &mut Replica,
@@ -161,23 +184,27 @@ impl PreCandidate {
         reply: PreVoteReply,
     ) -> State {
         if reply.proposed != replica.term().next() {
-            return State::PreCandidate(self); // answers an earlier round
+            return State::PreCandidate(self); // a reply for another term
         }
         let usual = replica.usual_round();
-        let asked = self.hinted.map_or(usual..=usual, |hinted| hinted.rounds());
-        if !asked.contains(&reply.round) {
-            return State::PreCandidate(self); // answers an earlier pre-candidacy
+        let valid_rounds = self.hinted.map_or(usual..=usual, |hinted| hinted.rounds());
+        if !valid_rounds.contains(&reply.round) {
+            return State::PreCandidate(self); // a reply to an earlier pre-vote in this term
         }
-        let lost_before = self.ballot.is_lost(replica);
+        let was_lost = self.ballot.is_lost(replica);
         self.ballot.record_in(reply.round, from, reply.granted, replica.wall);
-        if self.hinted.is_none() && !lost_before && self.ballot.is_lost(replica) {
+        if self.hinted.is_none() && !was_lost && self.ballot.is_lost(replica) {
             self.deadline = self.deadline.min(replica.retry_deadline());
         }
         self.count(replica)
     }
 
+    /// Starts an election if a quorum has granted the pre-vote. Remains a pre-candidate otherwise,
+    /// and also while an earlier vote is still being persisted, or if possible data loss makes it
+    /// unsafe for this node to vote for itself.
     fn count(self, replica: &mut Replica) -> State {
-        // While this node's vote is being written, the candidate that gets it may still win.
+        // If this node's vote for another candidate is still being written, that candidate may yet
+        // win, so do not disrupt it with a new term.
         if self.ballot.is_won(replica)
             && !replica.is_writing_vote()
             && !replica.may_have_promised_more(replica.log.last())
@@ -188,7 +215,7 @@ impl PreCandidate {
     }
 }
 
-/// Asks all other voters whether they would vote for this node.
+/// Sends a PreVote request for the next term to all other voters.
 pub(crate) fn send_pre_votes(replica: &mut Replica, round: Round) {
     let (proposed, last) = (replica.term().next(), replica.log.last());
     let request = PreVote { proposed, last, round };

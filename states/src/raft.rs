@@ -1,76 +1,88 @@
-//! The Raft state of one node: its role, and the facts that do not depend on the role.
+//! The Raft core of one node, as the server drives it: the current role together with the state
+//! that all roles share.
 
 use messages::{LogTime, NodeId};
 
 use crate::{Effects, Input, Observations, Replica, State, Time, WallTime};
 
-/// A state object with its replica. A turn consists of [`begin`](Raft::begin), any number of
-/// [`step`](Raft::step)s, and [`finish`](Raft::finish).
+/// The Raft core of one node. It performs no I/O. The server drives it in *turns*: it calls
+/// [`begin`](Raft::begin) with the current time, [`step`](Raft::step) for each input, and
+/// [`finish`](Raft::finish) to get the messages to send and the data to persist.
 #[derive(Clone, Debug, PartialEq, Eq, Hash)]
 pub struct Raft {
-    /// `None` only while the state handles an input.
+    /// The current role. `None` only during `step`, which moves the state out to replace it.
     state: Option<State>,
-    /// The facts that do not depend on the role.
+    /// The term, vote, log and other state that all roles share.
     pub replica: Replica,
 }
 
 impl Raft {
-    /// Creates a follower from what was recovered from its disk, and begins the first turn.
+    /// Creates a node in the follower role from the replica loaded from disk. This also begins the
+    /// first turn, so the caller can pass in inputs without calling [`begin`](Raft::begin).
     pub fn new(mut replica: Replica, now: Time, wall: WallTime) -> Raft {
         replica.begin(now, wall);
         let state = Some(State::new(&mut replica));
         Raft { state, replica }
     }
 
-    /// Returns the state object, which tells the node's role.
+    /// Returns the current role with its role-specific state.
     pub fn state(&self) -> &State {
         self.state.as_ref().expect("a state between inputs")
     }
 
-    /// Begins a turn. The time must be read after its inputs were gathered.
+    /// Begins a turn (one batch of inputs) at the given monotonic and wall clock time. Read the
+    /// clocks after gathering the inputs, so that no input is handled with a time before its
+    /// arrival.
     pub fn begin(&mut self, now: Time, wall: WallTime) {
         self.replica.begin(now, wall);
     }
 
-    /// Returns what the present turn asks of the server so far.
+    /// Returns the effects accumulated so far in the current turn, without taking them.
     pub fn effects(&self) -> &Effects {
         &self.replica.effects
     }
 
-    /// Returns the log time that an entry would get if it were appended now; `None` unless this
-    /// node leads. Only within a turn.
+    /// Returns the timestamp that an entry would get if it were appended now, on the cluster's
+    /// replicated clock. Returns `None` unless this node is the leader. Call this only between
+    /// [`begin`](Raft::begin) and [`finish`](Raft::finish).
     pub fn log_time(&self) -> Option<LogTime> {
         self.state().log_time(&self.replica)
     }
 
-    /// Handles an input, which may change the role.
+    /// Handles one input, which may change the role. Its effects accumulate until
+    /// [`finish`](Raft::finish) returns them.
     pub fn step(&mut self, input: Input) {
         let state = self.state.take().expect("a state between inputs");
         self.state = Some(state.step(&mut self.replica, input));
     }
 
-    /// Keeps a leader from promoting these learners by itself, until the next call.
+    /// Prevents the leader from automatically promoting these learners to voters. Each call
+    /// replaces the previous list. Does nothing unless this node is the leader.
     pub fn defer_promotion(&mut self, learners: Vec<NodeId>) {
         if let Some(State::Leader(leader)) = &mut self.state {
             leader.defer_promotion(learners);
         }
     }
 
-    /// Tells a leader what its server knows about the other voters, until the next call.
+    /// Gives the leader health information about the other voters that Raft messages do not carry,
+    /// such as which of them cannot lead. Each call replaces the previous information. Does nothing
+    /// unless this node is the leader.
     pub fn observe(&mut self, observations: Observations) {
         if let Some(State::Leader(leader)) = &mut self.state {
             leader.observe(observations);
         }
     }
 
-    /// Tells a leader that the transport has refused an empty append to this follower.
+    /// Reports that the transport could not accept even an empty AppendEntries for `follower`. The
+    /// leader counts that as a lost message. Does nothing unless this node is the leader.
     pub fn on_poll_not_sent(&mut self, follower: NodeId, now: Time) {
         if let Some(State::Leader(leader)) = &mut self.state {
             leader.on_poll_not_sent(follower, now);
         }
     }
 
-    /// Ends the turn, and returns what the server must do.
+    /// Ends the current turn (batch of inputs) and returns its effects: the messages to send, the
+    /// data to persist, and the other work for the server.
     pub fn finish(&mut self) -> Effects {
         self.state.as_mut().expect("a state between inputs").finish(&mut self.replica);
         self.replica.end()

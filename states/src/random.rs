@@ -1,9 +1,11 @@
-//! The only source of random numbers in the rules. It is seeded, can be compared and can be cloned,
-//! so that a run can be repeated and a state can be explored twice.
+//! The only source of random numbers in this crate. The generator is seeded, so that a run can be
+//! reproduced. It can be cloned and compared, so that a model checker can explore several paths
+//! from one state.
 
 use rand::TryRng;
 
-/// SplitMix64 (Steele, Lea, Flood: "Fast splittable pseudorandom number generators", 2014).
+/// A small deterministic pseudorandom number generator: SplitMix64 (Steele, Lea, Flood: "Fast
+/// splittable pseudorandom number generators", 2014).
 #[derive(Clone, Debug, PartialEq, Eq, Hash)]
 pub struct SplitMix64(u64);
 
@@ -13,6 +15,7 @@ impl SplitMix64 {
         SplitMix64(seed)
     }
 
+    /// Advances the generator and returns the next 64 random bits.
     fn draw(&mut self) -> u64 {
         self.0 = self.0.wrapping_add(0x9E37_79B9_7F4A_7C15);
         let mut mixed = self.0;

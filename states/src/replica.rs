@@ -1,5 +1,6 @@
-//! Facts of a node that do not depend on its role: term, vote, log, members, commit index; and the
-//! present turn. Must never contain a field that not all roles use.
+//! The state of a node that outlives role changes: term, vote, log, membership and commit index,
+//! plus the time and effects of the current turn. State that only one role uses belongs in that
+//! role.
 
 use std::collections::BTreeMap;
 use std::sync::Arc;
@@ -21,44 +22,59 @@ use crate::{
     WriteId, extensions, quorum,
 };
 
-/// Approximate size of the entries that are removed from memory in one turn, in bytes. It is
-/// limited because freeing memory takes time.
+/// Approximate limit on the bytes of entries that log compaction frees in one turn (one batch of
+/// inputs). Freeing memory takes time, so a large compaction is spread over several turns.
 const FORGOTTEN_A_TURN: usize = 1 << 20;
 
-/// The facts of a node that do not depend on its role. Invariants: `base ≤ commit_index ≤ last`;
-/// the term never decreases; at most one vote in each term.
+/// The Raft state that a node keeps in every role: its term, vote, log and commit index. It also
+/// collects the [`Effects`] that the role handlers produce.
+///
+/// Invariants: the commit index lies between the log's base and its last index, the term never
+/// decreases, and the node casts at most one vote in each term.
 #[derive(Clone, Debug, PartialEq, Eq, Hash)]
 pub struct Replica {
     /// This node's id.
     pub id: NodeId,
-    /// The settings.
+    /// Timeouts and size limits.
     pub config: Config,
-    /// Time of the present turn. It is read after the inputs were gathered, so no message is
-    /// handled with a time before its arrival.
+    /// The monotonic time for the current turn (batch of inputs). The server reads the clock after
+    /// it has gathered the inputs, so no message is handled with a time before its arrival.
     pub(crate) now: Time,
     /// This node's wall clock at `now`.
     pub(crate) wall: WallTime,
-    /// What the present turn asks of the server.
+    /// The messages, disk write and other output accumulated in the current turn.
     pub(crate) effects: Effects,
+    /// The Raft log, including entries that are not durable yet.
     pub(crate) log: Log,
+    /// The highest index known to be committed.
     pub(crate) commit_index: LogIndex,
-    /// Index up to which the log is known to equal that of the present term's leader.
+    /// The highest index at which this node's log is known to match the current leader's. Reset to
+    /// zero in each new term.
     pub(crate) matched: LogIndex,
+    /// The seeded generator that randomizes election timeouts.
     pub(crate) random: SplitMix64,
+    /// The current term, vote and other persistent state. The latest changes may not be durable
+    /// yet.
     pub(crate) hard_state: HardState,
-    /// The newest snapshot on this node's disk.
+    /// Metadata of the latest snapshot on this node's disk.
     snapshot: Option<SnapshotMeta>,
-    /// As a leader, it keeps entries also for followers that it does not hear. For nodes whose
-    /// snapshots are far larger than the log between two of them.
+    /// Whether this node, as leader, holds back log compaction even for followers that are not
+    /// responding. Useful if a snapshot is far larger than the log between two snapshots, so that
+    /// catching up from the log is much cheaper.
     pub pins_for_absent: bool,
-    /// Index up to which a snapshot covers the entries, which stay only for other nodes.
+    /// The index up to which the log may be compacted. A snapshot covers these entries, and any
+    /// that remain are kept only for other nodes.
     covered: LogIndex,
-    /// Position after which the log begins, if the next write has to record it.
+    /// The position of a newly installed snapshot, until the next disk write records that the log
+    /// restarts after it.
     reset: Option<LogPosition>,
-    /// The hard state in the last write.
+    /// The hard state in the latest disk write given to the server. Used to detect whether another
+    /// write is needed.
     handed_out: HardState,
-    /// The write with this node's latest vote, until it is durable.
+    /// The id of the disk write that contains this node's latest vote, or `None` once that write is
+    /// durable.
     vote_write: Option<WriteId>,
+    /// The id that the next disk write will get.
     next_write: WriteId,
 
     // Plain Raft needs none of the remaining fields. They belong to the `extensions`.
@@ -70,17 +86,22 @@ pub struct Replica {
     pub(crate) witness: WitnessState,
     /// State of this node's recovery from lost data.
     pub(crate) recovery: Recovery,
-    /// Set after a start that cut a tail off the log, until the node has caught up with a leader.
+    /// Set if an unreadable tail was truncated from the log at startup, until the node has caught
+    /// up with a leader. The tail may have held acknowledged entries, so the node is cautious about
+    /// voting for a while.
     pub(crate) cut_tail: Option<CutTail>,
-    /// The entries that this node is lending, by borrower.
+    /// Transfers of log entries in progress from this node, while it is not the leader, to peers
+    /// whose logs are behind. Keyed by the receiving peer.
     pub(crate) loans: BTreeMap<NodeId, Loan>,
-    /// The log of the present term's leader contradicts what is committed here.
+    /// Whether this node ignores the current term's leader, because that leader's log conflicts
+    /// with entries that this node knows to be committed.
     pub(crate) rejects_leader: bool,
 }
 
 impl Replica {
-    /// Creates the facts of a node from what was recovered from its disk. `initial_members` are the
-    /// first members of the cluster; snapshot and log tell how they changed.
+    /// Creates a replica from the hard state, snapshot and log that were loaded from disk.
+    /// `initial_members` is the membership with which the cluster was bootstrapped; the snapshot
+    /// and log hold any later changes. `seed` seeds the random election timeouts.
     pub fn recovered(
         id: NodeId,
         initial_members: Membership,
@@ -122,46 +143,50 @@ impl Replica {
         }
     }
 
-    /// Begins a turn.
+    /// Begins a turn (one batch of inputs) by setting the time that its handlers see.
     pub(crate) fn begin(&mut self, now: Time, wall: WallTime) {
         (self.now, self.wall) = (now, wall);
     }
 
-    /// Ends the turn. Returns what it asks of the server, with its only write.
+    /// Ends the current turn (batch of inputs) and takes its accumulated effects, including the
+    /// disk write if one is needed.
     pub(crate) fn end(&mut self) -> Effects {
         self.hand_out_write();
         self.begin(Time::default(), WallTime::default());
         std::mem::take(&mut self.effects)
     }
 
-    /// Records a decision.
+    /// Adds an event to `Effects::decisions`, for logging and tests.
     pub(crate) fn decide(&mut self, decision: Decision) {
         self.effects.decisions.push(decision);
     }
 
-    /// Sends a message that is correct even if a crash undoes this turn.
+    /// Queues a message to be sent without waiting for the disk. The message must be correct even
+    /// if a crash loses this turn's write. Otherwise use [`promise`](Self::promise).
     pub(crate) fn send(&mut self, to: NodeId, message: Message) {
         let message = self.marked(message);
         self.effects.sends.push((to, self.term(), message));
     }
 
-    /// Sends a message that depends on the writes of this turn and earlier ones.
+    /// Queues a message to be sent only after all state changes of this turn and earlier turns are
+    /// durable. Used for votes and acknowledgements.
     pub(crate) fn promise(&mut self, to: NodeId, message: Message) {
         let message = self.marked(message);
         self.effects.promises.push((to, self.term(), message));
     }
 
-    /// Answers a request. Each request gets only one answer.
+    /// Queues the result of the server's request `id`. Each request must be answered only once.
     pub(crate) fn answer(&mut self, id: RequestId, answer: Answer) {
         self.effects.answers.push((id, answer));
     }
 
-    /// Returns the highest term seen.
+    /// Returns the current term, which is the highest that this node has seen.
     pub fn term(&self) -> Term {
         self.hard_state.term
     }
 
-    /// Returns the term and the vote.
+    /// Returns the current term, vote and other persistent state. The latest changes may not be
+    /// durable yet.
     pub fn hard_state(&self) -> HardState {
         self.hard_state
     }
@@ -176,47 +201,52 @@ impl Replica {
         self.commit_index
     }
 
-    /// Returns the index up to which the log is known to equal that of the present term's leader.
+    /// Returns the highest index at which this node's log is known to match the current leader's.
     pub fn matched(&self) -> LogIndex {
         self.matched
     }
 
-    /// Returns the newest snapshot on this node's disk.
+    /// Returns the metadata of the latest snapshot on this node's disk.
     pub fn snapshot(&self) -> Option<&SnapshotMeta> {
         self.snapshot.as_ref()
     }
 
-    /// Returns the members of the cluster, by the last entry of the log that states them.
+    /// Returns the current cluster membership. It comes from the latest membership entry in the
+    /// log, whether or not that entry is committed.
     pub fn membership(&self) -> &Arc<Membership> {
         self.log.membership()
     }
 
-    /// Returns whether this node votes.
+    /// Returns whether this node is a voting member of the cluster.
     pub fn is_voter(&self) -> bool {
         self.membership().is_voter(self.id)
     }
 
-    /// Returns whether this node is a quorum by itself.
+    /// Returns whether this node forms a quorum by itself, as in a cluster with one voter.
     pub(crate) fn is_quorum_alone(&self) -> bool {
         quorum::agrees(self.membership(), |voter| voter == self.id)
     }
 
-    /// Returns the other voters.
+    /// Returns all voters except this node. During a membership change, that includes both the old
+    /// and the new voters.
     pub(crate) fn peers(&self) -> Vec<NodeId> {
         self.membership().others(self.id).collect()
     }
 
-    /// Returns the nodes that get the log from this one if it leads.
+    /// Returns all members except this node, including learners. A leader replicates its log to
+    /// these nodes.
     pub(crate) fn followers(&self) -> Vec<NodeId> {
         self.membership().followers(self.id).collect()
     }
 
-    /// Returns the id that this turn's write will have, if there is one.
+    /// Returns the id that the next disk write will get. That write will contain the changes made
+    /// in the current turn.
     pub(crate) fn upcoming_write(&self) -> WriteId {
         self.next_write
     }
 
-    /// Adopts a higher term, in which this node has not voted (paper, section 5.1).
+    /// Moves to a higher term and clears the vote (paper, section 5.1). Panics unless `term` is
+    /// higher than the current term.
     pub(crate) fn adopt_term(&mut self, term: Term) {
         assert!(term > self.hard_state.term, "the term never falls");
         self.hard_state = HardState { term, voted_for: None, ..self.hard_state };
@@ -225,7 +255,8 @@ impl Replica {
         self.decide(Decision::NewTerm(term));
     }
 
-    /// Votes for a candidate in the present term.
+    /// Records this node's vote for `candidate` in the current term. Panics if it has already voted
+    /// for another node.
     pub(crate) fn vote_for(&mut self, candidate: NodeId) {
         let vote = self.hard_state.voted_for;
         assert!(vote.is_none() || vote == Some(candidate), "one vote a term");
@@ -239,13 +270,14 @@ impl Replica {
         self.vote_write.is_some()
     }
 
-    /// Records that this write and all earlier ones are durable.
+    /// Records that disk write `id` and all earlier writes are durable.
     pub(crate) fn on_written(&mut self, id: WriteId) {
         self.log.written(id);
         self.vote_write.take_if(|write| *write <= id);
     }
 
-    /// Appends an entry of the present term. Returns its position.
+    /// Appends an entry in the current term and returns its position. If `time` is before the
+    /// previous entry's timestamp, that timestamp is used instead.
     pub(crate) fn append(&mut self, time: LogTime, payload: Payload) -> messages::LogPosition {
         let index = self.log.last().index.next();
         let position = messages::LogPosition { term: self.term(), index };
@@ -254,7 +286,7 @@ impl Replica {
         position
     }
 
-    /// Records that the log is committed up to `index`. Ignores an index below the present one.
+    /// Advances the commit index to `index`. Does nothing if it is already at least that high.
     pub(crate) fn commit(&mut self, index: LogIndex) {
         assert!(index <= self.log.last().index, "commit index ≤ last");
         if index > self.commit_index {
@@ -263,8 +295,9 @@ impl Replica {
         }
     }
 
-    /// Records a new snapshot of this node. The entries that it covers can leave the memory, except
-    /// for a few that other nodes may need.
+    /// Records that this node has stored a snapshot of its own state machine. The entries that it
+    /// covers become eligible for compaction, except for the last `Config::kept_bytes`, which slow
+    /// followers may still need. Ignores a snapshot that is not newer than the latest one.
     pub(crate) fn on_snapshot_taken(&mut self, meta: SnapshotMeta) {
         if self.snapshot.as_ref().is_some_and(|newest| newest.position >= meta.position) {
             return;
@@ -276,14 +309,15 @@ impl Replica {
         self.snapshot = Some(meta);
     }
 
-    /// Returns whether this node has what a snapshot up to here covers: "if existing log entry has
-    /// same index and term as snapshot's last included entry, retain log entries following it"
-    /// (paper, Figure 13).
+    /// Returns whether this node already has all entries up to `position`, so that it does not need
+    /// a snapshot that ends there: "if existing log entry has same index and term as snapshot's
+    /// last included entry, retain log entries following it" (paper, Figure 13).
     pub(crate) fn holds_up_to(&self, position: LogPosition) -> bool {
         position.index <= self.commit_index || self.log.holds(position)
     }
 
-    /// Installs a leader's snapshot, unless the log has come as far meanwhile. Then that is committed.
+    /// Installs a snapshot received from a leader. If the log has caught up with the snapshot in
+    /// the meantime, keeps the log and only advances the commit index to the snapshot's index.
     pub(crate) fn on_restored(&mut self, meta: SnapshotMeta) {
         match self.holds_up_to(meta.position) {
             true => self.commit(meta.position.index),
@@ -291,7 +325,8 @@ impl Replica {
         }
     }
 
-    /// Replaces the whole log with a snapshot. Never moves the commit index back.
+    /// Replaces the whole log with a snapshot, and tells the server to switch to the restored state
+    /// machine. Panics unless the snapshot is ahead of the commit index.
     fn install(&mut self, meta: SnapshotMeta) {
         assert!(meta.position.index > self.commit_index, "a snapshot only moves forward");
         self.log.reset(&meta);
@@ -305,26 +340,30 @@ impl Replica {
         self.effects.install = Some(meta);
     }
 
-    /// Returns whether evicted entries that a snapshot covers are kept for a follower.
+    /// Returns whether the log still retains entries for a follower that exist only on disk and
+    /// that a snapshot already covers.
     pub fn pins_evicted(&self) -> bool {
         self.log.first_run_end().is_some_and(|end| end <= self.covered)
     }
 
-    /// Lets applied entries leave the memory while the log has more than `bytes` bytes there.
-    /// Followers then get them from the disk. Only between two turns.
+    /// Evicts entries up to index `applied` from memory until the in-memory log is no larger than
+    /// `bytes`. Evicted entries are read back from disk if a follower needs them. Call this only
+    /// between turns.
     pub fn evict(&mut self, applied: LogIndex, bytes: usize) {
         assert!(applied <= self.commit_index, "applied ≤ commit index");
         self.log.evict(applied, bytes);
     }
 
-    /// Forgets entries that a snapshot covers. Those after `needed` stay for a follower, unless the
-    /// log is too long. Each turn frees only a limited number of bytes.
+    /// Discards log entries that a snapshot covers. Entries after `needed` are retained for a
+    /// follower, unless the log is larger than `Config::pinned_bytes`. Each call frees only a
+    /// limited number of bytes.
     pub(crate) fn compact(&mut self, needed: Option<LogIndex>) {
         let pinned = needed.filter(|_| self.log.all_bytes() <= self.config.pinned_bytes);
         self.log.compact(pinned.unwrap_or(self.covered).min(self.covered), FORGOTTEN_A_TURN);
     }
 
-    /// Puts the turn's changes into its only write.
+    /// Collects the unwritten changes to the hard state and log into `Effects::write`, the turn's
+    /// only disk write. Does nothing if there are no changes.
     pub(crate) fn hand_out_write(&mut self) {
         if self.hard_state == self.handed_out && !self.log.has_unwritten() && self.reset.is_none() {
             return;
@@ -337,8 +376,9 @@ impl Replica {
         self.effects.write = Some(Write { id, hard_state: self.hard_state, reset, entries });
     }
 
-    /// Returns when to start an election if no leader is heard: `[election, 1.5 × election)` from
-    /// now, or later if this node is unfit to lead.
+    /// Generates a randomized election deadline, between 1 and 1.5 election timeouts from now. The
+    /// deadline is later if this node would be a poor leader, for example with a full or slow disk.
+    /// A sole voter gets the current time.
     pub(crate) fn election_deadline(&mut self) -> Time {
         if self.is_quorum_alone() {
             return self.now; // nobody to wait for
@@ -348,8 +388,8 @@ impl Replica {
         from + Micros(self.random.random_range(election..election + (election / 2).max(1)))
     }
 
-    /// Returns when to try again after a lost or split election: within half an election timeout
-    /// from now.
+    /// Generates the deadline for retrying a lost or split election: a random time within half an
+    /// election timeout from now.
     pub(crate) fn retry_deadline(&mut self) -> Time {
         let half = (self.config.election.0 / 2).max(1);
         self.now + Micros(self.random.random_range(0..half))

@@ -1,13 +1,12 @@
-//! The state object of a node, the only way into the rules. It passes inputs to the present role,
-//! and applies what holds in every role: which messages are ignored, and the rule of terms. Must
-//! never contain a rule of a single role.
+//! The role state machine of a node, and the entry point for all inputs. It applies the rules that
+//! hold in every role (which messages are ignored, and how terms are compared), and dispatches each
+//! input to the current role. Logic that is specific to one role belongs in that role's module.
 
 mod leading;
+mod snapshots;
 mod terms;
 
-use messages::{
-    Heartbeat, HeartbeatReply, LogIndex, Message, NodeId, Payload, Round, SnapshotMeta, Term,
-};
+use messages::{Heartbeat, HeartbeatReply, LogIndex, Message, NodeId, Payload, Round, Term};
 
 use self::terms::{answer_older_term, is_unreachable, protects_leader};
 use crate::extensions::{fencing, lending, recovering};
@@ -16,17 +15,19 @@ use crate::{
     RequestId, Role, Space, Time, WriteId, voting,
 };
 
-/// A node's role, with the facts that only this role needs.
+/// A node's current Raft role, with the state that only this role needs. State that outlives a role
+/// change is in [`Replica`]. [`step`](State::step) consumes the value and returns the next one,
+/// which is how roles change.
 #[derive(Clone, Debug, PartialEq, Eq, Hash)]
 #[expect(clippy::large_enum_variant, reason = "a node has one state")]
 pub enum State {
-    /// Answers leaders and candidates.
+    /// Replicates the leader's log and responds to vote requests.
     Follower(Follower),
-    /// Asks whether the others would vote for it.
+    /// Runs a pre-vote, to check whether it could win an election before it increments its term.
     PreCandidate(PreCandidate),
-    /// Asks for votes.
+    /// Has started an election and is collecting votes.
     Candidate(Candidate),
-    /// Replicates its log.
+    /// Accepts proposals and replicates its log to the followers.
     Leader(Leader),
 }
 
@@ -34,13 +35,14 @@ impl State {
     /// Creates the state in which a node starts (paper, section 5.2: "When servers start up, they
     /// begin as followers").
     pub fn new(replica: &mut Replica) -> State {
-        // A crash may have come between a snapshot and the write that it caused.
+        // The log may show that this data directory was replaced while the hard state does not: the
+        // node may have crashed between storing a snapshot and the write that follows it.
         replica.on_fence(replica.log.fence(replica.id));
         State::Follower(Follower::new(replica))
     }
 
-    /// Handles one input and returns the next state. What the server must do is in
-    /// `replica.effects`.
+    /// Handles one input and returns the next state, which may have a different role. Messages to
+    /// send and other work for the server accumulate in `replica.effects`.
     pub fn step(self, replica: &mut Replica, input: Input) -> State {
         let shows_commit = matches!(input, Input::Established | Input::SnapshotPart { .. })
             || matches!(&input, Input::Message { message, .. } if recovering::shows_commit(message));
@@ -54,6 +56,8 @@ impl State {
         state
     }
 
+    /// Routes an input to its handler. Requests that need a leader are answered with `NotLeader` in
+    /// all other roles.
     fn dispatch(mut self, replica: &mut Replica, input: Input) -> State {
         match input {
             Input::Message { from, message: Message::Heartbeat(_), .. } if replica.is_halted() => {
@@ -116,7 +120,7 @@ impl State {
             Input::Fetched(fetch, entries) => {
                 match &mut self {
                     State::Leader(leader) => {
-                        lending::cancel(replica, fetch.to); // a borrower gets appends instead
+                        lending::cancel(replica, fetch.to); // the peer gets AppendEntries instead
                         leader.on_fetched(replica, fetch, entries);
                     }
                     State::Follower(_) | State::PreCandidate(_) | State::Candidate(_) => {
@@ -167,9 +171,9 @@ impl State {
                 replica.answer(id, answer);
                 self
             }
-            Input::Change(id, wanted) => {
+            Input::Change(id, membership) => {
                 let answer = match &mut self {
-                    State::Leader(leader) => leader.on_change(replica, wanted),
+                    State::Leader(leader) => leader.on_change(replica, membership),
                     State::Follower(_) | State::PreCandidate(_) | State::Candidate(_) => {
                         Answer::NotLeader
                     }
@@ -180,7 +184,8 @@ impl State {
         }
     }
 
-    /// Ends a turn. Does once what depends on the state after all inputs of the turn.
+    /// Does the work that is batched until the end of a turn, after all inputs have been handled: a
+    /// leader's replication and commits, log compaction, and building the turn's disk write.
     pub fn finish(&mut self, replica: &mut Replica) {
         match self {
             State::Leader(leader) => leader.finish(replica),
@@ -194,8 +199,9 @@ impl State {
         replica.hand_out_write();
     }
 
-    /// Returns when the state needs `Input::Timeout`; `None` for a follower that does not vote, and
-    /// for a candidate whose own vote is not durable yet.
+    /// Returns when the server must next deliver `Input::Timeout`. Returns `None` if no timer is
+    /// running: on a follower without an election timer, such as a learner, and on a candidate
+    /// whose own vote is not durable yet.
     pub fn deadline(&self) -> Option<Time> {
         match self {
             State::Follower(follower) => follower.deadline(),
@@ -205,7 +211,7 @@ impl State {
         }
     }
 
-    /// Returns the name of the role.
+    /// Returns the current role, without its state.
     pub fn role(&self) -> Role {
         match self {
             State::Follower(_) => Role::Follower,
@@ -215,7 +221,7 @@ impl State {
         }
     }
 
-    /// Returns the leader of the present term, if known.
+    /// Returns the leader of the current term, if known.
     pub fn leader(&self, replica: &Replica) -> Option<NodeId> {
         match self {
             State::Follower(follower) => follower.leader(),
@@ -224,10 +230,13 @@ impl State {
         }
     }
 
-    /// Returns the message by which others learn that this node is alive while it is too busy for
-    /// a turn: a leader's for its followers, a follower's for its leader. It may be sent at any
-    /// time and any number of times, with the present term, since it is no more than a late
-    /// heartbeat, or the echo of one.
+    /// Returns the keep-alive message that the server sends while this node is too busy to process
+    /// inputs: a heartbeat from a leader to its followers, or a heartbeat reply from a follower to
+    /// its leader. Returns `None` during an election, and on a follower that is recovering or knows
+    /// no leader.
+    ///
+    /// The message may be sent at any time and any number of times with the current term, because
+    /// it is equivalent to a delayed heartbeat or heartbeat reply.
     pub fn sign_of_life(&self, replica: &Replica) -> Option<Message> {
         match self {
             State::Leader(_) => Some(Message::Heartbeat(Heartbeat::new(Round(0), LogIndex(0)))),
@@ -241,14 +250,17 @@ impl State {
         }
     }
 
-    /// Returns whether a read that has arrived by this turn may run at the commit index without
-    /// being handed in: this node leads, and its lease need not be renewed yet. Only within a turn.
+    /// Returns whether this node is the leader and holds a read lease that is not yet due for
+    /// renewal. If so, the server may serve reads that have already arrived at the commit index,
+    /// without submitting `Input::Read`. Call this only during a turn, since it uses the turn's
+    /// time.
     pub fn has_fresh_lease(&self, replica: &Replica) -> bool {
         matches!(self, State::Leader(leader) if leader.has_fresh_lease(replica))
     }
 
-    /// Returns whether there is a leader as far as this node knows, so that it takes part in no
-    /// election (thesis, section 4.2.3).
+    /// Returns whether this node believes that a leader is active: as a follower it has recently
+    /// heard from the leader, or as the leader it has recently heard from a quorum. Such a node
+    /// refuses votes and pre-votes (thesis, section 4.2.3).
     pub fn hears_leader(&self, replica: &Replica) -> bool {
         match self {
             State::Follower(follower) => follower.hears_leader(replica),
@@ -257,6 +269,10 @@ impl State {
         }
     }
 
+    /// Handles a message from another node. Applies the checks common to all roles (sender, active
+    /// leader, term, replaced data directory, conflict with committed entries), and passes a
+    /// message that survives them to the current role. Roles therefore see only messages of the
+    /// current term.
     fn on_message(
         mut self,
         replica: &mut Replica,
@@ -294,7 +310,8 @@ impl State {
         }
         let (message, generation) = fencing::unstamp(message);
         if generation.is_some_and(|generation| replica.is_fenced(from, generation)) {
-            // It gets no entries, so it would never find the fence in its log.
+            // The reply comes from a data directory that was replaced. The leader sends that node
+            // no entries, so it would never see the fence entry in its log. Tell it directly.
             if let (State::Leader(_), Message::HeartbeatReply(_)) = (&state, message) {
                 replica.send(from, Message::Fenced(replica.log.fence(from)));
             }
@@ -311,11 +328,13 @@ impl State {
         }
     }
 
-    /// Returns whether no other node than this one is known to lead the present term.
+    /// Returns whether `node` could be the leader of the current term: either it is the known
+    /// leader, or no leader is known.
     fn may_follow(&self, replica: &Replica, node: NodeId) -> bool {
         self.leader(replica).is_none_or(|leader| leader == node)
     }
 
+    /// Makes a follower forget its leader. Other roles are returned unchanged.
     fn without_leader(self) -> State {
         match self {
             State::Follower(follower) => State::Follower(follower.into_leaderless()),
@@ -323,9 +342,9 @@ impl State {
         }
     }
 
-    /// Adopts the term of a message if it is higher. "If RPC request or response contains term T >
-    /// currentTerm: set currentTerm = T, convert to follower" (paper, Figure 2, rules for all
-    /// servers).
+    /// Moves to `term` and becomes a follower if `term` is higher than the current term; otherwise
+    /// changes nothing. "If RPC request or response contains term T > currentTerm: set currentTerm
+    /// = T, convert to follower" (paper, Figure 2, rules for all servers).
     fn adopt(self, replica: &mut Replica, term: Term) -> State {
         if term <= replica.term() {
             return self;
@@ -334,59 +353,7 @@ impl State {
         self.into_follower(replica)
     }
 
-    /// Handles a part of a snapshot. It proves that the sender leads, as an append would.
-    fn on_snapshot_part(
-        self,
-        replica: &mut Replica,
-        from: NodeId,
-        term: Term,
-        meta: SnapshotMeta,
-        complete: bool,
-    ) -> State {
-        if from == replica.id {
-            replica.decide(Decision::Impossible(from, "a message in this node's own name"));
-            return self;
-        }
-        if is_unreachable(replica, from, term) {
-            return self;
-        }
-        let state = self.adopt(replica, term);
-        if term < replica.term() {
-            return state; // the replies to its heartbeats tell the sender the new term
-        }
-        if state.may_follow(replica, from) && replica.rejects_snapshot(from, meta.position) {
-            return state.without_leader();
-        }
-        let mut follower = match state {
-            State::Follower(follower) => follower,
-            State::PreCandidate(candidate) => candidate.into_follower(replica),
-            State::Candidate(_) => Follower::new(replica),
-            State::Leader(_) => {
-                replica.decide(Decision::Impossible(from, "two leaders in one term"));
-                return state;
-            }
-        };
-        follower.on_snapshot_part(replica, from, meta, complete);
-        State::Follower(follower)
-    }
-
-    /// Handles a snapshot from which a second state machine was restored. The log may have advanced
-    /// meanwhile, and then does not need the snapshot.
-    fn on_snapshot_restored(mut self, replica: &mut Replica, meta: SnapshotMeta) -> State {
-        match &mut self {
-            State::Follower(follower) => follower.on_snapshot_restored(replica, meta),
-            // A leader has every committed entry (paper, section 5.4).
-            State::Leader(_) => {}
-            // The snapshot may fence a directory whose vote it has counted.
-            State::Candidate(_) if !meta.fences.is_empty() => {
-                replica.on_restored(meta);
-                return self.into_follower(replica);
-            }
-            State::PreCandidate(_) | State::Candidate(_) => replica.on_restored(meta),
-        }
-        self
-    }
-
+    /// Passes a proposal to the leader role, or answers `NotLeader`.
     fn on_propose(
         mut self,
         replica: &mut Replica,
@@ -403,9 +370,10 @@ impl State {
         self
     }
 
+    /// Runs the current role's timeout handler, if its deadline has really passed.
     fn on_timeout(self, replica: &mut Replica) -> State {
         if self.deadline().is_none_or(|deadline| replica.now < deadline) {
-            return self; // an earlier input of this turn postponed it
+            return self; // an earlier input of this turn reset the timer
         }
         match self {
             State::Follower(follower) => follower.on_timeout(replica),
@@ -415,8 +383,8 @@ impl State {
         }
     }
 
-    /// Handles a lost connection. This is only a hint: the peer may still be running, and may be
-    /// reachable by another connection.
+    /// Handles a lost connection to `peer`. This is only a hint of a failure: the peer may still be
+    /// running, and may be reachable over another connection.
     fn on_peer_lost(mut self, replica: &mut Replica, peer: NodeId) -> State {
         lending::cancel(replica, peer);
         match &mut self {
@@ -429,17 +397,19 @@ impl State {
         self
     }
 
+    /// Handles the notification that disk write `id` and all earlier writes are durable.
     fn on_written(self, replica: &mut Replica, id: WriteId) -> State {
         replica.on_written(id);
         match self {
             State::Candidate(candidate) => candidate.on_written(replica, id),
-            // A follower's promises leave without the rules when the write is durable. A leader
-            // looks at durable entries in `finish`.
+            // The server itself releases a follower's acknowledgements once the write is durable. A
+            // leader checks for newly durable entries in `finish`.
             State::Follower(_) | State::PreCandidate(_) | State::Leader(_) => self,
         }
     }
 
-    /// Turns this state into a follower that does not know the leader of the term just adopted.
+    /// Steps down from any role to a follower with no known leader, for example after seeing a
+    /// higher term.
     fn into_follower(self, replica: &mut Replica) -> State {
         match self {
             State::Follower(follower) => State::Follower(follower.into_leaderless()),

@@ -1,19 +1,22 @@
-//! Time for the Raft rules: numbers that the caller passes in. Must never read a clock.
+//! Time types for the Raft core. They are plain numbers that the server passes in: this crate must
+//! never read a clock, so that it stays deterministic.
 
 use std::ops::{Add, Sub};
 
-/// Microseconds on a monotonic clock that also runs while the machine is suspended. Only
-/// differences have a meaning.
+/// An instant in microseconds on a monotonic clock, which keeps running while the machine is
+/// suspended. The origin is arbitrary, so only differences are meaningful.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq, PartialOrd, Ord, Hash)]
 pub struct Time(pub u64);
 
-/// Microseconds since the UNIX epoch on this node's wall clock. It may jump, so only log time at
-/// the first level, log time that no node remembers, and the comparison of wall clocks depend on
-/// it.
+/// Microseconds since the UNIX epoch on this node's wall clock.
+///
+/// A wall clock may jump, so timeouts never use it. It is used only to compare the nodes' clocks,
+/// and for entry timestamps (log time) in two cases: in a cluster at the first level, and when a
+/// new leader cannot continue from the previous leader's clock.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq, PartialOrd, Ord, Hash)]
 pub struct WallTime(pub u64);
 
-/// A span of time in microseconds.
+/// A duration in microseconds.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq, PartialOrd, Ord, Hash)]
 pub struct Micros(pub u64);
 
@@ -28,7 +31,7 @@ impl Add<Micros> for Time {
 impl Sub<Time> for Time {
     type Output = Micros;
 
-    /// Returns the span since `earlier`; zero if `earlier` is later.
+    /// Returns the time elapsed since `earlier`, or zero if `earlier` is actually later.
     fn sub(self, earlier: Time) -> Micros {
         Micros(self.0.saturating_sub(earlier.0))
     }

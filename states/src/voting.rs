@@ -1,6 +1,6 @@
-//! When a node votes, and how votes are counted, in all roles. Granting a vote must never depend on
-//! whether the candidate is a member: only the candidate, which counts the votes, looks at the
-//! membership.
+//! Granting and counting votes and pre-votes, shared by all roles. Whether a vote is granted must
+//! never depend on whether the candidate is a member. Only the candidate checks the membership,
+//! when it counts the votes.
 
 use std::collections::BTreeMap;
 
@@ -12,8 +12,9 @@ use messages::{
 use crate::extensions::lending;
 use crate::{Decision, Refusal, Replica, WallTime, quorum};
 
-/// Answers a pre-vote of the present term on a node that hears no leader. Returns whether it was
-/// granted.
+/// Decides on a pre-vote request and sends the reply. Returns whether the pre-vote was granted. The
+/// caller must have checked that the message is from the current term, and that no leader is
+/// active. A candidate that is refused because its log is behind may be sent the missing entries.
 pub(crate) fn answer_pre_vote(replica: &mut Replica, from: NodeId, request: PreVote) -> bool {
     let refusal = if request.proposed <= replica.term() {
         Some(Refusal::OldTerm)
@@ -22,7 +23,8 @@ pub(crate) fn answer_pre_vote(replica: &mut Replica, from: NodeId, request: PreV
     } else if replica.may_have_promised_more(request.last) {
         Some(Refusal::Forgetful)
     } else if replica.is_writing_vote() {
-        // The last election is undecided. With slow disks, each new one would abort the one before.
+        // This node's vote in the previous election has not even been sent yet. With slow disks,
+        // granting the pre-vote would let each new election abort the one before.
         Some(Refusal::VotedForOther)
     } else {
         None
@@ -33,15 +35,19 @@ pub(crate) fn answer_pre_vote(replica: &mut Replica, from: NodeId, request: PreV
     let PreVote { proposed, last, round } = request;
     let reply = PreVoteReply { proposed, granted: refusal.is_none(), round };
     replica.send(from, Message::PreVoteReply(reply));
-    // After a hint, a node that may stand does so at once, and need not lend.
-    let lends = round == Round(0) || last == LogPosition::ZERO || !replica.may_stand();
-    if refusal == Some(Refusal::LogBehind) && lends {
+    // Send the candidate the entries that it lacks, so that it can win later. That is unnecessary
+    // if it campaigns early because it suspects a leader failure (a nonzero round), and this node
+    // can campaign too: this node is then about to do so itself.
+    let should_send_entries =
+        round == Round(0) || last == LogPosition::ZERO || !replica.may_stand();
+    if refusal == Some(Refusal::LogBehind) && should_send_entries {
         lending::on_pre_vote_refused(replica, from, last);
     }
     refusal.is_none()
 }
 
-/// Answers a request for a vote in the present term. Returns whether the vote was granted.
+/// Decides on a RequestVote of the current term, and queues the reply to be sent once the vote is
+/// durable. Returns whether the vote was granted.
 pub(crate) fn answer_request_vote(
     replica: &mut Replica,
     from: NodeId,
@@ -71,7 +77,8 @@ pub(crate) fn answer_request_vote(
     refusal.is_none()
 }
 
-/// Refuses a vote or pre-vote. The reply tells this node's term, and nothing changes.
+/// Refuses a vote or pre-vote request, without changing this node's term or vote. The reply carries
+/// this node's term. `term` is the term of the request.
 pub(crate) fn refuse(
     replica: &mut Replica,
     from: NodeId,
@@ -89,6 +96,9 @@ pub(crate) fn refuse(
     }
 }
 
+/// Queues a RequestVote reply, to be sent once this node's term and vote are durable. The reply
+/// repeats the request's term and last log position, so that the candidate can recognize a stale
+/// reply.
 fn promise_vote_reply(
     replica: &mut Replica,
     to: NodeId,
@@ -101,27 +111,32 @@ fn promise_vote_reply(
     replica.promise(to, Message::RequestVoteReply(reply));
 }
 
-/// The votes of one election.
+/// The votes that a candidate or pre-candidate has received in one election.
 #[derive(Clone, Debug, Default, PartialEq, Eq, Hash)]
 pub(crate) struct Ballot {
+    /// The response of each node that has replied so far.
     votes: BTreeMap<NodeId, Vote>,
 }
 
+/// One voter's response to a vote or pre-vote request.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Hash)]
 struct Vote {
     granted: bool,
+    /// The voter's wall clock when it replied. Only meaningful for real votes, not for pre-votes.
     wall: WallTime,
+    /// The pre-vote round that the response belongs to. Zero for real votes.
     round: Round,
 }
 
 impl Ballot {
-    /// Records a vote. A later refusal of the same voter does not revoke a granted vote.
+    /// Records a voter's response. Once a voter has granted its vote, a later refusal does not
+    /// revoke it.
     pub fn record(&mut self, voter: NodeId, granted: bool, wall: WallTime) {
         self.record_in(Round(0), voter, granted, wall);
     }
 
-    /// Records the answer to a pre-vote of this round. Only a voter's answer to the latest round
-    /// counts.
+    /// Records a voter's response to the given pre-vote round. It replaces that voter's response to
+    /// an earlier round, and is ignored if the voter has already responded to a later one.
     pub fn record_in(&mut self, round: Round, voter: NodeId, granted: bool, wall: WallTime) {
         let vote = self.votes.entry(voter).or_insert(Vote { granted, wall, round });
         if round > vote.round {
@@ -131,21 +146,22 @@ impl Ballot {
         }
     }
 
-    /// Returns whether a quorum of the voters has granted.
+    /// Returns whether a quorum of the voters has granted its vote.
     pub fn is_won(&self, replica: &Replica) -> bool {
         quorum::agrees(replica.membership(), |voter| {
             self.votes.get(&voter).is_some_and(|vote| vote.granted)
         })
     }
 
-    /// Returns whether so many voters have refused that no quorum can grant any more.
+    /// Returns whether so many voters have refused that the election can no longer be won.
     pub fn is_lost(&self, replica: &Replica) -> bool {
         !quorum::agrees(replica.membership(), |voter| {
             self.votes.get(&voter).is_none_or(|vote| vote.granted)
         })
     }
 
-    /// Returns what the voters' wall clocks showed when they answered.
+    /// Returns each voter's wall clock time from its reply. A new leader uses these to initialize
+    /// the clock that timestamps log entries.
     pub fn walls(&self) -> BTreeMap<NodeId, WallTime> {
         self.votes.iter().map(|(voter, vote)| (*voter, vote.wall)).collect()
     }

@@ -1,4 +1,5 @@
-//! Messages that no role gets to see because of their term, or because a leader is heard.
+//! Checks that stop a message before it reaches the current role: because its term is stale or
+//! implausibly high, or because it requests a vote while a leader is active.
 
 use messages::{
     AppendEntriesReply, AppendOutcome, HeartbeatReply, LogIndex, LogPosition, Message, NodeId,
@@ -7,12 +8,13 @@ use messages::{
 
 use crate::{Decision, Refusal, Replica, voting};
 
-/// Maximum difference between the term of a message and that of this node. Terms rise by one with
-/// each election, so no correct node is further ahead.
+/// How far a message's term may be ahead of this node's term before the message is ignored as
+/// invalid. Each election increments the term by one, so no correct node gets further ahead.
 const LARGEST_TERM_JUMP: u64 = 1 << 40;
 
-/// Returns whether a node that hears a leader refuses this message. Only a candidate that this
-/// leader has asked to stand is not refused.
+/// Returns whether `message` is a vote or pre-vote request that must be refused while a leader is
+/// active. A vote request that is part of a leadership transfer is exempt, because the leader asked
+/// for that election.
 pub(super) fn protects_leader(message: &Message) -> bool {
     match message {
         Message::PreVote(_) => true,
@@ -35,7 +37,8 @@ pub(super) fn protects_leader(message: &Message) -> bool {
     }
 }
 
-/// Returns whether this term is so far above this node's that no correct node can have reached it.
+/// Returns whether `term` is so far above this node's term that no correct node can have reached
+/// it. If so, also records a protocol violation by `from`.
 pub(super) fn is_unreachable(replica: &mut Replica, from: NodeId, term: Term) -> bool {
     let is_unreachable = term.0.saturating_sub(replica.term().0) > LARGEST_TERM_JUMP;
     if is_unreachable {
@@ -44,12 +47,13 @@ pub(super) fn is_unreachable(replica: &mut Replica, from: NodeId, term: Term) ->
     is_unreachable
 }
 
-/// Answers a request of an older term, so that its sender learns the present one. Ignores replies
-/// of an older term.
+/// Rejects a request from an older term, so that its sender learns the current term. Replies from
+/// an older term are ignored.
 ///
-/// The sender may lead the *present* term by the time the answer arrives, so the answer must not
-/// look like one to a request of this term. Therefore it has round zero, which is before any round,
-/// or rejects index zero, where all logs match.
+/// By the time the rejection arrives, the sender may be the leader of the *current* term, and must
+/// not mistake it for the reply to one of its new requests. So a heartbeat reply carries round
+/// zero, which precedes every real round, and an AppendEntries reply rejects index zero, where all
+/// logs match.
 pub(super) fn answer_older_term(replica: &mut Replica, from: NodeId, term: Term, message: Message) {
     match message {
         Message::PreVote(_) | Message::RequestVote(_) => {
