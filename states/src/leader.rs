@@ -1,11 +1,13 @@
-//! The leader: accepts proposals, replicates its log, and decides what is committed and when a read
-//! can run (paper, sections 5.3, 5.4.2 and 8). Must never send entries or heartbeats outside
-//! `finish`, which sees the final state of the turn.
+//! The leader role: accepts proposals, replicates its log, and decides what is committed and when a
+//! read can run (paper, sections 5.3, 5.4.2 and 8).
 //!
-//! Its parts are `progress` (the replication to one follower), `replicate`, `commit`, `heartbeat`
-//! (rounds, and stepping down without a quorum, which etcd calls CheckQuorum), `reads` (ReadIndex),
-//! `members` (membership changes) and `transfer` (leadership transfer). What neither the paper nor
-//! the thesis has is in `extensions`.
+//! The node works in turns: it handles a batch of inputs, and then calls `finish` once. Entries and
+//! heartbeats must be sent only from `finish`, so that they reflect the state after all inputs.
+//!
+//! The submodules are `progress` (the replication state of one follower), `replicate`, `commit`,
+//! `heartbeat` (heartbeat rounds, and stepping down without a quorum, which etcd calls
+//! CheckQuorum), `reads` (ReadIndex), `members` (membership changes) and `transfer` (leadership
+//! transfer). Features that neither the paper nor the thesis describes are in `extensions`.
 
 mod commit;
 mod extensions;
@@ -30,45 +32,57 @@ use self::reads::Reads;
 use self::transfer::Transfer;
 use crate::{Answer, Decision, Follower, Replica, RequestId, Role, State, Time, WallTime, voting};
 
-/// Facts that only a leader needs.
+/// The volatile state that a node has only while it is the leader. It is created when the node wins
+/// an election, and dropped when it steps down. State common to all roles is in [`Replica`].
 #[derive(Clone, Debug, PartialEq, Eq, Hash)]
 pub struct Leader {
+    /// The replication state of each follower, including learners, and removed members that still
+    /// have to receive the entry that removes them.
     progress: BTreeMap<NodeId, Progress>,
-    /// Index of this term's first entry, which has no commands. No read runs before it is committed
-    /// (paper, section 8).
+    /// Index of the no-op entry that this leader appended at the start of its term. No read is
+    /// served until that entry is committed (paper, section 8).
     no_op: LogIndex,
-    /// Log time of that entry.
+    /// Log time (the replicated clock) of the no-op entry that starts this leader's term.
     no_op_time: LogTime,
+    /// The heartbeat rounds that were sent and acknowledged, and the timers that depend on them.
     rounds: Rounds,
-    /// Nodes that asked for a pre-vote, and get a heartbeat in this turn so that they know there is
-    /// a leader.
+    /// Nodes whose pre-vote request was just rejected. They get an immediate heartbeat, so that
+    /// they learn that there is a leader.
     reassured: BTreeSet<NodeId>,
+    /// Linearizable reads that are waiting for a quorum to confirm this node's leadership.
     reads: Reads,
-    /// Set while another node is to take the leadership over.
+    /// The leadership transfer in progress, if any.
     transfer: Option<Box<Transfer>>,
-    /// The voters to which a transfer has failed in this term, the most recent failure last.
+    /// The voters to which a leadership transfer has failed in this term, the most recent one last.
     failed_successors: Vec<NodeId>,
+    /// The state and timers of membership changes.
     changes: Changes,
-    /// Index up to which entries are committed and also durable on this node.
+    /// Index up to which entries are both committed and durable on this node, or already evicted
+    /// from memory. Only later entries count towards the limit `uncommitted_bytes`.
     settled: LogIndex,
-    /// Size of the entries after `settled`, in bytes. This node must keep them in memory.
+    /// Total size in bytes of the entries that are uncommitted or not yet durable on this node.
+    /// They must stay in memory, so proposals are rejected when this size reaches the configured
+    /// limit.
     unsettled_bytes: usize,
-    /// State that the leader of plain Raft does not have.
+    /// State of the features that go beyond plain Raft, such as read leases and the log's clock.
     extensions: Extensions,
 }
 
 impl Leader {
-    /// Creates the leader of a term that this node has just won. `walls` has the voters' wall
-    /// clocks, and `levels` has the highest levels that their programs know.
-    /// `is_successor` says that the leader of the term before has asked this node to lead.
+    /// Creates the leader state for a term that this node has just won, and appends the term's
+    /// no-op entry.
+    ///
+    /// `wall_clocks` has each voter's wall-clock reading, and `levels` the highest feature level
+    /// (version of the log's rules) that each voter's software supports. `is_successor` is true if
+    /// the election resulted from a leadership transfer by the previous term's leader.
     pub(crate) fn elected(
         replica: &mut Replica,
-        walls: &BTreeMap<NodeId, WallTime>,
+        wall_clocks: &BTreeMap<NodeId, WallTime>,
         levels: &BTreeMap<NodeId, Level>,
         is_successor: bool,
     ) -> Leader {
         replica.decide(Decision::Became(Role::Leader, replica.term()));
-        let extensions = Extensions::on_elected(replica, walls, is_successor);
+        let extensions = Extensions::on_elected(replica, wall_clocks, is_successor);
         let next = replica.log.last().index.next();
         // "reinitialized after election ... initialized to leader last log index + 1" (Figure 2).
         let new = |peer| (peer, Progress::new(next, levels.get(&peer).copied(), replica.now));
@@ -96,17 +110,20 @@ impl Leader {
         leader
     }
 
+    /// Returns the earliest time at which one of the leader's timers fires.
     pub(crate) fn deadline(&self) -> Time {
         let others = [self.extensions.deadline(), self.reads.deadline()];
         others.into_iter().flatten().fold(self.rounds.deadline(), Time::min)
     }
 
-    /// Returns the index up to which this follower's log is known to match.
+    /// Returns a follower's match index: the index up to which its log is known to equal the
+    /// leader's. Returns `None` if the leader does not replicate to that node.
     pub(crate) fn matched(&self, follower: NodeId) -> Option<LogIndex> {
         self.progress.get(&follower).map(Progress::matched)
     }
 
-    /// Returns whether this follower's replies count in quorums.
+    /// Returns whether a follower's replies count towards quorums, which they do not while it is
+    /// recovering from data loss. Returns `None` if the leader does not replicate to that node.
     pub(crate) fn counts(&self, follower: NodeId) -> Option<bool> {
         self.progress.get(&follower).map(Progress::counts)
     }
@@ -122,11 +139,13 @@ impl Leader {
         self.unsettled_bytes
     }
 
-    /// Returns the number of appends in flight to this follower, and their size in bytes.
+    /// Returns the number of unacknowledged AppendEntries requests to a follower, and the size of
+    /// their entries in bytes. Returns `None` if the leader does not replicate to that node.
     pub(crate) fn in_flight(&self, follower: NodeId) -> Option<(usize, usize)> {
         self.progress.get(&follower).map(Progress::in_flight)
     }
 
+    /// Handles a Raft message from a peer, and returns the node's next state.
     pub(crate) fn on_message(
         mut self,
         replica: &mut Replica,
@@ -162,8 +181,9 @@ impl Leader {
                     self.on_reply(replica, from, &marked.reply);
                 }
             }
-            // Votes that arrived after the election was won, and entries that are not needed any
-            // more. A node that lacks some gets them by appends.
+            // Ignore votes that arrive after the election was won, and the messages with which
+            // nodes exchange entries while there is no leader. AppendEntries supplies what a node
+            // lacks.
             Message::PreVoteReply(_)
             | Message::Stamped(_)
             | Message::RequestVoteReply(_)
@@ -173,11 +193,16 @@ impl Leader {
         State::Leader(self)
     }
 
-    /// Handles the deadline. A round is due, which `finish` sends, or entries may be committed
-    /// again, or no quorum has answered for too long.
+    /// Handles the expiry of the leader's deadline, and returns the node's next state. Steps down
+    /// if no quorum has responded for an election timeout. Otherwise checks whether this leader is
+    /// stalled and should let another node lead.
+    ///
+    /// Other work that is due, such as sending heartbeats or resuming commits after the previous
+    /// leader's lease, is left to `finish`.
     pub(crate) fn on_timeout(mut self, replica: &mut Replica) -> State {
         if !self.hears_quorum(replica) {
-            // Perhaps only the next voters are silent, of a change that can still be taken back.
+            // The unresponsive nodes may just be the new voters of an uncommitted membership
+            // change. Rolling the change back then restores the quorum.
             self.roll_back(replica);
             self.count_echoes(replica);
         }
@@ -190,6 +215,9 @@ impl Leader {
         State::Follower(self.into_follower(replica))
     }
 
+    /// Handles a proposal: appends `payload` to the log, and answers request `id` with the entry's
+    /// position or with the reason for rejecting it. If `leader_term` is set, the proposal is
+    /// accepted only in that term.
     pub(crate) fn on_propose(
         &mut self,
         replica: &mut Replica,
@@ -207,7 +235,8 @@ impl Leader {
         replica.answer(id, answer);
     }
 
-    /// Returns why an entry with this payload cannot be appended now; `None` if it can.
+    /// Returns the answer with which to reject a proposal of this payload, or `None` if it can be
+    /// appended now.
     fn refusal(&self, replica: &Replica, payload: &Payload) -> Option<Answer> {
         if self.has_asked_successor() {
             return Some(Answer::NotLeader); // the successor would not have the whole log
@@ -215,7 +244,8 @@ impl Leader {
         if let Some(refusal) = self.check_proposal(replica, payload) {
             return Some(refusal);
         }
-        // The cluster needs these few entries in order to recover, so the limit must not block them.
+        // The cluster needs these rare entries in order to recover, so they are exempt from the
+        // limit on uncommitted bytes.
         let is_exempt =
             matches!(payload, Payload::Members(_) | Payload::Roles(_) | Payload::Fence { .. });
         let busy = !is_exempt
@@ -224,6 +254,8 @@ impl Leader {
         busy.then_some(Answer::Busy)
     }
 
+    /// Queues a linearizable read request. It is answered with a read index once this node's
+    /// leadership is confirmed.
     pub(crate) fn on_read(&mut self, id: RequestId) {
         self.reads.wait(id);
     }
@@ -238,10 +270,13 @@ impl Leader {
         }
     }
 
-    /// Ends the turn: commits first, then handles reads and heartbeats, then the members, then
-    /// sends entries. Reads are confirmed twice: before the heartbeats, so that waiting reads can
-    /// start a round, and after them, because a sole voter confirms that round by itself. The
-    /// `before_` and `after_` steps belong to extensions, and do nothing in plain Raft.
+    /// Does the leader's work after a batch of inputs: advances the commit index, handles reads and
+    /// heartbeats, advances membership changes, sends entries, advances a leadership transfer, and
+    /// compacts the log.
+    ///
+    /// Confirmed reads are answered twice: before the heartbeats, so that waiting reads can start a
+    /// new round, and after them, because a sole voter confirms that round by itself. The `before_`
+    /// and `after_` steps are hooks for extensions, and do nothing in plain Raft.
     pub(crate) fn finish(&mut self, replica: &mut Replica) {
         self.before_commit(replica);
         self.advance_commit(replica);
@@ -257,7 +292,8 @@ impl Leader {
         self.compact(replica);
     }
 
-    /// Steps down. Clients can send the waiting reads to another node.
+    /// Steps down to follower. Pending reads are answered with `NotLeader`, so that clients can
+    /// retry them on another node.
     pub(crate) fn into_follower(self, replica: &mut Replica) -> Follower {
         self.on_step_down(replica);
         for id in self.reads.into_requests() {
@@ -266,6 +302,8 @@ impl Leader {
         Follower::new(replica)
     }
 
+    /// Appends an entry with this payload and the current log time to the leader's own log, and
+    /// returns its position. Does not check whether the proposal should be rejected.
     fn append(&mut self, replica: &mut Replica, payload: Payload) -> messages::LogPosition {
         let time = self.extensions.clock.read(replica.now, replica.wall);
         let position = replica.append(time, payload);

@@ -1,12 +1,15 @@
-//! The log after a snapshot, as far as it is in memory, and how much of it is durable. Must never
-//! read a disk, and never decide *whether* entries may be replaced or forgotten: the roles have the
-//! rules for that.
+//! The in-memory view of the Raft log: the entries after the compacted prefix, and how many of them
+//! are durable.
 //!
-//! Invariants: indexes have no gap from the base on; terms and log times never decrease; `base ≤
-//! last_evicted ≤ durable ≤ handed_out ≤ last`.
+//! This module never reads a disk. It also never decides *whether* entries may be overwritten or
+//! compacted: those rules belong to the leader, follower and candidate.
+//!
+//! Invariants: indexes are contiguous from the base on; terms and log times never decrease; and
+//! base ≤ last evicted index ≤ durable index ≤ last index submitted for writing ≤ last index.
 
 mod evicted;
 mod fences;
+mod metadata;
 
 use std::collections::VecDeque;
 use std::sync::Arc;
@@ -19,52 +22,63 @@ use messages::{
 pub use self::evicted::{EvictedEntries, Piece};
 use crate::WriteId;
 
-/// Memory that an item takes besides its size, in bytes. For short commands, that is most of it.
+/// Estimated memory overhead in bytes of each item (command) in a batch entry, on top of its size.
+/// For short commands, the overhead is most of the memory used.
 const OF_ITEM: usize = 64;
 
-/// The entries after a position, and how far they are written to the disk.
+/// A node's Raft log, as held in memory. It does no I/O.
+///
+/// The log starts after its *base*, up to which a snapshot has replaced the entries. The oldest
+/// entries may be *evicted*: they are only on disk, and just a summary stays here. The log also
+/// tracks which entries are durable, and the membership and other settings that entries establish.
 #[derive(Clone, Debug, Default, PartialEq, Eq, Hash)]
 pub struct Log {
     /// Position before the first entry. A snapshot covers everything up to it.
     base: LogPosition,
-    /// `None` at index zero, and at the end of a run that was truncated after its eviction.
+    /// Log time (the replicated clock) of the entry at `base`. `None` at index zero, and if that
+    /// time was lost because the entries after it were truncated while they were evicted.
     base_time: Option<LogTime>,
+    /// The feature level (version of the rules for applying entries) in effect at `base`.
     base_level: Level,
-    /// Entries that raise the level: the index, and the new level.
+    /// The index of each entry that raises the feature level, with the level from there on.
     raised: Vec<(LogIndex, Level)>,
-    /// Microseconds by which wall clocks were ahead of log time before the first entry.
+    /// Wall-clock time minus log time as of `base`, in microseconds; zero if unknown.
     base_wall_ahead: i64,
-    /// Entries that record wall clocks: the index, and the microseconds by which they were ahead of
-    /// log time.
+    /// The index of each entry that records the wall-clock time, with that time minus the entry's
+    /// log time, in microseconds.
     clocks: Vec<(LogIndex, i64)>,
-    /// The members before the first entry.
+    /// The cluster membership in effect at `base`, before the first entry.
     base_members: Arc<Membership>,
-    /// Entries that change the members: the index, and the new members.
+    /// The index of each membership entry, with the membership that it establishes.
     members: Vec<(LogIndex, Arc<Membership>)>,
-    /// The roles before the first entry.
+    /// The members' special roles (such as witness or standby) in effect at `base`.
     base_roles: Arc<Roles>,
-    /// Entries that change the roles: the index, and the new roles.
+    /// The index of each entry that changes the members' special roles (such as witness or
+    /// standby), with the new roles.
     roles: Vec<(LogIndex, Arc<Roles>)>,
-    /// Fences, oldest first, including those that a snapshot covers.
+    /// The fence entries, each of which excludes a node's earlier data directories from quorums.
+    /// Oldest first, including those that a snapshot covers.
     fences: Vec<Fence>,
+    /// Summary of the entries right after `base` that are only on disk.
     evicted: EvictedEntries,
-    /// The entries after the evicted ones.
+    /// The entries held in memory. They follow the evicted ones, which are only on disk.
     entries: VecDeque<Entry>,
     /// Size of the entries in memory, in bytes.
     bytes: usize,
-    /// Number of their items.
+    /// Total number of batch items (commands) in the in-memory entries, to estimate memory use.
     items: usize,
-    /// Entries up to this index are in a write that the server has.
+    /// Entries up to this index have been submitted to the server for writing to disk.
     handed_out: LogIndex,
-    /// Entries up to this index are durable in their present form.
+    /// The log's current entries are durable up to this index. Truncation lowers it.
     durable: LogIndex,
-    /// Writes that are not durable yet, oldest first. Each has the index up to which it makes the
-    /// *present* entries durable.
+    /// Disk writes that have not completed, oldest first, each with the index up to which the log
+    /// is durable once it completes. Truncation lowers these indexes.
     writing: VecDeque<(WriteId, LogIndex)>,
 }
 
 impl Log {
-    /// Creates a complete log from entries recovered from disk, which are durable.
+    /// Creates a log that starts at index 1, without a snapshot, from entries recovered from disk.
+    /// They count as durable.
     pub fn recovered(entries: Vec<Entry>) -> Log {
         Log::recovered_with(None, EvictedEntries::default(), entries)
     }
@@ -75,7 +89,7 @@ impl Log {
         Log::recovered_with(Some(meta), EvictedEntries::default(), entries)
     }
 
-    /// Creates an empty log that begins after a snapshot.
+    /// Creates an empty log whose base, membership and other settings come from a snapshot.
     fn after(meta: &SnapshotMeta) -> Log {
         Log {
             base: meta.position,
@@ -89,8 +103,8 @@ impl Log {
         }
     }
 
-    /// Creates a log from all that was recovered: the evicted entries follow the snapshot, and the
-    /// entries in memory follow those.
+    /// Creates a log from the state recovered from disk: an optional snapshot, then the `evicted`
+    /// entries that stay on disk only, then the `entries` loaded into memory. All count as durable.
     pub fn recovered_with(
         snapshot: Option<&SnapshotMeta>,
         evicted: EvictedEntries,
@@ -103,17 +117,18 @@ impl Log {
         log
     }
 
-    /// Returns the memory that an entry takes in a log, in bytes.
+    /// Returns an estimate of the memory that an entry occupies in a log, in bytes.
     pub fn memory_of(entry: &Entry) -> usize {
         entry.size() + items_of(entry) * OF_ITEM
     }
 
-    /// Returns what is known of the entries that lie only on disk.
+    /// Returns the summary of the entries that were evicted from memory and are only on disk.
     pub fn evicted(&self) -> &EvictedEntries {
         &self.evicted
     }
 
-    /// Returns the position before the first entry; index zero if the log is complete.
+    /// Returns the position just before the log's first entry. A snapshot covers everything up to
+    /// there. Its index is zero if the log has never been compacted.
     pub fn base(&self) -> LogPosition {
         self.base
     }
@@ -123,17 +138,19 @@ impl Log {
         self.bytes
     }
 
-    /// Returns the size of all entries, also of those that lie only on disk, in bytes.
+    /// Returns the total size in bytes of all entries, both in memory and evicted to disk.
     pub fn all_bytes(&self) -> usize {
         self.evicted.bytes() + self.bytes
     }
 
-    /// Returns the position before the first entry in memory.
+    /// Returns the position just before the first in-memory entry: that of the last entry evicted
+    /// from memory, or the log's base if none is evicted.
     pub fn last_evicted(&self) -> LogPosition {
         self.evicted.last().unwrap_or(self.base)
     }
 
-    /// Returns the lowest index up to which evicted entries can be forgotten, if there are any.
+    /// Returns the last index of the oldest run of evicted entries, or `None` if none are evicted.
+    /// Runs are discarded whole, so compaction has no effect until it reaches this index.
     pub(crate) fn first_run_end(&self) -> Option<LogIndex> {
         self.evicted.run_of(self.base.index).map(|run| run.last.index)
     }
@@ -149,73 +166,13 @@ impl Log {
         self.entries.back().map_or_else(last_evicted, |entry| entry.time)
     }
 
-    /// Returns the log's level after its last entry.
-    pub fn level(&self) -> Level {
-        self.raised.last().map_or(self.base_level, |(_, level)| *level)
-    }
-
-    /// Sets the members of a log that no snapshot precedes: the cluster's initial members.
-    pub(crate) fn set_initial_members(&mut self, initial_members: Membership) {
-        self.base_members = Arc::new(initial_members);
-    }
-
-    /// Returns the members after the last entry, committed or not: "a server always uses the latest
-    /// configuration in its log, regardless of whether the entry is committed" (paper, section 6).
-    pub fn membership(&self) -> &Arc<Membership> {
-        self.members.last().map_or(&self.base_members, |(_, members)| members)
-    }
-
-    /// Returns the index of the entry that states the present members; the base, if none does.
-    pub fn membership_index(&self) -> LogIndex {
-        self.members.last().map_or(self.base.index, |(index, _)| *index)
-    }
-
-    /// Returns the members after the entry at `index`.
-    pub fn membership_at(&self, index: LogIndex) -> &Arc<Membership> {
-        let last = self.members.iter().rfind(|(at, _)| *at <= index);
-        last.map_or(&self.base_members, |(_, members)| members)
-    }
-
-    /// Returns the members after the entry at `index`, and after each later entry that states them.
-    pub fn memberships_from(&self, index: LogIndex) -> impl Iterator<Item = &Membership> {
-        let later = self.members.iter().filter(move |(at, _)| *at > index);
-        let later = later.map(|(_, members)| &**members);
-        std::iter::once(&**self.membership_at(index)).chain(later)
-    }
-
-    /// Returns the roles after the last entry, committed or not.
-    pub fn roles(&self) -> &Arc<Roles> {
-        self.roles.last().map_or(&self.base_roles, |(_, roles)| roles)
-    }
-
-    /// Returns the roles after the entry at `index`.
-    pub fn roles_at(&self, index: LogIndex) -> &Arc<Roles> {
-        let last = self.roles.iter().rfind(|(at, _)| *at <= index);
-        last.map_or(&self.base_roles, |(_, roles)| roles)
-    }
-
-    /// Returns by how many microseconds wall clocks are ahead of log time, as the log recorded it
-    /// last.
-    pub fn wall_ahead(&self) -> i64 {
-        self.clocks.last().map_or(self.base_wall_ahead, |(_, ahead)| *ahead)
-    }
-
-    /// Returns the wall clocks' time at the entry with this index and log time, as the log up to
-    /// there recorded it. Returns zero if there is no record.
-    pub fn wall_at(&self, index: LogIndex, time: LogTime) -> u64 {
-        let said = self.clocks.iter().rfind(|(at, _)| *at <= index);
-        match said.map_or(self.base_wall_ahead, |(_, ahead)| *ahead) {
-            0 => 0,
-            ahead => time.0.saturating_add_signed(ahead),
-        }
-    }
-
-    /// Returns the index up to which the present entries are durable.
+    /// Returns the index up to which the log's current entries are durable on this node's disk.
     pub fn durable(&self) -> LogIndex {
         self.durable
     }
 
-    /// Returns where the entry at `index` is in `entries`, or would be if it existed.
+    /// Converts a log index to an offset in `entries`, which may be past the end. Returns `None` if
+    /// the entry is evicted or compacted.
     fn place(&self, index: LogIndex) -> Option<usize> {
         usize::try_from(index.0.checked_sub(self.last_evicted().index.0)?.checked_sub(1)?).ok()
     }
@@ -234,7 +191,8 @@ impl Log {
         self.entry(index).map(|entry| entry.position.term).or_else(last_evicted)
     }
 
-    /// Returns the log time at `index`; `None` outside the log, and for most evicted entries.
+    /// Returns the log time (the replicated clock) of the entry at `index`. Returns `None` outside
+    /// the log, and for evicted entries other than the last.
     pub fn time_at(&self, index: LogIndex) -> Option<LogTime> {
         if index == self.base.index {
             return self.base_time.or((index == LogIndex(0)).then(LogTime::default));
@@ -243,7 +201,8 @@ impl Log {
         self.entry(index).map(|entry| entry.time).or_else(last_evicted)
     }
 
-    /// Like [`time_at`](Self::time_at), but returns an upper bound for an evicted entry.
+    /// Returns the log time of the entry at `index` if it is known, and otherwise, for an evicted
+    /// entry, an upper bound on it. Returns `None` if neither is available.
     pub(crate) fn latest_time_at(&self, index: LogIndex) -> Option<LogTime> {
         self.time_at(index).or_else(|| self.evicted.run_of(index)?.time)
     }
@@ -254,9 +213,9 @@ impl Log {
         self.term_at(position.index) == Some(position.term)
     }
 
-    /// Returns the entries that were read from the disk, from `first` on, as far as they are this
-    /// log's. The disk also has entries that were replaced; two with the same index and term are
-    /// equal (paper, section 5.3).
+    /// Validates entries read back from disk: returns the longest prefix of `entries` that is
+    /// contiguous from index `first` and matches this log. The disk may also hold entries that were
+    /// since overwritten. Comparing index and term is enough to detect them (paper, section 5.3).
     pub(crate) fn own_among(&self, first: LogIndex, mut entries: Vec<Entry>) -> Vec<Entry> {
         let positions = entries.iter().map(|entry| entry.position).zip(first.0..);
         let held = positions.take_while(|(at, index)| at.index.0 == *index && self.holds(*at));
@@ -264,8 +223,9 @@ impl Log {
         entries
     }
 
-    /// Returns the last position that is not after `at.index` and whose term is not above
-    /// `at.term`. Returns the base, which is committed, if no entry has such a position.
+    /// Returns the position of the last entry whose index is at most `at.index` and whose term is
+    /// at most `at.term`, or the base, which is committed, if there is none. Used after a rejected
+    /// AppendEntries to skip entries that cannot match.
     #[doc(hidden)]
     pub fn last_not_above(&self, at: LogPosition) -> LogPosition {
         let end = self.place(at.index.min(self.last().index)).map_or(0, |place| place + 1);
@@ -285,8 +245,9 @@ impl Log {
         fitting(self.entries.range(start..), bytes)
     }
 
-    /// Returns the index up to which entries can be forgotten if the last `bytes` bytes of those up
-    /// to `index` are to stay, as far as they are in memory.
+    /// Returns the index up to which the log can be compacted for a snapshot at `index`, while
+    /// retaining up to `bytes` bytes of the newest entries that the snapshot covers. Only in-memory
+    /// entries are retained.
     pub fn droppable_up_to(&self, index: LogIndex, bytes: usize) -> LogIndex {
         let end = self.place(index).map_or(0, |place| (place + 1).min(self.entries.len()));
         let mut size = 0;
@@ -298,7 +259,8 @@ impl Log {
         LogIndex(self.last_evicted().index.0 + (end - stay) as u64).min(index.max(self.base.index))
     }
 
-    /// Adds an entry at the end.
+    /// Appends an entry to the in-memory log. Panics if its index is not the next one, or if its
+    /// term or log time is lower than the last entry's.
     pub fn append(&mut self, entry: Entry) {
         let last = self.last();
         assert_eq!(entry.position.index, last.index.next(), "no gap in the log");
@@ -310,26 +272,9 @@ impl Log {
         self.entries.push_back(entry);
     }
 
-    fn note_facts(&mut self, entry: &Entry) {
-        if let Payload::Level(level) = entry.payload {
-            self.raised.push((entry.position.index, level.max(self.level())));
-        }
-        if let Payload::Clock(wall) = entry.payload {
-            self.clocks.push((entry.position.index, entry.time.to_wall(wall)));
-        }
-        if let Payload::Members(members) = &entry.payload {
-            self.members.push((entry.position.index, Arc::clone(members)));
-        }
-        if let Payload::Roles(roles) = &entry.payload {
-            self.roles.push((entry.position.index, Arc::clone(roles)));
-        }
-        if let Payload::Fence { node, emptied } = entry.payload {
-            self.add_fence(node, entry.position.index, emptied.then_some(entry.time));
-        }
-    }
-
-    /// Removes the entries from `first` on. Writes that contain them no longer make anything at
-    /// their indexes durable, so an acknowledgement of an overwritten entry never counts.
+    /// Removes the entries from index `first` on, and undoes their effects on the membership and
+    /// other settings. Pending disk writes no longer make those indexes durable when they complete,
+    /// so the write of a removed entry is never mistaken for the write of its replacement.
     pub fn truncate(&mut self, first: LogIndex) {
         assert!(first > self.base.index, "what a snapshot covers is committed");
         let kept = LogIndex(first.0 - 1);
@@ -349,14 +294,16 @@ impl Log {
         }
     }
 
-    /// Notes that an entry has left the memory. Returns its size.
+    /// Subtracts an entry that was removed from memory from the byte and item counters. Returns the
+    /// entry's size in bytes.
     fn uncount(&mut self, entry: &Entry) -> usize {
         let size = entry.size();
         (self.bytes, self.items) = (self.bytes - size, self.items - items_of(entry));
         size
     }
 
-    /// Leaves durable entries up to `index` to the disk, until the rest takes `bytes` of memory.
+    /// Evicts the oldest entries from memory until the rest occupy at most `bytes` bytes. Only
+    /// durable entries up to `index` are evicted. They remain part of the log, on disk.
     #[doc(hidden)]
     pub fn evict(&mut self, index: LogIndex, bytes: usize) {
         let index = index.min(self.durable);
@@ -368,8 +315,9 @@ impl Log {
         }
     }
 
-    /// Forgets entries, up to `index` or until `bytes` bytes of memory are freed. Entries up to
-    /// `index` must be durable.
+    /// Discards entries from the start of the log up to `index`, and advances the base. Stops early
+    /// once `bytes` bytes of in-memory entries are freed. Evicted entries are discarded only in
+    /// whole runs. Panics unless the entries up to `index` are durable.
     pub fn compact(&mut self, index: LogIndex, bytes: usize) {
         assert!(index <= self.durable, "base ≤ durable");
         while let Some(run) = self.evicted.take_oldest(index) {
@@ -398,20 +346,21 @@ impl Log {
         }
     }
 
-    /// Replaces all entries with a received snapshot, because they do not lead up to it.
+    /// Discards the whole log and restarts it after a snapshot received from the leader. Used when
+    /// the log does not contain the snapshot's last entry.
     pub fn reset(&mut self, meta: &SnapshotMeta) {
         let index = meta.position.index;
         *self = Log::after(meta);
         (self.handed_out, self.durable) = (index, index);
     }
 
-    /// Returns whether some entries are not in any write yet.
+    /// Returns whether some entries have not yet been submitted for writing to disk.
     pub fn has_unwritten(&self) -> bool {
         self.handed_out < self.last().index
     }
 
-    /// Returns the entries that are not in any write yet, and records that they are in the write
-    /// `id`.
+    /// Returns the entries that have not yet been submitted for writing to disk, and records them
+    /// as part of the pending write `id`.
     #[doc(hidden)]
     pub fn hand_out(&mut self, id: WriteId) -> Vec<Entry> {
         let unwritten = self.slice(self.handed_out.next(), usize::MAX).cloned().collect();
@@ -420,7 +369,8 @@ impl Log {
         unwritten
     }
 
-    /// Records that the write `id` and all earlier ones are durable.
+    /// Records that the disk write `id` and all earlier ones have completed, and advances the
+    /// durable index accordingly.
     #[doc(hidden)]
     pub fn written(&mut self, id: WriteId) {
         while let Some((_, last)) = self.writing.pop_front_if(|(write, _)| *write <= id) {
@@ -430,11 +380,13 @@ impl Log {
     }
 }
 
+/// Returns the number of items (commands) in a batch entry, or zero for any other entry.
 fn items_of(entry: &Entry) -> usize {
     if let Payload::Batch(items) = &entry.payload { items.len() } else { 0 }
 }
 
-/// Returns as many entries as fit into `bytes`, but at least one.
+/// Returns the longest prefix of `entries` whose total size is at most `bytes`, but always includes
+/// the first entry.
 pub(crate) fn fitting<'a>(
     entries: impl Iterator<Item = &'a Entry>,
     bytes: usize,

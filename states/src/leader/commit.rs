@@ -1,5 +1,6 @@
-//! Decides when an entry is committed (paper, section 5.4.2). Must never commit an entry of an
-//! older term by counting, nor count this node's own entries before they are durable.
+//! Decides when an entry is committed (paper, section 5.4.2). The leader must never commit an entry
+//! of an older term by counting replicas, nor count its own copy of an entry before that is
+//! durable.
 
 use messages::LogIndex;
 
@@ -28,9 +29,9 @@ impl Leader {
         replica.commit(reached);
     }
 
-    /// Stops counting entries that are committed and durable on this node, which makes room for
-    /// proposals. Entries that only the others have written still count, because this node keeps
-    /// them in memory.
+    /// Subtracts the entries that have become both committed and durable on this node from the size
+    /// that limits new proposals. A committed entry that only other nodes have persisted still
+    /// counts, because this node has to keep it in memory.
     pub(super) fn settle_entries(&mut self, replica: &Replica) {
         let settled = settled(replica);
         for index in self.settled.0 + 1..=settled.0 {
@@ -41,13 +42,13 @@ impl Leader {
     }
 }
 
-/// Returns the index up to which the log is committed and also durable on this node, or takes no
-/// memory anyway.
+/// Returns the index up to which entries are both committed and durable on this node, or the index
+/// of the last entry evicted from memory if that is higher.
 pub(super) fn settled(replica: &Replica) -> LogIndex {
     replica.commit_index.min(replica.log.durable()).max(replica.log.last_evicted().index)
 }
 
-/// Returns the size of the entries after `index`, in bytes.
+/// Returns the total size in bytes of the entries after `index`, which must all be in memory.
 pub(super) fn bytes_after(replica: &Replica, index: LogIndex) -> usize {
     replica.log.slice(index.next(), usize::MAX).map(|entry| entry.size()).sum()
 }

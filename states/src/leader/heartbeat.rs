@@ -1,13 +1,17 @@
-//! Rounds of heartbeats. An echo of a round proves that a follower still followed this leader when
-//! the round was *sent*. Must never use the time at which an echo arrived: after a pause, an old
-//! echo would look new.
+//! Heartbeats, and the check that a quorum still follows this leader.
 //!
-//! A round for reads first asks only as many followers as a quorum needs, those that confirmed the
-//! last round. The others are asked if these do not answer soon. Regular heartbeats go to all.
+//! Heartbeats are sent in numbered rounds, and a follower acknowledges a round by returning its
+//! number. That proves that the follower still accepted this leader at the time the round was
+//! *sent*. The arrival time of the reply must never be used instead: after a pause, an old reply
+//! would look new.
 //!
-//! Round zero is a *sign of life* from a node whose state machine is busy, or the echo of one. It
-//! proves nothing, so it serves no read and no lease. It only puts off stepping down, and so may
-//! count from its arrival.
+//! A round started for reads first goes only to as many followers as a quorum needs: those that
+//! confirmed the last round. The others get it if these do not reply soon. Periodic heartbeats go
+//! to all followers.
+//!
+//! Round zero is a *keep-alive* from a node whose state machine is busy, or the reply to one. It
+//! proves nothing about leadership, so it confirms no read and extends no lease. It only postpones
+//! stepping down, so it is safe to use its arrival time.
 
 use std::collections::{BTreeMap, BTreeSet, VecDeque};
 
@@ -17,34 +21,42 @@ use super::Leader;
 use super::progress::Progress;
 use crate::{Config, Decision, Micros, Replica, Time, quorum};
 
-/// Time after which a round for reads also asks the followers that it left out.
+/// How long the leader waits for the fastest followers to acknowledge a heartbeat round for reads
+/// before it sends the round to all followers.
 const TIMEOUT: Micros = Micros(2_000);
 
-/// The rounds sent, and the newest one that a quorum echoed.
+/// Tracks the leader's numbered heartbeat rounds: which were sent, which a quorum has acknowledged,
+/// when the next one is due, and when the leader must step down for lack of a quorum.
 #[derive(Clone, Debug, PartialEq, Eq, Hash)]
 pub(super) struct Rounds {
+    /// The most recently started round.
     latest: Round,
-    /// Rounds that no quorum has echoed yet, with the times at which they were sent.
+    /// The rounds that no quorum has acknowledged yet, oldest first, each with its send time.
     sent: VecDeque<(Round, Time)>,
+    /// The newest round that a quorum has acknowledged; zero if there is none yet.
     confirmed: Round,
-    /// Time when the confirmed round was sent; before the first one, the time of the election.
+    /// Send time of the newest round that a quorum has acknowledged. Until there is one, the time
+    /// at which this leader was elected.
     quorum_at: Time,
-    /// When each follower's last sign of life arrived.
+    /// Arrival time of each follower's latest keep-alive (a heartbeat reply with round zero).
     signs: BTreeMap<NodeId, Time>,
-    /// When a quorum was last alive, if signs of life count like echoes.
+    /// The latest time at which a quorum is known to have been alive, counting keep-alives as well
+    /// as acknowledged rounds. Used only to postpone stepping down.
     alive_at: Time,
+    /// When the next periodic heartbeat is due.
     next_heartbeat: Time,
+    /// When the leader steps down unless it hears from a quorum before then.
     step_down: Time,
-    /// Followers that confirmed that round: with this node just enough for a quorum, unless a
-    /// connection was lost since.
+    /// Followers that were the first to acknowledge the last confirmed round: just enough for a
+    /// quorum with this node, unless one has disconnected since. Rounds for reads go to them first.
     fastest: BTreeSet<NodeId>,
-    /// Time when the latest round also goes to the followers that it left out; `None` if there are
-    /// none, or if a quorum has echoed it.
+    /// When to send the latest round to all followers, if so far it went only to the fastest ones.
+    /// `None` if it went to all of them, or if a quorum has acknowledged it.
     ask_all_at: Option<Time>,
 }
 
 impl Rounds {
-    /// Creates the state of a new leader, for which the first round is due at once.
+    /// Creates the heartbeat state of a newly elected leader. The first round is due immediately.
     pub fn start(now: Time) -> Rounds {
         Rounds {
             latest: Round(0),
@@ -60,33 +72,35 @@ impl Rounds {
         }
     }
 
-    /// Returns when the leader steps down unless a quorum echoes another round.
+    /// Computes when the leader must step down: one election timeout after a quorum was last known
+    /// to be alive.
     fn step_down_at(&self, config: &Config) -> Time {
         self.quorum_at.max(self.alive_at) + config.election
     }
 
-    /// Returns when the next heartbeat is due, a round has to go to more followers, or the leader
-    /// has to step down because no quorum answers.
+    /// Returns the earliest of these times: the next heartbeat is due, a round for reads must be
+    /// sent to the remaining followers, or the leader must step down for lack of a quorum.
     pub fn deadline(&self) -> Time {
         let next = self.next_heartbeat.min(self.step_down);
         self.ask_all_at.map_or(next, |ask_all_at| ask_all_at.min(next))
     }
 
-    /// Returns when the newest round was sent that a quorum echoed; `None` before the first.
+    /// Returns the send time of the newest round that a quorum has acknowledged, or `None` if no
+    /// round has been acknowledged yet.
     pub fn quorum_sent(&self) -> Option<Time> {
         (self.confirmed > Round(0)).then_some(self.quorum_at)
     }
 
-    /// Returns the newest round that a quorum echoed.
+    /// Returns the newest heartbeat round that a quorum has acknowledged.
     pub fn confirmed(&self) -> Round {
         self.confirmed
     }
 
-    /// Starts a round if a heartbeat is due or reads need one. Returns the followers to which the
-    /// latest round must be sent now.
+    /// Starts a new round if a periodic heartbeat is due or `for_reads` is set. Returns the
+    /// followers to which the latest round must be sent now, which may be none.
     fn open_if_due(&mut self, replica: &Replica, for_reads: bool, now: Time) -> BTreeSet<NodeId> {
         let is_due = now >= self.next_heartbeat;
-        let widens = self.ask_all_at.is_some_and(|ask_all_at| now >= ask_all_at);
+        let must_broadcast = self.ask_all_at.is_some_and(|ask_all_at| now >= ask_all_at);
         if for_reads || is_due {
             self.latest = Round(self.latest.0 + 1);
             self.sent.push_back((self.latest, now));
@@ -94,19 +108,19 @@ impl Rounds {
         if is_due {
             self.next_heartbeat = now + replica.config.heartbeat;
         }
-        if for_reads && !is_due && !widens && make_quorum(replica, &self.fastest) {
-            self.ask_all_at.get_or_insert(now + TIMEOUT); // later rounds must not put it off
+        if for_reads && !is_due && !must_broadcast && make_quorum(replica, &self.fastest) {
+            self.ask_all_at.get_or_insert(now + TIMEOUT); // later rounds must not delay it
             return self.fastest.clone();
         }
-        if for_reads || is_due || widens {
+        if for_reads || is_due || must_broadcast {
             self.ask_all_at = None;
             return replica.followers().into_iter().collect();
         }
         BTreeSet::new()
     }
 
-    /// Handles a lost connection. If the latest round was sent to this peer, it may never answer,
-    /// so the others are asked at once.
+    /// Handles a lost connection to `peer`. If the latest round went only to the fastest followers
+    /// and `peer` is one of them, it may never reply, so the round becomes due for all followers.
     pub fn on_lost(&mut self, peer: NodeId, now: Time) {
         if self.fastest.remove(&peer)
             && let Some(ask_all_at) = &mut self.ask_all_at
@@ -115,19 +129,22 @@ impl Rounds {
         }
     }
 
-    /// Returns when a follower that has echoed this round was last known to be alive, as far as no
-    /// quorum has confirmed that.
-    fn last_alive(&self, follower: NodeId, echoed: Round) -> Time {
-        let sent = self.sent.iter().find(|(round, _)| *round == echoed).map(|(_, at)| *at);
+    /// Returns when a follower was last known to be alive: the later of its last keep-alive and the
+    /// send time of `acked_round`, the newest round that it acknowledged. That round is ignored if
+    /// a quorum has already confirmed it. Returns time zero if neither is known.
+    fn last_alive(&self, follower: NodeId, acked_round: Round) -> Time {
+        let sent = self.sent.iter().find(|(round, _)| *round == acked_round).map(|(_, at)| *at);
         sent.max(self.signs.get(&follower).copied()).unwrap_or_default()
     }
 
-    fn confirm(&mut self, round: Round, echoed: impl FnOnce() -> BTreeSet<NodeId>) {
+    /// Records that a quorum has acknowledged `round`, unless that is already known. `fastest`
+    /// computes the followers that formed this quorum.
+    fn confirm(&mut self, round: Round, fastest: impl FnOnce() -> BTreeSet<NodeId>) {
         if round <= self.confirmed {
             return;
         }
         self.confirmed = round;
-        self.fastest = echoed();
+        self.fastest = fastest();
         while let Some((_, at)) = self.sent.pop_front_if(|(sent, _)| *sent <= round) {
             self.quorum_at = at;
         }
@@ -137,18 +154,22 @@ impl Rounds {
 }
 
 impl Leader {
-    /// Returns whether a quorum echoed a round that was sent within the last election timeout.
+    /// Returns whether the leader is still in contact with a quorum (CheckQuorum): it is a quorum
+    /// by itself, or less than an election timeout has passed since its election, since it sent a
+    /// round that a quorum acknowledged, or since keep-alives showed a quorum to be alive.
     pub(crate) fn hears_quorum(&self, replica: &Replica) -> bool {
         replica.is_quorum_alone() || replica.now < self.rounds.step_down_at(&replica.config)
     }
 
-    /// Returns whether a follower has answered within an election timeout. Signs of life count, since
-    /// a leader that is busy sends nothing else.
+    /// Returns whether a follower has responded within the last election timeout. Replies to
+    /// keep-alives count too, because a leader whose state machine is busy sends nothing else.
     pub(super) fn is_answering(&self, replica: &Replica, follower: NodeId) -> bool {
         let is_recent = |at: &Time| replica.now < *at + replica.config.election;
         self.hears(replica, follower) || self.rounds.signs.get(&follower).is_some_and(is_recent)
     }
 
+    /// Handles a follower's heartbeat reply: records the acknowledged round and the status that the
+    /// follower reports, and checks whether a quorum has now acknowledged a newer round.
     pub(super) fn on_heartbeat_reply(
         &mut self,
         replica: &mut Replica,
@@ -171,6 +192,8 @@ impl Leader {
         }
     }
 
+    /// Handles a keep-alive (a heartbeat reply with round zero) from a follower. Postpones stepping
+    /// down if it shows that a quorum is still alive.
     fn on_sign_of_life(&mut self, replica: &Replica, from: NodeId) {
         self.rounds.signs.insert(from, replica.now);
         self.rounds.alive_at =
@@ -182,22 +205,25 @@ impl Leader {
         self.rounds.step_down = self.rounds.step_down_at(&replica.config);
     }
 
-    /// Has a heartbeat sent to a node whose pre-vote was refused, so that it knows at once that
-    /// there is a leader.
+    /// Schedules an immediate heartbeat to a node whose pre-vote request was rejected, so that it
+    /// learns at once that there is a leader.
     pub(crate) fn reassure(&mut self, peer: NodeId) {
         self.reassured.insert(peer);
     }
 
-    /// Sends heartbeats. Starts a round if a heartbeat is due or reads need one. Nodes in
-    /// `reassured`, and those that wait for the commit index, get the latest round in any case;
-    /// repeating it does not change what its echo proves.
+    /// Sends the heartbeats that are due. Starts a new round if the heartbeat interval has elapsed
+    /// or reads need one.
+    ///
+    /// Even without a new round, the latest one is sent to nodes whose pre-vote was just rejected,
+    /// and to followers whose reads wait for the commit index. Resending a round is safe, because
+    /// its acknowledgement is still dated by the time at which the round started.
     pub(super) fn beat(&mut self, replica: &mut Replica) {
         let for_reads = self.serve_reads_early(replica) || self.reads_want_round(replica);
-        let mut asked = std::mem::take(&mut self.reassured);
-        asked.extend(self.rounds.open_if_due(replica, for_reads, replica.now));
-        self.add_readers(replica, for_reads, &mut asked);
-        for (peer, progress) in self.progress.iter().filter(|(peer, _)| asked.contains(peer)) {
-            // A follower may commit only what it is known to hold.
+        let mut recipients = std::mem::take(&mut self.reassured);
+        recipients.extend(self.rounds.open_if_due(replica, for_reads, replica.now));
+        self.add_readers(replica, for_reads, &mut recipients);
+        for (peer, progress) in self.progress.iter().filter(|(peer, _)| recipients.contains(peer)) {
+            // A follower may commit only entries that are known to match the leader's log.
             let commit = replica.commit_index.min(progress.matched());
             let heartbeat = self.heartbeat(replica, self.rounds.latest, commit);
             replica.send(*peer, Message::Heartbeat(heartbeat));
@@ -205,9 +231,11 @@ impl Leader {
         if for_reads {
             self.reads.ask(self.rounds.latest, replica.commit_index, replica.now);
         }
-        self.count_echoes(replica); // its own included, which is all that a sole voter needs
+        self.count_echoes(replica); // a sole voter confirms the round by itself
     }
 
+    /// Finds the newest heartbeat round that a quorum has acknowledged, counting the leader itself,
+    /// records it as confirmed, and updates the deadline for stepping down.
     pub(super) fn count_echoes(&mut self, replica: &Replica) {
         let echoed = quorum::reached(replica.membership(), |voter| {
             if voter == replica.id {
@@ -224,15 +252,19 @@ impl Leader {
     }
 }
 
-/// Returns whether these nodes and this one are a quorum.
+/// Returns whether the nodes in `others`, together with this node, form a quorum.
 fn make_quorum(replica: &Replica, others: &BTreeSet<NodeId>) -> bool {
     quorum::agrees(replica.membership(), |voter| voter == replica.id || others.contains(&voter))
 }
 
-/// Returns the first voters among these nodes, as many as are a quorum together with this one.
-fn smallest_quorum(replica: &Replica, all: impl Iterator<Item = NodeId>) -> BTreeSet<NodeId> {
+/// Picks voters from `candidates`, in order, until they form a quorum together with this node.
+/// Returns the picked voters.
+fn smallest_quorum(
+    replica: &Replica,
+    candidates: impl Iterator<Item = NodeId>,
+) -> BTreeSet<NodeId> {
     let mut others = BTreeSet::new();
-    for peer in all.filter(|peer| replica.membership().is_voter(*peer)) {
+    for peer in candidates.filter(|peer| replica.membership().is_voter(*peer)) {
         if make_quorum(replica, &others) {
             break;
         }

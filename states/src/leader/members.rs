@@ -1,7 +1,9 @@
-//! Changes of the members (paper, section 6): joint consensus for the voters, a single entry for
-//! all else. Each entry is in force as soon as it is in the log. Must never begin a change while
-//! another is under way, nor before this leader has committed an entry of its own term: only then
-//! does it know whether a change that it has found in its log is committed.
+//! Membership changes (paper, section 6). A change of the voters uses joint consensus; any other
+//! change takes a single entry. A membership entry takes effect as soon as it is in the log.
+//!
+//! The leader must never begin a change while another is in progress, nor before it has committed
+//! an entry of its own term: only then does it know whether a change that it found in its log is
+//! committed.
 
 mod stalled;
 
@@ -16,43 +18,51 @@ use super::extensions::hooks;
 use super::progress::Progress;
 use crate::{Answer, Decision, Micros, Replica, Time};
 
-/// Number of election timeouts in which both majorities must commit a change. Meanwhile, nothing
-/// else is committed either.
+/// Number of election timeouts within which the old and the new majority must commit a joint
+/// configuration before the leader rolls it back. No later entry can be committed meanwhile. Also
+/// how long a committed joint configuration may stall before it is reverted.
 const TIMEOUT: u64 = 2;
-/// Number of election timeouts after a change was taken back before learners are promoted again.
+/// Number of election timeouts for which no learner is promoted after a membership change was
+/// rolled back.
 const REST: u64 = 20;
-/// Number of election timeouts for which a former member gets the log, so that it knows that it is
-/// none, and stands for no election.
+/// Maximum number of election timeouts for which the leader keeps replicating to a removed member,
+/// so that the member learns of its removal and does not start elections.
 const FAREWELL: u64 = 10;
 
-/// The changes of the voters that a leader has begun.
+/// The leader's state and timers for membership changes.
 #[derive(Clone, Debug, Default, PartialEq, Eq, Hash)]
 pub(super) struct Changes {
-    /// The one that is not committed yet.
+    /// The joint configuration that this leader has appended, until it is committed or rolled back.
     open: Option<Box<Joint>>,
-    /// The learners that are not to be promoted now.
+    /// Learners that the server has asked the leader not to promote automatically for now.
     deferred: Vec<NodeId>,
-    /// Time before which no learner is promoted, because the last change was taken back.
+    /// No learner is promoted before this time, because the last membership change was rolled back.
     rest: Time,
-    /// Set while former members are told that they are none: the time until which that is tried.
+    /// When the leader gives up replicating to removed members that have not yet received the entry
+    /// that removes them. `None` if there are no such members.
     farewell: Option<Time>,
-    /// Set while a committed change cannot end, because it waits for data nodes.
+    /// Set while the leader cannot leave a committed joint configuration, because too few of the
+    /// new voters that store the full data (non-witnesses) have caught up.
     stalled: Option<Stalled>,
 }
 
-/// A change of the voters that nobody has committed.
+/// A joint configuration that this leader has appended but not yet committed, with the information
+/// needed to roll it back.
 #[derive(Clone, Debug, PartialEq, Eq, Hash)]
 struct Joint {
-    /// The entry that begins the change.
+    /// Index of the entry that holds the joint configuration.
     index: LogIndex,
-    /// Time until which it must be committed.
+    /// The change is rolled back if its entry is not committed by this time.
     until: Time,
-    /// The members before it.
+    /// The membership before the change, which a rollback restores.
     before: Arc<Membership>,
 }
 
 impl Leader {
-    /// Changes the members to these, which the caller has made from the present ones.
+    /// Handles a request to change the membership to `wanted`, which must be derived from the
+    /// current membership and carry its version. Appends a joint configuration if the voters
+    /// differ, and otherwise the new membership itself. Returns the entry's position, or the reason
+    /// for rejecting the request.
     pub(crate) fn on_change(&mut self, replica: &mut Replica, wanted: Arc<Membership>) -> Answer {
         let present = replica.membership();
         if replica.log.level() < Level::NINTH {
@@ -67,8 +77,8 @@ impl Leader {
         if wanted.is_joint() || wanted.voters.is_empty() || wanted.lease > LONGEST_LEASE {
             return Answer::InvalidMembers;
         }
-        // The next step may append an entry. No member can have that yet, so a member only needs to
-        // keep up with the entries before it.
+        // `prepare_change` may append an entry, which no member can have yet. So take the last
+        // index now, and require members to be caught up only to there.
         let (present, last) = (Arc::clone(present), replica.log.last().index);
         let wanted = match self.prepare_change(replica, &wanted) {
             Ok(wanted) => Arc::new(wanted),
@@ -85,15 +95,17 @@ impl Leader {
         self.begin_change(replica, &begun, voters, last)
     }
 
-    /// Returns whether no change is under way.
+    /// Returns whether a membership change may begin: this leader has committed an entry of its own
+    /// term, and the latest membership is committed and is not a joint configuration.
     pub(super) fn may_change(&self, replica: &Replica) -> bool {
         replica.commit_index >= self.no_op
             && replica.log.membership_index() <= replica.commit_index
             && !replica.membership().is_joint()
     }
 
-    /// Appends the entry from which on both majorities decide, if most of the next voters have the
-    /// log up to `last` and answer: otherwise the cluster might stand still.
+    /// Starts a change of the voters by appending the joint configuration of `members` and
+    /// `next_voters`. Rejects the change unless a majority of the new voters is responsive and
+    /// caught up to index `last`, because otherwise the cluster might be unable to commit.
     fn begin_change(
         &mut self,
         replica: &mut Replica,
@@ -115,13 +127,15 @@ impl Leader {
         answer
     }
 
-    /// Returns whether a member was heard within an election timeout, and all that it lacks of the
-    /// log is on its way.
+    /// Returns whether a member is caught up: it was heard from within an election timeout, counts
+    /// towards quorums, and all entries that it lacks are in flight to it.
     fn keeps_up(&self, replica: &Replica, member: NodeId) -> bool {
         self.gets_all_up_to(replica, member, replica.log.last().index)
     }
 
-    /// Like [`keeps_up`](Self::keeps_up), for the log up to `last`.
+    /// Returns whether a member is caught up to index `last`: it was heard from within an election
+    /// timeout, counts towards quorums, and has or is being sent all entries up to there. A standby
+    /// (a learner at a remote site) may lag by one more batch.
     pub(super) fn gets_all_up_to(&self, replica: &Replica, member: NodeId, last: LogIndex) -> bool {
         let keeps_up = |progress: &Progress| {
             let waiting = hooks::tolerated_lag(replica, member, progress);
@@ -130,14 +144,16 @@ impl Leader {
         self.hears(replica, member) && self.progress.get(&member).is_some_and(keeps_up)
     }
 
-    /// Returns whether this member was heard within an election timeout.
+    /// Returns whether the leader has heard from this member within the last election timeout, and
+    /// has not lost the connection since. Keep-alives do not count.
     pub(super) fn hears(&self, replica: &Replica, member: NodeId) -> bool {
         let heard = self.progress.get(&member).and_then(Progress::level);
         heard.is_some_and(|(_, at)| replica.now < at + replica.config.election)
     }
 
-    /// Goes on with what the members state: ends a change, lets learners vote, or takes a change
-    /// back that takes too long.
+    /// Takes the next step of a membership change, if one is due: rolls back a joint configuration
+    /// that was not committed in time, leaves a committed one, or promotes learners that have
+    /// caught up. Also stops replicating to removed members.
     pub(super) fn advance_members(&mut self, replica: &mut Replica) {
         self.let_former_members_go(replica);
         if replica.commit_index < self.no_op {
@@ -157,8 +173,9 @@ impl Leader {
         }
     }
 
-    /// Ends a change that both majorities have committed. A leader that is no voter afterwards lets
-    /// one of the next voters do that.
+    /// Leaves a committed joint configuration by appending the configuration with only the new
+    /// voters. A leader that is not among them instead transfers leadership to one that is, which
+    /// then completes the change. If the new voters are not ready, the change may be reverted.
     fn end_change(&mut self, replica: &mut Replica) {
         if !self.may_end_change(replica) {
             return self.revert_if_stalled(replica);
@@ -176,11 +193,13 @@ impl Leader {
         }
     }
 
+    /// Sets the learners that must not be promoted automatically, replacing the previous list.
     pub(crate) fn defer_promotion(&mut self, learners: Vec<NodeId>) {
         self.changes.deferred = learners;
     }
 
-    /// Begins to make voters of the learners that join and have the log.
+    /// Starts a membership change that turns learners into voters, if any are marked to join and
+    /// have caught up. The same change removes the voters that they replace.
     fn promote(&mut self, replica: &mut Replica) {
         let members = replica.membership();
         if members.learners.is_empty() {
@@ -205,9 +224,9 @@ impl Leader {
         self.begin_change(replica, &members, voters, replica.log.last().index);
     }
 
-    /// States the members again as they were before a change that is not committed. Allowed only to
-    /// the leader that has begun the change, in the same term, and only until it is committed: a
-    /// later leader would go on with it.
+    /// Rolls back this leader's uncommitted joint configuration, if there is one, by appending the
+    /// previous membership again. Only the leader that began the change may do this, in the same
+    /// term and before the change is committed: a later leader would complete the change instead.
     pub(super) fn roll_back(&mut self, replica: &mut Replica) {
         let Some(joint) = &self.changes.open else { return };
         if joint.index <= replica.commit_index || joint.index != replica.log.membership_index() {
@@ -217,20 +236,22 @@ impl Leader {
         let before = Membership { version, ..(*joint.before).clone() };
         if let Answer::Appended(position) = self.append_members(replica, before) {
             replica.decide(Decision::TakesChangeBack(position.index));
-            self.changes.open = None; // only now: without disk space, the next turn tries again
+            self.changes.open = None; // only on success, so that a full disk causes a retry
             self.changes.rest = after(replica, REST);
         }
     }
 
-    /// Returns whether this leader has begun a change that is neither committed nor overdue. It must
-    /// keep leading until then, because no other leader may roll the change back.
+    /// Returns whether this leader has appended a joint configuration that is neither committed nor
+    /// past its deadline. If so, it must stay leader, because no other leader may roll it back.
     pub(super) fn may_still_roll_back(&self, replica: &Replica) -> bool {
         let is_open =
             |joint: &Joint| joint.index > replica.commit_index && replica.now < joint.until;
         self.changes.open.as_deref().is_some_and(is_open)
     }
 
-    /// Appends an entry that states the members, if there is room for it.
+    /// Appends a membership entry, starts replicating to added members, and sets the deadline for
+    /// replicating to removed ones. Returns the entry's position, or the reason why it cannot be
+    /// appended now.
     fn append_members(&mut self, replica: &mut Replica, members: Membership) -> Answer {
         let payload = Payload::Members(Arc::new(members));
         if let Some(refusal) = self.refusal(replica, &payload) {
@@ -249,7 +270,8 @@ impl Leader {
         Answer::Appended(position)
     }
 
-    /// Sends nothing more to former members that know that they are none, or that do not answer.
+    /// Stops replicating to removed members once they have the latest membership entry, and so know
+    /// of their removal, or once the deadline for sending it has passed.
     fn let_former_members_go(&mut self, replica: &Replica) {
         let Some(until) = self.changes.farewell else { return };
         let (members, index) = (replica.membership(), replica.log.membership_index());
@@ -263,7 +285,7 @@ impl Leader {
     }
 }
 
-/// Returns the time after this number of election timeouts.
+/// Returns the time that is `timeouts` election timeouts from now.
 fn after(replica: &Replica, timeouts: u64) -> Time {
     replica.now + Micros(timeouts * replica.config.election.0)
 }

@@ -1,9 +1,14 @@
-//! The replication to one follower. Must never send more because of a reply without news, or
-//! messages would multiply: such replies change nothing. Must never take silence for a loss, or a
-//! slow link would fill with copies: it sends a *poll*, an empty append behind the entries, and sends
-//! them again only if that is refused.
+//! The leader's replication state for one follower, like etcd's `Progress`. This module handles
+//! replies; `sending` decides what to send next.
 //!
-//! Invariant: `matched < next ≤ last + 1`.
+//! A reply that carries no new information must never cause more to be sent, or messages would
+//! multiply. Nor may a missing reply be treated as a lost message, or a slow link would fill up
+//! with duplicates. Instead the leader sends a *poll*, an empty AppendEntries that follows the
+//! entries in flight, and resends those entries only if the follower rejects the poll.
+//!
+//! Invariant: match index < next index ≤ the leader's last index + 1.
+
+mod sending;
 
 use std::collections::VecDeque;
 
@@ -14,90 +19,109 @@ use super::extensions::lost_entries::Losses;
 use super::extensions::readmission::Readmission;
 use crate::{Replica, Time};
 
-/// Maximum size of the entries in a probe, in bytes. A probe finds out where the logs match, so its
-/// entries may well be refused.
-const PROBE_BYTES: usize = 4096;
-
-/// What a leader knows of one follower (paper, Figure 2: nextIndex and matchIndex).
+/// The leader's replication state for one follower: nextIndex and matchIndex (paper, Figure 2), the
+/// requests in flight, and the status that the follower last reported.
 #[derive(Clone, Debug, PartialEq, Eq, Hash)]
 pub(super) struct Progress {
+    /// The paper's matchIndex: the follower's log is durable and equals the leader's up to here.
     matched: LogIndex,
+    /// The paper's nextIndex: the index of the next entry to send to the follower.
     next: LogIndex,
+    /// The newest heartbeat round that the follower acknowledged while it counted towards quorums.
     echoed: Round,
-    /// Whether the follower's disk was full by its latest heartbeat reply.
+    /// Whether the follower reported a full disk in its latest heartbeat reply.
     full: bool,
-    /// The highest level that the follower's program knows, and when that was last heard. `None`
-    /// after a lost connection until it is heard again.
+    /// The highest feature level (version of the log's rules) that the follower's software
+    /// supports, and when it last reported that, which also serves as the time of last contact.
+    /// `None` until the first report, and again after a lost connection.
     level: Option<(Level, Time)>,
-    /// Set if the follower has been recovering in this term.
+    /// How far the follower is on its way back to counting towards quorums after data loss. `None`
+    /// if it has not been recovering in this term.
     pub readmission: Option<Readmission>,
-    /// When a directory of the follower that counts was last heard, or may have been.
+    /// When the follower was last heard from, or may have been, with a data directory that counts
+    /// towards quorums. The leader waits an election timeout from then before it fences
+    /// (permanently excludes) that directory in favor of a replacement.
     pub counted_at: Option<Time>,
+    /// Whether the follower is being probed, sent a stream of entries, or sent a snapshot.
     flow: Flow,
+    /// Entries that are read from the leader's disk for this follower, as they are not in memory.
     pub fetched: Fetched,
+    /// When data sent to the follower was known to be lost, since it last made progress.
     pub losses: Losses,
 }
 
-/// How entries are sent to a follower.
+/// The mode in which the leader replicates to a follower, as in etcd's `StateType`.
 #[derive(Clone, Debug, PartialEq, Eq, Hash)]
 enum Flow {
-    /// One append at a time, until one matches. `sent` is that append, if it has entries.
+    /// The leader is searching for the point where the logs match, with one AppendEntries at a
+    /// time. `asked` is when the last probe or poll was sent, or when the delay before the next
+    /// probe began. `sent` is the outstanding probe, if it has entries.
     Probe { asked: Option<Time>, sent: Option<InFlight> },
-    /// Many appends in flight, without waiting for replies. Silence counts from `news`.
+    /// The logs match, and the leader pipelines requests without waiting for replies. `news` is
+    /// when the follower last made progress or the wait for a reply began; polls are timed from it.
     Replicate { in_flight: VecDeque<InFlight>, news: Time },
-    /// No entries. The log no longer has those that the follower needs, so it gets a snapshot,
-    /// which covers everything up to this index.
+    /// The follower needs entries that the log no longer has, so it is being sent a snapshot up to
+    /// index `covers`. No entries are sent meanwhile.
     Snapshot { covers: LogIndex },
 }
 
-/// What to send to a follower now.
+/// The next replication step that the leader should take for a follower.
 pub(super) enum Next {
-    /// Nothing.
+    /// There is nothing to send now.
     Nothing,
-    /// Entries, or a probe.
+    /// Send this request, which carries new entries or probes for where the logs match.
     Append(AppendEntries),
-    /// An empty append behind the entries in flight.
+    /// Send this empty request, to find out whether the unacknowledged entries before it arrived.
     Poll(AppendEntries),
-    /// Nothing until the entries from this index on are read from the disk.
+    /// Read the entries from this index on from disk, because they are no longer in memory.
     Fetch(LogIndex),
-    /// A snapshot, which the server sends.
+    /// Have the server send a snapshot to the follower.
     Snapshot,
 }
 
-/// An append without a reply yet.
+/// An AppendEntries request that was sent to a follower and is not acknowledged yet.
 #[derive(Clone, Debug, PartialEq, Eq, Hash)]
 struct InFlight {
+    /// Index of the entry just before the request's entries (the paper's prevLogIndex).
     previous: LogIndex,
+    /// Position of the request's last entry.
     last: LogPosition,
+    /// Total size of the request's entries, in bytes.
     bytes: usize,
-    /// Whether a poll has followed it.
+    /// Whether the reply became overdue, so that an empty AppendEntries (a poll) was sent to check
+    /// whether this request arrived.
     is_polled: bool,
-    /// For a probe, when the first reply arrived that did not end the probe.
+    /// Used only for a probe: when the first reply arrived that did not resolve the probe. The
+    /// probe is resent if replies still fail to resolve it an election timeout later.
     first_reply: Option<Time>,
 }
 
 impl InFlight {
-    /// Returns whether this is the refusal of the append, or of a poll behind it.
+    /// Returns whether a rejection of prevLogIndex `rejected` refers to this request, or to the
+    /// empty AppendEntries (poll) that was sent after it.
     fn is_refused(&self, rejected: LogIndex) -> bool {
         rejected == self.previous || (self.is_polled && rejected == self.last.index)
     }
 }
 
 impl Flow {
-    /// Probes at once, or a heartbeat interval after `asked`.
-    fn probe(asked: Option<Time>) -> Flow {
-        Flow::Probe { asked, sent: None }
+    /// Returns the probing state with no probe outstanding. The next probe is sent one heartbeat
+    /// interval after `delay_from`, or immediately if that is `None`.
+    fn probe(delay_from: Option<Time>) -> Flow {
+        Flow::Probe { asked: delay_from, sent: None }
     }
 
-    /// Returns whether entries in flight are overdue.
+    /// Returns whether a pipelined request has been unacknowledged for so long that the leader has
+    /// polled the follower about it.
     fn is_late(&self) -> bool {
         matches!(self, Flow::Replicate { in_flight, .. } if in_flight.iter().any(|it| it.is_polled))
     }
 }
 
 impl Progress {
-    /// Creates the state of a follower of which nothing is known, except perhaps its program's
-    /// level, which counts as heard `now`.
+    /// Creates the state for a follower whose log is unknown, to be probed starting at index
+    /// `next`. `level` is the highest feature level that the follower supports, if known; it is
+    /// recorded as reported at `now`.
     pub fn new(next: LogIndex, level: Option<Level>, now: Time) -> Progress {
         Progress {
             matched: LogIndex(0),
@@ -113,13 +137,16 @@ impl Progress {
         }
     }
 
-    /// Begins anew with what may be another data directory of the follower.
+    /// Discards what is known about the follower's log and starts probing again, because the
+    /// follower may now have a different data directory. Keeps its supported feature level and its
+    /// times of last contact, and stores `readmission` as its recovery state.
     pub fn restart(&mut self, replica: &Replica, readmission: Option<Readmission>) {
         let new = Progress::new(replica.log.last().index.next(), None, replica.now);
         *self = Progress { readmission, level: self.level, counted_at: self.counted_at, ..new };
     }
 
-    /// Returns whether the follower counts in quorums.
+    /// Returns whether the follower's replies count towards quorums. They do not while it is
+    /// recovering from data loss.
     pub fn counts(&self) -> bool {
         self.readmission.as_ref().is_none_or(Readmission::is_complete)
     }
@@ -130,13 +157,14 @@ impl Progress {
         self.matched
     }
 
-    /// Returns the index up to which the follower's log counts in quorums.
+    /// Returns the index to use for this follower when computing the commit index: its match index,
+    /// or zero while it is recovering from data loss.
     pub fn acknowledged(&self) -> LogIndex {
         if self.counts() { self.matched } else { LogIndex(0) }
     }
 
-    /// Returns the number of appends in flight, and their size in bytes. A probe counts as one
-    /// append of zero bytes.
+    /// Returns the number of unacknowledged AppendEntries requests, and the size of their entries
+    /// in bytes. A probe counts as one request of zero bytes.
     pub fn in_flight(&self) -> (usize, usize) {
         match &self.flow {
             Flow::Probe { asked, .. } => (usize::from(asked.is_some()), 0),
@@ -158,9 +186,13 @@ impl Progress {
         self.needs_snapshot() || matches!(self.fetched, Fetched::Awaited)
     }
 
-    /// Returns the index after which the follower needs entries next; `None` if none are kept for
-    /// it. One that is probed may only have had a slow moment, so it keeps those that take no
-    /// memory, as long as it is heard.
+    /// Returns the index after which log compaction should retain entries for this follower, or
+    /// `None` if it need not retain any.
+    ///
+    /// A follower that is being probed, or is unresponsive with overdue entries, may only have been
+    /// slow for a moment. Its entries are retained if they have already been evicted from memory
+    /// and it was heard from within an election timeout. With `pins_for_absent`, they are retained
+    /// whenever the log still has them.
     pub fn needs(&self, replica: &Replica) -> Option<LogIndex> {
         let is_heard = self.level.is_some_and(|(_, at)| replica.now < at + replica.config.election);
         match &self.flow {
@@ -176,39 +208,45 @@ impl Progress {
         }
     }
 
-    /// Returns whether all entries up to `last` that the follower lacks are under way to it, and
-    /// none is overdue.
+    /// Returns whether the follower is in pipelined replication, all entries up to `last` have been
+    /// sent to it, and no acknowledgement is overdue.
     pub fn keeps_up(&self, last: LogIndex) -> bool {
         matches!(self.flow, Flow::Replicate { .. }) && self.next > last && !self.flow.is_late()
     }
 
-    /// Returns how many of the entries that wait for the follower its next message would hold.
+    /// Returns how many unsent entries would fit into the next AppendEntries to this follower.
+    /// Returns zero if the next entry is not in memory.
     pub fn next_batch(&self, replica: &Replica) -> u64 {
         replica.log.slice(self.next, replica.config.append_bytes).count() as u64
     }
 
-    /// Returns the newest heartbeat round that the follower echoed while it counted.
+    /// Returns the newest heartbeat round that the follower acknowledged while it counted towards
+    /// quorums.
     pub fn echoed(&self) -> Round {
         self.echoed
     }
 
-    /// Returns whether the follower's disk was full by its latest heartbeat reply.
+    /// Returns whether the follower reported a full disk in its latest heartbeat reply.
     pub fn is_full(&self) -> bool {
         self.full
     }
 
-    /// Returns the highest level that the follower's program knows, and when that was last heard.
+    /// Returns the highest feature level (version of the log's rules) that the follower's software
+    /// supports, and when it last reported that. `None` if it has not since the connection was
+    /// made.
     pub fn level(&self) -> Option<(Level, Time)> {
         self.level
     }
 
-    /// Records the highest level that the follower's program knows. Returns whether that is news.
+    /// Records the highest feature level that the follower's software supports, as reported at
+    /// `now`. Returns whether the level was unknown or different before.
     pub fn on_level(&mut self, level: Level, now: Time) -> bool {
         let known = self.level.replace((level, now));
         known.is_none_or(|(known, _)| known != level)
     }
 
-    /// Records that the follower echoed this round, and whether its disk is full.
+    /// Records a heartbeat reply: the round that it acknowledges, and whether the follower's disk
+    /// is full. The round is ignored while the follower does not count towards quorums.
     pub fn on_echo(&mut self, round: Round, full: bool) {
         if round >= self.echoed {
             self.full = full;
@@ -218,17 +256,19 @@ impl Progress {
         }
     }
 
-    /// Records that the follower has everything up to `index`. The leader's log ends at `last`.
+    /// Handles a successful AppendEntries reply: the follower's log matches up to `index`. Advances
+    /// the match index, and switches from probing to pipelining unless the reply is stale. `last`
+    /// is the leader's last index.
     pub fn on_matched(&mut self, index: LogIndex, last: LogIndex, now: Time) {
-        let is_news = index > self.matched || (index == self.matched && index == last);
-        if is_news {
+        let is_progress = index > self.matched || (index == self.matched && index == last);
+        if is_progress {
             self.losses.clear();
         }
         self.matched = self.matched.max(index);
         match &mut self.flow {
-            // A probe asks for what is not known yet, while there is any: this answers something
-            // older.
-            Flow::Probe { .. } if !is_news => {}
+            // A probe covers entries beyond the match index, if there are any. So a reply that does
+            // not advance the match index belongs to an older request.
+            Flow::Probe { .. } if !is_progress => {}
             Flow::Probe { .. } => {
                 self.next = self.matched.next();
                 self.flow = Flow::Replicate { in_flight: VecDeque::new(), news: now };
@@ -236,19 +276,21 @@ impl Progress {
             Flow::Replicate { in_flight, news } => {
                 while in_flight.pop_front_if(|it| it.last.index <= self.matched).is_some() {}
                 self.next = self.next.max(self.matched.next());
-                if is_news {
+                if is_progress {
                     *news = now;
                 }
             }
-            // An append from before the snapshot has arrived after all. The snapshot is still sent.
+            // A request sent before the snapshot has arrived after all. The snapshot is still sent.
             Flow::Snapshot { .. } => self.next = self.next.max(self.matched.next()),
         }
         self.check();
     }
 
-    /// Records that the follower has everything up to `index`, from a snapshot or in its log.
+    /// Handles a snapshot reply: the follower has everything up to `index`, from the snapshot or in
+    /// its own log. Resumes pipelined replication if it was waiting for a snapshot.
     pub fn on_snapshotted(&mut self, index: LogIndex, now: Time) {
-        // This also ends a probe, whose own acknowledgement may be no news after the snapshot.
+        // This also ends probing, because after the snapshot the probe's own acknowledgement may
+        // not advance the match index, and would be ignored as stale.
         if index > self.matched {
             self.on_matched(index, index, now);
         }
@@ -258,8 +300,8 @@ impl Progress {
         }
     }
 
-    /// Restarts a probe if the follower has replied for an election timeout without ending the
-    /// probe. Must be called after each reply to an append.
+    /// Lets the outstanding probe be sent again if the follower has been replying for an election
+    /// timeout without any reply resolving it. Must be called after each AppendEntries reply.
     pub fn restart_stalled_probe(&mut self, replica: &Replica) {
         if let Flow::Probe { asked, sent: Some(probe) } = &mut self.flow
             && replica.now > *probe.first_reply.get_or_insert(replica.now) + replica.config.election
@@ -280,20 +322,21 @@ impl Progress {
         was_sent
     }
 
-    /// Handles a refusal: the follower does not have the entry at `rejected` on which an append
-    /// builds. `meet` is where the logs may match.
-    pub fn on_mismatched(&mut self, rejected: LogIndex, meet: LogPosition, now: Time) {
+    /// Handles a rejected AppendEntries: the follower has no matching entry at `rejected`, the
+    /// request's prevLogIndex. `hint` is the last position at which the logs may match. Moves the
+    /// next index back and probes from there, unless the rejection is stale.
+    pub fn on_mismatched(&mut self, rejected: LogIndex, hint: LogPosition, now: Time) {
         if rejected <= self.matched {
-            return; // an old refusal: the follower has that entry by now
+            return; // a stale rejection: the follower has that entry by now
         }
         match &self.flow {
             Flow::Probe { sent, .. }
                 if rejected.next() == self.next
                     || sent.as_ref().is_some_and(|probe| probe.is_refused(rejected)) =>
             {
-                let next = meet.index.next().min(rejected).min(self.next);
+                let next = hint.index.next().min(rejected).min(self.next);
                 if next == self.next {
-                    self.losses.add(now); // the probe would have matched
+                    self.losses.add(now); // the probe was lost: it would have matched
                 }
                 self.next = next.max(self.matched.next());
                 self.flow = Flow::probe(None);
@@ -311,147 +354,38 @@ impl Progress {
         self.check();
     }
 
-    /// Returns whether this refusal says that the follower no longer has entries that it had
-    /// acknowledged. Only a reply to the present probe does: an older one may be from before the
-    /// acknowledgement.
-    pub fn has_forgotten(&self, rejected: LogIndex, meet: LogPosition) -> bool {
+    /// Returns whether a rejected AppendEntries shows that the follower has lost entries that it
+    /// had acknowledged. `rejected` is the request's prevLogIndex, and `hint` is where the follower
+    /// says the logs may match. Only a reply to the current probe is evidence: an older rejection
+    /// may predate the acknowledgement.
+    pub fn has_forgotten(&self, rejected: LogIndex, hint: LogPosition) -> bool {
         matches!(self.flow, Flow::Probe { .. })
             && rejected == self.matched
             && rejected.next() == self.next
-            && meet.index < rejected
+            && hint.index < rejected
     }
 
-    /// Handles a lost connection. The follower is probed, since it may have restarted and then does
-    /// not know how far its log matches. If appends were in flight, the probe waits for a heartbeat
-    /// interval. Returns whether there were any.
+    /// Handles a lost connection. Pipelining falls back to probing, since the follower may have
+    /// restarted and then does not know how far its log matches. If requests were in flight, the
+    /// probe is delayed by a heartbeat interval. Returns whether any were in flight.
     pub fn on_lost(&mut self, now: Time) -> bool {
         self.level = None;
-        let was_under_way =
+        let had_in_flight =
             matches!(&self.flow, Flow::Replicate { in_flight, .. } if !in_flight.is_empty());
         if let Flow::Replicate { .. } = self.flow {
             self.next = self.matched.next();
-            self.flow = Flow::probe(was_under_way.then_some(now));
+            self.flow = Flow::probe(had_in_flight.then_some(now));
         }
-        was_under_way
+        had_in_flight
     }
 
-    /// Returns what to send now, of the entries up to `end`. A follower whose program does not know
-    /// the log's level gets nothing.
-    pub fn next(&mut self, replica: &Replica, end: LogIndex) -> Next {
-        if self.level.map_or(Level::FIRST, |(level, _)| level) < replica.log.level() {
-            return Next::Nothing;
-        }
-        let next = self.next_entries(replica, end);
-        if let Next::Nothing = next { self.poll(replica).map_or(next, Next::Poll) } else { next }
-    }
-
-    /// Returns a poll if a probe has had no reply for a heartbeat interval, or other appends for two.
-    fn poll(&mut self, replica: &Replica) -> Option<AppendEntries> {
-        let heartbeat = replica.config.heartbeat;
-        let (due, since, newest) = match &mut self.flow {
-            Flow::Probe { asked, sent } => ((*asked)? + heartbeat, asked.as_mut()?, sent.as_mut()?),
-            Flow::Replicate { in_flight, news } => {
-                (*news + heartbeat + heartbeat, news, in_flight.back_mut()?)
-            }
-            Flow::Snapshot { .. } => return None,
-        };
-        if replica.now < due {
-            return None;
-        }
-        (*since, newest.is_polled) = (replica.now, true);
-        let previous = newest.last;
-        Some(AppendEntries { previous, entries: Vec::new(), commit: replica.commit_index })
-    }
-
-    fn next_entries(&mut self, replica: &Replica, end: LogIndex) -> Next {
-        let limit = match &self.flow {
-            Flow::Probe { sent: Some(_), .. } => return Next::Nothing,
-            // An empty probe is repeated at most once per heartbeat.
-            Flow::Probe { asked: Some(at), .. } if replica.now < *at + replica.config.heartbeat => {
-                return Next::Nothing;
-            }
-            Flow::Probe { .. } => PROBE_BYTES,
-            Flow::Replicate { in_flight, .. } => {
-                let bytes: usize = in_flight.iter().map(|append| append.bytes).sum();
-                if self.next > end
-                    || in_flight.len() >= replica.config.window_messages
-                    || bytes >= replica.config.window_bytes
-                {
-                    return Next::Nothing;
-                }
-                replica.config.append_bytes
-            }
-            Flow::Snapshot { .. } => return Next::Nothing,
-        };
-        let previous_index = LogIndex(self.next.0 - 1);
-        let Some(previous_term) = replica.log.term_at(previous_index) else {
-            let newest = replica.snapshot().expect("what the log lacks, a snapshot covers");
-            self.flow = Flow::Snapshot { covers: newest.position.index };
-            return Next::Snapshot;
-        };
-        let previous = LogPosition { term: previous_term, index: previous_index };
-        let entries = if self.next > replica.log.last_evicted().index {
-            self.fetched = Fetched::Nothing;
-            let entries = replica.log.slice(self.next, limit);
-            entries.take_while(|entry| entry.position.index <= end).cloned().collect()
-        } else if let Some(entries) = self.fetched.slice(self.next, limit) {
-            Vec::from_iter(entries.into_iter().take_while(|entry| entry.position.index <= end))
-        } else {
-            return self.fetch(replica);
-        };
-        self.note_sent(replica, previous_index, &entries);
-        Next::Append(AppendEntries { previous, entries, commit: replica.commit_index })
-    }
-
-    /// Has the next entries read. If the disk lacks them, the follower gets a snapshot as soon as
-    /// one covers them.
-    fn fetch(&mut self, replica: &Replica) -> Next {
-        match self.fetched {
-            Fetched::Awaited => Next::Nothing,
-            Fetched::Missing(index) if index == self.next => {
-                let covers = replica.snapshot().map(|newest| newest.position.index);
-                covers.filter(|covers| *covers >= index).map_or(Next::Nothing, |covers| {
-                    self.flow = Flow::Snapshot { covers };
-                    Next::Snapshot
-                })
-            }
-            Fetched::Nothing | Fetched::Missing(_) | Fetched::Entries(_) => {
-                self.fetched = Fetched::Awaited;
-                Next::Fetch(self.next)
-            }
-        }
-    }
-
-    fn note_sent(&mut self, replica: &Replica, previous: LogIndex, entries: &[messages::Entry]) {
-        let (now, bytes) = (replica.now, entries.iter().map(|entry| entry.size()).sum());
-        let last = entries.last().map(|entry| entry.position);
-        let append = last.map(|last| InFlight {
-            previous,
-            last,
-            bytes,
-            is_polled: false,
-            first_reply: None,
-        });
-        match &mut self.flow {
-            Flow::Probe { asked, sent } => (*asked, *sent) = (Some(now), append),
-            Flow::Replicate { in_flight, news } => {
-                if in_flight.is_empty() {
-                    *news = now; // the wait for an answer begins
-                }
-                if let Some(append) = append {
-                    self.next = append.last.index.next();
-                    in_flight.push_back(append);
-                }
-            }
-            Flow::Snapshot { .. } => {}
-        }
-    }
-
+    /// Switches to probing immediately, starting just after the match index.
     fn probe(&mut self) {
         self.next = self.matched.next();
         self.flow = Flow::probe(None);
     }
 
+    /// Asserts that the match index is below the next index.
     fn check(&self) {
         assert!(self.matched < self.next, "matched < next");
     }

@@ -1,5 +1,5 @@
-//! Sends followers the entries that they lack (paper, section 5.3): at most one AppendEntries to
-//! each follower in a turn.
+//! Log replication (paper, section 5.3): sends followers the entries that they lack, and handles
+//! their replies. Each follower gets at most one AppendEntries per batch of inputs.
 
 use messages::{AppendOutcome, Entry, LogIndex, LogPosition, Message, NodeId};
 
@@ -9,6 +9,8 @@ use super::progress::Next;
 use crate::{Decision, Fetch, Replica};
 
 impl Leader {
+    /// Handles a follower's reply to AppendEntries. Success advances its match index. A rejection
+    /// moves its next index back towards the point where the two logs match.
     pub(super) fn on_append_entries_reply(
         &mut self,
         replica: &mut Replica,
@@ -31,18 +33,21 @@ impl Leader {
                     self.remind(replica, from);
                 }
                 let Some(progress) = self.progress.get_mut(&from) else { return };
-                // The follower skipped its entries with terms above the probe's. Here the leader
-                // skips its own entries with terms above the follower's.
+                // To compute the hint `try_at`, the follower skipped its entries with terms above
+                // the probe's. The leader in turn skips its own entries with terms above the
+                // hint's.
                 progress.on_mismatched(rejected, replica.log.last_not_above(try_at), replica.now);
             }
         }
         self.progress.entry(from).and_modify(|progress| progress.restart_stalled_probe(replica));
     }
 
+    /// Takes the next replication step for each follower: sends an AppendEntries, or asks the
+    /// server to read evicted entries from disk or to send a snapshot.
     pub(super) fn replicate(&mut self, replica: &mut Replica) {
         for (peer, progress) in &mut self.progress {
             let end = last_for(replica, *peer);
-            match progress.next(replica, end) {
+            match progress.next_action(replica, end) {
                 Next::Nothing => {}
                 Next::Append(request) => {
                     replica.send(*peer, Message::AppendEntries(request));
@@ -62,15 +67,18 @@ impl Leader {
         }
     }
 
+    /// Handles entries that the server has read from disk for a lagging follower. They are buffered
+    /// until they can be sent.
     pub(crate) fn on_fetched(&mut self, replica: &Replica, fetch: Fetch, entries: Vec<Entry>) {
         if let Some(progress) = self.progress.get_mut(&fetch.to) {
             progress.fetched = Fetched::of(&replica.log, fetch.first.index, entries);
         }
     }
 
-    /// Records that a follower has everything up to this position, usually from a snapshot:
-    /// "Although servers normally take snapshots independently, the leader must occasionally send
-    /// snapshots to followers that lag behind" (paper, section 7).
+    /// Handles a follower's reply to a snapshot, which says that it has the log up to `position`,
+    /// usually by installing that snapshot: "Although servers normally take snapshots
+    /// independently, the leader must occasionally send snapshots to followers that lag behind"
+    /// (paper, section 7).
     pub(super) fn on_snapshotted(
         &mut self,
         replica: &mut Replica,
@@ -78,8 +86,8 @@ impl Leader {
         position: LogPosition,
     ) {
         let Some(progress) = self.progress.get_mut(&from) else { return };
-        // Compared with the last index, because a new leader may not know yet that the position is
-        // committed.
+        // Check against the last index rather than the commit index, because a new leader may not
+        // know yet that the position is committed.
         if position.index > replica.log.last().index {
             replica.decide(Decision::Impossible(from, "a snapshot beyond the leader's log"));
             return;
@@ -97,8 +105,8 @@ impl Leader {
         }
     }
 
-    /// Forgets entries that a snapshot covers. Entries that a follower needs stay while it makes
-    /// progress, unless the log is too long.
+    /// Discards log entries that a snapshot covers. Entries that a follower still needs are
+    /// retained while it makes progress, unless the log exceeds its size limit.
     pub(super) fn compact(&self, replica: &mut Replica) {
         let before = replica.log.base().index;
         replica.compact(self.progress.values().filter_map(|it| it.needs(replica)).min());
@@ -111,13 +119,15 @@ impl Leader {
     }
 }
 
-/// Returns the last entry that this follower may get now. A node that does not vote any more learns
-/// of it only when that is committed: if this leader lost the entry in a crash, it would need the
-/// vote of that node, whose log would be longer, and which would stand for no election itself.
+/// Returns the index of the last entry that may be sent to this follower now.
+///
+/// An uncommitted membership entry is withheld from nodes that are not voters in it. Otherwise, if
+/// this leader lost the entry in a crash, it could need the vote of a node that the entry removed.
+/// That node would refuse because its log is longer, yet would not campaign itself.
 fn last_for(replica: &Replica, follower: NodeId) -> LogIndex {
-    let stated = replica.log.membership_index();
-    if stated <= replica.commit_index || replica.membership().is_voter(follower) {
+    let membership_index = replica.log.membership_index();
+    if membership_index <= replica.commit_index || replica.membership().is_voter(follower) {
         return replica.log.last().index;
     }
-    LogIndex(stated.0 - 1)
+    LogIndex(membership_index.0 - 1)
 }

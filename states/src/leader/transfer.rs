@@ -1,8 +1,10 @@
-//! Transferring leadership (thesis, section 3.10): a voter that has the whole log is asked to stand
-//! for election at once. Must never ask while a voter's program may not know that such a candidate
-//! is not to be refused: the candidate would depose this leader, and nobody would lead. Nor may the
-//! leader ask before it has committed an entry of its own: an earlier leader might hold a lease
-//! until then.
+//! Leadership transfer (thesis, section 3.10): once the chosen successor has the whole log, the
+//! leader sends it TimeoutNow, which makes it start an election immediately.
+//!
+//! TimeoutNow must never be sent while some voter may run software that does not support transfers.
+//! That voter would reject the candidate, the candidate would still depose this leader, and the
+//! cluster would have no leader. Nor may it be sent before this leader has committed an entry of
+//! its own term, because until then an earlier leader might still hold a read lease.
 
 use std::cmp::Reverse;
 
@@ -12,30 +14,34 @@ use super::Leader;
 use super::progress::Progress;
 use crate::{Answer, Decision, Replica, Time};
 
-/// A leadership that is being transferred.
+/// A leadership transfer in progress.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Hash)]
 pub(super) struct Transfer {
+    /// The successor: the voter that is to become leader.
     to: NodeId,
-    /// Whether the request named the successor. Otherwise another voter may take its place.
+    /// Whether the request explicitly named the successor. If not, the leader chose it, and may try
+    /// another voter if the transfer fails.
     is_named: bool,
-    /// When the successor was last asked to stand.
+    /// When TimeoutNow was last sent to the successor; `None` if it has not been sent yet.
     asked: Option<Time>,
-    /// When this node gives up, and leads on.
+    /// When this node aborts the transfer and continues as leader.
     until: Time,
 }
 
 impl Leader {
-    /// Returns the node that is to lead next.
+    /// Returns the target of the leadership transfer in progress, if there is one.
     pub(crate) fn successor(&self) -> Option<NodeId> {
         self.transfer.as_ref().map(|transfer| transfer.to)
     }
 
-    /// Returns whether another voter was asked to lead. That voter must have the whole log then.
+    /// Returns whether the leadership transfer in progress has sent TimeoutNow. From then on no
+    /// entries may be appended, because the successor must have the whole log.
     pub(super) fn has_asked_successor(&self) -> bool {
         self.transfer.as_ref().is_some_and(|transfer| transfer.asked.is_some())
     }
 
-    /// Begins to transfer leadership to `to`, or to the best successor.
+    /// Starts a leadership transfer to `to`, or to the best successor if `to` is `None`. Returns
+    /// the chosen successor, or the reason why no transfer is possible.
     pub(crate) fn on_transfer(&mut self, replica: &mut Replica, to: Option<NodeId>) -> Answer {
         if let Some(refusal) = self.ignorant_voter(replica) {
             return refusal;
@@ -51,27 +57,32 @@ impl Leader {
         Answer::Transferring(successor)
     }
 
+    /// Records a leadership transfer to `to`, with a deadline of one election timeout. `is_named`
+    /// is true if the request explicitly named that node.
     fn begin_transfer(&mut self, replica: &Replica, to: NodeId, is_named: bool) {
         let until = replica.now + replica.config.election;
         self.transfer = Some(Box::new(Transfer { to, is_named, asked: None, until }));
     }
 
-    /// Returns the voter that has most of the log. Voters to which a transfer has failed come last,
-    /// and take turns: they may have a fault that this leader does not know of.
+    /// Chooses the target of a leadership transfer: the eligible voter with the highest match
+    /// index. Voters to which a transfer has failed may have a fault that this leader does not know
+    /// of, so they come last, with the least recent failure first.
     fn best_successor(&self, replica: &Replica) -> Option<NodeId> {
         let failure = |peer: &NodeId| self.failed_successors.iter().position(|it| it == peer);
         let able = replica.peers().into_iter().filter(|peer| self.could_lead(replica, *peer));
         able.max_by_key(|peer| (Reverse(failure(peer)), self.matched(*peer)))
     }
 
-    /// Returns whether a voter would stand for election, as far as this leader knows.
+    /// Returns whether a voter is able to campaign, as far as this leader knows: it is a kind of
+    /// node that can lead, and the server has not reported it as unable to.
     pub(super) fn stands_for_election(&self, replica: &Replica, voter: NodeId) -> bool {
         self.kind_of(replica, voter).can_lead()
             && !self.extensions.give_way.observations.cannot_lead.contains(&voter)
     }
 
-    /// Returns the refusal that names a voter whose program may not know what a leadership transfer
-    /// is. From level 9 on, no such program takes part.
+    /// Returns an answer that rejects a leadership transfer if some voter's software does not
+    /// support transfers, or its version is unknown. The answer names that voter. Once the log has
+    /// reached feature level 9, all participating nodes support them.
     fn ignorant_voter(&self, replica: &Replica) -> Option<Answer> {
         if replica.log.level() >= Level::NINTH {
             return None;
@@ -82,8 +93,9 @@ impl Leader {
         })
     }
 
-    /// Returns whether this voter stands for election, answers, has room on its disk, has forgotten
-    /// nothing, and stays a voter.
+    /// Returns whether a peer is eligible as the target of a leadership transfer: it can campaign,
+    /// was heard from recently, has disk space, is not recovering from data loss, and remains a
+    /// voter after any membership change in progress.
     pub(super) fn could_lead(&self, replica: &Replica, peer: NodeId) -> bool {
         let stays = self.remaining_voters(replica.membership()).contains(&peer);
         let counts = self.progress.get(&peer).is_some_and(Progress::counts);
@@ -91,8 +103,12 @@ impl Leader {
         stays && is_able && self.hears(replica, peer)
     }
 
-    /// Ends a transfer whose time is over. If the successor was asked or has become unable to lead,
-    /// the next voter is tried. One that was only too slow had most of the log, so no other is faster.
+    /// Aborts the leadership transfer if its deadline has passed.
+    ///
+    /// If the leader chose the successor itself, and that node was sent TimeoutNow or is no longer
+    /// eligible, a transfer to the next best untried voter begins. There is no retry if the
+    /// successor was merely too slow to catch up: it had the most entries, so no other would be
+    /// faster.
     fn end_overdue_transfer(&mut self, replica: &mut Replica) {
         let Some(failed) = self.transfer.take_if(|it| replica.now >= it.until) else { return };
         replica.decide(Decision::LeadsOn(failed.to));
@@ -107,7 +123,8 @@ impl Leader {
         }
     }
 
-    /// Asks the successor to stand as soon as it has the whole log, or gives up.
+    /// Drives the leadership transfer in progress: aborts it if it has timed out, and otherwise
+    /// sends TimeoutNow once the successor has the whole log, again after each heartbeat interval.
     pub(super) fn advance_transfer(&mut self, replica: &mut Replica) {
         self.end_overdue_transfer(replica);
         if self.may_still_roll_back(replica) {

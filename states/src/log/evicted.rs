@@ -1,92 +1,102 @@
-//! The oldest entries of a log, which lie only on disk: those that are applied, and those that did
-//! not fit into memory at a start. Their terms stay known, so that whatever is read back can be
-//! checked.
+//! Tracks the oldest entries of a log, which are only on disk: applied entries that were evicted
+//! from memory, and entries that did not fit into memory at startup. Their terms stay in memory, so
+//! that entries read back from disk can be validated.
 
 use std::collections::VecDeque;
 
 use messages::{Entry, LogIndex, LogPosition, LogTime, Payload, Term};
 
-/// Size from which a run takes no more entries, in bytes.
+/// A run of evicted entries that has reached this size in bytes is closed, and a new one begins.
 const RUN: usize = 256 << 10;
 
-/// Entries of one term in a row. They are forgotten together.
+/// Summary of consecutive evicted entries of the same term. Compaction discards a run as a whole.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Hash)]
 pub(super) struct Run {
+    /// Index of the run's first entry.
     first: LogIndex,
+    /// Index and term of the run's last entry. All entries of the run have this term.
     pub last: LogPosition,
     /// Log time of the run's last entry; `None` if the run was truncated.
     pub time: Option<LogTime>,
-    /// An upper bound if the run has lost entries.
+    /// Total size of the run's entries in bytes. Only an upper bound if some have been removed.
     bytes: usize,
 }
 
-/// Evicted entries that are read together: the first, and some more of its term.
+/// A range of evicted entries to read from disk in one operation. All have the same term.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub struct Piece {
-    /// The first entry.
+    /// Position of the first entry to read.
     pub first: LogPosition,
-    /// The last entry that may be in the piece.
+    /// Index of the last entry that may be read. The size limit may end the read earlier.
     pub last: LogIndex,
-    /// Size of the entries after which no further batch is read, in bytes.
+    /// Soft size limit in bytes: once the entries read exceed it, no further batch is read.
     pub bytes: usize,
 }
 
 impl Piece {
-    /// The usual size, in bytes.
+    /// The default size limit for one read of evicted entries, in bytes.
     pub const BYTES: usize = 2 << 20;
 }
 
-/// What stays in memory of entries that lie only on disk.
+/// An in-memory summary of the log entries that are only on disk: their indexes, terms and sizes.
 #[derive(Clone, Debug, Default, PartialEq, Eq, Hash)]
 pub struct EvictedEntries {
+    /// The evicted entries, summarized in runs of consecutive entries of one term, oldest first.
     runs: VecDeque<Run>,
+    /// Total size of all runs, in bytes.
     bytes: usize,
-    /// A log takes these entries, which state members, roles, levels, clocks or fences, when it is
-    /// recovered.
+    /// Full copies of the evicted entries that change the membership, roles, feature level, clock
+    /// offset or fences. Collected during recovery, and consumed when the [`Log`](super::Log) is
+    /// created.
     pub(super) facts: Vec<Entry>,
 }
 
 impl EvictedEntries {
+    /// Returns the total size of the evicted entries in bytes, or an upper bound after truncation.
     pub(super) fn bytes(&self) -> usize {
         self.bytes
     }
 
+    /// Returns the run that ends with the last evicted entry, if there is any.
     pub(super) fn newest(&self) -> Option<&Run> {
         self.runs.back()
     }
 
-    /// Returns the position of the first entry.
+    /// Returns the position of the first evicted entry, if there is any.
     pub fn first(&self) -> Option<LogPosition> {
         self.runs.front().map(|run| LogPosition { index: run.first, ..run.last })
     }
 
-    /// Returns the position of the last entry.
+    /// Returns the position of the last evicted entry, if there is any.
     pub fn last(&self) -> Option<LogPosition> {
         self.newest().map(|run| run.last)
     }
 
-    /// Returns the number of entries.
+    /// Returns the number of evicted entries.
     pub fn count(&self) -> usize {
         self.runs.iter().map(|run| (run.last.index.0 - run.first.0) as usize + 1).sum()
     }
 
-    /// Returns the recovered entries that state members, roles, levels, clocks or fences.
+    /// Returns the entries collected during recovery that change the membership, roles, feature
+    /// level, clock offset or fences.
     pub fn facts(&self) -> &[Entry] {
         &self.facts
     }
 
-    /// Returns the term at `index`, if that entry is here.
+    /// Returns the term of the entry at `index`, or `None` if it is not among the evicted entries.
     pub fn term_at(&self, index: LogIndex) -> Option<Term> {
         self.run_of(index).filter(|run| run.first <= index).map(|run| run.last.term)
     }
 
-    /// Returns the piece that begins at `index`, if that entry is here.
+    /// Returns the range to read from disk to get the evicted entries from `index` to the end of
+    /// that entry's term, with the default size limit. Returns `None` if that entry is not evicted.
     pub fn piece_from(&self, index: LogIndex) -> Option<Piece> {
         let first = LogPosition { term: self.term_at(index)?, index };
         Some(Piece { first, last: self.end_of_term(first)?, bytes: Piece::BYTES })
     }
 
-    /// Adds the next entry of a log that is being recovered.
+    /// Records the next entry found during recovery as being on disk only. The entry itself is kept
+    /// only if it changes metadata such as the membership, i.e. is neither a batch nor a no-op.
     pub fn add_recovered(&mut self, entry: Entry) {
         self.add(&entry, entry.size());
         if !matches!(entry.payload, Payload::NoOp | Payload::Batch(_)) {
@@ -94,7 +104,8 @@ impl EvictedEntries {
         }
     }
 
-    /// Adds the next entry, which has this size.
+    /// Records `entry`, of `size` bytes, as evicted. It must directly follow the last evicted
+    /// entry.
     pub(super) fn add(&mut self, entry: &Entry, size: usize) {
         let last = entry.position;
         let run = self.runs.pop_back_if(|run| run.last.term == last.term && run.bytes < RUN);
@@ -103,7 +114,7 @@ impl EvictedEntries {
         self.bytes += size;
     }
 
-    /// Forgets the entries after `index`.
+    /// Removes the entries after `index` from this summary, for when the log is truncated.
     pub fn forget_after(&mut self, index: LogIndex) {
         while let Some(run) = self.runs.pop_back_if(|run| run.first > index) {
             self.bytes -= run.bytes;
@@ -114,7 +125,7 @@ impl EvictedEntries {
         self.facts.truncate(self.facts.partition_point(|entry| entry.position.index <= index));
     }
 
-    /// Forgets the entries up to `index`.
+    /// Removes the entries up to and including `index` from this summary.
     pub fn forget_up_to(&mut self, index: LogIndex) {
         while self.take_oldest(index).is_some() {}
         if let Some(run) = self.runs.front_mut() {
@@ -123,18 +134,20 @@ impl EvictedEntries {
         self.facts.retain(|entry| entry.position.index > index);
     }
 
-    /// Returns the first run that reaches `index`.
+    /// Returns the first run that ends at or after `index`. That is the run containing `index`, if
+    /// that entry is evicted.
     pub(super) fn run_of(&self, index: LogIndex) -> Option<&Run> {
         self.runs.get(self.runs.partition_point(|run| run.last.index < index))
     }
 
-    /// Returns the last index whose term is not above that of `at`.
+    /// Returns the index of the last evicted entry whose term is at most `at.term`, if there is
+    /// one.
     pub(super) fn end_of_term(&self, at: LogPosition) -> Option<LogIndex> {
         let count = self.runs.partition_point(|run| run.last.term <= at.term);
         Some(self.runs[count.checked_sub(1)?].last.index)
     }
 
-    /// Forgets the oldest run if it ends by `index`.
+    /// Removes and returns the oldest run, if it ends at or before `index`.
     pub(super) fn take_oldest(&mut self, index: LogIndex) -> Option<Run> {
         let run = self.runs.pop_front_if(|run| run.last.index <= index)?;
         self.bytes -= run.bytes;

@@ -1,26 +1,31 @@
-//! The fences of a log. They are kept apart from the membership, so that rolling a membership change
-//! back cannot undo one.
+//! Tracks the log's fence entries. A *fence* declares that a node's earlier data directories no
+//! longer count towards quorums, for example after its disk was replaced. Fences are stored
+//! separately from the membership, so that rolling back a membership change cannot undo one.
 
 use messages::{Fence, LogIndex, LogTime, NodeId};
 
 use super::Log;
 
-/// Number of removed members whose fences a snapshot keeps, in case one is added again under its
-/// id. The size of a snapshot's head is limited.
+/// Maximum number of removed members whose fence entries a snapshot keeps, in case one is added
+/// again with the same id. There is a limit because the size of a snapshot's header is limited.
 const FORMER_MEMBERS: usize = 256;
 
 impl Log {
-    /// Returns the index of a node's newest fence, committed or not; zero if it has none.
+    /// Returns the index of the newest entry, committed or not, that fences `node`: that excludes
+    /// its earlier data directories from quorums. Returns zero if there is none.
     pub fn fence(&self, node: NodeId) -> LogIndex {
         self.newest_fence(node).map_or(LogIndex(0), |fence| fence.index)
     }
 
-    /// Returns when a node was last fenced because it had returned with an empty data directory.
+    /// Returns the log time at which `node` was last fenced (had its earlier data directories
+    /// excluded from quorums) because it returned with an empty one. `None` if that never happened.
     pub fn emptied_at(&self, node: NodeId) -> Option<LogTime> {
         Some(self.newest_fence(node)?.emptied_at).filter(|time| *time > LogTime(0))
     }
 
-    /// Returns the fences for a snapshot up to `index`.
+    /// Returns the fences (records that exclude a node's earlier data directories) to store in a
+    /// snapshot at `index`, oldest first: the newest fence of each member, and of a limited number
+    /// of removed members.
     pub fn fences_at(&self, index: LogIndex) -> Vec<Fence> {
         let members = self.membership_at(index);
         let (mut kept, mut former) = (Vec::<Fence>::new(), 0);
@@ -36,7 +41,9 @@ impl Log {
         kept
     }
 
-    /// Records a fence entry. `emptied_at` is its time if it is for an empty directory.
+    /// Records that the entry at `index` fences `node`, excluding its earlier data directories from
+    /// quorums. `emptied_at` is the entry's log time if the node returned with an empty directory.
+    /// Also drops the fences up to the log's base that a snapshot would not keep.
     pub(super) fn add_fence(&mut self, node: NodeId, index: LogIndex, emptied_at: Option<LogTime>) {
         let emptied_at = emptied_at.or(self.emptied_at(node)).unwrap_or_default();
         let base = self.base.index;
@@ -46,6 +53,7 @@ impl Log {
         self.fences = fences;
     }
 
+    /// Returns the newest record that excludes earlier data directories of `node`, if there is one.
     fn newest_fence(&self, node: NodeId) -> Option<&Fence> {
         self.fences.iter().rfind(|fence| fence.node == node)
     }

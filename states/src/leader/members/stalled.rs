@@ -1,10 +1,14 @@
-//! A committed change of the voters that cannot end, because the next voters include a witness and
-//! too few of their data nodes hold the log. Nothing is released meanwhile, and no other change can
-//! begin, so the leader *reverts* the change: it states the old voters again.
+//! Reverts a change of the voters that is stuck in a committed joint configuration.
 //!
-//! That is as safe as ending the change, because a joint configuration is symmetric. This leader has
-//! committed an entry of its term with both majorities. So a log in which an earlier leader has
-//! ended the change is behind those of most new voters, and wins no election any more.
+//! This happens when the new voters include a witness (a voter that keeps only recent entries and
+//! has no state machine), and too few of the other new voters, the *data nodes*, have the log.
+//! Meanwhile the witness may not drop any entries and no other change can begin. So the leader
+//! *reverts* the change: it appends a configuration with only the old voters.
+//!
+//! That is as safe as completing the change, because a joint configuration is symmetric. This
+//! leader has committed an entry of its term with both majorities. So any log in which an earlier
+//! leader completed the change is behind the logs of a majority of the new voters, and can no
+//! longer win an election.
 
 use std::collections::BTreeSet;
 
@@ -14,17 +18,21 @@ use super::{REST, TIMEOUT, after};
 use crate::leader::Leader;
 use crate::{Answer, Decision, Replica, Time};
 
-/// The state of a committed change that waits for data nodes.
+/// The state of a committed joint configuration that the leader cannot leave, because too few of
+/// the new voters that store the full data (non-witnesses) have caught up.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Hash)]
 pub(super) enum Stalled {
-    /// The data nodes have until this time to catch up.
+    /// The new voters have until this time to catch up. After that, the change may be reverted.
     WaitsUntil(Time),
-    /// This leader is not among the old voters, and lets one of them revert the change.
+    /// This leader is not one of the old voters, so it is transferring leadership to one of them,
+    /// which will revert the change.
     HandsOver,
 }
 
 impl Leader {
-    /// Reverts the committed change of the voters, once it has waited long enough.
+    /// Reverts a committed joint configuration to the old voters, once it has been stalled for long
+    /// enough and reverting is safe. The first call starts the timer. A leader that is not one of
+    /// the old voters transfers leadership to one of them instead.
     pub(super) fn revert_if_stalled(&mut self, replica: &mut Replica) {
         let first = Stalled::WaitsUntil(after(replica, TIMEOUT));
         let stalled = *self.changes.stalled.get_or_insert(first);
@@ -46,10 +54,14 @@ impl Leader {
         }
     }
 
-    /// Returns whether the change waits because of a witness, and the old voters hold all that the
-    /// witness may have dropped. This program releases entries only once they do. But below level
-    /// 13, an earlier leader may have run version 0.4.0, which stops counting the old voters as soon
-    /// as it has appended the end of the change.
+    /// Returns whether a stalled joint configuration may be reverted: the new voters include a
+    /// witness (a voter that keeps only recent entries), and the old voters have every entry that
+    /// the witness may have dropped.
+    ///
+    /// This version lets a witness drop entries only once the old voters have them. But below
+    /// feature level 13, a change inherited from an earlier leader needs an explicit check: that
+    /// leader may have run version 0.4.0, which stops counting the old voters as soon as it has
+    /// appended the final configuration.
     fn may_revert(&self, replica: &Replica) -> bool {
         let members = replica.membership();
         let is_own_change = replica.log.membership_at(self.no_op).version < members.version;
@@ -59,7 +71,9 @@ impl Leader {
                 || self.data_nodes_hold(replica, &members.voters, self.no_op))
     }
 
-    /// Returns the voters that remain when the present change, if there is one, is over.
+    /// Returns the nodes that will be voters once the membership change in progress is over: the
+    /// new voters, or the old ones if leadership is being transferred to revert the change. Without
+    /// a change in progress, returns the current voters.
     pub(in crate::leader) fn remaining_voters<'a>(
         &self,
         members: &'a Membership,
@@ -69,9 +83,11 @@ impl Leader {
     }
 }
 
-/// Returns the members that follow a joint configuration if its change is reverted. The new voters
-/// become learners again, and are promoted when they keep up. If several of them were to replace
-/// voters, the log no longer says who replaces whom, so they wait for the operator.
+/// Returns the membership that results from reverting a joint configuration to its old voters.
+///
+/// The added voters become learners again, and are promoted when they have caught up. If there are
+/// several and the change also removed voters, the log no longer says who replaces whom, so they
+/// stay learners until the operator acts.
 fn reverted(joint: &Membership) -> Membership {
     let new = Vec::from_iter(joint.next_voters.difference(&joint.voters).copied());
     let leaving = &joint.voters - &joint.next_voters;
