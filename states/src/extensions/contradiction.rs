@@ -1,29 +1,36 @@
-//! A leader whose log contradicts what this node knows to be committed. Raft rules that out, so
-//! more was lost than Raft tolerates, and this node may hold the only true copy. Must never
-//! acknowledge anything to such a leader, nor accept its entries or snapshots.
+//! Detects a leader whose log conflicts with entries that this node knows to be committed.
 //!
-//! The node halts, durably, if the leader has committed the contradicting entry. Otherwise the node
-//! only rejects the leader of this term, which may just be deposed: a node can know of a commit
-//! without knowing the term in which it happened ([`Replica::begin_committed`]).
+//! Raft rules such a conflict out. If it happens anyway, the cluster has lost more data than Raft
+//! tolerates, and this node may hold the only correct copy. The node must therefore never
+//! acknowledge anything to that leader, nor accept its entries or snapshots.
+//!
+//! - If the leader has committed the conflicting entry, the node halts, and persists that it has.
+//! - Otherwise the node only rejects the leader for the rest of the term. That leader may simply be
+//!   stale, because a node can know that an entry is committed without knowing the term in which
+//!   that happened ([`Replica::begin_committed`]).
 
 use messages::{Level, LogIndex, LogPosition, Message, NodeId, TermStart};
 
 use crate::{Decision, Replica};
 
 impl Replica {
-    /// Returns whether this node takes part in nothing any more, because its committed entries
-    /// contradict those of a leader.
+    /// Returns whether this node has stopped participating in the cluster because it and a leader
+    /// have committed conflicting entries. The flag is persisted, so it survives restarts.
     pub fn is_halted(&self) -> bool {
         self.hard_state.halted
     }
 
-    /// Examines a message of the present term. Returns whether it is from a rejected leader.
+    /// Checks an `AppendEntries` or heartbeat of the current term for a conflict with this node's
+    /// committed entries, and rejects the leader if there is one. Returns true if the message must
+    /// be dropped because its sender is rejected, now or since earlier in the term. Returns false
+    /// for all other message types.
     pub(crate) fn rejects_message(&mut self, from: NodeId, message: &Message) -> bool {
         if let Message::AppendEntries(append) = message {
             let entries = append.entries.iter().map(|entry| entry.position);
             let overlap = entries.take_while(|position| position.index <= self.commit_index);
             let mut positions = std::iter::once(append.previous).chain(overlap);
-            // The protocol for other languages, which has no levels, refuses only that one append.
+            // The first feature level is also the protocol for implementations in other languages.
+            // It refuses only the conflicting append, and does not reject the leader.
             if self.log.level() > Level::FIRST
                 && let Some(first) = positions.find(|position| self.contradicts(*position))
             {
@@ -39,9 +46,12 @@ impl Replica {
         self.report_if_leader_rejected(from)
     }
 
-    /// Examines a snapshot of the present term's leader. Returns whether that leader is rejected.
+    /// Checks the last position of a snapshot from the current leader for a conflict with this
+    /// node's committed entries, and halts the node if there is one. Returns true if the snapshot
+    /// must be dropped because the leader is rejected, now or since earlier in the term.
     pub(crate) fn rejects_snapshot(&mut self, from: NodeId, position: LogPosition) -> bool {
-        // The protocol for other languages, which has no levels, skips such a snapshot unexamined.
+        // The first feature level is also the protocol for implementations in other languages. It
+        // skips a snapshot that ends at or before the commit index without checking it.
         let is_skipped = self.log.level() == Level::FIRST && position.index <= self.commit_index;
         if !is_skipped && self.contradicts(position) {
             self.reject_leader(true);
@@ -49,11 +59,14 @@ impl Replica {
         self.report_if_leader_rejected(from)
     }
 
+    /// Rejects the leader for the rest of the term. Also halts this node if the leader
+    /// `has_committed` the conflicting entry.
     fn reject_leader(&mut self, has_committed: bool) {
         self.rejects_leader = true;
         self.hard_state.halted |= has_committed;
     }
 
+    /// Reports a split brain if this node rejects the current leader. Returns whether it does.
     fn report_if_leader_rejected(&mut self, leader: NodeId) -> bool {
         if self.rejects_leader {
             self.decide(Decision::Impossible(leader, Decision::TWO_PASTS));
@@ -61,7 +74,8 @@ impl Replica {
         self.rejects_leader
     }
 
-    /// Returns whether no log can hold both this position and the entries that are committed here.
+    /// Returns whether an entry at `position` conflicts with this node's committed entries, meaning
+    /// that no valid log could contain both.
     fn contradicts(&self, position: LogPosition) -> bool {
         if position.term > self.term() {
             return false; // in no leader's log: the message is malformed
@@ -73,7 +87,9 @@ impl Replica {
         }
     }
 
-    /// Also compares log times, since a cluster that has begun anew repeats terms and indexes.
+    /// Returns whether the first entry of the leader's term, as described in its heartbeats,
+    /// conflicts with this node's committed entries. Timestamps are compared as well, because a
+    /// cluster that was bootstrapped again reuses the same terms and indexes.
     fn contradicts_start(&self, TermStart { index, time, .. }: TermStart) -> bool {
         if index == LogIndex(0) {
             return false;

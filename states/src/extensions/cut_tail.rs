@@ -1,8 +1,11 @@
-//! A node that cut an unreadable tail off its log when it started. That is nearly always a torn
-//! write, on which nothing depends, but it may be damage to entries that the node had acknowledged.
-//! So the node gives the other holders of those entries time to return before it helps to elect a
-//! leader. Must never wait without limit: one power cut tears several tails, and a voter may be
-//! gone for good.
+//! Delays elections on a node that truncated an unreadable tail of its log at startup.
+//!
+//! Such a tail is nearly always a torn write, which was never acknowledged. But it may also be
+//! corruption of entries that the node had acknowledged. So before the node helps to elect a
+//! leader, it gives the other voters, which may hold those entries, time to come back.
+//!
+//! The wait must always be bounded: one power failure can tear the logs of several nodes at once,
+//! and a voter may be gone permanently.
 
 use std::collections::BTreeMap;
 
@@ -10,25 +13,32 @@ use messages::{LentEntries, LogIndex, LogPosition, Message, NodeId, PreVote, Req
 
 use crate::{Micros, Replica, Time};
 
-/// Number of election timeouts for which the node waits for silent voters.
+/// How long a node that truncated its log at startup waits to hear from the other voters before it
+/// votes normally again, in election timeouts.
 const TIMEOUTS: u64 = 5;
 
-/// What a node has learned since it cut its log.
+/// The state of a node that truncated an unreadable log tail at startup, and withholds its vote
+/// while another voter may still have the truncated entries.
 #[derive(Clone, Debug, PartialEq, Eq, Hash)]
 pub(crate) struct CutTail {
+    /// When the node stops waiting for the other voters.
     until: Time,
-    /// Where the logs of other voters end.
+    /// The last log position of each other voter that has reported one.
     ends: BTreeMap<NodeId, LogPosition>,
 }
 
 impl Replica {
-    /// Begins as a node that has cut a tail off its log. Must be called before the first turn.
+    /// Records that an unreadable tail was truncated from the log at startup. For a few election
+    /// timeouts, the node then votes only for candidates whose logs are known to be as up to date
+    /// as every other voter's. Must be called before the node handles any input.
     pub fn begin_cut(&mut self, now: Time) {
         let until = now + Micros(TIMEOUTS * self.config.election.0);
         self.cut_tail = Some(CutTail { until, ends: BTreeMap::new() });
     }
 
-    /// Returns whether a log that ends here may lack entries that were cut, and that a voter holds.
+    /// Returns whether a candidate whose log ends at `last` may lack entries that this node
+    /// truncated at startup. That is so if another voter has a more up-to-date log, or has not
+    /// reported its last position yet. Always false once the wait after the truncation is over.
     pub(crate) fn may_lack_cut_tail(&self, last: LogPosition) -> bool {
         self.cut_tail.as_ref().is_some_and(|cut| {
             let may_have_more = |voter| cut.ends.get(&voter).is_none_or(|end| *end > last);
@@ -36,7 +46,8 @@ impl Replica {
         })
     }
 
-    /// Notes where the sender's log ends, if its message tells.
+    /// Records the sender's last log position, if the sender is a voter and the message contains
+    /// it. Does nothing unless this node truncated its log at startup.
     pub(crate) fn compare_logs(&mut self, from: NodeId, message: &Message) {
         if let Some(cut) = &mut self.cut_tail
             && self.log.membership().is_voter(from)
@@ -50,8 +61,10 @@ impl Replica {
         }
     }
 
-    /// Ends the wait if this node has all that its leader has committed. A new leader may not know
-    /// its commit index, but all earlier commits precede the entries of its term.
+    /// Ends the wait that follows a log truncation at startup, if this node's log matches the
+    /// leader's up to the leader's `commit` index and includes an entry of the current term. The
+    /// second condition is needed because a new leader's commit index may be out of date, whereas
+    /// all previously committed entries precede the entries of its term.
     pub(crate) fn note_caught_up(&mut self, commit: LogIndex) {
         if self.cut_tail.is_some()
             && self.matched >= commit

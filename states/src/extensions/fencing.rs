@@ -1,13 +1,17 @@
-//! A data directory that was replaced never counts again, even while its process runs.
+//! Fencing: once a node's data directory has been replaced, the old one never counts towards a
+//! quorum again, even if a process is still running on it.
 //!
-//! From level 11 on, the entry for which a recovering node waits
-//! ([`crate::extensions::recovering`]) is a *fence* that names the node. The entry's index becomes
-//! the *generation* of the node's directory, and stamps its replies. A reply counts only if the
-//! receiver's log has no later fence for its sender.
+//! From feature level 11 on, the entry that a recovering node waits for
+//! ([`crate::extensions::recovering`]) is a *fence entry* that names the node. The index of that
+//! entry becomes the *generation* of the node's new directory, and the node tags its replies with
+//! it. The receiver counts a reply only if its own log has no later fence entry for the sender.
 //!
-//! A quorum without the node has the fence before the new directory counts. So a candidate without
-//! the fence cannot win, and one with it ignores the old directory. Must never wait for the fence's
-//! commit before applying it: a candidate may hold it without knowing that it is committed.
+//! This is safe because a quorum that excludes the node stores the fence before the new directory
+//! counts. A candidate without the fence therefore cannot win, and a candidate with the fence
+//! ignores the old directory.
+//!
+//! A fence must take effect as soon as it is in the log, not only when it is committed, because a
+//! candidate may hold the fence without knowing that it is committed.
 
 use std::sync::Arc;
 
@@ -16,26 +20,30 @@ use messages::{LogIndex, Message, NodeId, Stamped};
 use crate::Replica;
 
 impl Replica {
-    /// Returns the generation of this node's data directory.
+    /// Returns the generation of this node's data directory: the index of the fence entry with
+    /// which the node was last readmitted after losing data, or 0 if there is none.
     pub fn generation(&self) -> LogIndex {
         self.hard_state.generation
     }
 
-    /// Returns whether this generation of another node has been replaced.
+    /// Returns whether `node`'s data directory of this generation has been replaced, which is so if
+    /// the log has a later fence entry for the node. Replies from it must not be counted.
     pub(crate) fn is_fenced(&self, node: NodeId, generation: LogIndex) -> bool {
         generation < self.log.fence(node)
     }
 
-    /// Starts to recover if the fence at this index replaces this node's directory. Ignoring its
-    /// own vote would not do: the others cannot tell this node from its replacement when they grant
-    /// their votes.
+    /// Puts this node into recovery if the fence entry at index `fence`, which names this node, is
+    /// newer than its data directory. Merely not counting its own vote would not be enough, because
+    /// other nodes cannot tell this node from its replacement when they grant their votes.
     pub(crate) fn on_fence(&mut self, fence: LogIndex) {
         if self.generation() < fence {
             self.forget();
         }
     }
 
-    /// Adds this node's generation to a reply that counts in quorums.
+    /// Wraps a reply that counts towards quorums in [`Message::Stamped`], with the generation of
+    /// this node's data directory. Returns the message unchanged if it is of another type, or if
+    /// the generation is 0.
     pub(crate) fn stamped(&self, message: Message) -> Message {
         let generation = self.generation();
         if generation == LogIndex(0) || !is_counted(&message) {
@@ -45,7 +53,9 @@ impl Replica {
     }
 }
 
-/// Separates a message from its sender's generation, which is `None` unless it counts in quorums.
+/// Removes the generation tag from a reply that counts towards quorums. Returns the reply and the
+/// generation of the sender's data directory, which is 0 if there was no tag. Other messages are
+/// returned unchanged, with `None`.
 pub(crate) fn unstamp(message: Message) -> (Message, Option<LogIndex>) {
     if !is_counted(message.unstamped()) {
         (message, None)
@@ -56,6 +66,7 @@ pub(crate) fn unstamp(message: Message) -> (Message, Option<LogIndex>) {
     }
 }
 
+/// Returns whether the message is a reply to a vote or pre-vote request, or a reply to a leader.
 fn is_counted(message: &Message) -> bool {
     matches!(message, Message::PreVoteReply(_) | Message::RequestVoteReply(_))
         || is_for_leader(message)

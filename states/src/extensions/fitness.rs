@@ -1,45 +1,51 @@
-//! Conditions under which a node would be a poor leader: a full or slow disk, or a recent term in
-//! which it made no progress. Such a node delays its elections so that another one wins.
+//! Conditions under which a node would be a poor leader: a full or slow disk, or having recently
+//! stepped down because it made no progress as leader. Such a node delays its elections so that
+//! another node wins.
 
 use messages::Payload;
 
 use crate::{Micros, Replica, Space, Time};
 
-/// The conditions that make a node less fit to lead than the others.
+/// The conditions that make this node a poor leader, and so delay or disable its elections.
 #[derive(Clone, Debug, Default, PartialEq, Eq, Hash)]
 pub(crate) struct Fitness {
-    /// Space that the disk has for the log.
+    /// Whether the disk has enough space for the log, or is full.
     pub space: Space,
-    /// The disk lags behind those of a majority.
+    /// Whether this node's disk is slower than the disks of a majority of the voters.
     pub slow_disk: bool,
-    /// Time until which the node lets others go first, because it made no progress when it led.
+    /// The time until which the node delays its elections, after it stepped down because it could
+    /// not serve writes as leader.
     pub yields_until: Time,
-    /// Number of election timeouts by which the node puts off its elections until then.
+    /// The extra delay before the node starts an election, in election timeouts. Applies until
+    /// [`Self::yields_until`].
     pub yield_delay: u64,
-    /// The node stands for no election.
+    /// Whether the server has forbidden this node to start elections, for example because its data
+    /// is suspected to be corrupt.
     pub stands_back: bool,
 }
 
 impl Replica {
-    /// Returns the space that the disk has for the log.
+    /// Returns whether the disk has enough space for the log, or is full.
     pub fn space(&self) -> Space {
         self.fitness.space
     }
 
-    /// Returns whether the disk lags behind those of a majority.
+    /// Returns whether this node's disk is slower than the disks of a majority of the voters.
     pub fn has_slow_disk(&self) -> bool {
         self.fitness.slow_disk
     }
 
-    /// Returns whether this node lets others go first, because it made no progress when it led.
+    /// Returns whether this node delays its elections because it recently stepped down as a leader
+    /// that could not serve writes.
     pub fn yields(&self, now: Time) -> bool {
         now < self.fitness.yields_until
     }
 
-    /// Keeps this node from standing for election, or lets it again. It still votes and stores
-    /// entries.
-    pub fn stand_back(&mut self, stands_back: bool) {
-        self.fitness.stands_back = stands_back;
+    /// Forbids (`true`) or allows (`false`) this node to start elections. The node still votes and
+    /// stores entries. If it is the leader, it gives up leadership when another node could take
+    /// over.
+    pub fn stand_back(&mut self, disabled: bool) {
+        self.fitness.stands_back = disabled;
     }
 
     /// Returns whether the disk has space for an entry with this payload.
@@ -55,10 +61,12 @@ impl Replica {
         }
     }
 
-    /// Returns how much longer than a healthy node this one waits before it starts an election. A
-    /// node with a full or slow disk waits two election timeouts longer. A node that had to give way
-    /// waits at least four, since its longer log would win every election that it starts in time.
-    /// Both do start an election then, because the others may be no better.
+    /// Returns how much longer than a healthy node this one waits before it starts an election.
+    ///
+    /// A node with a full or slow disk waits two extra election timeouts. A node that recently
+    /// stepped down because it could not serve writes waits at least four, since its longer log
+    /// would win every election that it starts in time. Both do campaign eventually, because the
+    /// other nodes may be no better.
     pub(crate) fn extra_election_delay(&self) -> Micros {
         let is_unfit = self.fitness.space != Space::Enough || self.fitness.slow_disk;
         let timeouts =

@@ -1,5 +1,6 @@
-//! The calls from the paper's algorithm into the extensions, outside the leader. Each comment first
-//! says what plain Raft does at that point, which is all that a reader of the algorithm needs.
+//! The hooks through which the core algorithm calls the extensions, for all roles except the
+//! leader. Each comment first says what plain Raft does at that point, which is all that a reader
+//! of the core algorithm needs.
 
 use messages::{
     Heartbeat, HeartbeatReply, LentEntries, Level, LogIndex, LogPosition, LogTime, NodeId, Trust,
@@ -8,10 +9,12 @@ use messages::{
 use super::lending;
 use crate::{Follower, PreCandidate, Replica, Space, State};
 
-/// Returns a follower's reply to a heartbeat. In plain Raft, that only repeats the round's number.
+/// Builds a follower's reply to a heartbeat. In plain Raft, the reply only repeats the heartbeat's
+/// round number.
 ///
-/// Here the follower also records what the leader says about clocks and witnesses, and reports its
-/// own disk space, version, wall clock and witness budget.
+/// With the extensions, the follower also records the heartbeat's information about clocks and
+/// witnesses. It reports whether its disk is full, the highest feature level that it supports, its
+/// wall clock and, if it is a witness, its storage budget.
 pub(crate) fn on_heartbeat(replica: &mut Replica, heartbeat: Heartbeat) -> HeartbeatReply {
     if heartbeat.time > LogTime(0) {
         replica.leader_clock.heard_time = Some((heartbeat.time, replica.now));
@@ -28,11 +31,12 @@ pub(crate) fn on_heartbeat(replica: &mut Replica, heartbeat: Heartbeat) -> Heart
 
 /// Returns whether a follower runs an election timer. In plain Raft, every voter does.
 ///
-/// A standby or a witness never starts an election. It runs the timer only to forget a silent
-/// leader, so that it notices when it is cut off.
+/// A standby (a learner at another site) or a witness (a voter without a state machine) never
+/// starts an election. It runs the timer only to forget a silent leader, so that it notices when it
+/// is partitioned.
 pub(crate) fn has_election_timer(replica: &Replica, knows_leader: bool) -> bool {
-    let only_forgets = !replica.kind().can_lead();
-    replica.may_stand() || (knows_leader && only_forgets)
+    let never_leads = !replica.kind().can_lead();
+    replica.may_stand() || (knows_leader && never_leads)
 }
 
 /// Called when a node adopts a higher term. Plain Raft has nothing more to do.
@@ -46,14 +50,16 @@ pub(crate) fn on_new_term(replica: &mut Replica) {
 /// Returns whether a snapshot may replace the committed entries up to `index`. In plain Raft, it
 /// always may.
 ///
-/// A witness has no state machine, so it must keep entries until the leader has released them.
+/// A witness has no state machine, so it must keep entries until the leader reports that enough
+/// data nodes have stored them.
 pub(crate) fn may_compact(replica: &Replica, index: LogIndex) -> bool {
     index <= replica.witness.released || !replica.is_witness()
 }
 
 // A follower's handlers for the messages that plain Raft does not have.
 impl Follower {
-    /// Handles the leader's claim that this node has acknowledged the log up to `promised`.
+    /// Handles the leader's reminder that this node has acknowledged the log up to `promised`. If
+    /// the log lacks that entry, the node has lost data and enters recovery.
     pub(crate) fn on_remind(&mut self, replica: &mut Replica, from: NodeId, promised: LogPosition) {
         if self.leader() == Some(from) {
             replica.on_reminded(promised);
@@ -61,7 +67,8 @@ impl Follower {
         }
     }
 
-    /// Handles the leader's notice that the entry at `fence` has retired this node's data directory.
+    /// Handles the leader's notice that the fence entry at index `fence` has invalidated this
+    /// node's data directory. The node enters recovery, unless its directory is at least as new.
     pub(crate) fn on_fenced(&self, replica: &mut Replica, from: NodeId, fence: LogIndex) {
         if self.leader() == Some(from) {
             replica.on_fence(fence);
@@ -76,7 +83,8 @@ impl Follower {
         }
     }
 
-    /// Sends a peer the entries after a position, unless there is a leader, which sends them anyway.
+    /// Handles a peer's request for the entries that follow `after`. The request is ignored while
+    /// this node hears from a leader, because the leader replicates the entries anyway.
     pub(crate) fn on_ask_for_entries(
         &self,
         replica: &mut Replica,
@@ -88,8 +96,9 @@ impl Follower {
         }
     }
 
-    /// Appends entries from a peer that is not the leader, unless this node follows a leader. Starts
-    /// an election if the log has now caught up with that peer's.
+    /// Appends entries sent by a peer that is not the leader, and starts a pre-vote if the log has
+    /// caught up with that peer's. The entries are ignored if this node has a leader that it does
+    /// not suspect to be down.
     pub(crate) fn on_lent_entries(
         self,
         replica: &mut Replica,
@@ -101,7 +110,8 @@ impl Follower {
         }
         let term = replica.term();
         let is_complete = lending::accept_lent_entries(replica, from, lent);
-        // A node that has just started waits for its timeout: a third one may have more.
+        // A node that has heard from no leader since it started waits for its election timeout,
+        // because a third node may have even more entries.
         if is_complete && replica.leader_clock.heard_time.is_some() {
             return PreCandidate::probe(replica);
         }

@@ -1,29 +1,34 @@
-//! What a node remembers of the leader's clock. Entries carry a *log time*, which expires keys, and a
-//! node that becomes the leader continues that time from what it last heard.
+//! What a node remembers about the leader's clock. Each entry carries a timestamp, the *log time*,
+//! by which keys expire. A node that becomes the leader continues that time from the last value it
+//! received.
 
 use messages::{LogTime, Term, WrongClock};
 
 use crate::{Replica, Time};
 
-/// What a node last learned about clocks from a leader, which may be the node itself.
+/// The latest clock information that this node got from a leader's heartbeats, or computed while it
+/// was the leader itself.
 #[derive(Clone, Debug, Default, PartialEq, Eq, Hash)]
 pub(crate) struct LeaderClock {
-    /// The last log time that this node knew from a leader, and the local time when it knew it.
+    /// The latest log time (the cluster's replicated clock) learned from a leader, and the local
+    /// monotonic time at which it was learned. `None` if there was none since startup.
     pub heard_time: Option<(LogTime, Time)>,
-    /// The term of the leader from which `heard_time` comes.
+    /// The term of the leader that provided [`Self::heard_time`].
     pub heard_term: Term,
-    /// Nodes whose wall clocks are wrong, according to the leader.
+    /// The nodes whose wall clocks are far from the cluster's median, according to the leader.
     pub wrong_clocks: Vec<WrongClock>,
 }
 
 impl Replica {
-    /// Returns the present log time, as far as this node knows it from a leader; `None` if it has
-    /// not heard any since its start.
+    /// Estimates the current log time (the cluster's replicated clock) as the last value learned
+    /// from a leader plus the time elapsed since. Returns `None` if this node has learned none
+    /// since it started.
     pub fn heard_log_time(&self, now: Time) -> Option<LogTime> {
         self.leader_clock.heard_time.map(|(time, at)| LogTime(time.0.saturating_add((now - at).0)))
     }
 
-    /// Returns the nodes whose wall clocks are wrong, according to the leader.
+    /// Returns the nodes whose wall clocks are far from the cluster's median, according to the
+    /// leader.
     pub fn wrong_clocks(&self) -> &[WrongClock] {
         &self.leader_clock.wrong_clocks
     }

@@ -1,26 +1,43 @@
-//! A node that nobody elects only because its log lacks entries gets them from the nodes that
-//! refuse their votes for that reason. It may be the only node that reaches a majority. Must never
-//! replace an entry unless the other log is more up to date (paper, section 5.4.1).
+//! Log catch-up between peers while there is no leader.
 //!
-//! Then no entry is lost on which a quorum counts. Say that this node has acknowledged an entry,
-//! and a quorum has it, or will have it in the same term. Every log that is more up to date than
-//! one with this entry contains it, too: if the last entry of that log is of the same term, the
-//! logs are one leader's; if it is of a later one, that term's leader had the entry (Leader
-//! Completeness, paper, section 5.4.3).
+//! A node may be the only one that can reach a majority, and still lose every election because its
+//! log is behind. The voters that refuse it for that reason therefore send it the missing entries.
+//! The sender is the *lender*, and the receiver is the *borrower*.
 //!
-//! Other entries may go although the leader of this term knows that this node had them. So the node
-//! leaves that term, and what it has acknowledged there says nothing any more.
+//! # Safety
 //!
-//! The lender may have far more than fits into memory. It reads from its disk and tells its commit
-//! index, so the borrower applies as it goes, and asks for more when a piece is durable.
+//! A borrower must never overwrite an entry unless the lender's log is more up to date than its own
+//! (paper, section 5.4.1).
 //!
-//! Like a leader, the lender never takes silence for a loss, or a slow link would fill with copies.
-//! It keeps one piece in flight to each borrower. A pre-vote that does not show the piece gets a
-//! *poll*: a message without entries that builds on the piece's last entry. The borrower answers a
-//! poll only if it lacks that entry, and only then is the piece sent again.
+//! That rule preserves every entry on which a quorum relies. Suppose that the borrower has
+//! acknowledged an entry, and that a quorum has stored it or will store it in the same term. Then
+//! every log that is more up to date than the borrower's also contains the entry:
 //!
-//! Nodes also compare their logs when they meet while none leads. So a leader elected after a stop
-//! of all has what any running node has, even if its disk is an older copy that nobody recognizes.
+//! - If both logs end in the same term, they are prefixes of the same leader's log.
+//! - If the other log ends in a later term, the leader of that term had the entry (Leader
+//!   Completeness, paper, section 5.4.3).
+//!
+//! Other entries may be overwritten, even ones that the borrower has acknowledged to the leader of
+//! the current term. In that case the borrower moves to the next term, which voids its
+//! acknowledgements in the old one.
+//!
+//! # Flow control
+//!
+//! The missing entries may not fit into memory. The lender therefore reads them from disk in
+//! batches, and includes its commit index so that the borrower can apply them as they arrive. The
+//! borrower requests the next batch once the previous one is durable.
+//!
+//! Like a leader, the lender never treats silence as message loss, or a slow link would fill up
+//! with duplicates. It keeps one batch in flight per borrower. If a pre-vote shows that the
+//! borrower does not have the batch yet, the lender sends a *probe*: a message without entries
+//! whose previous position is the batch's last entry. The borrower answers a probe only if it lacks
+//! that entry, and only then is the batch resent.
+//!
+//! # After a full restart
+//!
+//! Nodes also compare their logs when they connect while there is no leader. So a leader that is
+//! elected after all nodes were down has every entry that any running node has, even if its disk
+//! was restored from an older copy without anyone noticing.
 
 use messages::{
     AppendEntries, AppendOutcome, Entry, LentEntries, Level, LogIndex, LogPosition, Message, NodeId,
@@ -30,67 +47,74 @@ use crate::follower::splice;
 use crate::log::fitting;
 use crate::{Decision, Fetch, Log, Replica, Time};
 
-/// The one piece of the log that is on its way to a borrower.
+/// The state of the one batch of entries that this node is sending to a lagging peer while there is
+/// no leader.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Hash)]
 pub(crate) enum Loan {
-    /// The piece is being read from the disk, for a borrower that has named this position.
+    /// The batch is being read from disk. The peer needs the entries after this position.
     Reading(LogPosition),
-    /// The piece was sent.
+    /// The batch was sent to the peer.
     Sent(PieceInFlight),
 }
 
-/// Lent entries that the borrower has not acknowledged yet.
+/// A batch of entries that was sent to a lagging peer, and that the peer has not acknowledged yet.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Hash)]
 pub(crate) struct PieceInFlight {
-    /// The position before the first entry, unless the borrower is known to hold it.
+    /// The position that precedes the batch's first entry, if the peer's log may not match there.
+    /// `None` if the peer is known to have that entry.
     unconfirmed_previous: Option<LogPosition>,
-    /// The position of the last entry.
+    /// The position of the batch's last entry.
     last: LogPosition,
-    /// Whether the lender's log ended there, in which case the borrower asks for nothing more.
+    /// Whether the batch reached the end of the sender's log, in which case the peer will not
+    /// request another one.
     is_final: bool,
-    /// Whether a poll has followed the piece.
+    /// Whether an empty message was sent after the batch, to find out whether the batch was lost.
     is_polled: bool,
-    /// When a pre-vote first showed that the piece has arrived.
+    /// When a pre-vote from the peer first showed that the batch had arrived.
     arrived_at: Option<Time>,
 }
 
 impl PieceInFlight {
-    /// Returns whether a borrower that holds this position has the piece.
+    /// Returns whether a peer whose log contains the position `held` must have the whole batch.
     fn has_arrived(&self, log: &Log, held: LogPosition) -> bool {
         held >= self.last && log.holds(held)
     }
 
-    /// Returns whether a request for the entries after a position shows that the piece is no longer
-    /// on its way: it has arrived, did not match the borrower's log, or was lost before a poll.
+    /// Returns whether the peer's request for the entries after `after` shows that this batch is no
+    /// longer in flight: the batch arrived, did not match the peer's log, or was lost and the peer
+    /// is answering a probe. Also true if this node's own log no longer contains the batch.
     fn is_settled_by(&self, log: &Log, after: LogPosition) -> bool {
         let is_refused = self.unconfirmed_previous > Some(log.last_not_above(after));
         self.has_arrived(log, after) || is_refused || self.is_polled || !log.holds(self.last)
     }
 }
 
-/// Asks a node for the entries that this node lacks, if there are any.
+/// Asks a peer for any entries beyond the end of this node's log. Does nothing below feature level
+/// 9, or if this node may not start elections.
 pub(crate) fn ask(replica: &mut Replica, node: NodeId) {
     if replica.log.level() >= Level::NINTH && replica.may_stand() {
         replica.send(node, Message::AskForEntries(replica.log.last()));
     }
 }
 
-/// Lends entries to a node whose pre-vote says that its log ends at `last`. Pre-votes are repeated
-/// until the node has caught up, so they are no evidence that a piece was lost.
+/// Sends missing entries to a node whose pre-vote was refused because its log ends at `last`. The
+/// node repeats its pre-vote until it has caught up, so a repetition does not prove that a batch in
+/// flight was lost, and only triggers an empty probe.
 pub(crate) fn on_pre_vote_refused(replica: &mut Replica, to: NodeId, last: LogPosition) {
     let (now, election, log) = (replica.now, replica.config.election, &replica.log);
     match replica.loans.get_mut(&to) {
         Some(Loan::Reading(_)) => {}
-        Some(Loan::Sent(piece)) if log.holds(piece.last) && !piece.has_arrived(log, last) => {
-            piece.is_polled = true;
-            // A borrower with other entries may have the piece already, and must answer anyway.
-            let previous = if log.holds(last) { piece.last } else { log.last() };
+        Some(Loan::Sent(batch)) if log.holds(batch.last) && !batch.has_arrived(log, last) => {
+            batch.is_polled = true;
+            // If the borrower's log has diverged, it may already have the batch. It must answer
+            // anyway, so probe at the end of this log.
+            let previous = if log.holds(last) { batch.last } else { log.last() };
             send(replica, to, previous, Vec::new());
         }
-        // The borrower asks for more once the piece is durable, unless that request is lost or
-        // another lender was faster.
-        Some(Loan::Sent(piece)) if last == piece.last && !piece.is_final => {
-            if now >= *piece.arrived_at.get_or_insert(now) + election {
+        // The borrower requests the next batch once this one is durable. That request may be lost,
+        // or never sent if another lender was faster, so continue after an election timeout.
+        Some(Loan::Sent(batch)) if last == batch.last && !batch.is_final => {
+            if now >= *batch.arrived_at.get_or_insert(now) + election {
                 lend(replica, to, last);
             }
         }
@@ -98,30 +122,35 @@ pub(crate) fn on_pre_vote_refused(replica: &mut Replica, to: NodeId, last: LogPo
     }
 }
 
-/// Answers a request for the entries after a position, unless they are on their way.
+/// Handles a peer's request for the entries that follow `after`: sends the next batch, unless one
+/// is still in flight. If the peer's log is more up to date, requests its entries instead.
 pub(crate) fn on_ask_for_entries(replica: &mut Replica, to: NodeId, after: LogPosition) {
     if after > replica.log.last() && !replica.is_witness() {
-        return ask(replica, to); // the other node has more; a witness only tells where its log ends
+        // The peer has more entries. A witness does not request them, and only reports where its
+        // own log ends.
+        return ask(replica, to);
     }
-    let is_under_way = match replica.loans.get(&to) {
+    let is_in_flight = match replica.loans.get(&to) {
         Some(Loan::Reading(_)) => true,
-        Some(Loan::Sent(piece)) => {
-            after < replica.log.last() && !piece.is_settled_by(&replica.log, after)
+        Some(Loan::Sent(batch)) => {
+            after < replica.log.last() && !batch.is_settled_by(&replica.log, after)
         }
         None => false,
     };
-    if !is_under_way {
+    if !is_in_flight {
         lend(replica, to, after);
     }
 }
 
-/// Forgets the piece that is on its way to a node, so that its next request gets a new one.
+/// Forgets the batch of entries in flight to a lagging peer, so that the peer's next request is
+/// answered with a new batch.
 pub(crate) fn cancel(replica: &mut Replica, borrower: NodeId) {
     replica.loans.remove(&borrower);
 }
 
-/// Sends a member the next piece: what follows this position, or the last one before it that this
-/// log may share. If only a snapshot has those entries, the member has to wait for a leader.
+/// Sends a lagging member the next batch of entries, or starts reading it from disk. The batch
+/// follows `after`, or the latest earlier position at which the two logs may match. If those
+/// entries were compacted into a snapshot, nothing is sent and the member has to wait for a leader.
 fn lend(replica: &mut Replica, to: NodeId, after: LogPosition) {
     cancel(replica, to);
     let previous = replica.log.last_not_above(after);
@@ -140,7 +169,7 @@ fn lend(replica: &mut Replica, to: NodeId, after: LogPosition) {
     send_piece(replica, to, after, previous, entries);
 }
 
-/// Lends entries that were read from the disk, if the borrower still waits for them.
+/// Sends a lagging peer the entries that were read from disk for it, if it still waits for them.
 pub(crate) fn on_fetched(replica: &mut Replica, Fetch { to, first, .. }: Fetch, read: Vec<Entry>) {
     let Some(Loan::Reading(after)) = replica.loans.get(&to).copied() else { return };
     cancel(replica, to);
@@ -151,7 +180,8 @@ pub(crate) fn on_fetched(replica: &mut Replica, Fetch { to, first, .. }: Fetch, 
     }
 }
 
-/// Sends entries to a node that has asked for those after `after`, and records them as in flight.
+/// Sends `entries`, which follow `previous`, to a peer that needs the entries after `after`, and
+/// records them as in flight.
 fn send_piece(
     replica: &mut Replica,
     to: NodeId,
@@ -160,24 +190,26 @@ fn send_piece(
     entries: Vec<Entry>,
 ) {
     if let Some(last) = entries.last().map(|entry| entry.position) {
-        let piece = PieceInFlight {
+        let batch = PieceInFlight {
             unconfirmed_previous: (previous != after).then_some(previous),
             last,
             is_final: last == replica.log.last(),
             is_polled: false,
             arrived_at: None,
         };
-        replica.loans.insert(to, Loan::Sent(piece));
+        replica.loans.insert(to, Loan::Sent(batch));
     }
     send(replica, to, previous, entries);
 }
 
+/// Sends a [`LentEntries`] message, which also carries this node's last position and commit index.
 fn send(replica: &mut Replica, to: NodeId, previous: LogPosition, entries: Vec<Entry>) {
     let (last, commit) = (replica.log.last(), replica.commit_index);
     replica.send(to, Message::LentEntries(LentEntries { last, previous, entries, commit }));
 }
 
-/// Takes entries from a node that does not lead. Returns whether this log is complete now.
+/// Appends entries from a peer that is not the leader, if that peer's log is more up to date, and
+/// requests more if needed. Returns true if these entries made the log catch up with the peer's.
 pub(crate) fn accept_lent_entries(replica: &mut Replica, from: NodeId, lent: LentEntries) -> bool {
     let LentEntries { last, previous, entries, commit } = lent;
     let before = replica.log.last();
@@ -198,7 +230,7 @@ pub(crate) fn accept_lent_entries(replica: &mut Replica, from: NodeId, lent: Len
             replica.decide(Decision::Completed(from));
             return true;
         }
-        // Another node has lent the same.
+        // Another peer has already sent the same entries.
         AppendOutcome::Matched(_) if replica.log.last() == before => {}
         AppendOutcome::Matched(_) => {
             replica.promise(from, Message::AskForEntries(replica.log.last()));

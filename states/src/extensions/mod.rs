@@ -1,20 +1,23 @@
-//! Rules that neither the paper nor the thesis has. The leader's part of them is in
-//! `leader/extensions`. The paper's algorithm reaches them through the few calls in `hooks`.
+//! Extensions to Raft that are in neither the paper nor the thesis. The leader's side of them is in
+//! `leader/extensions`. The core algorithm calls them through the few functions in `hooks`.
 //!
-//! Raft assumes that a disk keeps what was synced. These rules handle disks that do not:
-//! - [`recovering`]: a node that has lost its data counts for no quorum until it has caught up;
-//! - `fencing`: a data directory that was replaced never counts again;
-//! - `cut_tail`: elections after a torn write;
-//! - `contradiction`: a node halts if a leader contradicts its committed entries.
+//! Raft assumes that a disk keeps everything that was synced. These modules handle disks that do
+//! not:
+//! - [`recovering`]: a node that has lost data counts towards no quorum until it has caught up;
+//! - `fencing`: a data directory that was replaced never counts towards a quorum again;
+//! - `cut_tail`: a node that truncated a torn write at startup briefly withholds its vote;
+//! - `contradiction`: a node halts if a leader has committed entries that conflict with its own.
 //!
-//! A [`witness`] is a voter that keeps only the entries which a data node still lacks.
-//! `leader_clock` remembers the leader's time, and `fitness` delays the elections of a node that
-//! would be a poor leader.
+//! These add features:
+//! - [`witness`]: a voter without a state machine, which keeps only the entries that a data node
+//!   still lacks;
+//! - `leader_clock`: remembers the leader's time, so that the next leader can continue it;
+//! - `fitness`: delays the elections of a node that would be a poor leader.
 //!
 //! These only shorten waits:
-//! - `fast_election`: elections after a hint that the leader is gone;
-//! - `lending`: a node that only lacks entries to be elected gets them from the voters;
-//! - [`pacing`]: how many confirmations for reads may be under way.
+//! - `fast_election`: starts an election early when the connection to the leader is lost;
+//! - `lending`: a node whose log is too far behind to be elected gets the entries from the voters;
+//! - [`pacing`]: decides how many read confirmations may be in flight at once.
 
 pub(crate) mod contradiction;
 pub(crate) mod cut_tail;

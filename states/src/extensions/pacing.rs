@@ -1,28 +1,30 @@
-//! How many confirmations for reads may be under way: a leader's rounds of heartbeats, or a
-//! follower's questions for a read index.
+//! Rate limiting for the requests that confirm linearizable reads. On a leader, a confirmation is a
+//! round of heartbeats. On a follower, it is a ReadIndex request to the leader.
 
 use crate::{Micros, Time};
 
-/// So many confirmations may begin at any time. With two, a read need not wait for the end of one
-/// that was sent before the read arrived. With more, near nodes would exchange many messages for
-/// few reads each.
+/// How many read confirmations may be in flight before rate limiting applies. With two, a read need
+/// not wait for a confirmation that was sent before the read arrived. With more, nodes with a short
+/// round trip would exchange many messages that each serve few reads.
 const UNPACED: usize = 2;
-/// Least time between confirmations beyond the first `UNPACED`.
+/// The minimum time between two read confirmations once `UNPACED` are in flight, in microseconds.
 const LEAST_GAP: u64 = 2_000;
-/// Number of confirmations in a long round trip. A read then waits for this part of a round trip at
-/// most.
+/// How many read confirmations are started per round trip on a high-latency link. A read then waits
+/// at most 1/16 of a round trip for its confirmation to start.
 const PER_ROUND_TRIP: u64 = 16;
+/// The maximum number of read confirmations in flight.
 const MOST: usize = 64;
 
-/// Returns when the next confirmation may begin, given when those under way did, oldest first.
-/// Returns `None` if one of them must end before.
+/// Returns the earliest time at which the next read confirmation (a heartbeat round or ReadIndex
+/// request) may start. `start_times` yields the start times of those in flight, oldest first. Returns
+/// `None` if the limit is reached, so that one of them must complete first.
 pub fn next_at(
-    mut begun: impl DoubleEndedIterator<Item = Time> + ExactSizeIterator,
+    mut start_times: impl DoubleEndedIterator<Item = Time> + ExactSizeIterator,
 ) -> Option<Time> {
-    match begun.len() {
+    match start_times.len() {
         ..UNPACED => Some(Time(0)),
         UNPACED..MOST => {
-            let (oldest, newest) = begun.next().zip(begun.next_back())?;
+            let (oldest, newest) = start_times.next().zip(start_times.next_back())?;
             Some(newest + Micros(LEAST_GAP.max((newest - oldest).0 / PER_ROUND_TRIP)))
         }
         MOST.. => None,

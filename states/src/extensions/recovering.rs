@@ -1,24 +1,33 @@
-//! Nodes that may have forgotten votes and entries that they had promised to keep: the disk was
-//! emptied, or holds an older copy. A quorum that counts on such a promise is not one any more, so
-//! the node gets the log and counts for nothing, and votes for nobody.
+//! Recovery of a node that may have lost votes and entries which it had persisted, because its disk
+//! was wiped or restored from an older copy.
 //!
-//! Recovery ends when the node holds an entry which its leader appended *after* the leader had
-//! heard of this incarnation of the node, and which a quorum without the node has stored. Whatever
-//! the node had promised before:
+//! A quorum that relies on lost votes or acknowledgements is not a real quorum. So a *recovering*
+//! node receives the log, but counts towards no quorum and votes for nobody.
 //!
-//! - An entry that was committed with its help, in this term or an earlier one, is in this leader's
-//!   log before that entry, so the node has it again.
-//! - A leader of a later term, elected with its help, would have a vote of one of that quorum,
-//!   which then could not have stored an entry of this term any more.
-//! - A candidate of a later term that has its vote, and is not elected yet, lacks that entry. It
-//!   gets no vote of that quorum, and without them no majority.
+//! # When recovery ends
 //!
-//! The exception is a *blank* node, which cannot tell an emptied disk from a new cluster: its ids
-//! follow from names, its log is empty, and it has seen no sign of a commit. Blank nodes elect a
-//! first leader as usual, which trusts them at once while it has committed nothing.
+//! The leader readmits the node once the node has stored a *barrier entry*. That is an entry which
+//! the leader appended *after* it first heard from this incarnation of the node, and which a quorum
+//! that excludes the node has stored. This is safe whatever the node did before it lost its data:
 //!
-//! An older program's vote does not say for which log it was given, so a late one could elect a
-//! blank node. Such a node therefore stands only after pre-votes that name its present incarnation.
+//! - It may have helped to commit an entry, in this term or an earlier one. That entry precedes the
+//!   barrier in the leader's log, so the node has it again.
+//! - It may have helped to elect a leader in a later term. That leader would also have needed the
+//!   vote of a member of the barrier's quorum, and after voting, that member could not have stored
+//!   an entry of this term. So there is no such leader.
+//! - It may have voted for a candidate of a later term that has not won yet. That candidate lacks
+//!   the barrier, so no member of the barrier's quorum votes for it, and it cannot get a majority.
+//!
+//! # New clusters
+//!
+//! The exception is a *blank* node, which cannot tell a wiped disk from a new cluster: its ids are
+//! derived from names, its log is empty, and it has seen no sign of a committed entry. Blank nodes
+//! elect a first leader as usual. That leader readmits them immediately, as long as it has
+//! committed nothing.
+//!
+//! A vote from an older release does not say for which log it was granted, so a delayed one could
+//! elect a blank node. A blank node therefore becomes a candidate only after winning a pre-vote
+//! whose round number identifies its current incarnation.
 
 use messages::{
     AppendEntriesReply, AppendOutcome, LogIndex, LogPosition, Message, NodeId, Recovering, Round,
@@ -30,12 +39,14 @@ use crate::extensions::fencing;
 use crate::random::SplitMix64;
 use crate::{Decision, HardState, Log, Replica};
 
-/// The state of a node's recovery from lost data that is kept only in memory.
+/// The in-memory state of a node's recovery from data loss. Whether the node is recovering at all
+/// is persisted in [`HardState`].
 #[derive(Clone, Debug, PartialEq, Eq, Hash)]
 pub(crate) struct Recovery {
-    /// Identifies this recovery of the node while that lasts.
+    /// A random id for the current recovery. It changes with each restart and each new recovery, so
+    /// that a readmission meant for an earlier one is ignored.
     run: u64,
-    /// The log was empty when the node started, and it has not been readmitted since.
+    /// Whether the node started recovering with an empty log. Cleared when the recovery ends.
     was_empty: bool,
 }
 
@@ -48,12 +59,15 @@ impl Recovery {
 }
 
 impl Replica {
-    /// Returns whether this node may have forgotten votes and entries.
+    /// Returns whether this node may have lost persisted votes or entries, and has not been
+    /// readmitted by a leader yet. Such a node counts towards no quorum.
     pub fn is_recovering(&self) -> bool {
         self.hard_state().recovering
     }
 
-    /// Returns whether this node may stand for election.
+    /// Returns whether this node may start an election. It must be a voter of a kind that can lead,
+    /// and not be halted, recovering from data loss (except in a new cluster), or forbidden by its
+    /// server to campaign.
     pub(crate) fn may_stand(&self) -> bool {
         self.is_voter()
             && self.kind().can_lead()
@@ -61,25 +75,34 @@ impl Replica {
             && !self.must_follow()
     }
 
-    /// Returns whether this node may have no other role than that of a follower. A blank node may
-    /// have other roles, as it can only win among others like it.
+    /// Returns whether this node may only be a follower, because it has halted or is recovering
+    /// from data loss. A recovering node that may belong to a new cluster is exempt, because it can
+    /// only win the votes of other empty nodes.
     pub(crate) fn must_follow(&self) -> bool {
         self.is_halted() || (self.is_recovering() && !self.is_blank())
     }
 
-    /// Returns whether this node may stand on a hint, or because its leader transfers leadership.
+    /// Returns whether this node may start an election before its election timeout, either because
+    /// it suspects that the leader is down or because leadership is being transferred to it. A node
+    /// that may have lost data may not.
     pub(crate) fn may_stand_early(&self) -> bool {
         self.may_stand() && !self.is_recovering() && !self.may_have_promised_more(self.log.last())
     }
 
-    /// Returns the round of pre-votes after an election timeout. The round of a recovering node
-    /// names its incarnation, is never 0, and fits a signed integer in other languages.
+    /// Returns the round number for pre-votes that are sent after an election timeout. It is 0,
+    /// unless the node is recovering. Then it is derived from the recovery id, so that replies to
+    /// an earlier incarnation do not match. That value is never 0, and fits the signed integers of
+    /// other languages.
     pub(crate) fn usual_round(&self) -> Round {
         Round(if self.is_recovering() { (self.recovery.run >> 1) | 1 } else { 0 })
     }
 
-    /// Returns whether a vote for a candidate with this last entry might contradict what this node
-    /// has forgotten.
+    /// Returns whether this node must refuse its vote to a candidate whose log ends at `last`,
+    /// because the candidate may lack entries that this node acknowledged and then lost.
+    ///
+    /// A candidate with an empty log is refused unless the cluster may be new. Any other candidate
+    /// is refused while this node is recovering. Both are also refused while they may lack entries
+    /// that this node truncated at startup.
     pub(crate) fn may_have_promised_more(&self, last: LogPosition) -> bool {
         let is_excluded = match last {
             LogPosition::ZERO => !self.is_blank(),
@@ -88,34 +111,38 @@ impl Replica {
         is_excluded || self.may_lack_cut_tail(last)
     }
 
+    /// Returns whether this node is *blank*: its log is empty, and it has no evidence that the
+    /// cluster existed before.
     fn is_blank(&self) -> bool {
         self.log.last() == LogPosition::ZERO && !self.hard_state.established
     }
 
-    /// Begins as a node that may have forgotten something. Must be called before the first turn.
-    /// `may_be_new` says that nothing outside of the log shows that the cluster has existed before.
+    /// Marks this node as recovering at startup, because it may have lost votes or entries.
+    /// `may_be_new` is true if nothing outside the log shows that the cluster existed before. Must
+    /// be called before the node handles any input.
     pub fn begin_recovering(&mut self, may_be_new: bool) {
         self.hard_state.recovering = true;
         self.hard_state.established |= !may_be_new;
         self.recovery.was_empty = self.log.last() == LogPosition::ZERO;
     }
 
-    /// Notes that the cluster has committed something.
+    /// Records that the cluster has committed an entry, and so is not new. The flag is only set if
+    /// this node is recovering or its log is empty, since it matters only then.
     pub(crate) fn note_established(&mut self) {
         self.hard_state.established |= self.is_recovering() || self.log.last() == LogPosition::ZERO;
     }
 
-    /// Begins as a node that knows this entry to be committed, if it has it. So the node keeps the
-    /// entry even from a leader that an older copy has elected. Must be called before the first
-    /// turn.
+    /// Raises the commit index to `position` at startup, if the log contains that entry. The node
+    /// then keeps the entry even if a node restored from an older copy helps to elect a leader that
+    /// lacks it. Must be called before the node handles any input.
     pub fn begin_committed(&mut self, position: LogPosition) {
         if self.log.holds(position) {
             self.commit_index = self.commit_index.max(position.index);
         }
     }
 
-    /// Handles the leader's claim that this node has acknowledged everything up to `promised`. If
-    /// that entry is not there, the disk holds an older copy.
+    /// Checks the leader's claim that this node has acknowledged the log up to `promised`. If the
+    /// log lacks that entry, the disk holds an older copy, and the node enters recovery.
     pub(crate) fn on_reminded(&mut self, promised: LogPosition) {
         let is_there = match self.log.term_at(promised.index) {
             Some(term) => promised.term == Term(0) || term == promised.term,
@@ -126,33 +153,39 @@ impl Replica {
         }
     }
 
-    /// Turns this node into one that may have forgotten what it promised.
+    /// Puts this node into recovery because it may have lost persisted votes or entries. It counts
+    /// towards no quorum until a leader readmits it.
     pub(crate) fn forget(&mut self) {
         self.hard_state.established = true;
         if !self.is_recovering() {
             self.hard_state.recovering = true;
-            self.recovery.run = self.recovery.run.wrapping_add(1); // a late Trust for an earlier recovery is void
+            // A new id voids any delayed `Trust` message for an earlier recovery.
+            self.recovery.run = self.recovery.run.wrapping_add(1);
             self.decide(Decision::Forgetful);
         }
     }
 
-    /// Records that the leader of this term trusts this node, unless that is meant for another
-    /// incarnation. Promises the leader to remember that. A node that remembers the trust from an
-    /// earlier incarnation promises again: the first promise may have been lost, and the leader
-    /// ignores the node until it has a promise.
+    /// Handles the leader's [`Trust`] message, which readmits this node to quorums: ends the
+    /// recovery, and acknowledges the message once that is persisted. A recovering node ignores a
+    /// message that is meant for another recovery or directory generation.
+    ///
+    /// A node that is no longer recovering acknowledges again, because its first acknowledgement
+    /// may have been lost, and the leader does not count the node until it gets one.
     pub(crate) fn on_trust(&mut self, leader: NodeId, Trust { run, generation }: Trust) {
         if self.is_recovering() {
             if run != self.recovery.run || generation != self.log.fence(self.id) {
                 return;
             }
             if self.log.last().index > LogIndex(1) {
-                self.decide(Decision::Trusted); // no news in a new cluster
+                // Readmission is not worth reporting in a new cluster.
+                self.decide(Decision::Trusted);
             }
             self.hard_state.generation = generation;
             self.remember();
-            // The node may have voted in this term. If so, and not for this leader, that candidate
-            // has lost: another vote could not make it win, and this vote makes a second leader
-            // impossible.
+            // The node may have voted in this term and lost the record. If that vote was for
+            // another candidate, that candidate has lost, and one more vote could not have made it
+            // win. Recording a vote for the leader keeps the node from voting again, which rules
+            // out a second leader in this term.
             if self.hard_state().voted_for.is_none() {
                 self.vote_for(leader);
             }
@@ -161,15 +194,17 @@ impl Replica {
         self.promise(leader, Message::AppendEntriesReply(AppendEntriesReply { outcome }));
     }
 
-    /// Ends the recovery of this node.
+    /// Ends this node's recovery from data loss, so that it votes and counts towards quorums again.
     pub(crate) fn remember(&mut self) {
         self.hard_state.recovering = false;
         self.recovery.was_empty = false;
     }
 
-    /// Marks a reply to a leader, so that it does not count, if this node is recovering. Programs
-    /// that do not know the mark cannot read the reply, and do not count it either. Other replies
-    /// are stamped.
+    /// Prepares an outgoing message so that the receiver can tell whether to count it.
+    ///
+    /// If this node is recovering, a reply to the leader is wrapped in [`Message::Recovering`],
+    /// which counts towards no quorum. Older releases cannot decode the wrapper, so they do not
+    /// count it either. All other messages go through [`Self::stamped`].
     pub(crate) fn marked(&self, message: Message) -> Message {
         if !(self.is_recovering() && fencing::is_for_leader(&message)) {
             return self.stamped(message);
@@ -184,7 +219,8 @@ impl Replica {
     }
 }
 
-/// Returns whether a message, of whatever term, shows that the cluster has committed something.
+/// Returns whether a message, of any term, proves that the cluster has committed at least one
+/// entry.
 pub(crate) fn shows_commit(message: &Message) -> bool {
     matches!(message, Message::AppendEntries(append) if append.commit > LogIndex(0))
         || matches!(message, Message::LentEntries(lent) if lent.commit > LogIndex(0))

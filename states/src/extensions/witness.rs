@@ -1,24 +1,33 @@
-//! A *witness* is a follower that stores whole entries and votes, but has no state machine and never
-//! leads. Must never drop an entry above the *release index*, up to which a quorum holds the log
-//! without any witness. So each committed entry stays on a quorum, as an entry or in a state.
+//! A *witness* is a follower that stores complete entries and votes, but has no state machine and
+//! never leads. A node with a state machine is a *data node*.
+//!
+//! The *release index* is the index up to which a quorum of data nodes has stored the log. A
+//! witness must never discard an entry above it. Each committed entry therefore stays on a quorum,
+//! either in a log or applied to a state machine.
 //!
 //! The rules for votes and commits are the usual ones. If only the witness has the newest entries,
-//! a data node borrows them (`lending`). The leader's part is in `leader/extensions/witnesses.rs`.
+//! a data node fetches them from it (see `lending`). The leader's side is in
+//! `leader/extensions/witnesses.rs`.
 
 use messages::{Budget, LogIndex, NodeId, NodeKind};
 
 use crate::{Micros, Replica};
 
-/// What a node knows about witnesses, and whether it is one itself.
+/// A node's state concerning witnesses (voters without a state machine), including whether it is
+/// one itself. Every node has this state.
 #[derive(Clone, Debug, PartialEq, Eq, Hash)]
 pub(crate) struct WitnessState {
-    /// Index up to which a witness may drop its entries, according to the leaders.
+    /// The index up to which a witness may discard its entries, because enough data nodes have
+    /// stored them. Computed by the leader.
     pub released: LogIndex,
-    /// Data nodes for which writes wait, according to the leader.
+    /// The lagging data nodes that must catch up before the leader accepts writes again, because
+    /// the witness's storage budget is used up. Computed by the leader.
     pub awaited: Vec<NodeId>,
-    /// The kind of this node's data directory. Only the log says whether a node is a standby.
+    /// Whether this node's data directory belongs to a data node or a witness. Never `Standby`,
+    /// because only the log records which nodes are standbys.
     pub directory_kind: NodeKind,
-    /// The budget that this node reports in its heartbeat replies.
+    /// The witness's limit and current usage of log storage, which it reports in heartbeat replies.
+    /// All zero on a data node.
     pub budget: Budget,
 }
 
@@ -34,14 +43,17 @@ impl Default for WitnessState {
 }
 
 impl Replica {
-    /// Begins as a witness with a budget of `limit` bytes. Must be called before the first turn.
+    /// Makes this node a witness (a voter without a state machine) with a storage budget of `limit`
+    /// bytes of log. Once the budget is used up, the leader may stop waiting for a data node that
+    /// has made no progress for `abandon_after`; `None` means never. Must be called before the node
+    /// handles any input.
     pub fn begin_as_witness(&mut self, limit: u64, abandon_after: Option<Micros>) {
         let abandon_after = abandon_after.map_or(0, |time| time.0.max(1));
         self.witness.directory_kind = NodeKind::Witness;
         self.witness.budget = Budget { used: 0, limit: limit.max(1), abandon_after };
     }
 
-    /// Returns this node's kind.
+    /// Returns whether this node is a data node, a witness or a standby.
     pub fn kind(&self) -> NodeKind {
         match self.witness.directory_kind {
             NodeKind::Witness => NodeKind::Witness,
@@ -50,47 +62,54 @@ impl Replica {
         }
     }
 
-    /// Returns a member's kind according to this node's log.
+    /// Returns whether a member is a data node, a witness or a standby, according to this node's
+    /// log.
     pub(crate) fn kind_of(&self, node: NodeId) -> NodeKind {
         self.log.roles().kind_of(self.membership(), node)
     }
 
-    /// Returns whether this node is a witness.
+    /// Returns whether this node is a witness: a voter that has no state machine and never leads.
     pub fn is_witness(&self) -> bool {
         self.witness.directory_kind == NodeKind::Witness
     }
 
-    /// Returns the budget of a witness.
+    /// Returns this witness's limit and current usage of log storage, or `None` if this node is not
+    /// a witness.
     pub fn budget(&self) -> Option<Budget> {
         self.is_witness().then_some(self.witness.budget)
     }
 
-    /// Tells a witness how many bytes of its log it may not drop yet.
+    /// Sets how many bytes of log this witness holds that it may not discard yet. Does nothing on
+    /// other nodes.
     pub fn use_budget(&mut self, used: u64) {
         if self.is_witness() {
             self.witness.budget.used = used;
         }
     }
 
-    /// Changes the size of a witness's budget, in bytes.
+    /// Sets how many bytes of log this witness may retain before the leader rejects writes. Does
+    /// nothing on other nodes.
     pub fn limit_budget(&mut self, limit: u64) {
         if self.is_witness() {
             self.witness.budget.limit = limit.max(1);
         }
     }
 
-    /// Returns the release index, as far as this node knows it.
+    /// Returns the index up to which a witness may discard its entries because enough data nodes
+    /// have stored them, as far as this node knows.
     pub fn released(&self) -> LogIndex {
         self.witness.released
     }
 
-    /// Returns the data nodes for which the leader has writes wait, since a witness's budget is
-    /// used up.
+    /// Returns the lagging data nodes that must catch up before the leader accepts writes again.
+    /// Empty unless a witness's storage budget is used up.
     pub fn awaited(&self) -> &[NodeId] {
         &self.witness.awaited
     }
 
-    /// Takes the leader's release index, as far as this log is known to be the committed one.
+    /// Advances the index up to which a witness may discard entries to the leader's value
+    /// `released`. It is capped at this node's commit index, because later entries may differ from
+    /// the leader's.
     pub(crate) fn on_released(&mut self, released: LogIndex) {
         self.witness.released = self.witness.released.max(released.min(self.commit_index));
     }

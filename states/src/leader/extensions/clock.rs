@@ -1,10 +1,13 @@
-//! Log time: the leader's clock, by which all replicated times are measured. Must never go back.
+//! *Log time*: the leader's clock, which timestamps entries and by which all replicated times, such
+//! as TTLs, are measured. It must never go backwards.
 //!
-//! Log time continues the time known from the last leader, at the speed of this node's monotonic
-//! clock and whatever wall clocks show. Only if this node has not heard that leader do wall clocks
-//! tell how much time has passed, and then only as much as a majority of all voters confirms. At the
-//! log's first level, log time is corrected towards the leader's wall clock by at most 1 %, and jumps
-//! forward to the voters' time at the start of a term.
+//! A new leader continues from the time that it last received from the previous leader, at the rate
+//! of its own monotonic clock and regardless of wall clocks. Only if it has not heard from that
+//! leader does it use wall clocks to estimate how much time has passed, and then it counts only as
+//! much time as a majority of all voters confirms.
+//!
+//! Below feature level 9, log time instead jumps forward to the voters' wall time at the start of a
+//! term, and is then slewed towards the leader's wall clock by at most 1 %.
 
 use std::collections::BTreeMap;
 
@@ -13,20 +16,26 @@ use messages::{Level, LogTime, NodeId};
 use super::wall_clocks::is_provisional;
 use crate::{Replica, Time, WallTime, quorum};
 
-/// The log clock of a leader.
+/// The leader's clock for timestamping log entries. It continues from the previous leader's time,
+/// and never goes backwards.
 #[derive(Clone, Debug, PartialEq, Eq, Hash)]
 pub(in crate::leader) struct LogClock {
+    /// The log time that the clock showed when it was last read.
     reading: LogTime,
+    /// The local monotonic time at which the clock was last read.
     read_at: Time,
-    /// Microseconds of elapsed time for which no correction was allowed yet. Less than 100, since
-    /// 100 µs allow a correction of 1 µs.
+    /// Elapsed microseconds that are carried over to the next correction towards the wall clock.
+    /// Always less than 100, since every 100 µs allow a correction of 1 µs.
     unslewed: u64,
+    /// The log's feature level. Below level 9, the clock is slewed towards the wall clock.
     level: Level,
 }
 
 impl LogClock {
-    /// Starts the clock of a new leader, at the time of the last entry or later. `walls` has the
-    /// clocks of the voters that answered. Wrong clocks can be most of these, but are never a quorum.
+    /// Starts the clock of a new leader, no earlier than the timestamp of its last entry. `walls`
+    /// holds the wall clocks of the voters that replied in the election. Only a time that a quorum
+    /// of all voters has reached is used, because wrong clocks may be a majority of the replies,
+    /// but are assumed never to be a quorum.
     pub fn start(replica: &Replica, walls: &BTreeMap<NodeId, WallTime>) -> LogClock {
         let (log, level, now) = (&replica.log, replica.log.level(), replica.now);
         let wall_of = |voter| walls.get(&voter).copied().unwrap_or_default();
@@ -38,7 +47,8 @@ impl LogClock {
             }
         };
         let time = match replica.heard_log_time(now).filter(|_| level >= Level::NINTH) {
-            // The leader of the last entry may have begun with a lower time than its predecessor's.
+            // The last entry is from a later leader than the time that this node heard, and that
+            // leader may have started from a lower time than its predecessor's.
             Some(heard) if replica.leader_clock.heard_term < log.last().term => heard.min(by_wall),
             Some(heard) => heard,
             None => by_wall,
@@ -46,7 +56,8 @@ impl LogClock {
         LogClock { reading: log.last_time().max(time), read_at: now, unslewed: 0, level }
     }
 
-    /// Records the log's new level.
+    /// Records that the log has reached a new feature level, which decides whether the clock is
+    /// slewed.
     pub fn on_level(&mut self, level: Level) {
         self.level = level;
     }
@@ -61,7 +72,8 @@ impl LogClock {
         self.reading
     }
 
-    /// Returns the time `due`, corrected towards wall time by at most 1 % of the elapsed time.
+    /// Returns the uncorrected log time `due`, moved towards the wall clock by at most 1 % of
+    /// `elapsed`. Both are in microseconds.
     fn slew(&mut self, due: u64, elapsed: u64, wall: WallTime) -> LogTime {
         let unslewed = self.unslewed.saturating_add(elapsed);
         let slew = unslewed / 100;

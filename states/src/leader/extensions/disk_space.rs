@@ -1,5 +1,6 @@
-//! Full disks, of the leader or its followers. A leader refuses what no quorum could store. If its
-//! own disk is full, it [gives way](super::give_way) to a node with space.
+//! Handling of full disks, on the leader or its followers. The leader rejects proposals that no
+//! quorum could store. If its own disk is full, it [gives up leadership](super::give_way) to a node
+//! that has space.
 
 use messages::{NodeId, Payload};
 
@@ -7,8 +8,8 @@ use crate::leader::Leader;
 use crate::{Replica, quorum};
 
 impl Leader {
-    /// Returns whether this node has space for an entry with this payload, and enough others for a
-    /// quorum have, too.
+    /// Returns whether the leader has disk space for an entry with this payload. For client
+    /// commands, a quorum of the voters must have space as well.
     pub(in crate::leader) fn can_be_appended(&self, replica: &Replica, payload: &Payload) -> bool {
         let others = match payload {
             Payload::NoOp
@@ -22,7 +23,7 @@ impl Leader {
         others && replica.has_room_for(payload)
     }
 
-    /// Returns whether this voter's disk was full by its latest heartbeat reply.
+    /// Returns whether this voter reported a full disk in its latest heartbeat reply.
     pub(crate) fn is_full(&self, voter: NodeId) -> bool {
         self.progress.get(&voter).is_some_and(|progress| progress.is_full())
     }

@@ -1,4 +1,5 @@
-//! Entries on their way from the leader's disk to a follower.
+//! Buffers entries that the leader reads from disk for a lagging follower, because they are no
+//! longer in memory.
 
 use std::collections::VecDeque;
 
@@ -6,27 +7,31 @@ use messages::{Entry, LogIndex};
 
 use crate::Log;
 
+/// The state of the leader's disk read for one follower that needs entries which are no longer in
+/// memory.
 #[derive(Clone, Debug, Default, PartialEq, Eq, Hash)]
 pub(in crate::leader) enum Fetched {
+    /// No read is in progress, and no entries are buffered.
     #[default]
     Nothing,
-    /// The disk is being read.
+    /// A disk read is in progress.
     Awaited,
-    /// The disk does not have the entry at this index.
+    /// The read did not find the entry at this index on disk.
     Missing(LogIndex),
-    /// Entries without a gap; at least one.
+    /// The entries that were read. They are consecutive, and there is at least one.
     Entries(VecDeque<Entry>),
 }
 
 impl Fetched {
-    /// Keeps what was read from `first` on.
+    /// Buffers the result of a disk read that started at index `first`, keeping only the leading
+    /// entries that are still part of `log`. Returns `Missing` if there are none.
     pub fn of(log: &Log, first: LogIndex, entries: Vec<Entry>) -> Fetched {
         let entries = log.own_among(first, entries);
         if entries.is_empty() { Fetched::Missing(first) } else { Fetched::Entries(entries.into()) }
     }
 
-    /// Returns the entries from `first` on, if they are here: as many as fit into `bytes`, but at
-    /// least one. Forgets those before.
+    /// Returns the buffered entries from index `first` on: as many as fit into `bytes`, but at
+    /// least one. Discards the earlier ones. Returns `None` if `first` is not buffered.
     pub fn slice(&mut self, first: LogIndex, bytes: usize) -> Option<Vec<Entry>> {
         let Fetched::Entries(entries) = self else { return None };
         let place = entries.iter().position(|entry| entry.position.index == first)?;

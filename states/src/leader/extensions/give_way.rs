@@ -1,13 +1,18 @@
-//! The one rule by which a leader gives way: it cannot serve writes, and the other voters could.
+//! Decides when a leader gives up leadership voluntarily. There is one rule: it does so if it
+//! cannot serve writes and the other voters could.
 //!
-//! Heartbeats prevent elections, and they need neither a disk nor large packets. So a leader has to
-//! notice by itself that it is in the way. It does not diagnose its own fault. Instead, it asks of
-//! each other voter whether that voter is to blame. A voter that answers and has not stored the next
-//! entry is to blame, whether it is busy, distant, slow or full: no other leader would do better. If
-//! the remaining voters are a quorum without the leader, the fault must be the leader's.
+//! Heartbeats suppress elections, and they need neither a working disk nor large packets. So a
+//! leader that cannot commit is not replaced automatically, and has to notice the problem itself.
+//!
+//! The leader does not try to diagnose its own fault. Instead, it checks for each other voter
+//! whether that voter is to blame for the stall. A voter is to blame if it responds but has not
+//! stored the next entry. It does not matter whether it is busy, distant, slow or out of space,
+//! because no other leader would do better with it. If the voters that are not to blame form a
+//! quorum without the leader, the fault must be the leader's.
 //!
 //! The leader then tries to transfer leadership. If that is impossible or fails, it steps down and
-//! lets the others stand first. Without such a quorum it stays, because it can still answer reads.
+//! delays its own elections so that another node wins. Without such a quorum it remains the leader,
+//! because it can still serve reads.
 
 use messages::{LogIndex, NodeId};
 
@@ -15,74 +20,92 @@ use crate::leader::Leader;
 use crate::leader::progress::Progress;
 use crate::{Answer, Decision, Micros, Replica, Space, State, Time, quorum};
 
-/// Number of election timeouts for which a leader waits for progress before it gives way.
+/// How long a stalled leader waits for progress before it gives up leadership, in election
+/// timeouts.
 const PATIENCE: u64 = 4;
-/// Number of election timeouts for which the former leader lets the others go first. Several nodes
-/// may have the same fault, and each needs seconds to find that out.
+/// For how long a leader that stepped down after a stall keeps delaying its elections, in election
+/// timeouts. The period is long because several nodes may have the same fault, and each needs
+/// seconds as leader to find that out.
 const YIELD: u64 = 200;
-/// Number of election timeouts by which the former leader puts off its elections meanwhile. It
-/// doubles with each further failure: the others may have failed once too, and have slower clocks.
+/// The extra election delay of a leader that stepped down after a stall, in election timeouts. It
+/// doubles with each further stall during the backoff period, because the other nodes may have
+/// stalled once too, and may have slower clocks.
 const FIRST_DELAY: u64 = 4;
-/// Upper limit of that number.
+/// The maximum extra election delay of a leader that stepped down after repeated stalls, in
+/// election timeouts.
 const LONGEST_DELAY: u64 = 32;
 
-/// What a leader's server knows about the other voters from messages that the rules do not see.
+/// Information about the other voters that the leader's server gathers from traffic outside the
+/// Raft state machine. The leader uses it to decide whether to give up leadership.
 #[derive(Clone, Debug, Default, PartialEq, Eq, Hash)]
 pub struct Observations {
-    /// The voters that stand for no election, because their data is wrong or suspect.
+    /// The voters that will not start elections, because their data is corrupt or suspected to be.
     pub cannot_lead: Vec<NodeId>,
-    /// The voters that are running, but do not answer this leader's heartbeats.
+    /// The voters that are known to be running, but do not answer this leader's heartbeats.
     pub cut_off: Vec<NodeId>,
-    /// The follower to which a snapshot is getting through.
+    /// The follower, if any, to which a snapshot transfer is making progress.
     pub receiving_snapshot: Option<NodeId>,
 }
 
-/// What a leader remembers in order to decide whether it gives way.
+/// The state with which a leader detects that it cannot serve writes while other voters could, and
+/// should therefore give up leadership.
 #[derive(Clone, Debug, Default, PartialEq, Eq, Hash)]
 pub(in crate::leader) struct GiveWay {
+    /// The server's latest information about the other voters.
     pub observations: Observations,
-    /// An entry that a follower has stored before this node, and how long that follower took.
+    /// The index of an entry that a follower persisted before the leader did, and how long the
+    /// follower took. Used to extend the stall timeout when all disks are slow.
     follower_latency: Option<(LogIndex, Micros)>,
+    /// The current stall, if the leader is making no progress and seems to be at fault.
     stall: Option<Stall>,
 }
 
 /// A period in which this leader makes no progress, and no other voter is to blame.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Hash)]
 struct Stall {
-    /// The entry that the leader waits for.
+    /// The index of the entry that the leader is trying to persist and commit.
     entry: LogIndex,
+    /// When the stall was first detected.
     since: Time,
-    /// When the rule was last applied.
+    /// When the leader last checked whether it is still stalled.
     checked_at: Time,
-    /// Once the leader has decided to give way, the time until which a transfer may succeed.
+    /// When the leader steps down if no leadership transfer has succeeded by then. `None` until it
+    /// has decided to give up leadership.
     steps_down_at: Option<Time>,
 }
 
-/// The reason why a leader does not serve writes at the moment.
+/// The reason why a leader cannot serve writes at the moment.
 #[derive(Clone, Copy, PartialEq, Eq)]
 enum Obstacle {
-    /// The server has found wrong data, or another reason to stand back.
+    /// The server has declared this node unfit to lead, for example because its data is corrupt.
     StandsBack,
+    /// The leader's own disk is full.
     FullDisk,
     /// An entry is not committed yet, or not yet on this node's disk. That is normal for a while.
     PendingEntry,
-    /// The witness's budget is used up.
+    /// A witness has used up its log storage budget, so writes wait for a lagging data node.
     WitnessBudget,
 }
 
-/// How much evidence it takes to believe that entries are lost on the way to a follower.
+/// How much evidence the leader requires to conclude that the link to a follower drops entries.
 #[derive(Clone, Copy)]
 enum Evidence {
+    /// A single lost message, which is enough to start timing a stall.
     OneLoss,
+    /// Losses that have recurred for several election timeouts, which is required to give up
+    /// leadership.
     PersistentLosses,
 }
 
 impl Leader {
+    /// Stores the server's latest information about the other voters.
     pub(crate) fn observe(&mut self, observations: Observations) {
         self.extensions.give_way.observations = observations;
     }
 
-    /// Applies the rule, once in each heartbeat interval. The leader must hear a quorum.
+    /// Gives up leadership if this leader has been unable to serve writes for too long and the
+    /// other voters could serve them. Tries a leadership transfer first, and otherwise steps down.
+    /// Called once per heartbeat interval, and only while the leader is in contact with a quorum.
     pub(in crate::leader) fn give_way_if_stalled(mut self, replica: &mut Replica) -> State {
         let entry = replica.commit_index.next().max(self.no_op).min(replica.log.last().index);
         self.excuse_losses(replica);
@@ -111,17 +134,22 @@ impl Leader {
             stall.steps_down_at = Some(replica.now + wait);
         }
         if stall.steps_down_at.is_some_and(|at| replica.now >= at) {
-            self.roll_back(replica); // a change that has just become overdue
+            // Roll back a membership change that has just become overdue.
+            self.roll_back(replica);
             return self.yield_to_others(replica);
         }
         self.extensions.give_way.stall = Some(Stall { checked_at: replica.now, ..stall });
         State::Leader(self)
     }
 
+    /// Returns why the leader cannot serve writes at the moment, or `None` if it can. `entry` is
+    /// the index that it is trying to commit.
     fn obstacle(&self, replica: &Replica, entry: LogIndex) -> Option<Obstacle> {
-        // The commit index only follows at the end of the turn, or when an earlier lease has ended.
+        // Check the acknowledgements as well as the commit index, which advances only after the
+        // current inputs are handled, or once a previous leader's lease has expired.
         let has_stored = |voter| match self.progress.get(&voter) {
-            // Another leader would start its snapshot over, and might give way before the end, too.
+            // Do not count a snapshot transfer as a stall. A new leader would restart the transfer,
+            // and might also give up before it completes.
             Some(_) if self.extensions.give_way.observations.receiving_snapshot == Some(voter) => {
                 true
             }
@@ -141,8 +169,10 @@ impl Leader {
         }
     }
 
-    /// Returns how long the leader waits for an obstacle to pass. If all disks are equally slow, the
-    /// leader's own may need twice as long as a follower's, because another sync was under way.
+    /// Returns how long a stall with this cause may last before the leader gives up leadership. The
+    /// timeout includes twice a follower's write latency: if all disks are equally slow, the
+    /// leader's write may take twice as long as a follower's, because it had to wait for an earlier
+    /// sync.
     fn patience(&self, replica: &Replica, obstacle: Obstacle) -> Micros {
         match obstacle {
             Obstacle::StandsBack | Obstacle::FullDisk => Micros(0),
@@ -154,7 +184,8 @@ impl Leader {
         }
     }
 
-    /// Records how long the first follower took to store an entry that this node's disk still lacks.
+    /// Records how long the first follower took to persist `entry`, if the leader has not persisted
+    /// it yet.
     fn measure_follower_latency(&mut self, replica: &Replica, entry: LogIndex) {
         self.extensions.give_way.follower_latency.take_if(|(measured, _)| *measured != entry);
         let has_stored = |(node, progress): (&NodeId, &Progress)| {
@@ -167,7 +198,8 @@ impl Leader {
         }
     }
 
-    /// Returns whether the cluster would be better off under another leader.
+    /// Returns whether the cluster could serve writes under another leader, given the cause of this
+    /// leader's stall and the index `entry` that it is trying to commit.
     fn others_could_serve(
         &self,
         replica: &Replica,
@@ -176,7 +208,8 @@ impl Leader {
         evidence: Evidence,
     ) -> bool {
         let is_unfit = matches!(obstacle, Obstacle::StandsBack | Obstacle::FullDisk);
-        // Only a current echo shows that the other disk has not filled up at the same moment.
+        // Require a current heartbeat reply, since the peer's disk may have filled up at the same
+        // time as the leader's.
         let is_fit = |peer| {
             self.can_take_over(replica, peer, replica.log.last().index)
                 && self.progress[&peer].echoed() >= self.rounds.confirmed()
@@ -185,16 +218,17 @@ impl Leader {
             return true;
         }
         let helps = |voter| match obstacle {
-            // A node with wrong data still stores entries.
+            // A leader with corrupt data can still store entries as a follower.
             Obstacle::StandsBack if voter == replica.id => true,
-            // Only data nodes can free the budget.
+            // Only data nodes can free the witness's budget, by catching up.
             Obstacle::WitnessBudget if self.is_witness(replica, voter) => false,
             Obstacle::StandsBack
             | Obstacle::FullDisk
             | Obstacle::PendingEntry
             | Obstacle::WitnessBudget => self.is_blameless(replica, voter, entry, evidence),
         };
-        // Until an abandonment is committed, the witness keeps the entries that the node needs.
+        // An abandoned data node may lack entries that the witness has discarded. Only committed
+        // abandonments matter, because until then the witness keeps those entries.
         let abandoned = &replica.log.roles_at(replica.commit_index).abandoned;
         let could_win = |voter: NodeId| {
             helps(voter) && self.stands_for_election(replica, voter) && !abandoned.contains(&voter)
@@ -202,9 +236,10 @@ impl Leader {
         quorum::agrees(replica.membership(), helps) && replica.peers().into_iter().any(could_win)
     }
 
-    /// Returns whether another voter has stored the entry, or lacks it for a reason that may lie with
-    /// this leader: the leader does not reach the voter, its entries get lost on the way, or it has to
-    /// read earlier ones from its own stalled disk first.
+    /// Returns whether another voter is not to blame for this leader's stall. That is so if the
+    /// voter has stored `entry`, or lacks it for a reason that may be the leader's fault: the
+    /// leader cannot reach the running voter, its entries are lost in transit, or it must first
+    /// read earlier entries from its own stalled disk.
     fn is_blameless(
         &self,
         replica: &Replica,
@@ -232,13 +267,13 @@ impl Leader {
             && (progress.acknowledged() >= entry || loses_entries || awaits_own_disk)
     }
 
-    /// Returns whether a voter could lead, and has the log up to `index`.
+    /// Returns whether a voter is eligible to become the leader, and has the log up to `index`.
     fn can_take_over(&self, replica: &Replica, voter: NodeId, index: LogIndex) -> bool {
         self.could_lead(replica, voter) && self.matched(voter) >= Some(index)
     }
 
-    /// Steps down, and puts this node's next elections off. Its log may be the longest, in which case
-    /// it would win every election that it starts in time.
+    /// Steps down, and delays this node's next elections. Without the delay it could be re-elected
+    /// at once: its log may be the longest, so it would win every election that it starts in time.
     fn yield_to_others(self, replica: &mut Replica) -> State {
         replica.decide(Decision::LostQuorum);
         replica.fitness.yield_delay = match replica.yields(replica.now) {

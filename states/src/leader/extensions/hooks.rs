@@ -1,5 +1,5 @@
-//! The calls from the leader of the paper's algorithm into the extensions. Each comment first says
-//! what plain Raft does at that point, which is all that a reader of the algorithm needs.
+//! The hooks through which the core leader algorithm calls the extensions. Each comment first says
+//! what plain Raft does at that point, which is all that a reader of the core algorithm needs.
 
 use std::collections::{BTreeMap, BTreeSet};
 
@@ -20,27 +20,28 @@ use crate::{Answer, Replica, Time, WallTime, quorum};
 /// The part of a leader's state that plain Raft does not have, with one field for each extension.
 #[derive(Clone, Debug, PartialEq, Eq, Hash)]
 pub(in crate::leader) struct Extensions {
-    /// The clock that gives each entry its log time.
+    /// The clock that timestamps new log entries.
     pub clock: LogClock,
     /// Readings of the members' wall clocks, which are compared to find wrong ones.
     pub wall_clocks: WallClocks,
     /// Whether this leader may hold a read lease, and whether an earlier leader still may.
     pub leases: Leases,
-    /// State for deciding whether another node should lead instead of this one.
+    /// Detects that this leader cannot serve writes, and should let another node lead.
     pub give_way: Box<GiveWay>,
     /// What this leader knows about witnesses, which are voters without a state machine.
     pub witnesses: Witnesses,
 }
 
 impl Extensions {
-    /// Creates the extensions' state for a node that has just won an election. `walls` has the voters'
-    /// wall clocks. `is_successor` says that the election followed a leadership transfer.
+    /// Creates the extensions' state for a node that has just won an election. `walls` holds the
+    /// voters' wall clocks. `is_successor` is true if the election followed a leadership transfer.
     pub fn on_elected(
         replica: &mut Replica,
         walls: &BTreeMap<NodeId, WallTime>,
         is_successor: bool,
     ) -> Extensions {
-        replica.remember(); // a recovering node wins only where there was nothing to forget
+        // A recovering node can only win in a new cluster, where it had no data to lose.
+        replica.remember();
         Extensions {
             clock: LogClock::start(replica, walls),
             leases: Leases::start(replica, is_successor),
@@ -57,14 +58,15 @@ impl Extensions {
         !self.leases.defer(now)
     }
 
-    /// Returns when an extension needs the leader to run again. Plain Raft has no such timer.
+    /// Returns when an extension needs the leader to run again, which is when the previous leader's
+    /// read lease expires. Plain Raft has no such timer.
     pub fn deadline(&self) -> Option<Time> {
         self.leases.deferred_until()
     }
 
-    /// Called for a follower's heartbeat reply, of which plain Raft uses only the round's number.
+    /// Handles a follower's heartbeat reply, of which plain Raft uses only the round number.
     ///
-    /// The extensions record the follower's wall clock, and its budget if it is a witness.
+    /// The extensions record the follower's wall clock and, if it is a witness, its storage budget.
     pub fn on_heartbeat_reply(&mut self, replica: &Replica, from: NodeId, reply: &HeartbeatReply) {
         self.wall_clocks.note(replica, from, WallTime(reply.wall), replica.now);
         self.witnesses.note(from, reply.budget);
@@ -72,7 +74,7 @@ impl Extensions {
 }
 
 impl Leader {
-    /// Returns the log time that an entry would get if it were appended now.
+    /// Returns the timestamp (log time) that an entry would get if it were appended now.
     pub(crate) fn log_time(&self, replica: &Replica) -> LogTime {
         self.extensions.clock.clone().read(replica.now, replica.wall)
     }
@@ -93,36 +95,41 @@ impl Leader {
         awaits_data_node.then_some(Answer::Busy)
     }
 
-    /// Runs in each turn before the commit index advances. Plain Raft does nothing here.
+    /// Runs each time before the leader tries to advance the commit index. Plain Raft does nothing
+    /// here.
     ///
-    /// The leader compares the members' wall clocks, and may correct the log time.
+    /// The leader compares the members' wall clocks, and may append an entry that records their
+    /// median.
     pub(in crate::leader) fn before_commit(&mut self, replica: &mut Replica) {
         self.compare_clocks(replica);
     }
 
-    /// Runs in each turn after the commit index has advanced. Plain Raft does nothing here.
+    /// Runs each time after the leader has tried to advance the commit index. Plain Raft does
+    /// nothing here.
     ///
-    /// The leader decides which entries a witness may drop.
+    /// The leader decides which entries a witness may discard.
     pub(in crate::leader) fn after_commit(&mut self, replica: &mut Replica) {
         self.serve_witnesses(replica);
     }
 
-    /// Runs in each turn after heartbeats were sent. Plain Raft does nothing here.
+    /// Runs each time after the leader has sent any heartbeats that were due. Plain Raft does
+    /// nothing here.
     ///
     /// The leader readmits followers that had lost data and have caught up.
     pub(in crate::leader) fn after_heartbeats(&mut self, replica: &mut Replica) {
         self.restore_trust(replica);
     }
 
-    /// Answers waiting reads without a round of heartbeats, which plain Raft never does. That takes a
-    /// read lease. Returns whether a round is needed to renew the lease.
+    /// Answers pending reads without a round of heartbeats if the leader holds a read lease. Plain
+    /// Raft never does that. Returns whether a round should be sent to renew the lease.
     pub(in crate::leader) fn serve_reads_early(&mut self, replica: &mut Replica) -> bool {
         self.read_by_lease(replica)
     }
 
     /// Builds a heartbeat. In plain Raft, it consists of `round` and `commit`.
     ///
-    /// The extensions add the log time, the start of the term, and news about clocks and witnesses.
+    /// The extensions add the leader's log time, a description of the first entry of its term, the
+    /// nodes with wrong wall clocks, and the state of the witness's log retention.
     pub(in crate::leader) fn heartbeat(
         &self,
         replica: &Replica,
@@ -147,7 +154,8 @@ impl Leader {
 
     /// Returns the membership to append for a requested change. In plain Raft, that is `wanted`.
     ///
-    /// If the change adds standbys, an entry that marks them is appended first.
+    /// If the change adds standbys (learners at another site), an entry that records their role is
+    /// appended first.
     pub(in crate::leader) fn prepare_change(
         &mut self,
         replica: &mut Replica,
@@ -156,10 +164,10 @@ impl Leader {
         self.mark_standbys(replica, wanted)
     }
 
-    /// Returns why a change to these voters must not begin. In plain Raft, the only reason is that
-    /// `has_log` is false for half of them or more.
+    /// Returns the reason to reject a membership change to these voters, or `None` if it may start.
+    /// In plain Raft, the only reason is that `has_log` is false for half of them or more.
     ///
-    /// A witness does not count towards that majority, and a cluster can have only one.
+    /// A witness does not count towards that majority, and a cluster can have only one witness.
     pub(in crate::leader) fn check_next_voters(
         &self,
         replica: &Replica,
@@ -179,19 +187,21 @@ impl Leader {
         None
     }
 
-    /// Returns whether the leader may leave a committed joint configuration. In plain Raft, it always
-    /// may.
+    /// Returns whether the leader may leave a committed joint configuration. In plain Raft, it
+    /// always may.
     ///
-    /// A witness may have dropped entries that only the leaving voters hold, so the change waits until
-    /// a majority of the next voters has them, not counting the witness.
+    /// A witness may have discarded entries that only the outgoing voters hold, so the change waits
+    /// until a majority of the incoming voters has them, not counting the witness.
     pub(in crate::leader) fn may_end_change(&self, replica: &Replica) -> bool {
         let (next, begun) = (&replica.membership().next_voters, replica.log.membership_index());
         self.data_nodes_hold(replica, next, begun)
     }
 
-    /// Chooses which of the learners that have caught up become voters now. In plain Raft, all do.
+    /// Filters `ready`, the learners that have caught up, down to those that become voters now. In
+    /// plain Raft, all of them do.
     ///
-    /// A witness is promoted alone and last, so that one without a place does not keep others out.
+    /// A witness is promoted last and on its own, so that a witness which the configuration cannot
+    /// accept does not block the promotion of other learners.
     pub(in crate::leader) fn limit_promotions(&self, replica: &Replica, ready: &mut Vec<&Learner>) {
         let is_witness = |learner: &&Learner| self.is_witness(replica, learner.node);
         match ready.iter().all(is_witness) {
@@ -204,7 +214,8 @@ impl Leader {
 /// Returns how many unsent entries a member may lack and still count as caught up. In plain Raft,
 /// none.
 ///
-/// While clients write, some entries always wait for the next reply of a standby at a distant site.
+/// A standby (a learner at a distant site) may lack one batch, because under write load some
+/// entries are always waiting for its next acknowledgement.
 pub(in crate::leader) fn tolerated_lag(
     replica: &Replica,
     member: NodeId,

@@ -1,6 +1,8 @@
-//! Members whose programs differ. Must never send entries or snapshots to a follower before its
-//! program, since its last start, has reported that it knows the log's level. The first level needs
-//! no report.
+//! Feature levels in a cluster whose members run different releases. A feature level is a version
+//! of the rules by which the log is applied.
+//!
+//! The leader must never send entries or snapshots to a follower until that follower has reported,
+//! since its last restart, that it supports the log's level. The first level needs no report.
 
 use messages::{Level, NodeId, Payload};
 
@@ -8,8 +10,9 @@ use crate::leader::Leader;
 use crate::leader::progress::Progress;
 use crate::{Answer, Decision, Replica, RequestId};
 
-/// Returns the payload of a leader's first entry. In an empty log it sets the level with which the
-/// cluster was created, unless that is the first.
+/// Returns the payload of a new leader's first entry, which is normally a no-op. In an empty log,
+/// the entry instead sets the feature level with which the cluster was created, unless that is the
+/// default level 1.
 pub(in crate::leader) fn first_payload(replica: &Replica) -> Payload {
     let first_level = replica.config.first_level;
     if replica.log.last().index.0 == 0 && first_level > Level::FIRST {
@@ -20,12 +23,13 @@ pub(in crate::leader) fn first_payload(replica: &Replica) -> Payload {
 }
 
 impl Leader {
-    /// Returns the highest level that this follower's program knows, if it has reported it.
+    /// Returns the highest feature level that this follower supports, if it has reported one.
     pub(crate) fn level_of(&self, follower: NodeId) -> Option<Level> {
         self.progress.get(&follower).and_then(Progress::level).map(|(level, _)| level)
     }
 
-    /// Appends an entry that raises the level, if every member's program knows the new level.
+    /// Handles a request to raise the cluster's feature level. Appends an entry that does so if
+    /// every member, except standbys, supports the new level, and refuses the request otherwise.
     pub(crate) fn on_raise(&mut self, replica: &mut Replica, id: RequestId, level: Level) {
         let payload = Payload::Level(level);
         let blocker = self.blocker(replica, level);
@@ -39,8 +43,9 @@ impl Leader {
         replica.answer(id, answer);
     }
 
-    /// Returns the refusal that names a member because of which the level cannot be raised; `None`
-    /// if there is no such member. A standby with an older program only gets no more entries.
+    /// Returns a refusal that names a member which does not support `level`, or which has not been
+    /// heard from within an election timeout. Returns `None` if there is no such member. Standbys
+    /// are not checked: one that runs an older release just stops receiving entries.
     fn blocker(&self, replica: &Replica, level: Level) -> Option<Answer> {
         let mut awaited = self.progress.iter().filter(|(peer, _)| !replica.is_standby(**peer));
         awaited.find_map(|(peer, progress)| match progress.level() {

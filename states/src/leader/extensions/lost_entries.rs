@@ -1,16 +1,20 @@
-//! Evidence that a link carries heartbeats and loses entries, as one with too small an MTU does. A
-//! leader may then [give way](super::give_way). Silence is never taken for a loss: a follower that is
-//! busy, or has a slow disk or link, is silent too.
+//! Detects a link that delivers heartbeats but drops entries, as happens when its MTU is too small.
+//! The leader may then [give up leadership](super::give_way).
+//!
+//! A missing reply never counts as a loss, because a follower that is busy, or has a slow disk or
+//! link, does not reply either.
 
 use messages::NodeId;
 
 use crate::leader::Leader;
 use crate::{Micros, Replica, Time};
 
-/// Number of election timeouts over which losses must recur, without any progress in between.
+/// How long messages to a follower must keep getting lost, without any progress in between, for the
+/// losses to count as persistent, in election timeouts.
 const TIMEOUT: u64 = 3;
 
-/// The first and the last time that data for a follower was certainly lost since its last progress.
+/// The times of the first and the latest confirmed loss of data sent to a follower, since that
+/// follower last made progress. `None` if there was no loss.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq, Hash)]
 pub(in crate::leader) struct Losses(Option<(Time, Time)>);
 
@@ -27,7 +31,8 @@ impl Losses {
         self.0.is_some()
     }
 
-    /// Returns whether losses have recurred for too long.
+    /// Returns whether the first and the latest loss are more than `TIMEOUT` election timeouts
+    /// apart.
     pub fn are_persistent(self, replica: &Replica) -> bool {
         let timeout = Micros(TIMEOUT * replica.config.election.0);
         self.0.is_some_and(|(first, last)| last > first + timeout)
@@ -35,12 +40,14 @@ impl Losses {
 }
 
 impl Leader {
-    /// Records that the lane for entries to this follower did not even take an empty append.
+    /// Records a loss because the send queue to this follower did not even accept an empty
+    /// `AppendEntries`, which shows that the connection for entries is blocked.
     pub(crate) fn on_poll_not_sent(&mut self, follower: NodeId, now: Time) {
         self.progress.entry(follower).and_modify(|progress| progress.losses.add(now));
     }
 
-    /// Forgets the losses of followers that are silent or full, which explains a loss.
+    /// Clears the recorded message losses of followers that are unresponsive or have a full disk,
+    /// since those losses are no evidence of a faulty link.
     pub(in crate::leader) fn excuse_losses(&mut self, replica: &Replica) {
         for follower in replica.followers() {
             if !self.can_store(replica, follower) {
@@ -49,9 +56,10 @@ impl Leader {
         }
     }
 
-    /// Returns whether a voter with persistent losses has had one within an election timeout. After
-    /// an older loss, the next attempt may be slow and still succeed. A loss since the leader last
-    /// looked counts too, because a busy leader may look less often than that.
+    /// Returns whether a voter whose link persistently drops entries had a loss within the last
+    /// election timeout. An older loss does not count, because the retry may be slow and still
+    /// succeed. A loss since `checked_at`, the previous stall check, counts too, because a busy
+    /// leader may check less often than once per election timeout.
     pub(in crate::leader) fn has_recent_persistent_loss(
         &self,
         replica: &Replica,
@@ -64,6 +72,7 @@ impl Leader {
         voters.any(|it| it.losses.are_persistent(replica) && it.losses.0.is_some_and(is_recent))
     }
 
+    /// Returns whether a follower is responsive and has disk space.
     fn can_store(&self, replica: &Replica, follower: NodeId) -> bool {
         self.is_answering(replica, follower) && !self.is_full(follower)
     }

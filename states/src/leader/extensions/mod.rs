@@ -1,15 +1,17 @@
-//! What this project adds to the leader of the paper and the thesis. The paper's algorithm reaches
-//! these rules through the few calls in `hooks`.
+//! The leader's side of the extensions to Raft, which are in neither the paper nor the thesis. The
+//! core algorithm calls them through the few functions in `hooks`.
 //!
-//! - `trust`, `readmission`: followers that may have lost what they promised;
+//! - `trust`, `readmission`: readmitting followers that may have lost persisted votes or entries;
 //! - `witnesses`: voters without a state machine;
 //! - `standbys`: learners at another site, which can take over;
-//! - `levels`: members whose programs differ;
+//! - `levels`: feature levels, for members that run different releases;
 //! - `leases`: reads without a round of heartbeats;
-//! - `clock`: log time; `wall_clocks`: the median of the nodes' wall clocks;
-//! - `give_way`: a leader that cannot serve writes lets another node lead;
-//! - `lost_entries`: links that carry heartbeats and lose entries;
-//! - `disk_space`: full disks; `fetched`: entries that a follower gets from the leader's disk.
+//! - `clock`: the clock that timestamps entries;
+//! - `wall_clocks`: the median of the nodes' wall clocks;
+//! - `give_way`: a leader that cannot serve writes gives up leadership;
+//! - `lost_entries`: detecting links that deliver heartbeats but drop entries;
+//! - `disk_space`: full disks;
+//! - `fetched`: entries that the leader reads from disk for a lagging follower.
 
 pub mod clock;
 mod disk_space;

@@ -1,35 +1,46 @@
-//! The steps by which one recovering follower comes to count again.
+//! The stages through which a follower that lost data goes until it counts towards quorums again.
 
 use messages::{Level, LogIndex, Trust};
 
 use crate::{Replica, Time};
 
-/// The readmission of one run of a follower.
+/// The leader's record of a follower that is recovering from data loss. The follower first catches
+/// up, is then told that it is readmitted, and counts towards quorums once it has acknowledged
+/// that.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Hash)]
 pub(in crate::leader) struct Readmission {
+    /// The id of the follower's recovery, as sent in its replies. It changes when the follower
+    /// restarts.
     pub run: u64,
-    /// The follower has lost its data directory.
+    /// Whether the follower lost its whole data directory, as opposed to having an older copy.
     pub emptied: bool,
+    /// The entry that the follower must store before it is readmitted.
     barrier: Barrier,
     stage: ReadmissionStage,
 }
 
-/// What the follower must hold, and a quorum without it must have committed.
+/// The log entry that a recovering follower must store, and that a quorum without the follower must
+/// commit, before the follower counts towards quorums again.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Hash)]
 pub(in crate::leader) enum Barrier {
-    /// Nothing, in a new cluster.
+    /// No entry is required, because the cluster is new.
     None,
-    /// Any entry at this index. From level 11 on, a fence has to take its place.
+    /// Whichever entry gets this index. From feature level 11 on, this is only a placeholder until
+    /// the leader appends a fence entry for the follower.
     Entry(LogIndex),
-    /// The follower's own fence.
+    /// The fence entry at this index, which invalidates the follower's earlier data directories.
     Fence(LogIndex),
 }
 
+/// How far the readmission of a recovering follower has progressed.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Hash)]
 enum ReadmissionStage {
+    /// The barrier entry is not yet committed, or not yet stored by the follower.
     CatchingUp,
-    /// The follower has passed the barrier, and was last told so at this time.
+    /// The follower has caught up, but has not acknowledged its readmission yet. The leader last
+    /// sent it a [`Trust`] message at this time.
     Told(Time),
+    /// The follower has acknowledged its readmission, and counts towards quorums.
     Complete,
 }
 
@@ -46,25 +57,30 @@ impl Readmission {
         self.stage == ReadmissionStage::Complete
     }
 
-    /// Returns whether the readmission cannot go on until a fence is appended.
+    /// Returns whether the leader still has to append a fence entry, which invalidates the
+    /// follower's old data directory, before the readmission can proceed.
     pub fn needs_fence(&self, replica: &Replica) -> bool {
         matches!(self.barrier, Barrier::Entry(_)) && !self.is_complete() && uses_fences(replica)
     }
 
-    /// Returns whether the readmission cannot go on until any entry is appended.
+    /// Returns whether the entry that the follower must store does not exist yet, so that the
+    /// leader has to append one, of any kind. Only applies below feature level 11.
     pub fn needs_entry(&self, replica: &Replica) -> bool {
         self.barrier == Barrier::Entry(replica.log.last().index.next()) && !uses_fences(replica)
     }
 
-    /// Handles a promise without the mark of a recovering node. Only that proves that the follower
-    /// will not be recovering again after a crash.
+    /// Completes the readmission of a notified follower when it sends an append or snapshot reply
+    /// that is not tagged as recovering. Such replies are sent only after a sync, so only they
+    /// prove that the follower will not be recovering again after a crash.
     pub fn on_promise(&mut self) {
         if let ReadmissionStage::Told(_) = self.stage {
             self.stage = ReadmissionStage::Complete;
         }
     }
 
-    /// Returns the message for a follower that has passed the barrier, if it must be told now.
+    /// Returns the [`Trust`] message that readmits the follower, if one should be sent now. It is
+    /// first due when the barrier entry is committed and within the follower's `matched` index, and
+    /// is repeated every heartbeat interval until the follower acknowledges it.
     pub fn advance(&mut self, replica: &Replica, matched: LogIndex) -> Option<Trust> {
         let (index, generation) = match self.barrier {
             Barrier::None => (LogIndex(0), LogIndex(0)),
@@ -84,7 +100,8 @@ impl Readmission {
     }
 }
 
-/// Returns whether the log's level has fences.
+/// Returns whether the log's feature level (11 or higher) supports fence entries, which invalidate
+/// a member's replaced data directory.
 pub(in crate::leader) fn uses_fences(replica: &Replica) -> bool {
     replica.log.level() >= Level::ELEVENTH
 }

@@ -1,6 +1,9 @@
-//! A *standby* is a learner at another site, which the log marks. A planned takeover marks the voters
-//! too, and is then an ordinary change of the voters. Must never append a change before its marks,
-//! so that no log has one without them.
+//! A *standby* is a learner at another site, recorded as such in a `Roles` entry in the log. A
+//! planned takeover by that site records the current voters as standbys too, and is then an
+//! ordinary membership change.
+//!
+//! The leader must append the `Roles` entry before the membership change, so that no log contains
+//! the change without the roles.
 
 use std::collections::BTreeSet;
 use std::sync::Arc;
@@ -11,8 +14,10 @@ use crate::leader::Leader;
 use crate::{Answer, Replica};
 
 impl Leader {
-    /// Marks the [new standbys](Learner::standby) of a requested change, and unmarks former members.
-    /// Returns the change with plain learners in their place.
+    /// Prepares a requested membership change by appending a `Roles` entry that adds its
+    /// [new standbys](Learner::standby) and drops standbys that are no longer members. Appends
+    /// nothing if the roles are unchanged. Returns `wanted` with the new standbys replaced by plain
+    /// learners.
     pub(in crate::leader) fn mark_standbys(
         &mut self,
         replica: &mut Replica,
@@ -24,7 +29,7 @@ impl Leader {
         if !new.is_empty() && replica.log.level() < Level::TWELFTH {
             return Err(Answer::Outdated(replica.id, replica.log.level()));
         }
-        // A witness has no data to stand by with.
+        // A witness has no state machine, so it cannot be a standby.
         if new.iter().any(|node| !self.kind_of(replica, *node).holds_data()) {
             return Err(Answer::InvalidMembers);
         }
@@ -45,7 +50,8 @@ impl Leader {
 }
 
 impl Replica {
-    /// Returns whether a member is a standby, by this node's log.
+    /// Returns whether a member is a standby (a learner at another site, which can take over),
+    /// according to this node's log.
     pub fn is_standby(&self, node: NodeId) -> bool {
         self.log.roles().is_standby(self.membership(), node)
     }

@@ -1,7 +1,9 @@
-//! Followers that may have forgotten votes and entries ([`crate::extensions::recovering`] has the
-//! rule, and why it is safe). Must never count such a follower before it has an entry that was
-//! appended after this leader heard that it is recovering, and that a quorum without it has
-//! committed.
+//! The leader's handling of followers that may have lost persisted votes and entries.
+//! [`crate::extensions::recovering`] explains the rule and why it is safe.
+//!
+//! The leader must never count such a follower towards a quorum until the follower has stored an
+//! entry that was appended after the leader learned of its recovery, and that a quorum without the
+//! follower has committed.
 
 use messages::{Level, LogIndex, LogPosition, Message, NodeId, Payload, Recovering, Round};
 
@@ -11,9 +13,12 @@ use crate::leader::progress::Progress;
 use crate::{Decision, Replica, quorum};
 
 impl Leader {
-    /// Notes that a follower was recovering when it sent a reply. Returns whether the reply says
-    /// anything: if the follower counts by now, the reply is late, and what the reply promised does
-    /// not count.
+    /// Checks a reply that is tagged as coming from a recovering follower, and starts a readmission
+    /// if this recovery is new to the leader. Returns whether the reply should be processed.
+    ///
+    /// Returns false for a delayed reply from a recovery that has since completed, because its
+    /// acknowledgement must not count. With fencing, also returns false while the leader still
+    /// hears from another process with the same node id.
     pub(in crate::leader) fn on_recovering(
         &mut self,
         replica: &mut Replica,
@@ -24,7 +29,8 @@ impl Leader {
         if let Some(present) = progress.readmission.filter(|it| it.run == marked.run) {
             return !present.is_complete();
         }
-        // Two processes with one id would otherwise displace each other for ever.
+        // Stay with the process that is already answering. Otherwise two processes with the same
+        // node id would displace each other forever.
         let has_answered = progress.readmission.is_some() || progress.echoed() > Round(0);
         if uses_fences(replica) && has_answered && self.hears(replica, from) {
             return false;
@@ -33,7 +39,10 @@ impl Leader {
         true
     }
 
-    /// Returns whether a reply counts that is neither marked as recovering nor fenced.
+    /// Checks a follower's reply that is neither tagged as recovering nor from a fenced data
+    /// directory, and returns whether it should be processed. Returns false while the follower's
+    /// readmission is incomplete. The reply itself may complete the readmission, or cancel one for
+    /// which no fence entry has been appended yet.
     pub(in crate::leader) fn believes(
         &mut self,
         replica: &Replica,
@@ -49,14 +58,16 @@ impl Leader {
                 readmission.on_promise();
             }
             if readmission.needs_fence(replica) {
-                progress.restart(replica, None); // the directory that counts is still there
+                // The original data directory is still in use, so cancel its replacement.
+                progress.restart(replica, None);
             }
         }
         progress.counts()
     }
 
-    /// Reminds a follower of the entries that it has acknowledged in this term, and seems to lack.
-    /// A late reply may be the reason, so only the follower knows whether that is so.
+    /// Tells a follower the last position that it acknowledged in this term, when it seems to have
+    /// lost those entries. The cause may also be a delayed reply, so only the follower can
+    /// determine whether it really lost data.
     pub(in crate::leader) fn remind(&mut self, replica: &mut Replica, follower: NodeId) {
         if self.level_of(follower).is_some_and(|level| level >= Level::NINTH) {
             let index = self.matched(follower).unwrap_or_default();
@@ -65,36 +76,41 @@ impl Leader {
         }
     }
 
+    /// Stops counting a recovering follower towards quorums, resets its replication progress, and
+    /// chooses the entry that it must store to be readmitted.
     fn distrust(&mut self, replica: &mut Replica, follower: NodeId, marked: &Recovering) {
         let Some(progress) = self.progress.get_mut(&follower) else { return };
-        let is_first = self.no_op == LogIndex(1) && replica.log.fence(follower) == LogIndex(0);
-        // In a new cluster nobody has acknowledged anything yet. A follower may know better than a
-        // first leader that was deposed without noticing.
-        let is_new = is_first && replica.commit_index == LogIndex(0) && !marked.established;
-        // The first leader knows of all that was ever acknowledged: this may be a late first start.
-        let is_late = is_first && progress.matched() == LogIndex(0);
-        let emptied = (marked.was_empty && !is_late)
+        let is_first_leader = self.no_op == LogIndex(1) && replica.log.fence(follower) == LogIndex(0);
+        // In a new cluster, nothing has been acknowledged yet, so nothing can be lost. But this
+        // leader may have been deposed without noticing, so the follower must agree that the
+        // cluster is new.
+        let is_new_cluster = is_first_leader && replica.commit_index == LogIndex(0) && !marked.established;
+        // The cluster's first leader has seen every acknowledgement. If there was none from this
+        // follower, it may just be starting late for the first time.
+        let is_late_start = is_first_leader && progress.matched() == LogIndex(0);
+        let emptied = (marked.was_empty && !is_late_start)
             || progress.readmission.is_some_and(|it| it.emptied && it.needs_fence(replica));
         let next = replica.log.last().index.next();
-        let barrier = if is_new { Barrier::None } else { Barrier::Entry(next) };
+        let barrier = if is_new_cluster { Barrier::None } else { Barrier::Entry(next) };
         progress.restart(replica, Some(Readmission::new(marked.run, emptied, barrier)));
-        if !is_new && !is_late {
+        if !is_new_cluster && !is_late_start {
             replica.decide(Decision::Distrusts(follower));
         }
     }
 
-    /// Trusts followers again that have everything which they may have forgotten, and tells them
-    /// until they know. Appends the entries for which others wait.
+    /// Advances the readmission of all recovering followers. Notifies those that have caught up,
+    /// repeatedly until they acknowledge it, and appends the no-op or fence entries that the others
+    /// need as their barrier.
     pub(in crate::leader) fn restore_trust(&mut self, replica: &mut Replica) {
         let (mut needs_entry, mut unfenced) = (false, Vec::new());
         for (peer, progress) in &mut self.progress {
             let matched = progress.matched();
             let Some(readmission) = &mut progress.readmission else { continue };
-            let is_news = readmission.is_catching_up();
+            let was_catching_up = readmission.is_catching_up();
             if let Some(trust) = readmission.advance(replica, matched) {
                 progress.counted_at = Some(replica.now);
                 replica.send(*peer, Message::Trust(trust));
-                if is_news && replica.commit_index > LogIndex(1) {
+                if was_catching_up && replica.commit_index > LogIndex(1) {
                     replica.decide(Decision::Trusts(*peer));
                 }
             }
@@ -116,9 +132,12 @@ impl Leader {
         }
     }
 
-    /// Returns whether the member's directory that counts is silent, and both its replacement and a
-    /// quorum without it answer. A fence that cannot be committed would only shut out a directory
-    /// that may return. Safety does not depend on this.
+    /// Returns whether the leader should append a fence entry that invalidates a member's old data
+    /// directory. The old directory must have been silent for an election timeout, and both its
+    /// replacement and a quorum without the member must be responding.
+    ///
+    /// A fence that cannot be committed would only lock out a directory that might still come back.
+    /// Safety does not depend on this check.
     fn may_fence(&self, replica: &Replica, node: NodeId) -> bool {
         let answers = |peer| {
             self.progress.get(&peer).and_then(Progress::level).is_some_and(|(level, at)| {
@@ -135,7 +154,7 @@ impl Leader {
             })
     }
 
-    /// Handles a reply to entries, a heartbeat or a snapshot.
+    /// Passes a follower's reply to an append, heartbeat or snapshot on to the matching handler.
     pub(in crate::leader) fn on_reply(
         &mut self,
         replica: &mut Replica,

@@ -1,11 +1,16 @@
-//! The nodes' wall clocks, as the leader hears of them: their median, and which of them are wrong.
-//! Must never change log time: an entry of its own records what wall clocks show, and only times of
-//! day depend on that entry.
+//! The leader's comparison of the nodes' wall clocks, which finds their median and the clocks that
+//! are wrong.
 //!
-//! The clocks that are heard bound the true time: it is not before the time that a majority of all
-//! voters has reached, and not after the time that a majority has not passed. The recorded time moves
-//! only to stay within these bounds. While it may be far too early, it is *provisional*: a later leader
-//! would take its error for time in which all nodes were down, and end TTLs early.
+//! This module must never change log time, the clock that timestamps entries. Instead, a separate
+//! `Clock` entry records the wall time, and only times of day depend on that entry.
+//!
+//! The sampled clocks bound the true time. It is no earlier than the time that a majority of all
+//! voters has reached, and no later than the time that a majority has not passed. The recorded time
+//! is adjusted only as far as needed to stay within these bounds.
+//!
+//! While the recorded time may be far too early, it is flagged as *provisional*. Without the flag,
+//! a later leader would mistake the error for time during which all nodes were down, and would
+//! expire keys early.
 
 use std::cmp::Reverse;
 use std::collections::BTreeMap;
@@ -15,47 +20,55 @@ use messages::{Level, LogTime, NodeId, Payload, WrongClock};
 use crate::leader::Leader;
 use crate::{Micros, Replica, Time, WallTime, quorum};
 
-/// Difference from the median above which a clock is reported as wrong, in microseconds.
+/// A wall clock that differs from the median by more than this many microseconds is reported as
+/// wrong.
 const WRONG: u64 = 1_000_000;
-/// Difference between the median and what the log recorded, in microseconds, above which the median
-/// is recorded anew.
+/// If the wall time recorded in the log differs from the median wall clock by more than this many
+/// microseconds, the leader appends an entry to correct it.
 const TOLERATED: u64 = 250_000;
-/// Bits that are all set in the lead of a provisional time over log time. They amount to a
-/// millisecond, so snapshots and programs that do not know the mark keep it as an ordinary time.
+/// If all of these low bits are set in the recorded offset of wall time from log time, the offset
+/// is provisional: the wall time may be far too early. The bits amount to only a millisecond, so
+/// snapshots, and releases that do not know the flag, can treat the value as an ordinary time.
 const PROVISIONAL: i64 = 0x3ff;
-/// Minimum time between two entries that record the wall clocks.
+/// The minimum time between two log entries that record the wall time.
 const PACE: Micros = Micros(1_000_000);
-/// Length of the spans in which readings of a clock are collected, in heartbeat intervals. A clock
-/// counts for two spans.
+/// The length of a window in which samples of a node's wall clock are collected, in heartbeat
+/// intervals. Samples expire after two windows.
 const HEARTBEATS: u64 = 10;
 
-/// What a leader knows of the nodes' wall clocks. All are compared with the leader's monotonic
-/// clock.
+/// The leader's samples of the nodes' wall clocks, from which it computes their median. Each sample
+/// is stored as an offset from the leader's monotonic clock.
 #[derive(Clone, Debug, PartialEq, Eq, Hash)]
 pub(in crate::leader) struct WallClocks {
+    /// The recent wall clock samples of each node.
     heard: BTreeMap<NodeId, Heard>,
-    /// Microseconds by which each clock that was heard lately is ahead of the median.
+    /// How many microseconds each recently sampled wall clock is ahead of the median. Negative if
+    /// it is behind.
     off: BTreeMap<NodeId, i64>,
-    /// Time of the next comparison.
+    /// When the leader next compares the wall clocks.
     next: Time,
-    /// Time of the last comparison.
+    /// When the leader last compared the wall clocks.
     compared: Time,
-    /// Time from which on an entry may record the wall clocks again.
+    /// The earliest time at which the leader may append another entry that records the wall time.
     may_tell: Time,
 }
 
-/// Microseconds by which a node's wall clock is ahead of the leader's monotonic clock. A reading is
-/// too low by the time that the message took, so the highest one of the present span and the span
-/// before counts.
+/// Samples of how many microseconds one node's wall clock is ahead of the leader's monotonic clock.
+/// Network delay makes each sample too low, so the estimate is the maximum over the current and the
+/// previous sampling window.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Hash)]
 struct Heard {
+    /// When the current sampling window started.
     since: Time,
+    /// The highest offset sampled in the current window, in microseconds.
     highest: i64,
+    /// The highest offset sampled in the previous window, in microseconds.
     highest_before: i64,
 }
 
 impl WallClocks {
-    /// Creates the state of a new leader, which has heard the clocks in the votes.
+    /// Creates the state of a new leader, using the wall clocks reported with the votes as the
+    /// first samples.
     pub fn start(replica: &Replica, walls: &BTreeMap<NodeId, WallTime>) -> WallClocks {
         let (heard, off, now) = (BTreeMap::new(), BTreeMap::new(), replica.now);
         let mut clocks = WallClocks { heard, off, compared: now, next: now, may_tell: now };
@@ -63,28 +76,30 @@ impl WallClocks {
         clocks
     }
 
-    /// Records a reading of a node's wall clock. Zero means that the node did not tell it.
+    /// Records a sample of a node's wall clock. Zero means that the node did not report its clock,
+    /// and is ignored.
     pub fn note(&mut self, replica: &Replica, node: NodeId, wall: WallTime, now: Time) {
         if wall == WallTime(0) {
             return;
         }
         let (span, ahead) = (span(replica), ahead(wall.0, now));
-        let news = Heard { since: now, highest: ahead, highest_before: ahead };
+        let new_window = Heard { since: now, highest: ahead, highest_before: ahead };
         let heard = self.heard.entry(node).or_insert_with(|| {
             self.next = now; // compare now, because one more clock is known
-            news
+            new_window
         });
         if now < heard.since + span {
             heard.highest = heard.highest.max(ahead);
         } else {
             let is_recent = now < heard.since + span + span;
             *heard =
-                Heard { highest_before: if is_recent { heard.highest } else { ahead }, ..news };
+                Heard { highest_before: if is_recent { heard.highest } else { ahead }, ..new_window };
         }
     }
 
-    /// Returns the lowest and the highest value that the median of all voters' clocks can have,
-    /// whatever the silent ones show. Returns `None` unless a quorum was heard lately.
+    /// Returns the lowest and the highest possible median of all voters' wall clocks, whatever the
+    /// clocks without recent samples show. Both are offsets from the leader's monotonic clock, in
+    /// microseconds. Returns `None` unless there are recent samples from a quorum.
     fn bounds(&self, replica: &Replica, now: Time) -> Option<(i64, i64)> {
         let recent: BTreeMap<NodeId, i64> = self.recent(replica, now).collect();
         let of = |voter| recent.get(&voter).copied();
@@ -93,6 +108,8 @@ impl WallClocks {
         Some((low, high))
     }
 
+    /// Returns each recently sampled node, with how many microseconds its wall clock is ahead of
+    /// the leader's monotonic clock.
     fn recent(&self, replica: &Replica, now: Time) -> impl Iterator<Item = (NodeId, i64)> {
         let span = span(replica);
         let recent = self.heard.iter().filter(move |(_, heard)| now < heard.since + span + span);
@@ -100,20 +117,23 @@ impl WallClocks {
     }
 }
 
-/// Returns whether a recorded lead of the wall clocks over log time is marked as provisional.
-pub(super) fn is_provisional(lead: i64) -> bool {
-    lead & PROVISIONAL == PROVISIONAL
+/// Returns whether `offset`, a recorded offset of wall time from log time, is flagged as provisional.
+/// Such an offset may be far too low, so a new leader must not use it to estimate downtime.
+pub(super) fn is_provisional(offset: i64) -> bool {
+    offset & PROVISIONAL == PROVISIONAL
 }
 
-/// Returns the entry that records the wall clocks' time `wall` at the log time `time`.
+/// Builds the payload of an entry which records that the wall time is `wall` (in microseconds) at
+/// log time `time`. The `provisional` flag is encoded in the low bits of their difference.
 fn record(wall: u64, time: LogTime, provisional: bool) -> Payload {
-    let lead = match time.to_wall(wall) {
-        lead if provisional => lead | PROVISIONAL,
-        lead => lead - i64::from(is_provisional(lead)),
+    let offset = match time.to_wall(wall) {
+        offset if provisional => offset | PROVISIONAL,
+        offset => offset - i64::from(is_provisional(offset)),
     };
-    Payload::Clock(time.0.saturating_add_signed(lead))
+    Payload::Clock(time.0.saturating_add_signed(offset))
 }
 
+/// Returns the length of a window in which wall clock samples are collected.
 fn span(replica: &Replica) -> Micros {
     Micros(HEARTBEATS * replica.config.heartbeat.0)
 }
@@ -126,21 +146,25 @@ fn ahead(wall: u64, now: Time) -> i64 {
 }
 
 impl Leader {
-    /// Returns by how many microseconds a node's wall clock is ahead of the median of all.
+    /// Returns how many microseconds a node's wall clock is ahead of the cluster's median (negative
+    /// if behind), or `None` if there are not enough recent samples.
     pub(crate) fn clock_ahead(&self, node: NodeId) -> Option<i64> {
         self.extensions.wall_clocks.off.get(&node).copied()
     }
 
-    /// Compares all clocks, once in each heartbeat interval. Appends an entry that records their
-    /// median if it differs from what the log recorded last. Anything within the bounds is accepted
-    /// as the median: when only two of three nodes are heard and their clocks differ, neither is
-    /// preferred.
+    /// Compares the nodes' wall clocks, at most once per heartbeat interval unless a new node was
+    /// sampled, and updates the list of wrong clocks. Appends an entry that records their median if
+    /// the wall time in the log has drifted from it.
+    ///
+    /// Any value within the possible bounds of the median is accepted. For example, if only two of
+    /// three nodes respond and their clocks differ, neither clock is preferred.
     pub(in crate::leader) fn compare_clocks(&mut self, replica: &mut Replica) {
         let now = replica.now;
         if now < self.extensions.wall_clocks.next {
             return;
         }
-        // What has waited for a busy leader looks like clocks that are behind.
+        // Replies that were queued while the leader was busy make their senders' clocks look slow,
+        // so discard the samples after a long pause.
         let waited = now - std::mem::replace(&mut self.extensions.wall_clocks.compared, now);
         if waited.0 > 2 * replica.config.heartbeat.0 + TOLERATED {
             self.extensions.wall_clocks.heard.clear();
@@ -152,8 +176,8 @@ impl Leader {
             return;
         };
         let time = self.log_time(replica);
-        let said = ahead(time.0.saturating_add_signed(replica.log.wall_ahead()), now);
-        let median = said.clamp(low, high);
+        let recorded = ahead(time.0.saturating_add_signed(replica.log.wall_ahead()), now);
+        let median = recorded.clamp(low, high);
         let off = |(node, ahead): (NodeId, i64)| (node, ahead.saturating_sub(median));
         self.extensions.wall_clocks.off =
             self.extensions.wall_clocks.recent(replica, now).map(off).collect();
@@ -162,12 +186,12 @@ impl Leader {
         replica.leader_clock.wrong_clocks =
             wrong.map(|(node, off)| WrongClock::new(*node, *off)).collect();
         let was_provisional = is_provisional(replica.log.wall_ahead());
-        // Two limits, so that a clock near one of them causes no stream of entries.
+        // Hysteresis, so that a clock near the limit does not cause a stream of entries.
         let limit = if was_provisional { WRONG - TOLERATED } else { WRONG };
         let provisional = high.abs_diff(median) > limit;
         let payload = record(now.0.saturating_add_signed(median), time, provisional);
         if replica.log.level() >= Level::NINTH
-            && (median.abs_diff(said) > TOLERATED || provisional != was_provisional)
+            && (median.abs_diff(recorded) > TOLERATED || provisional != was_provisional)
             && now >= self.extensions.wall_clocks.may_tell
             && self.refusal(replica, &payload).is_none()
         {

@@ -1,10 +1,14 @@
-//! What a leader does about a [witness](crate::extensions::witness): it logs the role, computes the
-//! release index, and enforces the budget. Must never count a witness as holding anything.
+//! The leader's handling of a [witness](crate::extensions::witness), a voter without a state
+//! machine. The leader records the witness's role in the log, computes the *release index* up to
+//! which the witness may discard entries, and enforces the witness's storage budget. It must never
+//! count a witness as holding a copy of the data.
 //!
-//! While a data node is down, nothing is released. Once the witness's budget is used up, the leader
-//! refuses commands. The witness itself refuses nothing, or a fence or a membership change could
-//! never be committed. Only if its operator allows it does the leader *abandon* the data node
-//! instead: the log records that, and the release index then follows the other data nodes.
+//! While a data node is down, the release index does not advance, so the witness's log grows. Once
+//! the budget is used up, the leader rejects client commands. The witness itself never rejects
+//! entries, because otherwise a fence entry or a membership change could never be committed.
+//!
+//! If the witness's operator allows it, the leader *abandons* the data node instead of waiting for
+//! it. It records that in the log, and the release index then follows the remaining data nodes.
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::sync::Arc;
@@ -16,27 +20,34 @@ use messages::{
 use crate::leader::Leader;
 use crate::{Micros, Replica, Time, quorum};
 
-/// What a leader knows of witnesses besides its log.
+/// The leader's in-memory state for managing witnesses (voters without a state machine): their
+/// storage budgets, and when each follower last made progress.
 #[derive(Clone, Debug, Default, PartialEq, Eq, Hash)]
 pub(in crate::leader) struct Witnesses {
-    /// The followers that have called themselves witnesses in this term.
+    /// The latest storage budget of each follower that has identified itself as a witness in this
+    /// term.
     budgets: BTreeMap<NodeId, Budget>,
     /// When each follower last made progress.
     progress: BTreeMap<NodeId, LastProgress>,
 }
 
-/// How far a follower has come, and when it last came further.
+/// A follower's replication progress and when it last advanced. The leader uses this to decide when
+/// a witness may stop retaining entries for a stalled data node.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Hash)]
 struct LastProgress {
+    /// The follower's match index when it was last checked.
     matched: LogIndex,
-    /// The newest snapshot of which the follower has accepted a part, and the most bytes that it has
-    /// had of that one. A transfer that fails and starts over is no progress until it gets further.
+    /// The position of the newest snapshot of which the follower has received a part, and the
+    /// highest number of bytes received of it. A transfer that fails and restarts does not count as
+    /// progress until it gets further than before.
     snapshot: (LogPosition, u64),
+    /// When the follower last made progress, or was last seen to be up to date.
     at: Time,
 }
 
 impl Witnesses {
-    /// Notes the budget in an echo.
+    /// Records the storage budget from a follower's heartbeat reply, if it shows that the follower
+    /// is a witness.
     pub fn note(&mut self, follower: NodeId, budget: Budget) {
         match budget.kind_of_sender() {
             NodeKind::Witness => drop(self.budgets.insert(follower, budget)),
@@ -46,7 +57,8 @@ impl Witnesses {
 }
 
 impl Leader {
-    /// Returns a member's kind. A witness is known from its heartbeat replies before the log states it.
+    /// Returns whether a member is a data node, a witness or a standby. The leader recognizes a
+    /// witness from its heartbeat replies even before the log records its role.
     pub(crate) fn kind_of(&self, replica: &Replica, node: NodeId) -> NodeKind {
         let has_budget = self.extensions.witnesses.budgets.contains_key(&node);
         if has_budget { NodeKind::Witness } else { replica.kind_of(node) }
@@ -57,22 +69,25 @@ impl Leader {
         self.kind_of(replica, node) == NodeKind::Witness
     }
 
-    /// Returns the budget of the fullest witness that is heard.
+    /// Returns the storage budget of the responsive witness with the least space left, or `None` if
+    /// no witness has been heard from within an election timeout.
     pub(crate) fn budget(&self, replica: &Replica) -> Option<Budget> {
         let counts = |node| replica.membership().is_member(node) && self.hears(replica, node);
         let heard = self.extensions.witnesses.budgets.iter().filter(|(node, _)| counts(**node));
         heard.map(|(_, budget)| *budget).min_by_key(|it| it.limit.saturating_sub(it.used))
     }
 
-    /// Returns whether a member is known to be no witness. The log may not state the role yet, and
-    /// votes and acknowledgements do not tell it, so that takes an echo.
+    /// Returns whether a member is known to have a state machine, and so is not a witness. For a
+    /// follower, that requires a heartbeat reply: the log may not record its role yet, and votes
+    /// and append replies do not reveal it.
     pub(in crate::leader) fn is_data_node(&self, replica: &Replica, node: NodeId) -> bool {
         let has_echoed = self.progress.get(&node).is_some_and(|it| it.echoed() > Round(0));
         let is_known = has_echoed || node == replica.id || replica.log.level() < Level::TWELFTH;
         is_known && self.kind_of(replica, node).holds_data()
     }
 
-    /// Returns how far a voter has the log on its disk, if it is known to be a data node.
+    /// Returns the index up to which a voter has persisted the log, or 0 if the voter is not known
+    /// to be a data node (it may be a witness).
     fn held_as_data(&self, replica: &Replica, voter: NodeId) -> LogIndex {
         match self.progress.get(&voter) {
             _ if voter == replica.id => replica.log.durable(),
@@ -81,7 +96,8 @@ impl Leader {
         }
     }
 
-    /// Returns whether a majority of these voters has the log up to `index` without a witness.
+    /// Returns whether a majority of `voters` has persisted the log up to `index`, not counting a
+    /// witness's copy. Always true below feature level 12, which introduced witnesses.
     pub(in crate::leader) fn data_nodes_hold(
         &self,
         replica: &Replica,
@@ -92,7 +108,9 @@ impl Leader {
             || quorum::is_majority(voters, |voter| self.held_as_data(replica, voter) >= index)
     }
 
-    /// Releases entries, decides whether writes wait, and logs the roles if they have changed.
+    /// Advances the index up to which a witness may discard entries, determines which lagging data
+    /// nodes block writes, and appends a `Roles` entry if the set of witnesses or abandoned data
+    /// nodes has changed.
     pub(in crate::leader) fn serve_witnesses(&mut self, replica: &mut Replica) {
         let Roles { witnesses, abandoned, .. } = &**replica.log.roles();
         if self.extensions.witnesses.budgets.is_empty()
@@ -101,7 +119,8 @@ impl Leader {
         {
             return replica.witness.awaited.clear();
         }
-        // A former member's echoes count again if it is added while it still gets the log.
+        // Keep a removed member's budget while it still receives the log, because its heartbeat
+        // replies count again if it is added back in that time.
         self.extensions.witnesses.budgets.retain(|node, _| self.progress.contains_key(node));
         self.note_progress(replica);
         self.release(replica);
@@ -121,20 +140,23 @@ impl Leader {
         }
     }
 
+    /// Returns the voters that have a state machine, which excludes witnesses.
     fn data_voters(&self, replica: &Replica) -> impl Iterator<Item = NodeId> {
         Roster::new(replica.membership(), move |node| self.kind_of(replica, node)).data_voters()
     }
 
-    /// Advances the release index like the commit index, but without the witnesses. As there, an
-    /// entry of an earlier term may be replaced although it was acknowledged.
+    /// Advances the index up to which a witness may discard entries. It is computed like the commit
+    /// index, but without counting witnesses. As with commits, it must reach an entry of the
+    /// current term, because an acknowledged entry of an earlier term may still be overwritten.
     fn release(&self, replica: &mut Replica) {
-        // Until the members are committed, another leader may still go on with other voters.
+        // Until the latest membership is committed, another leader may still continue with
+        // different voters.
         if replica.log.membership_index() > replica.commit_index {
             return;
         }
         let counted = self.data_voters(replica).filter(|node| !self.is_left_behind(replica, *node));
-        let of_the_rest = counted.map(|node| self.held_as_data(replica, node)).min();
-        let reached = quorum::reached(replica.membership(), |voter| match of_the_rest {
+        let min_of_remaining = counted.map(|node| self.held_as_data(replica, node)).min();
+        let reached = quorum::reached(replica.membership(), |voter| match min_of_remaining {
             Some(index) if self.is_left_behind(replica, voter) => index,
             Some(_) | None => self.held_as_data(replica, voter),
         });
@@ -143,8 +165,9 @@ impl Leader {
         }
     }
 
-    /// Returns whether entries are released without waiting for this data node. Its abandonment must
-    /// be committed, so that every later leader knows of it.
+    /// Returns whether a witness may discard entries without waiting for this lagging data node,
+    /// because the leader has abandoned the node. The entry that records the abandonment must be
+    /// committed, so that every later leader knows about it.
     fn is_left_behind(&self, replica: &Replica, node: NodeId) -> bool {
         let is_abandoned = |roles: &Roles| roles.abandoned.contains(&node);
         is_abandoned(replica.log.roles())
@@ -154,8 +177,9 @@ impl Leader {
             && !self.gets_all_up_to(replica, node, replica.commit_index)
     }
 
-    /// Notes which followers have stored more entries, or need none. Answering heartbeats is no
-    /// progress by itself, since a node with a hanging disk does that too.
+    /// Updates the time of last progress for each follower that has stored more entries or is up to
+    /// date. Answering heartbeats alone is not progress, since a node with a hung disk does that
+    /// too.
     fn note_progress(&mut self, replica: &Replica) {
         let now = replica.now;
         let updated = self.progress.iter().map(|(node, progress)| {
@@ -186,7 +210,9 @@ impl Leader {
         }
     }
 
-    /// Returns the roles as the log should state them now.
+    /// Returns the roles that the log should record now. Adds newly discovered witnesses, abandons
+    /// data nodes that have blocked writes for too long without progress, and reinstates those that
+    /// have caught up.
     fn present_roles(&self, replica: &Replica) -> Roles {
         let mut roles = Roles::clone(replica.log.roles());
         let is_member = |node: &NodeId| replica.membership().is_member(*node);
@@ -198,7 +224,8 @@ impl Leader {
             timeout > 0 && since.is_some_and(|since| replica.now >= since + Micros(timeout))
         };
         roles.abandoned.extend(replica.witness.awaited.iter().filter(has_stalled));
-        // Earlier leaders have released nothing beyond this term's first entry.
+        // Earlier leaders cannot have let the witness discard anything beyond this term's first
+        // entry.
         let dropped = replica.witness.released.max(self.no_op);
         roles.abandoned.retain(|node| {
             self.held_as_data(replica, *node) < dropped
