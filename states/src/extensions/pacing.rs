@@ -16,7 +16,7 @@ const PER_ROUND_TRIP: u64 = 16;
 const MOST: usize = 64;
 
 /// Returns the earliest time at which the next read confirmation (a heartbeat round or ReadIndex
-/// request) may start. `start_times` yields the start times of those in flight, oldest first. Returns
+/// request) may start. `start_times` lists those in flight, oldest first. Returns
 /// `None` if the limit is reached, so that one of them must complete first.
 pub fn next_at(
     mut start_times: impl DoubleEndedIterator<Item = Time> + ExactSizeIterator,

@@ -117,7 +117,7 @@ impl WallClocks {
     }
 }
 
-/// Returns whether `offset`, a recorded offset of wall time from log time, is flagged as provisional.
+/// Returns whether a recorded offset of wall time from log time is flagged as provisional.
 /// Such an offset may be far too low, so a new leader must not use it to estimate downtime.
 pub(super) fn is_provisional(offset: i64) -> bool {
     offset & PROVISIONAL == PROVISIONAL
