@@ -15,7 +15,6 @@ use messages::{NodeKind, Term};
 use servers::group::status::Leadership;
 use servers::lifecycle::takeover::Plan;
 use servers::lifecycle::{Directory, Standing, Start};
-use servers::machine::StateMachine;
 use servers::net::listen::Claimed;
 use servers::node::mailbox::Mailbox;
 use servers::node::start::{RunningNode, StartError};
@@ -28,6 +27,7 @@ use states::Role;
 use tokio::sync::watch;
 use tokio::task::spawn_local;
 
+use crate::boxed_machine::{BoxedMachine, Factory};
 use crate::error::failed;
 use crate::no_machine::NoMachine;
 use crate::{
@@ -119,18 +119,18 @@ impl Drop for Closing {
     }
 }
 
-struct EmbeddedService<'a, F> {
+struct EmbeddedService<'a> {
     embedded: &'a Embedded,
-    factory: F,
+    factory: Factory,
     published: &'a Published,
     cause: &'a Cell<Option<Cause>>,
 }
 
 impl Embedded {
     /// Runs the node until `stop` resolves, it fails, or its cluster excludes it.
-    pub(crate) async fn run<M: StateMachine + 'static>(
+    pub(crate) async fn run(
         &self,
-        factory: impl FnMut() -> M,
+        factory: Factory,
         published: &Published,
         stop: impl Future<Output = ()>,
     ) -> Result<(), Error> {
@@ -179,7 +179,7 @@ impl Embedded {
     }
 }
 
-impl<M: StateMachine + 'static, F: FnMut() -> M> Service for EmbeddedService<'_, F> {
+impl Service for EmbeddedService<'_> {
     fn start_node(
         &mut self,
         settings: &DriverSettings,
@@ -220,10 +220,11 @@ impl<M: StateMachine + 'static, F: FnMut() -> M> Service for EmbeddedService<'_,
             (self.published.leadership.clone(), &self.published.interrupt);
         node.on_leadership = Box::new(move |new| tell(&leadership, new));
         (node.is_guest, node.interrupt) = (true, interrupt.lock().clone());
-        let started = match config.kind() {
-            NodeKind::Witness => RunningNode::start(node, NoMachine, serve),
-            NodeKind::Data | NodeKind::Standby => RunningNode::start(node, (self.factory)(), serve),
+        let machine = match config.kind() {
+            NodeKind::Witness => BoxedMachine::new(NoMachine),
+            NodeKind::Data | NodeKind::Standby => (self.factory)(),
         };
+        let started = RunningNode::start(node, machine, serve);
         let is_interrupted = std::mem::take(&mut *interrupt.lock()).is_raised();
         self.cause.set(match &started {
             Err(StartError::Storage(OpenError::Outdated { .. })) => Some(Cause::Outdated),

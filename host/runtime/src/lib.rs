@@ -14,6 +14,7 @@
 
 pub mod assembly;
 mod bootstrap_port;
+mod boxed_machine;
 mod driver;
 mod embedded;
 mod error;
@@ -27,6 +28,7 @@ mod security;
 pub mod stopping;
 pub mod takeover;
 
+pub use boxed_machine::BoxedMachine;
 pub use driver::{Driver, DriverSettings, DriverStage, Service};
 pub use embedded::Embedded;
 pub use error::{Error, ErrorKind, NotStarted};

@@ -20,6 +20,7 @@ use servers::storage::backup::{self, LooseFile};
 use servers::storage::format::snapshot::Reader;
 use servers::storage::{self, DirectoryDisk, Identity, OpenError, Superblock};
 
+use crate::boxed_machine::BoxedMachine;
 use crate::embedded::Cause;
 use crate::{DriverSettings, Embedded};
 
@@ -37,12 +38,12 @@ pub type Restore = Box<dyn FnOnce(&mut DirectoryDisk, &Identity) -> Result<(), O
 
 impl Source {
     /// Reads the source if the node may bootstrap a cluster, and names it in the node's offer.
-    pub(crate) fn prepare<M: StateMachine + 'static>(
+    pub(crate) fn prepare(
         &self,
         DriverSettings { config, application, .. }: &DriverSettings,
         found: &mut Directory,
         embedded: (&Embedded, &Cell<Option<Cause>>),
-        machine: impl FnOnce() -> M,
+        machine: impl FnOnce() -> BoxedMachine,
     ) -> Result<Option<Restore>, Failure> {
         let (setter, path) = match self {
             Source::Backup(path) => ("Builder::restore", path),
@@ -76,7 +77,9 @@ impl Source {
             }
             // Its own bootstrap has just created it, and it has never run.
             Directory::Intact(found) if found.incarnation == Boot(0) && !found.identity.joined => {}
-            _ => log::warn!("{setter} is ignored, since the node in {data} bootstraps no cluster"),
+            _ => log::warn!(
+                "{setter} is ignored, since the node in {data} is not bootstrapping a new cluster"
+            ),
         }
         Ok(None)
     }
@@ -91,7 +94,11 @@ fn of_backup(path: &Path, own: &Application) -> Read {
     match backup::take_label(&mut file).map_err(describe)?.map(Application::Named) {
         Some(owner) if owner == *own => {}
         Some(owner) => return Err(format!("{name} belongs to {owner}, not to {own}")),
-        None => return Err(format!("{name} is not a backup of {own}: it names no application")),
+        None => {
+            return Err(format!(
+                "{name} is not a backup of {own}: it contains no application name"
+            ));
+        }
     }
     let mut reader = backup::read(&file).map_err(describe)?;
     reader.verify(|_| {}).map_err(describe)?;
@@ -100,7 +107,7 @@ fn of_backup(path: &Path, own: &Application) -> Read {
     let restore = move |disk: &mut DirectoryDisk, identity: &Identity| {
         let reader = backup::read(&file)?;
         let is_same = reader.cluster() == cluster && *reader.meta() == offered;
-        let error = (!is_same).then(|| io::Error::other("it has changed since the node's start"));
+        let error = (!is_same).then(|| io::Error::other("it has changed since the node started"));
         let chunks = &mut Copying { reader, error };
         creation::create_restored(disk, identity, &offered, chunks, BTreeSet::new())
     };
@@ -119,7 +126,7 @@ pub(crate) fn of_survivor(
     path: &Path,
     own: &Application,
     (embedded, cause): (&Embedded, &Cell<Option<Cause>>),
-    machine: impl StateMachine + 'static,
+    machine: BoxedMachine,
     purpose: Purpose,
 ) -> Read {
     let (name, disk) = (path.display(), DirectoryDisk::open_read_only(path).map_err(describe)?);
@@ -130,7 +137,7 @@ pub(crate) fn of_survivor(
     let superblock = Superblock::read(&disk).map_err(describe)?;
     if !superblock.kind.holds_data() {
         return Err(format!(
-            "{name} is a witness's, and holds no data. Use a data node's directory"
+            "{name} belongs to a witness and holds no data. Use a data node's directory"
         ));
     }
     if storage::is_wrong(&disk).map_err(|error| error.to_string())? {

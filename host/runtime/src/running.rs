@@ -23,6 +23,7 @@ use tokio::runtime::{self, Handle};
 use tokio::sync::{Notify, watch};
 use tokio::task::JoinSet;
 
+use crate::boxed_machine::{BoxedMachine, Factory};
 use crate::embedded::{Published, StartInterrupt};
 use crate::stopping::{self, End};
 use crate::{Embedded, Error, Source};
@@ -55,8 +56,12 @@ impl Running {
     /// If the node ends before that.
     pub async fn launch<M: StateMachine + 'static>(
         embedded: Embedded,
-        factory: impl FnMut() -> M + Send + 'static,
+        mut factory: impl FnMut() -> M + Send + 'static,
     ) -> Result<Running, Error> {
+        Running::launch_boxed(embedded, Box::new(move || BoxedMachine::new(factory()))).await
+    }
+
+    async fn launch_boxed(embedded: Embedded, factory: Factory) -> Result<Running, Error> {
         let mut directories = vec![&*embedded.config.data];
         if let Some(Source::Survivor(directory)) = &embedded.source {
             directories.push(directory);
@@ -203,15 +208,13 @@ impl fmt::Debug for Running {
 
 impl RunningState {
     /// The driver blocks while a log is read, so it has another thread than the callers' timers.
-    fn spawn<M: StateMachine + 'static>(
+    fn spawn(
         embedded: Arc<Embedded>,
-        factory: impl FnMut() -> M + Send + 'static,
+        factory: Factory,
         published: Published,
     ) -> std::io::Result<RunningState> {
         let mut runtime = runtime::Builder::new_current_thread();
-        if M::needs_large_stack() {
-            runtime.thread_stack_size(large_stack()); // a recovery replays the log there
-        }
+        runtime.thread_stack_size(large_stack()); // a recovery replays the log there
         let runtime = runtime.thread_name("lifecycle").enable_all().build()?;
         let executor = Arc::new(runtime.handle().clone());
         let (ended, result) = watch::channel(None);
@@ -234,7 +237,7 @@ impl RunningState {
             if let Err(error) = &result
                 && published.needs_others.is_closed()
             {
-                log::error!("the node has ended: {error}"); // `launch` has returned without it
+                log::error!("the node has exited: {error}"); // `launch` has returned without it
             }
             result
         };

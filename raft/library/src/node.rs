@@ -260,7 +260,7 @@ impl Node {
         }
         runtime::stopping::wait_for(&[&config.data], &[runtime::ports::port(&config.listen)]).await;
         let identity = by_names(&config.members, &config.listen);
-        run_blocking(move || open(config, &identity, machine, network))
+        run_blocking(move || open(config, &identity, runtime::BoxedMachine::new(machine), network))
             .await
             .map_err(StartError::System)?
             .map(|inner| Node { inner })
@@ -388,15 +388,12 @@ fn check(config: &Config) -> Result<(), StartError> {
     Ok(())
 }
 
-fn open<M>(
+fn open(
     config: Config,
     identity: &Identity,
-    machine: M,
+    machine: runtime::BoxedMachine,
     network: Network,
-) -> Result<servers::node::start::RunningNode, StartError>
-where
-    M: StateMachine + 'static,
-{
+) -> Result<servers::node::start::RunningNode, StartError> {
     let log = Options::default();
     let start = prepare_hashed(&config.data, identity, &log).map_err(StartError::Storage)?;
     let Config { data, timeout: client_timeout, heartbeat, election, .. } = config;

@@ -1,0 +1,151 @@
+//! A state machine of any type behind one type. The server is generic over its state machine, so each
+//! application, and each test with a machine of its own, would otherwise compile all of it again.
+
+use std::any::Any;
+
+use messages::{Level, LogTime};
+use servers::machine::defrag::Pass;
+use servers::machine::typed::Timer;
+use servers::machine::{Applied, Chunks, DigestSteps, StateMachine, Unreadable};
+
+/// A state machine whose type is erased. It forwards every call to that machine.
+pub struct BoxedMachine(Box<dyn Erased>);
+
+/// Creates the state machine for each start of a node.
+pub(crate) type Factory = Box<dyn FnMut() -> BoxedMachine + Send>;
+
+/// Makes [`StateMachine::fresh`], which returns `Self`, available on a trait object.
+trait Erased: StateMachine {
+    fn fresh_boxed(&self) -> BoxedMachine;
+}
+
+impl<M: StateMachine + 'static> Erased for M {
+    fn fresh_boxed(&self) -> BoxedMachine {
+        BoxedMachine::new(self.fresh())
+    }
+}
+
+impl BoxedMachine {
+    /// Erases the type of a state machine.
+    pub fn new(machine: impl StateMachine + 'static) -> BoxedMachine {
+        BoxedMachine(Box::new(machine))
+    }
+}
+
+// A method that is not forwarded would silently fall back to the trait's default.
+#[deny(clippy::missing_trait_methods)]
+impl StateMachine for BoxedMachine {
+    fn apply(&mut self, at: Applied, command: &[u8], reply: &mut Vec<u8>) {
+        self.0.apply(at, command, reply);
+    }
+
+    fn raise_level(&mut self, level: Level) {
+        self.0.raise_level(level);
+    }
+
+    fn on_recovered(&self, command: &[u8]) {
+        self.0.on_recovered(command);
+    }
+
+    fn prefetch(&self, commands: &[&[u8]]) {
+        self.0.prefetch(commands);
+    }
+
+    #[allow(deprecated, reason = "machines that implement the old name go on working")]
+    fn foresee(&self, commands: &[&[u8]]) {
+        self.0.foresee(commands);
+    }
+
+    fn advance(&mut self, at: Applied) {
+        self.0.advance(at);
+    }
+
+    fn on_wall_time(&mut self, at: Applied, wall: u64) {
+        self.0.on_wall_time(at, wall);
+    }
+
+    fn next_due(&self) -> Option<LogTime> {
+        self.0.next_due()
+    }
+
+    fn is_due(&self, query: &[u8], now: LogTime) -> bool {
+        self.0.is_due(query, now)
+    }
+
+    #[allow(deprecated, reason = "machines that implement the old name go on working")]
+    fn may_change(&self, command: &[u8], query: &[u8]) -> bool {
+        self.0.may_change(command, query)
+    }
+
+    fn query(&self, query: &[u8], reply: &mut Vec<u8>) {
+        self.0.query(query, reply);
+    }
+
+    fn query_at(&self, query: &[u8], now: LogTime, reply: &mut Vec<u8>) {
+        self.0.query_at(query, now, reply);
+    }
+
+    fn fresh(&self) -> BoxedMachine {
+        self.0.fresh_boxed()
+    }
+
+    fn snapshot(&mut self) -> Box<dyn Chunks> {
+        self.0.snapshot()
+    }
+
+    fn restore(&mut self, chunk: &[u8]) -> Result<(), Unreadable> {
+        self.0.restore(chunk)
+    }
+
+    fn digest(&self) -> u64 {
+        self.0.digest()
+    }
+
+    fn has_stable_digest(&self) -> bool {
+        self.0.has_stable_digest()
+    }
+
+    fn failure(&self) -> Option<String> {
+        self.0.failure()
+    }
+
+    fn on_installed(&self) {
+        self.0.on_installed();
+    }
+
+    fn on_resumed(&self) {
+        self.0.on_resumed();
+    }
+
+    fn quick_digest(&self) -> Option<u64> {
+        self.0.quick_digest()
+    }
+
+    fn deep_digest(&mut self) -> DigestSteps {
+        self.0.deep_digest()
+    }
+
+    fn on_disk(&mut self) -> Option<&mut dyn Any> {
+        self.0.on_disk()
+    }
+
+    fn is_typed(&self) -> bool {
+        self.0.is_typed()
+    }
+
+    fn needs_large_stack() -> bool {
+        true // the type is unknown, and only the pages that are touched use memory
+    }
+
+    fn next_timer(&self, version: u32) -> Option<Timer> {
+        self.0.next_timer(version)
+    }
+
+    fn defragment(&mut self, pass: &mut Pass) {
+        self.0.defragment(pass);
+    }
+
+    fn act_locally(&mut self, request: &[u8]) {
+        self.0.act_locally(request);
+    }
+}
