@@ -70,7 +70,7 @@ onStage("after a kill the page names the leader that raft status names, and the 
   await stage.shows("#election", `Node ${leader} won term ${term}`);
   await stage.shows("#troubles", `Node ${old} does not answer this page`);
   await stage.shows("#troubles", "also out of contact");
-  assert.doesNotMatch(await stage.page.textContent("main"), /another transport/);
+  assert.doesNotMatch(await stage.page.textContent("main"), /a different transport/);
   assert.deepEqual([await stage.inRole("leader"), await stage.inRole("unknown")], [[leader], [old]]);
   assert.deepEqual(stage.requests.filter((url) => !url.startsWith(stage.url.split("#")[0]) && !url.startsWith("data:")), []);
 });

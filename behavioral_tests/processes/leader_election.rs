@@ -16,7 +16,7 @@ fn leaders_by_term(cluster: &mut Cluster) -> BTreeMap<u64, BTreeSet<usize>> {
     for node in cluster.all() {
         for line in cluster.log(node) {
             let own = term_behind(&line, " leader in term ").map(|term| (term, node));
-            let other = line.split_once(" follows node ").or(line.split_once(" follows "));
+            let other = line.split_once(" following node ").or(line.split_once(" following "));
             let other = other.and_then(|(_, rest)| {
                 let leader = rest.split(' ').next()?.parse().ok()?;
                 Some((term_behind(rest, " in term ")?, leader))

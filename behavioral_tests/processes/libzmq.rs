@@ -52,5 +52,8 @@ fn the_library_refuses_a_secret_that_it_could_not_keep() {
     let mut cluster = Cluster::bootstrap(1, &[("RAFT_PEER_TRANSPORT", "libzmq"), secret]);
     cluster.start_node(1).expect("it runs");
     assert_eq!(cluster.exit_code(1), Some(64));
-    assert!(cluster.log(1)[0].contains("cluster.secret: expected \"\", since libzmq has no TLS"));
+    assert!(
+        cluster.log(1)[0]
+            .contains("cluster.secret: expected \"\", since libzmq does not support TLS")
+    );
 }

@@ -99,7 +99,7 @@ fn local_read(cluster: &Cluster, node: usize, key: &str) -> Option<Reply> {
 
 fn await_healed(cluster: &mut Cluster, node: usize) {
     cluster.log_where(node, |line| {
-        line.contains("resyncs from the others") && line.contains("aside-1")
+        line.contains("resyncing from the others") && line.contains("aside-1")
     });
     cluster.log_where(node, |line| line.contains("this node has everything, and votes"));
     assert_eq!(cluster.ask(node, &["GET", "account"]), bulk(VALUE));
@@ -189,7 +189,7 @@ fn a_snapshot_that_rots_is_replaced_from_memory() {
     let leader = cluster.leader();
     assert!(run(&cluster, leader, &["snapshot"]).status.success());
     flip_on_disk(&cluster, leader, ".snap", VALUE);
-    cluster.log_where(leader, |line| line.contains("a snapshot from memory replaces it"));
+    cluster.log_where(leader, |line| line.contains("replacing it with a new snapshot"));
     let is_whole = |path: &PathBuf| {
         fs::read(path).is_ok_and(|bytes| memchr::memmem::find(&bytes, VALUE.as_bytes()).is_some())
     };
@@ -218,7 +218,7 @@ fn a_node_that_starts_on_a_damaged_log_heals_also_if_a_crash_interrupts_that() {
     cluster.log_where(1, |line| line.contains("this node cannot start"));
     interrupt_quarantine(&cluster.data(2), |name| name == "superblock");
     cluster.start_node(2).expect("it starts");
-    cluster.log_where(2, |line| line.contains("resyncs from the others"));
+    cluster.log_where(2, |line| line.contains("resyncing from the others"));
     cluster.log_where(2, |line| line.contains("this node has everything, and votes"));
     await_healed(&mut cluster, 1);
 
@@ -301,7 +301,7 @@ fn two_nodes_that_differ_only_warn() {
     let mut cluster = filled(2, &[OFTEN]);
     flip_in_memory(&mut cluster, 2);
     for node in cluster.all() {
-        cluster.log_where(node, |line| line.contains("no majority shows which is wrong"));
+        cluster.log_where(node, |line| line.contains("no majority to determine which"));
         assert_eq!(local_read(&cluster, node, "logged"), Some(bulk(IN_THE_LOG)));
     }
     assert_nothing_quarantined(&cluster);

@@ -163,7 +163,7 @@ fn clients_that_leave_their_replies_unread_are_disconnected_when_buffers_are_ful
         stream
     };
     let streams = Vec::from_iter((0..20).map(ask));
-    cluster.log_where(1, |line| line.contains("the clients' buffers are full"));
+    cluster.log_where(1, |line| line.contains("limit for client buffers"));
     await_some("all are answered", || {
         (cluster.info(1).number("connected_clients") <= 4).then_some(())
     });

@@ -150,7 +150,7 @@ fn a_copy_for_a_replica_that_reads_nothing_ends_before_the_memory_does() {
     fill(&cluster, 1, 96);
     let mut stream = Socket::connect(&cluster.address(1));
     stream.write_all(b"REPLCONF rdb-only 1\r\nSYNC\r\n").unwrap();
-    cluster.log_where(1, |line| line.contains("sending a copy"));
+    cluster.log_where(1, |line| line.contains("sending a full copy"));
     fill(&cluster, 1, 96);
     cluster.log_where(1, |line| line.contains("too little memory for the copy"));
 }

@@ -108,7 +108,7 @@ fn an_old_copy_of_a_directory_does_not_stay_unnoticed() {
     cluster.start(node);
     let told = await_some("a warning of the old copy", || {
         let mut lines = cluster.all().into_iter().flat_map(|each| cluster.log(each));
-        lines.find(|line| line.contains(" WARN ") && line.contains("older than what this node had"))
+        lines.find(|line| line.contains(" WARN ") && line.contains("older than this node's state"))
     });
     assert!(told.contains(&format!("node={node}")), "{told}");
 }

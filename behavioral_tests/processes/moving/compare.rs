@@ -34,12 +34,12 @@ type Case = (&'static str, &'static str, &'static str, &'static str);
 
 const CASES: &[Case] = &[
     ("none", "set K 1", "", "it is missing at"),
-    ("key1", "set K 2", "", "its value differs from byte 0"),
+    ("key1", "set K 2", "", "its value differs starting at byte 0"),
     ("none", "set K 1", "sadd K 1", "its type is"),
-    ("due", "persist K", "", "its deadline is"),
-    ("Text", "setrange K 500000 x", "", "from byte 500000"),
+    ("due", "persist K", "", "its expiry time is"),
+    ("Text", "setrange K 500000 x", "", "starting at byte 500000"),
     ("Text", "append K x", "", "its length is"),
-    ("seen", "pfadd K d", "", "its registers differ"),
+    ("seen", "pfadd K d", "", "its HyperLogLog registers differ"),
     ("List", "lset K 2400 x", "", "at index 2400"),
     ("Zset", "zincrby K 0.001 2400", "", "the score of \"2400\""),
     ("Set", "sadd K x", "sadd K y", "is missing at"),
@@ -68,7 +68,7 @@ const LIBRARY: &str =
     "function load \"#!lua name=K\\nredis.register_function('f', function() end)\"";
 
 /// It needs Redis 7.0.
-const LATER_DEADLINE: Case = ("due", "pexpireat K 4000000000100", "", "its deadline is");
+const LATER_DEADLINE: Case = ("due", "pexpireat K 4000000000100", "", "its expiry time is");
 
 /// Sends lines as one types them, and fails at an error.
 pub fn run(client: &mut Client, lines: &[&str]) {

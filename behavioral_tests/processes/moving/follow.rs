@@ -73,7 +73,7 @@ fn copy_and_stream_arrive_and_an_ended_link_is_never_flushed() {
         let (code, text) = outcome(&mut follow(&redis.url(), &cluster));
         assert!(code == Some(0) && text.starts_with("The link was ended"), "{text}");
         let mut replacing = follow(&redis.url(), &cluster);
-        assert_eq!(fails(replacing.arg("--replace"), "not even --replace"), Some(1));
+        assert_eq!(fails(replacing.arg("--replace"), "--replace will not remove"), Some(1));
         assert_eq!(cluster.ask(1, &["GET", "live"]), bulk("1"));
 
         assert_eq!(cluster.ask(1, &["FLUSHALL"]), ok());
@@ -129,7 +129,7 @@ fn every_node_tells_when_the_link_was_last_fed() {
         cluster.log_where(node, |line| line.contains("may be stale"));
     }
     let (_, status) = outcome(raft().args(["status", "--at", &cluster.address(1)]));
-    assert_eq!(status.matches("the link was last fed ").count(), 1, "{status}");
+    assert_eq!(status.matches("the link was last updated ").count(), 1, "{status}");
 }
 
 #[test]
@@ -175,9 +175,9 @@ fn a_master_that_comes_back_empty_does_not_empty_the_cluster() {
     caught_up(&mut follow(&redis.url(), &cluster)).kill();
     redis.kill();
     let mut follower = Process::start(&mut follow(&redis.url(), &cluster));
-    follower.log_where(|line| line.ends_with("connection refused; trying again"));
+    follower.log_where(|line| line.ends_with("connection refused; retrying"));
     redis.restart();
-    follower.log_where(|line| line.contains("with 0 keys, and our cluster has 10"));
+    follower.log_where(|line| line.contains("with 0 keys, but the cluster has 10"));
     assert_eq!(follower.exit_code(), Some(1));
     assert_eq!(cluster.ask(1, &["DBSIZE"]), Reply::Integer(10));
     let _follower = caught_up(follow(&redis.url(), &cluster).arg("--replace"));
@@ -222,7 +222,7 @@ fn the_old_server_has_its_own_tls_user_and_password() {
     let all = ["--old-ca", ca, "--old-cert", own];
     let stranger = CertificateAuthority::default();
     for (url, flags, why) in [
-        ("redis://HOST", &[][..], "if that port has TLS, use rediss://"),
+        ("redis://HOST", &[][..], "if that port uses TLS, use rediss://"),
         ("rediss://HOST", &["--old-ca", stranger.file().to_str().unwrap()], "(--old-ca)"),
         ("rediss://HOST", &all, "$REDIS_PASSWORD"),
         ("rediss://mover:s3cr@t1@HOST", &all, "WRONGPASS"),
@@ -262,7 +262,7 @@ fn a_terminal_shows_the_state_in_one_line() {
     send(&redis, "debug populate 2000");
     let mut terminal = Terminal::start(&mut follow(&redis.url(), &cluster));
     terminal.shows("\r\x1b[Kreceiving the copy");
-    terminal.shows("\r\x1b[Kcaught up; 0 writes a second");
+    terminal.shows("\r\x1b[Kcaught up; 0 writes per second");
     cluster.ask(1, &["RAFT.LINK", "END"]);
     terminal.shows("\r\x1b[KThe link was ended");
     terminal.ends_with(0);

@@ -111,8 +111,9 @@ fn follow_under_faults(name: &str) {
     };
     let start = |cluster: &Cluster| {
         let mut follower = Process::start(&mut follow(&url, cluster));
-        follower
-            .log_where(|line| line.contains("resumes at") || line.contains("sends a full copy"));
+        follower.log_where(|line| {
+            line.contains("resumes at") || line.contains("is sending a full copy")
+        });
         follower
     };
     let (mut random, mut copies) = (StdRng::seed_from_u64(seed), 0);

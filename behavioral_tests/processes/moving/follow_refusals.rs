@@ -48,7 +48,7 @@ fn what_is_no_master_is_named() {
         (&*cluster.address(1), 1, "is a Raft node"),
         (&sentinel.address, 1, "is a Sentinel; give the address of its master, 10.0.0.1:6379"),
         (&nobody.address(0).to_string(), 69, "connection refused"),
-        (&format!("redis://{}/3", sentinel.address), 2, "all databases move together"),
+        (&format!("redis://{}/3", sentinel.address), 2, "all databases are migrated together"),
     ] {
         assert_eq!(fails(&mut follow(url, &cluster), why), Some(code));
     }
@@ -73,7 +73,7 @@ fn data_are_only_replaced_by_a_flag_and_by_a_sound_copy() {
 
     let _follower = caught_up(follow(&first.address, &cluster).arg("--replace"));
     assert_eq!(cluster.ask(1, &["MGET", "a", "ours"]), Reply::Array(vec![bulk("2"), Reply::Nil]));
-    fails(&mut follow(&unsound.address, &cluster), &format!("its data from {}", first.address));
+    fails(&mut follow(&unsound.address, &cluster), &format!("replicating from {}", first.address));
 }
 
 #[test]
@@ -92,7 +92,7 @@ fn no_command_is_left_out_unless_a_flag_says_so() {
     assert_eq!(cluster.ask(1, &["GET", "a"]), bulk("2"));
     assert_eq!(fails(&mut dropping(&["modules"]), "--drop databases"), Some(65));
     let mut follower = caught_up(&mut dropping(&["databases"]));
-    assert!(follower.log_so_far().last().unwrap().ends_with("; 1 left out"));
+    assert!(follower.log_so_far().last().unwrap().ends_with("; 1 skipped"));
     assert_eq!(cluster.ask(1, &["GET", "a"]), bulk("4"));
 }
 
@@ -101,7 +101,7 @@ fn no_command_is_left_out_unless_a_flag_says_so() {
 fn a_command_that_fails_breaks_the_link_until_a_new_copy() {
     let (cluster, failing) = (Cluster::start_new(1, &[]), master(COPY, "lpush a 1"));
     for _ in 0..2 {
-        let why = r#"the link is broken, since our cluster cannot execute LPUSH "a""#;
+        let why = r#"the link is broken, because the cluster cannot execute LPUSH "a""#;
         assert_eq!(fails(&mut follow(&failing.address, &cluster), why), Some(65));
     }
     let _follower = caught_up(follow(&master(COPY, "incr a").address, &cluster).arg("--replace"));
@@ -130,7 +130,7 @@ fn a_source_that_was_followed_is_retried_unless_it_needs_an_operator() {
     });
     let fail = |command, reply| *fault.lock().unwrap() = (command, reply);
     let retries = |follower: &mut Process, why: &str| {
-        follower.log_where(|line| line.contains(why) && line.ends_with("; trying again"));
+        follower.log_where(|line| line.contains(why) && line.ends_with("; retrying"));
     };
     let cluster = Cluster::start_new(1, &[]);
     let mut follower = Process::start(&mut follow(&source.address, &cluster));

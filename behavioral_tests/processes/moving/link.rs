@@ -96,7 +96,9 @@ fn clients_read_and_listen_and_are_told_why_they_cannot_write() {
     assert_eq!(metric(http(node), r#"raft_link{phase="following"}"#), 1.0);
     let status = await_some("the phase at the leader", || {
         let status = raft().args(["status", "--at", &cluster.address(node)]).output().unwrap();
-        String::from_utf8(status.stdout).ok().filter(|status| !status.contains("loads the data"))
+        String::from_utf8(status.stdout)
+            .ok()
+            .filter(|status| !status.contains("is loading the data"))
     });
     assert_eq!(status.matches("follows old:6379; writes are refused").count(), 1, "{status}");
 

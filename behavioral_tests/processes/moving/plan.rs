@@ -98,7 +98,9 @@ fn less_protection_needs_a_flag_and_users_can_come_later() {
     let it = Move::begin(Redis::start(&["--maxmemory-policy", "allkeys-lru"]), 1);
     let theirs = ["acl setuser default -flushall", "acl setuser app on >pw ~a +get"];
     run(&mut it.redis.client(), &theirs);
-    for (rules, why) in [("nopass", "can log in"), ("~b", "has further"), ("+set", "has further")] {
+    for (rules, why) in
+        [("nopass", "can log in"), ("~b", "has additional"), ("+set", "has additional")]
+    {
         let app = format!("acl setuser app reset on >pw ~a +get {rules}");
         run(&mut it.cluster.client(1), &[&app]);
         it.ends_with(&["--yes", "--users"], 1, &[&format!("\"app\" {why}")]);
@@ -121,7 +123,7 @@ fn the_way_back_is_checked_before_the_old_server_drops_its_data() {
     for (lines, why) in [
         (["select 2", "set a 1"], "keys in database 2"),
         (["flushall", "setrange a 5000000 x"], "raise its maxmemory"),
-        (["flushall", &library], "write redis in its place"),
+        (["flushall", &library], "use redis instead"),
     ] {
         run(&mut cluster.client(1), &lines);
         ends_with(&mut back, 1, &[why]);
@@ -152,7 +154,12 @@ fn what_the_cluster_would_refuse_blocks_the_plan() {
     assert_eq!(cluster.ask(1, &["GETDEL", "own"]), bulk("1"));
     run(&mut cluster.client(1), &["acl setuser default -@write"]);
     let spool = format!("--spool={}", redis.directory().join("none").display());
-    let told = [why, "\"wide\" cannot be migrated", "cannot keep the stream", "@admin and @write"];
+    let told = [
+        why,
+        "\"wide\" cannot be migrated",
+        "cannot buffer the replication stream",
+        "@admin and @write",
+    ];
     plan(&redis.url(), &cluster, &[&spool], 1, &told);
 }
 
@@ -214,7 +221,7 @@ fn survives_failovers(name: &str) {
     let (old, cluster) = (Redis::named(name, &[]), Cluster::start_new(1, &[]));
     let mut follower = caught_up(&mut command("follow", &old.url(), &cluster));
     run(&mut old.client(), &["set a 1", "wait 1 0", "failover"]);
-    follower.log_where(|line| line.contains("That was aborted"));
+    follower.log_where(|line| line.contains("The failover was aborted"));
     assert_eq!(old.ask(&["SET", "a", "2"]), ok());
     follower.kill();
 

@@ -159,12 +159,12 @@ fn there_and_back(name: &str, nodes: usize) {
     assert!(refuses(it.redis.ask(&["SET", "a", "2"]), "NOREPLICAS"));
     assert!(refuses(it.cluster.ask(1, &["RAFT.CHANGES", "$"]), "ERR the feed"));
     assert_eq!(it.follower.exit_code(), Some(0));
-    it.ends_with(&["--yes"], 1, &["has switched from"]);
+    it.ends_with(&["--yes"], 1, &["has already switched from"]);
 
     let writes = writer(it.cluster.client(1));
     run(&mut it.cluster.client(1), &["set a new", "config set changes-max-bytes 1mb"]);
     it.ends_with(&["--compare"], 1, &["key \"a\" in database 0: its value differs"]);
-    it.ends_with(&["--back", "--yes"], 2, &["give --save"]);
+    it.ends_with(&["--back", "--yes"], 2, &["use --save"]);
     let directory = tempfile::tempdir().unwrap();
     let file = directory.path().join("old.rdb");
     it.ends_with(&["--back", "--yes", LONG, "--save", file.to_str().unwrap()], 0, &["Switched"]);
@@ -332,7 +332,7 @@ fn where_config_is_forbidden_the_user_fences() {
     it.ends_with(&["--yes"], 1, &["forbids CONFIG", "--fence-by-hand"]);
     let writes = writer(it.redis.client());
     let flags = ["--yes", LONG, "--fence-by-hand", "--allow-less-protection"];
-    it.ends_with(&flags, 1, &["still accepts writes", "The cluster is not opened"]);
+    it.ends_with(&flags, 1, &["still accepts writes", "The cluster was not opened"]);
     it.is_as_before();
     run(&mut it.redis.client(), &["acl setuser default -eval"]);
     let count = writes.join().unwrap();
@@ -350,7 +350,7 @@ fn a_large_key_that_has_changed_is_compared_to_its_end_if_there_is_time() {
     it.redis.ask(&["EVAL", secret, "0"]);
     run(&mut it.redis.client(), &["append large z"]);
     release.send(()).unwrap();
-    ended_with(&mut switch, 1, &["from byte 2900000", "The fence is lifted"]);
+    ended_with(&mut switch, 1, &["starting at byte 2900000", "The fence is lifted"]);
 
     run(&mut it.redis.client(), &["setrange large 2900000 y"]);
     let (mut switch, release) = it.held_at_fence(&["--pause=6s"]);
@@ -367,7 +367,7 @@ fn it_refuses_a_server_that_the_cluster_does_not_follow() {
     let switch = |cluster, flags: &[&str], text| {
         ends_with(command("switch", &other.url(), cluster).args(flags), 1, &[text]);
     };
-    switch(&it.cluster, &["--yes"], "not what");
+    switch(&it.cluster, &["--yes"], "not the current data set");
     switch(&it.cluster, &["--yes", "--back"], "has not switched yet");
     switch(&Cluster::start_new(1, &[]), &["--yes"], "run raft follow first");
     assert_eq!(other.ask(&["SET", "a", "1"]), ok());
@@ -381,8 +381,12 @@ fn the_plan_tells_what_comes_and_what_cannot_and_changes_nothing() {
         ends_with(command("follow", &redis.url(), &cluster).arg("--plan"), code, texts);
     };
     run(&mut redis.client(), &["set a 1", "select 3", "rpush b x", "set c 1"]);
-    let fine =
-        ["Keys: 3 (string 2, list 1). Databases: 0, 3", "They fit", "has all commands", "backlog"];
+    let fine = [
+        "Keys: 3 (string 2, list 1). Databases: 0, 3",
+        "It fits",
+        "supports all commands",
+        "backlog",
+    ];
     plan(0, &fine);
 
     let (mut client, mut sentinel) = (redis.client(), redis.client());
@@ -399,11 +403,11 @@ fn the_plan_tells_what_comes_and_what_cannot_and_changes_nothing() {
         "Strings above 64.0 MiB cannot be migrated: 1, such as key \"long\" in database 0",
         "1 in database 17",
         "maxmemory is 32.0 MiB. Give",
-        "lacks: LOLWUT (1), MEMORY DOCTOR (1).",
+        "does not support: LOLWUT (1), MEMORY DOCTOR (1).",
         "users \"shop\", \"default\"",
         "Cached scripts are not migrated: 1",
         "config set maxmemory-policy allkeys-lru",
-        "Sentinels watch",
+        "Sentinels monitor",
         "forbids PSYNC",
         "forbids CONFIG",
         "--replace",

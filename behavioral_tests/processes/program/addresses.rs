@@ -248,7 +248,7 @@ fn a_node_that_nobody_reaches_does_not_count_until_it_is_moved() {
     club.restart(moved);
     let unreached = format!("node {leader} says: node {moved} has been unreachable");
     club.await_status(&at, |told| {
-        assert!(!told.contains("disk hangs"), "{told}");
+        assert!(!told.contains("disk is hung"), "{told}");
         told.contains(&unreached) && told.contains("; survives 0 more failures")
     });
     let wrong = club.peer(6);

@@ -233,7 +233,7 @@ fn the_newest_snapshot_may_be_worth_nothing() {
         (harm(EMPTY), "the snapshot's header is corrupt"),
         (harm(LONGER), "the end of the snapshot is corrupt"),
         (theirs, "the snapshot belongs to another cluster"),
-        (healthy[&older].clone(), "is renamed"),
+        (healthy[&older].clone(), "has been renamed"),
     ] {
         let mut files = healthy.clone();
         files.insert(newest.clone(), bytes);

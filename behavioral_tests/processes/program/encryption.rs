@@ -115,7 +115,7 @@ fn no_client_gets_in_without_a_valid_certificate() {
         let reply = Client::connect(&address, TIMEOUT).unwrap().call(&["PING"]).unwrap();
         assert_eq!(reply, Reply::Error("DENIED this node accepts only TLS.".into()));
         let mut ping = tool(&cluster, 1, &authority.file(), "cli ping");
-        fails(ping.env("RAFT_AT", &address), "asks for a certificate");
+        fails(ping.env("RAFT_AT", &address), "requires a client certificate");
         fails(ping.env("RAFT_CERT", authority.issue(&["shop"], 2000)), "has expired");
         fails(ping.env("RAFT_CERT", other.issue(&["shop"], 4000)), "does not trust the CA");
         assert!(succeeds(ping.env("RAFT_CERT", &valid)).contains("PONG"));
@@ -137,7 +137,7 @@ fn files_are_renewed_without_a_restart_and_only_by_valid_ones() {
     succeeds(&mut tool(&cluster, 1, &old.file(), "cli ping"));
 
     fs::copy(new.file(), old.file()).unwrap();
-    cluster.log_where(1, |line| line.contains("use the changed files"));
+    cluster.log_where(1, |line| line.contains("reloaded the TLS files"));
     succeeds(&mut tool(&cluster, 1, &new.file(), "cli ping"));
 }
 
@@ -153,7 +153,7 @@ fn a_node_does_not_start_with_files_that_others_would_refuse() {
         ("CERTIFICATE", other.member("1"), "is signed by an unknown CA"),
         ("CERTIFICATE", authority.member("2"), "does not name 1.raft.internal"),
         ("CERTIFICATE", authority.issue(&["shop"], 4000), "does not name raft.internal"),
-        ("KEY", authority.member("1"), "belongs to another certificate"),
+        ("KEY", authority.member("1"), "does not match the certificate"),
         ("KEY", authority.file(), "expected a complete key"),
         ("AUTHORITY", file.clone(), "expected -----BEGIN CERTIFICATE-----"),
         ("AUTHORITY", file.with_extension("none"), "n1.none cannot be read"),
@@ -212,7 +212,7 @@ fn the_end_of_an_authority_is_a_warning_until_it_is_renewed() {
     assert_eq!(metric(spare.address(0), end), 978_307_200.0);
 
     fs::copy(new.member("1"), own(&cluster, 1)).unwrap();
-    cluster.log_where(1, |line| line.contains("use the changed files"));
+    cluster.log_where(1, |line| line.contains("reloaded the TLS files"));
     assert!(!succeeds(&mut tool(&cluster, 1, &new.file(), "status")).contains("expire"));
 }
 
@@ -294,11 +294,11 @@ fn applications_get_the_public_certificate_and_subcommands_the_nodes_own() {
 #[ignore = "needs openssl"]
 fn usual_mistakes_in_the_recipe_are_refused_with_their_cure() {
     for (change, cure) in [
-        (("CA:FALSE", "CA:TRUE"), "make it with -addext basicConstraints=CA:FALSE"),
+        (("CA:FALSE", "CA:TRUE"), "reissue it with -addext basicConstraints=CA:FALSE"),
         (("P-256", "P-521"), "use a key of type P-256"),
         (("-noenc", "-noenc -sha512"), "sign with -sha256"),
         (("CA:FALSE", "CA:FALSE -addext extendedKeyUsage=clientAuth"), "needs serverAuth"),
-        (("CA:FALSE", "CA:FALSE -addext 1.2.3=critical,DER:05:00"), "without that mark"),
+        (("CA:FALSE", "CA:FALSE -addext 1.2.3=critical,DER:05:00"), "without the critical flag"),
     ] {
         assert_eq!(fails(&mut by_the_recipe(change).node(1).command(), cure), Some(64));
     }

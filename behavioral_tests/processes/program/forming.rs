@@ -357,7 +357,7 @@ fn hosts_that_have_restored_one_backup_do_not_serve_side_by_side() {
         site.start(node, &[])
     });
     for (node, process) in restored.iter_mut().enumerate() {
-        logs(process, "so it serves no client");
+        logs(process, "so it is not serving clients");
         assert!(!site.run(node, &["cli", "set", "lock", "mine", "nx"]).status.success());
     }
     restored[1].kill();

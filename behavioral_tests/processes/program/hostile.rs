@@ -158,9 +158,9 @@ fn a_web_page_can_do_nothing_at_either_port() {
             told(&cluster.address(1), b"GET /\x1b[0m HTTP/1.1\r\nFLUSHALL\r\n");
         }
         assert_eq!(cluster.ask(1, &["GET", "key"]), Reply::Bulk(b"kept".to_vec()));
-        let closed = |line: &String| line.contains(" closed the connection of 127.0.0.1:");
+        let closed = |line: &String| line.contains(" closed the connection from 127.0.0.1:");
         let lines: Vec<String> = cluster.log(1).into_iter().filter(closed).collect();
-        assert!(lines[0].contains("speaks HTTP") && lines[0].ends_with(": POST / HTTP/1.1"));
+        assert!(lines[0].contains("sent HTTP") && lines[0].ends_with(": POST / HTTP/1.1"));
         assert!(lines[1].ends_with(": GET /\\x1b[0m HTTP/1.1"), "{}", lines[1]);
         assert!(lines.len() < 20, "too many log lines: {}", lines.len());
     }

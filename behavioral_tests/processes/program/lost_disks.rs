@@ -110,7 +110,7 @@ fn a_node_with_an_older_directory_elects_nobody() {
     cluster.kill(leader);
     put_back(&directories);
     cluster.start(old);
-    let older = |line: &String| line.contains("is older than what this node had when it last ran");
+    let older = |line: &String| line.contains("is older than this node's state when it last ran");
     assert!(cluster.log(old).iter().any(older));
     let reply = cluster.client(other).call(&["GET", "key19"]).expect("an answer");
     assert!(reply.is_unavailable(), "{reply:?}");
@@ -252,7 +252,7 @@ fn an_empty_directory_does_not_take_the_name_of_a_living_voter() {
     for node in nodes {
         let mut second = Process::start(&mut serve_beside(&cluster, node, &empty, &ports));
         let said = second.log_where(|line| {
-            line.contains("another process") || line.contains("readmits this node")
+            line.contains("another process") || line.contains("readmitting this node")
         });
         assert!(said.contains("this node waits"), "{said}");
         assert_eq!(cluster.ask(node, &["SET", "still", "there"]), ok());

@@ -219,11 +219,11 @@ fn a_leader_that_stops_transfers_leadership() {
     assert_eq!(ask(&mut club.client(leader), &["SET", "a", "1"]), ok());
     let node = club.nodes[leader - 1].as_mut().expect("it runs");
     node.signal(Signal::TERM);
-    let said = node.log_where(|line| line.contains("transfers leadership to node "));
+    let said = node.log_where(|line| line.contains("transferring leadership to node "));
     assert_eq!(node.exit_code(), Some(0));
     let next = said.rsplit(' ').next().and_then(|name| name.parse::<usize>().ok()).expect("a name");
     let next = club.nodes[next - 1].as_mut().expect("it runs");
-    next.log_where(|line| line.contains("follows node ")); // after the first election
+    next.log_where(|line| line.contains("following node ")); // after the first election
     let stood = next.log_where(|line| line.contains("candidate in term "));
     assert!(stood.contains(" candidate in term ") && stood.ends_with("was follower"), "{stood}");
 }

@@ -119,9 +119,9 @@ fn every_directive_is_answered_and_no_password_is_shown() {
         "the same here: databases",
         "redis.conf:7: proto-max-bulk-len: client.max_request takes a size from",
         "before it is acknowledged: save",
-        "redis.conf:9: loadmodule: there are no modules",
-        "redis.conf:10: loadmodule: there are no modules",
-        "redis.conf:11: flux: nothing here corresponds",
+        "redis.conf:9: loadmodule: modules are not supported",
+        "redis.conf:10: loadmodule: modules are not supported",
+        "redis.conf:11: flux: there is no equivalent",
     ] {
         assert!(told.contains(line), "no {line}: {told}");
     }

@@ -169,8 +169,10 @@ fn a_second_process_on_a_data_directory_exits_73() {
     let cluster = Cluster::bootstrap(1);
     let _node = cluster.start(1);
     let directory = cluster.data(1);
-    let expected =
-        format!("raft: {} is in use by another process. Stop that one first", directory.display());
+    let expected = format!(
+        "raft: {} is in use by another process. Stop that process first",
+        directory.display()
+    );
     let is_refused = || {
         assert_eq!(cluster.refused(1, &[]), (Some(73), expected.clone()));
         let output = raft().arg("inspect").arg(&directory).output().expect("it runs");
@@ -225,8 +227,8 @@ fn a_port_in_use_is_named_and_exits_1() {
     let clients = TcpListener::bind(("127.0.0.1", port)).expect("a free port");
     let (code, line) = cluster.refused(1, &[]);
     let expected = format!(
-        "raft: cannot listen for clients at 127.0.0.1:{port}: port {port} is in use; stop what listens \
-         there, or change client.listen"
+        "raft: cannot listen for clients on 127.0.0.1:{port}: port {port} is in use; stop the \
+         process that is using it, or change client.listen"
     );
     assert_eq!((code, line), (Some(1), expected));
     drop(clients);
@@ -408,7 +410,7 @@ fn a_second_signal_ends_it_at_once_and_an_echo_of_the_first_is_none() {
     node.log_where(|line| line.contains("SIGTERM: stopping"));
     node.signal(Signal::TERM); // `timeout` sends the signal to the process and to its group
     std::thread::sleep(Duration::from_millis(500));
-    let ended = |line: &String| line.contains("exiting at once");
+    let ended = |line: &String| line.contains("exiting immediately");
     assert!(!node.log_so_far().iter().any(ended), "by the echo");
     node.signal(Signal::TERM);
     let code = node.exit_code();

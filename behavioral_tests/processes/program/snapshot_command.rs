@@ -160,12 +160,12 @@ fn a_node_that_takes_nothing_of_a_snapshot_is_given_up_and_said() {
         files.find(|file| file.file_name().to_string_lossy().starts_with("received-"))
     });
     cluster.signal(gone, Signal::STOP);
-    let line = cluster.log_where(leader, |line| line.contains("gives up sending"));
+    let line = cluster.log_where(leader, |line| line.contains("aborted sending"));
     assert!(line.contains(" WARN "), "{line}");
-    assert!(line.contains(&format!("a snapshot to node {gone}, which accepts none")), "{line}");
+    assert!(line.contains(&format!("a snapshot to node {gone}, which is not accepting")), "{line}");
     cluster.signal(gone, Signal::CONT);
     cluster.caught_up();
     assert!(cluster.info(gone).number("raft_snapshot_index") > 0, "it was sent one");
-    let said = |line: &&String| line.contains("gives up sending");
+    let said = |line: &&String| line.contains("aborted sending");
     assert_eq!(cluster.log(leader).iter().filter(said).count(), 1);
 }

@@ -166,8 +166,8 @@ impl Address {
     pub fn callable(self) -> Result<Address, String> {
         match self.ip() {
             Some(ip) if ip.to_canonical().is_unspecified() => Err(format!(
-                "an address that other hosts can reach; {} means all addresses of a host and is \
-                 allowed only in client.listen and peer.listen",
+                "an address that other hosts can reach; {} is a wildcard address and is allowed \
+                 only in client.listen and peer.listen",
                 self.host
             )),
             _ => Ok(self),
@@ -229,8 +229,7 @@ fn split(text: &str) -> Result<(&str, &str), String> {
 fn check_host(host: &str, port: u16) -> Result<(), String> {
     if host.is_empty() || host == "*" {
         return Err(format!(
-            "{FORM}; to listen at all addresses of this host: \"0.0.0.0:{port}\" or \
-             \"[::]:{port}\""
+            "{FORM}; to listen on all interfaces, use \"0.0.0.0:{port}\" or \"[::]:{port}\""
         ));
     }
     if let Some(inner) = bracketed(host) {
@@ -249,7 +248,7 @@ fn check_host(host: &str, port: u16) -> Result<(), String> {
     let last = host.trim_end_matches('.').rsplit('.').next().unwrap_or_default();
     let is_number = !last.is_empty() && last.bytes().all(|byte| byte.is_ascii_digit());
     if is_number && short_ipv4(host).is_none() {
-        return Err("an IPv4 address of four numbers up to 255, or a name".to_owned());
+        return Err("an IPv4 address (four numbers from 0 to 255) or a host name".to_owned());
     }
     Ok(())
 }

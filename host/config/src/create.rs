@@ -142,7 +142,7 @@ fn create(
 ) -> Result<Created, Failure> {
     #[cfg(feature = "libzmq")]
     if transport == Transport::LibZmq && protection.secret.is_some() {
-        let text = "the transport libzmq cannot have a secret; zeromq and tcp can";
+        let text = "the libzmq transport does not support a secret; use zeromq or tcp";
         return Err(Failure::new(exit::USAGE, text));
     }
     let nodes: Vec<CreatedNode> = newcomers.iter().map(|member| node(directory, member)).collect();

@@ -112,7 +112,7 @@ impl Sources {
         let is_alone = self.take_members(&mut reading.config)?;
         reading.complete(line::on_this_host)?;
         if reading.config.password.is_some() {
-            let expected = "none, since an embedded node is protected by cluster.secret";
+            let expected = "no password, because an embedded node is protected by cluster.secret";
             let is_in_file = reading.config.password_file.is_some();
             let key = if is_in_file { password::FILE_KEY } else { password::KEY };
             return Err(reading.wrong(key, expected));
@@ -217,7 +217,7 @@ impl Given {
     fn flag(&self) -> Result<(&'static str, String), ConfigError> {
         let why = match KEYS.iter().find(|key| key.name == self.key) {
             None => "there is no such key",
-            Some(key) if !applies(key.name) => "only `raft serve` has this key",
+            Some(key) if !applies(key.name) => "this key is supported only by `raft serve`",
             // An unset variable of the application must not turn protection off.
             Some(_) if crate::unquoted(&self.value).is_none() => "the value is empty",
             Some(key) => return Ok((key.short, self.value.clone())),
@@ -244,7 +244,7 @@ fn fix_paths(config: &mut Extended) -> Result<(), ConfigError> {
 fn name_among(members: &[Member], own: &[Member]) -> Result<String, ConfigError> {
     let [own] = own else { return Err(wrong("address", "expected one address")) };
     let found = members.iter().find(|it| crate::address::are_same(&it.client, &own.client));
-    let text = "this address is not among the members; a node that joins lists itself, too";
+    let text = "this address is not among the members; a joining node must also list itself";
     Ok(found.ok_or_else(|| wrong("address", text))?.name.clone())
 }
 

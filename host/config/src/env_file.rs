@@ -63,7 +63,7 @@ pub fn parse(file: &str, text: &str) -> Result<Document, ConfigError> {
 /// Only a shell takes several assignments in a line, or a comment after them.
 fn assignments(line: &str) -> Result<Vec<String>, &'static str> {
     if line.ends_with('\\') {
-        return Err("expected one line for each variable, without a backslash at its end");
+        return Err("expected one variable per line, without a trailing backslash");
     }
     let shell = exported(line).map(without_comment);
     let expands = |part: &str| match shell {
@@ -72,7 +72,8 @@ fn assignments(line: &str) -> Result<Vec<String>, &'static str> {
     };
     if line.contains("RAFT_") && shell.unwrap_or(line).split('\'').step_by(2).any(expands) {
         return Err(
-            "variables and commands are not expanded; write the value itself, in single quotes if it has a $",
+            "variables and commands are not expanded; write the value itself, in single quotes if \
+             it contains a $",
         );
     }
     let Some(shell) = shell else { return Ok(vec![line.to_owned()]) };
@@ -97,7 +98,7 @@ fn without_comment(line: &str) -> &str {
 pub fn name_and_value(assignment: &str) -> Result<(&str, &str), &'static str> {
     let is_name = |name: &str| name.chars().all(|c| c.is_ascii_alphanumeric() || c == '_');
     match assignment.split_once('=') {
-        Some((_, value)) if value.contains(" RAFT_") => Err("expected one variable in each line"),
+        Some((_, value)) if value.contains(" RAFT_") => Err("expected one variable per line"),
         Some((name, value)) if is_name(name.trim()) => Ok((name.trim(), value.trim())),
         _ => Err("expected NAME=VALUE, with a name such as RAFT_CLIENT_PASSWORD"),
     }

@@ -26,7 +26,7 @@ pub fn read(file: &Path) -> Result<String, String> {
     let read = File::open(file).and_then(|file| file.take(MAX_FILE + 1).read_to_end(&mut bytes));
     read.map_err(|error| match error.kind() {
         ErrorKind::PermissionDenied => {
-            format!("cannot be read: {error}; run this as a user who may read it")
+            format!("cannot be read: {error}; run this as a user with read permission")
         }
         _ => format!("cannot be read: {error}"),
     })?;

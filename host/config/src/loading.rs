@@ -72,8 +72,8 @@ pub fn check(file: Option<&Path>) -> Result<(Extended, Loaded, Vec<String>), Con
     }
     match read_here(&sources, &[], members::line::on_this_host) {
         Err(_) if sources.document.is_env_file => {
-            let warning = "this host is not one of cluster.members, so these are the settings of the \
-                           first member; a node here would need RAFT_NAME";
+            let warning = "this host is not one of cluster.members, so the settings of the first \
+                 member are shown; to run a node here, set RAFT_NAME";
             sources.document.warnings.push(warning.to_owned());
             read_here(&sources, &[], |members| {
                 members::line::on_this_host(members).or_else(|| Some(members.first()?.name.clone()))

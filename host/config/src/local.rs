@@ -88,7 +88,7 @@ impl LocalNode {
         let sources = Sources::open(file.as_deref())?;
         let options = sources.service.get(OPTIONS).or(sources.document.variables.get(OPTIONS));
         if data.is_none() && options.is_some_and(|(value, _)| value.contains("--data")) {
-            let text = "OPTIONS has --data, so give that here, too";
+            let text = "OPTIONS contains --data, so pass --data to this command as well";
             return Err(ConfigError::new(file.unwrap_or_default().display(), text));
         }
         let flags = Vec::from_iter(data.map(|data| ("data", data.to_owned())));

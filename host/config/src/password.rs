@@ -34,13 +34,12 @@ impl Password {
             text.trim_start_matches('\u{feff}').lines().filter(|line| !line.trim().is_empty()),
         );
         if lines.iter().any(|line| line.trim() != *line) {
-            return Err(
-                "a password without spaces around it; they may or may not belong to it".to_owned()
-            );
+            return Err("a password without leading or trailing spaces, which would be ambiguous"
+                .to_owned());
         }
         read(&Value::Given(lines.join("\n")))
             .map_err(|_| format!("a file with one line of at most {LONGEST} bytes"))?
-            .ok_or_else(|| "a password in it; it is empty".to_owned())
+            .ok_or_else(|| "a file that contains a password; it is empty".to_owned())
     }
 
     /// Returns the password itself.
@@ -62,7 +61,7 @@ pub(super) fn read(value: &Value) -> Result<Option<Password>, String> {
     let is_odd = |c: char| c.is_control() || c == char::REPLACEMENT_CHARACTER;
     match Password::new(text) {
         Some(Password(text)) if text == HIDDEN => {
-            Err("the password, not what raft check-config shows in its place".to_owned())
+            Err("the real password, not the placeholder that raft check-config prints".to_owned())
         }
         Some(Password(text)) if text.len() > LONGEST || text.contains(is_odd) => Err(expected),
         password => Ok(password),

@@ -182,8 +182,9 @@ impl Reading {
         if self.config.name.is_empty() {
             let names = Vec::from_iter(self.config.members.iter().map(|member| &*member.name));
             let text = format!(
-                "node.name is missing, and neither the name nor an address of this host tells which \
-                 member it is. Add a new host to cluster.members; otherwise set RAFT_NAME to one of {}",
+                "node.name is missing, and neither this host's name nor its addresses identify a \
+                 member. If the host is new, add it to cluster.members; otherwise set RAFT_NAME to \
+                 one of {}",
                 names.join(", ")
             );
             self.config.name = own(&self.config.members).ok_or_else(|| missing(&text))?;
@@ -304,7 +305,7 @@ impl Reading {
             return Err(self.wrong("node.name", &expected));
         }
         if config.standby && (config.witness || config.is_standalone) {
-            return Err(self.wrong("node.standby", "false at a witness or a standalone node"));
+            return Err(self.wrong("node.standby", "false on a witness or a standalone node"));
         }
         let is_exposed = Address::read(&config.peer_listen).is_ok_and(|it| !it.is_loopback());
         if config.is_standalone && is_exposed && !config.needs_secret() {
@@ -327,11 +328,11 @@ impl Reading {
         if config.http_listen != OFF
             && taken.iter().any(|other| address::are_same(other, &config.http_listen))
         {
-            return Err(self.wrong("http.listen", "an address that this node has no other use for"));
+            return Err(self.wrong("http.listen", "an address that this node does not already use"));
         }
         #[cfg(feature = "libzmq")]
         if config.transport == Transport::LibZmq && config.tls.peers != tls::Mode::Off {
-            return Err(self.wrong("tls.peers", "\"off\", since libzmq has no TLS"));
+            return Err(self.wrong("tls.peers", "\"off\", since libzmq does not support TLS"));
         }
         #[cfg(feature = "libzmq")]
         for (keys, secret) in
@@ -339,7 +340,9 @@ impl Reading {
         {
             if config.transport == Transport::LibZmq && secret.get().is_some() {
                 let key = keys[usize::from(secret.file.is_some())];
-                return Err(self.wrong(key, "\"\", since libzmq has no TLS; \"zeromq\" has"));
+                return Err(
+                    self.wrong(key, "\"\", since libzmq does not support TLS; \"zeromq\" does")
+                );
             }
         }
         let contradiction = config.tls.contradiction().or(config.public_contradiction());

@@ -139,7 +139,7 @@ pub fn translate(path: &Path) -> Result<String, String> {
                         }
                         Some(Err(taken)) => differs(&taken),
                         None if mapped.len() == 1 => needless
-                            .entry("no setting follows from it")
+                            .entry("no setting is needed for it")
                             .or_default()
                             .push(&name[..]),
                         None => {}
@@ -149,14 +149,14 @@ pub fn translate(path: &Path) -> Result<String, String> {
             Some(Meaning::Command(usual, _) | Meaning::Differs(usual, _))
                 if usual.is_some_and(|usual| words.join(" ").eq_ignore_ascii_case(usual)) =>
             {
-                needless.entry("the same here").or_default().push(&name[..]);
+                needless.entry("already the behavior here").or_default().push(&name[..]);
             }
             Some(Meaning::Command(_, reach)) => {
                 commands.push(format!("config set {name} {}  # {reach}", quoted(first.as_bytes())));
             }
             Some(Meaning::Differs(_, how)) => differs(how),
             Some(Meaning::Needless(why)) => needless.entry(*why).or_default().push(name),
-            None => differs("nothing here corresponds to it"),
+            None => differs("there is no equivalent setting"),
         }
     }
     let needless = needless.into_iter().map(|(why, mut names)| {

@@ -45,7 +45,7 @@ impl Secret {
     /// Takes the value of its key. The error says what was expected.
     pub(crate) fn read(&mut self, value: &Value) -> Result<(), String> {
         let (Value::Text(text) | Value::Given(text)) = value else {
-            return Err("a text in quotes".to_owned());
+            return Err("a quoted string".to_owned());
         };
         self.value = without_layout(text);
         Ok(())
@@ -66,7 +66,9 @@ impl Secret {
             }
             let text = file::read(path).map_err(|why| (of_file, format!("a file; it {why}")))?;
             let value = without_layout(&text);
-            self.value = Some(value.ok_or((of_file, "a secret in it; it is empty".to_owned()))?);
+            self.value = Some(
+                value.ok_or((of_file, "a file that contains a secret; it is empty".to_owned()))?,
+            );
         }
         let Some(value) = self.value.as_ref().filter(|_| keys == FIRST || !self.says_none()) else {
             return Ok(());

@@ -49,7 +49,7 @@ pub(crate) fn differences(text: &str, variables: &env_file::Variables) -> BTreeM
         };
         if strangers::has_prefix(&name) && unquoted(own) != unquoted(&value) {
             let why = format!(
-                "systemd reads another value for {name}, because it interprets backslashes and \
+                "systemd reads a different value for {name}, because it interprets backslashes and \
                  quotes; put the whole value in single quotes, and any comment on its own line"
             );
             found.entry(line).or_insert(why);

@@ -99,9 +99,9 @@ impl Extended {
             if self.public_key.is_some() { "tls.public_key" } else { "tls.public_certificate_key" };
         match (&self.public_certificate, self.public_certificate_key()) {
             (Some(_), None) => {
-                Some(("tls.public_certificate", "tls.public_certificate_key with it"))
+                Some(("tls.public_certificate", "tls.public_certificate_key to be set as well"))
             }
-            (None, Some(_)) => Some((key, "tls.public_certificate with it")),
+            (None, Some(_)) => Some((key, "tls.public_certificate to be set as well")),
             (Some(_), Some(_)) if self.tls.clients == Mode::Off => {
                 Some(("tls.public_certificate", "\"\", since tls.clients is \"off\""))
             }

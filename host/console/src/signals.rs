@@ -223,7 +223,7 @@ async fn watch_signals(
         Hangup::GoOn => signals.next_of(&ENDING[..2]).await,
         Hangup::Stop => signals.next_of(&ENDING).await,
     };
-    log::info!("{first}: stopping; a second signal exits at once");
+    log::info!("{first}: stopping; a second signal exits immediately");
     request.send_replace(true);
     let asked = Instant::now();
     let second = async {
@@ -237,7 +237,7 @@ async fn watch_signals(
         }
     };
     tokio::select! {
-        second = second => log::warn!("{second}: exiting at once"),
+        second = second => log::warn!("{second}: exiting immediately"),
         () = tokio::time::sleep(limit) => {
             log::error!("did not stop within {} ms; exiting", limit.as_millis());
         }

@@ -159,7 +159,7 @@ impl BootstrapPort {
             runtime::Builder::new_current_thread().enable_all().build().map_err(failed)?;
         let thread = thread::Builder::new().name("lobby".to_owned()).spawn(move || {
             if let Err(error) = runtime.block_on(serve(claimed, encryption, has_secret, shown)) {
-                log::error!("cannot answer the other members: {error}");
+                log::error!("cannot reply to the other members: {error}");
             }
         });
         Ok(BootstrapPort { application, replies, _thread: Joined(Some(thread.map_err(failed)?)) })

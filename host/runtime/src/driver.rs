@@ -245,7 +245,10 @@ impl<S: Service> Driver<S> {
                 let mut disk = self.take_disk()?;
                 self.mark(&mut disk)?;
                 if self.restore.take_if(|_| !new.is_initial_member()).is_some() {
-                    log::warn!("nothing is restored, since the listed members have a cluster");
+                    log::warn!(
+                        "skipping the restore, because the listed members already belong to \
+                         a cluster"
+                    );
                 }
                 match self.restore.take() {
                     Some(restore) => restore(&mut disk, &new.identity)?,
@@ -295,7 +298,7 @@ impl<S: Service> Driver<S> {
                 self.disk = None;
                 let quarantine = storage::quarantine(&self.settings.config.data)?;
                 log::warn!(
-                    "this node resyncs from the others. Its old files are quarantined in {}; \
+                    "this node is resyncing from the others. Its old files are quarantined in {}; \
                      delete them when you no longer need them",
                     quarantine.display()
                 );
@@ -310,7 +313,10 @@ impl<S: Service> Driver<S> {
             Action::Return(cluster) => {
                 (self.disk, self.bootstrap_port) = (None, None);
                 takeover::return_to(&self.settings.config.data, cluster)?;
-                log::warn!("this node returns to its files of cluster {:016x}", cluster.0);
+                log::warn!(
+                    "this node is switching back to its earlier files, from cluster {:016x}",
+                    cluster.0
+                );
             }
             Action::Log(level, line) => {
                 log::log!(level, "{line}");
@@ -335,8 +341,8 @@ impl<S: Service> Driver<S> {
         let restore = read.map_err(|failure| takeover::with_advice(&failure, &data))?;
         let quarantine = storage::quarantine(&data)?;
         log::warn!(
-            "this node takes over, as cluster {:016x}. Its old files are quarantined in {}; delete \
-             them when you no longer need them",
+            "this node is taking over as cluster {:016x}. Its old files are quarantined in {}; \
+             delete them when you no longer need them",
             identity.cluster.0,
             quarantine.display()
         );

@@ -27,12 +27,12 @@ pub fn claim(address: &str, prepare: Prepare, what: &str, key: &str) -> Result<C
     Claimed::claim(address, prepare).map_err(|error| {
         let why = match error.kind() {
             io::ErrorKind::AddrInUse => format!(
-                "port {} is in use{}; stop what listens there, or change {key}",
+                "port {} is in use{}; stop the process that is using it, or change {key}",
                 port(address),
                 ephemeral_ports::about(address)
             ),
             _ => format!("{error}; change {key}"),
         };
-        Failure::new(exit::FAILED, format!("cannot listen for {what} at {address}: {why}"))
+        Failure::new(exit::FAILED, format!("cannot listen for {what} on {address}: {why}"))
     })
 }

@@ -115,8 +115,8 @@ pub(crate) fn return_to(data: &Path, cluster: ClusterId) -> Result<(), Failure> 
 /// Says how to give up a takeover whose founder cannot read its state.
 pub(crate) fn with_advice(failure: &Failure, data: &Path) -> Failure {
     let advice = format!(
-        "Repeat `raft takeover --force` with --without this node; or, to give the takeover up here, \
-         delete {}",
+        "Repeat `raft takeover --force` and exclude this node with --without; or, to abandon the \
+         takeover on this node, delete {}",
         data.join(FILE).display()
     );
     Failure::new(failure.code(), format!("cannot take over: {failure}. {advice}"))

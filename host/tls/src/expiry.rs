@@ -70,7 +70,7 @@ fn warning_at(ends: &[End], now: u64) -> Option<Trouble> {
     let lasts = near.iter().map(|(_, it)| (now - it.overdue_from()) * 1_000_000).max()?;
     let text =
         Vec::from_iter(near.iter().map(|(end, it)| end.describe(it.last, now))).join(", and ");
-    let text = console::text::plain(&format!("{text}; renew it, or new connections fail"));
+    let text = console::text::plain(&format!("{text}; renew it, or new connections will fail"));
     Some(Trouble { kind: "certificate", about: None, lasts, text })
 }
 

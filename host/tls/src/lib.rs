@@ -38,7 +38,8 @@ const ANY_NODE: &str = "raft.internal";
 /// Returns the name that the certificate of this member has, or that of any node.
 fn name_of(member: Option<&str>) -> Result<ServerName<'static>, String> {
     let name = member.map_or(ANY_NODE.to_owned(), |member| format!("{member}.{ANY_NODE}"));
-    ServerName::try_from(name.clone()).map_err(|_| format!("no certificate can name {name}"))
+    ServerName::try_from(name.clone())
+        .map_err(|_| format!("{name} is not a valid name for a certificate"))
 }
 
 /// Turns an error of TLS into a refusal in plain words. Those of the network stay as they are.

@@ -132,7 +132,7 @@ async fn renew(config: Extended, used: Option<Files>, renewed: watch::Sender<Opt
             if files != used {
                 used = files;
                 renewed.send_replace(Some(credentials));
-                log::info!("new connections use the changed files for TLS");
+                log::info!("reloaded the TLS files; new connections will use them");
             }
             Ok(())
         });

@@ -70,8 +70,10 @@ impl Connector {
         });
         let settings = match (&authority?, &certificate?, &key?) {
             (None, None, None) => return Ok(None),
-            (None, ..) => return Err(format!("TLS needs ${}, too", VARIABLES[0])),
-            (_, None, Some(_)) => return Err(format!("a key needs ${}, too", VARIABLES[1])),
+            (None, ..) => return Err(format!("TLS also requires ${}", VARIABLES[0])),
+            (_, None, Some(_)) => {
+                return Err(format!("a private key also requires ${}", VARIABLES[1]));
+            }
             (Some(authority), certificate, key) => {
                 let key = key.as_ref().or(certificate.as_ref()); // one file may hold both
                 Outgoing::new(authority, certificate.as_ref().zip(key))?
@@ -136,7 +138,8 @@ impl Foreign {
 
     /// Does the handshake with the server at this `HOST:PORT`, over a socket that blocks.
     pub fn connect(&self, address: &str, socket: TcpStream) -> io::Result<Stream> {
-        let name = host(address).ok_or_else(|| refusal("no certificate can name this host"))?;
+        let name = host(address)
+            .ok_or_else(|| refusal("this host name is not valid for a certificate"))?;
         Stream::from(socket).encrypt_for(name, Arc::clone(&self.0)).map_err(explain)
     }
 }

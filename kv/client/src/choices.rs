@@ -74,7 +74,7 @@ impl Choices {
         for (name, words) in NAMES.iter().zip(&self.made) {
             let error = match words.as_deref().map(&mut call) {
                 Some(Ok(Reply::Error(error))) => io::Error::other(format!(
-                    "{name} cannot be repeated, and RESET gives it up: {}",
+                    "{name} could not be restored on the new connection; use RESET to clear it: {}",
                     text::plain(&error)
                 )),
                 Some(Err(CallError::NotSent(error) | CallError::Unknown(error))) => error,

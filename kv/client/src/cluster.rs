@@ -190,7 +190,7 @@ impl Cluster {
             });
             match called {
                 Ok((_, reply)) if reply.is_of_outsider() => {
-                    failures.push((address, "no member of the cluster".to_owned()));
+                    failures.push((address, "not a member of the cluster".to_owned()));
                     self.go_on();
                 }
                 Ok((mut client, reply)) => {

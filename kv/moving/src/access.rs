@@ -85,7 +85,9 @@ impl Access {
                     .or_insert_with(|| accounts::is_unknown_at(client, name))
             });
             if account.is_limited_to_databases() {
-                bail!("it is limited to some databases, and the cluster has no such rules");
+                bail!(
+                    "it is limited to some databases, and the cluster does not support such rules"
+                );
             }
             accounts::dry_run(client, &account.request()[3..])?;
             if *is_ours {
@@ -130,7 +132,7 @@ impl Access {
                 // Its password, checked above, is that of the operator.
                 Some(before) if before.is_default() && !before.has("on") => continue,
                 Some(before) if !before.has("on") => "is enabled",
-                Some(before) if account.exceeds(before) => "has further permissions",
+                Some(before) if account.exceeds(before) => "has additional permissions",
                 _ => continue,
             };
             all.push(format!("User {} {how} at {new}, unlike at {old}.", shown(&account.name)));
@@ -146,7 +148,7 @@ impl Access {
             let how = match self.from.namesake(account) {
                 None => "exists only",
                 Some(old) if !account.has_passwords_of(old) || !old.has_passwords_of(account) => {
-                    "has other passwords"
+                    "has different passwords"
                 }
                 Some(old) if old.exceeds(account) || (old.has("on") && !account.has("on")) => {
                     "has fewer permissions"
@@ -154,7 +156,7 @@ impl Access {
                 Some(_) => return None,
             };
             let (name, new) = (shown(&account.name), self.to.client.address());
-            Some(format!("User {name} {how} at {new}, and stays as it is there."))
+            Some(format!("User {name} {how} at {new}, and is left unchanged there."))
         });
         each.collect()
     }

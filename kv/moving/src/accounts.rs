@@ -55,7 +55,7 @@ pub fn dry_run(client: &mut Client, rules: &[Vec<u8>]) -> anyhow::Result<()> {
     match talk::receive(client, 1)?.remove(0) {
         Reply::Error(error) if error.contains(&format!("modifier '{LAST}'")) => Ok(()),
         Reply::Error(error) => Err(talk::refusal(client, &request, &error)),
-        _ => anyhow::bail!("{} does not check the rules of users", client.address()),
+        _ => anyhow::bail!("{} does not validate ACL rules", client.address()),
     }
 }
 
@@ -180,7 +180,10 @@ impl Account {
         }
         (!omitted.is_empty()).then(|| {
             let (name, omitted) = (shown(&self.name), omitted.join(" "));
-            format!("User {name} loses rules for commands that the destination lacks: {omitted}.")
+            format!(
+                "User {name} loses rules for commands that the destination does not support: \
+                 {omitted}."
+            )
         })
     }
 

@@ -233,7 +233,7 @@ impl<'a> Pair<'a> {
                     check.take(&self.rules, own).unwrap_or_else(Step::Differs)
                 }
                 Some((.., error)) if CHANGED.iter().any(|start| error.starts_with(start)) => {
-                    Step::Differs("it changed while it was read".to_owned())
+                    Step::Differs("it changed while it was being read".to_owned())
                 }
                 // The reply may have been too large.
                 Some((.., error)) if error.starts_with("ERR") && check.shorten() => Step::Next,

@@ -13,20 +13,19 @@ const OF_VERSIONS: [(&str, (u32, u32), &str); 4] = [
     (
         "Redis",
         (8, 2),
-        "A trim by MINID ~ with DELREF or ACKED may not reach any replica, so that raft switch \
-         finds a difference. Trim without ~.",
+        "Trimming by MINID ~ with DELREF or ACKED may not be replicated, in which case raft switch \
+         reports a difference. Trim without ~.",
     ),
     (
         "Redis",
         (8, 2),
         "Below level 13, clients cannot use XNACK, INCREX and the stream option CLAIM after the \
-         switch. Below level 12, nor can they use XDELEX, XACKDEL, KEEPREF, DELREF and \
-         ACKED.",
+         switch. Below level 12, they also cannot use XDELEX, XACKDEL, KEEPREF, DELREF and ACKED.",
     ),
     (
         "Redis",
         (8, 6),
-        "XADD with IDMP or IDMPAUTO, XCFGSET and XIDMPRECORD stop raft follow, unless it has \
+        "XADD with IDMP or IDMPAUTO, XCFGSET and XIDMPRECORD stop raft follow, unless it runs with \
          --drop producers. The cluster does not deduplicate entries.",
     ),
     (
@@ -41,12 +40,12 @@ const OF_VERSIONS: [(&str, (u32, u32), &str); 4] = [
 const OF_COMMANDS: [(&[&str], &str); 3] = [
     (
         &["sort", "georadius", "georadiusbymember", "geosearchstore"],
-        "What SORT and the GEO searches store may differ here, with ALPHA, ANY or STOREDIST. \
-         raft switch reports such keys, and --except skips them.",
+        "The results stored by SORT and GEO searches may differ here when they use ALPHA, ANY or \
+         STOREDIST. raft switch reports such keys, and --except skips them.",
     ),
     (
         &["georadius", "georadiusbymember", "geosearchstore"],
-        "A GEO search that stores its result breaks the link if it has a hexadecimal number.",
+        "A GEO search that stores its result breaks the link if it contains a hexadecimal number.",
     ),
     (
         &[

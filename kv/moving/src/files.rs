@@ -164,17 +164,15 @@ pub fn other_kind(head: &[u8]) -> &'static str {
     match head {
         [] => "it is empty",
         _ if snapshot::begins(head) || commands::begins(head) => {
-            "it is a Redis file, which raft restore and raft import take"
+            "it is a Redis file, which raft restore and raft import accept"
         }
         _ if unpacking::format_of(head).is_some() => {
-            "it is compressed; unpack it into a pipe, and give - as the file"
+            "it is compressed; decompress it into a pipe, and pass - as the file name"
         }
-        [b'R', b'S', b'N', b'P', ..] => "it is a backup of this program, which raft restore takes",
-        [b'R', b'A', b'P', b'P', ..] => {
-            "it is a backup of an application, which Builder::restore takes"
-        }
+        [b'R', b'S', b'N', b'P', ..] => "it is a backup made by this program; use raft restore",
+        [b'R', b'A', b'P', b'P', ..] => "it is a backup of an application; use Builder::restore",
         _ if head.starts_with(b"PK\x03\x04") || head.get(257..262) == Some(b"ustar") => {
-            "it is an archive; unpack it, and name the file or the directory that it holds"
+            "it is an archive; extract it, and specify the file or directory that it contains"
         }
         _ => "its header is not recognized",
     }

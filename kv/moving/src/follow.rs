@@ -119,8 +119,8 @@ fn examine(server: &Server) -> Result<Info, Failure> {
     let size = server.setting(&mut client, "repl-backlog-size")?.and_then(|it| it.parse().ok());
     if let Some(size) = size.filter(|size| *size < SMALL_BACKLOG) {
         logging::say(&format!(
-            "warning: {server} keeps only {} of its stream, so a short interruption may cost a \
-             full copy; to keep more, send it: CONFIG SET repl-backlog-size 256mb",
+            "warning: {server} keeps only {} of replication backlog, so a short interruption may \
+             require a full resync; to keep more, send it: CONFIG SET repl-backlog-size 256mb",
             rounded_size(size)
         ));
     }
@@ -144,21 +144,21 @@ fn explain(error: anyhow::Error) -> anyhow::Result<()> {
         link::Error::Superseded(Status { phase: Phase::Fenced, .. }) => return Ok(()),
         link::Error::Superseded(Status { source, .. }) => {
             let text = format!(
-                "another raft follow or raft import has taken over, with the data of {}; one is \
-                 enough, and the newer one continues",
+                "another raft follow or raft import has taken over, with data from {}; only the \
+                 newer process continues",
                 plain(&source)
             );
             (exit::FAILED, text)
         }
         link::Error::Broken(reason) => (exit::DATA, admission::broken(&reason)),
         link::Error::Refused(text) if text.starts_with("OOM") => {
-            let advice = "make room, or raise maxmemory, and start raft follow again";
-            (exit::FAILED, format!("our cluster is full: {text}; {advice}"))
+            let advice = "free some memory or raise maxmemory, then restart raft follow";
+            (exit::FAILED, format!("the cluster is full: {text}; {advice}"))
         }
         link::Error::Refused(text) if text.contains(" in database ") => {
-            let advice = "to begin again with a full copy, run raft cli raft.link end discard, \
-                          and then raft follow --replace";
-            (exit::FAILED, format!("a command exceeds a limit of our cluster: {text}; {advice}"))
+            let advice = "to start over with a full copy, run raft cli raft.link end discard, and \
+                 then raft follow --replace";
+            (exit::FAILED, format!("a command exceeds a limit of the cluster: {text}; {advice}"))
         }
         other => bail!(Failure::from(other)),
     };
@@ -235,8 +235,9 @@ impl Follower<'_> {
         }
         match keys(self.request.at)? {
             ours if theirs < ours.div_ceil(2) => Err(self.request.server.failure(format!(
-                "has come back with {theirs} keys, and our cluster has {ours}. To keep ours and \
-                 open the cluster for writes: raft cli raft.link end. To take that copy: --replace"
+                "has come back with {theirs} keys, but the cluster has {ours}. To keep the \
+                 cluster's data and open it for writes, run: raft cli raft.link end. To load the \
+                 old server's data instead, use --replace"
             ))),
             _ => Ok(()),
         }

@@ -44,7 +44,7 @@ impl fmt::Display for Error {
                 phase: Phase::None | Phase::Ended | Phase::Fenced, ..
             }) => f.write_str("the cluster's link was ended"),
             Error::Superseded(Status { source, .. }) => {
-                write!(f, "another process has taken the cluster's link over, for {source}")
+                write!(f, "another process has taken over the cluster's link, for {source}")
             }
         }
     }
@@ -81,7 +81,7 @@ pub fn is_passing(reply: &Reply) -> bool {
 fn refusal(error: &str) -> Error {
     Error::Refused(match error.strip_prefix("ERR ") {
         Some(text) if text.starts_with("unknown command") => {
-            "the cluster has no RAFT.LINK: it needs this version on all nodes, and then \
+            "the cluster does not support RAFT.LINK: install this version on all nodes, then run \
              `raft upgrade`"
                 .to_owned()
         }
@@ -214,7 +214,7 @@ impl Link {
     /// Returns a feeder that goes on where the link stands, with connections of its own.
     pub fn feeder(&mut self, from: &Status) -> Result<Feeder, Error> {
         if from.is_partial && from.serial != 0 {
-            return Err(Error::Refused("a half-loaded copy must begin again".into()));
+            return Err(Error::Refused("a partially loaded copy must be restarted".into()));
         }
         // A user who may not ask gets the smallest size that is usual.
         let mut max_request = 1 << 20;

@@ -92,28 +92,28 @@ impl Plan<'_> {
         if info.number("raft_recovering") == Some(1) || info.number("raft_applied_index") == Some(0)
         {
             bail!(
-                "{} has not caught up with a leader; name another node with --at",
+                "{} has not caught up with a leader; specify another node with --at",
                 self.node.address()
             );
         }
         let Some(level) = info.number("raft_level") else {
-            bail!("{} is not a Raft node; --at names the cluster", self.node.address());
+            bail!("{} is not a Raft node; --at must specify the cluster", self.node.address());
         };
         if level < Level::TENTH.0 {
-            self.obstacles.push(format!("The cluster has level {level}; run raft upgrade."));
+            self.obstacles.push(format!("The cluster is at level {level}; run raft upgrade."));
             return Ok(());
         }
         self.level = Level(level);
         if self.level < Level::ELEVENTH {
             let text = "some writes of the source would break the link; run raft upgrade first";
-            self.warnings.push(format!("The cluster has level {level}, at which {text}."));
+            self.warnings.push(format!("The cluster is at level {level}, at which {text}."));
         }
         let (status, keys) =
             (Link::new(ours.cluster()?).status()?, survey::count_keys(&mut self.node)?);
         let FollowRequest { server, replace, .. } = self.request;
         match admission::admit(&status, keys > 0, server.address(), &self.info, replace) {
             Err(refusal) => self.obstacles.push(format!("At present {refusal}.")),
-            Ok(Start::Resume) => self.facts.push("The cluster follows it already.".into()),
+            Ok(Start::Resume) => self.facts.push("The cluster is already following it.".into()),
             Ok(Start::Begin { .. }) if keys > 0 => {
                 self.warnings.push(format!("--replace removes the cluster's {keys} keys."));
             }
@@ -128,7 +128,7 @@ impl Plan<'_> {
         let mut types = self.census(&databases)?;
         let is_redis = survey::version(&self.info).0 == "Redis";
         if types.contains_key("stream") && is_redis && survey::release(&self.info) >= (8, 6) {
-            self.doubt = Some("streams may remember producers");
+            self.doubt = Some("streams may contain IDMP producer IDs");
         }
         let known = TYPES.iter().filter_map(|name| Some((types.remove(*name)?.0, name)));
         let known = Vec::from_iter(known);
@@ -219,7 +219,7 @@ impl Plan<'_> {
             return Ok(());
         };
         let sizes = format!(
-            "The data take {} there, and the cluster's maxmemory is {}.",
+            "The data uses {} on the old server, and the cluster's maxmemory is {}.",
             rounded_size(data),
             rounded_size(limit)
         );
@@ -227,9 +227,9 @@ impl Plan<'_> {
         if data > limit {
             self.obstacles.push(format!("{sizes} {advice}"));
         } else if data > limit / 2 {
-            self.warnings.push(format!("{sizes} They may take more here. {advice}"));
+            self.warnings.push(format!("{sizes} It may need more memory in the cluster. {advice}"));
         } else {
-            self.facts.push(format!("{sizes} They fit."));
+            self.facts.push(format!("{sizes} It fits."));
         }
         Ok(())
     }
@@ -254,12 +254,14 @@ impl Plan<'_> {
         }));
         if lacking.is_empty() {
             self.facts.push(
-                "The cluster has all commands that the old server was sent since its start.".into(),
+                "The cluster supports all commands that the old server has received since it \
+                 started."
+                    .into(),
             );
         } else {
             self.warnings.push(format!(
-                "The old server was sent commands that the cluster lacks: {}. Clients cannot use \
-                 them here, and one that writes may break the link.",
+                "The old server has received commands that the cluster does not support: {}. \
+                 Clients cannot use them here, and one that writes may break the link.",
                 lacking.join(", ")
             ));
         }
@@ -271,7 +273,8 @@ impl Plan<'_> {
         let renamed = match renamed::list(&mut self.old) {
             Ok(renamed) => renamed,
             Err(error) => {
-                let text = "A write command that has another name there would break the link";
+                let text =
+                    "A write command that has another name on the old server would break the link";
                 return self.warnings.push(format!("{text}. That was not checked, since {error}."));
             }
         };
@@ -311,7 +314,7 @@ impl Plan<'_> {
         if let Some(size @ ..SMALL_BACKLOG) = self.info.number("repl_backlog_size") {
             self.warnings.push(format!(
                 "Its repl-backlog-size is {}. If more is written while raft follow is \
-                 disconnected, the full copy begins again. Send it CONFIG SET repl-backlog-size \
+                 disconnected, a new full copy is needed. Send it CONFIG SET repl-backlog-size \
                  256mb.",
                 rounded_size(size)
             ));

@@ -87,7 +87,9 @@ impl Options {
             return Err(wrong("expected one server"));
         };
         if database.is_some_and(|number| number != 0) {
-            return Err(wrong("all databases move together; leave out the number at its end"));
+            return Err(wrong(
+                "all databases are migrated together; remove the database number from the URL",
+            ));
         }
         if !needs_tls && (self.old_ca.is_some() || self.old_cert.is_some()) {
             return Err(wrong("with --old-ca or --old-cert, expected rediss://"));
@@ -102,7 +104,7 @@ impl Options {
     fn tls(&self) -> Result<Foreign, String> {
         let of_system = || SYSTEM_CA_FILES.iter().map(Path::new).find(|path| path.exists());
         let authority = self.old_ca.as_deref().or_else(of_system);
-        let authority = authority.ok_or("this system has no trusted CAs; give --old-ca")?;
+        let authority = authority.ok_or("this system has no trusted CAs; use --old-ca")?;
         let own = self.old_cert.as_deref();
         Foreign::new(authority, own.map(|own| (own, self.old_key.as_deref().unwrap_or(own))))
     }
@@ -161,7 +163,7 @@ impl Server {
             Reply::Error(error) if error.contains("without any password configured") => {}
             // Such an error repeats the arguments.
             Reply::Error(error) if error.starts_with("ERR unknown command") => {
-                return Err(self.failure("does not know AUTH or PING"));
+                return Err(self.failure("does not support AUTH or PING"));
             }
             Reply::Error(error) => return Err(self.refusal("the login", &error)),
             _ => {}
@@ -198,14 +200,14 @@ impl Server {
         let info = self.info(client, "server")?;
         if info.text("raft_version").is_some() {
             return Err(self.failure(
-                "is a Raft node, not a Redis. Our cluster is named by --at; to copy one cluster \
-                 into another, use raft backup and raft restore",
+                "is a Raft node, not a Redis server. Specify the destination cluster with --at; to \
+                 copy one cluster into another, use raft backup and raft restore",
             ));
         }
         match info.text("redis_mode").or(info.text("server_mode")) {
             Some("cluster") => Err(self.failure(
-                "is part of a Redis Cluster, and has only some of the keys. Gather them in one \
-                 Redis first, or let each master MIGRATE its keys to our cluster",
+                "is part of a Redis Cluster, and has only some of the keys. Merge them into one \
+                 Redis server first, or have each master MIGRATE its keys to this cluster",
             )),
             Some("sentinel") => {
                 let info = self.info(client, "sentinel")?;
@@ -263,8 +265,8 @@ impl Server {
         let lost = self.lost(error);
         let advice = match self.tls {
             _ if lost.code() != exit::UNAVAILABLE => return lost,
-            Some(_) => "if that port has no TLS, use redis://",
-            None => "if that port has TLS, use rediss://",
+            Some(_) => "if that port does not use TLS, use redis://",
+            None => "if that port uses TLS, use rediss://",
         };
         Failure::new(lost.code(), format!("{lost}; {advice}"))
     }

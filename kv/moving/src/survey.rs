@@ -129,7 +129,9 @@ pub fn further_databases(old: &mut Client) -> anyhow::Result<Option<String>> {
         Vec::from_iter(further.map(|(number, keys)| format!("{keys} in database {number}")));
     Ok((!further.is_empty()).then(|| {
         let (last, further) = (DATABASES - 1, further.join(", "));
-        format!("The cluster has no databases above {last}, so these keys stay behind: {further}.")
+        format!(
+            "The cluster has no databases above {last}, so these keys are not migrated: {further}."
+        )
     }))
 }
 
@@ -139,8 +141,8 @@ pub fn sentinels(server: &Server, old: &mut Client) -> anyhow::Result<Option<Str
     let count = items(&reply).get(1).and_then(number).filter(|count| *count > 0);
     Ok(count.map(|count| {
         format!(
-            "Sentinels watch {server}: {count}. Stop them before the switch, or they may choose a \
-             master that is not fenced."
+            "Sentinels monitor {server}: {count}. Stop them before the switch, or they may choose \
+             a master that is not fenced."
         )
     }))
 }
@@ -157,12 +159,12 @@ pub fn why_no_fence(server: &Server, old: &mut Client) -> anyhow::Result<Option<
     let why = if !may_set || server.setting(old, FENCE.0)?.is_none() {
         "forbids CONFIG"
     } else if release < (7, 0) && ["cmdstat_eval", "cmdstat_evalsha"].into_iter().any(has_run) {
-        "runs scripts, which before Redis 7 write through the fence"
+        "runs scripts, whose writes bypass the fence before Redis 7"
     } else {
         return Ok(None);
     };
     Ok(Some(format!(
         "{server} {why}, so the switch cannot fence it. With raft switch --fence-by-hand you stop \
-         its writers yourself, when you are asked to"
+         its writers yourself when prompted"
     )))
 }

@@ -114,7 +114,7 @@ fn refuse_differences(all: Vec<Difference>) -> anyhow::Result<()> {
         count => format!("at least {count} differences"),
     };
     all.iter().take(NAMED).for_each(|difference| say(&format!("  {difference}")));
-    bail!("the comparison has found {count}; --except leaves keys out that may differ")
+    bail!("the comparison has found {count}; use --except to skip keys that are allowed to differ")
 }
 
 impl Options {
@@ -144,7 +144,7 @@ pub fn switch(server: &Server, at: Option<&str>, options: &Options) -> anyhow::R
     if options.users && !options.back && inward::is_done(server, &ours)? {
         let accounts = users::choose(&mut access, options, &user)?;
         if !accounts.is_empty() {
-            user.confirm("The cluster has switched already. Carry the missing users over?")?;
+            user.confirm("The cluster has already switched. Migrate the missing users?")?;
             return users::create(&accounts, || ours.connect());
         }
     }
@@ -186,7 +186,7 @@ fn compare(server: &Server, ours: &Ours, options: &Options, user: &User) -> anyh
     tell_unfinished(&tally);
     let busy = match tally.busy {
         0 => String::new(),
-        busy => format!("; {busy} changed while they were last read"),
+        busy => format!("; {busy} changed while they were being read"),
     };
     Ok(print::line(format!("No difference in {} keys{busy}.", tally.keys))?)
 }
@@ -212,9 +212,9 @@ fn guide(
         }
         Err(NotOpened::Perhaps(error, advice)) => {
             say(&advice);
-            return Err(
-                error.context("it is unknown whether the switch is done, so the fence stays")
-            );
+            return Err(error.context(
+                "it is unknown whether the switch completed, so the fence stays in place",
+            ));
         }
     };
     let took = start.elapsed();
@@ -263,15 +263,15 @@ fn behind_fence(
     let tally = worker.report(user, Some(start + options.pause / 10 * 9 + watch))?;
     tally.ok_or_else(|| {
         let pause = seconds(options.pause);
-        anyhow!("the last writes had not arrived and been compared within the --pause of {pause}")
+        anyhow!("the last writes were not replicated and compared within the --pause of {pause}")
     })
 }
 
 fn tell_unfinished(Tally { unfinished, .. }: &Tally) {
     if !unfinished.is_empty() {
         say(&format!(
-            "Large keys that kept changing: {}. Their type, expiry time and length are equal, \
-             and so is as much of their content as there was time for:",
+            "Large keys that kept changing: {}. Their type, expiry time and length are equal, as \
+             is the part of their content that could be compared in time:",
             unfinished.len()
         ));
         unfinished.iter().take(NAMED).for_each(|key| say(&format!("  {}", named(key))));

@@ -52,7 +52,7 @@ pub async fn serve<B: Backend>(
             Ok(stream) => welcome(stream, &server, &backend),
             Err(error) => {
                 if !has_logged_error {
-                    log::warn!("cannot accept clients, trying again: {error}");
+                    log::warn!("cannot accept clients, retrying: {error}");
                 }
                 tokio::time::sleep(ACCEPT_PAUSE).await;
                 has_logged_error = true;

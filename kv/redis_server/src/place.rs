@@ -45,7 +45,8 @@ impl RedisServer {
             }
             held -= bytes;
             log::warn!(
-                "disconnected {}, which held {bytes} bytes: the clients' buffers are full",
+                "disconnected {}, which was using {bytes} bytes: the memory limit for client \
+                 buffers was reached",
                 largest.address
             );
             self.disconnect(largest.id);

@@ -460,7 +460,8 @@ impl RedisServer {
             if self.warned.get().is_none_or(|last| now >= last + WARNING_PAUSE) {
                 self.warned.set(Some(now));
                 log::warn!(
-                    "refused a client at {from}: {error}; for a minute, more are only counted"
+                    "refused a client at {from}: {error}; further refusals are counted but not \
+                     logged for one minute"
                 );
             }
         }

@@ -293,7 +293,8 @@ impl<A: Application> Builder<A> {
             return Err(Error::new("Application::VERSION: expected at least 1"));
         }
         if self.source.is_some() && self.sources.first_members.is_some() {
-            let text = "Builder::migrate_from: a restored or recovered cluster is a new one";
+            let text = "Builder::migrate_from: cannot be combined with a restore or recovery, \
+                 which creates a new cluster";
             return Err(Error::new(text));
         }
         let longest = Duration::from_micros(LONGEST_LEASE);

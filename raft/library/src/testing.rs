@@ -134,7 +134,10 @@ async fn until_trusted(nodes: &[Node]) -> io::Result<()> {
                 node.ended().await.map_err(io::Error::other)?;
             }
             if Instant::now() > end {
-                return Err(io::Error::new(io::ErrorKind::TimedOut, "the nodes do not meet"));
+                return Err(io::Error::new(
+                    io::ErrorKind::TimedOut,
+                    "timed out waiting for the nodes to connect to each other",
+                ));
             }
             // The caller's executor need not have a timer.
             run_blocking(|| thread::sleep(POLL_INTERVAL)).await?;

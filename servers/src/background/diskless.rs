@@ -96,7 +96,7 @@ pub fn start(
         drop(begun.send(HeldSnapshot::diskless(snapshot, sender)));
         serve(served, &requests, &lease)
     };
-    let report = |why: String| warn!("gave up a backup from memory: {why}");
+    let report = |why: String| warn!("aborted a diskless backup: {why}");
     let run = move || {
         catch(work)
             .map_err(|panic| WalError::from(panic).to_string())

@@ -35,8 +35,8 @@ impl Throttle {
             self.has_backpressure = self.ceiling.get_or_insert_with(Ceiling::now).is_reached();
             if self.has_backpressure {
                 info!(
-                    "memory is low: writes are throttled until a snapshot or a check of the data \
-                     ends"
+                    "memory is low: writes are throttled until a snapshot or a consistency check \
+                     finishes"
                 );
             }
         }

@@ -353,7 +353,7 @@ where
             wake();
         });
         if let Err(error) = begun {
-            warn!("cannot check this node's data until it starts again: {error}");
+            warn!("cannot run consistency checks on this node's data until it restarts: {error}");
         }
     }
 
@@ -364,7 +364,7 @@ where
         let position = held.snapshot.position;
         self.snapshot_files.hold(position, held.holder());
         let read = self.snapshot_files.read(position, offset, length).unwrap_or_else(|error| {
-            warn!("a client cannot get a snapshot: {error}");
+            warn!("cannot provide a snapshot to a client: {error}");
             None
         });
         let _ = bytes.send(read); // the receiver may be gone
@@ -490,7 +490,7 @@ pub fn restored<M: StateMachine, D: Disk>(
         }
         Err(OpenError::Io(error)) if !error.is_unreadable() => Err(error),
         Err(error) => {
-            warn!("cannot restore a snapshot that was received: {}", error.of_received());
+            warn!("cannot restore a received snapshot: {}", error.of_received());
             Ok(None)
         }
     }

@@ -301,10 +301,10 @@ impl Snapshots {
         let mut older = Vec::new();
         for (position, damage) in damaged {
             if position.index < newest.index {
-                warn!("{damage}; it is removed, as there is a newer snapshot");
+                warn!("{damage}; removing it, because a newer snapshot exists");
                 older.push(snapshot::name(position));
             } else if position == newest && self.file != File::Damaged {
-                warn!("{damage}; a snapshot from memory replaces it");
+                warn!("{damage}; replacing it with a new snapshot of the in-memory state");
                 self.file = File::Damaged;
             }
         }

@@ -65,7 +65,7 @@ pub fn flaws(
     if are_heartbeats_too_rare(heartbeat, election) {
         let text = format!(
             "{heartbeat:?} is more than half of the election timeout of {election:?}, so healthy \
-             leaders get replaced"
+             leaders would be replaced"
         );
         flaws.push(Flaw { setting: "heartbeat", text, is_fatal: false });
     }
@@ -79,7 +79,7 @@ fn of_members(addresses: &[String]) -> Vec<Flaw> {
         } else if addresses[..place].contains(address) {
             ("is listed twice, but is only one node", false)
         } else if address.ends_with(":0") && addresses.len() > 1 {
-            ("has port 0, at which the others cannot reach it", true)
+            ("has port 0, which the other nodes cannot connect to", true)
         } else {
             return None;
         };

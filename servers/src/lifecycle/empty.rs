@@ -192,7 +192,8 @@ fn join(context: &Context, round: &Round, leader: &Report, node: NodeId) -> Verd
     let mut members = members::names(round, leader);
     members.insert(node, settings.name.clone());
     let identity = Identity { cluster: leader.cluster, node, members, joined: true };
-    let text = format!("this node is new, and asks to join cluster {:016x}", leader.cluster.0);
+    let text =
+        format!("this node is new, and is requesting to join cluster {:016x}", leader.cluster.0);
     let creation = Creation { identity, level: leader.level, replaces: None };
     Verdict::Create(creation, Action::Log(Info, text))
 }
@@ -241,7 +242,7 @@ fn replace(context: &mut Context, round: &Round, leader: &Report, node: NodeId) 
         clock => clock.max(newest),
     };
     let text = format!(
-        "{} was empty: the cluster readmits this node. It votes once it has caught up",
+        "{} was empty: the cluster is readmitting this node. It will vote once it has caught up",
         context.settings.directory
     );
     let creation = Creation { identity, level: leader.level, replaces: Some(above) };

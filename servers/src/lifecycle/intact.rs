@@ -78,8 +78,8 @@ impl Intact {
         let is_rolled_back = round.has_counted_after(identity.node, incarnation);
         if is_rolled_back {
             let text = format!(
-                "{} is older than what this node had when it last ran: it does not vote until it \
-                 has caught up with a leader",
+                "{} is older than this node's state when it last ran: the node will not vote until \
+                 it has caught up with a leader",
                 context.settings.directory
             );
             context.actions.push(Action::Log(Warn, text));

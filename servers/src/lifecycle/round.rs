@@ -200,7 +200,7 @@ impl Context {
             }
             HostAnswer::Busy => self.answered = self.now,
             HostAnswer::Denied(why) if !std::mem::replace(&mut self.has_logged_denial, true) => {
-                let text = format!("cannot ask another member about this node: {why}");
+                let text = format!("cannot ask another member about this node's membership: {why}");
                 self.actions.push(Action::Log(Warn, text));
             }
             _ => {}

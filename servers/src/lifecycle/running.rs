@@ -268,8 +268,9 @@ impl Running {
         let problem = (is_member && is_late && !absent.is_empty()).then(|| {
             let sites = &context.settings.marks.sites;
             let advice = match absent.iter().all(|name| sites.iter().any(|it| it.contains(*name))) {
-                true => "Once the forced takeover is done, start them, and run `raft takeover --rejoin`",
-                false => "Their logs say why they have not joined",
+                true => "Once the forced takeover is complete, start them, and run `raft takeover \
+                     --rejoin`",
+                false => "Check their logs to see why they have not joined",
             };
             let text = format!(
                 "cluster.members lists hosts that are not members, and so hold no copy of the data: \
@@ -298,8 +299,9 @@ impl Running {
         let names = BTreeSet::from_iter(own.members.iter().filter(is_omitted).map(|it| &*it.name));
         (!names.is_empty() && context.now >= self.started? + REMOVAL_GRACE).then(|| {
             let text = format!(
-                "cluster.members omits members of the cluster: {}. Editing the list removes no \
-                 member: use `raft member remove`, or correct the list and restart this node",
+                "cluster.members omits members of the cluster: {}. Editing the list does not \
+                 remove a member: use `raft member remove`, or correct the list and restart this \
+                 node",
                 Vec::from_iter(names).join(", ")
             );
             ("unlisted-member", text)
@@ -316,14 +318,15 @@ impl Running {
                  nodes of the wrong cluster, and empty their data directories",
                 cluster.0,
                 own.cluster.0,
-                if stops { ", so it serves no client" } else { "" }
+                if stops { ", so it is not serving clients" } else { "" }
             );
             other(stops, text)
         };
         let unknown = |why: &str| {
             let text = format!(
-                "listed host {name} may belong to another cluster, so this node serves no client \
-                 until that host answers: {why}. If you turn it off, restart this node"
+                "listed host {name} may belong to another cluster, so this node will not serve \
+                 clients until that host responds: {why}. If you shut that host down, restart this \
+                 node"
             );
             other(true, text)
         };
@@ -341,7 +344,7 @@ impl Running {
             {
                 let text = format!(
                     "forced takeover, step 3 of 3: node {name} has not joined the new cluster yet. \
-                     If no command runs, repeat `raft takeover --force`"
+                     If the command is no longer running, repeat `raft takeover --force`"
                 );
                 Some(Conflict { stops: false, kind: "takeover", text })
             }

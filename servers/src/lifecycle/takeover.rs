@@ -136,8 +136,8 @@ impl Context {
         }
         let is_late = self.now >= self.leaderless_since + self.patience();
         let marks = self.settings.marks.after_failed_join().filter(|_| is_late)?;
-        let text = "the cluster that this node was to join has no leader, so the node returns to \
-                    its earlier files";
+        let text = "the cluster that this node was to join has no leader, so the node is switching \
+             back to its earlier files";
         self.actions.push(Action::Log(Warn, text.to_owned()));
         self.mark(marks);
         self.adopt_succession();
@@ -243,9 +243,9 @@ impl Context {
                 let plan = marks.plan.as_ref().filter(|plan| plan.to == own.cluster);
                 let plan = plan.filter(|plan| own.last <= plan.first_index())?;
                 format!(
-                    "forced takeover, step 2 of 3: this node is in the new cluster, which serves \
-                     once most of {} have its data. If no command runs, repeat `raft takeover \
-                     --force`",
+                    "forced takeover, step 2 of 3: this node is in the new cluster, which becomes \
+                     available once a majority of {} have its data. If the command is no longer \
+                     running, repeat `raft takeover --force`",
                     Vec::from_iter(plan.names()).join(", ")
                 )
             }

@@ -25,12 +25,13 @@ impl Notices {
     ) -> Option<String> {
         match decision {
             Decision::SnapshotFailed(to) if self.given_up.insert(*to) => Some(format!(
-                "gives up sending a snapshot to {}, which accepts none of it: the log is no \
-                 longer retained for it, and the transfer will be retried",
+                "aborted sending a snapshot to {}, which is not accepting it: the log is no longer \
+                 retained for it, and the transfer will be retried",
                 name(*to)
             )),
             Decision::Unpinned(of) => Some(format!(
-                "stops retaining the log for {}: it is too far behind; it gets a newer snapshot",
+                "no longer retaining the log for {}: it is too far behind, and will be sent a \
+                 newer snapshot",
                 name(*of)
             )),
             Decision::Snapshotted(from, _) => {
@@ -81,25 +82,34 @@ impl Notices {
 /// Logs what happens to the members. `name` returns the name that people use for a node.
 pub fn tell(decision: &Decision, name: impl Fn(NodeId) -> String) {
     match decision {
-        Decision::HandsOver(to) => info!("transfers leadership to {}", name(*to)),
-        Decision::LeadsOn(to) => warn!("remains leader: {} did not take over in time", name(*to)),
+        Decision::HandsOver(to) => info!("transferring leadership to {}", name(*to)),
+        Decision::LeadsOn(to) => warn!(
+            "leadership transfer failed: {} did not take over in time, \
+             so this node remains the leader",
+            name(*to)
+        ),
         Decision::SlowDisk(true) => {
             warn!("this node's disk is much slower than the others': transferring leadership")
         }
-        Decision::SlowDisk(false) => info!("this node's disk keeps up again"),
+        Decision::SlowDisk(false) => info!("this node's disk is no longer slow"),
         Decision::Distrusts(who) => warn!(
             "{} may have lost entries that it had acknowledged: its directory was empty or is an \
              older copy. It does not count towards a majority until it has caught up",
             name(*who)
         ),
-        Decision::Trusts(who) => info!("{} has caught up, and counts again", name(*who)),
+        Decision::Trusts(who) => {
+            info!("{} has caught up, and counts towards a majority again", name(*who))
+        }
         Decision::Forgetful => warn!(
-            "this node's directory lacks entries that it had acknowledged: it does not vote \
-             until it has caught up"
+            "this node's directory lacks entries that it had acknowledged: it will not vote until \
+             it has caught up"
         ),
         Decision::Trusted => info!("this node has everything, and votes"),
         Decision::TakesChangeBack(_) => {
-            warn!("rolls back the membership change: most of the new voters do not answer");
+            warn!(
+                "rolling back the membership change: a majority of the new voters is not \
+                 responding"
+            );
         }
         _ => {}
     }

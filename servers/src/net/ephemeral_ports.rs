@@ -11,8 +11,9 @@ pub fn about(address: &str) -> String {
     port.and_then(range_with).map_or(String::new(), |range| {
         let (first, last) = range.into_inner();
         format!(
-            " (perhaps by an outgoing connection: the system takes ports from {first} to {last} for \
-             those; choose one outside, or reserve it with sysctl net.ipv4.ip_local_reserved_ports)"
+            " (possibly by an outgoing connection: the ephemeral port range is {first} to {last}; \
+             choose a port outside it, or reserve this one with sysctl \
+             net.ipv4.ip_local_reserved_ports)"
         )
     })
 }

@@ -93,7 +93,8 @@ impl Claimed {
             Ok(addresses) => bind(&addresses, prepare)?,
             Err(error) => {
                 warn!(
-                    "cannot look up {address} to listen there: {error}; retrying until it resolves"
+                    "cannot resolve the listen address {address}: {error}; retrying until it \
+                     resolves"
                 );
                 Vec::new()
             }
@@ -168,13 +169,13 @@ async fn open(
         let found = lookup.await.unwrap_or_else(|_| Err(names::silent()));
         match found.and_then(|addresses| adopt(bind(&addresses, prepare)?)) {
             Ok(sockets) => {
-                info!("listening at {address}, which now resolves");
+                info!("listening on {address}, which now resolves");
                 return sockets;
             }
             Err(error) => {
                 let error = error.to_string();
                 if error != last {
-                    warn!("cannot listen at {address} yet: {error}");
+                    warn!("cannot listen on {address} yet: {error}");
                 }
                 last = error;
             }

@@ -123,13 +123,15 @@ pub fn release(
 
 fn log_space(space: Space) {
     match space {
-        Space::Enough => info!("there is room for the log"),
+        Space::Enough => info!("there is enough disk space for the log again"),
         Space::Full => warn!(
-            "no space left on the disk for another segment of the log: writes are refused until there \
-             is, reads are served"
+            "no space left on the disk for another log segment: writes are refused until space is \
+             freed; reads are still served"
         ),
         Space::Exhausted => {
-            warn!("no space left on the disk except for a few votes: free some space");
+            warn!(
+                "no space left on the disk except for a small reserve for votes: free some space"
+            );
         }
     }
 }

@@ -122,8 +122,8 @@ impl KeepAlive {
                 } else if max_busy > Micros(0) && !std::mem::replace(&mut has_warned, true) {
                     let seconds = max_busy.0 as f64 / 1e6;
                     warn!(
-                        "busy with one request for over {seconds} s, or hanging: the others \
-                         continue without this node"
+                        "busy with one request for over {seconds} s, or hung: the other nodes will \
+                         continue without this one"
                     );
                 }
             }

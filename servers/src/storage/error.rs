@@ -218,11 +218,18 @@ impl fmt::Display for Damage {
 
 impl fmt::Display for Cut {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
-        write!(f, "cut {} at byte {}: {} bytes after it", self.file, self.offset, self.bytes)?;
+        write!(
+            f,
+            "truncated {} at byte {}: the {} bytes after it",
+            self.file, self.offset, self.bytes
+        )?;
         if !self.removed.is_empty() {
             write!(f, " and {}", self.removed.join(", "))?;
         }
-        write!(f, " lie beyond the last recorded sync, as after a crash during a write")
+        write!(
+            f,
+            " were beyond the last recorded sync, which is expected after a crash during a write"
+        )
     }
 }
 
@@ -254,38 +261,39 @@ impl fmt::Display for OpenError {
             ),
             OpenError::Damaged(damage) => write!(
                 f,
-                "{damage}. Nothing was changed. Examine it with `raft inspect`. If a majority \
-                 runs without this node, move its files away and start it: it resyncs from the \
+                "{damage}. Nothing was changed. Examine it with `raft inspect`. If a majority runs \
+                 without this node, move its files away and start it: it will resync from the \
                  others. Otherwise `raft recover` saves the entries before the damage"
             ),
             OpenError::Unsupported { file, version, known } if version < known => write!(
                 f,
-                "{file} has format version {version}, of an older version of this program; this \
-                 one reads {known}. Nothing was changed. Start the program that wrote it; to use \
-                 this version, create a new cluster and write the keys into it"
+                "{file} has format version {version}, written by an older version of this program; \
+                 this one reads {known}. Nothing was changed. Start the program that wrote it; to \
+                 use this version, create a new cluster and write the keys into it"
             ),
             OpenError::Unsupported { file, version, known } => write!(
                 f,
-                "{file} has format version {version}, of a newer version of this program; this one \
-                 reads {known}. Nothing was changed. Start the program that wrote it"
+                "{file} has format version {version}, written by a newer version of this program; \
+                 this one reads {known}. Nothing was changed. Start the program that wrote it"
             ),
             OpenError::Outdated { file, level } => write!(
                 f,
-                "{file} is of a log at level {level}; this program knows levels up to {}. Nothing was \
-                 changed. Start a newer version, as the other nodes of the cluster run",
+                "{file} belongs to a log at level {level}; this program supports levels up to {}. \
+                 Nothing was changed. Start the newer version that the other nodes of the cluster \
+                 run",
                 Level::NEWEST
             ),
             OpenError::Locked { folder: directory } => {
-                write!(f, "{directory} is in use by another process. Stop that one first")
+                write!(f, "{directory} is in use by another process. Stop that process first")
             }
             OpenError::CannotCreate { file, error } => {
                 let advice = match error.kind() {
                     io::ErrorKind::PermissionDenied => {
-                        "Give the directory to this user (chown -R), or choose one that this \
-                         user may write to"
+                        "Make this user the owner of the directory (chown -R), or choose one that \
+                         this user can write to"
                     }
                     io::ErrorKind::ReadOnlyFilesystem => {
-                        "Choose a directory that this user may write to"
+                        "Choose a directory that this user can write to"
                     }
                     _ if is_no_space(error) => "Free some space there, or choose another directory",
                     _ => "Choose another directory",

@@ -230,7 +230,7 @@ impl Retention {
                 Err(error) if is_transient(&error) => return None,
                 Err(error) => {
                     if is_retained {
-                        warn!("point-in-time recovery loses a retained file: {error}");
+                        warn!("a file retained for point-in-time recovery is lost: {error}");
                     }
                     let size = disk.size(name).unwrap_or(0);
                     Known { segment: None, base: None, size, since: now }

@@ -64,11 +64,12 @@ impl fmt::Display for LinkFailure {
                 write!(f, "another node answers at {address}: the one with the id {:016x}", node.0)
             }
             LinkFailure::AnotherService { address } => {
-                write!(f, "what answers at {address} is not a node with this transport")
+                write!(f, "the process that answers at {address} is not a node with this transport")
             }
             LinkFailure::Closed { address } => write!(
                 f,
-                "what listens at {address} closes the connection; is the node down behind a proxy, or has it another transport, secret or TLS?"
+                "the process listening at {address} closes the connection; is the node down behind \
+                 a proxy, or does it use a different transport, secret or TLS setting?"
             ),
             LinkFailure::Other { address, why } => write!(f, "{address} cannot be reached: {why}"),
         }

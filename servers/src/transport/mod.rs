@@ -212,24 +212,23 @@ impl fmt::Display for OpenError {
         match self {
             OpenError::Resolve { address, error } => write!(
                 f,
-                "cannot resolve the address {address:?} to listen for peers at: {error}; give \
-                 host:port"
+                "cannot resolve the peer listen address {address:?}: {error}; use host:port"
             ),
             OpenError::Listen { address, error } if error.kind() == io::ErrorKind::AddrInUse => {
                 write!(
                     f,
-                    "cannot listen for peers at {address}: the port is in use{}; \
-                     stop what listens there, or give another port",
+                    "cannot listen for peers on {address}: the port is in use{}; stop the process \
+                     that is using it, or choose another port",
                     ephemeral_ports::about(address)
                 )
             }
             OpenError::Listen { address, error } => write!(
                 f,
-                "cannot listen for peers at {address}: {error}; give an address of this machine"
+                "cannot listen for peers on {address}: {error}; use an address of this machine"
             ),
             OpenError::Peer { peer, address, error } => write!(
                 f,
-                "cannot use {address:?} as the address of peer {peer}: {error}; give host:port"
+                "cannot use {address:?} as the address of peer {peer}: {error}; use host:port"
             ),
             OpenError::NoAddress { member } => {
                 write!(f, "the configuration gives no peer address for member {member}; add it")

@@ -53,7 +53,7 @@ fn commands_that_cannot_be_applied_are_told_with_their_keys() {
     refused(filled(&aof("set k v; lpush k 1")), &["at byte 27", "LPUSH \"k\"", "WRONGTYPE"]);
     refused(filled(&aof("nosuch k")), &["NOSUCH \"k\""]);
     refused(requests(&aof("exec"), ""), &["without MULTI"]);
-    refused(requests(&aof("multi; incr a; multi; exec"), ""), &["within a transaction"]);
+    refused(requests(&aof("multi; incr a; multi; exec"), ""), &["nested MULTI"]);
     refused(requests(b"*2\r\n$3\r\ndel\r\n$1\r\nkey\r\n", "torn-end"), &["damaged"]);
 }
 
@@ -98,10 +98,10 @@ fn a_directory_is_read_by_its_manifest() {
 #[test]
 fn no_part_of_a_directory_passes_for_all() {
     for (lines, what) in [
-        (&[BASE, SECOND][..], "lacks \"a.3.incr.aof\""),
-        (&[SECOND, THIRD], "lacks \"a.2.base.rdb\""),
-        (&[BASE, "file a.1.incr.aof seq 1 type i\n", THIRD], "before line 3, an increment"),
-        (&[BASE, THIRD, SECOND], "line 3 has a second base, or is out of order"),
+        (&[BASE, SECOND][..], "does not list \"a.3.incr.aof\""),
+        (&[SECOND, THIRD], "does not list \"a.2.base.rdb\""),
+        (&[BASE, "file a.1.incr.aof seq 1 type i\n", THIRD], "is missing before line 3"),
+        (&[BASE, THIRD, SECOND], "line 3 lists a second base file, or is out of order"),
         (
             &[BASE, SECOND, THIRD, "file a.4.incr.aof seq 4 type i"],
             "\"a.4.incr.aof\", which is missing",
@@ -114,13 +114,13 @@ fn no_part_of_a_directory_passes_for_all() {
     let directory = listed(&[BASE, SECOND, THIRD].concat());
     let [base, second] = ["a.2.base.rdb", "a.2.incr.aof"].map(|name| directory.path().join(name));
     for part in [&base, &second] {
-        refused(requests_of(part, ""), &["only a part", "base"]);
+        refused(requests_of(part, ""), &["only one part", "base"]);
     }
     assert!(requests(&fs::read(base).unwrap(), "").unwrap().contains("later writes"));
     fs::write(second, &aof("incr b")[..9]).unwrap();
     refused(
         requests_of(directory.path(), "torn-end"),
-        &["a.2.incr.aof, at byte 0", "others follow"],
+        &["a.2.incr.aof, at byte 0", "not the last file"],
     );
 }
 

@@ -52,17 +52,17 @@ fn faults_are_told_with_their_keys() {
     let mut summed = rdb(&[A]);
     *summed.last_mut().unwrap() = 1;
     let rows: [(Vec<u8>, &[&str]); 11] = [
-        (summed, &["checksum is wrong"]),
+        (summed, &["checksum mismatch"]),
         (b"REDIS0016\xff".into(), &["version 16", "newer"]),
         (b"VALKEY081\xff".into(), &["version 81", "newer"]),
         (b"REDIS0080\xff".into(), &["version 80", "newer"]),
-        (b"VALKEY080\xf3".into(), &["slots were moved"]),
+        (b"VALKEY080\xf3".into(), &["slots were being migrated"]),
         (rdb(&[b"\x00\x02\x1b\n\x81\x7f\0\0\0\0\0\0\0"]), &["key \"\\x1b\\n\"", "a length in it"]),
         (rdb(&[b"\x04\x01h\x80\x7f\0\0\0\x01f\x01v"]), &["key \"h\"", "damaged"]),
         (rdb(&[b"\x10\x01h\x09\x09\0\0\0\x01\0\x85a\xff"]), &["key \"h\"", "packed elements"]),
         (rdb(&[b"\x02\x01s\x02\x01m\x01m"]), &["key \"s\"", "a member twice"]),
-        (rdb(&[b"\x63\x01k"]), &["key \"k\"", "no type 99"]),
-        ([rdb(&[A]), b"junk".into()].concat(), &["at byte 23", "no command begins"]),
+        (rdb(&[b"\x63\x01k"]), &["key \"k\"", "unknown type 99"]),
+        ([rdb(&[A]), b"junk".into()].concat(), &["at byte 23", "the start of a command"]),
     ];
     for (file, parts) in rows {
         refused(requests(&file, "modules arrays long-strings torn-end"), parts);

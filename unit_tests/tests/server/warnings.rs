@@ -171,7 +171,7 @@ fn slow_syncs_are_reported_only_if_they_last() {
     }
     assert_eq!(pass(1, Some(200)) + &pass(10, None), "");
     assert!(pass(2, Some(200)).contains("disk has been slow for 12 s: a sync takes 200 ms"));
-    assert!(pass(2, Some(2)).starts_with(". this node no longer measures slow syncs"));
+    assert!(pass(2, Some(2)).starts_with(". this node no longer measures slow disk syncs"));
 }
 
 #[test]
@@ -225,7 +225,7 @@ fn a_wrong_clock_is_told_on_every_node() {
             );
             assert_eq!(scene.kinds(), ["wrong-clock"]);
             scene.status.wrong_clocks.clear();
-            assert!(scene.tells(60).starts_with(&format!(". {whose} is right again")));
+            assert!(scene.tells(60).starts_with(&format!(". {whose} is correct again")));
         }
     }
 }
@@ -307,7 +307,7 @@ fn a_follower_that_takes_nothing_is_not_counted() {
     assert!(told.ends_with("the cluster survives 0 more failures"), "{told}");
     scene.peer(SECOND).matched = Some(LogIndex(71));
     let told = scene.tells(10);
-    assert!(told.starts_with(". node 2 keeps up again"), "{told}");
+    assert!(told.starts_with(". node 2 is keeping up again"), "{told}");
     assert_eq!(scene.status.survives, Some(1));
 }
 
@@ -325,7 +325,10 @@ fn a_follower_that_crawls_is_not_counted() {
     }
     assert_eq!(scene.status.survives, Some(0));
     let [line] = &told[..] else { panic!("{told:?}") };
-    assert!(line.contains("node 2 has been behind") && line.contains("lacks 50 entries"), "{line}");
+    assert!(
+        line.contains("node 2 has been behind") && line.contains("is missing 50 entries"),
+        "{line}"
+    );
 }
 
 #[test]
@@ -333,7 +336,7 @@ fn a_node_whose_entries_were_lost_names_the_network() {
     let mut scene = Scene::follower();
     scene.facts.yields = true;
     let told = scene.tells(10);
-    assert!(told.contains("left the leadership to others") && told.contains("MTU"), "{told}");
+    assert!(told.contains("been declining leadership") && told.contains("MTU"), "{told}");
 }
 
 #[test]
@@ -404,7 +407,11 @@ fn a_hanging_disk_of_its_own_is_told_by_whatever_node() {
         let told = scene.tells(60);
         assert!(told.starts_with("! this node's disk has not finished a write for 3 s"), "{told}");
         scene.facts.disk_round = None;
-        assert!(scene.tells(60).starts_with(". this node's disk writes again, after 60 s"));
+        assert!(
+            scene
+                .tells(60)
+                .starts_with(". this node's disk is completing writes again, after 60 s")
+        );
     }
 }
 
@@ -438,8 +445,8 @@ fn a_node_without_a_leader_names_the_open_membership_change() {
     scene.status.membership = scene.status.membership.towards([OWN, THIRD].into()).into();
     scene.silent_since.insert(THIRD, Time(0));
     let told = scene.tells(30);
-    let counts = "nodes heard: 2 of 3, needed: 2; a membership change is open, and of its new \
-                  voters: 1 of 2, needed: 2; node 3: silent";
+    let counts = "nodes heard: 2 of 3, needed: 2; a membership change is in progress, new voters \
+                  heard: 1 of 2, needed: 2; node 3: silent";
     assert!(told.ends_with(counts), "{told}");
 }
 

@@ -79,7 +79,8 @@ fn another_version_is_refused_and_said_to_be_older_or_newer() {
         let before = fixture.disk.contents();
         let mut fixture = fixture.fork();
         let error = fixture.open().expect_err("a version that is not ours").to_string();
-        let expected = format!("{name} has format version {version}, of {whose} of this program");
+        let expected =
+            format!("{name} has format version {version}, written by {whose} of this program");
         assert!(error.starts_with(&expected) && error.contains("reads 2"), "{error}");
         assert!(error.contains(advice), "{error}");
         assert_eq!(fixture.disk.contents(), before, "nothing was changed");

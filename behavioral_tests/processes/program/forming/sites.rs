@@ -77,7 +77,7 @@ impl Site {
 fn the_sites_trade_places_and_clients_stay_at_their_own() {
     let (site, _nodes, cluster) = Site::two();
     failed(&site.run(0, &["member", "promote", "c", "--yes"]), 1, "node c is a standby");
-    failed(&site.run(2, &["takeover", "--force", "--yes"]), 1, "still leads");
+    failed(&site.run(2, &["takeover", "--force", "--yes"]), 1, "is still the leader");
     assert!(site.ok(0, "takeover --plan").contains("after:  c, d, e vote; survives 1 failure"));
     for (voters, replicas) in [("c, d, e vote", 2), ("a, b vote", 1)] {
         assert!(site.ok(0, "takeover --yes").ends_with(&format!("{voters}\n")));
@@ -166,7 +166,7 @@ fn a_takeover_that_version_0_4_has_begun_is_cancelled_or_finished_from_each_step
             let _voters = [0, 1].map(|node| site.start_at_its_site(node));
             site.awaits(0, &["cli", "set", "later", "yes"], |_| true);
             (2..5).for_each(|node| site.await_own_status(node, "has stopped following"));
-            failed(&site.run(2, &["takeover", "--force", "--yes"]), 1, "still leads");
+            failed(&site.run(2, &["takeover", "--force", "--yes"]), 1, "is still the leader");
             site.ok(2, "takeover --cancel --yes");
             (2..5).for_each(|node| drop(site.awaits(node, &["cli", "get", "later"], |_| true)));
         }

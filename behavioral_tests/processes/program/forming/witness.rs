@@ -155,7 +155,7 @@ fn outlast_the_budget(witness: Variables, remedy: Remedy) {
     drop(b);
     site.awaits(0, &["status", "--at", &site.address(0)], |status| {
         site.set(0, "trickle", "x");
-        status.contains("at the present rate")
+        status.contains("at the current rate")
     });
     let warning = if witness == SMALL {
         let refusal = site.use_up_budget(0);

@@ -22,7 +22,7 @@ pub fn lock(directory: &Path) -> Result<Option<File>, Failure> {
         Ok((Err(TryLockError::WouldBlock), _)) => {
             let directory = directory.display();
             let text = format!(
-                "another raft init is running in {directory}, or a node has its data there"
+                "another raft init is running in {directory}, or a node is using that directory"
             );
             Err(Failure::new(exit::CANNOT_CREATE, text))
         }

@@ -40,7 +40,8 @@ fn implied_name(address: &Address) -> Result<String, String> {
         Address::DEFAULT_PORT => host,
         port => format!("{host}-{port}"),
     };
-    values::name(&Value::Given(name)).map_err(|_| format!("NAME= before it, of {}", values::NAME))
+    values::name(&Value::Given(name))
+        .map_err(|_| format!("a NAME= prefix, where NAME is {}", values::NAME))
 }
 
 fn short(host: &str) -> String {

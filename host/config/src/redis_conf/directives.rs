@@ -22,13 +22,13 @@ pub(super) enum Meaning {
 pub(super) const ADD_UP: [&str; 5] =
     ["include", "sentinel", "loadmodule", "rename-command", "user"];
 
-const OF_NODE: &str = "at each node, after each start";
+const OF_NODE: &str = "on each node, after every restart";
 
 /// Names, of which one that ends in `*` stands for all that begin so. The first row that fits counts.
 #[rustfmt::skip]
 pub(super) const ROWS: &[(&str, Meaning)] = &[
     ("port", Needless("the port is part of cluster.members")),
-    ("bind", Differs(None, "a node listens at all addresses, since the other members call its client port; clients on other hosts need a password, or client.protected = false")),
+    ("bind", Differs(None, "a node listens on all interfaces, because the other members connect to its client port; clients on other hosts need a password, or client.protected = false")),
     ("tls-port", Keys(&[("tls.clients", tls_mode), ("tls.client_certificates", asks_certificates)])),
     ("tls-auth-clients", Keys(&[("tls.client_certificates", asks_certificates)])),
     ("tls-cert-file", Keys(&[("tls.certificate", with_tls)])),
@@ -48,33 +48,33 @@ pub(super) const ROWS: &[(&str, Meaning)] = &[
     ("slowlog-log-slower-than", Command(Some("10000"), OF_NODE)),
     ("slowlog-max-len", Command(Some("128"), OF_NODE)),
     ("latency-monitor-threshold", Command(Some("0"), OF_NODE)),
-    ("dir", Differs(None, "each node has a new directory of its own, node.data")),
-    ("databases", Differs(Some("16"), "there are always 16")),
+    ("dir", Differs(None, "each node needs its own new data directory, set by node.data")),
+    ("databases", Differs(Some("16"), "there are always 16 databases")),
     ("user aclfile", Differs(None, "users are kept in the cluster's log; ACL SETUSER takes the same rules")),
-    ("acl-pubsub-default", Differs(Some("resetchannels"), "a new user has no channels, unless its rules give it some")),
-    ("rename-command", Differs(None, "commands keep their names; take one from a user with ACL SETUSER NAME -COMMAND")),
-    ("loadmodule", Differs(None, "there are no modules")),
+    ("acl-pubsub-default", Differs(Some("resetchannels"), "a new user has no channel permissions unless its rules grant them")),
+    ("rename-command", Differs(None, "commands cannot be renamed; deny one to a user with ACL SETUSER NAME -COMMAND")),
+    ("loadmodule", Differs(None, "modules are not supported")),
     ("unixsocket*", Differs(None, "clients connect over TCP")),
-    ("include", Differs(None, "no such file is there, and patterns are not followed: check what it names by itself")),
-    ("lua-time-limit busy-reply-threshold", Differs(None, "a script is limited by its work, and has no effect if it exceeds that")),
+    ("include", Differs(None, "the file was not found, and wildcards are not expanded: check the included files separately")),
+    ("lua-time-limit busy-reply-threshold", Differs(None, "scripts are limited by the work they do, not by time; a script that exceeds the limit has no effect")),
     ("tcp-keepalive", Differs(Some("300"), "it is always 300 seconds")),
     ("stream-node-max-entries", Differs(Some("100"), "it is always 100")),
     ("stream-node-max-bytes", Differs(Some("4096"), "it is always 4096")),
     ("tls-key-file-pass", Differs(None, "the key must not be encrypted")),
     ("tls-ca-cert-dir", Differs(None, "put the CA certificates into one file, tls.authority")),
-    ("tls-auth-clients-user", Differs(Some("off"), "a certificate does not log a user in")),
-    ("tls-*", Needless("TLS 1.2 and 1.3 are spoken with fixed ciphers")),
-    ("daemonize pidfile supervised logfile syslog-*", Needless("a node stays in the foreground, and logs to stderr")),
+    ("tls-auth-clients-user", Differs(Some("off"), "a client certificate does not authenticate a user")),
+    ("tls-*", Needless("TLS 1.2 and 1.3 are supported, with a fixed set of ciphers")),
+    ("daemonize pidfile supervised logfile syslog-*", Needless("a node runs in the foreground and logs to stderr")),
     ("save append* aof-* auto-aof-* no-appendfsync-on-rewrite rdb* dbfilename stop-writes-on-bgsave-error",
         Needless("every write is on the disks of a majority before it is acknowledged")),
     ("repl* slave* master* primary* min-replicas-* min-slaves-* cluster-* dual-channel-*",
-        Needless("the nodes replicate and fail over by themselves")),
+        Needless("replication and failover are automatic")),
     ("client-output-buffer-limit client-query-buffer-limit maxmemory-clients tracking-table-max-keys acllog-max-len",
-        Needless("buffers and tables have limits of their own")),
+        Needless("buffers and tables have their own limits")),
     ("hash-max-* list-* set-max-* zset-max-* hll-* lazyfree-* active* hz dynamic-hz io-threads* jemalloc-* lfu-* \
       maxmemory-samples maxmemory-eviction-tenacity tcp-backlog disable-thp oom-score-* always-show-logo \
       set-proc-title proc-title-template locale-collate crash-* enable-* latency-tracking* sanitize-dump-payload",
-        Needless("tuning of Redis's process")),
+        Needless("tuning that is specific to Redis")),
 ];
 
 pub(super) fn find(rows: &'static [(&str, Meaning)], name: &str) -> Option<&'static Meaning> {
@@ -149,7 +149,7 @@ fn with_tls(word: &str, all: &Directives) -> Option<String> {
 /// Returns what else a node needs for the TLS of this server.
 pub(super) fn tls_advice(all: &Directives) -> Vec<String> {
     let advice = [
-        (true, "each node's certificate must name its host, as cluster.members has it"),
+        (true, "each node's certificate must name its host, as written in cluster.members"),
         (
             all.value("tls-ca-cert-file").is_none(),
             "also set tls.authority, to the certificate of the CA",

@@ -13,13 +13,13 @@ pub const ROWS: &[(&str, Meaning)] = &[
     ("monitor", Keys(&[("client.sentinel_name", same), ("client.sentinel", address)])),
     ("port tls-port", Keys(&[("client.sentinel", address)])),
     ("auth-pass", Keys(&[("client.password", |word, all| all.value("auth-user").is_none_or(|user| user == "default").then(|| word.into()))])),
-    ("auth-user", Differs(Some("default"), "nodes need no user to reach each other; create those of your applications with ACL SETUSER")),
-    ("bind", Differs(None, "the Sentinel port is open at all addresses, unless client.sentinel names one")),
-    (DIRECTIVE, Differs(None, "a cluster stands for one master; each further master needs a cluster of its own")),
-    ("down-after-milliseconds", Differs(None, "raft.election decides when a leader is replaced; keep its default, since a failover loses nothing")),
+    ("auth-user", Differs(Some("default"), "nodes do not need a user to connect to each other; create your applications' users with ACL SETUSER")),
+    ("bind", Differs(None, "the Sentinel port listens on all interfaces, unless client.sentinel specifies an address")),
+    (DIRECTIVE, Differs(None, "a cluster replaces one master; each additional master needs its own cluster")),
+    ("down-after-milliseconds", Differs(None, "raft.election decides when a leader is replaced; keep its default, since a failover loses no data")),
     ("requirepass user aclfile", Differs(None, "the Sentinel port needs no password, except for SENTINEL FAILOVER")),
     ("notification-script client-reconfig-script", Differs(None, "no scripts are run; subscribe to +switch-master")),
-    ("include", Differs(None, "no such file is there")),
+    ("include", Differs(None, "the file was not found")),
     ("*", Needless("every node answers as a Sentinel; check the master's redis.conf for its settings")),
 ];
 

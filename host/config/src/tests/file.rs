@@ -338,7 +338,7 @@ fn what_must_be_given_is_missed() {
         (
             "data = \"n1\"\n",
             "conf/n1.toml: node.data is missing; it is the data directory; a relative path \
-             starts at this file's directory",
+             is resolved against this file's directory",
         ),
         (
             "id = \"00000000000000c1\"\n",

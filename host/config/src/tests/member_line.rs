@@ -47,7 +47,7 @@ fn a_mistake_names_its_cause() {
         ("", "a.example", "f: cluster.secret is missing"),
         (SECRET, "a.east.example,a.west.example", "two members are called \"a\""),
         (SECRET, "a.example:60000", "'a.example:60000': expected a port up to 55535"),
-        (SECRET, "a.example,[::1]", "expected NAME= before it"),
+        (SECRET, "a.example,[::1]", "expected a NAME= prefix"),
         (SECRET, "a=0.0.0.0", "expected an address that other hosts can reach"),
         (SECRET, "redis://a.example", "without \"redis://\""),
         (SECRET, "b.example", "expected the name of a member: b"),

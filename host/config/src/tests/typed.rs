@@ -86,7 +86,7 @@ fn mistakes_name_their_cause_and_no_password() {
         ("RAFT_HTTP_LISTEN=::1:9001", "in brackets"),
         ("RAFT_CLIENT_PASSWORD: hush==", "expected NAME=VALUE"),
         ("client.password = 'hush'", "expected NAME=VALUE"),
-        ("RAFT_MEMORY=4Gi RAFT_CLIENT_PASSWORD=hush", "one variable in each line"),
+        ("RAFT_MEMORY=4Gi RAFT_CLIENT_PASSWORD=hush", "one variable per line"),
         ("RAFT_CLUSTER_SECRET=$(openssl rand -hex 32)", "not expanded"),
         ("export RAFT_CLIENT_PASSWORD=a$hush", "not expanded"),
         ("RAFT_CLIENT_SENTINEL=none", "expected HOST:PORT"),

@@ -98,8 +98,8 @@ fn addresses_that_nobody_could_use_are_refused_with_their_cause() {
         ("n1=node1:7001", "'='"),
         ("node1:7001/", "a port"),
         ("node 1:7001", "' '"),
-        ("10.0.0.256:7001", "four numbers up to 255"),
-        ("10.0.0.1.:7001", "four numbers up to 255"),
+        ("10.0.0.256:7001", "four numbers from 0 to 255"),
+        ("10.0.0.1.:7001", "four numbers from 0 to 255"),
         ("", "HOST:PORT"),
     ] {
         let error = Address::read(text).expect_err(text);

@@ -229,7 +229,7 @@ impl<'a> Check<'a> {
             "stream" => CheckStage::Length(Kind::Stream),
             other => return Err(format!("its type {other} cannot be compared")),
         };
-        rules.same_deadline(|| "its deadline".to_owned(), deadlines)?;
+        rules.same_deadline(|| "its expiry time".to_owned(), deadlines)?;
         Ok(Step::Next)
     }
 
@@ -277,10 +277,14 @@ fn take_text(from: &mut usize, rules: &Rules, replies: Replies) -> Verdict {
     if one != other {
         let registers = [one, other].map(|part| hyperloglog_registers(part).filter(|_| *from == 0));
         if let [Some(one), Some(other)] = registers {
-            return if one == other { Ok(Step::Equal) } else { Err("its registers differ".into()) };
+            return if one == other {
+                Ok(Step::Equal)
+            } else {
+                Err("its HyperLogLog registers differ".into())
+            };
         }
         let equal = one.iter().zip(other).take_while(|(one, other)| one == other).count();
-        return Err(format!("its value differs from byte {} on", *from + equal));
+        return Err(format!("its value differs starting at byte {}", *from + equal));
     }
     let (is_first, is_last) = (*from == 0, one.len() < text_part(*from));
     *from += one.len();

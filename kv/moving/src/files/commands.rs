@@ -74,13 +74,14 @@ pub fn read(input: &mut dyn BufRead, is_last: bool, reading: &mut Reading) -> an
         let name = words.shift();
         if name.eq_ignore_ascii_case(b"select") {
             let number = parse_decimal(words.shift()).and_then(|number| number.try_into().ok());
-            command.database = number.ok_or_else(|| reading.fault("SELECT names no database"))?;
+            command.database =
+                number.ok_or_else(|| reading.fault("SELECT has no valid database number"))?;
         } else if name.eq_ignore_ascii_case(b"multi") {
             if transaction.replace((command.offset, Vec::new())).is_some() {
-                return Err(reading.fault("the file is damaged: MULTI comes within a transaction"));
+                return Err(reading.fault("the file is damaged: nested MULTI"));
             }
         } else if name.eq_ignore_ascii_case(b"exec") {
-            let cause = "the file is damaged: EXEC comes without MULTI";
+            let cause = "the file is damaged: EXEC without MULTI";
             let (_, queued) = transaction.take().ok_or_else(|| reading.fault(cause))?;
             queued.iter().try_for_each(|command| put(command, reading))?;
         } else if let Some((_, queued)) = &mut transaction {
@@ -92,7 +93,9 @@ pub fn read(input: &mut dyn BufRead, is_last: bool, reading: &mut Reading) -> an
     let size = commands.offset + commands.input.zeros as u64 - reading.offset;
     let what = format!("the last {size} bytes, an incomplete {torn}");
     if !is_last {
-        return Err(reading.fault(format_args!("{what}: the file is truncated, and others follow")));
+        return Err(
+            reading.fault(format_args!("{what}: the file is truncated, but is not the last file"))
+        );
     }
     reading.lose(Loss::TornEnd, || what)
 }
@@ -111,7 +114,7 @@ fn put(command: &Command, reading: &mut Reading) -> anyhow::Result<()> {
     let Some(option) = name.eq_ignore_ascii_case(b"xadd").then(|| producer(words)).flatten() else {
         return reading.put(database, Item::Request(request));
     };
-    reading.lose(Loss::Producers, || format!("the producer in {}", what()))?;
+    reading.lose(Loss::Producers, || format!("the IDMP producer ID in {}", what()))?;
     let mut words = Vec::from_iter(request);
     words.drain(option);
     reading.put(database, Item::Request(Arguments::again(&arguments::encode(words))))
@@ -149,7 +152,7 @@ impl Commands<'_> {
                 [b'#', .., b'\n'] => {}
                 [b'#', ..] if line.len() < MAX_LINE => return Ok(Next::Torn),
                 mark if mark.len() == END_OF_COPY && mark.iter().all(u8::is_ascii_hexdigit) => {}
-                _ => return Ok(Next::Invalid("no command begins here".into())),
+                _ => return Ok(Next::Invalid("expected the start of a command".into())),
             }
         }
     }

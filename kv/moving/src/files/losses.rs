@@ -29,14 +29,14 @@ pub enum Loss {
 
 /// Each kind in their order, with its word for the flag, and what is wrong.
 const KINDS: [(Loss, &str, &str); 8] = [
-    (Loss::Modules, "modules", "there are no modules here"),
-    (Loss::Arrays, "arrays", "there are no arrays here"),
-    (Loss::Databases, "databases", "there are only the databases 0 to 15 here"),
-    (Loss::LongStrings, "long-strings", "a string or an element has at most 64 MiB here"),
-    (Loss::Producers, "producers", "streams keep no ids of XADD IDMP here"),
-    (Loss::TornEnd, "torn-end", "the file is truncated, by a crash or in a copy"),
+    (Loss::Modules, "modules", "modules are not supported"),
+    (Loss::Arrays, "arrays", "arrays are not supported"),
+    (Loss::Databases, "databases", "only databases 0 to 15 are supported"),
+    (Loss::LongStrings, "long-strings", "strings and elements are limited to 64 MiB"),
+    (Loss::Producers, "producers", "the producer IDs of XADD IDMP are not supported"),
+    (Loss::TornEnd, "torn-end", "the file is truncated, by a crash or an incomplete copy"),
     (Loss::Users, "users", ""),
-    (Loss::MemberTtls, "member-ttls", "only keys and hash fields have a time to live here"),
+    (Loss::MemberTtls, "member-ttls", "only keys and hash fields can have a time to live"),
 ];
 
 impl Loss {
@@ -61,7 +61,7 @@ impl Loss {
 
     /// Says why it stops the reading, and how to go on.
     pub fn advice(self) -> String {
-        format!("{}; --drop {self} continues without that", KINDS[self as usize].2)
+        format!("{}; --drop {self} skips it and continues", KINDS[self as usize].2)
     }
 }
 

@@ -36,8 +36,9 @@ pub fn files(path: &Path) -> Result<Option<Vec<PathBuf>>, Failure> {
         return Ok(None);
     }
     let text = format!(
-        "{} is only a part of append-only files, whose data are in a base and its increments; \
-         name their directory, with its manifest. To take this part alone, give it through a pipe",
+        "{} is only one part of a multi-part AOF, which consists of a base file and incremental \
+         files; specify the directory that contains the manifest. To load only this part, pass it \
+         through a pipe",
         path.display()
     );
     Err(Failure::new(exit::DATA, text))
@@ -83,10 +84,10 @@ fn manifest_in(directory: &Path) -> Result<PathBuf, Failure> {
     let cause = match found.len() {
         1 => return Ok(found.remove(0)),
         0 => {
-            "it is not a regular file, and has no manifest of append-only files; name a file \
-             such as dump.rdb, or a directory such as appendonlydir"
+            "it is not a regular file, and contains no AOF manifest; specify a file such as \
+             dump.rdb, or a directory such as appendonlydir"
         }
-        _ => "it has several manifests; name one of them",
+        _ => "it has several manifests; specify one of them",
     };
     Err(Failure::new(exit::FAILED, format!("cannot read {}: {cause}", directory.display())))
 }
@@ -99,9 +100,11 @@ fn files_of(manifest: &Path) -> Result<Vec<PathBuf>, Failure> {
         let new = parse(&line).map_err(|cause| wrong(format!("line {number} {cause}")))?;
         let before = all.iter().rfind(|before| before.kind == new.kind);
         if before.is_some_and(|before| new.kind == BASE || before.sequence >= new.sequence) {
-            return Err(wrong(format!("line {number} has a second base, or is out of order")));
+            return Err(wrong(format!(
+                "line {number} lists a second base file, or is out of order"
+            )));
         } else if before.is_some_and(|before| new.sequence - before.sequence > 1) {
-            return Err(wrong(format!("before line {number}, an increment is missing")));
+            return Err(wrong(format!("an incremental file is missing before line {number}")));
         }
         all.extend(Some(new).filter(|new| new.kind != HISTORY));
     }
@@ -120,7 +123,9 @@ fn files_of(manifest: &Path) -> Result<Vec<PathBuf>, Failure> {
     };
     if let Some(path) = paths_in(&directory)?.iter().find(is_forgotten) {
         let name = shown(name_of(path));
-        return Err(wrong(format!("it lacks {name}: it is truncated, or older than that file")));
+        return Err(wrong(format!(
+            "it does not list {name}: it is truncated, or older than that file"
+        )));
     }
     if all.is_empty() {
         return Err(wrong("it lists no file".to_owned()));

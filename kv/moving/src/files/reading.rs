@@ -57,7 +57,11 @@ impl fmt::Display for Summary {
             writeln!(f, "skipped unknown auxiliary fields, such as {name}")?;
         }
         if self.is_only_base {
-            writeln!(f, "this was the base of append-only files: later writes are in the others")?;
+            writeln!(
+                f,
+                "this was only the base file of a multi-part AOF: later writes are in the \
+                 incremental files"
+            )?;
         }
         Ok(())
     }

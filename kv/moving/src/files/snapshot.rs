@@ -117,8 +117,7 @@ impl Snapshot<'_, '_, '_> {
                 self.decoder.offset()
             ),
             Flaw::UnknownType(form) => format!(
-                "no type {form} is known: the file is damaged, or of another server than Redis or \
-                 Valkey"
+                "unknown type {form}: the file is damaged, or was not written by Redis or Valkey"
             ),
             Flaw::Invalid(what) => format!("the file is damaged: {what}"),
             _ => "the file is damaged".to_owned(),
@@ -157,7 +156,7 @@ impl Snapshot<'_, '_, '_> {
             (Some(known @ 1..=NEWEST_OF_REDIS), _) | (_, Some(known @ OF_VALKEY)) => known,
             (Some(newer @ 1..), _) | (_, Some(newer @ OF_VALKEY..)) => {
                 return self.refuse(&format!(
-                    "version {newer} of RDB is newer than this program, which reads those up to \
+                    "RDB version {newer} is too new: this program reads versions up to \
                      {NEWEST_OF_REDIS} (Redis 8.10), and {OF_VALKEY} (Valkey 9.1)"
                 ));
             }
@@ -171,7 +170,7 @@ impl Snapshot<'_, '_, '_> {
             let (right, stated) = (self.decoder.checksum(), self.decoder.take()?);
             // A server may be told to compute none.
             if ![right, 0].contains(&u64::from_le_bytes(stated)) {
-                return self.refuse("the checksum is wrong: the file is damaged somewhere before");
+                return self.refuse("checksum mismatch: the file is damaged before this offset");
             }
         }
         self.reading.offset = self.decoder.offset();
@@ -199,16 +198,16 @@ impl Snapshot<'_, '_, '_> {
                 self.request(0, &[b"FUNCTION", b"LOAD", b"REPLACE", &source])?;
             }
             EARLY_LIBRARY => self.refuse(
-                "it has functions of a release candidate of Redis 7.0, which Redis itself no \
-                 longer reads",
+                "it contains functions saved by a release candidate of Redis 7.0, which Redis \
+                 itself no longer reads",
             )?,
             DATA_OF_MODULE => {
                 let module = self.skip_module()?;
                 self.reading.lose(Loss::Modules, || format!("data of the module {module}"))?;
             }
             _ if self.decoder.is_of_valkey() => self.refuse(
-                "it was saved while slots were moved to the server, and has only some of their \
-                 keys; save it again when that is over",
+                "it was saved while slots were being migrated to the server, and has only some of \
+                 their keys; save it again after the slot migration",
             )?,
             _ => {
                 for _ in 0..self.decoder.number()? {
@@ -281,7 +280,7 @@ impl Snapshot<'_, '_, '_> {
             (Err(None), _) => {}
             (Ok(value), _) => {
                 if lack.is_some() {
-                    lose(Loss::Producers, ", of which it remembers producers")?;
+                    lose(Loss::Producers, ", which has IDMP producer IDs")?;
                 }
                 if has_data_of_modules {
                     lose(Loss::Modules, ", to which modules have added data")?;
@@ -303,7 +302,7 @@ impl Snapshot<'_, '_, '_> {
                 Ok((Loss::Arrays, String::new()))
             }
             OF_EARLY_MODULE => {
-                let cause = "only the module that has written it can tell where it ends";
+                let cause = "only the module that wrote it can determine its length";
                 Err(self.reading.fault(format_args!("{}: {cause}", self.shown_key())).into())
             }
             RATE_LIMITER if self.decoder.has_templates() => {
@@ -332,7 +331,7 @@ impl Snapshot<'_, '_, '_> {
                 3 => _ = self.decoder.take::<4>()?,
                 4 => _ = self.decoder.take::<8>()?,
                 5 => drop(self.decoder.string()?),
-                _ => return Err(Flaw::Invalid("the data of a module are invalid")),
+                _ => return Err(Flaw::Invalid("the module data is invalid")),
             }
         }
         self.decoder.take_lack();
@@ -346,7 +345,7 @@ impl Snapshot<'_, '_, '_> {
         (0..count).try_for_each(|_| match (self.decoder.number()?, self.decoder.number()?) {
             (_, 0 | 3) => self.decoder.string().map(drop),
             (_, 1 | 2) => self.decoder.take::<8>().map(drop),
-            _ => Err(Flaw::Invalid("an element of the array is of no known kind")),
+            _ => Err(Flaw::Invalid("an array element has an unknown type")),
         })
     }
 }

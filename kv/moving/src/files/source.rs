@@ -111,7 +111,7 @@ pub fn lines(path: &Path) -> Result<Vec<(usize, Vec<u8>)>, Failure> {
     if text.len() as u64 > LONGEST {
         return refuse("it exceeds 16 MiB");
     } else if text.contains(&0) {
-        return refuse("it is not UTF-8 text; if it is in UTF-16, save it again");
+        return refuse("it is not UTF-8 text; if it is UTF-16, convert it to UTF-8");
     }
     let text = text.strip_prefix("\u{feff}".as_bytes()).unwrap_or(&text);
     let end = if text.contains(&b'\n') { b'\n' } else { b'\r' };

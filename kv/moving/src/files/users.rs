@@ -43,7 +43,7 @@ impl Users {
         let mut rehearsal = Rehearsal::at(Level::NEWEST);
         for (number, line) in &lines {
             let wrong = |cause: String| {
-                let advice = "change that, or skip the file with --drop users";
+                let advice = "correct it, or skip the file with --drop users";
                 Failure::new(exit::DATA, format!("{name}, line {number}: {cause}; {advice}"))
             };
             let Some(given) = Account::read(line) else {

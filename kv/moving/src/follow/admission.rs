@@ -39,8 +39,8 @@ pub fn admit(
         Phase::None if !has_keys => return Ok(Start::Begin { replaces: replace }),
         Phase::Ended if !has_keys => return Ok(Start::Begin { replaces: false }),
         Phase::Ended => {
-            "the cluster has keys, and has accepted writes since its last link was ended, so not \
-                         even --replace removes them. To discard them, send it FLUSHALL first"
+            "the cluster has keys, and has accepted writes since its last link was ended, so \
+             --replace will not remove them. To discard them, send it FLUSHALL first"
                 .to_owned()
         }
         Phase::Fenced => {
@@ -52,8 +52,8 @@ pub fn admit(
         }
         Phase::Broken => broken(&status.reason),
         Phase::Following | Phase::Loading => format!(
-            "the cluster takes its data from {}, and {address} has others; --replace removes \
-             them, and follows this server instead",
+            "the cluster is replicating from {}, and {address} has a different data set; --replace \
+             discards the cluster's data and follows this server instead",
             plain(&status.source)
         ),
     };
@@ -66,8 +66,8 @@ pub fn admit(
 /// Returns the message for a link that a command has broken.
 pub fn broken(reason: &str) -> String {
     format!(
-        "the link is broken, since our cluster cannot execute {}. When the old server gets no \
-         such command any more, --replace begins again with a full copy",
+        "the link is broken, because the cluster cannot execute {}. Once the old server no longer \
+         receives such commands, use --replace to start over with a full copy",
         plain(reason).trim_end_matches('.')
     )
 }

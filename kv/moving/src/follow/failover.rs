@@ -31,7 +31,7 @@ pub fn abort_if_chosen(
         Reply::Error(error) => {
             format!("It accepts no writes until you send it FAILOVER ABORT ({})", plain(&error))
         }
-        _ => "That was aborted; name a real replica with FAILOVER TO".to_owned(),
+        _ => "The failover was aborted; specify a real replica with FAILOVER TO".to_owned(),
     };
     Ok(Some(format!(
         "warning: a FAILOVER at {server} chose raft follow, which cannot be a master. {outcome}"

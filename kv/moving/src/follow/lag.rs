@@ -48,17 +48,17 @@ impl Lag {
         // What was sent before the first look may be of any age.
         let is_known = spent >= LEVEL || gap(last) == 0 || last.committed >= first.sent;
         if lag < LEVEL {
-            return is_known.then(|| (format!("caught up; {rate:.0} writes a second"), true));
+            return is_known.then(|| (format!("caught up; {rate:.0} writes per second"), true));
         }
         let outlook = match gap(first).saturating_sub(gap(last)) {
             _ if spent < LEVEL => "catching up".to_owned(),
             _ if first.committed == last.committed => {
-                "our cluster is not accepting data".to_owned()
+                "the cluster is not accepting data".to_owned()
             }
-            0 => format!("not catching up; {rate:.0} writes a second"),
+            0 => format!("not catching up; {rate:.0} writes per second"),
             gained => {
                 let left = span(spent.mul_f64(gap(last) as f64 / gained as f64));
-                format!("about {left} left; {rate:.0} writes a second")
+                format!("about {left} left; {rate:.0} writes per second")
             }
         };
         Some((format!("{} and {} behind, {outlook}", span(lag), rounded_size(gap(last))), false))
@@ -91,7 +91,7 @@ mod tests {
     #[test]
     fn the_lag_is_the_age_of_the_oldest_byte_that_waits() {
         let cases: [(&[_], _); 6] = [
-            (&[(100, Some(90)), (200, Some(190))], Some("caught up; 10 writes a second")),
+            (&[(100, Some(90)), (200, Some(190))], Some("caught up; 10 writes per second")),
             (&[(900, Some(0))], None),
             (
                 &[(100, None), (200, None), (300, Some(0))],
@@ -99,15 +99,15 @@ mod tests {
             ),
             (
                 &[(500, None), (600, Some(0)), (700, Some(300))],
-                Some("2 s and 400 B behind, about 2 s left; 30 writes a second"),
+                Some("2 s and 400 B behind, about 2 s left; 30 writes per second"),
             ),
             (
                 &[(100, Some(0)), (200, Some(50)), (300, Some(100))],
-                Some("1 s and 200 B behind, not catching up; 5 writes a second"),
+                Some("1 s and 200 B behind, not catching up; 5 writes per second"),
             ),
             (
                 &[(100, Some(0)), (100, Some(0))],
-                Some("1 s and 100 B behind, our cluster is not accepting data"),
+                Some("1 s and 100 B behind, the cluster is not accepting data"),
             ),
         ];
         for (looks, text) in cases {

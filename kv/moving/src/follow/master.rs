@@ -158,7 +158,7 @@ impl Master<'_> {
         let advice = match error.split(' ').next() {
             _ if refusal.code() == exit::UNAVAILABLE => return refusal,
             Some("NOPERM") => "Give that user +psync +replconf +info",
-            _ => "If it cannot have a replica, export an RDB file there, and use raft import",
+            _ => "If it does not allow replicas, export an RDB file there, and use raft import",
         };
         Failure::new(refusal.code(), format!("{}. {advice}", refusal.to_string().trim_end()))
     }

@@ -65,10 +65,11 @@ impl Receiver {
             (PsyncReply::Stream(_), None) => unreachable!("`ask` takes that only with a position"),
             (PsyncReply::Copy { id, offset }, _) => {
                 self.report.say(match known {
-                    None => format!("{server} sends a full copy"),
+                    None => format!("{server} is sending a full copy"),
                     Some(known) => format!(
-                        "{server} no longer has its stream from offset {} on, and sends a full \
-                         copy: it has restarted, or its repl-backlog-size is too small",
+                        "{server} no longer has offset {} in its replication backlog, and is \
+                         sending a full copy: it has restarted, or its repl-backlog-size is too \
+                         small",
                         known.received
                     ),
                 });

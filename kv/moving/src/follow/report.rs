@@ -95,7 +95,7 @@ impl Report {
         let (since, before) = state.problem.take().unzip();
         if let Some(reason) = reason {
             if before.as_ref() != Some(&reason) {
-                state.say(&format!("{reason}; trying again"));
+                state.say(&format!("{reason}; retrying"));
             }
             state.problem = Some((since.unwrap_or_else(Instant::now), reason));
         }
@@ -118,7 +118,7 @@ impl Report {
     pub fn count(&self, writes: u64, dropped: u64) {
         let mut state = self.state();
         if state.dropped == 0 && dropped > 0 {
-            state.say("commands of the stream are left out, as --drop allows");
+            state.say("skipping some replicated commands, as --drop allows");
         }
         (state.writes, state.dropped) = (writes, dropped);
     }
@@ -207,7 +207,7 @@ impl State {
         reach?.committed?;
         let (mut text, is_level) = self.lag.text()?;
         if self.dropped > 0 {
-            text += &format!("; {} left out", self.dropped);
+            text += &format!("; {} skipped", self.dropped);
         }
         Some((text, is_level))
     }

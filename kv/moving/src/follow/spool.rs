@@ -70,8 +70,12 @@ impl SpoolDirectory {
 
     fn failure(&self, code: u8, error: &io::Error) -> Failure {
         let (directory, why) = (self.path.display(), io::Error::from(error.kind()));
-        let advice = "give a directory with room for the old server's data with --spool";
-        Failure::new(code, format!("cannot keep the stream in {directory}: {why}; {advice}"))
+        let advice =
+            "use --spool to specify a directory with enough space for the old server's data";
+        Failure::new(
+            code,
+            format!("cannot buffer the replication stream in {directory}: {why}; {advice}"),
+        )
     }
 }
 

@@ -125,8 +125,8 @@ impl Stream<'_> {
 
     fn unreadable(&self, why: impl std::fmt::Display) -> Failure {
         let text = format!(
-            "the old server's stream cannot be read at offset {}: {why}; to begin again, \
-             run raft cli raft.link end discard, and then raft follow --replace",
+            "the old server's replication stream cannot be read at offset {}: {why}; to start \
+             over, run raft cli raft.link end discard, and then raft follow --replace",
             self.position.offset
         );
         Failure::new(exit::DATA, text)

@@ -76,7 +76,7 @@ impl Plan<'_> {
                      with raft import.",
                     words[0]
                 )),
-                None => self.doubt = Some("it does not tell whether this user may replicate"),
+                None => self.doubt = Some("it does not report whether this user may replicate"),
             }
         }
         // No link has this run, so the request can only fail.
@@ -101,7 +101,8 @@ impl Plan<'_> {
             lines.lines().filter_map(|it| it.strip_prefix("module:name=")?.split(',').next());
         let names = Vec::from_iter(names.filter(|name| !BUILT_IN.contains(name)).map(text::plain));
         if !names.is_empty() {
-            self.warnings.push(format!("The cluster lacks its modules: {}.", names.join(", ")));
+            self.warnings
+                .push(format!("The cluster does not support its modules: {}.", names.join(", ")));
             self.doubt = Some("modules may store data outside of keys");
         }
         let newest = if survey::version(&self.info).0 == "Valkey" { (9, 1) } else { (8, 8) };

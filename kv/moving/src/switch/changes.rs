@@ -48,7 +48,7 @@ fn ask(cluster: &mut Cluster, words: &[&[u8]]) -> anyhow::Result<Reply> {
 
 fn newest(cluster: &mut Cluster) -> anyhow::Result<Vec<u8>> {
     let reply = ask(cluster, &[b"RAFT.CHANGES", b"$"])?;
-    Ok(bytes(items(&reply).first().context("the change feed gives no cursor")?).to_vec())
+    Ok(bytes(items(&reply).first().context("the change feed returned no cursor")?).to_vec())
 }
 
 /// Returns the number of changes before a cursor.

@@ -51,16 +51,21 @@ fn check(status: &Status, server: &Server, replication: &Info) -> anyhow::Result
     match status.phase {
         Phase::Following if follows(status, replication) => Ok(()),
         Phase::Following => {
-            bail!("the cluster has the data of {source}, not what {server} has now")
+            bail!(
+                "the cluster has the data of {source}, which is not the current data set of \
+                 {server}"
+            )
         }
         Phase::Loading => {
             bail!("the cluster is loading a full copy of {source}; wait until it follows")
         }
         Phase::Broken => bail!("the link to {source} is broken: {}", text::plain(&status.reason)),
         Phase::Ended if follows(status, replication) => {
-            bail!("the cluster has switched from {server} already, and accepts writes")
+            bail!("the cluster has already switched from {server}, and accepts writes")
         }
-        _ => bail!("the cluster follows no server; run raft follow first, and leave it running"),
+        _ => bail!(
+            "the cluster is not following any server; run raft follow first, and leave it running"
+        ),
     }
 }
 
@@ -78,14 +83,17 @@ pub fn sides(server: &Server, ours: &Ours) -> anyhow::Result<Sides> {
                 check(&status, &server, &replication)?;
             }
             if *run.get_or_insert(status.run) != status.run {
-                bail!("the cluster has taken a new full copy meanwhile; try again");
+                bail!("the cluster has loaded a new full copy in the meantime; try again");
             }
             if status.phase == Phase::Following && status.offset() >= Some(goal) {
                 return Ok(());
             } else if Some(status.serial) != last.0 {
                 last = (Some(status.serial), Instant::now());
             } else if last.1.elapsed() > STOPPED {
-                bail!("the cluster is behind {server} and gets nothing; is raft follow running?");
+                bail!(
+                    "the cluster is behind {server} and is not receiving data; is raft follow \
+                     running?"
+                );
             }
             thread::sleep(POLL_INTERVAL);
         }
@@ -149,12 +157,12 @@ impl Way for Inward {
         let server = &self.server;
         match self.settings.as_deref() {
             None => {
-                return format!("Stop all writes to {server} now, for good. Have they stopped?");
+                return format!("Stop all writes to {server} now, permanently. Have they stopped?");
             }
-            Some([]) => say(&format!("{server} is fenced already.")),
+            Some([]) => say(&format!("{server} is already fenced.")),
             Some(_) => say(&format!(
-                "Next, {server} gets {}, and refuses writes with NOREPLICAS. If the switch fails, that \
-                 is undone. To undo it yourself, send it {}.",
+                "Next, {server} will be sent {}, and will refuse writes with NOREPLICAS. If the \
+                 switch fails, this is undone. To undo it manually, send it {}.",
                 self.commands(FENCED),
                 self.commands(BEFORE),
             )),
@@ -169,7 +177,7 @@ impl Way for Inward {
     fn lift(&mut self) -> String {
         let server = &self.server;
         match self.settings.as_deref() {
-            None => format!("The cluster is not opened; resume the writes to {server}."),
+            None => format!("The cluster was not opened for writes; resume writing to {server}."),
             Some([]) => format!(
                 "{server} stays fenced, as it was before; CONFIG SET {} 0 lets it accept writes.",
                 FENCE.0
@@ -188,8 +196,9 @@ impl Way for Inward {
         self.link.end().map_err(|error| match error {
             link::Error::Unavailable(_) => {
                 let advice = format!(
-                    "When the cluster serves again, look at the phase in RAFT.LINK STATUS. If it \
-                     is ended, the switch is done. If not, switch again, or let {} accept writes.",
+                    "When the cluster is available again, check the phase in RAFT.LINK STATUS. If \
+                     it is ended, the switch is done. If not, switch again, or let {} accept \
+                     writes.",
                     self.server
                 );
                 NotOpened::Perhaps(error.into(), advice)
@@ -202,8 +211,8 @@ impl Way for Inward {
         let until =
             if self.settings.is_some() { ", and refuses writes until it restarts" } else { "" };
         format!(
-            "The cluster accepts writes: point all clients at it now. {} still answers reads \
-             with the old data{until}. raft switch --back returns to it.",
+            "The cluster accepts writes: point all clients at it now. {} still answers reads with \
+             the old data{until}. To switch back to it, run raft switch --back.",
             self.server
         )
     }

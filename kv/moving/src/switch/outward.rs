@@ -99,8 +99,8 @@ impl Outward {
         let node = match ours.cluster()?.addresses().iter().find(|address| is_its_master(address)) {
             Some(address) => address.clone(),
             None if phase == Phase::Fenced => bail!(
-                "the cluster is fenced, so another server may have newer data, which {server} would \
-                 drop. If none has, send the cluster RAFT.LINK END first"
+                "the cluster is fenced, so another server may have newer data, which {server} \
+                 would discard. If no server has newer data, send the cluster RAFT.LINK END first"
             ),
             None => {
                 let mut node = ours.connect()?;
@@ -146,11 +146,13 @@ fn attach(
         Some(path) => format!(" They are first saved in {}.", path.display()),
         None if keys == 0 => String::new(),
         None => bail!(usage(format!(
-            "{server} has {keys} keys, which it drops as a replica; give --save FILE"
+            "{server} has {keys} keys, which it will discard when it becomes a replica; use --save \
+             FILE"
         ))),
     };
     say(&format!(
-        "Next, {server} gets REPLICAOF {host} {port}, and drops its {keys} keys for the cluster's {}.{kept}",
+        "Next, {server} will be sent REPLICAOF {host} {port}, and will replace its {keys} keys \
+         with the cluster's {}.{kept}",
         count_keys(node)?
     ));
     user.confirm("Make it a replica?")?;
@@ -167,7 +169,7 @@ fn attach(
     let earlier_problem = problem(&talk::info(node, "replication")?).to_owned();
     talk::ask(&mut old, request!["REPLICAOF", host, port.to_string()])?;
     await_copy(node, &mut old, &earlier_problem, user).inspect_err(|_| {
-        say(&format!("{server} stays a replica, and keeps trying; REPLICAOF NO ONE ends that."));
+        say(&format!("{server} remains a replica and keeps retrying; REPLICAOF NO ONE stops it."));
     })?;
     Ok(node.address().to_owned())
 }
@@ -179,7 +181,7 @@ fn await_copy(
     user: &User,
 ) -> anyhow::Result<()> {
     let (mut progress, mut absent) = (Progress::default(), Duration::ZERO);
-    progress.begin("the old server takes a full copy");
+    progress.begin("the old server is loading a full copy");
     loop {
         let (ours, theirs) = (talk::info(node, "replication")?, talk::info(old, "replication")?);
         if produced(&ours, &theirs).is_some() {
@@ -189,12 +191,12 @@ fn await_copy(
         absent += if is_copying { Duration::ZERO } else { SLOW_POLL_INTERVAL };
         match problem(&ours) {
             "" if absent > STOPPED => bail!(
-                "{} does not connect; its log says why. It may need masteruser and masterauth, \
-                 tls-replication, or --node-address",
+                "{} has not connected; see its log for the reason. It may need masteruser and \
+                 masterauth, tls-replication, or --node-address",
                 old.address()
             ),
             why if !why.is_empty() && (why != earlier_problem || absent > STOPPED) => {
-                bail!("{} gives no full copy: {}", node.address(), text::plain(why))
+                bail!("{} did not send a full copy: {}", node.address(), text::plain(why))
             }
             _ => {}
         }
@@ -217,7 +219,7 @@ fn save(server: &Server, path: &Path, user: &User) -> anyhow::Result<()> {
 
 fn copy(server: &Server, file: &mut File, user: &User) -> anyhow::Result<()> {
     let (mut old, mut progress, mut line) = (server.connect()?, Progress::default(), String::new());
-    progress.begin("the old server saves its data");
+    progress.begin("the old server is saving its data");
     talk::send(&mut old, &[request!["SYNC"]])?;
     // It sends empty lines until the file is ready.
     while line.trim().is_empty() {
@@ -261,7 +263,7 @@ fn catch_up([node, old]: &mut [&mut Client; 2]) -> anyhow::Result<()> {
             Some(offset) if offset >= goal => return Ok(()),
             offset if offset != last.0 => last = (offset, Instant::now()),
             _ if last.1.elapsed() > STOPPED => {
-                bail!("{} is behind and gets nothing", old.address())
+                bail!("{} is behind and is not receiving data", old.address())
             }
             _ => {}
         }
@@ -282,9 +284,9 @@ impl Way for Outward {
     fn announce(&self) -> String {
         let unfence = format!("CONFIG SET {} 0 and ", FENCE.0);
         say(&format!(
-            "Next, the cluster gets RAFT.LINK FENCE, and refuses writes with READONLY. If the switch \
-             fails, that is undone. To undo it yourself, send it RAFT.LINK END. Then {} gets \
-             {}REPLICAOF NO ONE.",
+            "Next, the cluster will be sent RAFT.LINK FENCE, and will refuse writes with READONLY. \
+             If the switch fails, this is undone. To undo it manually, send it RAFT.LINK END. Then \
+             {} will be sent {}REPLICAOF NO ONE.",
             self.server,
             if self.has_old_fence { &unfence } else { "" },
         ));
@@ -334,8 +336,8 @@ impl Way for Outward {
 
     fn farewell(&self) -> String {
         format!(
-            "{} accepts writes: point all clients at it now. The cluster still answers reads \
-             with the old data, and refuses writes until it gets RAFT.LINK END.",
+            "{} accepts writes: point all clients at it now. The cluster still answers reads with \
+             the old data, and refuses writes until it receives RAFT.LINK END.",
             self.server
         )
     }

@@ -27,19 +27,19 @@ pub fn check(server: &Server, node: &mut Client, guard: &Guard) -> anyhow::Resul
     if let Some((count, (last, _))) = limit("databases")?.zip(survey::databases(node)?.pop())
         && last >= count
     {
-        bail!("the cluster has keys in database {last}; raise the setting databases of {server}");
+        bail!("the cluster has keys in database {last}; raise the databases setting of {server}");
     }
     let used = talk::info(node, "memory")?.number("used_memory").unwrap_or(0);
     if limit("maxmemory")?.is_some_and(|limit| used > limit) {
         let used = rounded_size(used);
-        bail!("the data take {used}, so {server} would evict or refuse keys; raise its maxmemory");
+        bail!("the data uses {used}, so {server} would evict or refuse keys; raise its maxmemory");
     }
     if kind == "Redis" {
         // Like Redis, this level lacks Valkey's name `server`.
         let loaded = Rehearsal::at(Level::TENTH).libraries(node)?;
         let mut errors = loaded.into_iter().filter_map(Result::err);
         if let Some(error) = errors.find(|error| error.to_string().contains("variable 'server'")) {
-            bail!("in Redis, {error}; write redis in its place");
+            bail!("in Redis, {error}; use redis instead");
         }
     }
     Ok(())

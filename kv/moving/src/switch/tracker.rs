@@ -91,7 +91,7 @@ impl Tracker<'_> {
         match &self.changes.written {
             Some(key) => {
                 bail!(
-                    "{} still accepts writes, as to {}",
+                    "{} still accepts writes, for example to {}",
                     self.pair.clients[0].address(),
                     named(key)
                 )
@@ -157,8 +157,9 @@ impl Tracker<'_> {
                 || in_vain > PASSABLE_AFTER && took > self.options.pause * 2
             {
                 bail!(
-                    "keys change too fast for a pause of {}: it takes {} to catch up and to compare \
-                     the {count} that change meanwhile. Choose a quieter time, or a longer --pause",
+                    "keys change too fast for a pause of {}: it takes {} to catch up and to \
+                     compare the {count} that change in that time. Choose a quieter time, or a \
+                     longer --pause",
                     seconds(self.options.pause),
                     seconds(took),
                 );

@@ -22,8 +22,8 @@ impl User {
     /// Takes over the signals. Fails if there will be a question that nobody can answer.
     pub fn new(agrees: bool) -> anyhow::Result<User> {
         if !agrees && !io::stdin().is_terminal() {
-            let text = "a switch changes the old server, and there is no terminal to confirm it \
-                        on; give --yes, or --compare to change nothing";
+            let text = "a switch changes the old server, and there is no terminal for \
+                 confirmation; use --yes, or --compare to change nothing";
             bail!(Failure::new(exit::USAGE, text));
         }
         Ok(User { stop: signals::take_over(Hangup::Stop)?, agrees })
@@ -55,7 +55,7 @@ impl User {
 
     /// Returns whether the answer is yes.
     pub fn ask(&self, question: &str) -> anyhow::Result<bool> {
-        write!(io::stderr(), "{question} [y/N] ").context("cannot ask")?;
+        write!(io::stderr(), "{question} [y/N] ").context("cannot prompt for confirmation")?;
         let (sender, receiver) = mpsc::channel();
         thread::spawn(move || sender.send(io::stdin().lines().next()));
         let answer = self.wait_for(&receiver, None)?.flatten().and_then(Result::ok);

@@ -16,7 +16,7 @@ use crate::talk;
 pub fn choose(access: &mut Access, options: &Options, user: &User) -> anyhow::Result<Vec<Account>> {
     let mut accounts = match access.missing() {
         Err(error) if !options.users => {
-            say(&format!("Users are not carried over, since {error}"));
+            say(&format!("Users are not migrated, since {error}"));
             Vec::new()
         }
         listed => listed?,
@@ -28,9 +28,9 @@ pub fn choose(access: &mut Access, options: &Options, user: &User) -> anyhow::Re
     let lack = format!("{new} lacks the users {names}.");
     if !accounts.is_empty() && !options.users {
         if user.agrees {
-            say(&format!("{lack} --users would carry them over."));
+            say(&format!("{lack} --users would migrate them."));
         }
-        let question = format!("{lack} Carry them over, with their passwords and permissions?");
+        let question = format!("{lack} Migrate them, with their passwords and permissions?");
         if user.agrees || !user.ask(&question)? {
             return Ok(Vec::new());
         }
@@ -51,7 +51,7 @@ pub fn check_protection(
     weaknesses.iter().for_each(|text| say(text));
     if !weaknesses.is_empty() && !options.allow_less_protection {
         bail!(
-            "the data would be less protected at {}; correct that, or give --allow-less-protection",
+            "the data would be less protected at {}; correct that, or use --allow-less-protection",
             access.to.client.address()
         );
     }

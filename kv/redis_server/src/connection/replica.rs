@@ -63,7 +63,11 @@ impl<B: Backend> Connection<B> {
             }
         };
         client.replica.replace(Rc::downgrade(&replica));
-        log::info!("sending a copy for {} to {}", replica.outlet.terms.target, client.address);
+        log::info!(
+            "sending a full copy in the format of {} to replica {}",
+            replica.outlet.terms.target,
+            client.address
+        );
         if handshake.command == Some("psync") {
             reply::status(&mut self.out, &format!("FULLRESYNC {} 0", replica.id));
             self.write().await?;

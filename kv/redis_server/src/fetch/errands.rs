@@ -30,7 +30,7 @@ pub async fn drive_hub<B: Backend>(server: Rc<RedisServer>, backend: Rc<B>) {
         }
         if let Some((_, reason)) = closed.first() {
             log::warn!(
-                "disconnected a client, since {reason}; closed at this moment: {}",
+                "disconnected a client, since {reason}; clients disconnected in this batch: {}",
                 closed.len()
             );
         }

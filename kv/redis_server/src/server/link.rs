@@ -37,7 +37,7 @@ impl Seen {
         match self.text(link) {
             Some(text) if is_stalled || link.phase == Phase::Broken => warn!("{text}"),
             Some(text) => info!("{text}"),
-            None if before.is_open() => info!("the link has ended: clients can write"),
+            None if before.is_open() => info!("the migration link has ended: clients can write"),
             None => {}
         }
     }
@@ -57,9 +57,11 @@ impl Seen {
         let state = describe(link)?;
         Some(match self.silence() {
             None => state,
-            Some(..STALLED) => format!("{state}. It was last fed less than {STALLED} s ago"),
+            Some(..STALLED) => {
+                format!("{state}. The link was last updated less than {STALLED} s ago")
+            }
             Some(seconds) => format!(
-                "the link was last fed {seconds} s ago, so the data may be stale (check `raft \
+                "the link was last updated {seconds} s ago, so the data may be stale (check `raft \
                  follow` and its source): {state}"
             ),
         })
@@ -70,7 +72,7 @@ impl Seen {
 fn describe(Status { phase, source, reason, is_partial, .. }: &Status) -> Option<String> {
     let state = match phase {
         Phase::None | Phase::Ended => return None,
-        Phase::Loading => format!("the cluster loads the data of {source}"),
+        Phase::Loading => format!("the cluster is loading the data of {source}"),
         Phase::Following => format!("the cluster follows {source}"),
         Phase::Broken => format!("the link to {source} is broken by {reason}"),
         Phase::Fenced => "the cluster is fenced, so that another server can take over".to_owned(),

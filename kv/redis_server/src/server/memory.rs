@@ -101,7 +101,7 @@ impl Memory {
             self.tight_since.replace(is_tight.then_some(now));
             match self.warning(now) {
                 Some(warning) => warn!("{}", warning.text),
-                None => info!("the data are within the memory limit again"),
+                None => info!("the data is within the memory limit again"),
             }
         }
     }
@@ -113,7 +113,7 @@ impl Memory {
         let state =
             if gauge.is_full() { "writes are refused" } else { "at the limit, writes are refused" };
         let text = format!(
-            "the data take {} of {}; {state}: delete keys, or raise maxmemory",
+            "the data uses {} of {}; {state}: delete keys, or raise maxmemory",
             rounded_size(gauge.used),
             rounded_size(limit)
         );
@@ -128,7 +128,7 @@ impl Memory {
         self.shortfall.set(allowed.map(|allowed| (since.unwrap_or(now), allowed)));
         match (since, self.shortfall_warning(now)) {
             (None, Some(warning)) => warn!("{}", warning.text),
-            (Some(_), None) => info!("this node no longer conflicts with the memory limit"),
+            (Some(_), None) => info!("this node has enough memory for the cluster's data again"),
             _ => {}
         }
     }
@@ -138,9 +138,9 @@ impl Memory {
         let (since, allowed) = self.shortfall.get()?;
         let [allowed, used] = [allowed, self.seen.borrow().used].map(rounded_size);
         let text = format!(
-            "this node is too small for the data: its memory or storage.maxmemory allows {allowed}, \
-             and they take {used}. The cluster keeps its limit, so this node may run out of memory: \
-             give it more, delete keys, or lower maxmemory with CONFIG SET"
+            "this node is too small for the data: its memory or storage.maxmemory allows \
+             {allowed}, but the data uses {used}. The cluster's limit is unchanged, so this node \
+             may run out of memory: add memory, delete keys, or lower maxmemory with CONFIG SET"
         );
         Some(Trouble { kind: "small-node", about: None, lasts: (now - since).0, text })
     }
@@ -177,8 +177,8 @@ fn announce(capacity: &Capacity) {
     let policy = capacity.policy().name();
     if limit > smallest.safe_limit() {
         warn!(
-            "maxmemory is {limit_text} ({policy}), but the smallest voter has {memory}, which is sure \
-             to be enough for {safe} only"
+            "maxmemory is {limit_text} ({policy}), but the smallest voter has {memory}, which can \
+             safely hold only {safe}"
         );
     } else if capacity.chosen().is_some() {
         info!("maxmemory is {limit_text} ({policy})");

@@ -80,7 +80,7 @@ impl Pressure {
         let ((since, _), Measured { resident, allowed }) = (self.onset.get()?, self.last.get());
         let [resident, allowed] = [resident, allowed].map(rounded_size);
         let text = format!(
-            "this node uses {resident} of its {allowed} of memory, so writes that add data are \
+            "this node uses {resident} of its {allowed} memory limit, so writes that add data are \
              refused, and large clients are disconnected: delete keys, or give it more memory"
         );
         Some(Trouble { kind: "memory-pressure", about: None, lasts: (now - since).0, text })

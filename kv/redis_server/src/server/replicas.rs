@@ -77,7 +77,7 @@ impl Replicas {
     /// Notes why a link ends, and logs that unless it is known: a replica tries again each second.
     pub fn note_problem(&self, address: &str, why: &str) {
         if self.problem.replace(why.to_owned()) != why {
-            log::warn!("no link for the replica at {address}: {why}");
+            log::warn!("cannot replicate to the replica at {address}: {why}");
         }
     }
 }

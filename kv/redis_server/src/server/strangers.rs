@@ -24,7 +24,7 @@ impl Strangers {
         if self.since.get().is_none_or(|since| now - since >= SPAN) {
             let unsaid = self.met.replace(0).saturating_sub(LOGGED);
             if unsaid > 0 {
-                log::warn!("closed {unsaid} more connections that did not speak Redis");
+                log::warn!("closed {unsaid} more connections that did not use the Redis protocol");
             }
             self.since.set(Some(now));
         }
@@ -35,8 +35,8 @@ impl Strangers {
         let from = from.map_or("a client".to_owned(), |address| address.to_string());
         let request = request.trim_ascii_end().escape_ascii();
         log::warn!(
-            "closed the connection of {from}, which speaks {protocol} and not Redis; nothing was \
-             executed from here on: {request}"
+            "closed the connection from {from}, which sent {protocol} instead of the Redis \
+             protocol; nothing was executed from this request on: {request}"
         );
     }
 }

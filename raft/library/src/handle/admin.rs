@@ -186,10 +186,13 @@ impl<A> Handle<A> {
     ) -> Result<(), Error> {
         let admin = self.admin().await?;
         let result = admin.settings.dialer.clone().spawn(move |_| work(&admin));
-        result.await.map_err(|_| Error::new("the request's thread has failed"))?.map_err(Error::new)
+        result
+            .await
+            .map_err(|_| Error::new("the thread handling the request has failed"))?
+            .map_err(Error::new)
     }
 }
 
 fn not_running() -> Error {
-    Error::new("the node has no cluster yet, heals, or has stopped")
+    Error::new("the node has no cluster yet, is healing, or has stopped")
 }

@@ -70,7 +70,7 @@ impl<A: Application> TypedCluster<A> {
             if let Some((node, _)) = leaders.max_by_key(|(_, known)| known.term) {
                 return node;
             }
-            assert!(Instant::now() < end, "no node leads");
+            assert!(Instant::now() < end, "no node is the leader");
             run_blocking(|| thread::sleep(POLL_INTERVAL)).await.expect("a thread");
         }
     }

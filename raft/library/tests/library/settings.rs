@@ -32,7 +32,7 @@ async fn a_bad_setting_is_named_and_nothing_is_created() {
         (|it| it.listen("0.0.0.0"), "Builder::insecure"),
         (|it| it.peer_listen("[::]"), "Builder::insecure"),
         (|it| it.set("storage.segmnet", 1), "storage.segmnet: there is no such key"),
-        (|it| it.set("storage.maxmemory", 1), "only `raft serve`"),
+        (|it| it.set("storage.maxmemory", 1), "only by `raft serve`"),
         (|it| it.set("client.password", "hush"), "protected by cluster.secret"),
         (|it| it.set("cluster.secret", ""), "the value is empty"),
         (|it| it.set("cluster.secret", "hush"), "at least 20 characters"),

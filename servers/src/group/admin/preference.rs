@@ -100,7 +100,8 @@ impl Preference {
             return false;
         }
         info!(
-            "transferring leadership to another node: its priority is {priority}, this one's {}",
+            "transferring leadership to a node with a higher priority ({priority}; this node has \
+             {})",
             self.priority
         );
         self.tried = Some((replica.term(), now));

@@ -112,7 +112,7 @@ impl OwnHealth {
                 (self.condition, self.is_suspect) = (Condition::WrongData, true);
                 reactions.push(Reaction::MarkWrong);
                 reactions.push(Reaction::Log(format!(
-                    "a majority holds different data after entry {index}: this node stops \
+                    "a majority holds different data after entry {index}: this node has stopped \
                      serving clients"
                 )));
             }

@@ -40,7 +40,7 @@ impl Timers {
         self.next = match applier.machine().next_timer(applier.sessions().version()) {
             Some(Timer { due, command: Ok(command) }) => Some((due, command)),
             Some(Timer { command: Err(why), .. }) if why != self.failure => {
-                warn!("the state machine's timer does not fire: {why}");
+                warn!("the state machine's timer cannot fire: {why}");
                 self.failure = why;
                 None
             }

@@ -131,7 +131,10 @@ impl<M: StateMachine> Server<M> {
         if known <= self.incarnation() || self.replica().generation() < fence {
             return;
         }
-        warn!("the cluster knows a later incarnation of this node: it continues above that one");
+        warn!(
+            "the cluster has seen a later incarnation of this node: continuing with a higher \
+             incarnation number"
+        );
         self.abandon();
         // The lowest bit marks a directory that was empty lately.
         let own = self.incarnation().0;

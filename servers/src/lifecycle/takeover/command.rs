@@ -180,7 +180,7 @@ impl Command {
     /// Returns the next step, by what the nodes report now.
     pub fn next(&mut self, hosts: &[Host]) -> Step {
         if let Some(moving) = hosts.iter().find(|host| host.marks.is_moving(host.cluster)) {
-            return Step::Wait(format!("node {} moves its files", moving.name()));
+            return Step::Wait(format!("node {} is moving its files", moving.name()));
         }
         let view = View { command: self, hosts };
         let step = match self.goal {
@@ -191,8 +191,8 @@ impl Command {
         let step = step.unwrap_or_else(Step::Blocked);
         if let Step::Order(orders) = &step {
             if orders.iter().any(|(_, request)| self.works_against_another(request)) {
-                let why = "another `raft takeover` runs at the same time. Let it end, and see \
-                           `raft status`";
+                let why = "another `raft takeover` is already running. Wait for it to finish, then \
+                     check `raft status`";
                 return Step::Blocked(why.to_owned());
             }
             self.ordered.extend(orders.iter().map(|(name, _)| name.clone()));

@@ -131,7 +131,9 @@ impl View<'_> {
     pub fn survives(&self) -> String {
         let Some(verdict) = self.verdict else { return String::new() };
         match (verdict.obstacle, verdict.survives) {
-            (Some(Obstacle::NoMajority), _) => "; without a majority writes wait".to_owned(),
+            (Some(Obstacle::NoMajority), _) => {
+                "; writes are blocked until a majority is available".to_owned()
+            }
             (Some(_), _) => "; writes are refused".to_owned(),
             (None, 1) => "; the cluster survives 1 more failure".to_owned(),
             (None, number) => format!("; the cluster survives {number} more failures"),
@@ -178,8 +180,8 @@ fn moved(view: &View<'_>) -> Vec<Finding> {
     vec![Finding {
         what: "this node has had different addresses in cluster.members than in the log".to_owned(),
         why: format!(
-            "the log has {} and {}. If the file is right, run `raft member move {name} {client} --peer \
-             {peer}`; otherwise correct the file",
+            "the log has {} and {}. If the configuration is correct, run `raft member move {name} \
+             {client} --peer {peer}`; otherwise correct the file",
             stated.client, stated.peer
         ),
         over: "this node's addresses match the log again".to_owned(),
@@ -200,7 +202,7 @@ fn no_leader(view: &View<'_>) -> Vec<Finding> {
     let mut why = format!("nodes heard: {}", count(&members.voters));
     if members.is_joint() {
         let next = count(&members.next_voters);
-        why += &format!("; a membership change is open, and of its new voters: {next}");
+        why += &format!("; a membership change is in progress, new voters heard: {next}");
     }
     let mut reasons = 0;
     for peer in &view.status.peers {
@@ -217,7 +219,7 @@ fn no_leader(view: &View<'_>) -> Vec<Finding> {
         why += "; a data node that was abandoned cannot be elected: start the other one, or see \
                 `raft recover --help`";
     } else if reasons == 0 {
-        why += "; none wins an election: check the other nodes' logs";
+        why += "; no node has won an election: check the other nodes' logs";
     }
     vec![Finding {
         what: "no leader".to_owned(),
@@ -248,8 +250,8 @@ fn own_disk(view: &View<'_>) -> Vec<Finding> {
     vec![Finding {
         since: Some(Time(view.now.0.saturating_sub(view.disk_waits.0))),
         what: "this node's disk has not finished a write".to_owned(),
-        why: format!("it hangs or is very slow{}", view.survives()),
-        over: "this node's disk writes again".to_owned(),
+        why: format!("it is hung or very slow{}", view.survives()),
+        over: "this node's disk is completing writes again".to_owned(),
         ..Finding::new("disk-hangs", None, SOON)
     }]
 }
@@ -261,8 +263,8 @@ fn silent(view: &View<'_>) -> Vec<Finding> {
     }
     let finding = |peer: &PeerStatus| {
         let node = view.node(peer.id);
-        let unknown = "no messages arrive from it: it or the network has stalled, or its \
-                       configuration has a wrong address";
+        let unknown = "no messages are arriving from it: the node or the network has stalled, or \
+             its configuration has a wrong address";
         let reason = view.unreachable(peer.id).unwrap_or_else(|| unknown.to_owned());
         Finding {
             since: peer.heard_ago.map(|ago| Time(view.now.0.saturating_sub(ago))),
@@ -380,7 +382,7 @@ fn wrong_clocks(view: &View<'_>) -> Vec<Finding> {
                 "it is {by:.1?} {side} the median of all nodes: synchronize it, for example with \
                  NTP"
             ),
-            over: format!("{whose} is right again"),
+            over: format!("{whose} is correct again"),
             ..Finding::new("wrong-clock", (!is_own).then_some(wrong.node), SOON)
         }
     };
@@ -398,19 +400,19 @@ fn refused(view: &View<'_>) -> Vec<Finding> {
 }
 
 fn refusal_finding(view: &View<'_>, refusal: Refusal) -> Finding {
-    let copy_elsewhere = "a copy of its data directory runs elsewhere";
+    let copy_elsewhere = "a copy of its data directory is in use by another process";
     let (kind, about, what, why) = match refusal {
         Refusal::Garbage => (
             "no-frames",
             None,
             "the peer port has received invalid data".to_owned(),
-            "a client or another program connects to it".to_owned(),
+            "a client or another program is connecting to it".to_owned(),
         ),
         Refusal::Version => (
             "newer-frames",
             None,
             "this node has received messages that it cannot decode".to_owned(),
-            "a newer version sends them: upgrade this node".to_owned(),
+            "they come from a newer version: upgrade this node".to_owned(),
         ),
         Refusal::Body(from) => (
             "newer-program",
@@ -467,12 +469,12 @@ fn refusal_finding(view: &View<'_>, refusal: Refusal) -> Finding {
             "many-senders",
             None,
             "more nodes have connected than a cluster can have".to_owned(),
-            "messages from further nodes are rejected".to_owned(),
+            "messages from additional nodes are rejected".to_owned(),
         ),
     };
     let over = match about {
         Some(about) => format!("messages from {} are accepted again", view.node(about)),
-        None => "no more such messages arrive".to_owned(),
+        None => "such messages are no longer arriving".to_owned(),
     };
     Finding { calm: SELDOM, what, why, over, ..Finding::new(kind, about, AT_ONCE) }
 }

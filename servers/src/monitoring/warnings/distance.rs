@@ -56,10 +56,11 @@ pub(super) fn distant(view: &View<'_>) -> Vec<Finding> {
     vec![Finding {
         what: "the round-trip time has been too long for the election timeout".to_owned(),
         why: format!(
-            "a majority answers after {millis} ms. On all nodes, set raft.election to {election}ms, \
-             raft.heartbeat to {heartbeat}ms, and client.timeout to at least {timeout}s"
+            "a majority responds after {millis} ms. On all nodes, set raft.election to \
+             {election}ms, raft.heartbeat to {heartbeat}ms, and client.timeout to at least \
+             {timeout}s"
         ),
-        over: "this node no longer measures a round-trip time that is too long".to_owned(),
+        over: "the round-trip time measured by this node is no longer too long".to_owned(),
         calm: SELDOM,
         ..Finding::new("distant", None, AT_ONCE)
     }]

@@ -15,10 +15,11 @@ pub const DAMAGED_LOG: &str = "damaged-log";
 /// Kind of the problem of a node that cannot take a snapshot.
 pub const SNAPSHOT_FAILED: &str = "snapshot-failed";
 
-const SUSPECT: &str = "it serves no client until it agrees with them again, and keeps its files, since \
-                       they may have copied wrong data. See \"A suspect node\" in docs/backups.md";
-const DIVERGED: &str = "the cluster has lost acknowledged writes that this node has, so it takes \
-                        no part and keeps its files. See \"A diverged node\" in docs/backups.md";
+const SUSPECT: &str = "it will not serve clients until its data matches theirs again. It keeps its \
+     files, because the majority may have copied incorrect data. See \"A suspect node\" in \
+     docs/backups.md";
+const DIVERGED: &str = "the cluster has lost acknowledged writes that this node has, so it does \
+     not participate and keeps its files. See \"A diverged node\" in docs/backups.md";
 
 /// Time in which one of two nodes that differ has found out that it is the wrong one.
 const UNDECIDED: Micros = Micros(2_000_000);
@@ -39,12 +40,14 @@ pub(super) fn unwell(view: &View<'_>) -> Vec<Finding> {
             Condition::DamagedLog => (
                 DAMAGED_LOG,
                 "a damaged log",
-                "it would fail to restart; its log output shows whether it heals by itself",
+                "it would fail to restart; check its server log to see whether it is healing \
+                 automatically",
             ),
             Condition::WrongData => (
                 WRONG_DATA,
                 "wrong data",
-                "it serves no client; its log output shows whether it heals by itself",
+                "it is not serving clients; check its server log to see whether it is healing \
+                 automatically",
             ),
         };
         Some(Finding {
@@ -62,10 +65,10 @@ pub(super) fn undecided(view: &View<'_>) -> Vec<Finding> {
     let is_right =
         |node| view.facts.conditions.get(node).is_some_and(|it| *it != Condition::WrongData);
     let doubt = if view.facts.machine.has_unstable_digest {
-        "unless their programs compute digests differently, as in an upgrade, which ends this \
-         warning. Both keep serving"
+        "unless their versions compute digests differently, as during an upgrade; in that case \
+         this warning clears when the upgrade is complete. Both keep serving"
     } else {
-        "and no majority shows which is wrong"
+        "and there is no majority to determine which is wrong"
     };
     let differing = view.facts.differing.iter();
     let finding = |(node, index): (&NodeId, _)| {
@@ -83,9 +86,10 @@ pub(super) fn undecided(view: &View<'_>) -> Vec<Finding> {
     // After a restart, only the mark in the directory is left until the next comparison.
     let remembered = (view.facts.is_disputed && view.facts.differing.is_empty()).then(|| Finding {
         what: "this node has kept data that differed from another node's".to_owned(),
-        why: "it accepts no snapshot and does not heal until the two agree. See \"When two data \
-              nodes differ\" in docs/witness.md"
-            .to_owned(),
+        why:
+            "it will not accept a snapshot or heal until the two agree. See \"When two data nodes \
+             differ\" in docs/witness.md"
+                .to_owned(),
         over: "this node's data is no longer disputed".to_owned(),
         ..Finding::new("differs", None, UNDECIDED)
     });
@@ -102,12 +106,14 @@ pub(super) fn machine(view: &View<'_>) -> Vec<Finding> {
     let finding = |kind, task, why: String| Finding {
         what: format!("this node has been unable to {task}"),
         why,
-        over: format!("this node no longer fails to {task}"),
+        over: format!("this node is no longer failing to {task}"),
         ..Finding::new(kind, None, Micros(0))
     };
     let snapshot = machine.snapshot.as_ref().map(|why| {
-        let why =
-            format!("{why}. It retries; once its log is too long, it refuses writes as leader, except small ones that may repair the state");
+        let why = format!(
+            "{why}. It will retry; if its log grows too long while it is the leader, it \
+                 refuses writes, except small ones that may repair the state"
+        );
         finding(SNAPSHOT_FAILED, "take a snapshot", why)
     });
     let digest = machine.digest.as_ref().map(|why| {
@@ -115,7 +121,8 @@ pub(super) fn machine(view: &View<'_>) -> Vec<Finding> {
         finding("digest-failed", "compute a digest", why)
     });
     let restore = machine.cannot_restore.then(|| {
-        let why = "its log output shows why. Run the same application and version as the leader";
+        let why =
+            "see its server log for the reason. Run the same application and version as the leader";
         finding("restore-failed", "restore its leader's snapshot", why.to_owned())
     });
     [snapshot, digest, restore].into_iter().flatten().collect()

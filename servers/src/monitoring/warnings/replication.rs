@@ -19,8 +19,8 @@ pub(super) fn behind(view: &View<'_>) -> Vec<Finding> {
         let missing = view.status.last.index.0 - peer.matched.map_or(0, |matched| matched.0);
         let is_outdated = peer.level.is_some_and(|known| known < view.status.level);
         let (timeout, what, why) = if is_outdated {
-            let why = "its program is too old for this cluster, whose level was raised: it takes no \
-                       part until a newer one runs there";
+            let why = "its program is too old for this cluster, whose level was raised: it cannot \
+                 participate until it is upgraded";
             (SOON, "has accepted no entries", why.to_owned())
         } else if view.facts.evidence.full.contains(&peer.id) {
             (SOON, "has accepted no writes", "its disk is full".to_owned())
@@ -31,18 +31,19 @@ pub(super) fn behind(view: &View<'_>) -> Vec<Finding> {
                 "the log no longer holds the entries that it needs".into(),
             )
         } else if view.pace.moves(peer.id) {
-            let why = format!("it lacks {missing} entries: it is catching up, or its disk is slow");
+            let why =
+                format!("it is missing {missing} entries: it is catching up, or its disk is slow");
             (LATER, "has been behind", why)
         } else {
-            let why = "it answers, but it is busy with a long request, its disk hangs, or the network \
-                       loses large packets, as with a wrong MTU";
+            let why = "it responds, but it is busy with a long request, its disk is hung, or the \
+                 network is dropping large packets, for example because of a wrong MTU";
             (SOON, "has accepted no entries", why.to_owned())
         };
         Finding {
             office: view.office(),
             what: format!("{node} {what}"),
             why: why + &view.survives(),
-            over: format!("{node} keeps up again"),
+            over: format!("{node} is keeping up again"),
             ..Finding::new("behind", Some(peer.id), timeout)
         }
     };
@@ -55,12 +56,12 @@ pub(super) fn entries_lost(view: &View<'_>) -> Vec<Finding> {
         return Vec::new();
     }
     vec![Finding {
-        what: "this node has left the leadership to others".to_owned(),
+        what: "this node has been declining leadership".to_owned(),
         why:
             "its heartbeats reached a majority, but it could not commit writes: check its disk and \
               the network, especially the MTU of this host's links"
                 .to_owned(),
-        over: "this node may lead again".to_owned(),
+        over: "this node can become the leader again".to_owned(),
         ..Finding::new("entries-lost", None, AT_ONCE)
     }]
 }
@@ -74,7 +75,7 @@ pub(super) fn upgrade_waits(view: &View<'_>) -> Vec<Finding> {
             what: format!("the application's new version has been waiting for {node}"),
             why: "all other members run it. Start that node with the new program, or remove it"
                 .to_owned(),
-            over: format!("the application's version no longer waits for {node} to answer"),
+            over: format!("the application's new version is no longer waiting for {node}"),
             ..Finding::new("upgrade-waits", Some(*id), SOON)
         }
     };

@@ -51,7 +51,7 @@ pub(super) fn slow(view: &View<'_>) -> Vec<Finding> {
             "a sync takes {} ms on average. Check what else uses the disk, or use a faster one",
             mean / 1_000
         ),
-        over: "this node no longer measures slow syncs".to_owned(),
+        over: "this node no longer measures slow disk syncs".to_owned(),
         ..Finding::new("slow-disk", None, AT_ONCE)
     }]
 }

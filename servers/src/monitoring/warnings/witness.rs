@@ -94,16 +94,19 @@ pub(super) fn budget(view: &View<'_>) -> Vec<Finding> {
         names(view, members.others(view.status.id).filter(is_data_node).filter(is_missing));
     let lasts = view.consumption.seconds_left(budget).map_or_else(
         || "nothing is being written".to_owned(),
-        |seconds| format!("that lasts {} at the present rate", roughly(seconds)),
+        |seconds| format!("the rest will last {} at the current rate", roughly(seconds)),
     );
-    let then =
-        if budget.abandon_after > 0 { "writes get one copy less" } else { "writes are refused" };
+    let then = if budget.abandon_after > 0 {
+        "writes are stored with one copy fewer"
+    } else {
+        "writes are refused"
+    };
     let [used, limit] = [budget.used, budget.limit].map(|bytes| bytes as f64 / f64::from(1 << 20));
     vec![Finding {
         office: view.office(),
-        what: format!("the witness has kept new writes for {missing}"),
+        what: format!("the witness has been retaining new writes for {missing}"),
         why: format!("it has used {used:.1} of {limit:.1} MiB, and {lasts}; after that, {then}"),
-        over: "the witness no longer keeps writes for a data node".to_owned(),
+        over: "the witness is no longer retaining writes for a data node".to_owned(),
         ..Finding::new("witness-filling", None, SOON)
     }]
 }
@@ -114,10 +117,10 @@ pub(super) fn abandoned(view: &View<'_>) -> Vec<Finding> {
         let name = view.node(*node);
         Finding {
             what: format!("writes have had one copy less, without {name},"),
-            why: "the witness has dropped entries that it lacks. Until it has caught up or is \
-                  replaced, losing another data node may lose acknowledged writes"
+            why: "the witness has dropped entries that this data node is missing. Until it has \
+                 caught up or is replaced, losing another data node may lose acknowledged writes"
                 .to_owned(),
-            over: format!("writes no longer lack a copy because of {name}"),
+            over: format!("writes are no longer missing a copy because of {name}"),
             ..Finding::new("one-copy", Some(*node), Micros(0))
         }
     };
@@ -134,9 +137,9 @@ pub(super) fn misplaced(view: &View<'_>) -> Vec<Finding> {
         quorum::why_unsuited(&voters, |node| view.facts.witness.roles.witnesses.contains(&node));
     let finding = why.filter(|_| view.office().is_some()).map(|why| Finding {
         office: view.office(),
-        what: "a witness has had no place among the voters".to_owned(),
+        what: "the set of voters has been unsuitable for a witness".to_owned(),
         why: format!("{why}; correct that with `raft member`"),
-        over: "the witness fits the voters".to_owned(),
+        over: "the set of voters is suitable for a witness again".to_owned(),
         ..Finding::new("witness-misplaced", None, LATER)
     });
     finding.into_iter().collect()

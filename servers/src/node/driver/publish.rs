@@ -119,7 +119,12 @@ impl<M: StateMachine + 'static> Driver<M> {
                 .mailbox
                 .published()
                 .remember(|history| history.add(election_history::Event { at, term, what }));
-            log!(level, "follows {} in term {}", self.parts.gate.directory.node(leader), new.term);
+            log!(
+                level,
+                "following {} in term {}",
+                self.parts.gate.directory.node(leader),
+                new.term
+            );
         }
     }
 

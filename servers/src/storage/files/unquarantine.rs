@@ -55,5 +55,5 @@ fn move_back(data: &Path) -> io::Result<()> {
 }
 
 fn failed(data: &Path, error: io::Error) -> OpenError {
-    WalError::new(data.display().to_string(), "bring back the quarantined files of", error).into()
+    WalError::new(data.display().to_string(), "restore the quarantined files of", error).into()
 }

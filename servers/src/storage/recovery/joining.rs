@@ -71,7 +71,7 @@ fn first_intact<'a>(
         let name = snapshot::name(position);
         match snapshot::check(disk, &name, cluster) {
             Ok(meta) if meta.position == position => return Ok(Some(meta)),
-            Ok(_) => lost.push(format!("{} is renamed", disk.describe(&name))),
+            Ok(_) => lost.push(format!("{} has been renamed", disk.describe(&name))),
             Err(OpenError::Damaged(damage)) => lost.push(damage.to_string()),
             Err(error) => return Err(error),
         }

@@ -171,7 +171,7 @@ impl<P: Protocol> Inbound<P> {
                     self.name(stream, unnamed.accepted, hello, record).map_err(str::to_owned)
                 }
                 Arrived::Silent => Ok(()),
-                Arrived::Nonsense => Err("it speaks another protocol".to_owned()),
+                Arrived::Nonsense => Err("it uses a different protocol".to_owned()),
                 Arrived::Insecure(error) => Err(error.to_string()),
             };
             if let Err(why) = named {
@@ -260,7 +260,7 @@ impl<P: Protocol> Inbound<P> {
             return Err("it is meant for another node");
         }
         if LANES.iter().any(|lane| hello.name == preamble::name(self.own, *lane)) {
-            return Err("it claims to come from this very node");
+            return Err("it claims to come from this node itself");
         }
         if hello.name.first().is_none_or(|byte| *byte == 0) {
             return Err("it has no name");
@@ -299,7 +299,10 @@ impl<P: Protocol> Inbound<P> {
     fn warn(&mut self, why: &str, from: Option<SocketAddr>) {
         let from = from.map_or("a peer".to_owned(), |from| from.ip().to_string());
         match self.told.len() < MOST_TOLD && self.told.insert(why.to_owned()) {
-            true => warn!("refused a connection from {from}: {why}; more like it are only counted"),
+            true => warn!(
+                "refused a connection from {from}: {why}; similar refusals are counted \
+                 but not logged"
+            ),
             false => debug!("refused a connection from {from}: {why}"),
         }
     }

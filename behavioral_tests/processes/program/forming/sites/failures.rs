@@ -93,7 +93,7 @@ fn standbys_that_version_0_4_left_without_their_founder_return_to_their_files() 
         servers::storage::quarantine(&site.data(node)).expect("a disk");
         *process = site.start_at_its_site(node);
     }
-    (3..5).for_each(|node| logs(&mut nodes[node], "returns to its earlier files"));
+    (3..5).for_each(|node| logs(&mut nodes[node], "back to its earlier files"));
     let words = ["takeover", "--force", "--without", "c", "--yes"];
     site.awaits(3, &words, |output| output.ends_with("done: d, e vote\n"));
     site.await_key(4);
@@ -105,7 +105,7 @@ fn bad_input_changes_nothing_and_users_need_not_be_confirmed() {
     let (site, mut nodes, _) = Site::two();
     site.ok(0, "cli acl setuser shop on >s3cret ~shop:* +@all");
     site.awaits(0, &["status"], |it| it.matches("is 0.0 s behind").count() == 3);
-    failed(&site.run(0, &["takeover", "--rejoin", "--yes"]), 1, "no successor answers");
+    failed(&site.run(0, &["takeover", "--rejoin", "--yes"]), 1, "no node of a successor");
     failed(&site.run(0, &["takeover", "--to", "x", "--yes"]), 1, "no member called x");
     nodes.iter_mut().for_each(Process::kill);
     (2..5).for_each(|node| nodes[node] = site.start_at_its_site(node));

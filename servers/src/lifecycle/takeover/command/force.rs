@@ -27,7 +27,8 @@ impl View<'_> {
             self.old().filter(knows).filter(is_sure).find_map(|it| it.leader.as_ref())
         {
             return Err(format!(
-                "node {leader} still leads. Use `raft takeover` without --force, or stop the voters"
+                "node {leader} is still the leader. Use `raft takeover` without --force, or stop \
+                 the voters"
             ));
         }
         if let Some(founder) = self.founder() {
@@ -51,7 +52,10 @@ impl View<'_> {
         }
         // Only now can no leader of the old cluster advance a log any more.
         if let Some(busy) = hosts.iter().find(|host| !host.is_settled) {
-            return Ok(Step::Wait(format!("node {} stops following", busy.name())));
+            return Ok(Step::Wait(format!(
+                "node {} is still detaching from the old leader",
+                busy.name()
+            )));
         }
         Ok(Step::Order(vec![(plan.voters[0].name.clone(), Request::Enter { from, to: plan.to })]))
     }
@@ -91,8 +95,8 @@ impl View<'_> {
             {
                 Ok(newest.with_role(Role::Voter))
             }
-            _ => Err("there is nothing to take over: the nodes that answer know no standby. Name \
-                      one with --at, or see `raft recover --help`"
+            _ => Err("there is nothing to take over: the responding nodes know of no standby. \
+                 Specify one with --at, or see `raft recover --help`"
                 .to_owned()),
         }
     }
@@ -110,7 +114,7 @@ impl View<'_> {
                 ),
                 Some(free) if free < size => format!(
                     "node {name} has {} MiB of free disk space, and needs {} MiB for a second copy \
-                     of the data. Free some",
+                     of the data. Free some space",
                     free >> 20,
                     size.div_ceil(1 << 20)
                 ),
@@ -122,8 +126,8 @@ impl View<'_> {
         let ahead = agreed_clock(hosts.iter().map(|host| host.clock_ahead)).saturating_sub(others);
         match hosts.iter().max_by_key(|host| host.clock_ahead) {
             Some(host) if ahead > CLOCK_TOLERANCE => Err(format!(
-                "the clock of node {} is {} s ahead of most others, counting this host's, so keys \
-                 would expire early. Set the clocks first",
+                "the clock of node {} is {} s ahead of most other clocks, including this host's, \
+                 so keys would expire early. Set the clocks first",
                 host.name(),
                 host.clock_ahead.saturating_sub(others) / 1_000_000
             )),
@@ -139,7 +143,7 @@ impl View<'_> {
             let name = newest.map_or("", |host| host.name());
             format!(
                 "node {name} has the newest writes, but its data or files have failed a check. Add \
-                 --without {name} to do without them, or see `raft recover --help`"
+                 --without {name} to continue without those writes, or see `raft recover --help`"
             )
         })?;
         let others = hosts.iter().filter(|host| host.name() != founder.name());
@@ -193,7 +197,7 @@ impl View<'_> {
                 return Err(format!(
                     "cluster {:016x} has superseded this one, but node {name} may have writes that \
                      it lacks. To keep those, stop that cluster's nodes, and repeat the command \
-                     with --without for each. To give them up, run `raft takeover --rejoin`",
+                     with --without for each. To discard them, run `raft takeover --rejoin`",
                     to.0
                 ));
             }

@@ -28,8 +28,8 @@ pub(super) fn target(hosts: &[Host]) -> Result<ClusterId, String> {
     match (Vec::from_iter(serving).as_slice(), winners.clone().next()) {
         ([only], _) => Ok(*only),
         ([one, other, ..], _) => Err(format!(
-            "both cluster {:016x} and cluster {:016x} serve. Stop the nodes of the one that you \
-             do not want",
+            "both cluster {:016x} and cluster {:016x} are serving clients. Stop the nodes of the \
+             one that you do not want",
             one.0, other.0
         )),
         ([], Some(host)) => Err(format!(
@@ -37,7 +37,9 @@ pub(super) fn target(hosts: &[Host]) -> Result<ClusterId, String> {
              shut all of them down, and see --resume",
             host.cluster.0
         )),
-        ([], None) => Err("no successor answers at a member's address".to_owned()),
+        ([], None) => {
+            Err("no node of a successor cluster responds at any member's address".to_owned())
+        }
     }
 }
 
@@ -45,7 +47,7 @@ impl View<'_> {
     pub(super) fn rejoin(self) -> Decision {
         let to = self.command.cluster;
         let Some(leader) = self.server(to) else {
-            return Ok(Step::Wait(format!("cluster {:016x} elects a leader", to.0)));
+            return Ok(Step::Wait(format!("cluster {:016x} is electing a leader", to.0)));
         };
         let is_left = |host: &&Host| {
             host.cluster != to
@@ -82,12 +84,14 @@ impl View<'_> {
         {
             let name = stranger.name();
             return Err(format!(
-                "node {name} is no voter or standby of a cluster that this one has replaced. Add \
-                 --without {name}, and start it with an empty data directory"
+                "node {name} is not a voter or standby of a cluster that this one has replaced. \
+                 Add --without {name}, and start it with an empty data directory"
             ));
         }
         if names.is_empty() {
-            return Err("no node of a superseded cluster answers; name one with --at".to_owned());
+            return Err(
+                "no node of a superseded cluster responds; specify one with --at".to_owned()
+            );
         }
         self.await_members(leader, &names)
     }

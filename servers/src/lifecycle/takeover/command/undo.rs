@@ -13,8 +13,8 @@ impl View<'_> {
         let cluster = self.command.cluster;
         if let Some(successor) = self.successor() {
             return Err(format!(
-                "cluster {:016x} has superseded this one, and runs at {}. To give up its writes, \
-                 shut all its nodes down, and use --resume",
+                "cluster {:016x} has superseded this one, and is running at {}. To discard its \
+                 writes, shut all its nodes down, and use --resume",
                 successor.cluster.0, successor.contact.client
             ));
         }
@@ -60,7 +60,9 @@ impl View<'_> {
         }
         match self.command.goal {
             Goal::Resume => self.await_service(),
-            _ => Ok(Step::Done("no node that takes part is stopped for a takeover".to_owned())),
+            _ => Ok(Step::Done(
+                "none of the participating nodes is stopped for a takeover".to_owned(),
+            )),
         }
     }
 
@@ -69,19 +71,22 @@ impl View<'_> {
         if let Some(leader) = self.server(cluster) {
             return self.await_members(leader, &BTreeSet::new());
         }
-        let newest = self.old().max_by_key(|host| host.last).ok_or("no node of it answers")?;
+        let newest = self
+            .old()
+            .max_by_key(|host| host.last)
+            .ok_or("none of the cluster's nodes responds")?;
         let voters = newest.with_role(Role::Voter);
         let runs = |name: &&String| self.old().any(|it| it.name() == *name && !it.is_stopped());
         let (running, missing): (Vec<_>, Vec<_>) = voters.iter().partition(runs);
         // A witness may complete half of the data nodes.
         if running.len() < missing.len() {
             return Err(format!(
-                "cluster {:016x} may serve again, but has no majority. Start {}, and repeat the \
-                 command",
+                "cluster {:016x} is allowed to resume, but has no majority. Start {}, and repeat \
+                 the command",
                 cluster.0,
                 list(missing)
             ));
         }
-        Ok(Step::Wait(format!("cluster {:016x} elects a leader", cluster.0)))
+        Ok(Step::Wait(format!("cluster {:016x} is electing a leader", cluster.0)))
     }
 }

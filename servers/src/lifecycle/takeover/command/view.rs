@@ -105,7 +105,7 @@ impl<'a> View<'a> {
         match successors.find(|it| !self.abandoned().contains(it) && !is_exempt(*it)) {
             Some(successor) => Err(format!(
                 "cluster {:016x} has superseded this one, but does not answer. If it is shut down \
-                 for good, see --resume",
+                 permanently, see --resume",
                 successor.0
             )),
             None => Ok(()),
@@ -132,8 +132,8 @@ impl<'a> View<'a> {
         let find = |name: &String| {
             self.named(name).ok_or_else(|| {
                 format!(
-                    "standby {name} does not answer, and may have more than the others. Start it, \
-                     or keep it off and add --without {name}"
+                    "standby {name} does not answer, and may have newer data than the others. \
+                     Start it, or leave it stopped and add --without {name}"
                 )
             })
         };
@@ -187,12 +187,12 @@ impl<'a> View<'a> {
         };
         if let Some(late) = names.iter().filter_map(|it| self.named(it)).find(|it| !has_arrived(it))
         {
-            return Ok(Step::Wait(format!("node {} gets the data", late.name())));
+            return Ok(Step::Wait(format!("node {} is receiving the data", late.name())));
         }
         if let Some(first) = missing.first() {
             return Err(format!(
-                "cluster {:016x} serves, but these nodes do not answer: {}. Start them and repeat \
-                 the command, or leave each out, as in --without {first}",
+                "cluster {:016x} is available, but these nodes do not answer: {}. Start them and \
+                 repeat the command, or exclude each one, as in --without {first}",
                 leader.cluster.0,
                 list(missing.iter().copied())
             ));
@@ -207,11 +207,12 @@ impl<'a> View<'a> {
         let runs = |name: &&String| self.of(cluster).any(|it| it.name() == *name);
         let (running, missing): (Vec<_>, Vec<_>) = voters.iter().partition(runs);
         if running.len() > missing.len() {
-            return Ok(Step::Wait(format!("a majority of cluster {:016x} starts", cluster.0)));
+            return Ok(Step::Wait(format!("a majority of cluster {:016x} is starting", cluster.0)));
         }
         Err(format!(
-            "cluster {:016x} has no majority, so nothing serves. Start {}. If they are lost for \
-             good, run `raft takeover --force` on node {}, with --without for each of them",
+            "cluster {:016x} has no majority, so it is unavailable. Start {}. If they are \
+             permanently lost, run `raft takeover --force` on node {}, with --without for each of \
+             them",
             cluster.0,
             list(missing),
             host.name()

@@ -46,7 +46,7 @@ fn a_takeover_that_would_fail_or_do_harm_is_refused_with_its_cause() {
             |hosts| hosts[1].free = Some(9 << 20),
             "node c has 9 MiB of free disk space, and needs 10",
         ),
-        (|hosts| hosts[1].leader = Some("a".into()), "node a still leads"),
+        (|hosts| hosts[1].leader = Some("a".into()), "node a is still the leader"),
         (|hosts| hosts.iter_mut().for_each(|it| it.groups.clear()), "nothing to take over"),
         (|hosts| hosts.truncate(1), "standby c does not answer"),
         (
