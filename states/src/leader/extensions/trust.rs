@@ -80,11 +80,13 @@ impl Leader {
     /// chooses the entry that it must store to be readmitted.
     fn distrust(&mut self, replica: &mut Replica, follower: NodeId, marked: &Recovering) {
         let Some(progress) = self.progress.get_mut(&follower) else { return };
-        let is_first_leader = self.no_op == LogIndex(1) && replica.log.fence(follower) == LogIndex(0);
+        let is_first_leader =
+            self.no_op == LogIndex(1) && replica.log.fence(follower) == LogIndex(0);
         // In a new cluster, nothing has been acknowledged yet, so nothing can be lost. But this
         // leader may have been deposed without noticing, so the follower must agree that the
         // cluster is new.
-        let is_new_cluster = is_first_leader && replica.commit_index == LogIndex(0) && !marked.established;
+        let is_new_cluster =
+            is_first_leader && replica.commit_index == LogIndex(0) && !marked.established;
         // The cluster's first leader has seen every acknowledgement. If there was none from this
         // follower, it may just be starting late for the first time.
         let is_late_start = is_first_leader && progress.matched() == LogIndex(0);

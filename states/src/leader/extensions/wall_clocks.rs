@@ -92,8 +92,10 @@ impl WallClocks {
             heard.highest = heard.highest.max(ahead);
         } else {
             let is_recent = now < heard.since + span + span;
-            *heard =
-                Heard { highest_before: if is_recent { heard.highest } else { ahead }, ..new_window };
+            *heard = Heard {
+                highest_before: if is_recent { heard.highest } else { ahead },
+                ..new_window
+            };
         }
     }
 
