@@ -63,7 +63,9 @@ fn lost_files_are_replaced() {
     await_some("the lost entries", || archive.inspect(&[]).status.success().then_some(()));
     archive.restores(Some(&indexes[1]), "3 keys");
 
-    fs::remove_dir_all(&within(archive.0.path())[0]).unwrap();
+    // The archiver keeps writing there, so the directory may not be empty when it is removed.
+    let directory = &within(archive.0.path())[0];
+    await_some("the removal", || fs::remove_dir_all(directory).ok());
     await_some("a new archive", || archive.end());
     archive.restores(None, "4 keys");
 }
