@@ -22,9 +22,9 @@ const LAYERS: [&str; 12] = [
     "languages",
     "raft",
     "examples",
+    "learn",
     "unit_tests",
     "behavioral_tests",
-    "learn",
 ];
 
 fn root() -> PathBuf {

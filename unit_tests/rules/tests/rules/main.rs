@@ -9,13 +9,13 @@ macro_rules! scripts {
         $(
             #[test]
             fn $name() {
-                rules::script::run(concat!($directory, "/", stringify!($name)));
+                rules::script::run(&crate::script_directory($directory).join(stringify!($name)));
             }
         )*
 
         #[test]
         fn every_script_has_a_test() {
-            rules::script::assert_complete($directory, &[$(stringify!($name)),*]);
+            crate::assert_complete($directory, &[$(stringify!($name)),*]);
         }
     };
 }
@@ -85,6 +85,20 @@ fn appends_sent(effects: &Effects) -> usize {
     let is_append =
         |(_, _, message): &&(_, _, Message)| matches!(message, Message::AppendEntries(_));
     effects.sends.iter().filter(is_append).count()
+}
+
+/// Returns the path of a directory of scripts.
+fn script_directory(name: &str) -> std::path::PathBuf {
+    std::path::Path::new(env!("CARGO_MANIFEST_DIR")).join("scripts").join(name)
+}
+
+/// Panics if the directory holds a script that is not listed.
+fn assert_complete(directory: &str, listed: &[&str]) {
+    let path = script_directory(directory);
+    for file in std::fs::read_dir(&path).expect("a folder of scripts") {
+        let name = file.expect("a readable folder").file_name().into_string().expect("a name");
+        assert!(listed.contains(&name.as_str()), "scripts/{directory}/{name} is run by no test");
+    }
 }
 
 /// A read is confirmed only by an echo of a round that was sent after the read arrived, *in this

@@ -57,25 +57,16 @@ use states::{Config, Input, Micros, Space};
 use crate::node::wall;
 use crate::{Cluster, inputs, notation};
 
-/// Runs one script of `unit_tests/rules/scripts/`, like `follower/append`.
-pub fn run(name: &str) {
-    let path = Path::new(env!("CARGO_MANIFEST_DIR")).join("scripts").join(name);
+/// Runs the script in a file, and panics if its trace is not the expected one.
+pub fn run(path: &Path) {
     let mut runner = Runner { cluster: Cluster::new(3) };
-    goldenscript::run(&mut runner, &path).unwrap_or_else(|error| panic!("{name}: {error}"));
+    goldenscript::run(&mut runner, path)
+        .unwrap_or_else(|error| panic!("{}: {error}", path.display()));
 }
 
 /// Runs the commands of a script that is no file and returns them with their output.
 pub fn generate(script: &str) -> std::io::Result<String> {
     goldenscript::generate(&mut Runner { cluster: Cluster::new(3) }, script)
-}
-
-/// Panics if the directory holds a script that is not listed.
-pub fn assert_complete(directory: &str, listed: &[&str]) {
-    let path = Path::new(env!("CARGO_MANIFEST_DIR")).join("scripts").join(directory);
-    for file in std::fs::read_dir(&path).expect("a folder of scripts") {
-        let name = file.expect("a readable folder").file_name().into_string().expect("a name");
-        assert!(listed.contains(&name.as_str()), "scripts/{directory}/{name} is run by no test");
-    }
 }
 
 /// For how long `delay` holds a message back: longer than any default election timeout.

@@ -1,5 +1,5 @@
-//! Support for the tests of the rules: nodes that are driven only by inputs, small clusters with
-//! message queues and simulated disks, and golden scripts.
+//! A harness for the rules of Raft, used by their tests and by `learn`: nodes that are driven only
+//! by inputs, small clusters with message queues and simulated disks, and golden scripts.
 //!
 //! No test builds a state by hand: a log with several terms is reached as a real node reaches it.
 //!
