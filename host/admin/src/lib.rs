@@ -2,46 +2,22 @@
 //! answers them at its port for clients, an embedded node at its administrative port. Must never
 //! interpret a machine's data, and never hold credentials for the whole process.
 //!
-//! - what is sent: [`resp`], and within it [`status`], [`report`], [`health`], [`locks`],
-//!   [`history`], [`record`] and [`traffic`];
-//! - the side that asks: [`Dialer`], which also finds the [`leader`], and changes the [`members`];
-//!   `unattended` does that for an application;
-//! - the side that answers: [`Admin`], with [`commands`], [`backup`], [`archives`], [`metrics`],
-//!   [`witness`], [`standby`], [`takeover`] and `http`;
-//! - [`port`]: a small server, at which `embedded` executes the commands;
-//! - `web`: a small server for HTTP, for `http` and the live page.
+//! The package has three layers, and each uses only those before it:
+//!
+//! - [`protocol`]: the requests and replies;
+//! - [`client`]: the [`Dialer`], which sends commands to nodes;
+//! - [`server`]: [`Admin`], which executes them, and the small servers for RESP and HTTP.
+//!
+//! [`backup_file`] creates the file of a backup, for a node or for the program.
 
 #![cfg_attr(docsrs, doc(hidden))] // an internal of `raft-library`
 
-pub mod archives;
-pub mod backup;
-pub mod commands;
-pub mod dialer;
-pub mod disk;
-mod embedded;
-pub mod health;
-pub mod history;
-#[cfg(feature = "http")]
-pub mod http;
-pub mod leader;
-pub mod locks;
-pub mod members;
-pub mod metrics;
-mod node;
+pub mod backup_file;
+pub mod client;
 mod os;
-pub mod port;
-pub mod record;
-pub mod report;
-pub mod resp;
-pub mod standby;
-pub mod status;
-pub mod takeover;
-pub mod traffic;
-mod unattended;
-#[cfg(feature = "http")]
-pub mod web;
-pub mod witness;
+pub mod protocol;
+pub mod server;
 
-pub use dialer::{Dialer, Unanswered};
-pub use node::{Admin, AdminSettings, Certificates, Present};
-pub use resp::Reply;
+pub use client::dialer::{Dialer, Unanswered};
+pub use protocol::resp::Reply;
+pub use server::node::{Admin, AdminSettings, Certificates, Present};

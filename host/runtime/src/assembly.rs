@@ -3,8 +3,8 @@
 use std::sync::Arc;
 use std::time::Duration;
 
-use admin::status::Names;
-use admin::takeover::Requests;
+use admin::protocol::status::Names;
+use admin::server::takeover::Requests;
 use config::Config;
 use config::extended::Extended;
 use messages::Contact;
@@ -102,7 +102,7 @@ pub fn admin_settings(
         is_standalone: config.is_standalone,
         kind: config.kind(),
         takeover,
-        locks: admin::locks::of(config),
+        locks: admin::protocol::protection::of(config),
         certificates: Box::new(move || certificates()),
         dialer: security.dialer.clone(),
     }
@@ -112,7 +112,7 @@ pub fn admin_settings(
 pub(crate) fn names(config: &Config, identity: &Identity) -> Names {
     Names {
         cluster: identity.cluster,
-        members: admin::members::known(identity, &config.members),
+        members: admin::client::members::known(identity, &config.members),
         silent_after: silent_after(config),
         transport: config.transport.to_string(),
     }

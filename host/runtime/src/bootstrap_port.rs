@@ -8,8 +8,9 @@ use std::sync::Arc;
 use std::thread::{self, JoinHandle};
 use std::time::Duration;
 
-use admin::port::{self, Connection};
-use admin::{Dialer, Reply, Unanswered, report};
+use admin::protocol::report;
+use admin::server::resp_server::{self, Connection};
+use admin::{Dialer, Reply, Unanswered};
 use console::exit::Failure;
 use console::text;
 use messages::{ClusterId, Level, NodeId, NodeKind};
@@ -180,7 +181,7 @@ async fn serve(
     let (listeners, mut end) = (claimed.listen()?, replies.clone());
     let answer = move |connection| answer(connection, has_secret, replies.clone());
     tokio::select! {
-        () = port::serve(listeners, encryption, answer) => {}
+        () = resp_server::serve(listeners, encryption, answer) => {}
         _ = end.wait_for(|_| false) => {}
     }
     Ok(())

@@ -6,7 +6,7 @@ use std::path::Path;
 use std::pin::pin;
 use std::time::Duration;
 
-use admin::takeover::{Asked, Requests};
+use admin::server::takeover::{Asked, Requests};
 use config::extended::Extended;
 use console::exit::{self, Failure};
 use console::text;
@@ -428,7 +428,7 @@ impl<S: Service> Driver<S> {
         let names = assembly::names(&self.settings.config, node.identity());
         let (status, check) = node.mailbox().published().checked_status();
         let takeover = self.lifecycle.settings().marks.summary(names.cluster, status.last.index);
-        Some(Report { takeover, ..admin::report::own(&names, &status, check) })
+        Some(Report { takeover, ..admin::protocol::report::own(&names, &status, check) })
     }
 }
 

@@ -7,7 +7,7 @@ use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
 use std::time::Duration;
 
 use admin::Admin;
-use admin::takeover::Requests;
+use admin::server::takeover::Requests;
 use config::OFF;
 use config::extended::Extended;
 use console::exit::{self, Failure};

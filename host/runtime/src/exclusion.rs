@@ -4,8 +4,9 @@
 use std::sync::Arc;
 use std::time::Duration;
 
-use admin::status::ClusterStatus;
-use admin::{Admin, Dialer, report};
+use admin::protocol::report;
+use admin::protocol::status::ClusterStatus;
+use admin::{Admin, Dialer};
 use messages::{ClusterId, NodeId, Term};
 use servers::lifecycle::Service;
 use servers::storage::WalError;

@@ -5,7 +5,7 @@ use std::fs;
 use std::io::{self, Write};
 use std::path::{Path, PathBuf};
 
-use admin::takeover::Recorded;
+use admin::protocol::takeover::Recorded;
 use console::exit::{self, Failure};
 use messages::{ClusterId, LogPosition};
 use servers::lifecycle::takeover::{Marks, Stage, Succession};

@@ -5,7 +5,7 @@
 use std::fmt;
 use std::time::Duration;
 
-use admin::witness;
+use admin::protocol::witness;
 use config::Address;
 use config::local::LocalNode;
 use console::exit::{self, Failure};

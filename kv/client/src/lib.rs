@@ -21,10 +21,10 @@ use std::io::{self, BufRead, BufReader, Write};
 use std::net::{SocketAddr, TcpStream};
 use std::time::Duration;
 
-use admin::dialer::{self, set_timeout};
-pub use admin::history;
-use admin::resp::{self, closed, invalid};
-pub use admin::resp::{CallError, Reply, reason, request};
+use admin::client::dialer::{self, set_timeout};
+pub use admin::protocol::history;
+use admin::protocol::resp::{self, closed, invalid};
+pub use admin::protocol::resp::{CallError, Reply, reason, request};
 use store::arguments::{self, Arguments};
 use store::scope::Scope;
 use store::waits::Wait;

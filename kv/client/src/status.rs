@@ -1,7 +1,7 @@
 //! The status of a node and its peers, which is the reply to `RAFT.STATUS`.
 
-use admin::report::{self, Kinds};
-pub use admin::status::{
+use admin::protocol::report::{self, Kinds};
+pub use admin::protocol::status::{
     ClusterStatus, MemberStatus, Name, Names, Transfer, TroubleStatus, cluster_status,
     more_failures, status_json,
 };

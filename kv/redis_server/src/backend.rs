@@ -1,7 +1,7 @@
 //! What the server needs of its node.
 
 use admin::Reply;
-use admin::commands::MembershipRestrictions;
+use admin::server::commands::MembershipRestrictions;
 use config::limits::Files;
 use messages::{Level, LogIndex, LogPosition};
 use servers::background::held::HeldSnapshot;

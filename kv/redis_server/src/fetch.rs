@@ -10,8 +10,8 @@ pub mod user_sync;
 use std::sync::LazyLock;
 
 use admin::Reply;
-use admin::backup::{Backup, Part};
-use admin::commands::{MOST_ENTRIES, dispatch};
+use admin::server::backup::{Backup, Part};
+use admin::server::commands::{MOST_ENTRIES, dispatch};
 use config::limits::Files;
 use messages::LogPosition;
 use servers::group::api::{ANY_AGE, Outcome};

@@ -6,8 +6,8 @@ mod metrics;
 use std::cell::Cell;
 use std::rc::Rc;
 
-use admin::http::{self, Monitored};
-use admin::metrics::count_leaders;
+use admin::server::http::{self, Monitored};
+use admin::server::metrics::count_leaders;
 use servers::group::status::Leadership;
 use servers::net::listen::Listeners;
 use tokio::sync::watch;
@@ -44,7 +44,7 @@ impl<B: Backend> Monitored for Http<B> {
         let fetched = Fetched::new(&needs, &*self.backend, &self.server, None).await;
         let (seen, ends) = (self.leaders_seen.get(), self.backend.certificate_ends());
         metrics::page(&self.server, self.backend.status(), &fetched, seen, ends)
-            + &admin::disk::metrics(self.backend.disk_usage())
+            + &admin::protocol::disk::metrics(self.backend.disk_usage())
             + &self.backend.cluster_metrics()
     }
 

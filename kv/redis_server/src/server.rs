@@ -27,9 +27,9 @@ use std::cell::{Cell, RefCell};
 use std::rc::Rc;
 use std::time::Duration;
 
-use admin::commands::{self, View};
-use admin::record::ClientLatency;
-use admin::status::Name;
+use admin::protocol::status::Name;
+use admin::server::commands::{self, View};
+use admin::server::record::ClientLatency;
 use config::extended::ClientMode;
 use hub::Hub;
 use messages::{Contact, NodeId};

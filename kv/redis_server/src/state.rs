@@ -4,7 +4,7 @@ use std::cell::Cell;
 use std::net::IpAddr;
 use std::rc::Rc;
 
-use admin::backup::Backup;
+use admin::server::backup::Backup;
 use config::limits::Files;
 use messages::{LogIndex, LogPosition};
 use servers::group::api::{ANY_AGE, Status};

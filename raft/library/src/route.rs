@@ -4,7 +4,7 @@
 use std::panic::{RefUnwindSafe, UnwindSafe};
 use std::time::Duration;
 
-use admin::witness::HAS_NO_DATA;
+use admin::protocol::witness::HAS_NO_DATA;
 use bytes::Bytes;
 use messages::{LogPosition, Operation};
 use runtime::{ErrorKind, Running};

@@ -27,7 +27,7 @@ pub fn resident() -> u64 {
 pub fn provide_gauges() {
     if !is_linux() {
         use allocator::os::{memory, processor_time};
-        admin::metrics::process::Gauges { memory, processor_time }.install();
+        admin::server::metrics::process::Gauges { memory, processor_time }.install();
     }
 }
 

@@ -6,7 +6,7 @@ use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
 use std::thread;
 use std::time::Duration;
 
-use admin::record::Ring;
+use admin::server::record::Ring;
 use client::{CallError, Client, Reply, login, reason};
 use serde_json::{Value, json};
 use servers::os::clock;

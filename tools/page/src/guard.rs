@@ -3,8 +3,8 @@
 
 use std::net::IpAddr;
 
-use admin::web::Request;
-use admin::web::header::{AUTHORIZATION, HOST, HeaderName, ORIGIN};
+use admin::server::http_server::Request;
+use admin::server::http_server::header::{AUTHORIZATION, HOST, HeaderName, ORIGIN};
 use subtle::ConstantTimeEq;
 
 pub struct Guard {

@@ -1,7 +1,7 @@
 //! The live page of a cluster (`docs/page.md`). No key, value or password may ever reach it.
 //!
 //! In reading order:
-//! - [`Collector`]: gathers the [records](admin::record) of all nodes, in the process that serves
+//! - [`Collector`]: gathers the [records](admin::server::record) of all nodes, in the process that serves
 //!   the page;
 //! - [`serve`]: gives that to browsers that `guard` lets in, and the `document` that draws it, whose
 //!   parts are in the directory `assets`.

@@ -3,7 +3,7 @@
 use std::sync::mpsc;
 use std::thread;
 
-use admin::web::{self, Method, Request, Response, StatusCode};
+use admin::server::http_server::{self, Method, Request, Response, StatusCode};
 use anyhow::Context;
 use console::exit::{self, Failure};
 use percent_encoding::percent_decode_str;
@@ -45,7 +45,7 @@ pub fn serve(
             runtime.block_on(async {
                 let listeners = claimed.listen()?;
                 let _ = tell.send(listeners.local_address()); // the caller waits
-                web::serve(listeners, async move |request| server.answer(&request)).await;
+                http_server::serve(listeners, async move |request| server.answer(&request)).await;
                 Ok(())
             })
         });
@@ -66,7 +66,7 @@ fn response(status: StatusCode, kind: &'static str, body: impl Into<String>) -> 
         ("cross-origin-resource-policy", "same-origin"),
         ("x-content-type-options", "nosniff"),
     ];
-    web::response(status, &headers, body)
+    http_server::response(status, &headers, body)
 }
 
 fn text(status: StatusCode, text: impl Into<String>) -> Response {

@@ -7,7 +7,7 @@ mod lists;
 
 use std::collections::VecDeque;
 
-use admin::status::Names;
+use admin::protocol::status::Names;
 use messages::{ClusterId, Term};
 use rand::RngExt;
 use servers::group::server::Server;

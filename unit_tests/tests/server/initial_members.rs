@@ -1,6 +1,6 @@
 //! The initial members reach other nodes in reports and in the log, whatever a list says.
 
-use admin::report;
+use admin::protocol::report;
 use messages::{ClusterId, NodeId};
 use serde_json::json;
 use servers::storage::Identity;
@@ -26,13 +26,14 @@ fn a_status_has_a_row_for_each_member_whether_listed_or_named_or_not() {
     let members = [(NodeId(1), "a".to_owned()), (NodeId(2), "b".to_owned())].into();
     let identity = Identity { cluster: ClusterId(7), node: NodeId(1), members, joined: false };
     let own = config::Member { name: "a".into(), client: "a:1".into(), peer: "a:2".into() };
-    let names = admin::status::Names {
+    let names = admin::protocol::status::Names {
         cluster: identity.cluster,
-        members: admin::members::known(&identity, &[own]),
+        members: admin::client::members::known(&identity, &[own]),
         silent_after: Default::default(),
         transport: String::new(),
     };
-    let status = admin::status::cluster_status(&Bench::newest(3).server(1).status(), &names);
+    let status =
+        admin::protocol::status::cluster_status(&Bench::newest(3).server(1).status(), &names);
     let rows = Vec::from_iter(status.members.iter().map(|row| (&*row.name, &*row.address)));
     assert_eq!(rows, [("a", "a:1"), ("b", ""), ("0000000000000003", "")]);
 }

@@ -8,7 +8,8 @@ use std::net::{TcpListener, TcpStream};
 use std::sync::Arc;
 use std::thread;
 
-use admin::{Dialer, Reply, resp};
+use admin::protocol::resp;
+use admin::{Dialer, Reply};
 use config::embedded::Sources;
 use console::logging;
 use console::signals::{self, Hangup};

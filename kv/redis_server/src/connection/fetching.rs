@@ -2,7 +2,7 @@
 
 use std::io;
 
-use admin::commands::dispatch;
+use admin::server::commands::dispatch;
 use servers::group::api::Outcome;
 use store::arguments::Arguments;
 

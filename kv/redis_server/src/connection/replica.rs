@@ -51,7 +51,7 @@ impl<B: Backend> Connection<B> {
         let (server, client) = (Rc::clone(&self.place.server), Rc::clone(&self.state.client));
         let begun = match server.kind().holds_data() {
             true => self.begin_link(&handshake).await,
-            false => Err(admin::witness::HAS_NO_DATA.into()),
+            false => Err(admin::protocol::witness::HAS_NO_DATA.into()),
         };
         let (replica, copy) = match begun {
             Ok(begun) => begun,

@@ -1,6 +1,6 @@
 //! Presents a [`Backend`] to the dispatcher of the `RAFT.*` commands, which embedded nodes share.
 
-use admin::commands::{AdministeredNode, MembershipRestrictions, View};
+use admin::server::commands::{AdministeredNode, MembershipRestrictions, View};
 use messages::Level;
 use servers::group::admin::levels::NotRaised;
 use servers::group::admin::requests::{Done, NotDone, Order};

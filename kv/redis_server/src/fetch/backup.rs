@@ -4,7 +4,7 @@
 use std::time::Duration;
 
 use admin::Reply;
-use admin::backup::{Backup, Part};
+use admin::server::backup::{Backup, Part};
 use messages::{LogIndex, Operation};
 use servers::background::held::HeldSnapshot;
 use servers::group::api::{AT_WITNESS, Batch, NoSnapshot, Outcome};

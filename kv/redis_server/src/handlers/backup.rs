@@ -1,6 +1,6 @@
 //! `RAFT.BACKUP`: a client reads a snapshot of this node, part by part.
 
-use admin::backup::{self, Backup};
+use admin::server::backup::{self, Backup};
 use store::reply;
 
 use super::own::view;

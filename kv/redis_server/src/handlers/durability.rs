@@ -66,7 +66,7 @@ pub fn bgsave(_: &mut ConnectionState, mut call: Call) {
     if !is_valid || call.arguments.len() > 0 {
         reply::error(call.out, reply::SYNTAX_ERROR);
     } else if !call.node.server.kind().holds_data() {
-        reply::error(call.out, &format!("ERR {}", admin::witness::HAS_NO_DATA));
+        reply::error(call.out, &format!("ERR {}", admin::protocol::witness::HAS_NO_DATA));
     } else if saves.is_running.replace(true) {
         reply::error(call.out, "ERR Background save already in progress");
     } else {

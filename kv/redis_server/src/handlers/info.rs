@@ -5,7 +5,7 @@ use std::env::consts::{ARCH, OS};
 use std::fmt::Write;
 use std::net::SocketAddr;
 
-use admin::metrics::process;
+use admin::server::metrics::process;
 use config::extended::ClientMode;
 use messages::{LogIndex, NodeKind};
 use servers::group::api::Status;
@@ -216,7 +216,11 @@ fn among_nodes(node: &NodeAccess, status: &Status, text: &mut String) -> std::fm
     write!(text, "master_link_status:{}\r\n", if status.leader.is_some() { "up" } else { "down" })?;
     let silence = topology.leader().map_or(-1, |leader| leader.silence.as_secs() as i64);
     write!(text, "master_last_io_seconds_ago:{silence}\r\n")?;
-    write!(text, "master_sync_in_progress:{}\r\n", u8::from(!admin::commands::has_data(status)))?;
+    write!(
+        text,
+        "master_sync_in_progress:{}\r\n",
+        u8::from(!admin::server::commands::has_data(status))
+    )?;
     write!(text, "slave_repl_offset:{}\r\n", status.last.index)?;
     let may_lead = node.server.members(status).data_voters().any(|voter| voter == status.id);
     write!(text, "slave_priority:{}\r\n", if may_lead { 100 } else { 0 })?;

@@ -1,6 +1,6 @@
 //! `MEMORY STATS`: those of Redis's figures that a node measures. The store executes `MEMORY USAGE`.
 
-use admin::metrics::process;
+use admin::server::metrics::process;
 use store::reply;
 
 use crate::replies;

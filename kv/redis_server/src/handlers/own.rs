@@ -1,6 +1,6 @@
 //! The administrative commands, which Redis does not have. None of them may use the store.
 
-use admin::commands::{self, View};
+use admin::server::commands::{self, View};
 use store::reply;
 
 use crate::state::{Call, ConnectionState};

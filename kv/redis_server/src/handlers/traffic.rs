@@ -1,6 +1,6 @@
 //! `RAFT.TRAFFIC`. Must name no key and no client that the user could not learn of otherwise.
 
-use admin::traffic::{self, BusyClient, HotKey, LargeValues, Second, SlowCommand};
+use admin::protocol::traffic::{self, BusyClient, HotKey, LargeValues, Second, SlowCommand};
 use console::text::quoted;
 use store::arguments::Arguments;
 use store::categories::{ADMIN, CONNECTION};

@@ -1,6 +1,8 @@
 //! The metrics of the store and its clients, among those that every node has.
 
-use admin::metrics::{self, Page, seconds};
+use admin::protocol::exposition::Page;
+use admin::protocol::exposition::seconds;
+use admin::server::metrics;
 use servers::group::api::{Filled, Status};
 use store::link::Phase;
 

@@ -1,6 +1,6 @@
 //! The store's own reasons to refuse writes, for the verdict on the cluster's health.
 
-use admin::health::Obstacle;
+use admin::protocol::health::Obstacle;
 
 use super::RedisServer;
 

@@ -6,7 +6,7 @@ use std::net::{IpAddr, SocketAddr};
 use std::os::fd::{AsRawFd, RawFd};
 use std::rc::{Rc, Weak};
 
-use admin::traffic::BusyClient;
+use admin::protocol::traffic::BusyClient;
 use hub::Inbox;
 use states::{Micros, Time};
 use store::users::DEFAULT_NAME;

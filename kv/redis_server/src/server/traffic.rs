@@ -5,8 +5,8 @@ use std::cell::RefMut;
 use std::collections::{BTreeMap, VecDeque};
 use std::rc::Rc;
 
-use admin::record::ClientLatency;
-use admin::traffic::{BusyClient, KEPT_SECONDS, LargeValues};
+use admin::protocol::traffic::{BusyClient, KEPT_SECONDS, LargeValues};
+use admin::server::record::ClientLatency;
 use messages::Level;
 use states::{Micros, Time};
 use store::arguments::Arguments;

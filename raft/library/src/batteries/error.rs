@@ -2,7 +2,7 @@
 
 use std::fmt;
 
-use admin::witness::HAS_NO_DATA;
+use admin::protocol::witness::HAS_NO_DATA;
 
 use super::{Kind, MAX_NAME, MAX_VALUE};
 use crate::ProposeError;

@@ -5,7 +5,7 @@ use std::path::Path;
 use std::sync::Arc;
 
 use admin::Admin;
-use admin::members::{Newcomer, Plan, named};
+use admin::client::members::{Newcomer, Plan, named};
 use messages::NodeKind;
 
 use super::Handle;

@@ -6,7 +6,8 @@ use std::pin::pin;
 use std::task::{Context, Poll, Waker};
 use std::time::Duration;
 
-use admin::{Reply, resp};
+use admin::Reply;
+use admin::protocol::resp;
 use library::Handle;
 
 use crate::cluster::{Counter, Site, assert_has, counter, in_time, leader, read, until, write};

@@ -32,7 +32,7 @@ use std::sync::Arc;
 use std::time::Duration;
 use std::{process, thread};
 
-use admin::archives::ArchiveStatus;
+use admin::protocol::archives::ArchiveStatus;
 use client::cluster::Cluster;
 use config::LogFormat;
 use console::exit::Failure;

@@ -12,7 +12,7 @@ pub mod source;
 
 use std::io::{BufWriter, Write};
 
-use admin::backup::Target;
+use admin::backup_file::Target;
 use client::cluster::Cluster;
 use console::exit::{self, Failure};
 use console::progress::Progress;

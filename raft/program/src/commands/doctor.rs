@@ -14,7 +14,7 @@ use std::io::IsTerminal;
 use std::thread;
 use std::time::Duration;
 
-use admin::traffic::Second;
+use admin::protocol::traffic::Second;
 use client::cluster::Cluster;
 use client::status::ClusterStatus;
 use client::{Client, Reply, status};

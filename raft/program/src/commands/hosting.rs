@@ -11,8 +11,8 @@ use std::rc::Rc;
 use std::sync::Arc;
 use std::time::Duration;
 
-use admin::status::Name;
-use admin::takeover::Requests;
+use admin::protocol::status::Name;
+use admin::server::takeover::Requests;
 use config::extended::Extended;
 use config::{Config, OFF};
 use console::logging;
@@ -134,7 +134,7 @@ fn server_settings(
     let member =
         |Name { id, name, client, peer }| (id, redis_server::Member { name, client, peer });
     let members =
-        admin::members::known(identity, &config.members).into_iter().map(member).collect();
+        admin::client::members::known(identity, &config.members).into_iter().map(member).collect();
     let max_clients = listen::reserve_descriptors(config.max_clients);
     redis_server::Settings {
         node: identity.node,

@@ -4,8 +4,8 @@
 use std::collections::BTreeSet;
 use std::path::{Path, PathBuf};
 
-use admin::locks;
-use admin::report::id;
+use admin::protocol::protection as locks;
+use admin::protocol::report::id;
 use client::cluster::Cluster;
 use client::login;
 use client::status::{self, ClusterStatus, MemberStatus};

@@ -8,8 +8,8 @@ use std::io::{self, IsTerminal, Write};
 use std::time::{Duration, Instant};
 use std::{mem, thread};
 
-use admin::health::Health;
-use admin::members::{Newcomer, Plan, named};
+use admin::client::members::{Newcomer, Plan, named};
+use admin::protocol::health::Health;
 use client::cluster::Cluster;
 use client::login;
 use client::status::{self, ClusterStatus, MemberStatus};

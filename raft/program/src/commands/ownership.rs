@@ -4,7 +4,7 @@ use std::fmt::Display;
 use std::path::Path;
 use std::time::Duration;
 
-use admin::report;
+use admin::protocol::report;
 use client::cluster::Cluster;
 use client::login;
 use console::exit::{self, Failure};

@@ -6,7 +6,7 @@ use std::path::{Path, PathBuf};
 use std::thread;
 use std::time::Duration;
 
-use admin::locks::{Locks, PASSWORD, SECRET, TLS_CLIENTS, TLS_PEERS, USERS};
+use admin::protocol::protection::{Locks, PASSWORD, SECRET, TLS_CLIENTS, TLS_PEERS, USERS};
 use client::status::{ClusterStatus, TroubleStatus};
 use client::{Client, Reply, login};
 use config::create::{CreatedNode, Protection};

@@ -6,7 +6,7 @@ mod witness;
 
 use std::path::Path;
 
-use admin::archives::ArchiveStatus;
+use admin::protocol::archives::ArchiveStatus;
 use console::exit::{self, Failure};
 use console::print;
 use console::progress::Progress;

@@ -13,8 +13,8 @@ use std::path::Path;
 use std::sync::Arc;
 use std::time::{Duration, UNIX_EPOCH};
 
-use admin::archives::{self, ArchiveStatus};
-use admin::backup::Target;
+use admin::backup_file::Target;
+use admin::protocol::archives::{self, ArchiveStatus};
 use config::create::{Protection, create_protected};
 use config::{Address, Transport};
 use console::exit::{self, Failure};

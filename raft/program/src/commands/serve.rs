@@ -7,7 +7,7 @@ mod service;
 
 use std::path::Path;
 
-use admin::takeover::Requests;
+use admin::server::takeover::Requests;
 use anyhow::Context;
 use config::extended::Extended;
 use config::{Address, Config, Loaded, PASSWORD_VARIABLE};

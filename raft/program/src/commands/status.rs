@@ -9,11 +9,11 @@ use std::io::IsTerminal;
 use std::thread;
 use std::time::Duration;
 
-use admin::archives::{self, ArchiveStatus};
-use admin::disk::DiskStatus;
-use admin::health::Health;
-use admin::report::Embedded;
-use admin::standby::{Lags, Standbys};
+use admin::protocol::archives::{self, ArchiveStatus};
+use admin::protocol::disk::DiskStatus;
+use admin::protocol::health::Health;
+use admin::protocol::report::Embedded;
+use admin::protocol::standby::{Lags, Standbys};
 use client::cluster::Cluster;
 use client::status::{self, ClusterStatus, MemberStatus, TroubleStatus};
 use client::{Client, login};

@@ -5,8 +5,8 @@ use std::io::{self, ErrorKind};
 use std::thread;
 use std::time::Duration;
 
-use admin::health::Health;
-use admin::report::{self, Kinds};
+use admin::protocol::health::Health;
+use admin::protocol::report::{self, Kinds};
 use client::status::{ClusterStatus, MemberStatus, TroubleStatus};
 use client::{Client, Reply, login};
 use serde::de::DeserializeOwned;

@@ -9,7 +9,8 @@ use std::collections::BTreeSet;
 use std::thread;
 use std::time::{Duration, Instant};
 
-use admin::{Unanswered, members};
+use admin::Unanswered;
+use admin::client::members;
 use client::login;
 use console::exit::{self, Failure};
 use console::{print, text};

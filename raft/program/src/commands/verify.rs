@@ -33,7 +33,7 @@ pub fn verify(options: options::Verify) -> anyhow::Result<()> {
     drop(progress);
     lines.iter().try_for_each(print::line)?;
     match lines.last() {
-        Some(verdict) if verdict.starts_with(admin::commands::ALL_WELL) => Ok(()),
+        Some(verdict) if verdict.starts_with(admin::server::commands::ALL_WELL) => Ok(()),
         Some(_) | None => Err(Failure::quiet(exit::FAILED).into()),
     }
 }

@@ -2,7 +2,7 @@
 
 use std::time::Duration;
 
-use admin::traffic::KEPT_SECONDS;
+use admin::protocol::traffic::KEPT_SECONDS;
 use structopt::StructOpt;
 
 #[derive(Debug, StructOpt)]

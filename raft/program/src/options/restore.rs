@@ -80,6 +80,6 @@ pub struct Restore {
 }
 
 fn cluster_id(text: &str) -> Result<ClusterId, &'static str> {
-    let id = admin::report::id(text).filter(|_| text.len() == 16);
+    let id = admin::protocol::report::id(text).filter(|_| text.len() == 16);
     id.map(ClusterId).ok_or("expected 16 hexadecimal digits, the cluster of `raft status -o json`")
 }

@@ -2,7 +2,7 @@
 
 use std::io::Write;
 
-use admin::backup::Target;
+use admin::backup_file::Target;
 use console::exit::{self, Failure};
 use messages::{
     ClusterId, Entry, Item, Level, LogIndex, LogPosition, LogTime, Payload, SnapshotMeta,

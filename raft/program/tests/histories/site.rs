@@ -10,7 +10,7 @@ use std::path::{Path, PathBuf};
 use std::sync::Arc;
 use std::time::Duration;
 
-use admin::backup::Target;
+use admin::backup_file::Target;
 use console::exit::Failure;
 use messages::LogIndex;
 use program::archive::place::{Listing, Place, Storage};

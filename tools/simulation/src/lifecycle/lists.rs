@@ -4,9 +4,9 @@
 use std::collections::BTreeMap;
 use std::time::Duration;
 
-use admin::locks::Locks;
-use admin::report;
-use admin::status::{Names, cluster_status};
+use admin::protocol::protection::Locks;
+use admin::protocol::report;
+use admin::protocol::status::{Names, cluster_status};
 use messages::{Contact, Membership};
 use rand::RngExt;
 use serde_json::Value;
@@ -36,7 +36,7 @@ pub(super) fn names(identity: &Identity, settings: &LifecycleSettings) -> Names 
     };
     Names {
         cluster: identity.cluster,
-        members: admin::members::known(identity, &Vec::from_iter(listed.map(member))),
+        members: admin::client::members::known(identity, &Vec::from_iter(listed.map(member))),
         silent_after: Duration::from_micros(settings.election.0 * 3 / 2),
         transport: String::new(),
     }

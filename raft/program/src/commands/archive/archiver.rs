@@ -5,7 +5,7 @@ use std::mem;
 use std::ops::ControlFlow::{self, Break, Continue};
 use std::time::Duration;
 
-use admin::archives::ArchiveStatus;
+use admin::protocol::archives::ArchiveStatus;
 use console::exit::{self, Failure};
 use console::text;
 

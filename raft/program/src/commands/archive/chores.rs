@@ -6,7 +6,7 @@ use std::collections::BTreeMap;
 use std::mem;
 use std::time::Duration;
 
-use admin::backup::Target;
+use admin::backup_file::Target;
 use console::exit::{self, Failure};
 use messages::{ClusterId, LogIndex, LogTime};
 use states::WallTime;

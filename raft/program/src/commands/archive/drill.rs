@@ -39,7 +39,8 @@ pub fn drill(path: &Path, at: Option<&str>) -> anyhow::Result<()> {
     let (begun, place) = (Instant::now(), Place::new(path)?);
     let mut cluster = Cluster::new(at)?;
     let status = status::ask(&mut cluster);
-    let own = status.as_ref().ok().and_then(|it| admin::report::id(&it.cluster)).map(ClusterId);
+    let own =
+        status.as_ref().ok().and_then(|it| admin::protocol::report::id(&it.cluster)).map(ClusterId);
     let result = choose(path, &place, own).and_then(|source| match source {
         Source::Backup(file) => of_backup(&file),
         Source::Archive(directory) => of_archive(directory),

@@ -2,8 +2,9 @@
 
 use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
 
-use admin::http::{self, Monitored};
-use admin::metrics::{Page, seconds};
+use admin::protocol::exposition::Page;
+use admin::protocol::exposition::seconds;
+use admin::server::http::{self, Monitored};
 use servers::net::listen::Claimed;
 
 use super::chores::Counts;

@@ -3,8 +3,8 @@
 use std::thread;
 use std::time::{Duration, Instant};
 
-use admin::backup::{SHORT, TRIMMED};
-use admin::resp::reason;
+use admin::protocol::backup::{SHORT, TRIMMED};
+use admin::protocol::resp::reason;
 use client::cluster::Cluster;
 use client::status::ClusterStatus;
 use client::{Client, Reply, login};

@@ -12,7 +12,7 @@ use std::sync::Arc;
 use std::time::Duration;
 use std::{env, fmt, thread};
 
-use admin::backup::Target;
+use admin::backup_file::Target;
 use console::exit::{self, Failure};
 use console::units::rounded_size;
 use rustix::fs::{StatVfs, fstatvfs};

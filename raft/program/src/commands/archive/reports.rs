@@ -5,7 +5,8 @@ use std::sync::mpsc::{self, SyncSender};
 use std::thread::{self, JoinHandle};
 use std::time::Duration;
 
-use admin::archives::{ArchiveStatus, DrillReport};
+use admin::protocol::archives::ArchiveStatus;
+use admin::protocol::archives::DrillReport;
 use client::cluster::Cluster;
 use client::status::ClusterStatus;
 use client::{Client, Reply, login, status};

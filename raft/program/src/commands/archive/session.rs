@@ -6,7 +6,7 @@ use std::mem;
 use std::sync::Arc;
 use std::time::Duration;
 
-use admin::archives::ArchiveStatus;
+use admin::protocol::archives::ArchiveStatus;
 use console::exit::{self, Failure};
 use messages::{Entry, LogIndex};
 use servers::storage::format::excerpt::Excerpt;

@@ -3,7 +3,7 @@
 use std::sync::mpsc::{self, Receiver};
 use std::time::Duration;
 
-use admin::backup::Target;
+use admin::backup_file::Target;
 use console::exit::Failure;
 use messages::{ClusterId, LogIndex, SnapshotMeta};
 use servers::storage::format::excerpt::Excerpt;

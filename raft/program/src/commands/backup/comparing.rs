@@ -5,7 +5,7 @@ use std::collections::BTreeMap;
 use std::thread;
 use std::time::{Duration, Instant};
 
-use admin::backup::{CheckReport, MemberDigest};
+use admin::protocol::backup::{CheckReport, MemberDigest};
 use client::Reply;
 use client::cluster::Cluster;
 use serde::{Deserialize, Serialize};

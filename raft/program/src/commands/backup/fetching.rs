@@ -8,7 +8,7 @@ use std::sync::mpsc::{self, Receiver, SyncSender};
 use std::thread;
 use std::time::Duration;
 
-use admin::backup::Target;
+use admin::backup_file::Target;
 use client::cluster::{Cluster, ClusterError};
 use client::{Reply, status};
 use console::exit::{self, Failure};

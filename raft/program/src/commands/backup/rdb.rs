@@ -3,7 +3,7 @@
 
 use std::io::Write;
 
-use admin::backup::Target;
+use admin::backup_file::Target;
 use console::exit::{self, Failure};
 use console::{logging, text};
 use store::Store;

@@ -3,7 +3,7 @@
 
 use std::collections::BTreeSet;
 
-use admin::health::{Obstacle, list};
+use admin::protocol::health::{Obstacle, list};
 use client::status::{MemberStatus, TroubleStatus};
 use messages::NodeKind;
 

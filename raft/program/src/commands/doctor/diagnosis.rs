@@ -1,6 +1,6 @@
 //! Turns evidence into sentences. A pure function: it must never ask a node or read a clock.
 
-use admin::health::Health;
+use admin::protocol::health::Health;
 use client::status::{MemberStatus, TroubleStatus};
 use console::units::duration_text;
 use serde_json::{Value, json};

@@ -2,11 +2,11 @@
 
 use std::time::Duration;
 
-use admin::archives::ArchiveStatus;
-use admin::health::Health;
-use admin::record::{Felt, Host};
-use admin::report::Kinds;
-use admin::traffic::Second;
+use admin::protocol::archives::ArchiveStatus;
+use admin::protocol::health::Health;
+use admin::protocol::report::Kinds;
+use admin::protocol::traffic::Second;
+use admin::server::record::{Felt, Host};
 use client::status::{ClusterStatus, TroubleStatus};
 use messages::NodeKind;
 use serde::Deserialize;

@@ -1,7 +1,7 @@
 //! Decides whether clients have waited too long, when, and in which stage. `docs/doctor.md` states
 //! the thresholds.
 
-use admin::record::{Felt, percentile};
+use admin::server::record::{Felt, percentile};
 use console::units::duration_text;
 
 use super::distance;

@@ -2,9 +2,9 @@
 
 use std::time::Duration;
 
-use admin::health::Health;
-use admin::record::{Felt, Host};
-use admin::traffic::{BusyClient, HotKey, LargeValues, Second, SlowCommand};
+use admin::protocol::health::Health;
+use admin::protocol::traffic::{BusyClient, HotKey, LargeValues, Second, SlowCommand};
+use admin::server::record::{Felt, Host};
 use client::status::{ClusterStatus, TroubleStatus};
 use messages::NodeKind;
 use serde_json::json;

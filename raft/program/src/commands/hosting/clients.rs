@@ -4,7 +4,7 @@ use std::rc::Rc;
 use std::sync::Arc;
 use std::time::Duration;
 
-use admin::commands::{AdministeredNode, MembershipRestrictions};
+use admin::server::commands::{AdministeredNode, MembershipRestrictions};
 use admin::{Admin, Present, Reply};
 use config::limits::{self, Files};
 use messages::{Level, LogIndex, LogPosition};

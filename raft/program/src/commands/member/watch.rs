@@ -3,7 +3,7 @@
 use std::thread;
 use std::time::{Duration, Instant};
 
-use admin::members::{self, Plan};
+use admin::client::members::{self, Plan};
 use client::cluster::Cluster;
 use client::status::{self, ClusterStatus, MemberStatus};
 use console::exit::{self, Failure};

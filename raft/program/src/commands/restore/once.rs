@@ -31,7 +31,10 @@ pub fn reason_to_skip(node: &NodeDirectory, replaces: Option<ClusterId>) -> Opti
 fn running_clusters(node: &NodeDirectory) -> Vec<(String, ClusterId)> {
     let ask = |member: &config::Member| {
         let status = client::login::dialer().status(&member.client, TIMEOUT).ok()?;
-        Some((format!("node {} runs in", member.name), admin::report::read(&status)?.cluster))
+        Some((
+            format!("node {} runs in", member.name),
+            admin::protocol::report::read(&status)?.cluster,
+        ))
     };
     thread::scope(|scope| {
         let asking = Vec::from_iter(node.members.iter().map(|it| scope.spawn(move || ask(it))));

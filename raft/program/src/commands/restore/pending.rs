@@ -207,7 +207,8 @@ fn successor_prefix(old: ClusterId) -> String {
 fn successor(data: &Path, old: ClusterId) -> Option<ClusterId> {
     let prefix = successor_prefix(old);
     data.read_dir().ok()?.flatten().find_map(|file| {
-        admin::report::id(file.file_name().to_str()?.strip_prefix(&prefix)?).map(ClusterId)
+        admin::protocol::report::id(file.file_name().to_str()?.strip_prefix(&prefix)?)
+            .map(ClusterId)
     })
 }
 

@@ -4,8 +4,8 @@
 use std::thread;
 use std::time::{Duration, Instant};
 
-use admin::health::{Health, Obstacle, list};
-use admin::members::named;
+use admin::client::members::named;
+use admin::protocol::health::{Health, Obstacle, list};
 use client::status::{ClusterStatus, MemberStatus};
 use console::exit::{self, Failure};
 use console::{print, text};

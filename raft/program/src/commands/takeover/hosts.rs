@@ -5,7 +5,7 @@ use std::collections::BTreeSet;
 use std::thread;
 use std::time::Duration;
 
-use admin::takeover::{COMMAND, State, arguments};
+use admin::protocol::takeover::{COMMAND, State, arguments};
 use admin::{Reply, Unanswered};
 use client::cluster::Cluster;
 use client::login;

@@ -2,7 +2,7 @@
 
 use std::collections::BTreeSet;
 
-use admin::health::list;
+use admin::protocol::health::list;
 use client::history::{Account, Past, What};
 use client::status::ClusterStatus;
 use jiff::Timestamp;

@@ -2,7 +2,7 @@
 
 use std::collections::BTreeSet;
 
-use admin::takeover::{Recorded, arguments};
+use admin::protocol::takeover::{Recorded, arguments};
 use messages::LogPosition;
 use servers::lifecycle::takeover::command::{Command, Goal, Host, Role, Step};
 

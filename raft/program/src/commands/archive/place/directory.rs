@@ -6,7 +6,7 @@ use std::io::{self, ErrorKind, Write};
 use std::os::unix::fs::{MetadataExt, fchown};
 use std::path::Path;
 
-use admin::backup::Target;
+use admin::backup_file::Target;
 use rustix::fs::{Mode, OFlags};
 use rustix::process::geteuid;
 use servers::storage;

@@ -13,7 +13,7 @@ use std::path::{Path, PathBuf};
 use std::process::{Command, Output, Stdio};
 use std::sync::OnceLock;
 
-use admin::backup::Target;
+use admin::backup_file::Target;
 use console::{logging, text};
 use serde::Deserialize;
 

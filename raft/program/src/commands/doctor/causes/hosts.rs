@@ -1,6 +1,6 @@
 //! Causes on a node's host: its CPU, its memory and its disk.
 
-use admin::record::Host;
+use admin::server::record::Host;
 
 use super::super::evidence::{Frame, MILLISECOND, SECOND, time};
 use super::{Finding, Search, percent, together};

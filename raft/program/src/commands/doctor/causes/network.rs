@@ -2,7 +2,7 @@
 
 use std::collections::BTreeSet;
 
-use admin::record::Host;
+use admin::server::record::Host;
 use messages::NodeKind;
 
 use super::super::distance;

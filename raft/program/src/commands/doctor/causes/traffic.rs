@@ -2,7 +2,7 @@
 
 use std::collections::BTreeSet;
 
-use admin::traffic::{BusyClient, LargeValues, Second};
+use admin::protocol::traffic::{BusyClient, LargeValues, Second};
 use console::units::rounded_size;
 
 use super::super::evidence::{MILLISECOND, SECOND, per_second, time};

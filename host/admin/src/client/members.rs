@@ -1,0 +1,189 @@
+//! Membership changes, as `raft member`, the library and a joining node ask for them.
+
+mod plan;
+
+use config::{Address, Member};
+use console::exit::{self, Failure};
+use console::text;
+use messages::{Level, NodeKind};
+use servers::storage::Identity;
+
+pub use self::plan::{Plan, voters};
+use crate::client::dialer::{Dialer, SET_UP};
+use crate::protocol::report;
+use crate::protocol::status::{ClusterStatus, MemberStatus, Name};
+
+/// Returns the members that a data directory names: the listed ones, and then the others.
+pub fn known(identity: &Identity, listed: &[Member]) -> Vec<Name> {
+    let with_id = |member: &Member| {
+        let Member { name, client, peer } = member.clone();
+        Some(Name { id: identity.member(&name)?, name, client, peer })
+    };
+    let unlisted =
+        identity.members.iter().filter(|(_, name)| listed.iter().all(|it| it.name != **name));
+    let unlisted = unlisted.map(|(id, name)| Name::unlisted(*id, name.clone()));
+    listed.iter().filter_map(with_id).chain(unlisted).collect()
+}
+
+/// Returns the member with this name, or else the only one at this host or address.
+pub fn named<'a>(status: &'a ClusterStatus, name: &str) -> Result<&'a MemberStatus, Failure> {
+    let is_there = |member: &&MemberStatus| {
+        Address::read(&member.address).is_ok_and(|own| {
+            Address::read_at(name, own.port()).is_ok_and(|given| given.is_same(&own))
+        })
+    };
+    let mut there = status.members.iter().filter(is_there);
+    let only_there = there.next().filter(|_| there.next().is_none());
+    status.members.iter().find(|member| member.name == name).or(only_there).ok_or_else(|| {
+        Failure::new(exit::FAILED, format!("there is no member called {}", text::plain(name)))
+    })
+}
+
+impl Dialer {
+    /// Asks the cluster at these addresses to add the node at `own`, unless that is a member.
+    pub fn join(&self, cluster: &[String], own: &str) -> Result<(), Failure> {
+        let status = self.find_leader(None, cluster)?;
+        let new = Newcomer::new(self.ask(own)?, own, || Ok(status.clone()))?;
+        if !status.members.iter().any(|member| member.id == new.member.id) {
+            self.check_program(own, &status)?;
+            self.administer(&status, Plan::add(&status, &new, true, None)?.command())?;
+        }
+        Ok(())
+    }
+
+    /// Fails if the embedded node at this address is known to run a program that is too old for the
+    /// cluster. As a member it would stop, and hold back the next version.
+    pub fn check_program(&self, address: &str, cluster: &ClusterStatus) -> Result<(), Failure> {
+        let ask = |address| self.status(address, SET_UP).unwrap_or_default();
+        let json = ask(address);
+        let (Some(new), Some(leader)) = (report::embedded(&json), &cluster.leader_address) else {
+            return Ok(());
+        };
+        let needed = report::embedded(&ask(leader)).map_or(0, |it| it.cluster_version);
+        // A node without a row of its own seems to support only the first level.
+        let supported = report::read(&json).map(|it| it.supported).filter(|it| *it > Level::FIRST);
+        let why = match (new.application_version, supported, cluster.level) {
+            (own, ..) if own < needed => {
+                format!(
+                    "runs version {own} of the application, and the cluster has moved to version {needed}"
+                )
+            }
+            (_, Some(Level(own)), Some(level)) if own < level => {
+                format!("supports level {own}, and the cluster has moved to level {level}")
+            }
+            _ => return Ok(()),
+        };
+        Err(Failure::new(exit::FAILED, format!("the node at {address} {why}; upgrade it first")))
+    }
+
+    /// Makes the leader at this address log its members, unless its log states them already. The
+    /// leader is moved to its present addresses, since older versions have no command for that.
+    pub fn log_members(&self, leader: &str) -> Result<(), Failure> {
+        let status = self.find_leader(None, &[leader.to_owned()])?;
+        let MemberStatus { name, address, peer, .. } = named(&status, &status.node)?;
+        let peer = peer.as_deref().unwrap_or_default();
+        self.administer(&status, &["RAFT.MEMBER", "MOVE", "0", name, peer, address]).map(drop)
+    }
+}
+
+/// A node that is to be added.
+pub struct Newcomer {
+    /// Where it has answered.
+    pub address: String,
+    cluster: String,
+    /// What it says of itself.
+    pub member: MemberStatus,
+}
+
+impl Newcomer {
+    /// Takes the status of the node at an address. `present` asks the leader for its own.
+    pub fn new(
+        status: ClusterStatus,
+        address: &str,
+        present: impl Fn() -> Result<ClusterStatus, Failure>,
+    ) -> Result<Newcomer, Failure> {
+        let (address, cluster) = (address.to_owned(), status.cluster);
+        let is_own = |member: &MemberStatus| member.name == status.node;
+        let text = match status.members.into_iter().find(is_own) {
+            Some(member) if member.peer.is_some() => {
+                return Ok(Newcomer { address, cluster, member });
+            }
+            Some(_) => format!("the node at {address} runs an older version; start this one there"),
+            // On its way through the log, a new member passes the members before it.
+            None if present()?.members.iter().any(is_own) => {
+                format!("the node at {address} is being added or removed; see `raft member list`")
+            }
+            None => format!(
+                "the node at {address} runs on the directory of a node that was removed: stop \
+                 it, and start it with an empty data directory. If `raft init` created it, \
+                 delete its file and directory, and use `raft init --join`"
+            ),
+        };
+        Err(Failure::new(exit::FAILED, text))
+    }
+}
+
+impl Plan {
+    /// Plans to add a node, perhaps in the place of another.
+    pub fn add(
+        status: &ClusterStatus,
+        new: &Newcomer,
+        votes: bool,
+        old: Option<&str>,
+    ) -> Result<Plan, Failure> {
+        let old = old.map(|old| named(status, old)).transpose()?.map(|member| &*member.name);
+        if new.cluster != status.cluster {
+            let text = format!(
+                "the node at {} belongs to cluster {}, not to {}; see \"Add a node\" in \
+                 docs/members.md",
+                new.address,
+                text::plain(&new.cluster),
+                status.cluster
+            );
+            return Err(Failure::new(exit::FAILED, text));
+        }
+        let MemberStatus { id, name, address, peer, role, .. } = &new.member;
+        let kind = NodeKind::of_reported_role(role.as_deref().unwrap_or_default());
+        if kind == NodeKind::Standby && (old.is_some() || status.level < Some(Level::TWELFTH.0)) {
+            let text = format!(
+                "node {name} is a standby, which needs level {}, and replaces no member",
+                Level::TWELFTH
+            );
+            return Err(Failure::new(exit::FAILED, text));
+        }
+        let (peer, votes) = (peer.as_deref().unwrap_or_default(), votes && kind.can_vote());
+        let how = match kind {
+            NodeKind::Standby => kind.name(),
+            NodeKind::Data | NodeKind::Witness if votes => "votes",
+            NodeKind::Data | NodeKind::Witness => "learns",
+        };
+        let words = Vec::from_iter([&**id, name, peer, address, how].into_iter().chain(old));
+        Plan::new(status, "ADD", &words, |voters| {
+            voters.retain(|voter| Some(voter.as_str()) != old);
+            voters.extend(votes.then(|| name.clone()));
+        })
+    }
+
+    /// Plans to let a learner vote.
+    pub fn promote(status: &ClusterStatus, node: &str) -> Result<Plan, Failure> {
+        let node = &named(status, node)?.name;
+        Plan::new(status, "PROMOTE", &[node], |voters| voters.push(node.clone()))
+    }
+
+    /// Plans to give the member with this name other addresses.
+    pub fn relocate(
+        status: &ClusterStatus,
+        name: &str,
+        peer: &Address,
+        client: &Address,
+    ) -> Result<Plan, Failure> {
+        Plan::new(status, "MOVE", &[name, &peer.to_string(), &client.to_string()], |_| {})
+    }
+
+    /// Plans to remove members.
+    pub fn remove(status: &ClusterStatus, nodes: &[String]) -> Result<Plan, Failure> {
+        let names = nodes.iter().map(|node| named(status, node).map(|member| &*member.name));
+        let names = names.collect::<Result<Vec<_>, _>>()?;
+        Plan::new(status, "REMOVE", &names, |voters| voters.retain(|it| !names.contains(&&**it)))
+    }
+}

@@ -1,0 +1,84 @@
+//! The reports that archivers and restore drills send to every member, and the file in which a node
+//! keeps the last one.
+
+use std::fs;
+use std::io::{self, ErrorKind, Write};
+use std::path::Path;
+
+use serde::de::DeserializeOwned;
+use serde::{Deserialize, Serialize};
+use servers::storage;
+
+/// The kind of warning for a cluster whose archivers have stopped reporting.
+pub const SILENT: &str = "archive-silent";
+
+/// The kind of warning for an archiver that reports a problem.
+pub const FAILING: &str = "archive-failing";
+
+/// The file of the last report, in the data directory.
+pub const FILE: &str = "last-archive.json";
+
+/// What an archiver says of its archive. Times are microseconds since 1970.
+#[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
+pub struct ArchiveStatus {
+    /// The archived cluster's id.
+    pub cluster: String,
+    /// Where the archive is, with the host if it is a directory.
+    pub place: String,
+    /// Every moment from the first time to the second can be restored. `None` while the newest
+    /// writes cannot.
+    pub restorable_us: Option<[u64; 2]>,
+    /// Why the archiver cannot do its work.
+    pub problem: Option<String>,
+    /// The last attempt to delete old files has failed.
+    pub cannot_delete: bool,
+}
+
+impl ArchiveStatus {
+    /// Maximum size in JSON, in bytes.
+    pub const MAX_SIZE: usize = 16 << 10;
+
+    /// Reads the report that a data directory keeps.
+    pub fn stored_in(data: &Path) -> Option<ArchiveStatus> {
+        read_json(data, FILE)
+    }
+
+    /// Makes the node of a data directory expect an archiver for a place.
+    pub fn expect_in(data: &Path, place: &str) -> io::Result<()> {
+        let report = ArchiveStatus { place: place.to_owned(), ..ArchiveStatus::default() };
+        save_json(data, FILE, Some(&report))
+    }
+}
+
+pub(crate) fn read_json<T: DeserializeOwned>(data: &Path, name: &str) -> Option<T> {
+    serde_json::from_slice(&fs::read(data.join(name)).ok()?).ok()
+}
+
+/// Replaces a file in the data directory durably, or removes it if there is no content.
+pub(crate) fn save_json(
+    data: &Path,
+    name: &str,
+    content: Option<&impl Serialize>,
+) -> io::Result<()> {
+    if let Some(content) = content {
+        let new = data.join(format!("{name}.unfinished"));
+        let mut file = storage::private_file().create(true).truncate(true).open(&new)?;
+        file.write_all(&serde_json::to_vec(content)?)?;
+        file.sync_all()?;
+        fs::rename(new, data.join(name))?;
+    } else if let Err(error) = fs::remove_file(data.join(name)) {
+        return if error.kind() == ErrorKind::NotFound { Ok(()) } else { Err(error) };
+    }
+    storage::sync_directory(data)
+}
+
+/// What `raft restore --drill` says when it ends.
+#[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
+pub struct DrillReport {
+    /// The ID of the cluster that is told.
+    pub cluster: String,
+    /// The place or file that was restored.
+    pub drilled: String,
+    /// Why the drill has failed, if it has.
+    pub failure: Option<String>,
+}

@@ -1,0 +1,288 @@
+//! The lifecycle's typed [`Report`] within the reply to `RAFT.STATUS`. What the released fields do
+//! not say is under the key `lifecycle`; for programs without it, it is derived from those fields.
+
+use std::collections::{BTreeMap, BTreeSet};
+
+use messages::{Boot, ClusterId, Contact, Level, LogIndex, NodeId, NodeKind, Term};
+use serde::{Deserialize, Serialize};
+use servers::group::api::Status;
+use servers::group::health::vitals::{Integrity, SelfCheck};
+use servers::lifecycle::takeover::{Sites, Summary};
+use servers::lifecycle::{PeerReport, Report};
+use servers::monitoring::warnings::health::{DAMAGED_LOG, WRONG_DATA};
+use states::Micros;
+
+use crate::protocol::archives::ArchiveStatus;
+use crate::protocol::disk::DiskStatus;
+use crate::protocol::health::Health;
+use crate::protocol::protection::Locks;
+use crate::protocol::standby::{self, Lags};
+use crate::protocol::status::{ClusterStatus, MemberStatus, Name, Names, more_failures};
+use crate::protocol::takeover::recorded::{Id, ids};
+
+/// The kinds of the members, by name.
+pub type Kinds = BTreeMap<String, NodeKind>;
+
+#[derive(Serialize, Deserialize)]
+struct Reply {
+    #[serde(flatten)]
+    status: ClusterStatus,
+    lifecycle: Option<Extension>,
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    health: Option<Health>,
+    disk: Option<DiskStatus>,
+    #[serde(default, skip_serializing_if = "Vec::is_empty")]
+    archives: Vec<ArchiveStatus>,
+    #[serde(default, skip_serializing_if = "Lags::is_empty")]
+    standby_lag_ms: Lags,
+    #[serde(default)]
+    protection: Locks,
+    #[serde(flatten)]
+    embedded: Option<Embedded>,
+}
+
+#[derive(Default, Serialize, Deserialize)]
+struct Extension {
+    #[serde(with = "IntegrityName")]
+    integrity: Integrity,
+    recovering: bool,
+    /// By the ids of members.
+    emptied_ago_ms: BTreeMap<String, u64>,
+    /// Likewise; in hexadecimal.
+    counted_boots: BTreeMap<String, String>,
+    /// The ids of members. Missing up to version 0.3.0.
+    #[serde(default)]
+    one_way: Vec<String>,
+    needed_capacity: u64,
+    /// The ids of the voters, as log or data directory state them. Missing up to version 0.3.0.
+    voters: Option<Vec<String>>,
+    /// The ids of the witnesses.
+    #[serde(default, skip_serializing_if = "Vec::is_empty")]
+    witnesses: Vec<String>,
+    /// The ids of the clusters that this one has replaced.
+    #[serde(default, skip_serializing_if = "BTreeSet::is_empty")]
+    superseded: BTreeSet<Id>,
+    /// Missing up to version 0.4.0.
+    #[serde(default)]
+    takeover: Takeover,
+}
+
+/// A [`Summary`] in JSON.
+#[derive(Default, Serialize, Deserialize)]
+struct Takeover {
+    tentative: bool,
+    stopped: bool,
+    configured_standby: bool,
+    abandoned: BTreeSet<Id>,
+    sites: Sites,
+}
+
+#[derive(Serialize, Deserialize)]
+#[serde(remote = "Integrity", rename_all = "kebab-case")]
+enum IntegrityName {
+    Intact,
+    Suspect,
+    DamagedLog,
+    #[serde(rename(serialize = "damaged-log"))]
+    RemovedDamage,
+    WrongData,
+    Diverged,
+}
+
+/// What an embedded node adds to its status. The store has none of it.
+#[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
+pub struct Embedded {
+    /// The application's name.
+    pub application: String,
+    /// The application's version in this node's program.
+    pub application_version: u32,
+    /// The application's version in the log, as far as this node has applied it.
+    pub cluster_version: u32,
+    /// The library's version.
+    pub raft_version: String,
+}
+
+/// Returns what an embedded node has added to its reply to `RAFT.STATUS`.
+pub fn embedded(json: &[u8]) -> Option<Embedded> {
+    serde_json::from_slice(json).ok()
+}
+
+/// Returns the application in a reply to `RAFT.STATUS`, or `None` for the store.
+pub fn application(json: &[u8]) -> Option<String> {
+    Some(
+        serde_json::from_slice::<serde_json::Value>(json)
+            .ok()?
+            .get("application")?
+            .as_str()?
+            .to_owned(),
+    )
+}
+
+/// Returns the reply to `RAFT.STATUS`.
+pub fn write(
+    (named, health): (ClusterStatus, Option<Health>),
+    (status, check, summary): (&Status, &SelfCheck, Summary),
+    needed_capacity: u64,
+    protection: Locks,
+    embedded: Option<Embedded>,
+    disk: Option<DiskStatus>,
+    archives: Vec<ArchiveStatus>,
+) -> String {
+    let hex = |number: u64| format!("{number:016x}");
+    let in_ms = |(node, ago): (&NodeId, &Micros)| (hex(node.0), ago.0 / 1_000);
+    let in_hex = |(node, incarnation): (&NodeId, &Boot)| (hex(node.0), hex(incarnation.0));
+    let lifecycle = Some(Extension {
+        integrity: check.integrity,
+        recovering: status.forgetful,
+        emptied_ago_ms: check.emptied_ago.iter().map(in_ms).collect(),
+        counted_boots: check.counted_incarnations.iter().map(in_hex).collect(),
+        one_way: check.one_way.iter().map(|node| hex(node.0)).collect(),
+        needed_capacity,
+        voters: Some(status.membership.voters.iter().map(|node| hex(node.0)).collect()),
+        witnesses: check.roles.witnesses.iter().map(|node| hex(node.0)).collect(),
+        superseded: ids(&check.roles.superseded),
+        takeover: Takeover {
+            tentative: summary.is_tentative,
+            stopped: summary.is_superseded,
+            configured_standby: summary.is_configured_standby,
+            abandoned: ids(&summary.abandoned),
+            sites: summary.sites,
+        },
+    });
+    let standby_lag_ms = standby::lags(&named, status, check);
+    let reply = Reply {
+        status: named,
+        lifecycle,
+        health,
+        disk,
+        archives,
+        standby_lag_ms,
+        protection,
+        embedded,
+    };
+    serde_json::to_string(&reply).expect("strings and numbers only")
+}
+
+/// Returns the report of a node for its own lifecycle.
+pub fn own(names: &Names, status: &Status, check: SelfCheck) -> Report {
+    let contact = |Name { id, name, client, peer }| Contact { node: id, name, peer, client };
+    let known = Vec::from_iter(names.members.iter().cloned().map(contact));
+    Report::new(names.cluster, status, check, &known)
+}
+
+/// Reads the reply of any version to `RAFT.STATUS`.
+pub fn read(json: &[u8]) -> Option<Report> {
+    let Reply { status, lifecycle, standby_lag_ms, .. } = serde_json::from_slice(json).ok()?;
+    let rows = status.members.iter().map(|row| Some((NodeId(id(&row.id)?), row)));
+    let rows: BTreeMap<NodeId, &MemberStatus> = rows.collect::<Option<_>>()?;
+    let named = |name: &str| rows.iter().find(|(_, row)| row.name == name).map(|(node, _)| *node);
+    let nodes = |fits: &dyn Fn(&MemberStatus) -> bool| {
+        rows.iter().filter(|(_, row)| fits(row)).map(|(node, _)| *node).collect()
+    };
+    // A node that was removed has no row of its own.
+    let node = named(&status.node).unwrap_or_default();
+    let own = rows.get(&node);
+    // Older leaders say that every follower replicates for the first two seconds of a term.
+    let commit = own.and_then(|own| own.commit).unwrap_or(0).max(1);
+    let mut healthy: BTreeSet<NodeId> = nodes(&|row| {
+        row.replicates == Some(true) && (lifecycle.is_some() || row.matched >= Some(commit))
+    });
+    let extension = lifecycle.unwrap_or_else(|| Extension::of_older(&status));
+    let voters: BTreeSet<NodeId> = match &extension.voters {
+        Some(stored) => stored.iter().map(|node| id(node).map(NodeId)).collect::<Option<_>>()?,
+        None => nodes(&|row| row.voter),
+    };
+    // `survives` counts all voters, so it exposes a majority that exists only among the rows.
+    let by_rows = more_failures(healthy.intersection(&voters).count(), voters.len());
+    if extension.voters.is_none() && status.survives.is_some_and(|survives| survives < by_rows) {
+        healthy.clear();
+    }
+    let emptied = extension.emptied_ago_ms.iter();
+    Some(Report {
+        cluster: ClusterId(id(&status.cluster)?),
+        node,
+        term: Term(status.term),
+        leader: status.leader.as_deref().and_then(named),
+        level: status.level.map_or(Level::FIRST, Level),
+        supported: own.and_then(|own| own.level).map_or(Level::FIRST, Level),
+        integrity: extension.integrity,
+        is_disputed: false,
+        is_recovering: extension.recovering,
+        last: LogIndex(own.and_then(|own| own.last).unwrap_or(0)),
+        commit: LogIndex(own.and_then(|own| own.commit).unwrap_or(0)),
+        members: rows.iter().map(|(node, row)| contact(*node, row)).collect(),
+        voters,
+        witnesses: nodes(&|row| extension.witnesses.contains(&row.id)),
+        standbys: nodes(&|row| standby_lag_ms.contains_key(&row.name)),
+        heirs: BTreeSet::new(),
+        superseded: ids(&extension.superseded),
+        takeover: Summary {
+            is_tentative: extension.takeover.tentative,
+            is_superseded: extension.takeover.stopped,
+            is_configured_standby: extension.takeover.configured_standby,
+            abandoned: ids(&extension.takeover.abandoned),
+            sites: extension.takeover.sites.clone(),
+        },
+        has_stored_voters: extension.voters.is_some(),
+        members_version: status.members_version.unwrap_or(0),
+        is_changing: status.changing,
+        healthy,
+        peers: rows
+            .iter()
+            .filter(|(id, _)| **id != node)
+            .map(|(id, row)| (*id, peer(row, &extension)))
+            .collect(),
+        emptied_ago: emptied
+            .filter_map(|(node, ms)| Some((NodeId(id(node)?), span(*ms))))
+            .collect(),
+        needed_capacity: extension.needed_capacity,
+    })
+}
+
+/// Returns the kind of each member in a reply to `RAFT.STATUS`, by the member's name. Unlike the
+/// role in a member's row, it is also known while the member is silent.
+pub fn kinds(json: &[u8]) -> Kinds {
+    let Some(report) = read(json) else { return Kinds::new() };
+    report.members.iter().map(|member| (member.name.clone(), report.kind_of(member.node))).collect()
+}
+
+/// Parses an id or an incarnation, as a status has it.
+pub fn id(text: &str) -> Option<u64> {
+    u64::from_str_radix(text, 16).ok()
+}
+
+impl Extension {
+    fn of_older(status: &ClusterStatus) -> Extension {
+        let mut own = status.troubles.iter().filter(|warning| warning.about.is_none());
+        let integrity = own.find_map(|warning| match warning.kind.as_str() {
+            WRONG_DATA => Some(Integrity::WrongData),
+            DAMAGED_LOG => Some(Integrity::DamagedLog),
+            _ => None,
+        });
+        Extension { integrity: integrity.unwrap_or_default(), ..Extension::default() }
+    }
+}
+
+fn contact(node: NodeId, row: &MemberStatus) -> Contact {
+    let peer = row.peer.clone().unwrap_or_default();
+    let name = if row.name == row.id { String::new() } else { row.name.clone() };
+    Contact { node, name, peer, client: row.address.clone() }
+}
+
+fn peer(row: &MemberStatus, extension: &Extension) -> PeerReport {
+    PeerReport {
+        counted_incarnation: extension
+            .counted_boots
+            .get(&row.id)
+            .and_then(|incarnation| id(incarnation))
+            .map(Boot),
+        incarnation: row.boot.as_deref().and_then(id).map(Boot),
+        heard_ago: row.lag_ms.map(span),
+        frames: row.frames.unwrap_or(0),
+        is_one_way: extension.one_way.contains(&row.id),
+    }
+}
+
+fn span(milliseconds: u64) -> Micros {
+    Micros(milliseconds.saturating_mul(1_000))
+}

@@ -1,0 +1,126 @@
+//! The arguments of `RAFT.TAKEOVER`, and its reply: the state of one node in a
+//! [forced takeover](servers::lifecycle::takeover).
+
+pub mod arguments;
+pub(crate) mod recorded;
+
+use std::collections::{BTreeMap, BTreeSet};
+
+use messages::{ClusterId, Contact, NodeId, NodeKind};
+use serde::{Deserialize, Serialize};
+use servers::lifecycle::takeover::Marks;
+use servers::lifecycle::takeover::command::{Host, Role};
+use states::WallTime;
+
+pub use self::recorded::Recorded;
+use self::recorded::{Id, ids, position};
+use crate::protocol::report;
+use crate::protocol::status::{ClusterStatus, MemberStatus};
+
+/// The name of the command.
+pub const COMMAND: &str = "RAFT.TAKEOVER";
+
+/// The reply to every form of the command.
+#[derive(Clone, Debug, Serialize, Deserialize)]
+pub struct State {
+    /// The cluster as the node sees it.
+    pub status: ClusterStatus,
+    /// The names of the nodes with which it may take over, its own included.
+    pub(crate) heirs: BTreeSet<String>,
+    /// The clusters that its own has replaced.
+    pub(crate) superseded: BTreeSet<Id>,
+    /// The term and the index of its last entry.
+    pub(crate) last: (u64, u64),
+    /// The time of that entry, in microseconds since 1970.
+    pub written_us: u64,
+    /// Nothing is known against its data.
+    pub(crate) intact: bool,
+    /// It has stopped, and all of its log is durable.
+    pub(crate) settled: bool,
+    /// What its directory records.
+    pub(crate) marks: Recorded,
+    /// Missing in version 0.4.0.
+    pub(crate) details: Option<Details>,
+}
+
+/// See the fields of [`Host`].
+#[derive(Clone, Debug, Serialize, Deserialize)]
+pub(crate) struct Details {
+    pub(crate) groups: Vec<BTreeSet<String>>,
+    pub(crate) standbys: BTreeSet<String>,
+    pub(crate) witnesses: BTreeSet<String>,
+    /// The addresses of the other listed hosts, by name.
+    pub(crate) listed: BTreeMap<String, String>,
+    pub(crate) serves: bool,
+    pub(crate) supported_level: u64,
+    pub(crate) clock_us: u64,
+    pub(crate) free_bytes: Option<u64>,
+    pub(crate) size_bytes: u64,
+}
+
+impl State {
+    /// Returns the addresses at which further nodes may answer.
+    pub fn addresses(&self) -> Vec<String> {
+        let Marks { succession, plan, .. } = self.marks.clone().into();
+        let members = self.status.members.iter().map(|member| member.address.clone());
+        let listed = self.details.iter().flat_map(|it| it.listed.values().cloned());
+        let planned = plan.into_iter().flat_map(|plan| plan.voters).map(|voter| voter.client);
+        let recorded = succession.into_iter().flat_map(|it| it.hosts).chain(planned);
+        members.chain(listed).chain(recorded).filter(|address| !address.is_empty()).collect()
+    }
+
+    /// Returns the node as the command's decisions see it. It has answered at `address` and `now`,
+    /// and `level` is the highest that any node has reached.
+    pub fn host(&self, address: &str, now: WallTime, level: Option<u64>) -> Option<Host> {
+        let (status, details) = (&self.status, self.details.as_ref());
+        let role = |row: &MemberStatus| {
+            let (name, shown) = (&row.name, row.role.as_deref());
+            let is_standby = match details {
+                Some(details) => details.standbys.contains(name),
+                None => {
+                    !row.voter
+                        && (self.heirs.contains(name) || shown == Some(NodeKind::Standby.name()))
+                }
+            };
+            match details
+                .map_or(shown == Some(NodeKind::Witness.name()), |it| it.witnesses.contains(name))
+            {
+                false if row.voter => Role::Voter,
+                false if is_standby => Role::Standby,
+                _ => Role::Other,
+            }
+        };
+        // Without a log, a status shows the configured hosts.
+        let members = if self.last.1 == 0 { &[] } else { &status.members[..] };
+        let own = status.members.iter().find(|row| row.name == status.node);
+        let client = own.map(|own| &*own.address).filter(|it| !it.is_empty()).unwrap_or(address);
+        let leads = status.role == "leader" && status.survives >= Some(0) && !status.changing;
+        let listed = details.into_iter().flat_map(|it| it.listed.keys()).chain([&status.node]);
+        let heirs = || Vec::from_iter(Some(self.heirs.clone()).filter(|it| !it.is_empty()));
+        let ahead = |it: &Details| it.clock_us.checked_signed_diff(now.0);
+        Some(Host {
+            contact: Contact {
+                node: NodeId::default(),
+                name: status.node.clone(),
+                peer: own.and_then(|own| own.peer.clone()).unwrap_or_default(),
+                client: client.to_owned(),
+            },
+            cluster: ClusterId(report::id(&status.cluster)?),
+            superseded: ids(&self.superseded),
+            last: position(self.last),
+            marks: self.marks.clone().into(),
+            members: members.iter().map(|row| (row.name.clone(), role(row))).collect(),
+            addresses: members.iter().map(|row| row.address.clone()).collect(),
+            groups: details.map_or_else(heirs, |it| it.groups.clone()),
+            listed: listed.cloned().collect(),
+            leader: status.leader.clone(),
+            serves: leads && details.is_none_or(|it| it.serves),
+            is_intact: self.intact,
+            is_settled: self.settled,
+            is_outdated: details.is_none_or(|it| Some(it.supported_level) < level),
+            clock_ahead: details.and_then(ahead).unwrap_or_default(),
+            free: details.and_then(|it| it.free_bytes),
+            size: details.map_or(0, |it| it.size_bytes),
+        })
+    }
+}

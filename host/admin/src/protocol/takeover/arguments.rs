@@ -1,0 +1,80 @@
+//! The arguments of `RAFT.TAKEOVER`, as the command writes them and a node reads them.
+
+use messages::ClusterId;
+use servers::lifecycle::takeover::Request;
+
+use super::recorded::{Id, RecordedPlan, pair, position};
+use crate::protocol::report;
+
+pub(crate) const USAGE: &str = "ERR expected PREPARE plan, ENTER OLD NEW, WITHDRAW OLD NEW, RETURN \
+                                NEW [void], RESUME OLD [abandon [id ...]], JOIN OLD NEW \
+                                voter|standby [upto term index] [address ...], STOP OLD, or FOUND \
+                                OLD [address ...]";
+
+/// Returns the arguments for a request.
+pub fn write(request: Request) -> Vec<String> {
+    let step = |name: &str, clusters: &[ClusterId]| {
+        let ids = clusters.iter().map(|cluster| String::from(Id::from(*cluster)));
+        Vec::from_iter([name.to_owned()].into_iter().chain(ids))
+    };
+    match request {
+        Request::Prepare(plan) => {
+            let json = serde_json::to_string(&RecordedPlan::from(plan)).expect("plain values only");
+            vec!["PREPARE".to_owned(), json]
+        }
+        Request::Enter { from, to } => step("ENTER", &[from, to]),
+        Request::Withdraw { from, to } => step("WITHDRAW", &[from, to]),
+        Request::Return { cluster, is_void } => {
+            [step("RETURN", &[cluster]), Vec::from_iter(is_void.then(|| "void".to_owned()))]
+                .concat()
+        }
+        Request::Resume { cluster, abandoned } => {
+            let abandoned = abandoned.map(|ids| step("abandon", &Vec::from_iter(ids)));
+            [step("RESUME", &[cluster]), abandoned.unwrap_or_default()].concat()
+        }
+        Request::Join { from, to, votes, up_to, hosts } => {
+            let part = if votes { "voter" } else { "standby" };
+            let limit = up_to
+                .map(pair)
+                .map(|(term, index)| vec!["upto".to_owned(), term.to_string(), index.to_string()]);
+            [step("JOIN", &[from, to]), step(part, &[]), limit.unwrap_or_default(), hosts].concat()
+        }
+        Request::Stop(cluster) => step("STOP", &[cluster]),
+        Request::FoundAlone { from, .. } => step("FOUND", &[from]),
+    }
+}
+
+/// Returns the request in these arguments, if they are well formed.
+pub fn read(step: &str, arguments: &[&str]) -> Option<Request> {
+    let id = |text: &&str| report::id(text).map(ClusterId);
+    let (step, (first, rest)) = (step.to_ascii_lowercase(), arguments.split_first()?);
+    if step == "prepare" && rest.is_empty() {
+        return Some(Request::Prepare(serde_json::from_str::<RecordedPlan>(first).ok()?.into()));
+    }
+    let from = id(first)?;
+    Some(match (&*step, rest) {
+        ("enter", [to]) => Request::Enter { from, to: id(to)? },
+        ("withdraw", [to]) => Request::Withdraw { from, to: id(to)? },
+        ("return", [] | ["void"]) => Request::Return { cluster: from, is_void: !rest.is_empty() },
+        ("resume", []) => Request::Resume { cluster: from, abandoned: None },
+        ("resume", ["abandon", ids @ ..]) => {
+            let abandoned = Some(ids.iter().map(id).collect::<Option<_>>()?);
+            Request::Resume { cluster: from, abandoned }
+        }
+        ("join", [to, part @ ("voter" | "standby"), rest @ ..]) => {
+            let (up_to, hosts) = match rest {
+                ["upto", term, index, hosts @ ..] => {
+                    (Some(position((term.parse().ok()?, index.parse().ok()?))), hosts)
+                }
+                ["upto", ..] => return None,
+                hosts => (None, hosts),
+            };
+            let hosts = hosts.iter().map(|host| (*host).to_owned()).collect();
+            Request::Join { from, to: id(to)?, votes: *part == "voter", up_to, hosts }
+        }
+        ("stop", []) => Request::Stop(from),
+        // The addresses are those of the node's members, which it knows itself.
+        ("found", _) => Request::FoundAlone { from, to: ClusterId(rand::random()) },
+        _ => return None,
+    })
+}

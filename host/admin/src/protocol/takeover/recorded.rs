@@ -1,0 +1,208 @@
+//! The marks of a takeover in JSON, for the data directory and for `RAFT.TAKEOVER`. Version 0.4.0
+//! reads the same files and replies, so its fields keep their meaning.
+
+use std::collections::BTreeSet;
+
+use messages::{ClusterId, Contact, LogIndex, LogPosition, NodeId, Term};
+use serde::{Deserialize, Serialize};
+use servers::lifecycle::takeover::{Marks, Plan, Sites, Stage, Stop, Succession};
+
+use crate::protocol::report;
+
+/// An id in hexadecimal.
+#[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord, Serialize, Deserialize)]
+#[serde(try_from = "String", into = "String")]
+pub(crate) struct Id(pub u64);
+
+impl TryFrom<String> for Id {
+    type Error = &'static str;
+
+    fn try_from(text: String) -> Result<Id, &'static str> {
+        report::id(&text).map(Id).ok_or("expected a hexadecimal id")
+    }
+}
+
+impl From<Id> for String {
+    fn from(id: Id) -> String {
+        format!("{:016x}", id.0)
+    }
+}
+
+impl From<ClusterId> for Id {
+    fn from(cluster: ClusterId) -> Id {
+        Id(cluster.0)
+    }
+}
+
+impl From<Id> for ClusterId {
+    fn from(id: Id) -> ClusterId {
+        ClusterId(id.0)
+    }
+}
+
+/// Converts a set of ids in either direction.
+pub(crate) fn ids<A: Copy, B: From<A> + Ord>(ids: &BTreeSet<A>) -> BTreeSet<B> {
+    ids.iter().copied().map(B::from).collect()
+}
+
+pub(crate) fn pair(position: LogPosition) -> (u64, u64) {
+    (position.term.0, position.index.0)
+}
+
+pub(super) fn position((term, index): (u64, u64)) -> LogPosition {
+    LogPosition { term: Term(term), index: LogIndex(index) }
+}
+
+/// [`Marks`] in JSON.
+#[derive(Clone, Debug, Default, Serialize, Deserialize)]
+#[serde(default)]
+pub struct Recorded {
+    stopped: Option<Id>,
+    superseded_by: Option<Id>,
+    stopped_for_rival: bool,
+    succession: Option<RecordedSuccession>,
+    plan: Option<RecordedPlan>,
+    withdrawn: BTreeSet<Id>,
+    abandoned: BTreeSet<(Id, Id)>,
+    sites: Sites,
+}
+
+#[derive(Clone, Debug, Serialize, Deserialize)]
+struct RecordedSuccession {
+    from: Id,
+    to: Id,
+    part: Part,
+    hosts: Vec<String>,
+    /// Missing in version 0.4.0.
+    stage: Option<RecordedStage>,
+    left_at: Option<(u64, u64)>,
+}
+
+#[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize, Deserialize)]
+#[serde(rename_all = "lowercase")]
+enum Part {
+    /// It has yet to create a successor of one voter.
+    Founder,
+    Voter,
+    Standby,
+}
+
+#[derive(Clone, Copy, Debug, Serialize, Deserialize)]
+struct RecordedStage(#[serde(with = "StageName")] Stage);
+
+#[derive(Serialize, Deserialize)]
+#[serde(remote = "Stage", rename_all = "lowercase")]
+enum StageName {
+    Entering,
+    Joining,
+    Settled,
+    Leaving,
+    Returning,
+}
+
+/// A [`Plan`] in JSON.
+#[derive(Clone, Debug, Serialize, Deserialize)]
+pub(super) struct RecordedPlan {
+    from: Id,
+    to: Id,
+    last: (u64, u64),
+    voters: Vec<RecordedVoter>,
+    replaces: BTreeSet<Id>,
+    sites: Sites,
+}
+
+#[derive(Clone, Debug, Serialize, Deserialize)]
+struct RecordedVoter {
+    id: Id,
+    name: String,
+    peer: String,
+    address: String,
+}
+
+impl From<Plan> for RecordedPlan {
+    fn from(Plan { from, to, last, voters, replaces, sites }: Plan) -> RecordedPlan {
+        let voter = |Contact { node, name, peer, client }| RecordedVoter {
+            id: Id(node.0),
+            name,
+            peer,
+            address: client,
+        };
+        let (voters, replaces) = (voters.into_iter().map(voter).collect(), ids(&replaces));
+        RecordedPlan { from: from.into(), to: to.into(), last: pair(last), voters, replaces, sites }
+    }
+}
+
+impl From<RecordedPlan> for Plan {
+    fn from(RecordedPlan { from, to, last, voters, replaces, sites }: RecordedPlan) -> Plan {
+        let voter = |RecordedVoter { id, name, peer, address }| Contact {
+            node: NodeId(id.0),
+            name,
+            peer,
+            client: address,
+        };
+        let (voters, replaces) = (voters.into_iter().map(voter).collect(), ids(&replaces));
+        Plan { from: from.into(), to: to.into(), last: position(last), voters, replaces, sites }
+    }
+}
+
+impl From<Marks> for Recorded {
+    fn from(Marks { stop, succession, plan, withdrawn, abandoned, sites }: Marks) -> Recorded {
+        let succession = succession.map(|it| RecordedSuccession {
+            from: it.from.into(),
+            to: it.to.into(),
+            part: match (it.stage, it.votes) {
+                (Stage::Entering, _) if plan.is_none() => Part::Founder,
+                (_, true) => Part::Voter,
+                (_, false) => Part::Standby,
+            },
+            hosts: it.hosts,
+            stage: Some(RecordedStage(it.stage)),
+            left_at: it.left_at.map(pair),
+        });
+        Recorded {
+            stopped: stop.map(|stop| stop.cluster.into()),
+            superseded_by: stop.and_then(|stop| stop.successor).map(Id::from),
+            stopped_for_rival: stop.is_some_and(|stop| stop.is_for_rival),
+            succession,
+            plan: plan.map(RecordedPlan::from),
+            withdrawn: ids(&withdrawn),
+            abandoned: abandoned.into_iter().map(|(kept, it)| (kept.into(), it.into())).collect(),
+            sites,
+        }
+    }
+}
+
+impl From<Recorded> for Marks {
+    fn from(recorded: Recorded) -> Marks {
+        let (successor, is_for_rival) =
+            (recorded.superseded_by.map(ClusterId::from), recorded.stopped_for_rival);
+        let succession = recorded.succession.map(|it| Succession {
+            from: it.from.into(),
+            to: it.to.into(),
+            votes: it.part != Part::Standby,
+            stage: match (it.stage, it.part) {
+                (Some(RecordedStage(stage)), _) => stage,
+                (None, Part::Founder) => Stage::Entering,
+                (None, Part::Voter | Part::Standby) => Stage::Settled,
+            },
+            left_at: it.left_at.map(position),
+            hosts: it.hosts,
+        });
+        let abandoned = recorded.abandoned.into_iter();
+        Marks {
+            stop: recorded.stopped.map(|id| Stop { cluster: id.into(), successor, is_for_rival }),
+            succession,
+            plan: recorded.plan.map(Plan::from),
+            withdrawn: ids(&recorded.withdrawn),
+            abandoned: abandoned.map(|(kept, other)| (kept.into(), other.into())).collect(),
+            sites: recorded.sites,
+        }
+    }
+}
+
+impl Recorded {
+    /// Returns whether version 0.4.0 has recorded a move, and so not how far that has got.
+    pub fn lacks_stage(&self) -> bool {
+        self.succession.as_ref().is_some_and(|it| it.stage.is_none())
+    }
+}

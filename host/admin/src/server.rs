@@ -1,0 +1,20 @@
+//! The server side of the `RAFT.*` commands. [`Admin`](node::Admin) represents a running node, and
+//! the other modules implement its commands, metrics and probes.
+
+mod archives;
+pub mod backup;
+pub mod commands;
+mod embedded;
+mod embedded_requests;
+mod health;
+#[cfg(feature = "http")]
+pub mod http;
+#[cfg(feature = "http")]
+pub mod http_server;
+pub mod metrics;
+pub(crate) mod node;
+pub mod record;
+pub mod resp_server;
+mod standby;
+pub mod takeover;
+mod witness;

@@ -1,0 +1,204 @@
+//! What a node knows of its cluster's archives. Archivers report to every member, outside of the
+//! log. A node keeps the last report in a file, so that it still misses the archiver after a restart,
+//! a restore or a takeover. Restore drills report in the same way.
+
+mod drills;
+
+use std::collections::BTreeMap;
+use std::io;
+use std::path::Path;
+use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
+
+use console::text;
+use servers::group::api::Trouble;
+use servers::os::clock;
+use states::{Micros, Time};
+
+use self::drills::Drills;
+use crate::protocol::archives::{
+    ArchiveStatus, DrillReport, FAILING, FILE, SILENT, read_json, save_json,
+};
+use crate::protocol::exposition::{Page, seconds};
+use crate::protocol::resp::Reply;
+use crate::server::node::Admin;
+
+/// Time without a report after which an archiver counts as gone.
+const TIMEOUT: Micros = Micros(30_000_000);
+/// Interval at which the file is renewed.
+const SAVE_INTERVAL: Micros = Micros(60_000_000);
+const MOST_ARCHIVES: usize = 16;
+
+/// The reports that a node has received.
+#[derive(Default)]
+pub(crate) struct Archives {
+    /// By place, each with the time at which it came.
+    reports: BTreeMap<String, (Time, ArchiveStatus)>,
+    failing_since: Option<Time>,
+    saved: Option<Time>,
+    /// The kind of the warning that was logged last.
+    logged: Option<&'static str>,
+    drills: Drills,
+}
+
+impl Archives {
+    /// Reads the last report. It counts as new, since the archiver could not reach a stopped node.
+    pub fn load(data: &Path, cluster: &str) -> Archives {
+        let drills = read_json(data, drills::FILE).unwrap_or_default();
+        let mut archives = Archives { drills, ..Archives::default() };
+        if let Some(report) = ArchiveStatus::stored_in(data) {
+            // The archive of a predecessor has none of this cluster's writes.
+            let restorable_us = report.restorable_us.filter(|_| report.cluster == cluster);
+            archives.note(ArchiveStatus { problem: None, restorable_us, ..report }, clock::now());
+        }
+        archives
+    }
+
+    fn note(&mut self, report: ArchiveStatus, now: Time) {
+        self.reports
+            .retain(|_, (heard, known)| now - *heard < TIMEOUT && known.cluster == report.cluster);
+        if self.reports.len() == MOST_ARCHIVES {
+            self.reports.pop_first();
+        }
+        self.reports.insert(report.place.clone(), (now, report));
+        let is_failing = self.reports.values().any(|(_, report)| report.problem.is_some());
+        self.failing_since = is_failing.then(|| self.failing_since.unwrap_or(now));
+    }
+
+    fn last(&self) -> Option<&(Time, ArchiveStatus)> {
+        self.reports.values().max_by_key(|(heard, _)| *heard)
+    }
+
+    pub fn all(&self) -> Vec<ArchiveStatus> {
+        self.reports.values().map(|(_, report)| report.clone()).collect()
+    }
+
+    /// Returns the most urgent warning.
+    pub fn warning(&self, now: Time) -> Option<Trouble> {
+        self.warning_about_archiver(now).or_else(|| self.drills.warning(clock::wall()))
+    }
+
+    fn warning_about_archiver(&self, now: Time) -> Option<Trouble> {
+        let warning = |kind, since: Time, text: String| {
+            Some(Trouble { kind, about: None, lasts: (now - since).0, text: text::plain(&text) })
+        };
+        let (heard, ArchiveStatus { place, .. }) = self.last()?;
+        if now - *heard >= TIMEOUT {
+            let text = format!(
+                "the archiver of {place} has been silent for {} s, so new writes may not be backed \
+                 up; start it, or run `raft archive --forget`",
+                (now - *heard).0 / 1_000_000
+            );
+            return warning(SILENT, *heard, text);
+        }
+        let mut reports = self.reports.values().map(|(_, report)| report);
+        let (place, problem) = reports.find_map(|it| Some((&it.place, it.problem.as_ref()?)))?;
+        warning(FAILING, self.failing_since?, format!("the archiver of {place} fails: {problem}"))
+    }
+
+    pub fn log_changes(&mut self, now: Time) {
+        let warning = self.warning(now);
+        let kind = warning.as_ref().map(|warning| warning.kind);
+        match warning {
+            _ if std::mem::replace(&mut self.logged, kind) == kind => {}
+            Some(warning) => log::warn!("{}", warning.text),
+            None => log::info!("the warning about backups has ended"),
+        }
+    }
+}
+
+impl Admin {
+    /// Executes `RAFT.BACKUP REPORT`, or `RAFT.BACKUP FORGET` if there is no report.
+    pub async fn note_archive(self: &Arc<Self>, json: Option<&[u8]>) -> Reply {
+        match json.map(|json| self.note_report(json)) {
+            Some(None) => {
+                let text = "ERR expected the report of this cluster's archiver or drill";
+                return Reply::Error(text.into());
+            }
+            Some(Some(false)) => return Reply::Status("OK".into()),
+            Some(Some(true)) => {}
+            None => {
+                let mut archives = self.archives();
+                *archives = Archives { logged: archives.logged, ..Archives::default() };
+            }
+        }
+        let admin = Arc::clone(self);
+        let saved = tokio::task::spawn_blocking(move || admin.save_reports()).await;
+        match saved.unwrap_or_else(|error| Err(error.into())) {
+            Ok(()) => Reply::Status("OK".into()),
+            Err(error) => Reply::Error(format!("ERR cannot save the report: {error}")),
+        }
+    }
+
+    /// Returns whether the files are to be renewed, or `None` if the report is refused.
+    fn note_report(&self, json: &[u8]) -> Option<bool> {
+        let json = Some(json).filter(|json| json.len() <= ArchiveStatus::MAX_SIZE)?;
+        let (cluster, now) = (format!("{:016x}", self.settings.names.cluster.0), clock::now());
+        let mut archives = self.archives();
+        if let Ok(report) = serde_json::from_slice::<DrillReport>(json) {
+            archives.drills.note(Some(report).filter(|it| it.cluster == cluster)?, clock::wall());
+            return Some(true);
+        }
+        let report = serde_json::from_slice::<ArchiveStatus>(json).ok();
+        archives.note(report.filter(|it| it.cluster == cluster)?, now);
+        let is_due = archives.saved.is_none_or(|saved| now - saved >= SAVE_INTERVAL);
+        if is_due {
+            archives.saved = Some(now);
+        }
+        Some(is_due)
+    }
+
+    fn save_reports(&self) -> io::Result<()> {
+        static SAVING: Mutex<()> = Mutex::new(());
+        let _alone = SAVING.lock();
+        let last = self.archives().last().map(|(_, report)| report.clone());
+        let drills = Some(self.archives().drills.clone()).filter(|it| *it != Drills::default());
+        save_json(&self.settings.data, FILE, last.as_ref())?;
+        save_json(&self.settings.data, drills::FILE, drills.as_ref())
+    }
+
+    /// Returns the metrics of the drills, and of the archive that reaches furthest.
+    pub fn archive_metrics(&self) -> String {
+        let (mut page, all) = (Page::default(), self.archives().all());
+        self.archives().drills.add_metrics(&mut page);
+        if !all.is_empty() {
+            let ranges = all.iter().filter_map(|report| report.restorable_us);
+            let [from, to] = ranges.max_by_key(|[_, to]| *to).unwrap_or_default();
+            page.gauge("raft_archived_from_seconds", "Unix time from which the archive restores.")
+                .is(seconds(from));
+            page.gauge(
+                "raft_archived_until_seconds",
+                "Unix time up to which it does; 0 if broken.",
+            )
+            .is(seconds(to));
+        }
+        page.text
+    }
+
+    pub(crate) fn archives(&self) -> MutexGuard<'_, Archives> {
+        self.archives.lock().unwrap_or_else(PoisonError::into_inner)
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn silence_is_a_warning_unless_another_archiver_has_taken_over() {
+        let at = |second: u64| Time(second * 1_000_000);
+        let report = |place: &str, problem: Option<&str>| ArchiveStatus {
+            place: place.into(),
+            problem: problem.map(Into::into),
+            ..ArchiveStatus::default()
+        };
+        let kind = |archives: &Archives, second| archives.warning(at(second)).map(|it| it.kind);
+        let mut archives = Archives::default();
+        assert_eq!(kind(&archives, 1_000), None);
+        archives.note(report("a", Some("full\x1b")), at(0));
+        archives.note(report("b", None), at(10));
+        assert!(archives.warning(at(11)).unwrap().text.ends_with("a fails: full\\u{1b}"));
+        archives.note(report("b", None), at(35));
+        assert_eq!((kind(&archives, 64), archives.all().len()), (None, 1));
+        assert_eq!([65, 1_000_000].map(|second| kind(&archives, second)), [Some(SILENT); 2]);
+    }
+}

@@ -1,0 +1,131 @@
+//! `RAFT.BACKUP`: a snapshot of a node, part by part, after a label that names an embedded node's
+//! application. It must have everything that any node had acknowledged before the command came.
+
+mod digests;
+mod log;
+
+use std::io::Write;
+use std::path::Path;
+
+use console::exit::{self, Failure};
+use servers::background::held::HeldSnapshot;
+use servers::group::api::Snapshot;
+use servers::group::health::vitals::Integrity;
+use servers::storage::backup::{self, LooseFile};
+use tokio::runtime;
+
+use super::commands::AdministeredNode;
+use crate::backup_file::Target;
+use crate::protocol::resp::Reply;
+use crate::server::node::Admin;
+
+/// The error of a node that may have wrong data, and is asked for a backup without a leader.
+const WRONG_DATA: &str = "ERR no backup: this node's data differs from that of a majority";
+
+const GONE: &str = "the snapshot is gone; restart the backup";
+
+/// A backup that a client reads.
+#[derive(Debug)]
+pub struct Backup {
+    /// Its snapshot.
+    pub held: HeldSnapshot,
+    /// Offset of the next part.
+    pub next: u64,
+}
+
+/// The next part of a backup with its offset; no bytes if the snapshot no longer exists.
+pub type Part = (u64, Option<Vec<u8>>);
+
+/// Replies to `RAFT.BACKUP READ` with the offset of the next part and its bytes. After the last
+/// part there are none.
+pub fn advance(backup: &mut Option<Backup>, part: Option<Part>) -> Reply {
+    match (backup.as_mut(), part) {
+        (Some(backup), Some((offset, Some(bytes)))) => {
+            backup.next = offset + bytes.len() as u64;
+            Reply::Array(vec![Reply::unsigned(offset), Reply::Bulk(bytes)])
+        }
+        (Some(_), Some((_, None))) => {
+            *backup = None;
+            Reply::Error(format!("TRYAGAIN {GONE}"))
+        }
+        _ => Reply::Error("ERR this connection has begun no backup".into()),
+    }
+}
+
+impl Admin {
+    fn label(&self) -> Vec<u8> {
+        self.settings.application.as_deref().map(backup::label).unwrap_or_default()
+    }
+
+    /// Returns why this node gives no backup of what it has applied, even without asking a leader.
+    pub fn refusal_of_stale_backup(&self) -> Option<String> {
+        let integrity = self.mailbox.published().checked_status().1.integrity;
+        let is_wrong = matches!(integrity, Integrity::Suspect | Integrity::WrongData);
+        self.refusal_of_witness().or(is_wrong.then(|| WRONG_DATA.to_owned()))
+    }
+
+    /// Executes `RAFT.BACKUP STALE` at an embedded node.
+    pub(crate) async fn begin_stale_backup(&self) -> (Option<Backup>, Reply) {
+        match self.refusal_of_stale_backup() {
+            Some(refusal) => (None, Reply::Error(refusal)),
+            None => self.take_backup().await,
+        }
+    }
+
+    /// Executes `RAFT.BACKUP BEGIN` at an embedded node.
+    pub(crate) async fn begin_backup(&self) -> (Option<Backup>, Reply) {
+        if let Some(refusal) = self.refusal_of_witness() {
+            return (None, Reply::Error(refusal));
+        }
+        if self.lacks_read_index() {
+            let text = "ERR no backup: below level 9, ask the leader; or run `raft upgrade`";
+            return (None, Reply::Error(text.into()));
+        }
+        if !self.catch_up().await {
+            let text = "TRYAGAIN no backup: no leader for this node to catch up with; ask another";
+            return (None, Reply::Error(text.into()));
+        }
+        self.take_backup().await
+    }
+
+    async fn take_backup(&self) -> (Option<Backup>, Reply) {
+        let taken = self.mailbox.backup(self.settings.names.cluster).await;
+        let backup = taken.as_ref().ok().map(|it| Backup { held: it.clone(), next: 0 });
+        let labelled = taken
+            .map(|held| held.snapshot)
+            .map(|it| Snapshot { bytes: it.bytes + self.label().len() as u64, ..it });
+        (backup, self.view().tried_snapshot(labelled))
+    }
+
+    /// Reads the next part of an embedded node's backup.
+    pub(crate) async fn read_backup(&self, Backup { held, next }: &Backup) -> Option<Vec<u8>> {
+        let label = self.label();
+        let bytes = self.read_snapshot(held, next.saturating_sub(label.len() as u64)).await?;
+        Some(if *next == 0 { [label, bytes].concat() } else { bytes })
+    }
+
+    /// Writes an embedded node's backup to a new file, and reads it again. Blocks.
+    pub fn write_backup(&self, path: &Path) -> Result<(), Failure> {
+        let target = Target::create(path)?;
+        let runtime = runtime::Builder::new_current_thread().enable_time().build();
+        let runtime = runtime.map_err(|error| target.failed(&error))?;
+        let mut backup = match runtime.block_on(self.begin_backup()) {
+            (_, Reply::Error(why)) => return Err(Failure::new(exit::UNAVAILABLE, why)),
+            (backup, _) => backup.expect("there is no error"),
+        };
+        loop {
+            let part = runtime.block_on(self.read_backup(&backup));
+            let part = part.ok_or_else(|| Failure::new(exit::UNAVAILABLE, GONE))?;
+            if part.is_empty() {
+                break;
+            }
+            target.file().write_all(&part).map_err(|error| target.failed(&error))?;
+            backup.next += part.len() as u64;
+        }
+        let file = target.file().try_clone().map_err(|error| target.failed(&error))?;
+        let mut file = LooseFile::new(file, path.display().to_string());
+        backup::take_label(&mut file)?;
+        backup::read(&file)?.verify(|_| {})?;
+        target.finish().map(drop)
+    }
+}

@@ -1,0 +1,137 @@
+//! The arguments and replies of the administrative commands. Those that act on the node or its
+//! cluster go through [`dispatch()`]. For those that only read, the server that has received the
+//! command fetches the data.
+
+mod admin_requests;
+mod dispatch;
+mod results;
+mod verify;
+
+use config::Unavailable;
+use messages::{Level, LogPosition, NodeId};
+use servers::group::admin::levels::NotRaised;
+use servers::group::api::{NoSnapshot, Snapshot, SnapshotError, Status};
+
+pub use self::dispatch::{AdministeredNode, MembershipRestrictions, dispatch};
+pub use self::verify::ALL_WELL;
+use crate::protocol::resp::Reply;
+use crate::protocol::status::{self, Name};
+
+/// Maximum number of entries of the log that `RAFT.LOG` shows.
+pub const MOST_ENTRIES: usize = 1000;
+
+/// A node's view of its cluster at one moment.
+pub struct View {
+    /// Its status.
+    pub status: Status,
+    /// The members as configured. The log may state others.
+    pub configured: Vec<Name>,
+    /// The first word of errors while the cluster cannot serve.
+    pub unavailable: Unavailable,
+    /// See [`has_data`].
+    pub has_data: bool,
+}
+
+/// Returns whether a node's state is the cluster's, however old. While it is empty or being
+/// refilled, no reply about the cluster may rest on it.
+pub fn has_data(status: &Status) -> bool {
+    !status.forgetful && status.applied_index.0 > 0
+}
+
+/// Returns the error for a request that a node cannot judge by its own state.
+pub fn not_caught_up(unavailable: Unavailable) -> String {
+    let word = unavailable.word();
+    format!("{word} this node has not caught up with a leader; not applied, safe to repeat")
+}
+
+/// Replies to `RAFT.RECORD from`.
+pub fn record(from: &[u8], read: impl FnOnce(u64) -> Option<String>) -> Reply {
+    match number(from) {
+        Some(from) => read(from).map_or(Reply::Nil, Reply::text),
+        None => Reply::Error("ERR value is not an integer or out of range".into()),
+    }
+}
+
+/// Replies to `RAFT.LOG count`, given the positions of the log's last entries.
+pub fn log(count: &[u8], log: &[LogPosition]) -> Reply {
+    let Some(count @ 1..=MOST_ENTRIES) = number(count) else {
+        return Reply::Error("ERR value is out of range, must be 1 to 1000".into());
+    };
+    Reply::Array(log[log.len().saturating_sub(count)..].iter().map(Reply::text).collect())
+}
+
+/// Like Redis, accepts no plus sign and no leading zeros.
+fn number<T: TryFrom<i64>>(word: &[u8]) -> Option<T> {
+    let number: i64 = str::from_utf8(word).ok()?.parse().ok()?;
+    T::try_from(number).ok().filter(|_| number.to_string().as_bytes() == word)
+}
+
+impl View {
+    fn member(&self, id: NodeId) -> Option<Name> {
+        status::find(&self.configured, &self.status, id)
+    }
+
+    pub(crate) fn name(&self, id: NodeId) -> String {
+        self.member(id).map_or_else(|| id.to_string(), |member| member.name)
+    }
+
+    fn not_leader(&self, consequence: &str) -> String {
+        match self.status.leader.and_then(|leader| self.member(leader)) {
+            Some(leader) if leader.has_address() => {
+                format!("ERR ask the leader, at {}", leader.client)
+            }
+            Some(leader) => format!("ERR ask the leader, node {}", leader.name),
+            None => format!("{} no leader; {consequence}", self.unavailable.word()),
+        }
+    }
+
+    /// Replies to `RAFT.SNAPSHOT` with the last position that the snapshot covers, its size in
+    /// bytes, and the node's name.
+    pub fn snapshot(&self, snapshot: Result<Snapshot, NoSnapshot>) -> Reply {
+        let (word, why) = match snapshot {
+            Ok(Snapshot { position, bytes }) => {
+                let own = Reply::text(self.name(self.status.id));
+                return Reply::Array(vec![Reply::text(position), Reply::unsigned(bytes), own]);
+            }
+            Err(why @ NoSnapshot::NothingApplied) => ("TRYAGAIN", why),
+            Err(why @ NoSnapshot::NoSpace) => ("OOM", why),
+            Err(why @ NoSnapshot::Stopped) => (self.unavailable.word(), why),
+        };
+        Reply::Error(format!("{word} no snapshot: {why}"))
+    }
+
+    /// Like [`snapshot`](View::snapshot), for a state machine that may fail.
+    pub(crate) fn tried_snapshot(&self, snapshot: Result<Snapshot, SnapshotError>) -> Reply {
+        match snapshot {
+            Ok(snapshot) => self.snapshot(Ok(snapshot)),
+            Err(SnapshotError::NotTaken(why)) => self.snapshot(Err(why)),
+            Err(why) => Reply::Error(format!("ERR no snapshot: {why}")),
+        }
+    }
+
+    /// Replies to `RAFT.UPGRADE` with the level that the log has reached.
+    fn upgraded(&self, level: Result<Level, NotRaised>) -> Reply {
+        let unavailable = self.unavailable.word();
+        let refusal = match level {
+            Ok(level) => return Reply::unsigned(level.0),
+            Err(NotRaised::NotLeader) => self.not_leader("the level is unchanged"),
+            Err(NotRaised::Unheard(peer)) => format!(
+                "TRYAGAIN node {} is not responding: all nodes must run this version, and the \
+                 upgrade cannot be rolled back; the level is unchanged",
+                self.name(peer)
+            ),
+            Err(NotRaised::Outdated(peer, known)) => format!(
+                "ERR node {} runs an older version, which knows level {known} at most: start this \
+                 one there first, since the upgrade cannot be rolled back; the level is unchanged",
+                self.name(peer)
+            ),
+            Err(NotRaised::Busy) => "TRYAGAIN too many writes wait; the level is unchanged".into(),
+            Err(NotRaised::Full) => "OOM no space left on the disk; the level is unchanged".into(),
+            Err(NotRaised::Uncertain) => {
+                "UNCERTAIN no majority has the new level yet; ask `raft status`".into()
+            }
+            Err(NotRaised::Stopped) => format!("{unavailable} the node is stopping; ask another"),
+        };
+        Reply::Error(refusal)
+    }
+}
