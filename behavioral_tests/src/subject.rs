@@ -1,7 +1,7 @@
 //! What the simulator runs.
 
 use library::simulation::{Failed, Failure, Named, Plan, Profile, Report, Seeds, run_traced};
-use simulation::journal::Journals;
+use simulation::journal_machine::Journals;
 
 use crate::keys::Keys;
 

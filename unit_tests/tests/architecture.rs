@@ -201,7 +201,7 @@ fn the_store_has_layers_and_no_cycle() {
         "subscriptions",
         "feed",
         "link",
-        "staged",
+        "staged_requests",
         "events",
         "keyspace",
         "commands",

@@ -7,7 +7,7 @@ use servers::group::api::{Batch, Outcome, Token};
 use servers::group::outbox::Parcel;
 use servers::group::server::{Event, Server, ServerSettings};
 use servers::lifecycle::creation;
-use servers::node::load::{LoadedServer, load_server};
+use servers::node::server_setup::{LoadedServer, load_server};
 use servers::peers::gate::Gate;
 use servers::storage::identity::by_names;
 use servers::storage::{self, GroupCommit, Options};

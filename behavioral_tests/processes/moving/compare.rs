@@ -2,7 +2,7 @@
 //! other.
 
 use client::{Client, Reply};
-use moving::compare::servers;
+use migration::compare::servers;
 
 use super::redis::{NEWER, Redis};
 use crate::common::cluster::Cluster;

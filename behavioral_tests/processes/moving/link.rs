@@ -1,7 +1,7 @@
 //! A feeder and the clients of a cluster whose link is open, while nodes die.
 
 use client::Reply;
-use moving::link::{Error, Feeder, Link, Phase};
+use migration::link::{Error, Feeder, Link, Phase};
 
 use crate::common::cluster::{Cluster, ask, await_some, bulk, ok};
 use crate::common::http::{metric, monitored};

@@ -6,7 +6,7 @@ use std::path::Path;
 use std::process::{Command, Stdio};
 
 use client::{Client, Reply, request};
-use moving::link::Phase;
+use migration::link::Phase;
 
 use super::link::{addresses, is_error, link_of};
 use super::redis::Redis;

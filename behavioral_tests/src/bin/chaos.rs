@@ -14,7 +14,7 @@ use behavioral_tests::chaos::options::FaultOptions;
 use behavioral_tests::chaos::{self, Plan, kinds};
 use behavioral_tests::cluster_options::{ClusterOptions, conclude};
 use behavioral_tests::command_line;
-use console::words;
+use console::argument_parsers;
 use structopt::StructOpt;
 use structopt::clap::AppSettings;
 
@@ -40,7 +40,7 @@ struct Options {
     #[structopt(long, value_name = "DURATION", default_value = "3s", parse(try_from_str = longest))]
     longest: Duration,
     /// Leaders' lease for reads; older versions know only 0
-    #[structopt(long, value_name = "DURATION", default_value = "25ms", parse(try_from_str = words::duration))]
+    #[structopt(long, value_name = "DURATION", default_value = "25ms", parse(try_from_str = argument_parsers::duration))]
     lease: Duration,
     #[structopt(flatten)]
     faults: FaultOptions,
@@ -58,7 +58,8 @@ fn minutes(text: &str) -> Result<f64, String> {
 }
 
 fn longest(text: &str) -> Result<Duration, String> {
-    let time = words::duration(text).ok().filter(|time| (1..=15).contains(&time.as_secs()));
+    let time =
+        argument_parsers::duration(text).ok().filter(|time| (1..=15).contains(&time.as_secs()));
     time.ok_or_else(|| format!("'{text}': expected 1s to 15s"))
 }
 

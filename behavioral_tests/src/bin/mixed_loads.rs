@@ -7,7 +7,7 @@ use std::time::Duration;
 use anyhow::Result;
 use behavioral_tests::cluster_options::{ClusterOptions, conclude};
 use behavioral_tests::{command_line, mixed};
-use console::words;
+use console::argument_parsers;
 use structopt::StructOpt;
 use structopt::clap::AppSettings;
 
@@ -20,7 +20,7 @@ use structopt::clap::AppSettings;
 )]
 struct Options {
     /// How long to run
-    #[structopt(long, value_name = "TIME", default_value = "3m", parse(try_from_str = words::duration))]
+    #[structopt(long, value_name = "TIME", default_value = "3m", parse(try_from_str = argument_parsers::duration))]
     duration: Duration,
     /// Chooses the same pairs as an earlier run, instead of random ones
     #[structopt(long, value_name = "N")]

@@ -10,7 +10,7 @@ use behavioral_tests::cluster_options::{ClusterOptions, conclude};
 use behavioral_tests::command_line;
 use behavioral_tests::operator::run_to_end;
 use behavioral_tests::soak::{self, NODES, Plan};
-use console::words;
+use console::argument_parsers;
 use structopt::StructOpt;
 use structopt::clap::AppSettings;
 
@@ -23,7 +23,7 @@ use structopt::clap::AppSettings;
 )]
 struct Options {
     /// How long to run, such as 90m or 48h; Ctrl-C finishes early
-    #[structopt(long, value_name = "TIME", default_value = "30m", parse(try_from_str = words::duration))]
+    #[structopt(long, value_name = "TIME", default_value = "30m", parse(try_from_str = argument_parsers::duration))]
     duration: Duration,
     /// Starts on this older `raft`, 0.2.0 or later, and upgrades before the faults
     #[structopt(long, value_name = "PATH", parse(from_os_str))]

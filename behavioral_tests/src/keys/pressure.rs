@@ -6,7 +6,7 @@ use bytes::Bytes;
 use library::simulation::{Chance, Violation};
 use store::capacity::{Policy, Setting};
 use store::scope::Scope;
-use store::{arguments, transactions, upkeep};
+use store::{arguments, memory_commands, transactions};
 
 /// Memory limits, in bytes. The keys that never expire stay far below them.
 const LIMITS: [u64; 2] = [100_000, 140_000];
@@ -41,7 +41,7 @@ impl Pressure {
         Bytes::from(match case {
             0 => {
                 let policy = Policy::named(chance.one_of(&POLICIES).as_bytes());
-                upkeep::set(Setting { bytes: Some(*chance.one_of(&LIMITS)), policy })
+                memory_commands::set(Setting { bytes: Some(*chance.one_of(&LIMITS)), policy })
             }
             1..4 => {
                 let flushes = chance.below(3).to_string();
@@ -68,7 +68,7 @@ impl Pressure {
     /// Draws a query.
     pub fn query(chance: &mut Chance) -> Bytes {
         match chance.below(6) {
-            0 => Bytes::from_static(upkeep::GAUGE),
+            0 => Bytes::from_static(memory_commands::GAUGE),
             _ => in_database_1(&[b"strlen", chance.below(BALLAST.0).to_string().as_bytes()]).into(),
         }
     }
@@ -77,7 +77,8 @@ impl Pressure {
     pub fn on_reply(&mut self, request: &[u8], reply: &Bytes) -> Result<(), Violation> {
         let is_named = |name| arguments::Arguments::are_named(request, name);
         self.is_limited |= is_named(b"raft.limit") && reply == "+OK\r\n";
-        if let Some(gauge) = upkeep::Gauge::decode(reply).filter(|_| request == upkeep::GAUGE)
+        if let Some(gauge) =
+            memory_commands::Gauge::decode(reply).filter(|_| request == memory_commands::GAUGE)
             && gauge.capacity.limit().is_some_and(|limit| gauge.used > limit + BALLAST.1)
         {
             return Err(format!("memory: {gauge:?} is above its limit"));

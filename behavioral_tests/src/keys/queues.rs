@@ -14,10 +14,10 @@ use servers::machine::StateMachine;
 use states::{Micros, Time};
 use store::Store;
 use store::arguments::{self, Arguments};
+use store::blocking_queries::Wait;
 use store::scope::Scope;
 use store::subscriptions::Audience;
 use store::users::UserId;
-use store::waits::Wait;
 
 use self::promises::{Listening, Promises, Waiting};
 

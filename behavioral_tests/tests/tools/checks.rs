@@ -7,7 +7,7 @@ use states::Log;
 
 use simulation::checks::{Checks, Violation};
 use simulation::node::Node;
-use simulation::recorder::Recorder;
+use simulation::recording_machine::Recorder;
 use simulation::settings::Conditions;
 use simulation::workload::Workload;
 use simulation::{Plan, Simulation, World};

@@ -1,9 +1,9 @@
 //! Shrinking a failing plan.
 
 use simulation::Plan;
+use simulation::counters::Named;
 use simulation::settings::Kind;
 use simulation::shrink::shrink;
-use simulation::tally::Named;
 
 fn needs(kinds: &'static [Kind], steps: u64) -> impl FnMut(&Plan) -> bool {
     move |plan| plan.steps >= steps && !plan.without.iter().any(|kind| kinds.contains(kind))

@@ -314,7 +314,7 @@ fn configuration(
         peer_listen: member.peer.clone(),
         protected: true,
         unavailable: Unavailable::Loading,
-        sentinel: super::reading::sentinel_beside(&member.client),
+        sentinel: crate::resolution::sentinel_beside(&member.client),
         ..Config::default()
     }
 }

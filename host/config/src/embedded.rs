@@ -9,7 +9,7 @@ use servers::storage::identity::by_names;
 use crate::document::{Document, Value};
 use crate::extended::Extended;
 use crate::members::{self, line};
-use crate::reading::Reading;
+use crate::resolution::Reading;
 use crate::tls::{Mode, Tls};
 use crate::{Address, ConfigError, KEYS, Member, Origin, Transport, environment, password, values};
 

@@ -6,7 +6,9 @@ use std::collections::BTreeMap;
 use console::split;
 
 use crate::document::{Document, Found, Value};
-use crate::{ConfigError, KEYS, MEMBERS_VARIABLE, file, strangers, systemd, unquoted};
+use crate::{
+    ConfigError, KEYS, MEMBERS_VARIABLE, file, misspelled_variables, strangers, systemd, unquoted,
+};
 
 /// The value and the line of each variable, by name.
 pub type Variables = BTreeMap<String, (String, usize)>;
@@ -14,7 +16,7 @@ pub type Variables = BTreeMap<String, (String, usize)>;
 /// Returns whether a text sets variables of this program, and has no section of TOML.
 pub fn is_one(text: &str) -> bool {
     let lines = || file::lines(text).map(|(_, line)| exported(line).unwrap_or(line));
-    lines().any(|line| strangers::has_prefix(line) && line.contains('='))
+    lines().any(|line| misspelled_variables::has_prefix(line) && line.contains('='))
         && !lines().any(|line| line.starts_with('['))
 }
 

@@ -8,7 +8,7 @@ use messages::{ClusterId, NodeKind};
 use servers::group::server::WITNESS_LOG;
 use servers::node::start::VERIFY_EVERY;
 
-use crate::reading::sentinel_beside;
+use crate::resolution::sentinel_beside;
 use crate::secret::Secret;
 use crate::{Address, Config, OFF};
 

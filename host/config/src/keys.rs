@@ -6,7 +6,7 @@ use std::time::Duration;
 
 use console::units;
 use messages::ClusterId;
-use servers::lifecycle::checks;
+use servers::lifecycle::settings_checks;
 
 use super::document::quoted;
 use super::extended::{ClientMode, POLICIES};
@@ -185,7 +185,9 @@ pub static KEYS: &[Key] = &[
         short: "client-timeout",
         required: false,
         comment: "every request is answered within this time, including the wait for a leader",
-        read: |config, value| set(&mut config.client_timeout, duration(value, checks::TIMEOUT)),
+        read: |config, value| {
+            set(&mut config.client_timeout, duration(value, settings_checks::TIMEOUT))
+        },
         show: |config| show_duration(config.client_timeout),
     },
     Key {
@@ -344,7 +346,9 @@ pub static KEYS: &[Key] = &[
         short: "heartbeat",
         required: false,
         comment: "the interval between a leader's heartbeats",
-        read: |config, value| set(&mut config.heartbeat, duration(value, checks::HEARTBEAT)),
+        read: |config, value| {
+            set(&mut config.heartbeat, duration(value, settings_checks::HEARTBEAT))
+        },
         show: |config| show_duration(config.heartbeat),
     },
     Key {
@@ -352,7 +356,7 @@ pub static KEYS: &[Key] = &[
         short: "election",
         required: false,
         comment: "a leader is replaced when it has been silent for 1 to 1.5 times this long, and steps down when no majority has answered it for this long",
-        read: |config, value| set(&mut config.election, duration(value, checks::ELECTION)),
+        read: |config, value| set(&mut config.election, duration(value, settings_checks::ELECTION)),
         show: |config| show_duration(config.election),
     },
     Key {

@@ -23,20 +23,20 @@ pub mod limits;
 mod loading;
 #[doc(hidden)]
 #[cfg(feature = "files")]
-pub mod local;
+pub mod local_node;
 mod members;
+#[cfg(feature = "files")]
+mod misspelled_variables;
 #[cfg(feature = "files")]
 mod parsing;
 mod password;
-mod reading;
 #[doc(hidden)]
 #[cfg(feature = "files")]
 pub mod redis_conf;
+mod resolution;
 #[doc(hidden)]
 pub mod secret;
 mod standalone;
-#[cfg(feature = "files")]
-mod strangers;
 #[doc(hidden)]
 #[cfg(feature = "files")]
 pub mod systemd;
@@ -70,9 +70,9 @@ pub use key::Key;
 pub use keys::{KEYS, OFF};
 #[cfg(feature = "files")]
 pub use loading::{check, load, load_extended, read};
-pub use password::Password;
 #[cfg(feature = "files")]
-pub use strangers::strangers;
+pub use misspelled_variables::strangers;
+pub use password::Password;
 #[cfg(feature = "files")]
 pub use template::template;
 pub use unavailable::Unavailable;

@@ -5,8 +5,8 @@ use std::path::{Path, PathBuf};
 use crate::document::Document;
 use crate::env_file::Variables;
 use crate::extended::Extended;
-use crate::local::{CONFIG_VARIABLE, DATA_VARIABLE, PACKAGE_SETTINGS};
-use crate::reading::{PACKAGE_DATA, Reading};
+use crate::local_node::{CONFIG_VARIABLE, DATA_VARIABLE, PACKAGE_SETTINGS};
+use crate::resolution::{PACKAGE_DATA, Reading};
 use crate::{ConfigError, Loaded, Member, environment, members, parsing, strangers, unquoted};
 
 /// A configuration file, and the env file that has named it, if any.

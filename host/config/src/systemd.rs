@@ -9,7 +9,7 @@ use std::iter::Peekable;
 use std::path::Path;
 use std::str::Chars;
 
-use crate::{ConfigError, KEYS, env_file, file, strangers, unquoted};
+use crate::{ConfigError, KEYS, env_file, file, misspelled_variables, unquoted};
 
 /// The prefixes of the variables that the units use, besides this program's own.
 const OTHER_PREFIXES: [&str; 7] =
@@ -47,7 +47,7 @@ pub(crate) fn differences(text: &str, variables: &env_file::Variables) -> BTreeM
         let Some((own, _)) = variables.get(&name).filter(|(_, last)| *last == line) else {
             continue;
         };
-        if strangers::has_prefix(&name) && unquoted(own) != unquoted(&value) {
+        if misspelled_variables::has_prefix(&name) && unquoted(own) != unquoted(&value) {
             let why = format!(
                 "systemd reads another value for {name}, because it interprets backslashes and \
                  quotes; put the whole value in single quotes, and any comment on its own line"
@@ -86,7 +86,7 @@ fn settings_in(line: &str) -> impl Iterator<Item = &str> {
     words.filter_map(|(position, word)| {
         let length = word.find(|it: char| !it.is_ascii_alphanumeric() && !"_.".contains(it));
         let (name, rest) = word.split_at(length.unwrap_or(word.len()));
-        let is_setting = strangers::has_prefix(name)
+        let is_setting = misspelled_variables::has_prefix(name)
             || OTHER_PREFIXES.iter().any(|prefix| name.starts_with(prefix))
             || KEYS.iter().any(|key| key.name == name);
         (is_setting && (position == 0 || rest.starts_with('='))).then_some(name)

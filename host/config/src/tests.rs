@@ -4,5 +4,5 @@ mod file;
 mod keys;
 mod member_line;
 mod systemd;
-mod typed;
+mod user_input;
 mod values;

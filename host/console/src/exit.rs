@@ -1,10 +1,10 @@
 //! Exit codes, and the error that carries one through `anyhow` up to `main`, which ends the process
 //! after every destructor has run.
 
+#[cfg(feature = "process")]
+mod outcome;
 #[cfg(all(test, feature = "process"))]
 mod tests;
-#[cfg(feature = "process")]
-mod verdict;
 
 use std::error::Error;
 use std::fmt;
@@ -12,7 +12,7 @@ use std::fmt;
 use servers::storage::OpenError;
 
 #[cfg(feature = "process")]
-pub use self::verdict::verdict;
+pub use self::outcome::verdict;
 
 /// The command failed while running.
 pub const FAILED: u8 = 1;

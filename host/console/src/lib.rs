@@ -3,6 +3,7 @@
 
 #![cfg_attr(docsrs, doc(hidden))] // an internal of `raft-library`
 
+pub mod argument_parsers;
 pub mod exit;
 pub mod log_format;
 #[cfg(feature = "process")]
@@ -16,4 +17,3 @@ pub mod signals;
 pub mod split;
 pub mod text;
 pub mod units;
-pub mod words;

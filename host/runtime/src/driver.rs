@@ -26,7 +26,7 @@ use servers::storage::{self, DirectoryDisk, Disk, Identity, OpenError, Options};
 use tokio::sync::{mpsc, watch};
 
 use crate::bootstrap_port::{self, BootstrapPort};
-use crate::{NotStarted, Restore, Security, assembly, takeover};
+use crate::{NotStarted, Restore, Security, node_settings, takeover};
 
 /// What a driver needs to know.
 pub struct DriverSettings {
@@ -425,7 +425,7 @@ impl<S: Service> Driver<S> {
 
     fn report(&self) -> Option<Report> {
         let node = self.node.as_ref()?;
-        let names = assembly::names(&self.settings.config, node.identity());
+        let names = node_settings::names(&self.settings.config, node.identity());
         let (status, check) = node.mailbox().published().checked_status();
         let takeover = self.lifecycle.settings().marks.summary(names.cluster, status.last.index);
         Some(Report { takeover, ..admin::protocol::report::own(&names, &status, check) })

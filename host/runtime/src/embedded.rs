@@ -29,10 +29,10 @@ use tokio::sync::watch;
 use tokio::task::spawn_local;
 
 use crate::error::failed;
-use crate::no_machine::NoMachine;
+use crate::witness_machine::NoMachine;
 use crate::{
     Driver, DriverSettings, DriverStage, Error, ErrorKind, NotStarted, Restore, Security, Service,
-    Source, assembly, exclusion, memory, ports, restore,
+    Source, cannot_serve, memory_limit, node_settings, ports, restore,
 };
 
 /// The RAM that is assumed where the system does not tell it.
@@ -137,7 +137,7 @@ impl Embedded {
         let stop = async {
             tokio::select! {
                 () = stop => {}
-                why = exclusion::wait(self, published.admin.subscribe()) => exclusion = Some(why),
+                why = cannot_serve::wait(self, published.admin.subscribe()) => exclusion = Some(why),
             }
         };
         let service = EmbeddedService { embedded: self, factory, published, cause: &cause };
@@ -158,8 +158,8 @@ impl Embedded {
         service: impl Service,
         stop: impl Future<Output = ()>,
     ) -> Result<(), Failure> {
-        let ram = memory::ram().unwrap_or(UNKNOWN_RAM);
-        let available = memory::Allowance::of(&self.config).memory(Some(ram));
+        let ram = memory_limit::ram().unwrap_or(UNKNOWN_RAM);
+        let available = memory_limit::Allowance::of(&self.config).memory(Some(ram));
         let config = self.config.clone().fitted(available);
         let security = Security::from_config(&config)?;
         let _closing = Closing(security.clone());
@@ -188,7 +188,7 @@ impl<M: StateMachine + 'static, F: FnMut() -> M> Service for EmbeddedService<'_,
     ) -> Result<RunningNode, NotStarted> {
         let DriverSettings { config, security, application, .. } = settings;
         let (port, http) = claim_ports(config)?;
-        let of_admin = assembly::admin_settings(
+        let of_admin = node_settings::admin_settings(
             config,
             &start.identity,
             security,
@@ -212,8 +212,8 @@ impl<M: StateMachine + 'static, F: FnMut() -> M> Service for EmbeddedService<'_,
             drop(http);
             admin.serve(listen(port), encryption).await;
         };
-        let network = assembly::network(config, start, security);
-        let mut node = assembly::node_settings(config, start, network);
+        let network = node_settings::network(config, start, security);
+        let mut node = node_settings::node_settings(config, start, network);
         (node.server.version, node.server.sentinel) = (self.embedded.version, Some(OFF.to_owned()));
         let (leadership, interrupt) =
             (self.published.leadership.clone(), &self.published.interrupt);

@@ -5,31 +5,31 @@
 //!   start each incarnation; `bootstrap_port` answers until there is a cluster;
 //! - a [`Source`] has the state with which a restored cluster begins; [`takeover`] has the
 //!   files of a forced takeover;
-//! - [`assembly`] turns a configuration into the settings of a node; [`ports`], [`memory`] and
+//! - [`node_settings`] turns a configuration into the settings of a node; [`ports`], [`memory_limit`] and
 //!   [`Security`] are what it needs of its host;
 //! - [`Embedded`] describes the service of an application, and [`Running`] is the handle to it;
-//!   `exclusion` ends it if it can never serve, and [`stopping`] lets the next one wait for it.
+//!   `exclusion` ends it if it can never serve, and [`stopping_nodes`] lets the next one wait for it.
 
 #![cfg_attr(docsrs, doc(hidden))] // an internal of `raft-library`
 
-pub mod assembly;
 mod bootstrap_port;
+mod cannot_serve;
 mod driver;
 mod embedded;
 mod error;
-mod exclusion;
-pub mod memory;
-mod no_machine;
+mod handle;
+pub mod memory_limit;
+pub mod node_settings;
 pub mod ports;
 mod restore;
-mod running;
 mod security;
-pub mod stopping;
+pub mod stopping_nodes;
 pub mod takeover;
+mod witness_machine;
 
 pub use driver::{Driver, DriverSettings, DriverStage, Service};
 pub use embedded::Embedded;
 pub use error::{Error, ErrorKind, NotStarted};
+pub use handle::Running;
 pub use restore::{Restore, Source};
-pub use running::Running;
 pub use security::Security;

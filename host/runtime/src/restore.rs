@@ -12,7 +12,7 @@ use console::exit::{self, Failure};
 use messages::{Boot, ClusterId, Level, SnapshotMeta};
 use servers::group::snapshots::all_chunks;
 use servers::lifecycle::takeover::Plan;
-use servers::lifecycle::{Directory, bootstrap, creation, survivor};
+use servers::lifecycle::{Directory, bootstrap, creation, offline_replay};
 use servers::machine::{Chunks, StateMachine};
 use servers::os::log;
 use servers::storage::application::{self, Application};
@@ -140,7 +140,7 @@ pub(crate) fn of_survivor(
         log::warn!("{name} is suspect, so the new cluster may hold wrong data");
     }
     let cluster = superblock.identity.cluster;
-    let mut found = survivor::read(&disk, cluster, machine, None).map_err(describe)?;
+    let mut found = offline_replay::read(&disk, cluster, machine, None).map_err(describe)?;
     let (needed, version) = (found.state.1.version(), embedded.version);
     if needed > version {
         cause.set(Some(Cause::Outdated));

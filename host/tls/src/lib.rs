@@ -10,6 +10,7 @@
 #![cfg_attr(docsrs, doc(hidden))] // an internal of `raft-library`
 
 mod credentials;
+mod error_messages;
 pub mod expiry;
 mod node;
 mod pem;
@@ -18,19 +19,18 @@ mod secret;
 mod stream;
 #[cfg(feature = "testing")]
 pub mod testing;
-mod words;
 
 use std::io;
 
 use rustls::pki_types::ServerName;
 
 pub use credentials::check;
+use error_messages::describe;
 pub use node::NodeTls;
 pub use secret::draw;
 pub use stream::{Connector, NO_TLS, Stream};
 #[doc(hidden)]
 pub use stream::{FULL, Foreign, full};
-use words::describe;
 
 /// The name in the certificate of every node, and of no client. It is never looked up.
 const ANY_NODE: &str = "raft.internal";

@@ -7,7 +7,7 @@ use std::time::Duration;
 
 use admin::protocol::witness;
 use config::Address;
-use config::local::LocalNode;
+use config::local_node::LocalNode;
 use console::exit::{self, Failure};
 
 use crate::choices::Choices;

@@ -9,7 +9,7 @@ pub mod choices;
 pub mod cluster;
 #[doc(hidden)]
 pub mod info;
-mod local;
+mod local_credentials;
 pub mod login;
 pub mod numbered;
 pub mod render;
@@ -26,8 +26,8 @@ pub use admin::protocol::history;
 use admin::protocol::resp::{self, closed, invalid};
 pub use admin::protocol::resp::{CallError, Reply, reason, request};
 use store::arguments::{self, Arguments};
+use store::blocking_queries::Wait;
 use store::scope::Scope;
-use store::waits::Wait;
 use tls::Stream;
 
 /// The error for a command that was not sent, since its transaction is gone.

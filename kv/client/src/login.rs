@@ -6,13 +6,13 @@ use std::net::TcpStream;
 use std::sync::{Arc, LazyLock, OnceLock, PoisonError, RwLock};
 
 use admin::{Dialer, Unanswered};
-use config::local::{LocalNode, PASSWORD_FILE_VARIABLE, path_in};
+use config::local_node::{LocalNode, PASSWORD_FILE_VARIABLE, path_in};
 use config::{PASSWORD_VARIABLE, Password, USER_VARIABLE, Unavailable};
 use console::exit::{self, Failure};
 use console::text;
 use tls::{Connector, Stream};
 
-use crate::local::Credentials;
+use crate::local_credentials::Credentials;
 use crate::{CallError, Client, Reply};
 
 /// What was read from the environment and its files.

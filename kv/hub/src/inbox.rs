@@ -9,7 +9,7 @@ use servers::group::api::Outcome;
 use states::Time;
 use store::users::UserId;
 
-use crate::errands::Outbox;
+use crate::node_requests::Outbox;
 
 /// Size of the messages that may wait for one client, in bytes.
 pub const MOST_WAITING: usize = 32 << 20;

@@ -8,16 +8,16 @@
 //! - `trackers`: its clients with caches; `readers`: the keys that they have read;
 //! - `permissions`: who may go on listening; `order`: which requests must not overtake all this.
 
-mod errands;
 mod inbox;
+mod node_requests;
 mod order;
 mod permissions;
-mod readers;
-mod silent;
+mod stale_epochs;
 mod subscribers;
-mod trackers;
-mod turns;
+mod tracked_keys;
+mod tracking_clients;
 mod waiter;
+mod waiter_priority;
 mod waiters;
 
 use std::collections::BTreeMap;
@@ -26,24 +26,24 @@ use std::rc::Rc;
 use messages::{NodeId, Operation};
 use servers::group::api::Outcome;
 use states::{Micros, Time};
+use store::blocking_queries::{self, Wait};
 use store::events::{Event, Events, Key};
-use store::listening;
+use store::subscriber_counts;
 use store::subscriptions::Epoch;
-use store::waits::{self, Wait};
 
-pub use errands::{Errand, Purpose};
 pub use inbox::Inbox;
+pub use node_requests::{Errand, Purpose};
 pub use order::{Barrier, Conflicts};
-pub use silent::Lead;
+pub use stale_epochs::Lead;
 pub use subscribers::Wish;
-pub use trackers::Interest;
+pub use tracking_clients::Interest;
 
-use errands::{Look, Outbox, Reason};
 use inbox::Post;
+use node_requests::{Look, Outbox, Reason};
 use permissions::Permit;
-use silent::Silent;
+use stale_epochs::Silent;
 use subscribers::Subscribers;
-use trackers::Trackers;
+use tracking_clients::Trackers;
 use waiters::Waiters;
 
 /// While the node has listeners, it asks the leader at least this often how far the log is. So it
@@ -294,13 +294,13 @@ impl Hub {
             && let lines = self.waiters.begin_peek()
             && !lines.is_empty()
         {
-            let query = Operation::Query(waits::question(&lines).into());
+            let query = Operation::Query(blocking_queries::question(&lines).into());
             self.outbox.send(Reason::Peek(lines), vec![query], now);
             self.is_peeking = true;
         }
         if self.look_at().is_some_and(|due| due <= now) {
             let look = self.waiters.begin_look();
-            let query = Operation::Query(waits::question(&look.lines).into());
+            let query = Operation::Query(blocking_queries::question(&look.lines).into());
             self.outbox.send(Reason::Look(look), vec![query], now);
             (self.is_looking, self.looked) = (true, now);
         }
@@ -308,7 +308,7 @@ impl Hub {
         for epoch in self.silent.find(self.subscribers.epoch(), now, lead) {
             self.outbox.send(
                 Reason::Gone,
-                vec![Operation::Command(listening::gone(epoch).into())],
+                vec![Operation::Command(subscriber_counts::gone(epoch).into())],
                 now,
             );
         }
@@ -343,7 +343,7 @@ impl Hub {
             Reason::Peek(lines) => {
                 (self.is_peeking, self.has_peeked) = (false, true);
                 if let Some((_, sights)) =
-                    errands::reply(outcome, 0).and_then(|it| waits::sights(it))
+                    node_requests::reply(outcome, 0).and_then(|it| blocking_queries::sights(it))
                 {
                     self.waiters.on_peek(&lines, sights, now);
                 }
@@ -373,13 +373,15 @@ impl Hub {
     fn on_look(&mut self, look: Look, outcome: &Outcome, now: Time) {
         self.is_looking = false;
         self.looks += 1;
-        let reply = errands::reply(outcome, 0);
+        let reply = node_requests::reply(outcome, 0);
         // Below level 10 the reply is an error, which shows all the same that this node follows.
-        let seen = reply.map(|reply| waits::sights(reply).map_or(0, |(revision, _)| revision));
+        let seen =
+            reply.map(|reply| blocking_queries::sights(reply).map_or(0, |(revision, _)| revision));
         if seen.is_some_and(|revision| revision <= self.events.revision()) {
             self.heard_until = self.heard_until.max(self.looked);
         }
-        let Some((revision, sights)) = reply.and_then(|reply| waits::sights(reply)) else {
+        let Some((revision, sights)) = reply.and_then(|reply| blocking_queries::sights(reply))
+        else {
             self.next_look = now + PAUSE;
             self.waiters.on_no_look(look, outcome);
             if matches!(outcome, Outcome::NoLeader { .. } | Outcome::Stopped) {

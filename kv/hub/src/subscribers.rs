@@ -15,11 +15,11 @@ use store::events::Message;
 use store::events::keys::{Classes, Notes};
 use store::subscriptions::{Audience, Epoch};
 use store::users::{UserId, Users};
-use store::{glob, listening, reply};
+use store::{glob, reply, subscriber_counts};
 
 use crate::PAUSE;
-use crate::errands::{self, Outbox, Reason, said};
 use crate::inbox::{Inbox, MOST_WAITING, Push, TOO_SLOW};
+use crate::node_requests::{self, Outbox, Reason, said};
 use crate::permissions::REVOKED;
 
 /// Steps that a pattern may take for the channel of a key's event, besides a few for each byte.
@@ -258,15 +258,20 @@ impl Subscribers {
             .values()
             .filter(|change| !change.is_sent)
             .map(|change| size_of(&change.changed));
-        let count = errands::fitting(sizes);
+        let count = node_requests::fitting(sizes);
         let unsent = self.changes.iter_mut().filter(|(_, change)| !change.is_sent);
         let (tickets, operations) = unsent
             .take(count)
             .map(|(ticket, change)| {
                 change.is_sent = true;
                 let names = Vec::from_iter(change.changed.iter().map(|name| &name[..]));
-                let command =
-                    listening::listen(self.epoch, *ticket, change.audience, change.adds, &names);
+                let command = subscriber_counts::listen(
+                    self.epoch,
+                    *ticket,
+                    change.audience,
+                    change.adds,
+                    &names,
+                );
                 (*ticket, Operation::Command(command.into()))
             })
             .unzip();
@@ -285,7 +290,7 @@ impl Subscribers {
         self.next = Some(now);
         for (at, ticket) in tickets.iter().enumerate() {
             let Some(change) = self.changes.get_mut(ticket) else { continue };
-            match (errands::part(outcome, at), change.client) {
+            match (node_requests::part(outcome, at), change.client) {
                 (Outcome::Done { replies, .. }, _) if replies[0].starts_with(b"+") => {}
                 (Outcome::Uncertain { .. }, _) => return self.repair(outbox),
                 (_, None) if !change.adds => {

@@ -5,8 +5,8 @@ use std::rc::Rc;
 
 use servers::group::api::Outcome;
 use states::{Micros, Time};
+use store::blocking_queries::{Id, Wait};
 use store::events::Key;
-use store::waits::{Id, Wait};
 
 use crate::inbox::Inbox;
 

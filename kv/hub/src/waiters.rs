@@ -14,13 +14,13 @@ use messages::{NodeId, Operation};
 use servers::group::api::Outcome;
 use states::{Micros, Time};
 use store::BATCH_IS_SPENT;
+use store::blocking_queries::{Sight, Wait, size_in_look};
 use store::events::{Events, Key, Line, Want};
-use store::waits::{Sight, Wait, size_in_look};
 
-use crate::errands::{self, Look, MOST_BYTES, Outbox, Reason, said};
 use crate::inbox::Inbox;
-use crate::turns::Turns;
+use crate::node_requests::{self, Look, MOST_BYTES, Outbox, Reason, said};
 use crate::waiter::{Waiter, WaiterStage};
+use crate::waiter_priority::Turns;
 
 /// Time for which the turns are still followed after the last waiter, which may soon be back.
 const AFTERWARDS: Micros = Micros(10_000_000);
@@ -356,7 +356,7 @@ impl Waiters {
             attempts.partition(|(_, attempt)| attempt.is_command());
         for mut left in [writes, reads] {
             while !left.is_empty() {
-                let count = errands::fitting(left.iter().map(|(_, attempt)| attempt.size()));
+                let count = node_requests::fitting(left.iter().map(|(_, attempt)| attempt.size()));
                 let (numbers, operations) = left.drain(..count).unzip();
                 outbox.send(Reason::Attempts(numbers, now), operations, now);
             }
@@ -374,7 +374,8 @@ impl Waiters {
         for (at, &number) in numbers.iter().enumerate() {
             self.rest(number);
             let Some(waiter) = self.all.get_mut(&number) else { continue };
-            let (own, reply) = (errands::part(outcome, at), errands::reply(outcome, at));
+            let (own, reply) =
+                (node_requests::part(outcome, at), node_requests::reply(outcome, at));
             let is_nil = reply.is_some_and(|reply| waiter.wait.goes_on_after(reply));
             if is_nil
                 || reply.is_some_and(|reply| reply[1..].starts_with(BATCH_IS_SPENT.as_bytes()))

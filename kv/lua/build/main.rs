@@ -1,14 +1,14 @@
 //! Copies Lua's source from the package `lua-src`, changes it, and compiles it. A `[patch]` in the
 //! manifest would not reach the builds of those who depend on this project.
 
-mod changes;
+mod patches;
 
 use std::path::{Path, PathBuf};
 use std::{env, fs};
 
 use anyhow::{Context, Result, ensure};
 
-use changes::{CHANGES, Change};
+use patches::{CHANGES, Change};
 
 fn main() -> Result<()> {
     println!("cargo::rerun-if-changed=build");

@@ -4,7 +4,7 @@ use admin::Reply;
 use admin::server::commands::MembershipRestrictions;
 use config::limits::Files;
 use messages::{Level, LogIndex, LogPosition};
-use servers::background::held::HeldSnapshot;
+use servers::background::pinned_snapshots::HeldSnapshot;
 use servers::group::admin::levels::NotRaised;
 use servers::group::admin::requests::{Done, NotDone, Order};
 use servers::group::api::{Batch, NoSnapshot, Outcome, Snapshot, Status};

@@ -1,9 +1,9 @@
 //! `COMMAND`: describes the rows of the store's tables and of the server's, in the form of Redis
 //! 7.0.
 
-pub mod absent;
 mod flags;
 mod key_specs;
+pub mod missing_commands;
 pub mod permissions;
 mod rows;
 
@@ -12,9 +12,9 @@ use store::categories::{Categories, NAMES, SCRIPTING};
 use store::commands::takes;
 use store::{glob, reply};
 
+use crate::connection_state::{Call, ConnectionState};
 use crate::protocol::{MAX_PATTERNS, PATTERNS_TOO_LONG};
 use crate::replies;
-use crate::state::{Call, ConnectionState};
 use key_specs::put_words;
 use rows::Row;
 

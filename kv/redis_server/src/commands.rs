@@ -10,12 +10,12 @@ use store::rows::{KeyUses, NO_KEY, NO_KEYS, WATCHED, keys};
 use store::subscriptions::Audience::{self, Channel, Pattern, Shard};
 use store::users::Claim;
 
+use crate::connection_state::{Call, ConnectionState};
 use crate::fetch::Fetch;
 use crate::handlers::{
-    acl, backup, clients, cluster, durability, info, latency, memory, own, parameters, replication,
-    role, slowlog, tracking, traffic,
+    acl, backup, clients, cluster, durability, info, latency, memory, parameters, raft_commands,
+    replication, role, slowlog, tracking, traffic,
 };
-use crate::state::{Call, ConnectionState};
 
 /// A command, or a subcommand, which is named `container|subcommand`.
 #[derive(Clone, Copy, Debug)]
@@ -145,20 +145,20 @@ pub static COMMANDS: &[Command] = &[
     command("replconf", -1, ADMIN, Kind::Flow, replication::replconf),
     command("sync", 1, ADMIN, Kind::Flow, replication::sync),
     command("psync", -3, ADMIN, Kind::Flow, replication::sync),
-    command("raft.status", 1, ADMIN, Kind::Fetch(Fetch::Files), own::status),
-    command("raft.history", 1, ADMIN, Plain, own::history),
-    command("raft.record", 2, ADMIN, Plain, own::record),
+    command("raft.status", 1, ADMIN, Kind::Fetch(Fetch::Files), raft_commands::status),
+    command("raft.history", 1, ADMIN, Plain, raft_commands::history),
+    command("raft.record", 2, ADMIN, Plain, raft_commands::record),
     command("raft.traffic", 2, ADMIN, Others, traffic::traffic),
     command("raft.staleness", 2, CONNECTION.and(FAST), Mode, ConnectionState::staleness),
-    command("raft.position", 1, CONNECTION.and(FAST), Plain, own::position),
-    command("raft.log", 2, ADMIN, Kind::Fetch(Fetch::Log), own::log),
-    command("raft.snapshot", 1, ADMIN, Kind::Fetch(Fetch::Snapshot), own::snapshot),
-    command("raft.verify", 1, ADMIN, Kind::Fetch(Fetch::Verified), own::verify),
+    command("raft.position", 1, CONNECTION.and(FAST), Plain, raft_commands::position),
+    command("raft.log", 2, ADMIN, Kind::Fetch(Fetch::Log), raft_commands::log),
+    command("raft.snapshot", 1, ADMIN, Kind::Fetch(Fetch::Snapshot), raft_commands::snapshot),
+    command("raft.verify", 1, ADMIN, Kind::Fetch(Fetch::Verified), raft_commands::verify),
     command("raft.backup", -2, NONE, Container(BACKUP), ConnectionState::done),
-    command("raft.upgrade", 1, ADMIN, Kind::Fetch(Fetch::Level), own::upgrade),
-    command("raft.transfer", -1, ADMIN, Kind::Fetch(Fetch::Order), own::carried_out),
-    command("raft.takeover", -1, ADMIN, Kind::Fetch(Fetch::Takeover), own::carried_out),
-    command("raft.set", 3, ADMIN, Kind::Fetch(Fetch::Order), own::carried_out),
+    command("raft.upgrade", 1, ADMIN, Kind::Fetch(Fetch::Level), raft_commands::upgrade),
+    command("raft.transfer", -1, ADMIN, Kind::Fetch(Fetch::Order), raft_commands::carried_out),
+    command("raft.takeover", -1, ADMIN, Kind::Fetch(Fetch::Takeover), raft_commands::carried_out),
+    command("raft.set", 3, ADMIN, Kind::Fetch(Fetch::Order), raft_commands::carried_out),
     command("raft.member", -2, NONE, Container(MEMBER), ConnectionState::done),
     command("raft.session", -2, NONE, Container(SESSION), ConnectionState::done),
     command("raft.do", -4, DANGEROUS, Session(SessionCommand::Do), ConnectionState::done),
@@ -262,11 +262,29 @@ const LATENCY: &[Command] = &[
 const BACKUP: &[Command] = &[
     command("raft.backup|begin", -2, ADMIN, Kind::Fetch(Fetch::Backup), backup::on_begin),
     command("raft.backup|stale", 2, ADMIN, Kind::Fetch(Fetch::StaleBackup), backup::on_begin),
-    command("raft.backup|digests", -2, ADMIN, Kind::Fetch(Fetch::Digests), own::carried_out),
+    command(
+        "raft.backup|digests",
+        -2,
+        ADMIN,
+        Kind::Fetch(Fetch::Digests),
+        raft_commands::carried_out,
+    ),
     command("raft.backup|read", 2, ADMIN, Kind::Fetch(Fetch::Part), backup::on_read),
-    command("raft.backup|log", -2, ADMIN, Kind::Fetch(Fetch::Archive), own::carried_out),
-    command("raft.backup|report", 3, ADMIN, Kind::Fetch(Fetch::Archive), own::carried_out),
-    command("raft.backup|forget", 2, ADMIN, Kind::Fetch(Fetch::Archive), own::carried_out),
+    command("raft.backup|log", -2, ADMIN, Kind::Fetch(Fetch::Archive), raft_commands::carried_out),
+    command(
+        "raft.backup|report",
+        3,
+        ADMIN,
+        Kind::Fetch(Fetch::Archive),
+        raft_commands::carried_out,
+    ),
+    command(
+        "raft.backup|forget",
+        2,
+        ADMIN,
+        Kind::Fetch(Fetch::Archive),
+        raft_commands::carried_out,
+    ),
 ];
 
 const SESSION: &[Command] = &[
@@ -287,11 +305,11 @@ const SESSION: &[Command] = &[
 ];
 
 const MEMBER: &[Command] = &[
-    command("raft.member|add", -8, ADMIN, Kind::Fetch(Fetch::Order), own::carried_out),
-    command("raft.member|remove", -4, ADMIN, Kind::Fetch(Fetch::Order), own::carried_out),
-    command("raft.member|promote", 4, ADMIN, Kind::Fetch(Fetch::Order), own::carried_out),
-    command("raft.member|swap", 3, ADMIN, Kind::Fetch(Fetch::Order), own::carried_out),
-    command("raft.member|move", 6, ADMIN, Kind::Fetch(Fetch::Order), own::carried_out),
+    command("raft.member|add", -8, ADMIN, Kind::Fetch(Fetch::Order), raft_commands::carried_out),
+    command("raft.member|remove", -4, ADMIN, Kind::Fetch(Fetch::Order), raft_commands::carried_out),
+    command("raft.member|promote", 4, ADMIN, Kind::Fetch(Fetch::Order), raft_commands::carried_out),
+    command("raft.member|swap", 3, ADMIN, Kind::Fetch(Fetch::Order), raft_commands::carried_out),
+    command("raft.member|move", 6, ADMIN, Kind::Fetch(Fetch::Order), raft_commands::carried_out),
 ];
 
 const fn command(

@@ -2,34 +2,34 @@
 //! Must never have two batches in flight, and never close because an outcome is unknown,
 //! unless the client waits or listens.
 
+pub mod acl_rules;
 mod admission;
-mod ahead;
-mod compose;
-mod delays;
+mod batch_sharing;
+mod blocking;
+pub mod buffer_pool;
 mod eviction;
 mod fetching;
 mod interruptions;
-mod large;
+mod large_requests;
 mod latency;
-mod listening;
+mod local_reads;
 mod monitors;
 mod order;
+mod output;
+mod pauses;
+mod read_ahead;
 mod replica;
+mod reply_assembly;
 mod requests;
 mod routing;
-pub mod rules;
-mod sharing;
+mod script_traces;
 mod size_limit;
-mod slow;
-pub mod spares;
-mod staleness;
-mod store_part;
+mod slow_commands;
+mod store_request;
 mod submission;
-mod traces;
+mod subscription_limits;
 mod tracking;
 mod transactions;
-mod waiting;
-mod writing;
 
 use std::cell::Cell;
 use std::future::poll_fn;
@@ -48,17 +48,17 @@ use store::reply;
 use tokio::io::{AsyncRead, ReadBuf};
 
 use crate::backend::Backend;
+use crate::client_quota::ClientPermit;
+use crate::connection_state::ConnectionState;
 use crate::fetch::NOTHING_FETCHED;
-use crate::place::ClientPermit;
 use crate::prefetch;
 use crate::protocol::{Protocol, ProtocolError};
 use crate::server::RedisServer;
 use crate::server::access::PROTECTED;
-use crate::server::roster::{Client, Holding};
-use crate::state::ConnectionState;
-use ahead::Ahead;
+use crate::server::client_list::{Client, Holding};
 use interruptions::Resume;
 use latency::Unseen;
+use read_ahead::Ahead;
 use requests::Pipeline;
 use size_limit::SizeLimit;
 use submission::{NEEDS_LEVEL, Submission};
@@ -97,7 +97,7 @@ pub struct Connection<B> {
     held_back_until: Time,
     unseen: Unseen,
     out: Vec<u8>,
-    /// Its buffers are among the [`spares`].
+    /// Its buffers are among the [`buffer_pool`].
     borrows: bool,
     /// See [`Holding::kept_bytes`].
     kept: usize,
@@ -308,7 +308,7 @@ impl<B: Backend> Connection<B> {
             unparsed_bytes: self.ahead.bytes + self.requests.parser.buffered(),
             request_bytes: self.requests.size() + self.requests.transactions.held_bytes(),
             reply_bytes: self.out.len(),
-            kept_bytes: self.kept + spares::retained(&self.requests, &self.out),
+            kept_bytes: self.kept + buffer_pool::retained(&self.requests, &self.out),
         });
         client.inbox.set_resp3(self.state.protocol == Protocol::Resp3);
         if !self.place.hold(client.holding.get().bytes(), || client.login.is_stranger()) {
@@ -343,7 +343,7 @@ impl<B: Backend> Connection<B> {
                 Poll::Pending if self.requests.is_empty() => {
                     self.expect_change(None);
                     if self.requests.size() == 0 {
-                        self.borrows |= spares::put_back(&mut self.requests, &mut self.out);
+                        self.borrows |= buffer_pool::put_back(&mut self.requests, &mut self.out);
                     }
                     if self.requests.size() + self.requests.parser.buffered() > 0 {
                         self.show();
@@ -375,7 +375,7 @@ impl<B: Backend> Connection<B> {
         self.state.client.idle_since.set(now);
         if !in_flight {
             if std::mem::take(&mut self.borrows) && self.requests.size() == 0 {
-                spares::borrow(&mut self.requests, &mut self.out);
+                buffer_pool::borrow(&mut self.requests, &mut self.out);
             }
             self.unseen.note_read(now, server.poll_due.get());
             self.requests.read(&mut bytes, now);
@@ -408,7 +408,7 @@ impl<B: Backend> Connection<B> {
         }
         let answer = match refusal {
             Some(refusal) => refusal,
-            None if let Some(large) = large::find(&batch, &server) => {
+            None if let Some(large) = large_requests::find(&batch, &server) => {
                 Box::pin(self.submit_large(batch, large)).await?
             }
             None => {

@@ -3,15 +3,15 @@
 use states::Micros;
 use store::arguments::Arguments;
 use store::categories::FAST;
-use store::events::stopwatch::Timed;
+use store::events::command_timer::Timed;
 use store::{MAX_REPLY, reply};
 
 use crate::catalog::{self, permissions};
 use crate::commands::{Command, Handler, Lookup};
+use crate::connection_state::{Call, ConnectionState, NodeAccess};
+use crate::route_target::Slot;
 use crate::server::RedisServer;
-use crate::server::roster::Client;
-use crate::slot::Slot;
-use crate::state::{Call, ConnectionState, NodeAccess};
+use crate::server::client_list::Client;
 
 /// Executes a request that was accepted, and appends the reply.
 pub fn run(

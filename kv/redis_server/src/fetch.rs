@@ -1,11 +1,7 @@
 //! Information that some commands need and that the node must fetch first, which takes time.
 
-pub mod administration;
+pub mod admin_adapter;
 pub mod backup;
-pub mod chores;
-pub mod errands;
-pub mod memory;
-pub mod user_sync;
 
 use std::sync::LazyLock;
 
@@ -16,12 +12,12 @@ use config::limits::Files;
 use messages::LogPosition;
 use servers::group::api::{ANY_AGE, Outcome};
 use servers::monitoring::observer::Stages;
-use store::upkeep::Gauge;
+use store::memory_commands::Gauge;
 
 use crate::backend::Backend;
 use crate::replies;
 use crate::server::RedisServer;
-use administration::StoreNode;
+use admin_adapter::StoreNode;
 use backup::Begun;
 
 /// Information that a command needs.
@@ -113,10 +109,10 @@ impl Fetched {
         }
         if needs.contains(&Fetch::Keyspace) {
             fetched.keyspace = keyspace(backend, server).await;
-            memory::look(server, backend).await;
+            crate::background::memory_limit::look(server, backend).await;
         }
         if needs.contains(&Fetch::Limit) {
-            fetched.gauge = memory::current(server, backend).await;
+            fetched.gauge = crate::background::memory_limit::current(server, backend).await;
         }
         if needs.contains(&Fetch::Leader) {
             server.await_election(|| backend.status()).await;
@@ -135,6 +131,12 @@ impl Fetched {
 }
 
 async fn keyspace<B: Backend>(backend: &B, server: &RedisServer) -> Option<String> {
-    let reply = memory::ask(store::databases::KEYSPACE, Some(ANY_AGE), server, backend).await?;
+    let reply = crate::background::memory_limit::ask(
+        store::databases::KEYSPACE,
+        Some(ANY_AGE),
+        server,
+        backend,
+    )
+    .await?;
     String::from_utf8(replies::body(&reply)?.to_vec()).ok()
 }

@@ -13,7 +13,8 @@ use servers::net::listen::Listeners;
 use tokio::sync::watch;
 
 use crate::backend::Backend;
-use crate::fetch::{Fetch, Fetched, user_sync};
+use crate::background::user_sync;
+use crate::fetch::{Fetch, Fetched};
 use crate::server::RedisServer;
 
 /// The server for monitoring.

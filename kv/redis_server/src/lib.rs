@@ -16,37 +16,38 @@
 //! - [`http`], [`sentinel`]: what Prometheus and probes ask, and what clients ask to find the
 //!   leader, each at a port of its own.
 
+mod alternative_commands;
 mod backend;
+mod background;
 mod catalog;
+mod client_quota;
 mod commands;
 mod connection;
-mod counterparts;
+mod connection_state;
+mod exactly_once;
 mod execute;
 mod fetch;
 mod handlers;
 pub mod http;
 mod listener;
-mod once;
 pub mod parser;
-mod place;
 mod prefetch;
 mod protocol;
 pub mod replies;
+mod route_target;
 pub mod sentinel;
 mod server;
-mod slot;
-mod state;
 
 use std::collections::BTreeSet;
 
 use store::commands::Keys;
 
+#[doc(hidden)]
+pub use crate::background::memory_limit::keep_memory_limit;
 pub use backend::Backend;
 #[doc(hidden)]
-pub use catalog::absent::absent_commands;
+pub use catalog::missing_commands::absent_commands;
 use commands::{Kind, SessionCommand};
-#[doc(hidden)]
-pub use fetch::memory::keep_memory_limit;
 pub use handlers::parameters;
 #[doc(hidden)]
 pub use listener::on_measured;
@@ -54,7 +55,7 @@ pub use listener::serve;
 pub use server::RedisServer;
 pub use server::access::Access;
 #[doc(hidden)]
-pub use server::pressure::Measured;
+pub use server::memory_pressure::Measured;
 pub use server::settings::{Member, Settings};
 
 /// Returns the names of all commands that clients can use, in alphabetical order.
@@ -66,7 +67,7 @@ pub fn commands() -> BTreeSet<&'static str> {
 /// Checks an `ACL SETUSER` as the server does, and hashes its passwords. The error is the reply.
 #[doc(hidden)]
 pub fn users_for_the_log(request: &[u8]) -> Result<Vec<u8>, Vec<u8>> {
-    connection::rules::for_the_log(slot::classify(request), request)
+    connection::acl_rules::for_the_log(route_target::classify(request), request)
 }
 
 /// Returns whether the server executes this command without changing a key.

@@ -7,13 +7,13 @@ use tokio::net::TcpStream;
 use tokio::time::timeout;
 
 use crate::backend::Backend;
-use crate::connection::{Connection, spares};
-use crate::fetch::{chores, errands, user_sync};
-use crate::place::ClientPermit;
+use crate::background::{hub_driver, maintenance, user_sync};
+use crate::client_quota::ClientPermit;
+use crate::connection::{Connection, buffer_pool};
 use crate::prefetch::Prefetching;
-use crate::server::pressure::Measured;
-use crate::server::roster::Client;
-use crate::server::{ACCEPT_PAUSE, RedisServer, reserve};
+use crate::server::client_list::Client;
+use crate::server::memory_pressure::Measured;
+use crate::server::{ACCEPT_PAUSE, RedisServer, reserved_connections};
 
 /// Accepts clients until the server stops. Must run where local tasks can be spawned.
 pub async fn serve<B: Backend>(
@@ -28,9 +28,9 @@ pub async fn serve<B: Backend>(
         let all = async {
             tokio::join!(
                 user_sync::make_sure(&asking, &*asked),
-                chores::close_idle(&asking),
-                chores::sample_rates(&asking),
-                chores::save_in_background(&asking, &*asked),
+                maintenance::close_idle(&asking),
+                maintenance::sample_rates(&asking),
+                maintenance::save_in_background(&asking, &*asked),
             )
         };
         tokio::select! {
@@ -38,7 +38,7 @@ pub async fn serve<B: Backend>(
             () = asking.stopped() => {}
         }
     });
-    tokio::task::spawn_local(errands::drive_hub(Rc::clone(&server), Rc::clone(&backend)));
+    tokio::task::spawn_local(hub_driver::drive_hub(Rc::clone(&server), Rc::clone(&backend)));
     loop {
         let accepted = tokio::select! {
             accepted = listeners.accept() => accepted,
@@ -66,7 +66,7 @@ pub fn on_measured(server: &RedisServer, measured: Measured) {
         listeners.tell(|hub| hub.set_budget(server.memory.for_clients()));
     }
     if server.is_short_of_memory() {
-        spares::free();
+        buffer_pool::free();
         server.shed();
     }
 }
@@ -82,8 +82,14 @@ fn welcome<B: Backend>(stream: TcpStream, server: &Rc<RedisServer>, backend: &Rc
     let (client, backend) = (Rc::clone(&listed), Rc::clone(backend));
     let task = if place.is_reserved() {
         tokio::task::spawn_local(async move {
-            match timeout(reserve::FIRST_BYTE, stream.peek(&mut [0])).await {
-                Ok(_) => _ = timeout(reserve::LIFETIME, talk(stream, place, client, backend)).await,
+            match timeout(reserved_connections::FIRST_BYTE, stream.peek(&mut [0])).await {
+                Ok(_) => {
+                    _ = timeout(
+                        reserved_connections::LIFETIME,
+                        talk(stream, place, client, backend),
+                    )
+                    .await
+                }
                 Err(_) => turn_away(&stream),
             }
         })
@@ -106,5 +112,5 @@ async fn talk<B: Backend>(
 }
 
 fn turn_away(stream: &TcpStream) {
-    let _ = stream.try_write(reserve::FULL);
+    let _ = stream.try_write(reserved_connections::FULL);
 }

@@ -5,8 +5,8 @@
 //! Arguments are encoded at once as in the log ([`store::arguments`]), so no later step has to
 //! encode them again.
 
-mod foreign;
 mod inline;
+mod other_protocols;
 #[cfg(test)]
 mod tests;
 
@@ -198,14 +198,14 @@ impl Parser {
     fn end(&mut self, output: &[u8]) -> Result<Progress, ProtocolError> {
         self.expects = Expects::Request;
         let name = Arguments::again(&output[output.len() - self.size..]).shift();
-        if foreign::is_name(name) {
+        if other_protocols::is_name(name) {
             return Err(self.refuse("HTTP", name));
         }
         Ok(Progress::Request)
     }
 
     fn refuse(&mut self, protocol: &'static str, request: &[u8]) -> ProtocolError {
-        self.foreign = request[..request.len().min(foreign::SHOWN)].to_vec();
+        self.foreign = request[..request.len().min(other_protocols::SHOWN)].to_vec();
         ProtocolError::Foreign(protocol)
     }
 
@@ -245,7 +245,7 @@ impl Parser {
 
     fn begin(&mut self, first: u8, input: &mut &[u8]) -> Result<(), ProtocolError> {
         self.size = 0;
-        if let Some(protocol) = foreign::by_first_byte(first) {
+        if let Some(protocol) = other_protocols::by_first_byte(first) {
             return Err(self.refuse(protocol, input));
         }
         if first == b'*' {
@@ -282,7 +282,7 @@ impl Parser {
     }
 
     fn inline(&mut self, line: &[u8], output: &mut Vec<u8>) -> Result<bool, ProtocolError> {
-        if let Some(protocol) = foreign::by_line(line) {
+        if let Some(protocol) = other_protocols::by_line(line) {
             return Err(self.refuse(protocol, line));
         }
         let begin = output.len();

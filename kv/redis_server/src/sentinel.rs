@@ -25,8 +25,8 @@ use tokio::sync::watch;
 use tokio::time::Instant;
 
 use crate::backend::Backend;
+use crate::client_quota::ClientPermit;
 use crate::parser::{Parser, Progress};
-use crate::place::ClientPermit;
 use crate::protocol::{Protocol, redis_version};
 use crate::server::topology::{Topology, redis_id};
 use crate::server::{ACCEPT_PAUSE, RedisServer};

@@ -2,26 +2,26 @@
 //! measured.
 
 pub mod access;
-pub mod adjustable;
-pub mod denials;
+pub mod acl_log;
+mod bgsave;
+pub mod client_list;
+mod latency_spikes;
 mod link;
-pub mod listeners;
 pub mod login;
 mod memory;
-mod obstacle;
-pub mod pressure;
+pub mod memory_pressure;
+mod protocol_warnings;
 pub mod replicas;
-pub mod reserve;
-pub mod roster;
-mod saves;
+pub mod reserved_connections;
+pub mod runtime_config;
 pub mod settings;
+pub mod shared_hub;
 pub mod slowlog;
-mod spikes;
 pub mod statistics;
-mod strangers;
 pub mod topology;
 pub mod tracking;
 pub mod traffic;
+mod write_refusals;
 
 use std::cell::{Cell, RefCell};
 use std::rc::Rc;
@@ -48,17 +48,17 @@ use tokio::sync::{Notify, watch};
 use tokio::time::Instant;
 
 use access::Guard;
-use adjustable::{Adjustable, LATENCY_THRESHOLD};
-use listeners::Listeners;
+use bgsave::Saves;
+use client_list::{Client, Pause, Roster};
+use latency_spikes::Spikes;
 use memory::Memory;
+use protocol_warnings::Strangers;
 use replicas::Replicas;
-use roster::{Client, Pause, Roster};
-use saves::Saves;
+use runtime_config::{Adjustable, LATENCY_THRESHOLD};
 use settings::{Member, Settings};
+use shared_hub::Listeners;
 use slowlog::SlowLog;
-use spikes::Spikes;
 use statistics::Statistics;
-use strangers::Strangers;
 use topology::Topology;
 
 /// Maximum number of bytes of one read. All connections share one buffer of this size.
@@ -106,7 +106,7 @@ pub struct RedisServer {
     /// Wakes the connections that a pause or `WAIT` holds up.
     pub(crate) release: Notify,
     pub(crate) connected: Cell<usize>,
-    pub(crate) reserve: reserve::Reserve,
+    pub(crate) reserve: reserved_connections::Reserve,
     pub(crate) waiting: Cell<usize>,
     pub(crate) unsent: Cell<usize>,
     /// The bytes that all connections are charged for, and the part of clients without a login.
@@ -177,7 +177,7 @@ impl RedisServer {
             release: Notify::new(),
             settings,
             connected: Cell::new(0),
-            reserve: reserve::Reserve::default(),
+            reserve: reserved_connections::Reserve::default(),
             waiting: Cell::new(0),
             unsent: Cell::new(0),
             held: Cell::new(0),

@@ -12,13 +12,14 @@ use mlua::{
 };
 
 use super::budget::{BYTES_A_STEP, Budget, Rules};
-use super::collisions::LONG;
 use super::native::{Call, Context, FEW, Failure, Library, Outcome, RunSettings};
 use super::shortcuts::Calls;
 use super::{
-    Definitions, Ended, Program, Run, ScriptHost, Sha, compiler, header, json, msgpack, numbers,
-    redis, registration, replies, strings, structs,
+    Definitions, Ended, Program, Run, ScriptHost, Sha, compiler, json, msgpack, numbers, redis,
+    registration, replies, strings, structs,
 };
+use crate::shebang;
+use crate::string_collisions::LONG;
 
 const SANDBOX: &str = concat!(
     include_str!("sandbox/guards.lua"),
@@ -187,7 +188,7 @@ impl Interpreter {
         } else {
             ("@user_script", "script (new function)")
         };
-        let code = header::split(program.source).1;
+        let code = shebang::split(program.source).1;
         let register =
             |function| self.lua.create_registry_value(function).or(Err("stack overflow".into()));
         let key = compiler::compile(&self.lua, code, name, self.budget())

@@ -15,10 +15,10 @@
 //!   in it.
 
 mod budget;
-mod collisions;
+mod command_arguments;
 mod compiler;
+mod float_format;
 mod guards;
-mod header;
 mod interpreter;
 mod json;
 mod msgpack;
@@ -28,23 +28,23 @@ mod patterns;
 mod redis;
 mod registration;
 mod replies;
+mod shebang;
 mod shortcuts;
-mod shortest;
+mod string_collisions;
 mod strings;
 mod structs;
-mod words;
 
 use std::cell::RefCell;
 use std::collections::BTreeMap;
 use std::sync::Arc;
 
 pub use budget::{Budget, Exhausted, MAX_STEPS};
+pub use command_arguments::CommandBuffer;
 pub use compiler::price as price_of_compiling;
-pub use header::{Flags, library_name, script_flags};
+pub use float_format::print_shortest;
 use interpreter::Interpreter;
 pub use numbers::{price_of_parsing, price_of_printing, print_exactly};
-pub use shortest::print_shortest;
-pub use words::CommandBuffer;
+pub use shebang::{Flags, library_name, script_flags};
 
 /// A SHA-1 in lower-case hexadecimal digits.
 pub type Sha = [u8; 40];

@@ -12,8 +12,8 @@ use std::rc::Rc;
 use mlua::{BorrowedBytes, IntoLua, Lua, MultiValue, Table, Value};
 
 use super::budget::{Budget, Exhausted, FRACTION, VALUE};
-use super::collisions::{Collisions, LONG};
 use super::{Definitions, json, replies};
+use crate::string_collisions::{Collisions, LONG};
 
 /// Maximum number of arguments or results that are passed without a table.
 pub const FEW: usize = 40;

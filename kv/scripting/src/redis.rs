@@ -4,7 +4,8 @@ use lua::{Scalar, Stack};
 use mlua::Value;
 
 use super::native::{Call, Failure, Library, Outcome, number_of};
-use super::{Budget, CommandBuffer, ScriptHost, numbers, replies, sha, shortest};
+use super::{Budget, CommandBuffer, ScriptHost, numbers, replies, sha};
+use crate::float_format;
 
 pub const REDIS: Library = &[
     ("sha1hex", sha1hex),
@@ -105,7 +106,7 @@ impl<'a> Commands<'a> {
 
     fn append_number(&mut self, number: f64, budget: &Budget) -> Outcome {
         let text = match budget.is_strict() {
-            true => shortest::print(number, budget),
+            true => float_format::print(number, budget),
             false => numbers::print(number, numbers::EXACT, budget),
         };
         self.words.bytes.extend(text?.as_bytes());

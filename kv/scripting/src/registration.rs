@@ -2,9 +2,9 @@
 
 use mlua::{Table, Value};
 
-use super::header::{BAD_NAME, valid_name};
 use super::native::{Call, Failure, Outcome, fields};
 use super::{Definition, Flags};
+use crate::shebang::{BAD_NAME, valid_name};
 
 #[derive(Default)]
 struct Given {

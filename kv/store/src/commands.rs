@@ -2,20 +2,18 @@
 // A file below has a table `ROWS` and its handlers; `table` lists these tables. What is public here
 // comes from `released`.
 
-mod algebra;
 mod bitfield;
 mod bits;
 pub(crate) mod blocking;
 pub(crate) mod bounded_counters;
-pub(crate) mod changes;
+pub(crate) mod change_feed;
 mod channels;
-mod comparisons;
+mod collection_helpers;
+mod conditional;
 pub(crate) mod databases;
-mod draws;
-mod effects;
-mod elements;
+mod dump_restore;
 mod expiry;
-mod fields;
+mod field_expiry;
 #[doc(hidden)]
 pub mod floats;
 mod geo;
@@ -24,25 +22,27 @@ mod hashes;
 pub mod hyperloglog;
 mod keys;
 mod lcs;
+mod legacy_table;
 pub(crate) mod link;
 mod lists;
-mod ranges;
-mod released;
+mod random_elements;
 pub(crate) mod row;
 mod scan;
 pub(crate) mod scripts;
-mod serialized;
+mod set_operations;
 mod sets;
 mod sort;
 mod sorted_sets;
 pub(crate) mod streams;
+mod string_ranges;
 mod strings;
 pub(crate) mod table;
 mod users;
+mod verbatim_replication;
 
 #[doc(hidden)]
 pub use hyperloglog::registers_of as hyperloglog_registers;
-pub use released::{Action, Command, Invalid, all, categories, find, may_share_keys, resolve};
+pub use legacy_table::{Action, Command, Invalid, all, categories, find, may_share_keys, resolve};
 pub use row::takes;
 pub use table::keys_of;
 

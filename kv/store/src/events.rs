@@ -1,12 +1,12 @@
 //! How a store tells its node's connections what it applies. Nothing that is replicated may depend
 //! on this, and while nobody listens, a command pays for no more than a flag.
 
+mod blocked_readers;
+pub mod command_timer;
 pub mod counts;
 pub mod hot_keys;
 pub mod keys;
-pub(crate) mod outlet;
-mod readers;
-pub mod stopwatch;
+pub(crate) mod replica_output;
 
 use std::collections::{BTreeSet, HashMap};
 use std::sync::atomic::Ordering::Relaxed;
@@ -16,18 +16,18 @@ use std::task::{Context, Poll, Waker};
 
 use messages::NodeId;
 
+pub use self::blocked_readers::Reader;
+use self::blocked_readers::Readers;
+use self::command_timer::Stopwatch;
+use self::replica_output::{CloseReason, Outlet, Terms};
 use crate::events::counts::Counts;
 use crate::events::hot_keys::HotKeys;
 pub use crate::events::keys::Key;
 use crate::events::keys::{Classes, Note, Notes};
-use crate::events::outlet::{CloseReason, Outlet, Terms};
-pub use crate::events::readers::Reader;
-use crate::events::readers::Readers;
-use crate::events::stopwatch::Stopwatch;
 use crate::memory::stream::Id;
 use crate::protocol::scope::DATABASES;
 use crate::subscriptions::{Audience, Epoch};
-use crate::users::all::Users;
+use crate::users::registry::Users;
 
 /// Size of the messages that may wait here, in bytes. More are a [gap](Event::Gap).
 const MOST_BYTES: usize = 64 << 20;

@@ -6,7 +6,7 @@ use std::collections::VecDeque;
 use std::sync::Arc;
 
 use crate::memory::hasher::{fold, hash};
-use crate::memory::sorted::{numbers, of_numbers};
+use crate::memory::sorted_map::{numbers, of_numbers};
 use crate::memory::stream::Id;
 use crate::protocol::arguments::{self, put_number, take_argument};
 

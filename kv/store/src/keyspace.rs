@@ -1,24 +1,24 @@
 //! The [`Store`](store::Store), and the ways to read and change its keys. Must never know of a
 //! command.
 
+pub mod access_tracking;
 pub mod database;
-pub mod draws;
-pub mod effects;
 pub mod eviction;
-pub mod fields;
+pub mod field_expiry;
 pub mod journal;
 pub mod limits;
-pub mod local;
 pub mod meter;
-pub mod notes;
+pub mod node_local;
+pub mod notifications;
 pub mod pair;
-pub mod reads;
+pub mod random;
+pub mod recent_reads;
 pub mod removals;
+pub mod replica_effects;
+pub mod replica_writer;
 pub mod state;
 pub mod store;
-pub mod tap;
-pub mod touches;
 pub mod typed;
 pub mod undo;
 pub mod view;
-pub mod work;
+pub mod work_costs;

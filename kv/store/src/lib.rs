@@ -28,7 +28,7 @@ pub mod link;
 mod memory;
 mod protocol;
 mod scripts;
-mod staged;
+mod staged_requests;
 mod state_machine;
 #[doc(hidden)]
 pub mod subscriptions;
@@ -43,9 +43,12 @@ pub use protocol::limits::{MAX_REPLY, MAX_VALUE};
 #[doc(hidden)]
 pub use protocol::limits::{MAX_REQUEST, MAX_UNSTAGED};
 pub use protocol::{arguments, categories, glob, reply, scope};
-pub use state_machine::{dump, transactions};
 #[doc(hidden)]
-pub use state_machine::{export, listening, loading, passing, staging, telling, upkeep, waits};
+pub use state_machine::{
+    blocking_queries, event_commands, export, memory_commands, rdb_loading, snapshot_scan, staging,
+    subscriber_counts,
+};
+pub use state_machine::{dump, transactions};
 
 /// The numbered databases.
 pub mod databases {

@@ -6,7 +6,7 @@ use std::fmt;
 use xxhash_rust::xxh3::xxh3_64_with_seed;
 
 use crate::capacity::{number, word};
-pub use crate::memory::fields::LATEST as LATEST_FIELD_DEADLINE;
+pub use crate::memory::expiring_fields::LATEST as LATEST_FIELD_DEADLINE;
 use crate::protocol::arguments::{self, Arguments, number_size, put_number};
 use crate::protocol::categories::{Categories, READ, WRITE};
 use crate::protocol::error::Result;

@@ -4,10 +4,10 @@
 pub mod collection;
 pub mod deadline;
 pub mod element;
-pub mod fields;
+pub mod expiring_fields;
 pub mod hasher;
-pub mod short;
-pub mod sorted;
+pub mod short_string;
+pub mod sorted_map;
 pub mod stream;
 pub mod table;
-pub mod thin;
+pub mod thin_bytes;

@@ -1,9 +1,9 @@
 //! The scripts and functions that a store keeps. They are replicated state.
 
-pub mod allowance;
 pub mod cache;
 pub mod libraries;
 pub mod source;
+pub mod step_budget;
 pub mod trace;
 
 use crate::memory::hasher;

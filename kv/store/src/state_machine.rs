@@ -1,34 +1,34 @@
 //! The store as a [`StateMachine`]: what it does with an entry, a query and a snapshot.
 
+pub mod blocking_queries;
 mod digests;
 pub mod dump;
+pub mod event_commands;
 pub mod export;
-pub mod listening;
-pub mod loading;
-pub mod passing;
+pub mod memory_commands;
 mod prefetch;
 mod profiling;
+pub mod rdb_loading;
 mod requests;
 mod snapshot;
+pub mod snapshot_scan;
 pub mod staging;
-pub mod telling;
+pub mod subscriber_counts;
 pub mod transactions;
-pub mod upkeep;
-pub mod waits;
 
 use machine::defrag::{Defragment, Pass};
 use machine::{Applied, Chunks, DigestSteps, StateMachine, Unreadable};
 use messages::{Level, LogTime};
 
-use crate::commands::link::fed;
+use crate::commands::link::replicated_commands;
 use crate::commands::{databases, table};
 use crate::keyspace::meter::EVICTION_IS_BEHIND;
 use crate::keyspace::pair::Pair;
 use crate::keyspace::state::Draws;
 use crate::keyspace::store::{EXPIRED_AN_ENTRY, Store};
 use crate::keyspace::view::View;
-use crate::memory::fields::ExpiringHash;
-use crate::memory::sorted::numbers;
+use crate::memory::expiring_fields::ExpiringHash;
+use crate::memory::sorted_map::numbers;
 use crate::protocol::arguments::Arguments;
 use crate::protocol::reply;
 use crate::protocol::scope::Scope;
@@ -43,7 +43,7 @@ impl StateMachine for Store {
         let command = staged.as_deref().unwrap_or(command);
         let Some((scope, request)) = self.decode(command, reply) else { return };
         self.request.scope = scope;
-        if let Some(within) = telling::begin_trace(self, scope, &request) {
+        if let Some(within) = event_commands::begin_trace(self, scope, &request) {
             return self.apply_traced(at, within, reply);
         }
         self.request.draws = Draws::default();
@@ -189,11 +189,11 @@ impl Store {
         self.request.of_entry.end_request(self.request.tracer.end(reply, begin));
     }
 
-    /// Returns the request within a [signed](telling::signed) one, and adopts its author and scope.
+    /// Returns the request within a [signed](event_commands::signed) one, and adopts its author and scope.
     #[inline]
     fn unsigned<'a>(&mut self, request: Arguments<'a>) -> Arguments<'a> {
         if self.request.scope.level >= Level::TENTH
-            && let Some(mut signed) = request.behind_name(telling::SIGNED)
+            && let Some(mut signed) = request.behind_name(event_commands::SIGNED)
             && let [author] = numbers(signed.shift())
             && let Some((scope, within)) = self.decode(signed.shift(), &mut Vec::new())
         {
@@ -213,7 +213,7 @@ impl Store {
     pub fn replay(&mut self, at: Applied, database: u8, request: Arguments) -> Result<(), String> {
         (self.state.now.time, self.state.revision, self.request.is_applying) =
             (at.time, at.revision(), true);
-        let ran = fed::Runner::new(self, table::find).run(self, database, request);
+        let ran = replicated_commands::Runner::new(self, table::find).run(self, database, request);
         self.request.of_entry.end_request(0);
         self.request.is_applying = false;
         ran.map_err(|error| String::from_utf8_lossy(error.text()).into_owned())
@@ -302,22 +302,22 @@ impl View<'_> {
             transactions::put_versions_in(view, keys, reply);
         } else if let Some(version) = mirror::known_version(&request) {
             mirror::answer(&self.store.state.users, version, reply);
-        } else if let Some(lines) = request.behind_name(waits::LOOK) {
-            waits::look(self, lines, reply);
-        } else if let Some(mut inner) = request.behind_name(upkeep::UNTOUCHING)
+        } else if let Some(lines) = request.behind_name(blocking_queries::LOOK) {
+            blocking_queries::look(self, lines, reply);
+        } else if let Some(mut inner) = request.behind_name(memory_commands::UNTOUCHING)
             && !is_nested
         {
             self.store.untouching(|| self.answer(inner.shift(), true, reply));
-        } else if let Some(within) = telling::begin_trace(self.store, scope, &request) {
+        } else if let Some(within) = event_commands::begin_trace(self.store, scope, &request) {
             let begin = reply.len();
             self.answer(within, true, reply);
             self.store.meter().end_request(self.store.request.tracer.end(reply, begin));
         } else if query == databases::KEYSPACE {
             databases::put_keyspace(self.store, reply);
-        } else if query == upkeep::GAUGE {
-            upkeep::put_gauge(self.store, reply);
-        } else if query == upkeep::READS {
-            upkeep::put_reads(self.store, reply);
+        } else if query == memory_commands::GAUGE {
+            memory_commands::put_gauge(self.store, reply);
+        } else if query == memory_commands::READS {
+            memory_commands::put_reads(self.store, reply);
         } else {
             view.execute(request, reply);
         }

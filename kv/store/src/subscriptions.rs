@@ -5,7 +5,7 @@
 use messages::NodeId;
 
 use crate::memory::element::Element;
-use crate::memory::sorted::{Sorted, numbers, of_numbers};
+use crate::memory::sorted_map::{Sorted, numbers, of_numbers};
 use crate::protocol::arguments;
 
 /// Marks a chunk of a snapshot with subscriptions.

@@ -7,19 +7,19 @@
 //! - `all`: all users; `checks`: whether a request is executed;
 //! - [`mirror`]: the users as a node's server knows them; [`owner`]: whose reply a session keeps.
 
-pub(crate) mod all;
 pub(crate) mod checks;
 pub mod mirror;
 pub mod owner;
 mod permissions;
+pub(crate) mod registry;
 pub mod rule;
 pub mod user;
 
-pub use all::{DEFAULT_NAME, Users};
 pub use checks::{Attempt, Denial};
 #[doc(hidden)]
 pub use checks::{Claim, Refusal};
 #[doc(hidden)]
 pub use permissions::Permissions;
+pub use registry::{DEFAULT_NAME, Users};
 
 pub use crate::protocol::user_id::UserId;

@@ -9,7 +9,7 @@ use anyhow::Context;
 use config::Config;
 use config::extended::Extended;
 use messages::NodeId;
-use runtime::assembly::node_settings;
+use runtime::node_settings::node_settings;
 use servers::group::status::Leadership;
 use servers::lifecycle::{Start, creation};
 use servers::node::mailbox::Mailbox;

@@ -12,8 +12,8 @@ use config::extended::Extended;
 use messages::{Level, LogPosition, Operation};
 use servers::group::api::{Snapshot, Status};
 use servers::group::status::Leadership;
-use servers::lifecycle::checks;
 use servers::lifecycle::directory::prepare_hashed;
+use servers::lifecycle::settings_checks;
 use servers::machine::StateMachine;
 use servers::node::mailbox::Mailbox;
 use servers::os::log;
@@ -249,7 +249,8 @@ impl Node {
         if let Ok(data) = std::path::absolute(&config.data) {
             config.data = data; // the application may change its working directory
         }
-        runtime::stopping::wait_for(&[&config.data], &[runtime::ports::port(&config.listen)]).await;
+        runtime::stopping_nodes::wait_for(&[&config.data], &[runtime::ports::port(&config.listen)])
+            .await;
         let identity = by_names(&config.members, &config.listen);
         run_blocking(move || open(config, &identity, machine, network))
             .await
@@ -357,7 +358,8 @@ impl Node {
 }
 
 fn check(config: &Config) -> Result<(), StartError> {
-    let flaws = checks::flaws(config.heartbeat, config.election, config.timeout, &config.members);
+    let flaws =
+        settings_checks::flaws(config.heartbeat, config.election, config.timeout, &config.members);
     if let Some(flaw) = flaws.iter().find(|flaw| flaw.is_fatal) {
         return Err(StartError::System(io::Error::new(
             io::ErrorKind::InvalidInput,
@@ -388,7 +390,7 @@ where
         ..Default::default()
     });
     config.rises = true;
-    let mut settings = runtime::assembly::node_settings(&config, &start, network);
+    let mut settings = runtime::node_settings::node_settings(&config, &start, network);
     settings.is_guest = true;
     settings.server.may_be_quarantined = false;
     servers::node::start::RunningNode::start(settings, machine, |mailbox: Mailbox| async move {

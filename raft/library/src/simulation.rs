@@ -64,13 +64,13 @@ use crate::application::{Host, InMemory, codec, disk};
 use crate::{Application, DiskMachine, MemoryMachine, StateMachine};
 
 pub use simulation::checks::Violation;
+pub use simulation::counters::{Named, Tally};
 pub use simulation::coverage::{BATCH, Mark, NOT_YET};
 #[doc(hidden)]
 pub use simulation::profiles::Profile;
 pub use simulation::seeds::{Failed, FailedSeed, STEPS, Seeds, kinds, nodes, running};
 pub use simulation::settings::Kind;
 pub use simulation::shrink::shrink;
-pub use simulation::tally::{Named, Tally};
 pub use simulation::trace::take as take_trace;
 #[doc(hidden)]
 pub use simulation::workload::Inside;

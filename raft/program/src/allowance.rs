@@ -4,7 +4,7 @@ use std::rc::Rc;
 use std::time::Duration;
 
 use redis_server::{Measured, RedisServer};
-use runtime::memory::{Allowance, enforced};
+use runtime::memory_limit::{Allowance, enforced};
 use servers::machine::headroom;
 use servers::os::lazy_timer;
 

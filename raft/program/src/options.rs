@@ -25,7 +25,7 @@ use std::time::Duration;
 use benchmark::Bench;
 use config::Transport;
 use config::create::PEER_PORT_OFFSET;
-use console::words;
+use console::argument_parsers;
 use structopt::StructOpt;
 use structopt::clap::{AppSettings, Shell};
 
@@ -155,7 +155,7 @@ pub struct Run {
     #[structopt(long, value_name = "NUMBER", default_value = "1", allow_hyphen_values = true)]
     pub by: i64,
     /// Time between two additions; 0 for no additions
-    #[structopt(long, value_name = "DURATION", default_value = "1s", parse(try_from_str = words::duration))]
+    #[structopt(long, value_name = "DURATION", default_value = "1s", parse(try_from_str = argument_parsers::duration))]
     pub every: Duration,
 }
 
@@ -366,7 +366,7 @@ pub struct Status {
     #[structopt(long, value_name = "HOST:PORT,...")]
     pub at: Option<String>,
     /// Output format
-    #[structopt(short = "o", long, value_name = "FORMAT", default_value = "table", possible_values = &["table", "json"], case_insensitive = true, parse(from_str = words::in_lower_case))]
+    #[structopt(short = "o", long, value_name = "FORMAT", default_value = "table", possible_values = &["table", "json"], case_insensitive = true, parse(from_str = argument_parsers::in_lower_case))]
     pub output: String,
     /// Also shows the usage and limits of the node that answers (json always has them)
     #[structopt(long)]
@@ -441,7 +441,7 @@ pub struct Conformance {
     #[structopt(long, value_name = "COMMAND")]
     pub start: Option<String>,
     /// Output format
-    #[structopt(short = "o", long, value_name = "FORMAT", default_value = "table", possible_values = &["table", "json"], case_insensitive = true, parse(from_str = words::in_lower_case))]
+    #[structopt(short = "o", long, value_name = "FORMAT", default_value = "table", possible_values = &["table", "json"], case_insensitive = true, parse(from_str = argument_parsers::in_lower_case))]
     pub output: String,
 }
 

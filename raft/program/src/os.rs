@@ -9,7 +9,7 @@ pub fn ram() -> Option<u64> {
     if !is_linux() {
         return allocator::os::physical_memory();
     }
-    runtime::memory::ram()
+    runtime::memory_limit::ram()
 }
 
 /// Returns the memory that the process has now, in bytes; on Linux without files (proc_pid_statm(5)).

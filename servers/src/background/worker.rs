@@ -1,7 +1,7 @@
 //! The background worker: a thread that writes, receives, reads and restores snapshots, reads old
 //! entries, and starts checks of the data, so that neither the writer thread nor the node's thread
 //! waits for that many bytes. The disk is there for the log, so the worker must keep its
-//! [pace](super::pace).
+//! [pace](super::snapshot_pacing).
 
 use std::collections::VecDeque;
 use std::sync::atomic::{AtomicU64, Ordering};
@@ -15,8 +15,8 @@ use messages::SnapshotMeta;
 use messages::health::{Check, Digest};
 use states::{Micros, Piece, Time};
 
-use crate::background::held::PartRequest;
-use crate::background::pace::{CheckPace, Demand, FAR_BEHIND, LONGEST_GAP, Pace};
+use crate::background::pinned_snapshots::PartRequest;
+use crate::background::snapshot_pacing::{CheckPace, Demand, FAR_BEHIND, LONGEST_GAP, Pace};
 use crate::group::apply::disk_machine::{self, OnDisk};
 use crate::group::background::{BackgroundEvent, BackgroundTask};
 use crate::group::snapshots::{Replicated, restore};

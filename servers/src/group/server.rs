@@ -8,29 +8,29 @@
 mod admin;
 mod background;
 mod backups;
-mod busy;
 mod events;
-mod evidence;
 mod health;
+mod health_evidence;
 mod incarnation;
+mod member_health;
 mod memory;
-mod observations;
 mod on_disk;
+mod read_only_turns;
 mod reads;
 mod requests;
-mod routine;
+mod slow_machine;
 mod snapshots;
 mod standby;
 pub mod status;
 mod versions;
-mod vitals;
+mod voter_observations;
 mod witness;
 
 use messages::{Content, LogTime, Message, NodeId, Term};
 use states::{Effects, Input, Raft, Replica, Role, Time, WallTime, Write};
 
 pub use self::events::Event;
-use self::routine::Routine;
+use self::read_only_turns::Routine;
 use crate::group::admin::requests::{ADMIN_REQUEST, Order};
 use crate::group::admin::{AdminTables, levels};
 use crate::group::api::Outcome;

@@ -4,12 +4,12 @@
 
 mod chunks;
 mod exports;
-mod lull;
+mod failure_backpressure;
+mod idle_detection;
 mod obsolete;
-mod passed;
 mod receiving;
-mod repairs;
 mod sending;
+mod witness_snapshots;
 
 use std::collections::BTreeMap;
 use std::sync::Arc;
@@ -32,12 +32,12 @@ pub use self::chunks::{
     Replicated, all_chunks, file, machine_chunks, of_machine, restore, restore_by,
 };
 use self::exports::Exports;
-use self::lull::Lull;
+use self::failure_backpressure::Repairs;
+use self::idle_detection::Lull;
 use self::obsolete::Obsolete;
-use self::passed::Passed;
 use self::receiving::Receiving;
-use self::repairs::Repairs;
 use self::sending::Sending;
+use self::witness_snapshots::Passed;
 
 /// Time without another attempt after a snapshot has failed.
 const RETRY: Micros = Micros(1_000_000);

@@ -5,8 +5,8 @@ use std::collections::BTreeSet;
 use messages::{Boot, ClusterId, Contact, Level, LogIndex, NodeId, NodeKind};
 use states::{Micros, Time};
 
+use crate::group::health::member_health::SelfCheck;
 pub use crate::group::health::report::{PeerReport, Report};
-use crate::group::health::vitals::SelfCheck;
 use crate::lifecycle::bootstrap::{Bootstrapper, Offer};
 use crate::lifecycle::takeover::Marks;
 use crate::os::log;

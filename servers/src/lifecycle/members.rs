@@ -5,7 +5,7 @@ use std::collections::BTreeMap;
 
 use messages::{Level, NodeId};
 
-use super::round::Round;
+use super::probe_round::Round;
 use super::{Action, Context, Report, bootstrap};
 use crate::storage::Identity;
 

@@ -18,24 +18,24 @@
 //! `roles`, who may be a witness or a standby; `takeover`, how a cluster gets a successor.
 //!
 //! All drivers share the operations on a data directory: [`directory`] performs the actions,
-//! [`creation`] fills a new directory, and [`survivor`] reads that of a stopped node. [`checks`]
+//! [`creation`] fills a new directory, and [`offline_replay`] reads that of a stopped node. [`settings_checks`]
 //! says which settings a node accepts.
 
 mod api;
 #[doc(hidden)]
 pub mod bootstrap;
-pub mod checks;
 pub mod creation;
 pub mod directory;
-mod empty;
-mod hosts;
-mod intact;
+mod empty_directory;
+mod host_reachability;
 mod members;
+pub mod offline_replay;
+mod probe_round;
 mod quarantine;
 mod roles;
-mod round;
-mod running;
-pub mod survivor;
+mod runtime_checks;
+pub mod settings_checks;
+mod startup_checks;
 #[doc(hidden)]
 pub mod takeover;
 
@@ -43,10 +43,10 @@ use messages::{ClusterId, LogIndex, Term};
 use states::{Micros, Time, WallTime};
 
 pub use self::api::*;
-use self::hosts::Hosts;
-use self::intact::Intact;
-use self::round::Round;
-use self::running::Running;
+use self::host_reachability::Hosts;
+use self::probe_round::Round;
+use self::runtime_checks::Running;
+use self::startup_checks::Intact;
 use crate::lifecycle::bootstrap::Bootstrapper;
 use crate::os::log::Level::Warn;
 use crate::storage::OpenError;
@@ -164,7 +164,7 @@ impl Lifecycle {
     fn on_directory(&mut self, directory: Directory) {
         let context = &mut self.context;
         let phase = match directory {
-            Directory::Empty(bootstrapper) => empty::enter(context, bootstrapper),
+            Directory::Empty(bootstrapper) => empty_directory::enter(context, bootstrapper),
             Directory::Intact(found) => Phase::Intact(Intact::new(context, found)),
             Directory::Diverged(error) => context.exit(Exit::Storage(error)),
             Directory::Damaged { error, .. } if context.is_suspect => {
@@ -207,7 +207,9 @@ impl Lifecycle {
         round.explain_silence(&context.hosts);
         context.wake_in(RETRY_INTERVAL);
         let next = match &mut self.phase {
-            Phase::Empty(bootstrapper) => empty::decide(context, bootstrapper.as_mut(), round),
+            Phase::Empty(bootstrapper) => {
+                empty_directory::decide(context, bootstrapper.as_mut(), round)
+            }
             Phase::Intact(intact) => intact.decide(context, &round),
             Phase::Running(running) => running.decide(context, &round),
             Phase::Damaged(error) => quarantine::decide(context, error, &round),

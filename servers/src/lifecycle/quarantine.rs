@@ -8,7 +8,7 @@
 use messages::{ClusterId, NodeId};
 use states::quorum;
 
-use super::round::Round;
+use super::probe_round::Round;
 use super::{Action, Context, Exit, Phase};
 use crate::os::log::Level::Error;
 use crate::storage::OpenError;

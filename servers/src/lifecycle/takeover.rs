@@ -9,16 +9,16 @@
 
 pub mod command;
 mod marks;
-mod neighbours;
+mod peer_reports;
 mod plan;
 
 use messages::{ClusterId, Contact, Level, LogIndex, LogPosition, NodeKind};
 use states::Micros;
 
 pub use self::marks::{Marks, Move, Receiver, Request, Stage, Stop, Succession};
-pub use self::neighbours::Neighbour;
+pub use self::peer_reports::Neighbour;
 pub use self::plan::{Plan, Sites, site_votes};
-use super::round::Round;
+use super::probe_round::Round;
 use super::{Action, Context, Creation, HostAnswer, Lifecycle, Origin, Phase, Report};
 pub use crate::group::health::report::TakeoverSummary as Summary;
 use crate::os::log::Level::Warn;

@@ -2,22 +2,22 @@
 //! trips of heartbeats, one write each second, and the stages of all requests. Must never grow with
 //! the time or the load, nor hold a key or a value.
 
+mod entry_trace;
 mod round_trips;
 mod stages;
 mod steps;
-mod trail;
 
 use std::collections::{BTreeMap, BTreeSet, VecDeque};
 
 use messages::{Content, Envelope, LogIndex, LogPosition, Message, NodeId, Term};
 use states::{Decision, Log, Micros, Role, Time};
 
+pub use self::entry_trace::Trail;
 pub use self::round_trips::RoundTrips;
 use self::round_trips::Stopwatch;
 pub use self::stages::Stages;
 use self::stages::Uncommitted;
 pub use self::steps::Step;
-pub use self::trail::Trail;
 use crate::group::server::Server;
 use crate::machine::StateMachine;
 use crate::monitoring::warnings::Facts;

@@ -9,8 +9,8 @@ use tokio::sync::futures::Notified;
 use tokio::sync::{Notify, watch};
 
 use crate::group::api::Status;
+use crate::group::health::member_health::{SelfCheck, Versions};
 use crate::group::health::verdict::Situation;
-use crate::group::health::vitals::{SelfCheck, Versions};
 use crate::group::status::Leadership;
 use crate::monitoring::election_history::History;
 use crate::monitoring::failure_detector::Presence;

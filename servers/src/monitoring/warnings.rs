@@ -7,13 +7,13 @@
 //! `docs/warnings.md` explains the log lines to users.
 
 mod checks;
-mod distance;
-mod episodes;
+pub mod disk_space;
+mod follower_lag;
 pub mod health;
-mod pace;
+mod log_suppression;
+mod network_latency;
 mod replication;
-pub mod space;
-mod syncs;
+mod sync_latency;
 pub mod witness;
 
 use std::collections::{BTreeMap, BTreeSet, VecDeque};
@@ -24,16 +24,16 @@ use messages::{LogIndex, LogPosition, NodeId};
 use states::{Decision, Micros, Time};
 
 use self::checks::View;
-use self::distance::Distances;
-use self::episodes::Episodes;
-pub(crate) use self::episodes::plain;
-use self::pace::Pace;
-use self::syncs::SlowSyncs;
+use self::follower_lag::Pace;
+use self::log_suppression::Episodes;
+pub(crate) use self::log_suppression::plain;
+use self::network_latency::Distances;
+use self::sync_latency::SlowSyncs;
 use self::witness::{Consumption, WitnessFacts};
 use crate::group::api::{Status, Trouble};
 use crate::group::health::digests::MachineWarnings;
+use crate::group::health::member_health::Integrity;
 use crate::group::health::verdict::{Evidence, Situation, Verdict};
-use crate::group::health::vitals::Integrity;
 use crate::group::server::Server;
 use crate::histogram::Histogram;
 use crate::machine::StateMachine;

@@ -14,7 +14,7 @@ use tokio::net::{TcpListener, TcpStream};
 use tokio::sync::oneshot;
 use tokio::time::sleep;
 
-use crate::net::names::{self, Found, Lookup};
+use crate::net::dns::{self, Found, Lookup};
 use crate::os::log::{info, warn};
 
 /// Maximum time that a start waits for a name.
@@ -74,7 +74,7 @@ impl Claimed {
     /// As there, and if the name cannot be looked up.
     pub fn claim_at_once(address: &str) -> io::Result<Claimed> {
         let prepare: Prepare = |_| Ok(());
-        let sockets = bind(&names::resolve_within(address, names::SLOW_LOOKUP)?, prepare)?;
+        let sockets = bind(&dns::resolve_within(address, dns::SLOW_LOOKUP)?, prepare)?;
         Ok(Claimed { address: address.to_owned(), prepare, sockets, lookup: None })
     }
 
@@ -83,13 +83,13 @@ impl Claimed {
         prepare: Prepare,
         bind: fn(&[SocketAddr], Prepare) -> io::Result<Vec<net::TcpListener>>,
     ) -> io::Result<Claimed> {
-        if !names::is_address(address) {
+        if !dns::is_address(address) {
             return Err(io::ErrorKind::InvalidInput.into());
         }
         let mut lookup = Lookup::start(address);
         let found = lookup.wait(AT_START);
         let lookup = found.is_none().then(|| lookup.into_answer());
-        let sockets = match found.unwrap_or_else(|| Err(names::silent())) {
+        let sockets = match found.unwrap_or_else(|| Err(dns::silent())) {
             Ok(addresses) => bind(&addresses, prepare)?,
             Err(error) => {
                 warn!(
@@ -164,8 +164,8 @@ async fn open(
 ) -> Vec<TcpListener> {
     let mut last = String::new();
     loop {
-        let lookup = lookup.take().unwrap_or_else(|| names::ask(&address));
-        let found = lookup.await.unwrap_or_else(|_| Err(names::silent()));
+        let lookup = lookup.take().unwrap_or_else(|| dns::ask(&address));
+        let found = lookup.await.unwrap_or_else(|_| Err(dns::silent()));
         match found.and_then(|addresses| adopt(bind(&addresses, prepare)?)) {
             Ok(sockets) => {
                 info!("listening at {address}, which now resolves");

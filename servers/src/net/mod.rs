@@ -1,9 +1,9 @@
 //! Addresses and connections: looking up names, listening at all addresses of a name, the ports
 //! that the system uses for outgoing connections, and connections that may be encrypted.
 
+pub mod dns;
 pub mod ephemeral_ports;
 pub mod listen;
-pub mod names;
 pub mod socket;
 
 use std::time::Duration;

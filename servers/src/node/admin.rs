@@ -7,8 +7,8 @@ use messages::{ClusterId, LogIndex, LogPosition};
 use states::{Log, Time};
 use tokio::sync::oneshot::Sender;
 
-use crate::background::diskless;
-use crate::background::held::{HeldSnapshot, PartRequest};
+use crate::background::diskless_backup;
+use crate::background::pinned_snapshots::{HeldSnapshot, PartRequest};
 use crate::background::worker::Worker;
 use crate::group::admin::requests::{Done, NotDone, Order};
 use crate::group::api::{NoSnapshot, Snapshot, SnapshotError};
@@ -149,11 +149,11 @@ impl OpenAdminRequests {
             server.machine_mut().act_locally(&request);
             send(to, ());
         }
-        while Arc::weak_count(&self.backups) < diskless::MAX_BACKUPS
+        while Arc::weak_count(&self.backups) < diskless_backup::MAX_BACKUPS
             && let Some((cluster, to)) = self.diskless.pop()
             && let Some(copies) = server.state_copies()
         {
-            diskless::start(
+            diskless_backup::start(
                 cluster,
                 copies,
                 (Arc::downgrade(&self.backups), &self.backup_threads),

@@ -18,16 +18,16 @@ use crate::group::server::{Event, Server};
 use crate::group::status::Leadership;
 use crate::machine::StateMachine;
 use crate::machine::disposal::dispose;
+use crate::monitoring::decision_warnings::Notices;
 use crate::monitoring::failure_detector::FailureDetector;
-use crate::monitoring::notices::Notices;
 use crate::monitoring::warnings::Warnings;
 use crate::node::admin::OpenAdminRequests;
 use crate::node::alarm::Alarm;
-use crate::node::edges::{OutcomeChannels, RealEdges, release, send_all};
-use crate::node::ending::Ending;
+use crate::node::busy_polling::{self, Polling};
+use crate::node::driver_io::{OutcomeChannels, RealEdges, release, send_all};
 use crate::node::keep_alive::{KeepAlive, SharedTransport};
 use crate::node::mailbox::Mailbox;
-use crate::node::polling::{self, Polling};
+use crate::node::shutdown::Ending;
 use crate::node::turn;
 use crate::os::clock::now;
 use crate::os::lazy_timer;
@@ -204,7 +204,7 @@ impl<M: StateMachine + 'static> Driver<M> {
         };
         let waiting = self.parts.server.waiting().max(self.waiting.callers());
         let until = self.polling.until(now, self.leadership.role, waiting);
-        if polling::wait(news, until).await {
+        if busy_polling::wait(news, until).await {
             tokio::task::yield_now().await;
         }
     }

@@ -14,7 +14,7 @@ use messages::NodeId;
 use states::{Config, Micros};
 use tokio::runtime::Handle;
 
-use crate::group::apply::overtime::Overtime;
+use crate::group::apply::turn_deadline::Overtime;
 use crate::os::clock::now;
 use crate::os::log::warn;
 use crate::os::panics::{Panic, catch, lock};

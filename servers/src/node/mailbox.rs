@@ -9,22 +9,22 @@ use messages::{ClusterId, Level, LogIndex, LogPosition, Operation};
 use states::Time;
 use tokio::sync::{Notify, oneshot, watch};
 
-use crate::background::held::{HeldSnapshot, PartRequest};
+use crate::background::pinned_snapshots::{HeldSnapshot, PartRequest};
 use crate::group::admin::levels::NotRaised;
 use crate::group::admin::requests::{Done, NotDone, Order};
 use crate::group::api::{Batch, NoSnapshot, Outcome, Snapshot, SnapshotError, Status};
 use crate::group::health::backups::CheckResult;
 use crate::group::health::digests::{NotVerified, Verified};
-use crate::group::health::vitals::SelfCheck;
+use crate::group::health::member_health::SelfCheck;
 use crate::group::requests::pending::Placement;
 use crate::group::status::Leadership;
 use crate::machine::defrag::Pass;
 use crate::monitoring::published::Published;
 use crate::node::admin::AdminRequest;
+use crate::node::applied_feed::Feed;
 use crate::node::committed::Committed;
-use crate::node::ending;
-use crate::node::feed::Feed;
-use crate::node::sharing::{self, Recipient};
+use crate::node::request_batching::{self, Recipient};
+use crate::node::shutdown;
 use crate::os::clock::now;
 use crate::os::panics::lock;
 use crate::storage::WalError;
@@ -105,7 +105,7 @@ impl Mailbox {
         let writes = batch.operations.iter().any(Operation::is_command);
         let (sender, outcome) = oneshot::channel();
         let is_open = self.put(|letters| match shares {
-            true => sharing::add(letters, batch, placement, sender),
+            true => request_batching::add(letters, batch, placement, sender),
             false => letters.push((batch, placement, Recipient::One(sender))),
         });
         async move {
@@ -371,7 +371,7 @@ impl Mailbox {
     /// wait here or come later get the outcome `Stopped`.
     pub(super) fn close(&self, result: &Result<(), WalError>) {
         let (mut status, mut check) = self.published().checked_status();
-        let leadership = ending::withdraw(&mut status, &mut check, result);
+        let leadership = shutdown::withdraw(&mut status, &mut check, result);
         self.published().set_status(status, check, leadership);
         self.shared.stopping.send_replace(true);
         self.published().wake_all();

@@ -18,8 +18,8 @@ use crate::storage::format::snapshot::{Encoder, Reader};
 use crate::storage::{Damage, OpenError, WalError};
 
 #[doc(hidden)]
-pub use crate::storage::files::loose::Growth;
-pub use crate::storage::files::loose::LooseFile;
+pub use crate::storage::files::standalone_file::Growth;
+pub use crate::storage::files::standalone_file::LooseFile;
 
 const LABEL: &[u8] = b"RAPP";
 /// Size of a label without the name, in bytes.

@@ -7,8 +7,8 @@
 use messages::{Entry, LogIndex, LogPosition};
 use states::Piece;
 
-use crate::storage::batches::Batches;
 use crate::storage::recovery::segment_ids;
+use crate::storage::segment_reader::Batches;
 use crate::storage::{Disk, Fetcher};
 
 /// A reader, which remembers enough that consecutive reads scan no file twice.

@@ -7,9 +7,9 @@ use std::io;
 use messages::{Entry, LogIndex};
 use states::{EvictedEntries, Piece};
 
-use crate::storage::batches::{BatchStart, Batches};
 use crate::storage::format::segment::SegmentId;
 use crate::storage::recovery::segment_ids;
+use crate::storage::segment_reader::{BatchStart, Batches};
 use crate::storage::{Disk, WalError};
 
 /// Number of places that are remembered: enough for several followers, each of which may go back.

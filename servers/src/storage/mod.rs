@@ -20,7 +20,6 @@
 
 pub mod application;
 pub mod backup;
-mod batches;
 pub mod committed;
 pub mod error;
 mod fetcher;
@@ -33,11 +32,12 @@ mod manifest;
 mod recovery;
 pub mod retention;
 pub mod scrub;
+mod segment_reader;
 pub mod snapshot_files;
-#[doc(hidden)]
-pub mod staged;
 pub mod superblock;
 pub mod wal;
+#[doc(hidden)]
+pub mod write_buffer;
 pub mod writer;
 
 pub use error::{Cut, Damage, OpenError, WalError};

@@ -7,24 +7,24 @@
 //! batches, since sectors that were not synced reach the disk in any order. See "The log's tail" in
 //! `docs/internals/design.md`.
 
+mod base_snapshot;
 mod entries;
-mod joining;
 
 use std::collections::VecDeque;
 
 use messages::{Entry, LogIndex, LogPosition, SnapshotMeta, Term};
 use states::HardState;
 
+pub use self::base_snapshot::Reach;
+pub(crate) use self::base_snapshot::examine;
 use self::entries::Entries;
-pub use self::joining::Reach;
-pub(crate) use self::joining::examine;
 use crate::storage::files::disk::Blank;
 use crate::storage::format::record::{HEADER, Header, RecordFault, decode_records};
 use crate::storage::format::segment::{
     HEAD, Head, HeadFault, SegmentId, VERSION, headers, padded, written,
 };
 use crate::storage::format::snapshot;
-use crate::storage::staged::PAGE;
+use crate::storage::write_buffer::PAGE;
 use crate::storage::{Cut, Damage, Disk, OpenError, Owner, WalError};
 
 /// The state of a log on disk.

@@ -18,11 +18,11 @@ use self::plan::{File, Inventory, Segment};
 pub use self::view::WithRetained;
 pub(super) use self::view::present_name;
 use crate::os::log::{debug, warn};
-use crate::storage::batches::Batches;
 use crate::storage::files::disk::{RETAINED, Volume};
 use crate::storage::format::segment::SegmentId;
 use crate::storage::format::snapshot::{self, Reader};
 use crate::storage::manifest::{Manifest, SharedManifest};
+use crate::storage::segment_reader::Batches;
 use crate::storage::{Disk, OpenError, Options};
 
 /// History takes at most this fraction of the volume.

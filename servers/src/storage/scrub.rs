@@ -7,11 +7,11 @@ use std::path::Path;
 
 use messages::{ClusterId, LogPosition};
 
-use crate::storage::batches::{Batches, READ};
 use crate::storage::format::segment::SegmentId;
 use crate::storage::format::snapshot::{self, Reader};
 use crate::storage::manifest::{Manifest, SharedManifest};
 use crate::storage::recovery::segment_ids;
+use crate::storage::segment_reader::{Batches, READ};
 use crate::storage::{Damage, Disk, OpenError, superblock};
 
 /// Longer than any file.

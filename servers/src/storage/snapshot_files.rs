@@ -3,8 +3,8 @@
 //! does that, in the order of the writes.
 
 mod checkpoints;
-mod reserve;
-mod seeding;
+mod initial_snapshot;
+mod reserved_space;
 
 use std::io;
 use std::sync::{Arc, Weak};
@@ -15,7 +15,7 @@ use messages::{
 use states::Piece;
 
 pub use self::checkpoints::Checkpoint;
-pub(crate) use self::seeding::put;
+pub(crate) use self::initial_snapshot::put;
 use crate::machine::Chunks;
 use crate::storage::fetcher::Fetcher;
 use crate::storage::files::disk::UNFINISHED;

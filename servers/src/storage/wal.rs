@@ -8,8 +8,8 @@
 //! `proven ≤ synced ≤ end`: offsets in the whole log, which include the heads of segments. Later
 //! batches prove that a sync has returned up to `proven`.
 
+mod opening;
 mod options;
-mod settling;
 
 use std::collections::VecDeque;
 
@@ -24,7 +24,7 @@ use crate::storage::format::snapshot;
 use crate::storage::manifest::SharedManifest;
 use crate::storage::recovery::{self, Examined, Reach, Segment};
 use crate::storage::snapshot_files::{InPlace, SnapshotFiles, Whole};
-use crate::storage::staged::Staged;
+use crate::storage::write_buffer::Staged;
 use crate::storage::{Cut, Disk, OpenError, Owner, Superblock, WalError};
 
 /// The content of a log when it was opened. All of it is durable.

@@ -33,15 +33,15 @@
 //! lane; inbound one frame and one read for each connection, and few connections of unknown nodes.
 
 pub mod admission;
-mod arrival;
-mod attempt;
-mod bell;
+mod connect_attempt;
+mod handshake;
 mod inbound;
 mod outbound;
-mod place;
+mod peer_address;
 pub mod preamble;
 pub mod protocol;
 mod security;
+mod wake_flag;
 
 use std::collections::BTreeMap;
 use std::io;
@@ -57,18 +57,18 @@ use rand::Rng;
 use rustix::net::sockopt;
 use tokio::net::TcpStream;
 
-use self::bell::Bell;
 use self::inbound::Inbound;
 use self::outbound::Link;
-use self::place::RecentAddresses;
+use self::peer_address::RecentAddresses;
 use self::preamble::Preamble;
 use self::protocol::Protocol;
 use self::security::Security;
+use self::wake_flag::Bell;
 use super::{
     Change, Counts, Lane, LinkFailure, MAX_FRAME, Network, OpenError, Record, Sent, Transport,
 };
+use crate::net::dns;
 use crate::net::listen::{Claimed, Listeners};
-use crate::net::names;
 use crate::net::socket::Encryption;
 use crate::os::lazy_timer;
 
@@ -299,7 +299,7 @@ impl<P: Protocol> Transport for Lanes<P> {
 
 /// Returns whether a peer can be called at this address.
 fn can_be_called(address: &str) -> bool {
-    names::is_address(address) && !address.ends_with(":0")
+    dns::is_address(address) && !address.ends_with(":0")
 }
 
 fn open_listeners(listen: &str) -> Result<Listeners, OpenError> {

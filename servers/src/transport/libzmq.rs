@@ -67,7 +67,7 @@ use zmq::{DONTWAIT, Message, POLLIN, Socket, SocketType};
 
 use self::link::{Descriptor, Link, Names, set_common_options, watch};
 use super::{Change, Counts, Lane, MAX_FRAME, Network, OpenError, Record, Sent, Transport};
-use crate::net::names;
+use crate::net::dns;
 
 /// Maximum number of frames that ZeroMQ holds for one inbound connection.
 const INBOUND_HIGH_WATER: i32 = 1_024;
@@ -244,7 +244,7 @@ impl Transport for LibZmq {
 
 fn open_router(context: &zmq::Context, listen: &str) -> Result<Socket, OpenError> {
     let resolve = |error| OpenError::Resolve { address: listen.to_owned(), error };
-    let addresses = names::resolve_within(listen, names::SLOW_LOOKUP).map_err(resolve)?;
+    let addresses = dns::resolve_within(listen, dns::SLOW_LOOKUP).map_err(resolve)?;
     let router = context.socket(SocketType::ROUTER).map_err(sockets)?;
     router_options(&router).map_err(sockets)?;
     for address in addresses {

@@ -9,7 +9,7 @@ use std::task::{Context, Poll, Waker};
 use bytes::Bytes;
 use messages::NodeId;
 
-use super::changes::Changes;
+use super::connection_events::Changes;
 use super::{Change, Counts, Lane, MAX_FRAME, Network, Sent, Transport};
 
 /// Maximum size of the frames that wait for one node in one lane, in bytes.

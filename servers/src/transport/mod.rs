@@ -9,7 +9,7 @@
 //! - Frames that were sent while a peer was away do not reach it when it comes back.
 //! - Memory is bounded, whatever a peer does.
 
-mod changes;
+mod connection_events;
 mod failure;
 pub mod lanes;
 #[cfg(feature = "libzmq")]
@@ -30,7 +30,7 @@ use messages::NodeId;
 /// connection that carries one.
 pub use messages::frame::MAX_FRAME;
 
-use self::changes::Changes;
+use self::connection_events::Changes;
 pub use self::failure::LinkFailure;
 pub use self::network::Network;
 use crate::net::ephemeral_ports;

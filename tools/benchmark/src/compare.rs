@@ -13,7 +13,6 @@ use serde::Serialize;
 use crate::directory::BenchDirectory;
 use crate::fill;
 use crate::growth::{Case, PLAIN, drawn};
-use crate::hosted::{self, Hosted, Server};
 use crate::machine::Processes;
 use crate::options::{Compare, Load};
 use crate::redis::Redis;
@@ -22,6 +21,7 @@ use crate::requests::Operation::{self, Get, Set};
 use crate::rounds::{self, Round, Verdict};
 use crate::samples::{self, Sample};
 use crate::series::{Point, Series};
+use crate::test_servers::{self, Hosted, Server};
 
 /// Operation, number of clients, and requests in flight on each.
 const LOADS: [(Operation, usize, usize); 8] = [
@@ -92,7 +92,7 @@ fn transports(options: &Compare) -> Vec<Transport> {
 fn start(options: &Compare, place: &BenchDirectory) -> anyhow::Result<Servers> {
     let mut servers = Servers::new();
     for transport in transports(options) {
-        let setup = hosted::usual(3, Some(transport));
+        let setup = test_servers::usual(3, Some(transport));
         let mut hosted = Hosted::start(place, setup, options.spread)?;
         hosted.set_lease(options.lease)?;
         servers.push(Box::new(hosted));

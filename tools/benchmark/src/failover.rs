@@ -13,10 +13,10 @@ use serde_json::json;
 
 use crate::directory::BenchDirectory;
 use crate::generator::Generator;
-use crate::hosted::{self, Hosted, Server};
 use crate::options::{Failover, Fault, Load};
 use crate::report::{in_micros, took};
 use crate::requests::MOST_KEYS;
+use crate::test_servers::{self, Hosted, Server};
 
 /// Time without an acknowledged write after which a cluster counts as dead.
 const TIMEOUT: Duration = Duration::from_secs(30);
@@ -41,7 +41,7 @@ pub fn failover(options: Failover) -> anyhow::Result<()> {
         return Err(Failure::new(exit::USAGE, text).into());
     }
     let place = BenchDirectory::new(options.hosting.data.as_deref())?;
-    let setup = hosted::usual(options.cluster, options.hosting.transport);
+    let setup = test_servers::usual(options.cluster, options.hosting.transport);
     let mut hosted = Hosted::start(&place, setup, false)?;
     hosted.set_lease(options.lease)?;
     let mut gaps = Vec::new();

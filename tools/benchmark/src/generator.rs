@@ -16,9 +16,9 @@ use mio::event::Event;
 use mio::{Events, Interest, Poll, Token};
 
 use crate::connection::{Connection, Lost};
-use crate::descriptors;
 use crate::findings::Findings;
 use crate::machine::{Others, Reading};
+use crate::open_files;
 use crate::options::Load;
 use crate::os::Timer;
 use crate::requests::Requests;
@@ -81,7 +81,7 @@ pub struct Generator {
 impl Generator {
     /// Opens the connections, distributed evenly over the addresses.
     pub fn new(load: &Load) -> Result<Generator, Failure> {
-        descriptors::allow(load.clients, || format!("--clients {}", load.clients))?;
+        open_files::allow(load.clients, || format!("--clients {}", load.clients))?;
         let requests = Requests::new(load);
         let poll = Poll::new().map_err(failed)?;
         let mut connections = Vec::with_capacity(load.clients);

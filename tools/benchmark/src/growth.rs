@@ -3,10 +3,10 @@
 //! measurements is in its log and memory.
 
 mod cases;
-mod gigabytes;
+mod large_data;
 pub mod loads;
-mod serving;
 mod snapshots;
+mod startup_time;
 
 use std::fs;
 use std::time::Duration;
@@ -19,11 +19,11 @@ pub use self::cases::{Case, NAMES, PLAIN, drawn};
 
 use self::cases::CASES;
 use crate::directory::BenchDirectory;
-use crate::hosted::{Hosted, Server};
 use crate::machine;
 use crate::options::{Growth, Load};
 use crate::samples::{self, Sample};
 use crate::series::{Point, Series};
+use crate::test_servers::{Hosted, Server};
 
 /// Number of requests in flight on each client, in loads with more than one.
 const DEPTH: usize = 16;

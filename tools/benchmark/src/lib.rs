@@ -15,15 +15,14 @@
 
 mod compare;
 pub mod connection;
-mod descriptors;
 mod directory;
 mod failover;
 pub mod fill;
 pub mod findings;
 pub mod generator;
 mod growth;
-mod hosted;
 pub mod machine;
+mod open_files;
 mod options;
 mod os;
 mod plots;
@@ -34,6 +33,7 @@ pub mod requests;
 pub mod rounds;
 mod samples;
 mod series;
+mod test_servers;
 
 use std::net::{SocketAddr, TcpStream};
 use std::time::Duration;
@@ -42,17 +42,17 @@ use anyhow::Context;
 use client::cluster::Cluster;
 use console::exit::{self, Failure};
 use console::signals;
-use servers::net::names;
+use servers::net::dns;
 
 pub use self::growth::loads::{disk_rate, idle_connections};
 pub use self::options::{Bench, Load};
 pub use self::samples::Sample;
 
 use self::directory::BenchDirectory;
-use self::hosted::{Hosted, Server};
 use self::machine::Processes;
 use self::options::Kind;
 use self::requests::Operation;
+use test_servers::{Hosted, Server};
 
 /// Time limit for connecting to each address of a name.
 const CONNECT_TIMEOUT: Duration = Duration::from_secs(6);
@@ -103,7 +103,7 @@ fn others(options: &Bench) -> anyhow::Result<()> {
 fn own_cluster(options: &Bench, nodes: u16) -> anyhow::Result<()> {
     signals::end_at_first().context("cannot wait for signals")?;
     let place = BenchDirectory::new(options.hosting.data.as_deref())?;
-    let setup = hosted::usual(nodes, options.hosting.transport);
+    let setup = test_servers::usual(nodes, options.hosting.transport);
     let mut hosted = Hosted::start(&place, setup, options.spread)?;
     let addresses = hosted.addresses()?;
     if options.load.operation == Operation::Get {
@@ -128,7 +128,7 @@ fn measure(options: &Bench, load: Load, cluster: Option<&str>) -> anyhow::Result
 
 /// Returns the first address of a host that accepts connections, or else the first one.
 fn resolve(address: &str) -> Result<SocketAddr, Failure> {
-    let found = names::resolve_within(address, names::SLOW_LOOKUP)
+    let found = dns::resolve_within(address, dns::SLOW_LOOKUP)
         .map_err(|error| Failure::new(exit::UNAVAILABLE, format!("{address}: {error}")))?;
     let answers = |found: &&SocketAddr| TcpStream::connect_timeout(found, CONNECT_TIMEOUT).is_ok();
     Ok(*found.iter().find(answers).unwrap_or(&found[0]))

@@ -8,7 +8,7 @@ use std::str::FromStr;
 use std::time::Duration;
 
 use config::Transport;
-use console::{print, units, words};
+use console::{argument_parsers, print, units};
 use serde::Serialize;
 use structopt::StructOpt;
 use structopt::clap::AppSettings;
@@ -71,7 +71,7 @@ pub struct Compare {
     #[structopt(long)]
     pub spread: bool,
     /// Leader's lease for reads, as `raft set lease` sets it
-    #[structopt(long, value_name = "DURATION", default_value = "0", parse(try_from_str = words::duration))]
+    #[structopt(long, value_name = "DURATION", default_value = "0", parse(try_from_str = argument_parsers::duration))]
     pub lease: Duration,
     /// Also measures more clients and more requests in flight, and draws the curves as SVG files in
     /// DIR
@@ -93,7 +93,7 @@ pub struct Failover {
     #[structopt(long, value_name = "N", default_value = "10", parse(try_from_str = count))]
     pub times: usize,
     /// Leader's lease for reads, as `raft set lease` sets it
-    #[structopt(long, value_name = "DURATION", default_value = "0", parse(try_from_str = words::duration))]
+    #[structopt(long, value_name = "DURATION", default_value = "0", parse(try_from_str = argument_parsers::duration))]
     pub lease: Duration,
     /// What happens to the leader: kill (SIGKILL), pause (SIGSTOP) or stop (SIGTERM, as in a
     /// restart)
@@ -156,7 +156,7 @@ impl fmt::Display for Fault {
 #[derive(Clone, Debug, StructOpt)]
 pub struct Output {
     /// Format of the output
-    #[structopt(short = "o", long = "output", value_name = "FORMAT", default_value = "table", possible_values = &["table", "json"], case_insensitive = true, parse(from_str = words::in_lower_case))]
+    #[structopt(short = "o", long = "output", value_name = "FORMAT", default_value = "table", possible_values = &["table", "json"], case_insensitive = true, parse(from_str = argument_parsers::in_lower_case))]
     format: String,
 }
 
@@ -296,7 +296,7 @@ fn time(text: &str) -> Result<Duration, String> {
 
 fn warm_up(text: &str) -> Result<Duration, String> {
     let seconds = text.parse().ok().and_then(|seconds| Duration::try_from_secs_f64(seconds).ok());
-    let time = seconds.or_else(|| words::duration(text).ok());
+    let time = seconds.or_else(|| argument_parsers::duration(text).ok());
     time.filter(|time| time.as_secs_f64() <= 86_400.0).ok_or_else(|| expected_time(text))
 }
 

@@ -14,7 +14,7 @@ use testbed::guard::Guard;
 use testbed::ports::Ports;
 
 use crate::directory::BenchDirectory;
-use crate::hosted::{Server, TIMEOUT};
+use crate::test_servers::{Server, TIMEOUT};
 
 /// A running Redis server. It is killed on drop.
 #[derive(Debug)]

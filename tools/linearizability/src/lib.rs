@@ -10,14 +10,14 @@
 #[doc(hidden)]
 pub mod bits;
 pub mod kv;
-mod object;
 mod report;
+mod single_object_search;
 mod timing;
 
 use std::collections::HashMap;
 use std::hash::Hash;
 
-use crate::object::{Budget, Exhausted, Object, Slot};
+use crate::single_object_search::{Budget, Exhausted, Object, Slot};
 
 /// The specification of the checked system.
 pub trait Model {

@@ -2,7 +2,7 @@
 
 use std::collections::BTreeSet;
 
-use crate::object::Object;
+use crate::single_object_search::Object;
 use crate::{Event, Model};
 
 /// Maximum number of operations or states in one list.

@@ -8,7 +8,7 @@
 
 mod collector;
 mod document;
-mod guard;
+mod origin_check;
 mod server;
 
 pub use collector::Collector;

@@ -12,7 +12,7 @@ use tokio::runtime::{Builder, LocalOptions};
 
 use crate::collector::Collector;
 use crate::document::document;
-use crate::guard::Guard;
+use crate::origin_check::Guard;
 
 /// Takes the line of a button. The error says why it will not run.
 pub type Buttons = Box<dyn Fn(&str) -> Result<(), String> + Send>;

@@ -8,7 +8,7 @@ use std::io::ErrorKind;
 
 use messages::{ClusterId, Contact, Level, LogIndex, NodeId, NodeKind, Term};
 use rand::RngExt;
-use servers::group::health::vitals::Integrity;
+use servers::group::health::member_health::Integrity;
 use servers::lifecycle::bootstrap::Offer;
 use servers::lifecycle::{
     self, Action, Fact, HostAnswer, Lifecycle, LifecycleSettings, ListedHost, Origin, directory,

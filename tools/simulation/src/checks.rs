@@ -14,9 +14,9 @@ use servers::machine::{Applied, StateMachine};
 use states::Log;
 
 use crate::coverage::Mark;
-use crate::once::Once;
-use crate::recorder::{OF_TIMER, Seen, Shown, chain, number_of, own_part};
-use crate::reference::Reference;
+use crate::exactly_once_model::Once;
+use crate::recording_machine::{OF_TIMER, Seen, Shown, chain, number_of, own_part};
+use crate::reference_machine::Reference;
 
 /// A property that did not hold: its name, a colon, what happened.
 pub type Violation = String;

@@ -11,7 +11,7 @@ use servers::machine::StateMachine;
 use states::random::SplitMix64;
 
 use crate::checks::{Checks, Violation};
-use crate::recorder::{Shown, number_of};
+use crate::recording_machine::{Shown, number_of};
 
 /// One client's session.
 #[derive(Default)]

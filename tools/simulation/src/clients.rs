@@ -8,10 +8,10 @@ use servers::group::api::{ANY_AGE, Outcome};
 use states::Micros;
 use states::random::SplitMix64;
 
-use crate::chance::Chance;
 use crate::checks::{Checks, Violation};
 use crate::client_sessions::{Known, Numbered, Pending, is_of_session};
-use crate::recorder::{Shown, number_of, numbered, own_part};
+use crate::random::Chance;
+use crate::recording_machine::{Shown, number_of, numbered, own_part};
 use crate::settings::Conditions;
 use crate::workload::{Answer, Exchange, Request, Workload};
 

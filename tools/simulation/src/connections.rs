@@ -6,11 +6,11 @@ use rand::RngExt;
 use servers::transport::{Change, Lane};
 
 use crate::checks::Violation;
+use crate::counters::Named;
 use crate::coverage::Mark;
 use crate::network::LinkId;
 use crate::node::Node;
 use crate::settings::Kind;
-use crate::tally::Named;
 use crate::workload::Workload;
 use crate::world::{Event, World};
 

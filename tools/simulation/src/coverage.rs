@@ -3,8 +3,8 @@
 
 use states::{Decision, Refusal, Role};
 
+use crate::counters::{Tally, named};
 use crate::settings::Conditions;
-use crate::tally::{Tally, named};
 
 named! {
     /// A situation worth reaching.

@@ -6,8 +6,8 @@ use servers::transport::Lane;
 
 use crate::checks::Violation;
 use crate::coverage::Mark;
-use crate::damage::Verdict;
 use crate::node::Beginning;
+use crate::offline_damage::Verdict;
 use crate::settings::{DAMAGES, Kind, pick};
 use crate::workload::Workload;
 use crate::world::{Event, World};

@@ -5,9 +5,9 @@
 //! sync writes it) or *durable*. After a failed sync, dirty data is clean but not durable: it can
 //! still be read, and no later sync writes it. So data that can be read may still be lost.
 
+mod corruption;
 pub(crate) mod databases;
 mod file;
-mod medium;
 
 use std::collections::BTreeMap;
 use std::io;

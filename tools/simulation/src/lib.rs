@@ -15,9 +15,9 @@
 //!   `operator`, `scenarios`, `twins`, `small_mtu`, `lifecycle`, `majority`, `recovery`, `figure8`,
 //!   `witness`, `sites`, `sick_minority`
 //! - what is avoided or excused: `guards`
-//! - who takes part: `node`, `network`, `clients`, `inside`, `numbered`, [`disk`], [`recorder`]
-//! - what is checked: [`checks`], [`stated`], [`durable_state`], [`node_checks`],
-//!   [`message_checks`], [`stickiness`], `once`, `ledger`, [`damage`]; `observe` feeds these
+//! - who takes part: `node`, `network`, `clients`, `inside`, `numbered`, [`disk`], [`recording_machine`]
+//! - what is checked: [`checks`], [`logged_membership`], [`durable_state`], [`node_checks`],
+//!   [`message_checks`], [`leader_stickiness`], `once`, `ledger`, [`offline_damage`]; `observe` feeds these
 //! - state machines on disk: `mount`, `databases`, and `journal`, which is one
 //! - situations that a batch of seeds must reach: [`coverage`]
 //! - the last events before a failure: [`trace`]
@@ -25,70 +25,70 @@
 
 #![cfg_attr(docsrs, doc(hidden))] // an internal of `raft-library`
 
+mod bandwidth;
+mod bit_flips;
 #[doc(hidden)]
 pub mod bootstrap;
-mod chance;
 pub mod checks;
 mod client_sessions;
 #[doc(hidden)]
 pub mod clients;
-mod closures;
+mod closure_workload;
 mod connections;
+pub mod counters;
 pub mod coverage;
 mod crashes;
-pub mod damage;
 mod databases;
 pub mod disk;
+mod duplicate_ids;
 pub mod durable_state;
+mod exactly_once_model;
+mod exemptions;
 mod faults;
+mod faulty_minority;
 mod figure8;
-mod flips;
-mod guards;
+mod final_recovery;
 mod hanging_disks;
-mod inside;
+mod internal_clients;
 #[doc(hidden)]
-pub mod journal;
-#[doc(hidden)]
-pub mod ledger;
+pub mod journal_machine;
+pub mod leader_stickiness;
 mod lifecycle;
+pub mod logged_membership;
 mod lost_disks;
-mod majority;
+mod majority_liveness;
 pub mod message_checks;
-mod mount;
 #[doc(hidden)]
 pub mod network;
 #[doc(hidden)]
 pub mod node;
 pub mod node_checks;
 mod observe;
-mod once;
+pub mod offline_damage;
 mod operator;
 pub mod profiles;
-pub mod recorder;
-mod recovery;
-mod reference;
+mod random;
+mod real_files;
+pub mod recording_machine;
+mod reference_machine;
 mod scenarios;
 pub mod seeds;
 pub mod settings;
 pub mod shrink;
-mod sick_minority;
 mod sites;
 mod small_mtu;
-pub mod stated;
-pub mod stickiness;
-pub mod tally;
 pub mod trace;
-mod traffic;
 mod turns;
-mod twins;
 mod witness;
 pub mod workload;
 pub mod world;
+#[doc(hidden)]
+pub mod write_history;
 
-pub use chance::Chance;
 pub use clients::Outcomes;
-pub use closures::{Generator, Simulation};
+pub use closure_workload::{Generator, Simulation};
 pub use disk::{Fate, Room, SimulatedDisk};
+pub use random::Chance;
 pub use seeds::Seeds;
 pub use workload::Workload;
 pub use world::{Report, World};

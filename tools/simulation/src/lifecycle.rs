@@ -1,9 +1,9 @@
 //! Drives the production [`Lifecycle`] of each process. Its questions and their answers cross the
 //! simulated network, and may be late or lost. Must never tell it more than a real driver could.
 
-mod evidence;
+mod action_checks;
 mod identity;
-mod lists;
+mod member_lists;
 
 use std::collections::VecDeque;
 
@@ -15,14 +15,14 @@ use servers::lifecycle::bootstrap::Offer;
 use servers::lifecycle::{Action, Directory, Fact, HostAnswer, Lifecycle, Origin, Report, Service};
 use states::Micros;
 
-use self::evidence::{Evidence, Round, lists};
-pub(crate) use self::lists::Omissions;
+use self::action_checks::{Evidence, Round, lists};
+pub(crate) use self::member_lists::Omissions;
 use crate::checks::Violation;
 use crate::coverage::{POSTPONED, QUARANTINED, REMOVED, STAYED_OUT, YIELDED};
+use crate::faulty_minority::Ailment;
 use crate::network::LinkId;
 use crate::node::Beginning;
 use crate::profiles::{Profile, Trigger};
-use crate::sick_minority::Ailment;
 use crate::workload::Workload;
 use crate::world::{Event, World};
 
@@ -151,7 +151,7 @@ impl<W: Workload> World<W> {
                 Beginning::Started { .. } => {
                     evidence.on_start();
                     process.names =
-                        Some(lists::names(&start.identity, process.lifecycle.settings()));
+                        Some(member_lists::names(&start.identity, process.lifecycle.settings()));
                 }
                 Beginning::Damaged(found) => return Ok(Ok(Some(*found))),
                 Beginning::Failed(error) => return Ok(Err(error)),

@@ -1,17 +1,17 @@
 //! One simulated node: the production server, gate and log, on a simulated disk and virtual time.
 //! Of these only the disk survives a crash; what else a `Node` keeps is for the checks.
 
-mod beginning;
-mod calls;
+mod bad_sectors;
 mod clocks;
 mod cluster;
 mod database;
+mod dialing;
 mod directory;
-mod edges;
+mod disk_io;
+mod driver_io;
 mod health;
 mod history;
-mod media;
-mod sectors;
+mod startup;
 
 use std::collections::{BTreeMap, VecDeque};
 
@@ -31,18 +31,18 @@ use servers::transport::{Change, Lane};
 use states::{Decision, Replica, Role};
 
 use self::clocks::Pause;
-pub(crate) use self::edges::EPOCH;
-use self::edges::SimulatedEdges;
+pub(crate) use self::driver_io::EPOCH;
+use self::driver_io::SimulatedEdges;
 use crate::checks::Violation;
 use crate::disk::SimulatedDisk;
 use crate::durable_state::{self, Promises};
-use crate::ledger::Ledger;
 use crate::lifecycle::Process;
-use crate::recorder::Recorder;
+use crate::recording_machine::Recorder;
 use crate::turns::Effect;
+use crate::write_history::Ledger;
 
-pub use self::beginning::Beginning;
 pub use self::cluster::Cluster;
+pub use self::startup::Beginning;
 
 /// A node, running or not.
 pub struct Node<M> {
@@ -101,7 +101,7 @@ struct Up<M> {
     /// The newest incarnation of each peer that the gate has admitted.
     heard: BTreeMap<NodeId, Boot>,
     /// The connections that other processes have opened to it.
-    inbound: Vec<calls::Connection>,
+    inbound: Vec<dialing::Connection>,
     /// When it next looks for nodes to call anew.
     redials_at: u64,
     mailbox: Vec<Event>,

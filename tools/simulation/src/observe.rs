@@ -1,11 +1,11 @@
 //! Observes each node before and after its turns, for the checks and the coverage. Must never
 //! change what happens.
 
-mod between;
+mod between_turns;
 mod elections;
 mod log_time;
 mod recoveries;
-mod sent;
+mod sent_messages;
 
 use std::collections::{BTreeMap, BTreeSet};
 
@@ -23,13 +23,13 @@ use self::log_time::Leads;
 use self::recoveries::{Fence, Received};
 use crate::checks::{Progress, Violation};
 use crate::coverage::{LENT_FROM_DISK, Mark};
+use crate::leader_stickiness::{Hearing, shows_leader};
+use crate::logged_membership::Voters;
 use crate::message_checks::{Lines, Said};
 use crate::node::TurnEnd;
 use crate::node_checks::{Seat, View, check_load};
 use crate::profiles::Fault;
-use crate::recorder::number_of;
-use crate::stated::Voters;
-use crate::stickiness::{Hearing, shows_leader};
+use crate::recording_machine::number_of;
 use crate::workload::Workload;
 use crate::world::World;
 
@@ -389,7 +389,8 @@ impl<W: Workload> World<W> {
         let (id, term, last, commit) =
             (replica.id, replica.term(), replica.log().last(), replica.commit_index());
         for number in [id.0, term.0, last.term.0, last.index.0, commit.0, turn.inputs, self.now] {
-            self.report.digest = crate::recorder::chain(self.report.digest, &number.to_le_bytes());
+            self.report.digest =
+                crate::recording_machine::chain(self.report.digest, &number.to_le_bytes());
         }
         let (role, decisions) = (turn.role, &turn.decisions);
         self.note(|| format!("n{id}@{term} {role} last={last} commit={commit} {decisions:?}"));

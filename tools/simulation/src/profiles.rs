@@ -10,8 +10,8 @@ use states::Micros;
 use states::random::SplitMix64;
 
 pub use self::faults::{Fault, Trigger};
+use crate::counters::{Named, named};
 use crate::settings::{Conditions, FAULTS};
-use crate::tally::{Named, named};
 
 named! {
     /// A combination of features and faults.

@@ -9,10 +9,10 @@ use states::{Decision, Role};
 
 use crate::bootstrap;
 use crate::checks::Violation;
+use crate::counters::Named;
 use crate::node::{Node, TurnEnd};
 use crate::profiles::{Fault, Profile, Trigger};
 use crate::settings::Kind;
-use crate::tally::Named;
 use crate::workload::Workload;
 use crate::world::{Event, World};
 

@@ -15,11 +15,11 @@ use std::thread;
 use servers::machine::StateMachine;
 use servers::machine::typed::large_thread;
 
+use crate::counters::Named;
 use crate::coverage::{BATCH, Mark, OF_TIME, RETIRED, STARVED, STRANDED};
 use crate::profiles::Profile;
 use crate::settings::Kind;
 use crate::shrink::shrink;
-use crate::tally::Named;
 use crate::{Failure, Plan, Report, Workload, run, run_traced};
 
 /// Default number of inputs that the servers of a seed take.

@@ -8,8 +8,8 @@ use servers::group::apply::sessions::Limits;
 use states::Micros;
 use states::random::SplitMix64;
 
+use crate::counters::named;
 use crate::profiles::Scenario;
-use crate::tally::named;
 
 named! {
     /// A kind of fault: reports count them, and each can be left out of a seed. Those that last for

@@ -1,8 +1,8 @@
 //! Makes a failing plan smaller: fewer kinds of faults, then fewer steps.
 
 use crate::Plan;
+use crate::counters::Named;
 use crate::settings::Kind;
-use crate::tally::Named;
 
 /// Returns the smallest plan found for which `fails` is true. Calls it a few dozen times.
 pub fn shrink(plan: &Plan, mut fails: impl FnMut(&Plan) -> bool) -> Plan {

@@ -8,9 +8,9 @@ use messages::Envelope;
 use rand::RngExt;
 use servers::transport::Lane;
 
+use crate::bandwidth::pieces;
 use crate::network::LinkId;
 use crate::node::Node;
-use crate::traffic::pieces;
 use crate::workload::Workload;
 use crate::world::World;
 

@@ -12,7 +12,7 @@ use servers::group::trace::MessageLine;
 use servers::machine::StateMachine;
 
 use crate::node::Node;
-use crate::recorder::number_of;
+use crate::recording_machine::number_of;
 
 /// Maximum number of events kept. A cause that lies further back is found with `TRACE_EVENTS`.
 static KEPT: LazyLock<usize> = LazyLock::new(|| {

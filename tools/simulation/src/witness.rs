@@ -12,9 +12,9 @@ use states::{Decision, Micros, Replica, Role};
 
 use crate::checks::Violation;
 use crate::coverage::{ABANDONED, BUDGET_HELD, WITNESS_SKIPPED};
+use crate::final_recovery::SETTLE;
 use crate::node::{Node, TurnEnd};
 use crate::profiles::Witness;
-use crate::recovery::SETTLE;
 use crate::settings::Conditions;
 use crate::workload::Workload;
 use crate::world::World;

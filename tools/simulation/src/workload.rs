@@ -8,10 +8,10 @@ use servers::group::server::Server;
 use servers::machine::StateMachine;
 use states::Time;
 
-use crate::chance::Chance;
 use crate::checks::Violation;
 use crate::profiles::Profile;
-use crate::recorder::Recorder;
+use crate::random::Chance;
+use crate::recording_machine::Recorder;
 
 /// A state machine, the requests of its clients, and further checks of their answers. For every
 /// workload it is checked that replicas agree, that answers are linearizable, and that no command

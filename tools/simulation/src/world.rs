@@ -13,25 +13,25 @@ use states::Time;
 use states::random::SplitMix64;
 
 use crate::Plan;
+use crate::bandwidth::Traffic;
 use crate::checks::{Checks, Violation};
 use crate::clients::{AGE, Asked, Clients, Floor, Outcomes};
+use crate::counters::Tally;
 use crate::coverage::{Coverage, STARVED, STRANDED, least_commits};
-use crate::damage::Verdict;
+use crate::duplicate_ids::Twins;
+use crate::faulty_minority::{OpenChange, Sickness};
+use crate::final_recovery::SETTLE;
 use crate::hanging_disks::HangingDisks;
 use crate::lifecycle::{Omissions, Question};
+use crate::logged_membership::Stated;
 use crate::network::{self, Handed, LinkId, Network};
 use crate::node::{Cluster, Node};
 use crate::observe::Observed;
-use crate::recovery::SETTLE;
+use crate::offline_damage::Verdict;
 use crate::scenarios::LATE_START;
 use crate::settings::{Conditions, Kind};
-use crate::sick_minority::{OpenChange, Sickness};
 use crate::small_mtu::{Passage, SmallMtu};
-use crate::stated::Stated;
-use crate::tally::Tally;
 use crate::trace;
-use crate::traffic::Traffic;
-use crate::twins::Twins;
 use crate::workload::{Checked, Workload};
 
 /// A seed that commits too little keeps all its faults for up to this many times its steps.

@@ -6,8 +6,8 @@
 //! and is healed; then its sort pauses for a while. The same seed draws the same faults as long as
 //! the cluster reacts in the same way; their effects differ from run to run.
 
-mod begun;
-mod draw;
+mod active;
+mod generator;
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::ops::Range;
@@ -19,10 +19,10 @@ use rand::rngs::StdRng;
 use rand::{RngExt, SeedableRng};
 
 use super::links::Links;
-use begun::Begun;
-use draw::{Deed, Facts, Fault, Sort};
+use active::Begun;
+use generator::{Deed, Facts, Fault, Sort};
 
-pub use draw::{KINDS, between};
+pub use generator::{KINDS, between};
 
 /// Maximum number of draws to find a fault whose kind is not excluded. After that, a later round
 /// tries again.
@@ -204,7 +204,7 @@ impl Faults {
         let (nodes, leader, further) = (victims.nodes(), victims.leader(), victims.further());
         let facts = Facts { nodes, leader, further };
         (0..DRAWS).find_map(|_| {
-            let mut fault = draw::draw(&mut self.random, sort, &facts)?;
+            let mut fault = generator::draw(&mut self.random, sort, &facts)?;
             let allowed = match &mut fault.deed {
                 _ if self.without.contains(fault.kind) => false,
                 Deed::Further(name, node) => victims.allows(name, Some(*node)),

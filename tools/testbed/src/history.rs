@@ -7,9 +7,9 @@
 //! sent, and reads without a reply. Keys that no client will use any more can be checked before the
 //! rest; their operations are then removed.
 
+mod command_parser;
 mod connection;
 mod session;
-mod words;
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::ops::Range;

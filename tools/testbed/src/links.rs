@@ -16,8 +16,8 @@
 //! forward bytes arrive later, in order and at the same rate; a throttle limits their rate. Neither
 //! affects the backward direction.
 
-mod callers;
 mod connection;
+mod source_node;
 
 use std::collections::BTreeMap;
 use std::io;
@@ -30,7 +30,7 @@ use messages::NodeId;
 use tokio::runtime;
 use tokio::sync::{oneshot, watch};
 
-use callers::Callers;
+use source_node::Callers;
 
 /// Time to wait after a connection could not be accepted, for example because no descriptors are
 /// left.

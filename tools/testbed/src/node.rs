@@ -55,7 +55,9 @@ impl Node {
         for key in config::KEYS {
             command.env_remove(key.variable()); // meant for this process, not for the node
         }
-        command.env_remove(config::MEMBERS_VARIABLE).env_remove(config::local::CONFIG_VARIABLE);
+        command
+            .env_remove(config::MEMBERS_VARIABLE)
+            .env_remove(config::local_node::CONFIG_VARIABLE);
         command.env_remove(config::PASSWORD_VARIABLE).env_remove(config::USER_VARIABLE);
         command.envs(&self.settings).arg("serve").arg("--config").arg(&self.config);
         command.arg("--guarded").arg(std::process::id().to_string());

@@ -20,7 +20,7 @@ use servers::group::server::{Event, Server, ServerSettings};
 use servers::group::snapshots::all_chunks;
 use servers::lifecycle::creation;
 use servers::machine::StateMachine;
-use servers::node::load::{LoadedServer, load_server};
+use servers::node::server_setup::{LoadedServer, load_server};
 use servers::storage::snapshot_files::SnapshotFiles;
 use servers::storage::{self, GroupCommit, Identity};
 use simulation::{Fate, SimulatedDisk};

@@ -6,7 +6,7 @@
 use std::io::{BufReader, Read, Write};
 
 use messages::{Level, LogIndex, LogTime};
-use moving::files::{self, Drops, Files};
+use migration::files::{self, Drops, Files};
 use redis_server::replies::body;
 use servers::machine::{Applied, StateMachine};
 use store::Store;

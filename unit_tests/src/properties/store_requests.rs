@@ -11,7 +11,7 @@ use std::io;
 use messages::{Level, LogIndex, LogTime};
 use servers::machine::{Applied, StateMachine};
 use store::capacity::{Limits, Policy, Setting};
-use store::upkeep::{self, Gauge};
+use store::memory_commands::{self, Gauge};
 use store::{Store, arguments, transactions};
 
 use self::borders::{Request, Words};
@@ -52,7 +52,11 @@ fn check(bytes: &[u8]) -> Marks {
         Policy::names().nth(choices.below(14)).and_then(|name| Policy::named(name.as_bytes()));
     store.raise_level(Level::NEWEST);
     store.advance(at(1));
-    store.apply(at(1), &upkeep::set(Setting { bytes: Some(MAXMEMORY), policy }), &mut Vec::new());
+    store.apply(
+        at(1),
+        &memory_commands::set(Setting { bytes: Some(MAXMEMORY), policy }),
+        &mut Vec::new(),
+    );
     for index in 2..MOST_REQUESTS + 2 {
         if !choices.is_over() {
             let request = borders::request(&mut |end| choices.below(end));
@@ -123,7 +127,7 @@ fn apply(store: &mut Store, at: Applied, request: &Request, marks: &mut Marks) {
 
 fn gauge(store: &Store) -> Gauge {
     let mut reply = Vec::new();
-    store.query(upkeep::GAUGE, &mut reply);
+    store.query(memory_commands::GAUGE, &mut reply);
     Gauge::decode(&reply).expect("a gauge")
 }
 

@@ -2,7 +2,7 @@
 
 use std::fs;
 
-use moving::files::Files;
+use migration::files::Files;
 use store::arguments::Arguments;
 
 use crate::{aof, ask, directory, drops, filled, rdb, refused, requests, requests_of};

@@ -1,4 +1,4 @@
-//! The files of Redis as `moving::files` reads them, made by hand: what no server at hand writes, and
+//! The files of Redis as `migration::files` reads them, made by hand: what no server at hand writes, and
 //! all that must be refused. `behavioral_tests/processes/moving/reader.rs` has those of real servers.
 
 mod directories;
@@ -8,7 +8,7 @@ use std::fs;
 use std::path::Path;
 
 use messages::LogIndex;
-use moving::files::{Drops, Files};
+use migration::files::{Drops, Files};
 use servers::machine::StateMachine;
 use store::{Store, arguments};
 use tempfile::TempDir;

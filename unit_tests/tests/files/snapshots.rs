@@ -2,7 +2,7 @@
 
 use std::io::{BufRead, BufReader};
 
-use moving::files;
+use migration::files;
 
 use crate::{aof, ask, drops, filled, rdb, refused, requests};
 

@@ -15,7 +15,7 @@ use messages::{
     Level, LogIndex, LogPosition, LogTime, Membership, NodeId, Operation, SessionId, Term,
 };
 use redis_server::{Access, Backend, Member, RedisServer, Settings, serve};
-use servers::background::held::HeldSnapshot;
+use servers::background::pinned_snapshots::HeldSnapshot;
 use servers::group::api::{
     Batch, Filled, NoSnapshot, Outcome, PeerStatus, Snapshot, Status, Trouble, Usage,
 };

@@ -3,8 +3,8 @@
 use messages::health::{Digest, Health};
 use messages::{LogIndex, Membership, NodeId, Term};
 use servers::group::health::digests::{Digests, TICK};
-use servers::group::health::own::OwnHealth;
-use servers::group::health::vitals::Integrity;
+use servers::group::health::local_state::OwnHealth;
+use servers::group::health::member_health::Integrity;
 use states::{Micros, Time};
 
 const INTERVAL: u64 = 600;

@@ -1,11 +1,11 @@
 //! What a node concludes from findings about its own data.
 
 use messages::LogIndex;
-use servers::group::health::own::Finding::{
+use servers::group::health::local_state::Finding::{
     Agreed, Contradicted, Diverged, FirstSegment, Outvoted, QuarantineCalledOff,
 };
-use servers::group::health::own::{Finding, OwnHealth, Reaction};
-use servers::group::health::vitals::Integrity;
+use servers::group::health::local_state::{Finding, OwnHealth, Reaction};
+use servers::group::health::member_health::Integrity;
 use servers::storage::Damage;
 
 fn damaged() -> Finding {

@@ -1,7 +1,7 @@
 //! Which decisions of the rules are logged as warnings.
 
 use messages::{LogPosition, NodeId, Term};
-use servers::monitoring::notices::Notices;
+use servers::monitoring::decision_warnings::Notices;
 use states::{Decision, Role};
 
 /// The operator is warned once that a follower fails to take its snapshot, and again after it

@@ -1,6 +1,6 @@
 //! How background work and clients throttle each other.
 
-use servers::background::pace::{Demand, Pace, YIELD, YIELD_IF_AWAITED};
+use servers::background::snapshot_pacing::{Demand, Pace, YIELD, YIELD_IF_AWAITED};
 use states::{Micros, Time};
 
 /// Returns how long a second of work takes if somebody waits for so many percent of the time.

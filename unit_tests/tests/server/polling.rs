@@ -1,6 +1,6 @@
 //! When the event loop polls instead of sleeping.
 
-use servers::node::polling::{FEW, Polling};
+use servers::node::busy_polling::{FEW, Polling};
 use states::{Role, Time};
 
 #[test]

@@ -5,7 +5,7 @@ use messages::{Operation, Term};
 use servers::group::api::{Batch, Outcome};
 use servers::group::requests::pending::Placement;
 use servers::node::mailbox::Letter;
-use servers::node::sharing::{self, Recipient};
+use servers::node::request_batching::{self, Recipient};
 use states::{Micros, Time};
 use tokio::sync::oneshot::{self, Receiver};
 
@@ -20,7 +20,7 @@ fn query(stale: Option<Micros>) -> Batch {
 
 fn add(letters: &mut Vec<Letter>, batch: Batch, placement: Placement) -> Receiver<Outcome> {
     let (sender, outcome) = oneshot::channel();
-    sharing::add(letters, batch, placement, sender);
+    request_batching::add(letters, batch, placement, sender);
     outcome
 }
 

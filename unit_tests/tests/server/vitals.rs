@@ -3,7 +3,7 @@
 use messages::{Learner, Membership, NodeId};
 use servers::group::admin::requests::{NotDone, Order};
 use servers::group::background::BackgroundEvent;
-use servers::group::health::vitals::Unhealthy;
+use servers::group::health::member_health::Unhealthy;
 use servers::group::server::Event;
 use servers::lifecycle::{Service, Standing};
 use servers::storage::Damage;

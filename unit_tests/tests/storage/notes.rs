@@ -1,7 +1,7 @@
 //! The notes by which a node recognizes the database of a state machine on disk.
 
 use messages::{ClusterId, Entry, LogIndex, LogPosition, LogTime, NodeId, Payload, Term};
-use servers::group::apply::disk_machine::notes::{
+use servers::group::apply::disk_machine::metadata::{
     AHEAD, BEHIND, CORRUPT, INCOMPLETE, Misfit, Record, check,
 };
 use servers::machine::Applied;

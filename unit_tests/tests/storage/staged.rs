@@ -1,6 +1,6 @@
 //! The buffer for the log's next write.
 
-use servers::storage::staged::{PAGE, Staged};
+use servers::storage::write_buffer::{PAGE, Staged};
 
 #[test]
 fn bytes_lie_in_their_page_of_memory_as_in_that_of_the_file() {

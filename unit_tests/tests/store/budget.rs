@@ -4,7 +4,7 @@
 use messages::Level;
 use servers::machine::StateMachine;
 use store::capacity::{Policy, Setting};
-use store::{Store, arguments, transactions, upkeep};
+use store::{Store, arguments, memory_commands, transactions};
 
 use crate::keyspace::{restored_at, upgraded_to};
 use crate::limits::{MIB, Node, request};
@@ -19,7 +19,10 @@ fn both_levels(bytes: u64, policy: &str) -> [Node; 2] {
     [Level::ELEVENTH, Level::TWELFTH].map(|level| {
         let mut node = Node { store: upgraded_to(level, Store::new()), index: 1 };
         let policy = Policy::named(policy.as_bytes());
-        assert_eq!(node.apply(&upkeep::set(Setting { bytes: Some(bytes), policy })), "+OK");
+        assert_eq!(
+            node.apply(&memory_commands::set(Setting { bytes: Some(bytes), policy })),
+            "+OK"
+        );
         node
     })
 }
@@ -135,7 +138,7 @@ fn full_cache_at(level: Level, mebibytes: u64) -> Node {
     let mut node = Node { store: Store::new(), index: 1 };
     node.store.raise_level(level);
     let policy = Policy::named(b"volatile-ttl");
-    node.apply(&upkeep::set(Setting { bytes: Some(mebibytes * MIB), policy }));
+    node.apply(&memory_commands::set(Setting { bytes: Some(mebibytes * MIB), policy }));
     let fill = "eval|local v = ('v'):rep(1000) for i = 1, 1000 do redis.call('setex', ARGV[1] .. i, 999, v) end|0";
     while evicted(&node) == 0 {
         node.run(&format!("{fill}|{}:", node.index));
@@ -224,7 +227,7 @@ fn large_writes_go_on_far_above_a_lowered_limit() {
     node.run(
         "eval|local v = ('v'):rep(1000) for i = 1, 25000 do redis.call('setex', i, 999, v) end|0",
     );
-    node.apply(&upkeep::set(Setting { bytes: Some(MIB), policy: None }));
+    node.apply(&memory_commands::set(Setting { bytes: Some(MIB), policy: None }));
     assert_eq!(node.run("setrange|large|9000000|x"), ":9000001");
 }
 

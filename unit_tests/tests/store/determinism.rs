@@ -9,11 +9,11 @@ use rand::seq::IndexedRandom;
 use servers::machine::StateMachine;
 use states::random::SplitMix64;
 use store::capacity::{Policy, Setting};
+use store::event_commands::Telling;
 use store::events::keys::Classes;
 use store::rows::{self, Row};
 use store::scope::Scope;
-use store::telling::Telling;
-use store::{Store, arguments, transactions, upkeep};
+use store::{Store, arguments, memory_commands, transactions};
 
 use crate::keyspace::{at, restored, upgraded};
 use crate::limits::request;
@@ -54,7 +54,7 @@ impl History {
     fn limit(&mut self) -> Vec<u8> {
         let name = *Vec::from_iter(Policy::names()).choose(&mut self.random).unwrap();
         let bytes = [2_000, 30_000, 1 << 20].choose(&mut self.random).copied();
-        upkeep::set(Setting { bytes, policy: Policy::named(name.as_bytes()) })
+        memory_commands::set(Setting { bytes, policy: Policy::named(name.as_bytes()) })
     }
 
     fn request(&mut self, original: &Store) -> Vec<u8> {
@@ -64,14 +64,14 @@ impl History {
                 let feed_bytes = Some(self.random.random_range(0..2) << 12);
                 Telling { notified: Classes::parse(b"KEA").ok(), feed_bytes }.command()
             }
-            2..5 => query(original, upkeep::READS),
+            2..5 => query(original, memory_commands::READS),
             5..15 => {
                 let commands = [(); 4].map(|()| self.command());
                 let commands =
                     Vec::from_iter(commands.into_iter().chain([request("script|flush")]));
                 transactions::encode(Vec::new(), commands.iter().map(Vec::as_slice))
             }
-            15..17 => upkeep::pressure(NodeId(1), self.random.random_ratio(1, 8)),
+            15..17 => memory_commands::pressure(NodeId(1), self.random.random_ratio(1, 8)),
             _ => self.command(),
         }
     }
@@ -89,7 +89,12 @@ fn outcome(store: &mut Store, millis: u64, request: &[u8]) -> (String, usize, Ve
     store.advance(at(millis));
     store.apply(at(millis), request, &mut reply);
     let digests = [store.quick_digest().unwrap(), store.deep_digest().fold(0, u64::wrapping_add)];
-    (reply.escape_ascii().to_string(), store.steps_of_entry(), query(store, upkeep::GAUGE), digests)
+    (
+        reply.escape_ascii().to_string(),
+        store.steps_of_entry(),
+        query(store, memory_commands::GAUGE),
+        digests,
+    )
 }
 
 #[test]

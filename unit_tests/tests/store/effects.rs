@@ -218,7 +218,7 @@ fn a_replica_changes_nothing_that_is_replicated() {
         let request = store::arguments::encode(words.iter().map(Vec::as_slice));
         let [one, other] = nodes.each_mut().map(|node| {
             let reply = node.apply(&request);
-            let reads = node.query(store::upkeep::READS);
+            let reads = node.query(store::memory_commands::READS);
             (reply, reads, node.store.steps_of_entry(), node.store.quick_digest())
         });
         assert_eq!(one, other, "{}", request.escape_ascii());

@@ -1,8 +1,8 @@
 //! The feed of changes as replicated state.
 
 use servers::machine::StateMachine;
+use store::event_commands::Telling;
 use store::events::keys::Classes;
-use store::telling::Telling;
 
 use crate::limits::{MIB, Node, request};
 

@@ -8,10 +8,10 @@ use servers::group::api::Outcome;
 use servers::machine::{Applied, StateMachine};
 use states::{Micros, Time};
 use store::arguments::Arguments;
+use store::blocking_queries::Wait;
 use store::scope::Scope;
 use store::subscriptions::{Audience, Epoch};
-use store::waits::Wait;
-use store::{Store, listening};
+use store::{Store, subscriber_counts};
 
 use crate::limits::request;
 
@@ -363,7 +363,8 @@ fn a_snapshot_closes_the_subscribers_and_wakes_the_waiters() {
 #[test]
 fn a_node_that_was_taken_for_dead_begins_anew_and_a_late_copy_of_that_does_nothing() {
     let mut pair = Pair::new();
-    let gone = listening::gone(Epoch { node: NodeId(B as u64), number: 0, timeout: TIMEOUT.0 });
+    let gone =
+        subscriber_counts::gone(Epoch { node: NodeId(B as u64), number: 0, timeout: TIMEOUT.0 });
     for (closed, count) in [(1, ":0"), (0, ":1")] {
         let _subscriber = pair.subscriber(B);
         pair.log.push(gone.clone());

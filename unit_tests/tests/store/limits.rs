@@ -3,7 +3,7 @@
 use messages::{Level, NodeId};
 use servers::machine::StateMachine;
 use store::capacity::{Policy, Setting, VoterReport};
-use store::upkeep::{self, Gauge};
+use store::memory_commands::{self, Gauge};
 use store::{Store, arguments, transactions};
 
 use crate::keyspace::{at, restored, upgraded};
@@ -32,7 +32,10 @@ impl Node {
 
     pub fn limited(bytes: u64, policy: &str) -> Node {
         let (mut node, policy) = (Node::new(), Policy::named(policy.as_bytes()));
-        assert_eq!(node.apply(&upkeep::set(Setting { bytes: Some(bytes), policy })), "+OK");
+        assert_eq!(
+            node.apply(&memory_commands::set(Setting { bytes: Some(bytes), policy })),
+            "+OK"
+        );
         node
     }
 
@@ -68,7 +71,7 @@ impl Node {
     }
 
     pub fn tell(&mut self, node: u64, memory: u64, configured: Setting) {
-        let told = upkeep::tell(NodeId(node), Some(VoterReport { memory, configured }));
+        let told = memory_commands::tell(NodeId(node), Some(VoterReport { memory, configured }));
         assert_eq!(self.apply(&told), "+OK");
     }
 
@@ -83,7 +86,7 @@ impl Node {
     }
 
     pub fn gauge(&self) -> Gauge {
-        Gauge::decode(&self.query(upkeep::GAUGE)).unwrap()
+        Gauge::decode(&self.query(memory_commands::GAUGE)).unwrap()
     }
 
     pub fn data(&self) -> (Vec<u8>, u64) {
@@ -221,7 +224,7 @@ fn the_scripts_of_job_queues_finish() {
 fn level_9_knows_nothing_of_this() {
     let mut node = Node { store: Store::new(), index: 1 };
     node.store.raise_level(Level::NINTH);
-    let set = node.apply(&upkeep::set(Setting { bytes: Some(1), policy: None }));
+    let set = node.apply(&memory_commands::set(Setting { bytes: Some(1), policy: None }));
     assert!(set.starts_with("-ERR unknown command"), "{set}");
     let reply = node.run("eval|redis.call('set', 'half', 1) string.rep('x', 2^30)|0");
     assert!(reply.contains("what it wrote before stays"), "{reply}");

@@ -4,9 +4,9 @@ use messages::{Level, LogTime};
 use servers::machine::StateMachine;
 use store::Store;
 use store::arguments::{self, Arguments};
+use store::event_commands::Telling;
 use store::events::Event;
 use store::link::{self, Item, Phase};
-use store::telling::Telling;
 
 use crate::keyspace::{at, upgraded_to};
 use crate::limits::{MIB, Node, request};

@@ -5,8 +5,8 @@ use rand::RngExt;
 use servers::machine::StateMachine;
 use states::random::SplitMix64;
 use store::capacity::{Policy, Setting, VoterReport};
+use store::memory_commands;
 use store::scope::Scope;
-use store::upkeep;
 
 use crate::limits::{MIB, Node, request};
 
@@ -19,7 +19,7 @@ fn set(key: impl std::fmt::Display, options: &str) -> String {
 impl Node {
     /// Logs what the node has read, as its server does.
     fn report_reads(&mut self) -> Vec<u8> {
-        let report = self.query(upkeep::READS);
+        let report = self.query(memory_commands::READS);
         if !report.is_empty() {
             assert_eq!(self.apply(&report), "+OK");
         }
@@ -67,7 +67,7 @@ fn from_level_11_on_a_stream_can_be_drained_far_above_the_limit() {
         {
             node.run(line);
         }
-        node.apply(&upkeep::set(Setting { bytes: Some(MIB), policy: None }));
+        node.apply(&memory_commands::set(Setting { bytes: Some(MIB), policy: None }));
         for line in [
             "xreadgroup|group|all|one|streams|jobs|>",
             "xclaim|jobs|all|two|0|1",
@@ -119,7 +119,7 @@ fn without_a_setting_the_smallest_voter_decides() {
     node.tell(1, 1088 * MIB, Setting::default());
     node.tell(2, 256 * MIB, Setting::default());
     assert_eq!(node.restarted().gauge().capacity.limit(), Some(48 * MIB));
-    node.apply(&upkeep::tell(NodeId(2), None));
+    node.apply(&memory_commands::tell(NodeId(2), None));
     assert_eq!(node.gauge().capacity.limit(), Some(256 * MIB));
 }
 
@@ -156,7 +156,7 @@ fn a_configuration_counts_when_it_changes_and_undoes_no_later_setting() {
     let of = |bytes| Setting { bytes: Some(bytes), policy: None };
     let mut node = Node::new();
     node.tell(1, 1 << 30, of(100));
-    node.apply(&upkeep::set(of(200)));
+    node.apply(&memory_commands::set(of(200)));
     node.tell(1, 1 << 31, of(100));
     node.tell(2, 1 << 30, of(100));
     assert_eq!(node.gauge().capacity.limit(), Some(200));
@@ -219,7 +219,7 @@ fn keys_that_are_read_stay() {
 fn an_untouching_read_is_not_reported() {
     let mut node = Node::limited(100_000, "allkeys-lfu");
     (0..80).for_each(|key| drop(node.run(&set(key, ""))));
-    assert_eq!(node.query(&upkeep::untouching(&request("strlen|1"))), b":1000\r\n");
+    assert_eq!(node.query(&memory_commands::untouching(&request("strlen|1"))), b":1000\r\n");
     assert_eq!(node.report_reads(), b"");
     node.ask("strlen|1");
     assert_ne!(node.report_reads(), b"");
@@ -251,7 +251,7 @@ fn nothing_is_evicted_inside_a_transaction() {
 fn a_lowered_limit_is_reached_in_steps_while_writes_go_on() {
     let mut node = Node::limited(8 * MIB, "allkeys-lru");
     node.run("eval|for i = 1, 5000 do redis.call('set', i, i) end|0");
-    node.apply(&upkeep::set(Setting { bytes: Some(10_000), policy: None }));
+    node.apply(&memory_commands::set(Setting { bytes: Some(10_000), policy: None }));
     assert!(node.store.len() > 4_000);
     assert_eq!(node.batch(&[request("set|a|1")]), ["+OK"]);
     while node.store.next_due().is_some() {

@@ -3,7 +3,7 @@
 use messages::Level;
 use servers::machine::StateMachine;
 use store::capacity::Setting;
-use store::{Store, arguments, transactions, upkeep};
+use store::{Store, arguments, memory_commands, transactions};
 
 use crate::keyspace::{at, is_reply, restored, restored_at, upgraded, upgraded_to};
 
@@ -64,7 +64,7 @@ fn scripts_and_functions_know_the_name_server_from_level_11_on() {
 /// `counted` is what stays of the count of a script that meets a limit.
 fn agree_at(level: Level, counted: &str) {
     let mut nodes = [(); 3].map(|()| upgraded_to(level, Store::new()));
-    let limit = upkeep::set(Setting { bytes: Some(8 << 20), policy: None });
+    let limit = memory_commands::set(Setting { bytes: Some(8 << 20), policy: None });
     nodes.iter_mut().for_each(|node| drop(apply(node, 1, &limit)));
     let steps = [
         ("eval|return redis.call('time')|0", "*2 $1 0 $4 2000"),

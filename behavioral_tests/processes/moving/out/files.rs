@@ -25,7 +25,7 @@ fn read(cluster: &Cluster, name: &str) -> Vec<u8> {
 #[track_caller]
 fn assert_loaded_equal(cluster: &Cluster, server: &str, name: &str) {
     let redis = Redis::loading(server, &read(cluster, name), &[]);
-    let outcome = moving::compare::servers(&mut redis.client(), &mut cluster.client(1)).unwrap();
+    let outcome = migration::compare::servers(&mut redis.client(), &mut cluster.client(1)).unwrap();
     assert_eq!(outcome.differences, [], "{server}");
     assert!(outcome.keys > 60, "{}", outcome.keys);
 }

@@ -7,10 +7,10 @@ use states::random::SplitMix64;
 use states::{HardState, Write, WriteId};
 
 use super::*;
-use simulation::damage::{Trial, Verdict};
 use simulation::disk::{Extent, Room, SimulatedDisk};
-use simulation::ledger::Ledger;
+use simulation::offline_damage::{Trial, Verdict};
 use simulation::settings::{DAMAGES, Kind};
+use simulation::write_history::Ledger;
 
 const OPTIONS: Options = Options { first_segment: 4 << 10, segment: 8 << 10, ..Options::DEFAULT };
 

@@ -2,7 +2,7 @@
 
 use super::*;
 use simulation::checks::Progress;
-use simulation::stated::Voters;
+use simulation::logged_membership::Voters;
 
 #[test]
 fn a_term_has_one_leader() {

@@ -5,7 +5,7 @@ use std::sync::Arc;
 use messages::{Level, Membership, Roles, SnapshotMeta};
 
 use super::*;
-use simulation::stated::{Stated, Voters};
+use simulation::logged_membership::{Stated, Voters};
 
 fn states(index: u64, term: u64, members: &Membership) -> Entry {
     Entry { payload: Payload::Members(Arc::new(members.clone())), ..entry(index, term, 0) }

@@ -3,7 +3,7 @@
 use messages::{AppendEntries, Boot, Heartbeat, Message, Round};
 
 use super::*;
-use simulation::stickiness::{Hearing, shows_leader};
+use simulation::leader_stickiness::{Hearing, shows_leader};
 
 /// Election timeout, microseconds.
 const ELECTION: u64 = 300;

@@ -6,7 +6,7 @@ use std::collections::BTreeSet;
 use messages::{Learner, Membership, NodeId};
 use serde::{Deserialize, Serialize};
 use servers::group::health::verdict::{Evidence, Situation, Verdict};
-use servers::monitoring::warnings::space::DISK_FULL;
+use servers::monitoring::warnings::disk_space::DISK_FULL;
 use servers::monitoring::warnings::witness::WITNESS_FULL;
 
 use crate::protocol::status::{ClusterStatus, MemberStatus, TroubleStatus};

@@ -6,7 +6,7 @@ use std::collections::{BTreeMap, BTreeSet};
 use messages::{Boot, ClusterId, Contact, Level, LogIndex, NodeId, NodeKind, Term};
 use serde::{Deserialize, Serialize};
 use servers::group::api::Status;
-use servers::group::health::vitals::{Integrity, SelfCheck};
+use servers::group::health::member_health::{Integrity, SelfCheck};
 use servers::lifecycle::takeover::{Sites, Summary};
 use servers::lifecycle::{PeerReport, Report};
 use servers::monitoring::warnings::health::{DAMAGED_LOG, WRONG_DATA};

@@ -5,7 +5,7 @@ use std::collections::{BTreeMap, BTreeSet};
 use messages::NodeId;
 use serde::Deserialize;
 use servers::group::api::Status;
-use servers::group::health::vitals::SelfCheck;
+use servers::group::health::member_health::SelfCheck;
 
 use crate::protocol::report;
 use crate::protocol::status::{ClusterStatus, MemberStatus};

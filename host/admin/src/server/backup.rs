@@ -8,9 +8,9 @@ use std::io::Write;
 use std::path::Path;
 
 use console::exit::{self, Failure};
-use servers::background::held::HeldSnapshot;
+use servers::background::pinned_snapshots::HeldSnapshot;
 use servers::group::api::Snapshot;
-use servers::group::health::vitals::Integrity;
+use servers::group::health::member_health::Integrity;
 use servers::storage::backup::{self, LooseFile};
 use tokio::runtime;
 

@@ -9,7 +9,7 @@ use std::time::Duration;
 use config::Unavailable;
 use config::limits::{self, Files, Limit};
 use messages::{Level, NodeKind};
-use servers::background::held::HeldSnapshot;
+use servers::background::pinned_snapshots::HeldSnapshot;
 use servers::group::admin::levels::NotRaised;
 use servers::group::admin::requests::{Done, NotDone, Order};
 use servers::group::api::{Batch, Outcome, Snapshot, SnapshotError, Status, Trouble};

@@ -2,7 +2,7 @@
 
 use messages::NodeKind;
 use servers::group::api::Status;
-use servers::group::health::vitals::SelfCheck;
+use servers::group::health::member_health::SelfCheck;
 
 use super::node::Admin;
 use crate::protocol::exposition::Page;

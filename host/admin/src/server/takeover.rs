@@ -5,7 +5,7 @@ use std::collections::BTreeSet;
 
 use messages::{Level, NodeId, NodeKind};
 use servers::group::api::Status;
-use servers::group::health::vitals::Integrity;
+use servers::group::health::member_health::Integrity;
 use servers::lifecycle::takeover::{Request, Summary};
 use servers::lifecycle::{LifecycleSettings, Service};
 use servers::os::clock;

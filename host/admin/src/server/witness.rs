@@ -3,7 +3,7 @@
 use config::limits::Limit;
 use messages::{Budget, NodeId, NodeKind};
 use servers::group::api::{AT_WITNESS, Outcome};
-use servers::group::health::vitals::SelfCheck;
+use servers::group::health::member_health::SelfCheck;
 use servers::monitoring::warnings::witness::REMEDIES;
 
 use super::node::Admin;

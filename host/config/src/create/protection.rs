@@ -3,7 +3,7 @@
 use std::path::Path;
 
 use crate::extended::Extended;
-use crate::local::LocalNode;
+use crate::local_node::LocalNode;
 use crate::{Config, ConfigError, Password};
 
 /// The password and the secrets that are written into the files of new nodes.

@@ -4,7 +4,7 @@
 use std::net::{IpAddr, SocketAddr, UdpSocket};
 use std::time::{Duration, Instant};
 
-use servers::net::names::{self, Lookup};
+use servers::net::dns::{self, Lookup};
 
 use crate::address::PEER_PORT_OFFSET;
 use crate::document::Value;
@@ -58,7 +58,7 @@ pub(crate) fn on_this_host(members: &[Member]) -> Option<String> {
     only(&|member| member.name.eq_ignore_ascii_case(&host)).or_else(|| {
         let addresses = members.iter().map(|member| &*member.client);
         let is_own = |address: &SocketAddr| UdpSocket::bind((address.ip(), 0)).is_ok();
-        let found = members.iter().zip(resolve_all(addresses, names::SLOW_LOOKUP));
+        let found = members.iter().zip(resolve_all(addresses, dns::SLOW_LOOKUP));
         let own = Vec::from_iter(found.filter(|(_, found)| found.iter().any(is_own)));
         only(&|member| own.iter().any(|(own, _)| own.name == member.name))
     })

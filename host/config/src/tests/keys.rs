@@ -2,7 +2,7 @@
 
 use std::path::Path;
 
-use crate::reading::Reading;
+use crate::resolution::Reading;
 use crate::{KEYS, Setting, parsing};
 
 const SECRET: &str = r#""hush""#;

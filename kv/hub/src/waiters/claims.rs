@@ -2,8 +2,8 @@
 //! change of the stream tells.
 
 use states::Time;
+use store::blocking_queries::Sight;
 use store::events::{Line, Want};
-use store::waits::Sight;
 
 use super::Waiters;
 

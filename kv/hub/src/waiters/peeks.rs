@@ -3,11 +3,11 @@
 //! emptiness, and resolves no `$`.
 
 use states::Time;
+use store::blocking_queries::{Sight, size_in_look};
 use store::events::{Line, Want};
-use store::waits::{Sight, size_in_look};
 
 use super::Waiters;
-use crate::errands;
+use crate::node_requests;
 use crate::waiter::WaiterStage;
 
 impl Waiters {
@@ -19,7 +19,7 @@ impl Waiters {
         };
         let mut lines =
             Vec::from_iter(std::mem::take(&mut self.unpeeked).into_iter().filter(is_worth));
-        lines.truncate(errands::fitting(lines.iter().map(size_in_look)));
+        lines.truncate(node_requests::fitting(lines.iter().map(size_in_look)));
         lines
     }
 

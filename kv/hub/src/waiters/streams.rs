@@ -2,7 +2,7 @@
 //! attempts remain for a node that does not apply the log, or has too many replies at once.
 
 use super::Waiters;
-use crate::errands::said;
+use crate::node_requests::said;
 
 impl Waiters {
     /// Hands over the readers among the waiters whose first look has seen this revision.

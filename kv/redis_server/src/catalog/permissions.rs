@@ -5,9 +5,9 @@ use store::reply;
 use store::users::Refusal;
 
 use crate::commands;
+use crate::connection_state::{Call, ConnectionState};
 use crate::handlers::acl::{put_all, quoting, too_many_arguments};
-use crate::slot::{Slot, classify, refuse};
-use crate::state::{Call, ConnectionState};
+use crate::route_target::{Slot, classify, refuse};
 
 pub fn cat(mut call: Call) {
     let Some(name) = call.arguments.next() else { return put_all(categories::NAMES, call.out) };

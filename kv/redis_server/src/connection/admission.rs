@@ -11,15 +11,15 @@ use store::{MAX_UNSTAGED, OUT_OF_MEMORY, rows as stored};
 
 use super::size_limit::SizeLimit;
 use super::transactions::{TOO_LONG, Transactions};
-use super::{routing, rules};
+use super::{acl_rules, routing};
 use crate::commands::{Command, Kind};
+use crate::exactly_once::Once;
 use crate::fetch::Fetch;
-use crate::once::Once;
+use crate::route_target::{Slot, classify};
 use crate::server::access::{self, Ask};
 use crate::server::login::Login;
-use crate::server::pressure::Pressure;
-use crate::server::reserve;
-use crate::slot::{Slot, classify};
+use crate::server::memory_pressure::Pressure;
+use crate::server::reserved_connections;
 
 /// What the cluster has said about its users since a request arrived.
 #[derive(PartialEq, Eq)]
@@ -85,9 +85,11 @@ impl Admission {
         let (login, request) = (&self.login, &bytes[begin..]);
         let mut slot = classify(request);
         if self.is_reserved
-            && !slot.name().is_some_and(|it| reserve::allows(it, self.pressure.is_on()))
+            && !slot
+                .name()
+                .is_some_and(|it| reserved_connections::allows(it, self.pressure.is_on()))
         {
-            bytes.splice(begin.., reserve::FULL.iter().copied());
+            bytes.splice(begin.., reserved_connections::FULL.iter().copied());
             // Over TLS, members begin with a `PING`, and go on after this error.
             return Ok(Slot::Denied { ends: slot.name() != Some("ping"), name: slot.name() });
         }
@@ -122,7 +124,7 @@ impl Admission {
             _ if request.len() > MAX_UNSTAGED && !slot.may_be_large() => {
                 Err(SizeLimit::OF_COMMAND.refusal("request"))
             }
-            _ if slot.changes_users() => rules::for_the_log(slot, request).map(Some),
+            _ if slot.changes_users() => acl_rules::for_the_log(slot, request).map(Some),
             _ => Ok(None),
         };
         match replacement {

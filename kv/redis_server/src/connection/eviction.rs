@@ -13,7 +13,7 @@ use states::Micros;
 
 use super::Connection;
 use crate::backend::Backend;
-use crate::fetch::memory;
+use crate::background::memory_limit;
 use crate::server::RedisServer;
 
 /// Time between two checks of the eviction's progress.
@@ -63,7 +63,7 @@ async fn wait_for_room(bytes: usize, server: &RedisServer, backend: &impl Backen
     let (mut evicted, mut progressed) = (0, clock());
     while !server.stopping.get() && clock() < progressed + STALL_TIMEOUT {
         tokio::time::sleep(POLL_INTERVAL).await;
-        let Some(gauge) = memory::current(server, backend).await else { continue };
+        let Some(gauge) = memory_limit::current(server, backend).await else { continue };
         if gauge.capacity.has_evicted_enough_for(bytes, backend.status().level) {
             return true;
         }

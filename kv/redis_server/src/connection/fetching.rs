@@ -8,9 +8,10 @@ use store::arguments::Arguments;
 
 use super::Connection;
 use crate::backend::Backend;
+use crate::background::{memory_limit, user_sync};
 use crate::commands::Kind;
-use crate::fetch::administration::StoreNode;
-use crate::fetch::{Fetch, Fetched, backup, memory, user_sync};
+use crate::fetch::admin_adapter::StoreNode;
+use crate::fetch::{Fetch, Fetched, backup};
 use crate::handlers::parameters;
 
 impl<B: Backend> Connection<B> {
@@ -58,10 +59,10 @@ impl<B: Backend> Connection<B> {
         } else if let Kind::Fetch(Fetch::NewLimit) = command.kind
             && let Some(commands) = parameters::for_the_log(server, arguments)
         {
-            fetched.new_limit = memory::set(commands, server, backend).await;
+            fetched.new_limit = memory_limit::set(commands, server, backend).await;
             fetched.lacks_level = fetched.new_limit.is_none();
             if let Some(Outcome::Done { position: None, .. }) = fetched.new_limit {
-                memory::current(server, backend).await; // so that this node has applied it, too
+                memory_limit::current(server, backend).await; // so that this node has applied it, too
             }
         }
         Ok(fetched)

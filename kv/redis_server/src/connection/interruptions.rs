@@ -9,7 +9,7 @@ use states::Time;
 use super::Connection;
 use super::admission::Told;
 use crate::backend::Backend;
-use crate::fetch::user_sync;
+use crate::background::user_sync;
 use crate::replies::{Asked, Replies};
 use crate::server::access::Ask;
 

@@ -6,12 +6,12 @@ use std::fmt::Write;
 use console::text::quoted;
 use store::arguments::Arguments;
 use store::categories::ADMIN;
-use store::telling::Trace;
+use store::event_commands::Trace;
 
 use super::requests::Pipeline;
+use crate::route_target::Slot;
 use crate::server::RedisServer;
-use crate::server::roster::Client;
-use crate::slot::Slot;
+use crate::server::client_list::Client;
 
 /// What the scripts of a batch have called, by the places of their requests.
 pub type Traces = BTreeMap<usize, Trace>;

@@ -15,7 +15,7 @@ use store::rows::Row;
 
 use super::Connection;
 use crate::backend::Backend;
-use crate::server::listeners::Listeners;
+use crate::server::shared_hub::Listeners;
 
 fn removes(row: &Row) -> bool {
     row.keys.first.last() == Some(&"delete")

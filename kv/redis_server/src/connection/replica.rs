@@ -21,13 +21,13 @@ use tokio::time::{sleep, timeout};
 
 use super::Connection;
 use crate::backend::Backend;
+use crate::connection_state::Handshake;
 use crate::fetch::backup::catch_up;
 use crate::parser::{Parser, Progress};
 use crate::server::RedisServer;
-use crate::server::adjustable::{REPLICA_DROPS, REPLICA_TARGET};
+use crate::server::client_list::Client;
 use crate::server::replicas::{MOST_REPLICAS, Replica, ReplicaStage};
-use crate::server::roster::Client;
-use crate::state::Handshake;
+use crate::server::runtime_config::{REPLICA_DROPS, REPLICA_TARGET};
 
 /// Maximum time until this node has applied the entry at which the copy is made.
 const TIMEOUT: Duration = Duration::from_secs(10);

@@ -11,24 +11,24 @@ use messages::{Level, Operation};
 use servers::group::api::Batch;
 use states::{Micros, Time};
 use store::arguments::{self, Arguments};
+use store::blocking_queries::Wait;
 use store::categories::{DANGEROUS, SCRIPTING};
 use store::scope::Scope;
-use store::waits::Wait;
 
 pub use self::postponed::is_spent;
 use super::admission::{Admission, Told};
-use super::sharing::{Holds, Kind};
+use super::batch_sharing::{Holds, Kind};
 use super::size_limit::SizeLimit;
-use super::store_part::Part;
+use super::store_request::Part;
 use super::transactions::{Transaction, Transactions};
 use crate::commands::{self, Command};
 use crate::fetch::Fetch;
 use crate::parser::{Parser, Progress, ProtocolError};
 use crate::prefetch;
+use crate::route_target::Slot;
 use crate::server::access::Ask;
 use crate::server::login::Login;
-use crate::server::pressure::Pressure;
-use crate::slot::Slot;
+use crate::server::memory_pressure::Pressure;
 
 /// Maximum size of a batch of several requests, in bytes.
 const MAX_BYTES: usize = 256 << 10;

@@ -7,7 +7,7 @@ use store::scope::Scope;
 
 use super::transactions::{NO_DATABASE, Transactions};
 use crate::commands::{self, Command, Kind};
-use crate::slot::Slot;
+use crate::route_target::Slot;
 
 const NESTED: &[u8] = b"-ERR MULTI calls can not be nested\r\n";
 const WATCH_INSIDE: &[u8] = b"-ERR WATCH inside MULTI is not allowed\r\n";

@@ -8,16 +8,16 @@ use messages::{Level, Operation};
 use servers::group::api::{Batch, Outcome};
 use store::arguments::Arguments;
 use store::categories::SCRIPTING;
-use store::{rows, telling, waits};
+use store::{blocking_queries, event_commands, rows};
 
 use super::Connection;
+use super::batch_sharing::Kind;
 use super::monitors::{self, Traces};
 use super::requests::{MAX_REQUESTS, Pipeline};
-use super::sharing::Kind;
 use super::transactions::QUEUED;
 use crate::backend::Backend;
+use crate::route_target::Slot;
 use crate::server::tracking::{Choice, Tracking};
-use crate::slot::Slot;
 
 /// What the requests of a batch mean for tracking.
 struct Reads<'a> {
@@ -97,7 +97,7 @@ impl<B: Backend> Connection<B> {
             self.ask_for_traces(&mut batch.operations);
         }
         if let Some(at) = question {
-            batch.operations.insert(at, Operation::Query(waits::question(&[]).into()));
+            batch.operations.insert(at, Operation::Query(blocking_queries::question(&[]).into()));
         }
         let mut outcome = match self.reads_beside_waiters(&batch) {
             true => self.read_behind_waiters(batch).await?,
@@ -105,7 +105,7 @@ impl<B: Backend> Connection<B> {
         };
         if let (Some(at), Outcome::Done { replies, .. }) = (question, &mut outcome)
             && at < replies.len()
-            && let Some((revision, _)) = waits::sights(&replies.remove(at))
+            && let Some((revision, _)) = blocking_queries::sights(&replies.remove(at))
             && let Some(tracking) = &mut *self.state.client.tracking.borrow_mut()
         {
             tracking.read_at = revision;
@@ -146,7 +146,7 @@ impl<B: Backend> Connection<B> {
             let mark = listeners.hub.borrow().mark_of(client.id);
             for operation in operations.iter_mut() {
                 if let Operation::Command(command) = operation {
-                    *command = telling::signed(mark, command).into();
+                    *command = event_commands::signed(mark, command).into();
                 }
             }
         }

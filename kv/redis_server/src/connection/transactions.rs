@@ -12,10 +12,10 @@ use store::rows::Row;
 use store::scope::Scope;
 use store::{reply, transactions};
 
+use crate::connection_state::{ConnectionState, NodeAccess};
 use crate::execute;
 use crate::replies::{self, Asked, Replies};
-use crate::slot::Slot;
-use crate::state::{ConnectionState, NodeAccess};
+use crate::route_target::Slot;
 
 /// Bytes counted for each queued request and each watched key, in addition to its own size.
 const OVERHEAD: usize = 32;

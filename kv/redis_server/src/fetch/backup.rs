@@ -6,7 +6,7 @@ use std::time::Duration;
 use admin::Reply;
 use admin::server::backup::{Backup, Part};
 use messages::{LogIndex, Operation};
-use servers::background::held::HeldSnapshot;
+use servers::background::pinned_snapshots::HeldSnapshot;
 use servers::group::api::{AT_WITNESS, Batch, NoSnapshot, Outcome};
 use servers::machine::Applied;
 use states::{Micros, Time};

@@ -4,9 +4,9 @@
 use store::reply::{self, NOT_AN_INTEGER};
 use store::users::{Denial, Permissions};
 
+use crate::connection_state::{Call, ConnectionState};
 use crate::replies;
 use crate::server::access;
-use crate::state::{Call, ConnectionState};
 
 pub const HELP: &[&str] = &[
     "ACL <subcommand> [<argument> ...]",

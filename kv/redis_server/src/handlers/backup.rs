@@ -3,10 +3,10 @@
 use admin::server::backup::{self, Backup};
 use store::reply;
 
-use super::own::view;
+use super::raft_commands::view;
+use crate::connection_state::{Call, ConnectionState};
 use crate::fetch::backup::NoBackup;
 use crate::replies::{Asked, Replies};
-use crate::state::{Call, ConnectionState};
 
 /// Executes `RAFT.BACKUP BEGIN` or `STALE`: replies as `RAFT.SNAPSHOT` does.
 pub fn on_begin(state: &mut ConnectionState, call: Call) {

@@ -8,9 +8,9 @@ use states::{Micros, Time};
 use store::arguments::Arguments;
 use store::reply::{self, SYNTAX_ERROR, parse_decimal};
 
+use crate::connection_state::{Call, ConnectionState, Replying, quoted};
 use crate::server::RedisServer;
-use crate::server::roster::{Client, HeldUp, Pause};
-use crate::state::{Call, ConnectionState, Replying, quoted};
+use crate::server::client_list::{Client, HeldUp, Pause};
 
 pub const HELP: &[&str] = &[
     "CLIENT <subcommand> [<argument> ...]",

@@ -10,10 +10,10 @@ use messages::{NodeId, Term};
 use states::Role;
 use store::reply;
 
+use crate::connection_state::{Call, ConnectionState, NodeAccess};
 use crate::protocol::Protocol;
 use crate::replies;
 use crate::server::topology::{Topology, TopologyMember, redis_id};
-use crate::state::{Call, ConnectionState, NodeAccess};
 
 const SLOTS: u16 = 16_384;
 static CHECKSUM: Crc<u16> = Crc::<u16>::new(&CRC_16_XMODEM);

@@ -6,9 +6,9 @@ use store::arguments::Arguments;
 use store::reply::{self, NOT_AN_INTEGER, parse_decimal};
 
 use super::clients::timeout;
+use crate::connection_state::{Call, ConnectionState};
 use crate::replies::{Asked, Replies};
-use crate::server::roster::HeldUp;
-use crate::state::{Call, ConnectionState};
+use crate::server::client_list::HeldUp;
 
 /// What a `WAIT` or `WAITAOF` asks for.
 pub struct Wanted {

@@ -11,15 +11,15 @@ use messages::{LogIndex, NodeKind};
 use servers::group::api::Status;
 use states::{Micros, Space};
 use store::arguments::Arguments;
-use store::upkeep::Gauge;
+use store::memory_commands::Gauge;
 
 use super::role;
+use crate::connection_state::{Call, ConnectionState, NodeAccess};
 use crate::protocol::redis_version;
-use crate::server::denials::REASONS;
-use crate::server::roster::Client;
+use crate::server::acl_log::REASONS;
+use crate::server::client_list::Client;
 use crate::server::statistics::Calls;
 use crate::server::topology::TopologyMember;
-use crate::state::{Call, ConnectionState, NodeAccess};
 
 /// Function that appends the lines of one section.
 type Section = fn(&NodeAccess, &Status, &mut String) -> std::fmt::Result;

@@ -4,8 +4,8 @@ use std::collections::BTreeSet;
 
 use store::reply;
 
-use crate::server::adjustable::LATENCY_THRESHOLD;
-use crate::state::{Call, ConnectionState, quoted};
+use crate::connection_state::{Call, ConnectionState, quoted};
+use crate::server::runtime_config::LATENCY_THRESHOLD;
 
 pub const HELP: &[&str] = &[
     "LATENCY <subcommand> [<argument> ...]",

@@ -3,8 +3,8 @@
 use admin::server::metrics::process;
 use store::reply;
 
+use crate::connection_state::{Call, ConnectionState};
 use crate::replies;
-use crate::state::{Call, ConnectionState};
 
 pub fn stats(state: &mut ConnectionState, call: Call) {
     let (server, status) = (call.node.server, (call.node.status)());

@@ -8,18 +8,18 @@ use config::extended::ClientMode;
 use console::units;
 use store::arguments::Arguments;
 use store::capacity::{Policy, Setting};
+use store::event_commands::Telling;
 use store::events::keys::Classes;
-use store::telling::Telling;
-use store::upkeep::Gauge;
-use store::{glob, reply, upkeep};
+use store::memory_commands::Gauge;
+use store::{glob, memory_commands, reply};
 
+use crate::connection_state::{Call, ConnectionState, quoted};
 use crate::fetch::Fetched;
 use crate::protocol::{MAX_PATTERNS, PATTERNS_TOO_LONG};
 use crate::replies::{Asked, Replies};
 use crate::server::RedisServer;
-use crate::server::adjustable::Parameter;
+use crate::server::runtime_config::Parameter;
 use crate::server::settings::Settings;
-use crate::state::{Call, ConnectionState, quoted};
 
 pub(crate) const HELP: &[&str] = &[
     "CONFIG <subcommand> [<argument> ...]",
@@ -176,7 +176,7 @@ pub(crate) fn config_set(_: &mut ConnectionState, call: Call) {
 /// Returns the commands by which a valid `CONFIG SET` changes the whole cluster.
 pub(crate) fn for_the_log(server: &RedisServer, words: Arguments) -> Option<Vec<Vec<u8>>> {
     let Changes { of_cluster, telling, .. } = changes(&server.settings, words).ok()?;
-    let limit = (of_cluster != Setting::default()).then(|| upkeep::set(of_cluster));
+    let limit = (of_cluster != Setting::default()).then(|| memory_commands::set(of_cluster));
     let telling = (telling != Telling::default()).then(|| telling.command());
     Some(Vec::from_iter(telling.into_iter().chain(limit))).filter(|all| !all.is_empty())
 }

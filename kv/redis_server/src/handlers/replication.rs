@@ -4,7 +4,7 @@
 use store::export::Target;
 use store::reply::{self, NOT_AN_INTEGER, SYNTAX_ERROR};
 
-use crate::state::{Call, ConnectionState, quoted};
+use crate::connection_state::{Call, ConnectionState, quoted};
 
 /// A capability that Redis has from version 8 on. It tells nothing else about its version.
 const SINCE_REDIS_8: &str = "rdb-channel-repl";

@@ -6,10 +6,10 @@ use servers::group::api::Status;
 use states::Role;
 use store::reply;
 
+use crate::connection_state::{Call, ConnectionState};
 use crate::server::RedisServer;
 use crate::server::replicas::ReplicaStage;
 use crate::server::topology::{Topology, TopologyMember};
-use crate::state::{Call, ConnectionState};
 
 /// Executes `ROLE` as Redis does: a leader replies with the followers that it hears, a follower
 /// with its leader, each by its address for clients. The offsets of nodes are constant. A master

@@ -2,7 +2,7 @@
 
 use store::reply;
 
-use crate::state::{Call, ConnectionState};
+use crate::connection_state::{Call, ConnectionState};
 
 pub const HELP: &[&str] = &[
     "SLOWLOG <subcommand> [<argument>]",

@@ -9,12 +9,12 @@ use store::arguments::Arguments;
 use store::categories::{ADMIN, CONNECTION};
 use store::reply::{self, NOT_AN_INTEGER, SYNTAX_ERROR, parse_decimal};
 
-use crate::place::NO_MEMORY;
+use crate::client_quota::NO_MEMORY;
+use crate::connection_state::{Call, ConnectionState, quoted};
 use crate::replies;
 use crate::server::RedisServer;
-use crate::server::listeners::NO_HUB;
+use crate::server::shared_hub::NO_HUB;
 use crate::server::tracking::{Choice, Tracking};
-use crate::state::{Call, ConnectionState, quoted};
 
 /// Maximum size of one client's prefixes, in bytes, and what each counts for besides its own.
 const MOST_PREFIXES: usize = 1 << 20;

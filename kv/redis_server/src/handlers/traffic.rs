@@ -8,9 +8,9 @@ use store::reply;
 use store::rows::NO_KEYS;
 use store::users::Claim;
 
+use crate::connection_state::{Call, ConnectionState};
 use crate::server::slowlog::Sender;
 use crate::server::traffic::Sample;
-use crate::state::{Call, ConnectionState};
 
 pub fn traffic(state: &mut ConnectionState, mut call: Call) {
     let Some(count @ 1..) = reply::parse_decimal(call.arguments.shift()) else {

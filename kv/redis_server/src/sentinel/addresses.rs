@@ -5,7 +5,7 @@ use std::cell::RefCell;
 use std::collections::BTreeMap;
 use std::net::IpAddr;
 
-use servers::net::names;
+use servers::net::dns;
 
 use crate::server::topology::{Endpoint, Topology, TopologyMember};
 
@@ -18,7 +18,7 @@ impl Addresses {
         let endpoints = hosts.iter().flat_map(|host| host.sentinel.iter().chain([&host.address]));
         let mut asked = BTreeMap::new();
         for (name, _) in endpoints.filter(|(name, _)| name.parse::<IpAddr>().is_err()) {
-            asked.entry(name).or_insert_with(|| names::ask(&format!("{name}:0")));
+            asked.entry(name).or_insert_with(|| dns::ask(&format!("{name}:0")));
         }
         self.0.borrow_mut().retain(|name, _| asked.contains_key(name));
         for (name, answer) in asked {

@@ -13,11 +13,11 @@ use store::users::DEFAULT_NAME;
 use tokio::sync::watch;
 
 use crate::backend::Backend;
-use crate::fetch::user_sync;
+use crate::background::user_sync;
+use crate::route_target;
 use crate::server::RedisServer;
 use crate::server::access::PROTECTED;
 use crate::server::login::Login;
-use crate::slot;
 
 /// Time that a leadership transfer may take besides an election.
 const TIMEOUT: Duration = Duration::from_secs(2);
@@ -64,7 +64,7 @@ pub async fn check_permissions(
         return Err(b"-WRONGPASS invalid username-password pair or user is disabled.\r\n".into());
     }
     let request = arguments::encode([&b"raft.transfer"[..]]);
-    login.check(|| slot::classify(&request).attempts(&request)).map_err(|refusal| {
+    login.check(|| route_target::classify(&request).attempts(&request)).map_err(|refusal| {
         let mut error = Vec::new();
         login.note(refusal, false, now);
         refusal.put(&mut error);

@@ -15,7 +15,7 @@ use store::users::rule::PasswordHash;
 use store::users::{DEFAULT_NAME, UserId, Users};
 use subtle::ConstantTimeEq;
 
-use super::denials::Denials;
+use super::acl_log::Denials;
 
 /// The reply to a client of another host in protected mode.
 pub const PROTECTED: &[u8] =

@@ -6,7 +6,7 @@ use log::{info, warn};
 use servers::group::api::Trouble;
 use states::{Time, WallTime};
 use store::link::{Phase, Status};
-use store::upkeep::Gauge;
+use store::memory_commands::Gauge;
 
 /// Seconds without an item after which a link counts as stalled. `raft follow` also feeds it while
 /// the source is idle.

@@ -11,11 +11,11 @@ use servers::group::api::{Batch, Trouble};
 use states::Time;
 use store::arguments::Arguments;
 use store::capacity::{Capacity, VoterReport};
+use store::memory_commands::{self, Gauge};
 use store::scope::Scope;
-use store::upkeep::{self, Gauge};
 
 use super::RedisServer;
-use super::pressure::Pressure;
+use super::memory_pressure::Pressure;
 use super::replicas::MOST_REPLICAS;
 
 /// The percentage of the limit from which on a node warns, and that below which it stops.
@@ -78,7 +78,7 @@ impl Memory {
             let mut request = Arguments::again(query);
             Scope::take(&mut request);
             if !request.shift().eq_ignore_ascii_case(b"touch") {
-                *query = upkeep::untouching(query).into();
+                *query = memory_commands::untouching(query).into();
             }
         }
     }

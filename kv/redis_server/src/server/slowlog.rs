@@ -7,7 +7,7 @@ use std::rc::Rc;
 use std::time::{Duration, Instant};
 
 use console::text::quoted;
-use store::events::stopwatch::Timed;
+use store::events::command_timer::Timed;
 
 /// Maximum number of commands that this node is expected to apply, and for how long.
 const MAX_EXPECTED: usize = 1024;

@@ -10,15 +10,15 @@ use admin::server::record::ClientLatency;
 use messages::Level;
 use states::{Micros, Time};
 use store::arguments::Arguments;
+use store::events::command_timer::Timed;
 use store::events::hot_keys::{MAX_NAME, Usage};
-use store::events::stopwatch::Timed;
 use store::rows;
 
 use super::RedisServer;
-use super::adjustable::{SLOWLOG_LENGTH, SLOWLOG_THRESHOLD};
-use super::roster::Client;
+use super::client_list::Client;
+use super::runtime_config::{SLOWLOG_LENGTH, SLOWLOG_THRESHOLD};
 use super::slowlog::{Heavy, Sender, SlowLog};
-use crate::slot::Slot;
+use crate::route_target::Slot;
 
 /// Size from which a request can be slow although its command is quick, in bytes.
 pub const LARGE: usize = 64 << 10;

@@ -6,7 +6,7 @@ use messages::Level;
 
 use crate::commands::row::Price::{By, Free, Growth};
 use crate::commands::row::{Bill, Call, NINTH, Row, TENTH, price_of_strings, row};
-use crate::commands::{ranges, strings};
+use crate::commands::{string_ranges, strings};
 use crate::keyspace::store::{Lifetime, Store};
 use crate::keyspace::view::View;
 use crate::protocol::arguments::Arguments;
@@ -97,7 +97,7 @@ fn unit(argument: Option<&[u8]>) -> Result<usize> {
 }
 
 fn bits_between(first: i64, last: i64, unit: usize, string: &[u8]) -> Range<u64> {
-    let units = ranges::between(first, last, string.len() * 8 / unit);
+    let units = string_ranges::between(first, last, string.len() * 8 / unit);
     (units.start * unit) as u64..(units.end * unit) as u64
 }
 
@@ -125,7 +125,7 @@ fn bitcount(view: View, call: &mut Call) -> Result {
             bits_between(integer(call.shift())?, -1, 8, string)
         }
         (Some(string), 2 | 3) => match (integer(call.shift())?, integer(call.shift())?) {
-            (first, last) if ranges::is_reversed(first, last) => 0..0,
+            (first, last) if string_ranges::is_reversed(first, last) => 0..0,
             (first, last) => bits_between(first, last, unit(call.arguments.next())?, string),
         },
         (Some(_), _) => return Err(SYNTAX_ERROR.into()),

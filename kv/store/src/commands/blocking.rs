@@ -3,7 +3,7 @@
 
 use std::time::Duration;
 
-use crate::commands::elements::{self, first_filled};
+use crate::commands::collection_helpers::{self, first_filled};
 use crate::commands::lists;
 use crate::commands::row::Price::PerArgument;
 use crate::commands::row::{Call, Row, TENTH, row};
@@ -57,12 +57,14 @@ impl<'a> Pops<'a> {
         let mut end = if matches!(row.name, "blpop" | "bzpopmin") { Front } else { Back };
         if row.keys.places == Declared {
             timeout = rest.shift();
-            (keys, end, count) = elements::keys_and_end(rest, kind)?;
+            (keys, end, count) = collection_helpers::keys_and_end(rest, kind)?;
         } else if row.keys.places == Two {
             let (name, mut to) = (rest.nth(1).unwrap_or_default(), Front);
             if rest.len() > 1 {
-                (end, to) =
-                    (elements::end(rest.shift(), List)?, elements::end(rest.shift(), List)?);
+                (end, to) = (
+                    collection_helpers::end(rest.shift(), List)?,
+                    collection_helpers::end(rest.shift(), List)?,
+                );
             }
             (keys, target) = (keys.first(1), Some((name, to)));
         }
@@ -73,7 +75,7 @@ impl<'a> Pops<'a> {
 fn pop_several(store: &mut Store, call: &mut Call) -> Result {
     let Pops { kind, .. } = Pops::parse(call.row, call.arguments.clone())?;
     call.shift();
-    elements::pop_from_first(store, call, kind)
+    collection_helpers::pop_from_first(store, call, kind)
 }
 
 fn pop(store: &mut Store, call: &mut Call) -> Result {
@@ -85,7 +87,7 @@ fn pop(store: &mut Store, call: &mut Call) -> Result {
         (Some(key), None) => {
             reply::array(call.reply, if kind == List { 2 } else { 3 });
             reply::bulk(call.reply, key);
-            store.name_changes(elements::name_of_pop(kind, end));
+            store.name_changes(collection_helpers::name_of_pop(kind, end));
             let level = store.state.level;
             store.edit(key, kind, |all| {
                 let places = end.part(0..all.len(), 0, 1);
@@ -96,7 +98,7 @@ fn pop(store: &mut Store, call: &mut Call) -> Result {
                 }
                 all.remove(places)
             })?;
-            elements::state_pop(store, key, (kind, end), 1);
+            collection_helpers::state_pop(store, key, (kind, end), 1);
         }
     }
     Ok(())

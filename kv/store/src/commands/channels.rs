@@ -1,7 +1,7 @@
 //! `PUBLISH` and `PUBSUB`. A message is an entry of the log, so all subscribers get all messages in
 //! one order; each node delivers it when it applies it.
 
-use crate::commands::elements::put_each;
+use crate::commands::collection_helpers::put_each;
 use crate::commands::row::Price::PerArgument;
 use crate::commands::row::{Call, Row, TENTH, container, help, row};
 use crate::events::{Event, Message};

@@ -5,7 +5,7 @@ use crate::commands::row::{Call, NINTH, Row, STRINGS, row};
 use crate::events::keys::KeyEvent;
 use crate::keyspace::database::counted;
 use crate::keyspace::store::Store;
-use crate::keyspace::work;
+use crate::keyspace::work_costs;
 use crate::protocol::categories::{self, DANGEROUS, FAST};
 use crate::protocol::error::Result;
 use crate::protocol::key_uses::{ANY_KEY, CHANGES, READS, REPLACES, key, unlike};
@@ -97,7 +97,7 @@ fn copy(store: &mut Store, call: &mut Call) -> Result {
     let copied = store.pair(old).filter(|_| is_free).cloned();
     if let Some(pair) = &copied {
         store.check_room(counted(pair.memory(), pair.overcounted(), store.state.level))?;
-        store.view().spend(work::of(pair.value()));
+        store.view().spend(work_costs::of(pair.value()));
         store.in_database(target, |store| store.put(new, pair.copied(new)));
     }
     reply::boolean(call.reply, copied.is_some());

@@ -5,7 +5,7 @@ mod sphere;
 
 use sphere::Point;
 
-use crate::commands::elements;
+use crate::commands::collection_helpers;
 use crate::commands::row::Price::PerArgument;
 use crate::commands::row::{Call, NINTH, Row, row};
 use crate::commands::sorted_sets::Adding;
@@ -105,5 +105,5 @@ fn describe(view: View, call: &mut Call, put: fn(&mut Vec<u8>, Option<Point>)) -
     let set = view.collection(call.shift(), SortedSet)?;
     reply::array(call.reply, call.arguments.len());
     let found = call.arguments.by_ref().map(|member| point_of(set, member));
-    elements::put_each(view, call.reply, found, put)
+    collection_helpers::put_each(view, call.reply, found, put)
 }

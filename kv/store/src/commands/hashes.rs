@@ -5,11 +5,11 @@ use std::collections::BTreeSet;
 
 use rustc_apfloat::Float;
 
-use crate::commands::elements::{self, Shape};
+use crate::commands::collection_helpers::{self, Shape};
 use crate::commands::row::Price::{By, PerArgument};
 use crate::commands::row::{Call, NINTH, Row, row};
-use crate::commands::{draws, floats, scan, strings};
-use crate::keyspace::fields::OF_FIELD;
+use crate::commands::{floats, random_elements, scan, strings};
+use crate::keyspace::field_expiry::OF_FIELD;
 use crate::keyspace::store::{Lifetime, Store};
 use crate::keyspace::view::View;
 use crate::memory::collection::Collection;
@@ -42,17 +42,17 @@ pub const ROWS: &[Row] = &[
     row("hstrlen", 3, NINTH, &[HASH, FAST], key(INSPECTS), PerArgument, "h N")
         .reads(hstrlen),
     row("hexists", 3, NINTH, &[HASH, FAST], key(INSPECTS), PerArgument, "h N")
-        .reads(|view, call| elements::contains(view, call, Hash)),
+        .reads(|view, call| collection_helpers::contains(view, call, Hash)),
     row("hlen", 2, NINTH, &[HASH, FAST], key(INSPECTS), PerArgument, "h")
-        .reads(|view, call| elements::length(view, call, Hash)),
+        .reads(|view, call| collection_helpers::length(view, call, Hash)),
     row("hgetall", 2, NINTH, &[HASH], key(READS), PerArgument, "h")
-        .reads(|view, call| elements::list_all(view, call, Hash, Shape::Map)),
+        .reads(|view, call| collection_helpers::list_all(view, call, Hash, Shape::Map)),
     row("hkeys", 2, NINTH, &[HASH], key(READS), PerArgument, "h")
-        .reads(|view, call| elements::list_all(view, call, Hash, Shape::Members)),
+        .reads(|view, call| collection_helpers::list_all(view, call, Hash, Shape::Members)),
     row("hvals", 2, NINTH, &[HASH], key(READS), PerArgument, "h")
-        .reads(|view, call| elements::list_all(view, call, Hash, Shape::Values)),
+        .reads(|view, call| collection_helpers::list_all(view, call, Hash, Shape::Values)),
     row("hrandfield", -2, NINTH, &[HASH], key(READS), PerArgument, "h N")
-        .reads(|view, call| draws::random_elements(view, call, Hash)),
+        .reads(|view, call| random_elements::random_elements(view, call, Hash)),
     row("hscan", -3, NINTH, &[HASH], key(READS), PerArgument, "h 0")
         .reads(|view, call| scan::scan_elements(view, call, Hash)),
 ];
@@ -183,7 +183,7 @@ fn hmget(view: View, call: &mut Call) -> Result {
     let hash = view.present(call.shift(), Hash)?;
     reply::array(call.reply, call.arguments.len());
     let found = call.arguments.by_ref().map(|field| hash.value(field));
-    elements::put_each(view, call.reply, found, reply::optional_bulk)
+    collection_helpers::put_each(view, call.reply, found, reply::optional_bulk)
 }
 
 fn hstrlen(view: View, call: &mut Call) -> Result {

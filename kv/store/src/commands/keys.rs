@@ -7,7 +7,7 @@ use crate::keyspace::database::counted;
 use crate::keyspace::pair::OF_KEY;
 use crate::keyspace::store::Store;
 use crate::keyspace::view::View;
-use crate::keyspace::work;
+use crate::keyspace::work_costs;
 use crate::protocol::arguments::Arguments;
 use crate::protocol::categories::{DANGEROUS, FAST, KEYSPACE};
 use crate::protocol::error::Result;
@@ -199,7 +199,7 @@ fn list(view: View, call: &mut Call) -> Result {
         matched == Ok(true)
     });
     matched?;
-    view.charge((view.database().pairs.len() + 3 * keys.len()) * work::OF_UNIT);
+    view.charge((view.database().pairs.len() + 3 * keys.len()) * work_costs::OF_UNIT);
     view.check_reply(keys.iter().map(|key| key.len() + 16).sum(), "use a narrower pattern")?;
     reply::array(call.reply, keys.len());
     for key in keys {

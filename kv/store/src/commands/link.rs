@@ -1,7 +1,7 @@
 //! `RAFT.LINK`: opens and ends the link, and takes its items. An item takes effect as a whole and
 //! once, or not at all.
 
-pub mod fed;
+pub mod replicated_commands;
 
 use crate::capacity::number;
 use crate::commands::row::Price::Forbidden;
@@ -225,7 +225,7 @@ fn take(store: &mut Store, item: Item, find: Find) -> Result {
 
 /// Returns the size of the commands that were complete.
 fn run_complete(store: &mut Store, bytes: &[u8], is_whole: bool, find: Find) -> Result<usize> {
-    let (mut runner, mut rest) = (fed::Runner::new(store, find), bytes);
+    let (mut runner, mut rest) = (replicated_commands::Runner::new(store, find), bytes);
     let mut behind = rest;
     while let Some(command) = take_argument(&mut behind) {
         let [database @ 0..DATABASES, request @ ..] = command else {

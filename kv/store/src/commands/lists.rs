@@ -1,11 +1,11 @@
 //! Commands on lists.
 
-use crate::commands::elements::{self, Pop, Shape, Span};
+use crate::commands::collection_helpers::{self, Pop, Shape, Span};
 use crate::commands::row::Price::PerArgument;
 use crate::commands::row::{Call, NINTH, Row, row};
 use crate::keyspace::store::Store;
 use crate::keyspace::view::View;
-use crate::keyspace::work;
+use crate::keyspace::work_costs;
 use crate::memory::collection::Collection;
 use crate::memory::element::End::{self, Back, Front};
 use crate::memory::element::Kind::List;
@@ -33,7 +33,7 @@ pub const ROWS: &[Row] = &[
     row("rpop", -2, NINTH, &[LIST, FAST], key(TAKES), PerArgument, "l")
         .writes(|store, call| pop(store, call, Back)),
     row("lmpop", -4, NINTH, &[LIST], keys(Counted, TAKES), PerArgument, "2 m l left")
-        .writes(|store, call| elements::pop_from_first(store, call, List)),
+        .writes(|store, call| collection_helpers::pop_from_first(store, call, List)),
     row("lmove", 5, NINTH, &[LIST], unlike(Two, TAKES, INSERTS), PerArgument, "l m left right")
         .grows(lmove),
     row("rpoplpush", 3, NINTH, &[LIST], unlike(Two, TAKES, INSERTS), PerArgument, "l l")
@@ -47,7 +47,7 @@ pub const ROWS: &[Row] = &[
     row("ltrim", 4, NINTH, &[LIST], key(DELETES), PerArgument, "l 0 N")
         .writes(ltrim),
     row("llen", 2, NINTH, &[LIST, FAST], key(INSPECTS), PerArgument, "l")
-        .reads(|view, call| elements::length(view, call, List)),
+        .reads(|view, call| collection_helpers::length(view, call, List)),
     row("lindex", 3, NINTH, &[LIST], key(READS), PerArgument, "l N")
         .reads(lindex),
     row("lrange", 4, NINTH, &[LIST], key(READS), PerArgument, "l 0 N")
@@ -89,7 +89,7 @@ fn pop(store: &mut Store, call: &mut Call, end: End) -> Result {
     if call.arguments.len() > 1 {
         return Err(Error::wrong_arity(call.row.name));
     }
-    match elements::optional_count(&mut call.arguments)? {
+    match collection_helpers::optional_count(&mut call.arguments)? {
         Some(_) if !store.contains(key) => reply::null_array(call.reply),
         Some(count) => {
             Pop { kind: List, end, count, shape: Shape::Members }.apply(store, key, call.reply)?
@@ -100,7 +100,7 @@ fn pop(store: &mut Store, call: &mut Call, end: End) -> Result {
 }
 
 fn pop_one(store: &mut Store, key: &[u8], end: End, reply: &mut Vec<u8>) -> Result {
-    store.name_changes(elements::name_of_pop(List, end));
+    store.name_changes(collection_helpers::name_of_pop(List, end));
     let popped = store.edit(key, List, |list| {
         reply::optional_bulk(reply, outermost(list, end));
         list.remove(end.part(0..list.len(), 0, 1))
@@ -115,7 +115,8 @@ fn outermost(list: &Collection, end: End) -> Option<&[u8]> {
 /// `LMOVE`, or without ends `RPOPLPUSH`.
 fn lmove(store: &mut Store, call: &mut Call) -> Result {
     let (source, target) = (call.shift(), call.shift());
-    let mut end = |usual| call.arguments.next().map_or(Ok(usual), |word| elements::end(word, List));
+    let mut end =
+        |usual| call.arguments.next().map_or(Ok(usual), |word| collection_helpers::end(word, List));
     move_one(store, (source, end(Back)?), (target, end(Front)?), call.reply)
 }
 
@@ -145,7 +146,7 @@ fn places_of<'a>(
     let elements = list.elements(0..list.len(), from).take(most).enumerate();
     elements.filter_map(move |(passed, element)| {
         if passed.is_multiple_of(NEIGHBOURS) {
-            view.spend(1 + member.len() / work::BYTES);
+            view.spend(1 + member.len() / work_costs::BYTES);
         }
         (element.member == member).then(|| from.part(0..list.len(), passed, 1).start)
     })
@@ -226,7 +227,13 @@ fn lrange(view: View, call: &mut Call) -> Result {
     let (key, span) = (call.shift(), Span::parse(call.shift(), call.shift())?);
     let list = view.collection(key, List)?;
     let places = span.among(list.len());
-    elements::put_all(view, call.reply, Shape::Members, places.len(), list.elements(places, Front))
+    collection_helpers::put_all(
+        view,
+        call.reply,
+        Shape::Members,
+        places.len(),
+        list.elements(places, Front),
+    )
 }
 
 fn lpos(view: View, call: &mut Call) -> Result {
@@ -251,5 +258,5 @@ fn lpos(view: View, call: &mut Call) -> Result {
     } else if places.is_empty() {
         reply::null(call.reply);
     }
-    elements::put_each(view, call.reply, places, reply::count)
+    collection_helpers::put_each(view, call.reply, places, reply::count)
 }

@@ -2,13 +2,13 @@
 
 use messages::Level;
 
-use crate::commands::effects;
+use crate::commands::verbatim_replication;
 use crate::events::keys::{Classes, KeyEvent};
 use crate::keyspace::meter::OUT_OF_MEMORY;
 use crate::keyspace::store::{Store, WRITTEN};
 use crate::keyspace::typed::{OF_ELEMENT, OF_LONG_KEY};
 use crate::keyspace::view::View;
-use crate::keyspace::work::OF_UNIT;
+use crate::keyspace::work_costs::OF_UNIT;
 use crate::protocol::arguments::Arguments;
 use crate::protocol::categories::{
     ADMIN, BLOCKING, Categories, FAST, GEO, NONE, PUBSUB, READ, SCRIPTING, SORTED_SET, WRITE,
@@ -63,7 +63,7 @@ pub enum Handler {
 }
 
 /// What a command costs, in steps, besides the size of request and reply and the
-/// [work](crate::keyspace::work) that the handler counts. At level 9 only scripts pay. Prices
+/// [work](crate::keyspace::work_costs) that the handler counts. At level 9 only scripts pay. Prices
 /// decide where a request ends, so they must depend only on replicated state, and change only with
 /// the level.
 #[derive(Clone, Copy, Debug)]
@@ -387,7 +387,7 @@ impl<'a> Call<'a> {
             let arguments = self.arguments.clone();
             let handled = handler(store, self);
             if handled.is_ok() {
-                store.state_command(|| effects::of(self.row.name, arguments.clone()));
+                store.state_command(|| verbatim_replication::of(self.row.name, arguments.clone()));
             }
             store.send_unstated();
             store.request.draws.is_writing = was_writing;

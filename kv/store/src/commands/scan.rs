@@ -5,11 +5,11 @@
 use crate::commands::keys::price_of_match;
 use crate::commands::row::Price::By;
 use crate::commands::row::{Bill, Call, NINTH, Row, TENTH, THIRTEENTH, row};
-use crate::keyspace::fields::Present;
+use crate::keyspace::field_expiry::Present;
 use crate::keyspace::pair::Pair;
 use crate::keyspace::store::WRITTEN;
 use crate::keyspace::view::View;
-use crate::keyspace::work;
+use crate::keyspace::work_costs;
 use crate::memory::element::{Element, Kind};
 use crate::memory::hasher::DROPPED_BITS;
 use crate::protocol::arguments::Arguments;
@@ -44,7 +44,7 @@ fn with_cursors<'a>(
 ) -> impl Iterator<Item = (u64, &'a Pair)> {
     view.charge_if_strict(|| view.database().price_of_bucket());
     ranked.map(move |(rank, pair)| {
-        view.charge(work::OF_UNIT + pair.key().len() / WRITTEN);
+        view.charge(work_costs::OF_UNIT + pair.key().len() / WRITTEN);
         (rank >> DROPPED_BITS, pair)
     })
 }
@@ -166,10 +166,12 @@ pub fn scan_elements(view: View, call: &mut Call, kind: Kind) -> Result {
     let pattern = scan.pattern.map_or(0, <[u8]>::len);
     if !view.store.is_metered() {
         view.afford(
-            elements.iter().map(|each| 1 + each.member.len() * pattern / work::BYTES).sum(),
+            elements.iter().map(|each| 1 + each.member.len() * pattern / work_costs::BYTES).sum(),
         )?;
     }
-    view.charge(elements.iter().map(|each| work::OF_UNIT + each.member.len() / WRITTEN).sum());
+    view.charge(
+        elements.iter().map(|each| work_costs::OF_UNIT + each.member.len() / WRITTEN).sum(),
+    );
     let mut elements = scan.filter(view, elements, |element| element.member)?;
     elements.retain(|element| !present.has_expired(element.member));
     reply::array(call.reply, elements.len() * if scan.has_values { 2 } else { 1 });

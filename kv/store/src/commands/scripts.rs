@@ -16,7 +16,7 @@ use crate::keyspace::journal::Before;
 use crate::keyspace::meter::OUT_OF_MEMORY;
 use crate::keyspace::store::Store;
 use crate::keyspace::view::View;
-use crate::keyspace::work;
+use crate::keyspace::work_costs;
 use crate::protocol::arguments::Arguments;
 use crate::protocol::categories::SCRIPTING;
 use crate::protocol::error::Result;
@@ -173,7 +173,7 @@ fn run(mut access: Access, call: &mut Call, find: Find, is_full: bool) -> Result
         return Err(OUT_OF_MEMORY.into());
     }
     let view @ View { store, now, .. } = access.view();
-    view.pay(OF_RUN + source.text.len() / work::BYTES)?;
+    view.pay(OF_RUN + source.text.len() / work_costs::BYTES)?;
     let grant = Grant::new(view, is_write)?;
     let spent = grant.distinction(view);
     let seed = store

@@ -1,11 +1,11 @@
 //! Commands on sets.
 
-use crate::commands::algebra::Operator::{self, Difference, Intersection, Union};
-use crate::commands::algebra::{self, Operands};
-use crate::commands::elements::{self, NO_NUMKEYS, Shape};
+use crate::commands::collection_helpers::{self, NO_NUMKEYS, Shape};
 use crate::commands::row::Price::PerArgument;
 use crate::commands::row::{Call, NINTH, Row, row};
-use crate::commands::{draws, scan};
+use crate::commands::set_operations::Operator::{self, Difference, Intersection, Union};
+use crate::commands::set_operations::{self, Operands};
+use crate::commands::{random_elements, scan};
 use crate::keyspace::store::Store;
 use crate::keyspace::view::View;
 use crate::memory::collection::Collection;
@@ -25,21 +25,21 @@ pub const ROWS: &[Row] = &[
     row("sadd", -3, NINTH, &[SET, FAST], key(INSERTS), PerArgument, "s N N N")
         .grows(sadd),
     row("srem", -3, NINTH, &[SET, FAST], key(DELETES), PerArgument, "s N")
-        .writes(|store, call| elements::delete(store, call, Set)),
+        .writes(|store, call| collection_helpers::delete(store, call, Set)),
     row("smove", 4, NINTH, &[SET, FAST], unlike(Two, TAKES, INSERTS), PerArgument, "s t N")
         .tells("srem").writes(smove),
     row("spop", -2, NINTH, &[SET, FAST], key(TAKES), PerArgument, "s")
         .writes(spop),
     row("scard", 2, NINTH, &[SET, FAST], key(INSPECTS), PerArgument, "s")
-        .reads(|view, call| elements::length(view, call, Set)),
+        .reads(|view, call| collection_helpers::length(view, call, Set)),
     row("sismember", 3, NINTH, &[SET, FAST], key(INSPECTS), PerArgument, "s N")
-        .reads(|view, call| elements::contains(view, call, Set)),
+        .reads(|view, call| collection_helpers::contains(view, call, Set)),
     row("smismember", -3, NINTH, &[SET, FAST], key(READS), PerArgument, "s N N")
         .reads(smismember),
     row("smembers", 2, NINTH, &[SET], key(READS), PerArgument, "s")
-        .reads(|view, call| elements::list_all(view, call, Set, Shape::Set)),
+        .reads(|view, call| collection_helpers::list_all(view, call, Set, Shape::Set)),
     row("srandmember", -2, NINTH, &[SET], key(READS), PerArgument, "s N")
-        .reads(|view, call| draws::random_elements(view, call, Set)),
+        .reads(|view, call| random_elements::random_elements(view, call, Set)),
     row("sscan", -3, NINTH, &[SET], key(READS), PerArgument, "s 0")
         .reads(|view, call| scan::scan_elements(view, call, Set)),
     row("sunion", -2, NINTH, &[SET], keys(All, READS), PerArgument, "s t")
@@ -82,14 +82,16 @@ fn smove(store: &mut Store, call: &mut Call) -> Result {
 }
 
 fn spop(store: &mut Store, call: &mut Call) -> Result {
-    let (key, count) = (call.shift(), elements::optional_count(&mut call.arguments)?);
+    let (key, count) = (call.shift(), collection_helpers::optional_count(&mut call.arguments)?);
     let set = store.collection(key, Set)?;
     store.view().check_gathered(set.len().min(count.unwrap_or(1)))?;
     let places = store.view().draw_places(count.unwrap_or(1), set.len());
     store.check_old_values(key, places.len())?;
     let mut drawn = places.iter().map(|at| set.get(*at));
     match count {
-        Some(_) => elements::put_all(store.view(), call.reply, Shape::Set, places.len(), drawn)?,
+        Some(_) => {
+            collection_helpers::put_all(store.view(), call.reply, Shape::Set, places.len(), drawn)?
+        }
         None => reply::optional_bulk(call.reply, drawn.next().map(|element| element.member)),
     }
     let members = store.for_replicas(places.iter().map(|at| set.get(*at).member));
@@ -102,13 +104,13 @@ fn smismember(view: View, call: &mut Call) -> Result {
     let set = view.collection(call.shift(), Set)?;
     reply::array(call.reply, call.arguments.len());
     let found = call.arguments.by_ref().map(|member| set.contains(member));
-    elements::put_each(view, call.reply, found, reply::boolean)
+    collection_helpers::put_each(view, call.reply, found, reply::boolean)
 }
 
 fn combine(view: View, call: &mut Call, operator: Operator) -> Result {
     let mut members = Operands::of(view, &mut call.arguments, &[Set])?.combine(operator)?;
     members.sort_by_cached_key(|(member, _)| set_order(member));
-    elements::put_all(
+    collection_helpers::put_all(
         view,
         call.reply,
         Shape::Set,
@@ -135,7 +137,7 @@ fn sintercard(view: View, call: &mut Call) -> Result {
     let (mut options, mut limit) = (call.arguments.clone().skip(count), 0);
     while let Some(option) = options.next() {
         let value = options.next().filter(|_| option.eq_ignore_ascii_case(b"LIMIT"));
-        limit = algebra::limit(value.ok_or(SYNTAX_ERROR)?)?;
+        limit = set_operations::limit(value.ok_or(SYNTAX_ERROR)?)?;
     }
     reply::count(
         call.reply,

@@ -1,11 +1,11 @@
 //! `SORT`. Text is compared by its bytes, since the locales of nodes may differ.
 
-use crate::commands::elements;
+use crate::commands::collection_helpers;
 use crate::commands::row::Price::PerArgument;
 use crate::commands::row::{Call, NINTH, Row, row};
 use crate::keyspace::store::Store;
 use crate::keyspace::view::View;
-use crate::keyspace::work;
+use crate::keyspace::work_costs;
 use crate::memory::collection::Collection;
 use crate::memory::element::{Element, End, Kind};
 use crate::protocol::categories::{Categories, DANGEROUS, LIST, SET, SORTED_SET};
@@ -101,7 +101,7 @@ impl<'a> Sorting<'a> {
         let members: Vec<&[u8]> =
             if let Some(by) = self.by.or((all.kind() == Kind::Set).then_some(ITSELF)) {
                 view.check_gathered(all.len())?;
-                view.pay(all.len() * 3 * work::OF_UNIT)?;
+                view.pay(all.len() * 3 * work_costs::OF_UNIT)?;
                 let weigh = |Element { member, .. }| {
                     let weight = lookups.find(by, member)?;
                     Ok(if is_text {
@@ -126,7 +126,7 @@ impl<'a> Sorting<'a> {
                 view.check_gathered(places.len() / 4)?;
                 all.elements(places, self.from).map(|element| element.member).collect()
             };
-        work::check(members.len().saturating_mul(self.outputs.len()))?;
+        work_costs::check(members.len().saturating_mul(self.outputs.len()))?;
         view.check_gathered(members.len() * self.outputs.len() / 2)?;
         let wanted = members
             .into_iter()
@@ -137,7 +137,7 @@ impl<'a> Sorting<'a> {
     fn put(&self, view: View, reply: &mut Vec<u8>) -> Result {
         let outputs = self.run(view)?;
         reply::array(reply, outputs.len());
-        elements::put_each(view, reply, outputs, reply::optional_bulk)
+        collection_helpers::put_each(view, reply, outputs, reply::optional_bulk)
     }
 }
 
@@ -160,10 +160,11 @@ struct Lookups<'a> {
 impl<'a> Lookups<'a> {
     fn find(&mut self, pattern: &[u8], member: &'a [u8]) -> Result<Option<&'a [u8]>> {
         let found = if pattern == ITSELF { Some(member) } else { self.substitute(pattern, member) };
-        let work = 1 + (pattern.len() + member.len() + found.map_or(0, <[u8]>::len)) / work::BYTES;
+        let work =
+            1 + (pattern.len() + member.len() + found.map_or(0, <[u8]>::len)) / work_costs::BYTES;
         self.view.spend(work);
         self.work += work;
-        work::check(self.work).and(self.view.pay(1)).map(|()| found)
+        work_costs::check(self.work).and(self.view.pay(1)).map(|()| found)
     }
 
     /// Returns the string that `before*after` names, or the value that `before*after->field` does.

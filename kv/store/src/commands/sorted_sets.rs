@@ -3,11 +3,11 @@
 pub mod combined;
 pub mod ranges;
 
-use crate::commands::algebra::Scored;
-use crate::commands::elements::{self, Pop, Shape, pop_from_first};
+use crate::commands::collection_helpers::{self, Pop, Shape, pop_from_first};
 use crate::commands::row::Price::PerArgument;
 use crate::commands::row::{Call, NINTH, Row, row};
-use crate::commands::{draws, scan};
+use crate::commands::set_operations::Scored;
+use crate::commands::{random_elements, scan};
 use crate::keyspace::store::Store;
 use crate::keyspace::view::View;
 use crate::memory::collection::Collection;
@@ -28,7 +28,7 @@ pub const ROWS: &[Row] = &[
     row("zincrby", 4, NINTH, &[SORTED_SET, FAST], key(CHANGES), PerArgument, "z 0.5 N")
         .grows(|store, call| zadd(store, call, true)),
     row("zrem", -3, NINTH, &[SORTED_SET, FAST], key(DELETES), PerArgument, "z N")
-        .writes(|store, call| elements::delete(store, call, SortedSet)),
+        .writes(|store, call| collection_helpers::delete(store, call, SortedSet)),
     row("zpopmin", -2, NINTH, &[SORTED_SET, FAST], key(TAKES), PerArgument, "z")
         .writes(|store, call| pop(store, call, Front)),
     row("zpopmax", -2, NINTH, &[SORTED_SET, FAST], key(TAKES), PerArgument, "z")
@@ -36,7 +36,7 @@ pub const ROWS: &[Row] = &[
     row("zmpop", -4, NINTH, &[SORTED_SET], keys(Counted, TAKES), PerArgument, "2 y z min")
         .writes(|store, call| pop_from_first(store, call, SortedSet)),
     row("zcard", 2, NINTH, &[SORTED_SET, FAST], key(INSPECTS), PerArgument, "z")
-        .reads(|view, call| elements::length(view, call, SortedSet)),
+        .reads(|view, call| collection_helpers::length(view, call, SortedSet)),
     row("zscore", 3, NINTH, &[SORTED_SET, FAST], key(READS), PerArgument, "z N")
         .reads(zscore),
     row("zmscore", -3, NINTH, &[SORTED_SET, FAST], key(READS), PerArgument, "z N N")
@@ -44,7 +44,7 @@ pub const ROWS: &[Row] = &[
     zrank(-3).after(&const { zrank(3) }),
     zrevrank(-3).after(&const { zrevrank(3) }),
     row("zrandmember", -2, NINTH, &[SORTED_SET], key(READS), PerArgument, "z N")
-        .reads(|view, call| draws::random_elements(view, call, SortedSet)),
+        .reads(|view, call| random_elements::random_elements(view, call, SortedSet)),
     row("zscan", -3, NINTH, &[SORTED_SET], key(READS), PerArgument, "z 0")
         .reads(|view, call| scan::scan_elements(view, call, SortedSet)),
 ];
@@ -175,7 +175,7 @@ fn zadd(store: &mut Store, call: &mut Call, increments: bool) -> Result {
 }
 
 fn pop(store: &mut Store, call: &mut Call, end: End) -> Result {
-    let (key, count) = (call.shift(), elements::optional_count(&mut call.arguments)?);
+    let (key, count) = (call.shift(), collection_helpers::optional_count(&mut call.arguments)?);
     let (count, shape) = count.map_or((1, Shape::FlatScores), |count| (count, Shape::WithScores));
     Pop { kind: SortedSet, end, count, shape }.apply(store, key, call.reply)
 }
@@ -183,8 +183,8 @@ fn pop(store: &mut Store, call: &mut Call, end: End) -> Result {
 fn zscore(view: View, call: &mut Call) -> Result {
     let set = view.collection(call.shift(), SortedSet)?;
     let found = call.arguments.by_ref().map(|member| set.score(member));
-    elements::put_each(view, call.reply, found, |reply, score| {
-        elements::put_score(view, reply, score)
+    collection_helpers::put_each(view, call.reply, found, |reply, score| {
+        collection_helpers::put_score(view, reply, score)
     })
 }
 

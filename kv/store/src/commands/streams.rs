@@ -2,13 +2,13 @@
 
 pub mod claiming;
 pub mod deletions;
-mod effects;
 pub mod groups;
 pub mod ids;
 pub mod info;
+pub mod nack;
 pub mod pending;
 pub mod reading;
-pub mod releases;
+mod replica_effects;
 mod replies;
 
 use deletions::References;
@@ -138,7 +138,7 @@ impl Trim {
             store.name_changes("");
             removed = match self.is_strict {
                 true => deletions::trim(store, key, excess, self.rough_limit(), references),
-                false => releases::trim(store, key, excess, references),
+                false => nack::trim(store, key, excess, references),
             }?;
         }
         if removed > 0 {
@@ -178,7 +178,7 @@ fn xadd(store: &mut Store, call: &mut Call) -> Result {
             stream.add(id, call.arguments.clone());
             trim.apply(stream)
         });
-        effects::entries(store, key, call.arguments.clone(), removed);
+        replica_effects::entries(store, key, call.arguments.clone(), removed);
         trim.finish(store, key, removed).inspect_err(|error| store.view().note(error))
     };
     // Such a trim can meet a limit once the entry is there.
@@ -195,7 +195,7 @@ fn xtrim(store: &mut Store, call: &mut Call) -> Result {
     trim.check(true)?;
     let is_there = store.view().stream(key)?.is_some();
     let removed = if is_there { store.edit_stream(key, |stream| trim.apply(stream)) } else { 0 };
-    effects::entries(store, key, Arguments::none(), removed);
+    replica_effects::entries(store, key, Arguments::none(), removed);
     reply::count(call.reply, trim.finish(store, key, removed)? as usize);
     Ok(())
 }
@@ -256,7 +256,7 @@ fn xsetid(store: &mut Store, call: &mut Call) -> Result {
             stream.last_deleted = last_deleted;
         }
     });
-    effects::last_id(store, key);
+    replica_effects::last_id(store, key);
     reply::ok(call.reply);
     Ok(())
 }

@@ -3,7 +3,7 @@
 
 use messages::Level;
 
-use crate::commands::comparisons::Comparison;
+use crate::commands::conditional::Comparison;
 use crate::commands::expiry::{Form, RequestedTtl};
 use crate::commands::row::Price::{By, Free};
 use crate::commands::row::{Bill, Call, FIRST, Row, TENTH, row};

@@ -5,9 +5,9 @@ use messages::Level;
 
 use crate::commands::row::{self, Invalid, Row};
 use crate::commands::{
-    bitfield, bits, blocking, bounded_counters, changes, channels, comparisons, databases, expiry,
-    fields, floats, geo, hashes, hyperloglog, keys, lcs, link, lists, ranges, scan, scripts,
-    serialized, sets, sort, sorted_sets, streams, strings, users,
+    bitfield, bits, blocking, bounded_counters, change_feed, channels, conditional, databases,
+    dump_restore, expiry, field_expiry, floats, geo, hashes, hyperloglog, keys, lcs, link, lists,
+    scan, scripts, sets, sort, sorted_sets, streams, string_ranges, strings, users,
 };
 use crate::protocol::arguments::Arguments;
 use crate::protocol::scope::Scope;
@@ -16,14 +16,14 @@ const TABLES: &[&[Row]] = &[
     strings::ROWS,
     keys::ROWS,
     expiry::ROWS,
-    ranges::ROWS,
+    string_ranges::ROWS,
     bits::ROWS,
     bitfield::ROWS,
     floats::ROWS,
     bounded_counters::ROWS,
     lcs::ROWS,
     scan::ROWS,
-    serialized::ROWS,
+    dump_restore::ROWS,
     databases::ROWS,
     scripts::ROWS,
     scripts::functions::ROWS,
@@ -44,12 +44,12 @@ const TABLES: &[&[Row]] = &[
     streams::pending::ROWS,
     streams::reading::ROWS,
     streams::deletions::ROWS,
-    streams::releases::ROWS,
+    streams::nack::ROWS,
     blocking::ROWS,
     channels::ROWS,
-    fields::ROWS,
-    comparisons::ROWS,
-    changes::ROWS,
+    field_expiry::ROWS,
+    conditional::ROWS,
+    change_feed::ROWS,
     link::ROWS,
 ];
 

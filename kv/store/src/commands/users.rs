@@ -6,13 +6,13 @@ use std::sync::Arc;
 use crate::commands::row::Price::Forbidden;
 use crate::commands::row::{Call, NINTH, Row, container, row};
 use crate::keyspace::store::Store;
-use crate::keyspace::work::OF_UNIT;
+use crate::keyspace::work_costs::OF_UNIT;
 use crate::protocol::categories::ADMIN;
 use crate::protocol::error::{Error, Result};
 use crate::protocol::key_uses::NO_KEYS;
 use crate::protocol::reply;
 use crate::protocol::user_id::UserId;
-use crate::users::all::{DEFAULT_NAME, Users};
+use crate::users::registry::{DEFAULT_NAME, Users};
 use crate::users::rule::{self, Change};
 use crate::users::user::User;
 

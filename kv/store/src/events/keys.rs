@@ -125,7 +125,7 @@ pub struct Note {
     pub database: u8,
     /// The revision of the command, or the first one of the entry if no command is the cause.
     pub revision: u64,
-    /// The mark with which a client has [signed](crate::telling::signed) the command.
+    /// The mark with which a client has [signed](crate::event_commands::signed) the command.
     pub author: Option<u64>,
 }
 

@@ -11,7 +11,7 @@ use crate::keyspace::pair::Pair;
 use crate::memory::deadline::Deadline;
 use crate::scripts::cache::Cache;
 use crate::scripts::libraries::Libraries;
-use crate::users::all::Users;
+use crate::users::registry::Users;
 
 /// What was there before a change.
 #[derive(Debug)]

@@ -7,12 +7,12 @@ use machine::defrag::{Defragment, Pass};
 use crate::memory::collection::Collection;
 use crate::memory::deadline::{Clock, Deadline};
 use crate::memory::element::Kind;
-use crate::memory::fields::ExpiringHash;
+use crate::memory::expiring_fields::ExpiringHash;
 use crate::memory::hasher::{fold, hash_key};
-use crate::memory::short::{self, Short};
+use crate::memory::short_string::{self, Short};
 use crate::types::collection;
-use crate::types::forms::Type;
 use crate::types::string::Long;
+use crate::types::traits::Type;
 use crate::types::value::Value;
 
 /// A key and its value.
@@ -264,7 +264,7 @@ impl Pair {
             && length > short.string().len()
         {
             let mut string = short.string().to_vec();
-            string.resize(length.min(short::MOST + 1), 0);
+            string.resize(length.min(short_string::MOST + 1), 0);
             self.body = Body::new(short.key(), &string, short.deadline());
         }
         match self.body.form_mut() {

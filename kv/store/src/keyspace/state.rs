@@ -14,20 +14,20 @@ use crate::feed::Feed;
 use crate::keyspace::database::Databases;
 use crate::keyspace::journal::Journal;
 use crate::keyspace::meter::Meter;
-use crate::keyspace::reads::Reads;
+use crate::keyspace::recent_reads::Reads;
 use crate::keyspace::removals::Removals;
-use crate::keyspace::tap::Effects;
+use crate::keyspace::replica_writer::Effects;
 use crate::link::Link;
 use crate::memory::deadline::Clock;
 use crate::memory::hasher::Hasher;
 use crate::protocol::scope::Scope;
 use crate::scripts::Scripts;
-use crate::scripts::allowance::Allowance;
+use crate::scripts::step_budget::Allowance;
 use crate::scripts::trace::Tracer;
-use crate::staged::Staged;
+use crate::staged_requests::Staged;
 use crate::subscriptions::Subscriptions;
-use crate::users::all::Users;
 use crate::users::mirror::Mirror;
+use crate::users::registry::Users;
 
 /// What all nodes share after the same entry. Snapshots and digests name each field, so a new one
 /// does not compile until they handle it.
@@ -67,7 +67,7 @@ pub struct Replicated {
 pub struct Request {
     pub scope: Scope,
     pub draws: Draws,
-    /// The [work](super::work) of commands at level 9, until a script pays for it.
+    /// The [work](super::work_costs) of commands at level 9, until a script pays for it.
     pub work: AtomicUsize,
     pub allowance: Allowance,
     pub of_entry: Meter,

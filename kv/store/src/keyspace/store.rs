@@ -16,7 +16,7 @@ use crate::memory::deadline::{Clock, Deadline, Deadlines};
 use crate::memory::hasher::{self, Hasher};
 use crate::protocol::glob;
 use crate::protocol::scope::DATABASES;
-use crate::users::all::Users;
+use crate::users::registry::Users;
 
 /// Maximum number of expired keys that one log entry removes below level 10.
 pub const EXPIRED_AN_ENTRY: usize = 64;

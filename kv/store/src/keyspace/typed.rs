@@ -9,7 +9,7 @@ use crate::keyspace::pair::Pair;
 use crate::keyspace::state::Replicated;
 use crate::keyspace::store::{Store, WRITTEN};
 use crate::keyspace::view::View;
-use crate::keyspace::work::OF_UNIT;
+use crate::keyspace::work_costs::OF_UNIT;
 use crate::memory::collection::Collection;
 use crate::memory::deadline::Scale;
 use crate::memory::element::Kind;

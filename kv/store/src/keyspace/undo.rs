@@ -10,8 +10,8 @@ use crate::events;
 use crate::keyspace::database::counted;
 use crate::keyspace::journal::{Before, Journal, Part};
 use crate::keyspace::pair::Pair;
+use crate::keyspace::replica_writer::{self, Tap};
 use crate::keyspace::store::Store;
-use crate::keyspace::tap::{self, Tap};
 use crate::protocol::error::Result;
 
 /// Bytes that a record counts for, besides those that it has copied.
@@ -30,7 +30,7 @@ const KEPT: usize = 1024;
 /// and nobody takes from them before it ends.
 struct Savepoint {
     events: Option<events::Position>,
-    taps: Vec<tap::Position>,
+    taps: Vec<replica_writer::Position>,
 }
 
 impl Store {

@@ -19,7 +19,7 @@ use machine::defrag::{Defragment, Pass};
 use packed::Packed;
 
 use crate::memory::element::{Element, End, Kind};
-use crate::memory::thin::Thin;
+use crate::memory::thin_bytes::Thin;
 
 pub type Elements<'a> = Box<dyn Iterator<Item = Element<'a>> + 'a>;
 

@@ -18,7 +18,7 @@ pub use block::Entry;
 use machine::defrag::{Defragment, Pass};
 
 use crate::memory::element::{Element, End};
-use crate::memory::sorted::Sorted;
+use crate::memory::sorted_map::Sorted;
 
 const BLOCKS: u8 = 0;
 

@@ -10,7 +10,7 @@ use crate::keyspace::state::Replicated;
 use crate::keyspace::store::Store;
 use crate::memory::hasher::{self, fold};
 use crate::protocol::scope::DATABASES;
-use crate::state_machine::telling;
+use crate::state_machine::event_commands;
 
 /// Size of the pairs that one step of a deep digest visits, in bytes.
 const STEP: usize = 1 << 20;
@@ -82,7 +82,7 @@ fn with_the_rest(store: &Store, databases: u64) -> u64 {
     let seed = hasher.replicated_seed().unwrap_or(0);
     let pairs = databases.wrapping_add(seed).wrapping_add(users.digest());
     let all = fold(pairs.wrapping_add(removals.digest()), *revision);
-    let chunks = [capacity.chunk(), telling::chunk(*notified, feed), link.chunk()];
+    let chunks = [capacity.chunk(), event_commands::chunk(*notified, feed), link.chunk()];
     let of_chunks = chunks.iter().flatten().map(|chunk| hasher::hash_key(chunk));
     let all = of_chunks
         .chain([scripts.digest(), subscriptions.digest(), staged.digest()])

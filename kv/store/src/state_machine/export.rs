@@ -4,17 +4,17 @@
 use crc::{Digest, Table};
 
 use crate::capacity::{number, word};
-pub use crate::events::outlet::{CloseReason, Outlet, Parts, Terms};
+pub use crate::events::replica_output::{CloseReason, Outlet, Parts, Terms};
 use crate::keyspace::pair::Pair;
+use crate::keyspace::replica_writer;
 use crate::keyspace::store::Store;
-use crate::keyspace::tap;
 use crate::memory::deadline::Clock;
 use crate::memory::table::Frozen;
 use crate::protocol::arguments::Arguments;
-use crate::state_machine::listening::encode;
+use crate::state_machine::subscriber_counts::encode;
+pub use crate::types::export_target::{Target, Unsupported};
 use crate::types::rdb::{CHECKSUM, put_length, put_string};
-pub use crate::types::target::{Target, Unsupported};
-use crate::users::all::Users;
+use crate::users::registry::Users;
 
 const COPY: &[u8] = b"raft.copy";
 
@@ -120,11 +120,11 @@ impl Iterator for File {
                 continue;
             };
             payload.clear();
-            tap::dump(&pair, self.target, self.now, &mut payload);
+            replica_writer::dump(&pair, self.target, self.now, &mut payload);
             let Some((kind, value)) = payload.split_first() else { continue };
             if let Some(deadline) = pair.deadline() {
                 part.push(DEADLINE);
-                part.extend(tap::time_of(deadline, self.now).to_le_bytes());
+                part.extend(replica_writer::time_of(deadline, self.now).to_le_bytes());
             }
             part.push(*kind);
             put_string(pair.key(), &mut part);

@@ -11,7 +11,7 @@ use crate::commands::table;
 use crate::keyspace::pair::Pair;
 use crate::keyspace::view::View;
 use crate::memory::collection::prefetch::{self, Access};
-use crate::memory::thin::LINE;
+use crate::memory::thin_bytes::LINE;
 use crate::protocol::arguments::Arguments;
 use crate::protocol::categories::FAST;
 use crate::protocol::scope::Scope;

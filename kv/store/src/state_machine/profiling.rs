@@ -2,7 +2,7 @@
 //! calls counts as the script.
 
 use crate::commands::row::{Call, Row};
-use crate::events::stopwatch::Timed;
+use crate::events::command_timer::Timed;
 use crate::keyspace::store::Store;
 use crate::keyspace::view::View;
 use crate::protocol::arguments::Arguments;

@@ -9,7 +9,10 @@ use crate::keyspace::view::View;
 use crate::protocol::arguments::Arguments;
 use crate::protocol::reply;
 use crate::protocol::scope::Scope;
-use crate::state_machine::{export, listening, profiling, staging, telling, upkeep, waits};
+use crate::state_machine::{
+    blocking_queries, event_commands, export, memory_commands, profiling, staging,
+    subscriber_counts,
+};
 
 impl Store {
     /// Returns the scope and the arguments of a request. Appends an error and returns `None` if the
@@ -48,17 +51,17 @@ impl Store {
     /// Executes a command of the nodes themselves; `None` if the request is none. They have no rows,
     /// so no client or script can send them.
     fn execute_own(&mut self, request: Arguments, reply: &mut Vec<u8>) -> Option<()> {
-        if let Some(attempt) = request.behind_name(waits::TRY) {
-            return waits::attempt(self, attempt, reply);
+        if let Some(attempt) = request.behind_name(blocking_queries::TRY) {
+            return blocking_queries::attempt(self, attempt, reply);
         }
         if staging::apply(self, request.clone(), reply).is_some() {
             return Some(());
         }
-        match upkeep::apply(self, request.clone())
-            .or_else(|| telling::set(self, &request))
+        match memory_commands::apply(self, request.clone())
+            .or_else(|| event_commands::set(self, &request))
             .or_else(|| export::apply(self, &request))
             .map(Ok)
-            .or_else(|| listening::apply(self, request))?
+            .or_else(|| subscriber_counts::apply(self, request))?
         {
             Ok(()) => reply::ok(reply),
             Err(error) => reply::error_bytes(reply, error.text()),

@@ -19,11 +19,11 @@ use crate::memory::table::Frozen;
 use crate::protocol::arguments::{self, Arguments};
 use crate::protocol::scope::DATABASES;
 use crate::scripts::{cache, libraries};
-use crate::state_machine::{prefetch, telling};
-use crate::types::forms::Record;
+use crate::state_machine::{event_commands, prefetch};
+use crate::types::traits::Record;
 use crate::types::value::Value;
-use crate::users::all::{self, Users};
-use crate::{feed, staged, subscriptions};
+use crate::users::registry::{self, Users};
+use crate::{feed, staged_requests, subscriptions};
 
 /// Maximum size of the pairs in a chunk, in bytes. A larger pair has a chunk of its own.
 const CHUNK: usize = 64 << 10;
@@ -92,7 +92,7 @@ impl StoreChunks {
         first.extend(users.encode());
         first.extend(scripts.chunks());
         first.extend(capacity.chunk());
-        first.extend(telling::chunk(*notified, feed));
+        first.extend(event_commands::chunk(*notified, feed));
         first.extend(link.chunk());
         let first = first.into_iter().chain(subscriptions.chunks(CHUNK));
         let first = first.chain(staged.clone().into_chunks());
@@ -231,12 +231,12 @@ pub fn read(store: &mut Store, chunk: &[u8]) -> Option<()> {
             Capacity::take(&mut parts).map(|read| store.change_capacity(|it| *it = read))
         }
         (subscriptions::MARK, 1) => store.state.subscriptions.read(parts.shift()),
-        (telling::MARK, 1) => telling::read(store, parts.shift()),
+        (event_commands::MARK, 1) => event_commands::read(store, parts.shift()),
         (link::MARK, 8 | 9) => Link::read(parts).map(|link| store.state.link = link),
         (feed::MARK, 2) => store.state.feed.read(parts.shift(), parts.shift()),
-        (staged::MARK, 2) => store.state.staged.read(parts.shift(), parts.shift()),
+        (staged_requests::MARK, 2) => store.state.staged.read(parts.shift(), parts.shift()),
         (TOUCHES, 2) => read_touches(store, parts.shift(), parts.shift()),
-        (all::MARK, _) => Users::decode(chunk).map(|users| store.set_users(users)),
+        (registry::MARK, _) => Users::decode(chunk).map(|users| store.set_users(users)),
         (PAIRS, count) if count % 4 == 0 => read_keys(store, &[0], parts, read_pair),
         (PAIRS, count) if count % 4 == 1 => read_keys(store, parts.shift(), parts, read_pair),
         (TAGGED, count) if count % 5 == 1 => read_keys(store, parts.shift(), parts, read_tagged),

@@ -3,14 +3,14 @@
 
 use messages::Level;
 
-use super::upkeep::encode;
+use super::memory_commands::encode;
 use crate::capacity::{number, word};
 use crate::keyspace::store::Store;
 use crate::protocol::arguments::{self, Arguments};
 use crate::protocol::limits::MAX_REQUEST;
 use crate::protocol::reply;
 use crate::protocol::scope::Scope;
-pub use crate::staged::IDLE_SECONDS;
+pub use crate::staged_requests::IDLE_SECONDS;
 
 const BEGIN: &[u8] = b"raft.stage";
 const PART: &[u8] = b"raft.part";

@@ -9,7 +9,7 @@ use crate::memory::element::{Element, End, Kind};
 use crate::memory::hasher::{fold, hash};
 use crate::protocol::{reply, scores};
 use crate::types::decoder::{Decoded, Decoder};
-use crate::types::forms::{Made, Record, Tag, Type};
+use crate::types::traits::{Made, Record, Tag, Type};
 
 /// Returns the bytes of long members that [`Type::memory`] counts twice, though they are stored once.
 #[inline]

@@ -7,9 +7,9 @@ use std::sync::Arc;
 use crate::memory::collection::Collection;
 use crate::memory::deadline::{Clock, Deadline};
 use crate::memory::element::{Element, Kind};
-use crate::memory::fields::{ExpiringHash, LATEST};
+use crate::memory::expiring_fields::{ExpiringHash, LATEST};
 use crate::types::decoder::{Decoded, Decoder};
-use crate::types::forms::{Made, Record, Tag, Type};
+use crate::types::traits::{Made, Record, Tag, Type};
 
 const NUMBER: u8 = 5;
 

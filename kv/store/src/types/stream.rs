@@ -7,10 +7,10 @@ use std::sync::Arc;
 use crate::memory::deadline::Clock;
 use crate::memory::element::End;
 use crate::memory::hasher::hash;
-use crate::memory::sorted::{numbers, of_numbers};
+use crate::memory::sorted_map::{numbers, of_numbers};
 use crate::memory::stream::{Id, Stream};
 use crate::types::decoder::{Decoded, Decoder};
-use crate::types::forms::{Made, Record, Tag, Type};
+use crate::types::traits::{Made, Record, Tag, Type};
 
 const TAG: Tag = [4, 0];
 

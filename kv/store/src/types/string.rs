@@ -6,11 +6,11 @@ use machine::defrag::{Defragment, Pass};
 
 use crate::memory::deadline::Clock;
 use crate::memory::hasher;
-use crate::memory::short::Short;
+use crate::memory::short_string::Short;
 use crate::protocol::reply;
 use crate::types::decoder::{Decoded, Decoder};
-use crate::types::forms::{Made, Record, Tag, Type};
 use crate::types::rdb;
+use crate::types::traits::{Made, Record, Tag, Type};
 
 /// The type of a string in RDB.
 const STRING: u8 = 0;

@@ -5,11 +5,11 @@ use std::sync::Arc;
 use machine::defrag::{Defragment, Pass};
 
 use crate::memory::collection::Collection;
-use crate::memory::fields::ExpiringHash;
+use crate::memory::expiring_fields::ExpiringHash;
 use crate::memory::stream::Stream;
 use crate::types::decoder::{Decoded, Decoder, Flaw};
-use crate::types::forms::{Made, Tag, Type};
 use crate::types::string::Long;
+use crate::types::traits::{Made, Tag, Type};
 
 /// Defines [`Value`], and each match on it that is the same for all types.
 macro_rules! types {

@@ -7,8 +7,8 @@ use crate::protocol::key_uses::KeyUses;
 use crate::protocol::keys::Keys;
 use crate::protocol::reply;
 use crate::protocol::user_id::UserId;
-use crate::users::all::Users;
 use crate::users::permissions::Permissions;
+use crate::users::registry::Users;
 use crate::users::rule::Access;
 
 /// A request, as far as permissions depend on it.

@@ -10,7 +10,7 @@ use crate::protocol::arguments::{self, Arguments};
 use crate::protocol::reply;
 use crate::protocol::scope::{self, Scope};
 use crate::protocol::user_id::UserId;
-use crate::users::all::{DEFAULT_NAME, Users};
+use crate::users::registry::{DEFAULT_NAME, Users};
 use crate::users::user::User;
 
 /// Name of the query for the users. The version that the asker has follows it.

@@ -3,7 +3,7 @@
 
 use crate::protocol::scope::Scope;
 use crate::protocol::user_id::UserId;
-use crate::users::all::Users;
+use crate::users::registry::Users;
 
 /// Begins a reply that names its user. No reply of RESP begins so.
 const MARK: u8 = b'@';

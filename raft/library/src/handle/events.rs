@@ -1,7 +1,7 @@
 //! The commands that a node applies, as a stream.
 
 use servers::group::apply::applier::Change;
-use servers::node::feed::Subscription;
+use servers::node::applied_feed::Subscription;
 use servers::node::mailbox::Mailbox;
 
 use crate::application::codec;

@@ -96,7 +96,7 @@ impl<A: Application> TypedCluster<A> {
 impl<A> Drop for TypedCluster<A> {
     fn drop(&mut self) {
         self.nodes.iter().for_each(|node| node.running.stop());
-        runtime::stopping::join_below(&self.data.0);
+        runtime::stopping_nodes::join_below(&self.data.0);
     }
 }
 

@@ -102,7 +102,7 @@ impl Site {
 /// Nodes whose handles were dropped must not write into a directory that is being deleted.
 impl Drop for Site {
     fn drop(&mut self) {
-        runtime::stopping::join_below(self.directory.path());
+        runtime::stopping_nodes::join_below(self.directory.path());
     }
 }
 

@@ -267,7 +267,10 @@ async fn settings_that_are_only_unwise_still_serve() {
         Config { members: vec![usual().listen; 2], ..usual() },
     ] {
         let Config { heartbeat, election, timeout, members, .. } = &config;
-        assert_ne!(servers::lifecycle::checks::flaws(*heartbeat, *election, *timeout, members), []);
+        assert_ne!(
+            servers::lifecycle::settings_checks::flaws(*heartbeat, *election, *timeout, members),
+            []
+        );
         let node = Node::start_over_tcp(config, Tape::new(&rig.faults)).await.unwrap();
         in_time(node.propose("a")).await.unwrap();
     }

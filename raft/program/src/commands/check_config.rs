@@ -4,7 +4,7 @@
 use std::io::{self, Write};
 use std::path::{Path, PathBuf};
 
-use config::local::{CONFIG_VARIABLE, path_in};
+use config::local_node::{CONFIG_VARIABLE, path_in};
 use config::{Loaded, MEMBERS_VARIABLE, redis_conf};
 use console::exit::{self, Failure};
 use console::print;

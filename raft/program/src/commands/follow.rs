@@ -3,7 +3,7 @@
 use std::path::PathBuf;
 
 use console::print;
-use moving::follow::FollowRequest;
+use migration::follow::FollowRequest;
 
 use crate::options::Follow;
 
@@ -24,9 +24,9 @@ pub fn follow(options: Follow) -> anyhow::Result<()> {
         replace,
     };
     if options.plan {
-        return moving::plan::plan(request);
+        return migration::plan::plan(request);
     }
-    moving::follow::follow(request)?;
+    migration::follow::follow(request)?;
     Ok(print::line(format_args!(
         "The link was ended, so the cluster follows {server} no longer. A new migration needs \
          --replace."

@@ -19,8 +19,8 @@ use console::logging;
 use redis_server::http::Http;
 use redis_server::sentinel::Sentinel;
 use redis_server::{Access, RedisServer};
-use runtime::assembly::{self, silent_after};
-use runtime::memory::Allowance;
+use runtime::memory_limit::Allowance;
+use runtime::node_settings::{self, silent_after};
 use runtime::{NotStarted, Security, ports};
 use rustix::net::sockopt;
 use servers::group::api::Trouble;
@@ -90,7 +90,8 @@ pub fn start_store<M: StateMachine + 'static>(
     let is_wildcard =
         config.client_listen.parse().is_ok_and(|at: SocketAddr| at.ip().is_unspecified());
     let lacks_address = config.is_standalone && is_wildcard;
-    let admin = assembly::admin_settings(config, identity, security, &Application::Store, takeover);
+    let admin =
+        node_settings::admin_settings(config, identity, security, &Application::Store, takeover);
     let serve = move |mailbox: Mailbox| {
         let server = RedisServer::new(server).on_host(host).with_events(events, timeout);
         let server = server.with_listed(listed).lacking_address(lacks_address).with_unique_ids();
@@ -102,8 +103,11 @@ pub fn start_store<M: StateMachine + 'static>(
         let clients = Clients { admin, server, stored_users, warning };
         serve_clients(listener, sentinel, http, clients, allowance)
     };
-    let mut settings =
-        assembly::node_settings(config, start, assembly::network(config, start, security));
+    let mut settings = node_settings::node_settings(
+        config,
+        start,
+        node_settings::network(config, start, security),
+    );
     settings.on_leadership = Box::new(|now| logging::stands(now.term, now.role));
     settings.server.sentinel = Some(told);
     settings.log.retention = storage::retention::Policy {

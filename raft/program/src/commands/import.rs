@@ -10,9 +10,9 @@ use console::exit::{self, Failure};
 use console::progress::Progress;
 use console::{print, text};
 use messages::Level;
-use moving::files::{self, Drops, Files, Put, Summary, Users};
-use moving::link::{Error, Link, Status};
-use moving::rehearsal::Rehearsal;
+use migration::dry_run_store::Rehearsal;
+use migration::files::{self, Drops, Files, Put, Summary, Users};
+use migration::link::{Error, Link, Status};
 use store::arguments::Arguments;
 use store::dump;
 

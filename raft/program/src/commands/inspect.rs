@@ -11,7 +11,7 @@ use console::{logging, print};
 use jiff::Timestamp;
 use messages::{Entry, Term};
 use servers::group::apply::disk_machine;
-use servers::lifecycle::survivor::{self, Survivor};
+use servers::lifecycle::offline_replay::{self, Survivor};
 use servers::storage::application::Application;
 use servers::storage::{self, DirectoryDisk, Inspection, OpenError, Reach, Superblock, Verdict};
 use states::WallTime;
@@ -103,7 +103,7 @@ pub fn inspect(options: options::Inspect) -> anyhow::Result<()> {
         return Err(Failure::new(exit::DATA, meant).into());
     }
     let is_remote = Place::of_remote_backup(&options.folder).is_some();
-    if is_remote || options.folder.is_file() || moving::files::is_piped(&options.folder) {
+    if is_remote || options.folder.is_file() || migration::files::is_piped(&options.folder) {
         if patterns.is_some() {
             let text = "--keys needs a log, which only an archive or a data directory has";
             return Err(Failure::new(exit::USAGE, text).into());
@@ -141,7 +141,7 @@ pub fn inspect(options: options::Inspect) -> anyhow::Result<()> {
         let first =
             inspection.snapshot.as_ref().map(|meta| meta.position.index).unwrap_or_default();
         let cluster = storage::cluster_of(&disk).unwrap_or_default();
-        let survivor = survivor::read(&disk, cluster, Store::new(), Some(first))?;
+        let survivor = offline_replay::read(&disk, cluster, Store::new(), Some(first))?;
         lister.changes = Some(Changes::after(survivor, patterns));
     }
     inspection.visit(&disk, |entry, at| anyhow::Ok(lister.add(entry, at)?))?;

@@ -15,7 +15,7 @@ use console::exit::Failure;
 use runtime::ports::{claim, port};
 use rustix::process::{Resource, Rlimit, getrlimit, setrlimit};
 use servers::net::listen::Claimed;
-use servers::net::{ephemeral_ports, names};
+use servers::net::{dns, ephemeral_ports};
 
 /// Number of file descriptors for everything but clients: log, peers, listeners and libraries.
 const RESERVED: u64 = 128;
@@ -102,7 +102,7 @@ pub fn unlisted_addresses(config: &Extended) -> Vec<String> {
 /// to the host's own name.
 fn hidden_from_peers(config: &Extended) -> Option<String> {
     let is_distant = |address: &str| {
-        let found = names::resolve_within(address, LOOK_UP);
+        let found = dns::resolve_within(address, LOOK_UP);
         found.is_ok_and(|found| found.iter().any(|socket| !socket.ip().is_loopback()))
     };
     let listens = &config.peer_listen;
@@ -156,7 +156,7 @@ pub fn check_grpc(config: &Config, address: &str) -> Result<(), Failure> {
 }
 
 fn is_loopback(address: &str) -> bool {
-    let found = names::resolve_within(address, LOOK_UP);
+    let found = dns::resolve_within(address, LOOK_UP);
     found.is_ok_and(|found| found.iter().all(|socket| socket.ip().is_loopback()))
 }
 

@@ -11,7 +11,7 @@ use console::exit::{self, Failure};
 use console::print;
 use console::progress::Progress;
 use messages::{ClusterId, LogPosition, NodeKind};
-use servers::lifecycle::survivor::{self, Survivor};
+use servers::lifecycle::offline_replay::{self, Survivor};
 use servers::storage::application::Application;
 use servers::storage::{self, Damage, DirectoryDisk, OpenError, Reach, Verdict};
 use states::WallTime;
@@ -144,7 +144,7 @@ impl Left<'_> {
         let (until, mut progress) = (self.until.map(|until| until.index), Progress::default());
         progress.begin("replaying the log");
         let read = |directory, until| {
-            survivor::read(
+            offline_replay::read(
                 &DirectoryDisk::open_read_only(directory)?,
                 self.cluster,
                 Store::new(),

@@ -21,7 +21,7 @@ use console::exit::{self, Failure};
 use console::progress::Progress;
 use console::{logging, print};
 use messages::{ClusterId, Level, LogIndex, LogPosition, LogTime, SnapshotMeta, Term};
-use moving::files::{Drops, Files, Users};
+use migration::files::{Drops, Files, Users};
 use servers::group::apply::sessions::Sessions;
 use servers::lifecycle::creation::{self, Origin};
 use servers::storage::backup;

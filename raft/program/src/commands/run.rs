@@ -24,7 +24,7 @@ use console::logging::LogFormat;
 use console::outlet::Outlet;
 use console::signals::{self, Hangup, Stop};
 use console::{logging, units};
-use runtime::{Security, assembly};
+use runtime::{Security, node_settings};
 use servers::group::api::Status;
 use servers::lifecycle::directory::prepare_hashed;
 use servers::lifecycle::{Standing, creation};
@@ -53,7 +53,7 @@ pub fn run(options: options::Run) -> anyhow::Result<()> {
     let ports = ports(&options)?;
     let identity = creation::demonstration(&ports, options.port);
     let config = config(&options, transport, &identity);
-    let log = assembly::log_options(&config);
+    let log = node_settings::log_options(&config);
     directory::claim(&config.data, &identity, options.fresh)?;
     let start = prepare_hashed(&config.data, &identity, &log)?;
     logging::start(&config.name, config.log_level, config.log_format);

@@ -10,7 +10,7 @@ use admin::protocol::report::{self, Kinds};
 use client::status::{ClusterStatus, MemberStatus, TroubleStatus};
 use client::{Client, Reply, login};
 use serde::de::DeserializeOwned;
-use servers::net::names;
+use servers::net::dns;
 
 /// Maximum time to wait for a member. A slower one counts as silent.
 const TIMEOUT: Duration = Duration::from_secs(1);
@@ -112,7 +112,7 @@ fn status_at(
             Some((ERROR, error.to_string()))
         }
         _ => {
-            let error = names::resolve_within(address, TIMEOUT).err()?;
+            let error = dns::resolve_within(address, TIMEOUT).err()?;
             Some((UNRESOLVED, format!("this host cannot resolve {address}: {error}")))
         }
     };

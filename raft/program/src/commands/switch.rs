@@ -3,5 +3,5 @@
 use crate::options::Switch;
 
 pub fn switch(options: Switch) -> anyhow::Result<()> {
-    moving::switch::switch(&options.old.server()?, options.at.as_deref(), &options.how)
+    migration::switch::switch(&options.old.server()?, options.at.as_deref(), &options.how)
 }

@@ -11,7 +11,7 @@ use config::Address;
 use console::exit::{self, Failure};
 use console::{print, signals};
 use page::Collector;
-use servers::net::names;
+use servers::net::dns;
 
 use super::doctor;
 use crate::options;
@@ -25,7 +25,7 @@ pub fn web(options: options::Web) -> anyhow::Result<()> {
     // Without a port, the system chooses one.
     let host = Address::read_at(listen, 1).ok().filter(|_| Address::read(listen).is_err());
     let listen = &host.map_or(listen.to_owned(), |host| host.with_port(0).to_string());
-    if !names::is_address(listen) {
+    if !dns::is_address(listen) {
         let text = format!("--listen: expected HOST:PORT, such as 0.0.0.0:8080, not '{listen}'");
         return Err(Failure::new(exit::USAGE, text).into());
     }

@@ -3,7 +3,7 @@
 use std::path::PathBuf;
 use std::time::Duration;
 
-use console::{units, words};
+use console::{argument_parsers, units};
 use structopt::StructOpt;
 
 /// Backs a cluster up continuously, for point-in-time recovery
@@ -81,6 +81,6 @@ fn retention(text: &str) -> Result<Retention, &'static str> {
 }
 
 fn period(text: &str) -> Result<Duration, &'static str> {
-    let period = words::duration(text).ok().filter(|period| period.as_secs() > 0);
+    let period = argument_parsers::duration(text).ok().filter(|period| period.as_secs() > 0);
     period.ok_or("expected a duration of at least 1s, such as 12h or 7d")
 }

@@ -2,7 +2,7 @@
 
 use std::time::Duration;
 
-use console::words;
+use console::argument_parsers;
 use structopt::StructOpt;
 
 /// Makes one node take a snapshot now, and waits for it
@@ -67,10 +67,10 @@ EXAMPLE:
     raft set lease 25ms")]
 pub struct Set {
     /// The setting
-    #[structopt(value_name = "SETTING", possible_values = &["lease"], case_insensitive = true, parse(from_str = words::in_lower_case))]
+    #[structopt(value_name = "SETTING", possible_values = &["lease"], case_insensitive = true, parse(from_str = argument_parsers::in_lower_case))]
     pub setting: String,
     /// The new value
-    #[structopt(value_name = "VALUE", parse(try_from_str = words::duration))]
+    #[structopt(value_name = "VALUE", parse(try_from_str = argument_parsers::duration))]
     pub value: Duration,
     /// Addresses of the cluster, tried in this order [default: $RAFT_AT, else the local node]
     #[structopt(long, value_name = "HOST:PORT,...")]

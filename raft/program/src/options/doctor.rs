@@ -16,7 +16,7 @@ pub struct Doctor {
 }
 
 fn period(text: &str) -> Result<Duration, String> {
-    let period = console::words::duration(text)?;
+    let period = console::argument_parsers::duration(text)?;
     match period.as_secs() as usize {
         ..5 => Err("at least 5s are needed to tell a problem from noise".into()),
         5..=KEPT_SECONDS => Ok(period),

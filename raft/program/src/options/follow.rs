@@ -3,8 +3,8 @@
 use std::path::PathBuf;
 
 use console::units;
-use moving::files::Drops;
-use moving::server;
+use migration::files::Drops;
+use migration::source_server;
 use structopt::StructOpt;
 
 /// Replicates a running Redis or Valkey, for a migration
@@ -18,7 +18,7 @@ EXAMPLES:
     REDIS_PASSWORD=s3cret raft follow rediss://mover:@old.example --old-ca ca.pem")]
 pub struct Follow {
     #[structopt(flatten)]
-    pub old: server::Options,
+    pub old: source_server::Options,
     /// Addresses of the cluster, tried in this order [default: $RAFT_AT, else the local node]
     #[structopt(long, value_name = "HOST:PORT,...")]
     pub at: Option<String>,

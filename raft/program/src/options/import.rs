@@ -3,7 +3,7 @@
 use std::ffi::OsString;
 use std::path::PathBuf;
 
-use moving::files::Drops;
+use migration::files::Drops;
 use structopt::StructOpt;
 
 use super::Until;

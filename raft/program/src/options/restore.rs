@@ -5,7 +5,7 @@ use std::path::PathBuf;
 
 use config::Transport;
 use messages::ClusterId;
-use moving::files::Drops;
+use migration::files::Drops;
 use structopt::StructOpt;
 
 use super::{Protection, Until};

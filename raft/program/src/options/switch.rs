@@ -1,6 +1,6 @@
 //! The options of `raft switch`.
 
-use moving::{server, switch};
+use migration::{source_server, switch};
 use structopt::StructOpt;
 
 /// Completes a migration from Redis, or rolls it back
@@ -16,7 +16,7 @@ EXAMPLES:
     raft switch redis://old.example:6379 --back --save old.rdb")]
 pub struct Switch {
     #[structopt(flatten)]
-    pub old: server::Options,
+    pub old: source_server::Options,
     /// Addresses of the cluster, tried in this order [default: $RAFT_AT, else the local node]
     #[structopt(long, value_name = "HOST:PORT,...")]
     pub at: Option<String>,

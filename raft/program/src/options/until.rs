@@ -8,7 +8,7 @@ use std::fmt;
 use std::str::FromStr;
 
 use console::exit::Failure;
-use console::{logging, print, units, words};
+use console::{argument_parsers, logging, print, units};
 use jiff::Timestamp;
 use jiff::tz::TimeZone;
 use messages::{LogIndex, LogPosition, Term};
@@ -71,8 +71,8 @@ impl Until {
         } else if let Some((span, suffix)) = text.split_at_checked(text.len().saturating_sub(3))
             && suffix.eq_ignore_ascii_case("ago")
         {
-            let span =
-                words::duration(span).map_err(|_| "expected a span such as 10 minutes ago")?;
+            let span = argument_parsers::duration(span)
+                .map_err(|_| "expected a span such as 10 minutes ago")?;
             now.0.saturating_sub(span.as_micros() as u64)
         } else {
             dates::parse(text)?.as_microsecond().max(0).unsigned_abs()

@@ -11,7 +11,7 @@ use program::archive::Cursor;
 use program::archive::world::{Comparison, Fetched, Read, Unread};
 use servers::group::apply::sessions::Sessions;
 use servers::group::snapshots::all_chunks;
-use servers::lifecycle::survivor::Survivor;
+use servers::lifecycle::offline_replay::Survivor;
 use servers::machine::StateMachine;
 use servers::storage::backup;
 use servers::storage::format::excerpt::Excerpt;

@@ -4,8 +4,8 @@
 //! A server also asks by itself: [`levels`] raises the level of a new cluster, and `preference` and
 //! `slow_disk` let a better node lead.
 
+pub(super) mod leader_priority;
 pub mod levels;
-pub(super) mod preference;
 pub mod requests;
 #[doc(hidden)]
 pub mod slow_disk;
@@ -13,7 +13,7 @@ pub mod slow_disk;
 use messages::NodeId;
 use states::Time;
 
-use self::preference::Preference;
+use self::leader_priority::Preference;
 use self::requests::AdminRequests;
 use self::slow_disk::SlowDisk;
 

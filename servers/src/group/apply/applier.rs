@@ -9,8 +9,8 @@
 
 mod items;
 mod on_disk;
-mod pieces;
 mod reads;
+mod replayed_entries;
 mod replies;
 
 use std::collections::{BTreeMap, VecDeque};
@@ -27,8 +27,8 @@ use self::items::{apply_item, command_of, items_of, origin_of, prefetch};
 pub use self::reads::AsOf;
 use self::reads::InterruptedRead;
 use self::replies::Replies;
-use crate::group::apply::overtime::Overtime;
 use crate::group::apply::sessions::Sessions;
+use crate::group::apply::turn_deadline::Overtime;
 use crate::group::requests::pending::{Request, Requests};
 use crate::group::snapshots::{Marked, Replicated};
 use crate::machine::{Applied, Chunks, DigestSteps, StateMachine};

@@ -13,7 +13,7 @@ use messages::health::{Check, Condition, Depth, Digest, Health};
 use messages::{LogIndex, Membership, NodeId, Term};
 use states::{Micros, Time, quorum};
 
-use crate::group::health::own::Finding;
+use crate::group::health::local_state::Finding;
 
 /// Interval of quick checks, and at which reports are repeated.
 #[doc(hidden)]

@@ -5,7 +5,7 @@
 //! - `scrub`: are its files still intact?
 //! - `handshake`: is its data directory an older copy?
 //!
-//! `own` keeps the node's verdict on itself, [`vitals`] defines a healthy member, and [`report`] is
+//! `own` keeps the node's verdict on itself, [`member_health`] defines a healthy member, and [`report`] is
 //! what the lifecycle is told. `backups` lets a backup be compared with other nodes. [`verdict`]
 //! judges the cluster as a whole.
 
@@ -13,13 +13,13 @@
 pub mod backups;
 pub mod digests;
 pub(super) mod handshake;
-mod new_voters;
 #[doc(hidden)]
-pub mod own;
+pub mod local_state;
+pub mod member_health;
+mod new_voters;
 pub mod report;
 pub(super) mod scrub;
 pub mod verdict;
-pub mod vitals;
 
 use std::collections::BTreeMap;
 
@@ -29,10 +29,10 @@ use states::{Replica, Time};
 use self::backups::{CheckResults, CheckedSnapshot};
 use self::digests::{Comparison, Digests};
 use self::handshake::Handshake;
+use self::local_state::OwnHealth;
+use self::member_health::Watermark;
 use self::new_voters::NewVoters;
-use self::own::OwnHealth;
 use self::scrub::ScrubSchedule;
-use self::vitals::Watermark;
 use crate::group::settings::ServerSettings;
 
 /// What a server remembers about its own health and that of other nodes.

@@ -6,7 +6,7 @@ use messages::{Boot, ClusterId, Contact, Level, LogIndex, NodeId, NodeKind, Term
 use states::Micros;
 
 use crate::group::api::{PeerStatus, Status};
-use crate::group::health::vitals::{Integrity, SelfCheck};
+use crate::group::health::member_health::{Integrity, SelfCheck};
 
 /// A node's view of itself and its cluster.
 #[derive(Clone, Debug, PartialEq, Eq)]
@@ -54,7 +54,7 @@ pub struct Report {
     pub members_version: u64,
     /// The voters are being changed.
     pub is_changing: bool,
-    /// From a leader, the [healthy](crate::group::health::vitals) members.
+    /// From a leader, the [healthy](crate::group::health::member_health) members.
     pub healthy: BTreeSet<NodeId>,
     /// The other members.
     pub peers: BTreeMap<NodeId, PeerReport>,

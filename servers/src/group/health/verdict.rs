@@ -2,7 +2,7 @@
 //! cluster would survive, and how many copies a new write gets. [`Situation::verdict`] is a pure
 //! function. Status, doctor, live page, metrics and guards only present or act on its result.
 //!
-//! The verdict errs on the cautious side. It relies only on [healthy](super::vitals) voters, so a
+//! The verdict errs on the cautious side. It relies only on [healthy](super::member_health) voters, so a
 //! node that the leader cannot reach never counts, even though it might catch up with another leader.
 
 use std::collections::BTreeSet;
@@ -24,7 +24,7 @@ pub struct Situation {
     pub membership: Arc<Membership>,
     /// The leader, if there is one.
     pub leader: Option<NodeId>,
-    /// The [healthy](super::vitals) members.
+    /// The [healthy](super::member_health) members.
     pub healthy: Vec<NodeId>,
     /// What else the members have reported.
     pub evidence: Evidence,

@@ -8,8 +8,8 @@
 //! - `no_ops`: entries that only advance the log time; `timers`: commands that the machine schedules;
 //! - `holders`: how many nodes have an entry.
 
+pub(super) mod durable_copies;
 pub(super) mod forward;
-pub(super) mod holders;
 pub(super) mod long_replies;
 pub(super) mod no_ops;
 pub mod pending;
@@ -20,8 +20,8 @@ pub(super) mod timers;
 use messages::{LogIndex, NodeId, Term};
 use states::{Micros, Time};
 
+use self::durable_copies::Holders;
 use self::forward::Copies;
-use self::holders::Holders;
 use self::long_replies::Answers;
 use self::no_ops::NoOps;
 use self::pending::Requests;

@@ -9,7 +9,7 @@ use states::{Micros, Role};
 use super::Server;
 use crate::group::admin::levels;
 use crate::group::admin::requests::{Done, NotDone, Order};
-use crate::group::health::vitals::Integrity;
+use crate::group::health::member_health::Integrity;
 use crate::machine::StateMachine;
 
 /// The priority of an offer that passes on a person's wish. No configuration allows it.

@@ -6,7 +6,7 @@ use states::{Input, Space, WriteId};
 use super::Server;
 use crate::group::api::{Batch, Token};
 use crate::group::background::BackgroundEvent;
-use crate::group::requests::holders;
+use crate::group::requests::durable_copies;
 use crate::group::requests::pending::{Grouping, Placement};
 use crate::machine::StateMachine;
 
@@ -127,7 +127,7 @@ impl<M: StateMachine> Server<M> {
             }
             Content::Offer(priority) => self.on_offer(from, priority),
             Content::AskHeld => {
-                if let Some(held) = holders::held(&self.raft, &self.peers, self.now) {
+                if let Some(held) = durable_copies::held(&self.raft, &self.peers, self.now) {
                     self.send(from, Content::Held(held));
                 }
             }

@@ -12,7 +12,7 @@ use super::Server;
 use crate::group::api::{Snapshot, SnapshotError};
 use crate::group::apply::disk_machine::OnDisk;
 use crate::group::background::BackgroundTask;
-use crate::group::health::own::Finding;
+use crate::group::health::local_state::Finding;
 use crate::group::snapshots::meta_at;
 use crate::machine::StateMachine;
 use crate::storage::WalError;

@@ -6,7 +6,7 @@ use states::{Input, Role};
 
 use super::Server;
 use super::incarnation::REPORT_GAP;
-use crate::group::health::vitals::Versions;
+use crate::group::health::member_health::Versions;
 use crate::group::requests::no_ops::NO_OP;
 use crate::machine::StateMachine;
 use crate::storage::WalError;

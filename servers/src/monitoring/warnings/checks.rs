@@ -1,5 +1,5 @@
 //! All kinds of problems, a function in [`CHECKS`] for each, based on what is known at one look.
-//! Must never remember anything, nor wait: [`episodes`](super::episodes) tracks how long a problem
+//! Must never remember anything, nor wait: [`episodes`](super::log_suppression) tracks how long a problem
 //! lasts.
 
 use std::collections::BTreeSet;
@@ -8,9 +8,11 @@ use std::time::Duration;
 use messages::{NodeId, Term};
 use states::{Decision, Micros, Role, Space, Time};
 
-use super::episodes::Finding;
-use super::pace::Pace;
-use super::{Facts, Signs, distance, health, replication, space, syncs, witness};
+use super::follower_lag::Pace;
+use super::log_suppression::Finding;
+use super::{
+    Facts, Signs, disk_space, health, network_latency, replication, sync_latency, witness,
+};
 use crate::group::api::{PeerStatus, Status, WrongClock};
 use crate::group::health::verdict::{Obstacle, Verdict};
 use crate::peers::gate::Refusal;
@@ -43,7 +45,7 @@ pub(super) struct View<'a> {
     pub directory: &'a Directory,
     pub pace: &'a Pace,
     pub signs: &'a Signs,
-    pub slow_syncs: &'a syncs::SlowSyncs,
+    pub slow_syncs: &'a sync_latency::SlowSyncs,
     pub consumption: &'a witness::Consumption,
     /// Time that the writer thread has spent in its present round.
     pub disk_waits: Micros,
@@ -62,10 +64,10 @@ const CHECKS: [Check; 24] = [
     moved,
     no_leader,
     restless,
-    distance::distant,
+    network_latency::distant,
     own_disk,
-    space::own,
-    syncs::slow,
+    disk_space::own,
+    sync_latency::slow,
     silent,
     unreached,
     replication::behind,

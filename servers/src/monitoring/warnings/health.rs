@@ -5,8 +5,8 @@ use messages::health::Condition;
 use states::Micros;
 
 use super::checks::View;
-use super::episodes::Finding;
-use crate::group::health::vitals::Integrity;
+use super::log_suppression::Finding;
+use crate::group::health::member_health::Integrity;
 
 /// Kind of the problem of a node that a majority has shown to be wrong.
 pub const WRONG_DATA: &str = "wrong-data";

@@ -3,7 +3,7 @@
 use messages::NodeId;
 
 use super::checks::{AT_ONCE, LATER, SOON, View};
-use super::episodes::Finding;
+use super::log_suppression::Finding;
 use crate::group::api::PeerStatus;
 
 /// Finds followers that are heard, but do not have on their disks what they should.

@@ -8,7 +8,7 @@ use messages::{Budget, NodeId, Roles};
 use states::{Micros, Time, quorum};
 
 use super::checks::{AT_ONCE, LATER, SOON, View};
-use super::episodes::Finding;
+use super::log_suppression::Finding;
 
 /// Kind of the problem of a cluster that refuses writes because its witness's budget is used up.
 pub const WITNESS_FULL: &str = "witness-full";

@@ -6,8 +6,8 @@ use super::{Driver, Parts};
 use crate::group::api::Status;
 use crate::group::status::Leadership;
 use crate::machine::StateMachine;
+use crate::monitoring::decision_warnings;
 use crate::monitoring::election_history::{self, Happened};
-use crate::monitoring::notices;
 use crate::monitoring::warnings::{Facts, Notice};
 use crate::os::clock::wall;
 use crate::os::log::{Level, debug, info, log, warn};
@@ -133,7 +133,7 @@ impl<M: StateMachine + 'static> Driver<M> {
             mailbox.published().remember(|history| history.note(wall(), term, &decision));
             self.warnings.note(&decision);
             let directory = &gate.directory;
-            notices::tell(&decision, |id| directory.node(id));
+            decision_warnings::tell(&decision, |id| directory.node(id));
             if let Some(warning) = self.notices.warning(&decision, |id| directory.node(id)) {
                 warn!("{warning}");
             }

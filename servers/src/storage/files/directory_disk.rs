@@ -15,7 +15,7 @@ use crate::storage::files::disk::{
     Blank, Disk, Inodes, UNFINISHED, Volume, is_bad_sector, is_no_space,
 };
 use crate::storage::files::lock::Lock;
-use crate::storage::files::spare_files::{self, Freeing, HASTY_CHUNK, Preparation};
+use crate::storage::files::preallocation::{self, Freeing, HASTY_CHUNK, Preparation};
 use crate::storage::files::{directory, in_place, machine};
 use crate::storage::{OpenError, WalError, retention};
 
@@ -252,7 +252,8 @@ impl Disk for DirectoryDisk {
             let unfinished = format!("{name}{UNFINISHED}");
             let source = self.directory.join(&unfinished);
             self.with_room(|disk| {
-                spare_files::fill(&source, length).inspect_err(|_| disk.remove_unused(&unfinished))
+                preallocation::fill(&source, length)
+                    .inspect_err(|_| disk.remove_unused(&unfinished))
             })?;
             source
         } else {

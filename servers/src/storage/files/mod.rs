@@ -3,7 +3,7 @@
 //!
 //! In reading order: [`disk`], the operations that the log needs, which the simulator provides,
 //! too; `directory_disk`, the real implementation, and its parts `directory`, `lock`, `in_place`,
-//! `direct_io` and `spare_files`; [`loose`], a file outside of the directory; `quarantine` and
+//! `direct_io` and `spare_files`; [`standalone_file`], a file outside of the directory; `quarantine` and
 //! `unquarantine`, emptying the directory and undoing that; [`machine`], the directories of a state
 //! machine on disk.
 
@@ -15,8 +15,8 @@ pub(crate) mod directory_disk;
 pub mod disk;
 pub(crate) mod in_place;
 pub(crate) mod lock;
-pub mod loose;
 pub mod machine;
+pub(crate) mod preallocation;
 pub(super) mod quarantine;
-pub(crate) mod spare_files;
+pub mod standalone_file;
 pub(super) mod unquarantine;

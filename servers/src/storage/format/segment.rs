@@ -15,7 +15,7 @@ use crate::storage::format::record::{
     ALIGNMENT, HEADER, Header, encode_vote, get_u32, get_u64, put_u32, put_u64, read_hard_state,
     salted,
 };
-use crate::storage::staged::PAGE;
+use crate::storage::write_buffer::PAGE;
 
 /// Size of a segment's head, in bytes: one sector.
 pub(crate) const HEAD: usize = 512;

@@ -17,10 +17,10 @@ use rustix::net::{Shutdown, shutdown};
 use tokio::time::{Sleep, sleep};
 
 use super::admission::{Admission, Caller};
-use super::arrival::{Arrival, Arrived};
-use super::bell::Bell;
+use super::handshake::{Arrival, Arrived};
 use super::protocol::{Aside, Hello, Next, Protocol};
 use super::security::Security;
+use super::wake_flag::Bell;
 use super::{LANES, Record, keep_alive, preamble};
 use crate::net::listen::Listeners;
 use crate::net::socket::Socket;

@@ -14,8 +14,8 @@ use std::time::Duration;
 use tokio::time::{Sleep, sleep};
 
 use super::Record;
-use super::attempt::{self, Attempt, Failed, Probe};
-use super::place::{self, SharedAddress};
+use super::connect_attempt::{self, Attempt, Failed, Probe};
+use super::peer_address::{self, SharedAddress};
 use super::preamble::Preamble;
 use super::protocol::{Aside, Next, Protocol, Short};
 use super::security::Security;
@@ -99,7 +99,7 @@ impl<P: Protocol> Link<P> {
     /// Creates a link to the peer that the preamble names, at the address in `place`.
     pub fn new(place: SharedAddress, security: Security, preamble: Preamble) -> Link<P> {
         Link {
-            state: State::Connecting(attempt::begin::<P>(&place, &security, preamble)),
+            state: State::Connecting(connect_attempt::begin::<P>(&place, &security, preamble)),
             place,
             security,
             preamble,
@@ -176,7 +176,7 @@ impl<P: Protocol> Link<P> {
     fn begin_attempt(&mut self) {
         self.preamble.number += 1;
         self.is_wanted = false;
-        let attempt = attempt::begin::<P>(&self.place, &self.security, self.preamble);
+        let attempt = connect_attempt::begin::<P>(&self.place, &self.security, self.preamble);
         self.state = State::Connecting(attempt);
     }
 
@@ -237,7 +237,7 @@ impl<P: Protocol> Link<P> {
     fn lose(&mut self, error: &io::Error, record: &mut Record) {
         if let State::Standing(connection) = &mut self.state {
             record.counts.lost += connection.backlog.len() as u64;
-            let failure = place::failure(std::mem::take(&mut connection.address), error);
+            let failure = peer_address::failure(std::mem::take(&mut connection.address), error);
             self.tell(Change::Lost(self.preamble.to), record);
             self.rest(failure);
         }

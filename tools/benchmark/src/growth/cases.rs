@@ -3,10 +3,10 @@
 use config::Transport;
 use testbed::builder::{Settings, Setup};
 
-use super::{Bed, gigabytes, loads, snapshots};
-use crate::hosted::usual;
+use super::{Bed, large_data, loads, snapshots};
 use crate::series::Unit::{Bytes, Micros, Number, Share};
 use crate::series::{Column, Drawn};
+use crate::test_servers::usual;
 
 /// Description of a series.
 pub struct Case {
@@ -365,7 +365,7 @@ pub const CASES: [Case; 14] = [
     GIGABYTE,
     Case {
         name: "gigabyte-brief",
-        measure: gigabytes::briefly,
+        measure: large_data::briefly,
         note: "as the series gigabyte, but only a snapshot, a restart, and a backup under load.",
         ..GIGABYTE
     },
@@ -373,7 +373,7 @@ pub const CASES: [Case; 14] = [
         name: "gigabytes",
         causes: &[400_000, 4_000_000],
         is_long: true,
-        measure: gigabytes::alone,
+        measure: large_data::alone,
         cause: "keys and work",
         columns: &[("time", "time", Micros), ("memory", "memory", Bytes)],
         panels: [
@@ -389,7 +389,7 @@ const GIGABYTE: Case = Case {
     name: "gigabyte",
     causes: &[1_000_000],
     is_long: true,
-    measure: gigabytes::beside_redis,
+    measure: large_data::beside_redis,
     cause: "work",
     columns: &[
         ("time", "time", Micros),

@@ -12,13 +12,13 @@ use console::exit::{self, Failure};
 use console::units;
 use servers::group::apply::sessions::WINDOW;
 
-use super::{Bed, DEPTH, serving};
-use crate::hosted::Server;
+use super::{Bed, DEPTH, startup_time};
 use crate::options::Load;
 use crate::report::{bytes, grouped};
 use crate::requests::Operation;
 use crate::rounds::{self, Round};
-use crate::{descriptors, fill, machine, samples};
+use crate::test_servers::Server;
+use crate::{fill, machine, open_files, samples};
 
 /// Number of bytes in a megabyte.
 const MEGA: f64 = 1e6;
@@ -104,7 +104,7 @@ pub fn idle_connections(
     count: usize,
     others: usize,
 ) -> Result<Vec<Client>, Failure> {
-    descriptors::allow(count + others, || format!("a load beside {count} idle connections"))?;
+    open_files::allow(count + others, || format!("a load beside {count} idle connections"))?;
     let idle = (1..=count).map(|number| {
         served(address).map_err(|why| {
             let text = format!("{address}: idle connection {number} of {count}: {why}");
@@ -242,7 +242,8 @@ pub fn time(bed: &mut Bed<'_>, _: u64) -> anyhow::Result<()> {
         let sample = samples::sample(&load, &bed.hosted.description())?;
         let memory = bed.hosted.processes().into_iter().filter_map(machine::resident).max();
         let cluster = &bed.hosted.cluster;
-        let disks = cluster.nodes.iter().map(|node| serving::on_disk(&cluster.data(node.number)));
+        let disks =
+            cluster.nodes.iter().map(|node| startup_time::on_disk(&cluster.data(node.number)));
         let disk = disks.collect::<Result<Vec<u64>, _>>()?.into_iter().max();
         let views = bed.hosted.cluster.views().into_iter().flatten();
         let snapshot = views.map(|view| view.snapshot_bytes).max().unwrap_or_default();

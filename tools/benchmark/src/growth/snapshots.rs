@@ -12,12 +12,12 @@ use servers::storage::{self, DirectoryDisk};
 use testbed::builder::Settings;
 use testbed::view::View;
 
-use super::serving::{self, Starts};
+use super::startup_time::{self, Starts};
 use super::{Bed, DEPTH};
-use crate::hosted::{Hosted, Server, TIMEOUT};
 use crate::options::Load;
 use crate::report::{grouped, in_micros};
 use crate::samples;
+use crate::test_servers::{Hosted, Server, TIMEOUT};
 use crate::{fill, generator};
 
 /// Pause between two queries of the nodes' status, which cost them something.
@@ -103,9 +103,9 @@ pub fn snapshot(bed: &mut Bed<'_>, keys: u64) -> anyhow::Result<()> {
     let after = bed.hosted.view(bed.leader)?.snapshot;
     ensure!(before == after, "another snapshot was taken while none should be");
     let snapshot_bytes = bed.hosted.view(bed.follower)?.snapshot_bytes;
-    let disk_bytes = serving::on_disk(&bed.hosted.cluster.data(bed.follower))?;
+    let disk_bytes = startup_time::on_disk(&bed.hosted.cluster.data(bed.follower))?;
     let mut figures = Starts::of(&mut bed.hosted, bed.follower, bed.quick)?.figures();
-    serving::check_keys(&mut bed.hosted, bed.follower, keys)?;
+    startup_time::check_keys(&mut bed.hosted, bed.follower, keys)?;
     figures.extend([("longest", found.longest), ("seconds", found.time.as_secs_f64())]);
     figures.extend([("quiet_p99", quiet.p99), ("quiet_longest", quiet.longest)]);
     figures.extend([("snapshot_bytes", snapshot_bytes as f64), ("disk_bytes", disk_bytes as f64)]);
@@ -137,9 +137,9 @@ pub fn catchup(bed: &mut Bed<'_>, keys: u64) -> anyhow::Result<()> {
     let processes = bed.hosted.measured();
     let meanwhile = Load { processes, time: TIMEOUT, warm_up: Some(Duration::ZERO), ..load };
     let (served, found) = samples::beside(&meanwhile, &name, || {
-        serving::until_serves(&mut bed.hosted, empty, committed)
+        startup_time::until_serves(&mut bed.hosted, empty, committed)
     })?;
-    serving::check_keys(&mut bed.hosted, empty, keys)?;
+    startup_time::check_keys(&mut bed.hosted, empty, keys)?;
     let leads =
         bed.hosted.cluster.leader().is_some_and(|(now, view)| now == leader && view.term == term);
     ensure!(

@@ -1,7 +1,7 @@
 //! The values of a key before and after an operation, as far as the operation's own replies show
 //! them.
 
-use super::parts::{Part, Step};
+use super::per_key::{Part, Step};
 use super::semantics::{Single, Value, execute};
 use super::{Command, Reply};
 

@@ -6,21 +6,21 @@ mod conditions;
 mod keyspace;
 mod multi_key_search;
 mod order;
-mod origin;
+mod order_check;
 mod partition;
-mod parts;
+mod per_key;
+mod read_source;
 mod reply;
 mod semantics;
-mod witness;
 
 pub use command::{Bytes, Command};
 pub use keyspace::Keyspace;
+pub use order_check::is_linearization;
 pub use reply::Reply;
-pub use witness::is_linearization;
 
 use std::fmt;
 
-use crate::object::{Budget, Exhausted};
+use crate::single_object_search::{Budget, Exhausted};
 use crate::{Event, Verdict, report};
 use multi_key_search::{Found, Joined};
 use partition::{Component, components};

@@ -26,10 +26,10 @@ use std::collections::HashSet;
 
 use super::order::{Order, infer};
 use super::partition::Component;
-use super::parts::{Key, Whole};
+use super::per_key::{Key, Whole};
 use super::semantics::Value;
 use crate::bits::Bits;
-use crate::object::{Budget, Exhausted, Id, Object, Slot};
+use crate::single_object_search::{Budget, Exhausted, Id, Object, Slot};
 
 /// The dead end with the most operations before it.
 #[derive(Default)]

@@ -6,8 +6,8 @@
 
 use std::collections::HashMap;
 
-use super::origin::{Flow, Origin};
 use super::partition::{Component, Entry};
+use super::read_source::{Flow, Origin};
 
 /// The order of a component's operations that returned. These are split into *chains*, each totally
 /// ordered: one connection, or several that began one after the other had ended. So one position on

@@ -5,8 +5,8 @@ use std::collections::{HashMap, HashSet};
 
 use super::conditions::{Leaves, Needs, leaves, needs};
 use super::order::Order;
-use super::origin::{Flow, Origin};
-use super::parts::{Whole, ways};
+use super::per_key::{Whole, ways};
+use super::read_source::{Flow, Origin};
 use super::semantics::Value;
 use super::{Event, Operation};
 use crate::timing::{Span, spans};

@@ -9,7 +9,7 @@ use servers::group::admin::requests::Order;
 use servers::lifecycle::{Creation, Fact};
 use states::Micros;
 
-use super::evidence::{Evidence, Round};
+use super::action_checks::{Evidence, Round};
 use crate::checks::Violation;
 use crate::coverage::{BOOTSTRAPPED, JOINED, JOINED_REPLACED};
 use crate::node::Node;

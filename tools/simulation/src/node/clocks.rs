@@ -7,7 +7,7 @@ use states::random::SplitMix64;
 use states::{Micros, Time};
 
 use super::Node;
-use super::edges::moment;
+use super::driver_io::moment;
 
 /// A time during which a node takes no turns.
 pub(super) struct Pause {

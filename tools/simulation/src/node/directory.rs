@@ -7,13 +7,13 @@ use servers::machine::StateMachine;
 use servers::storage::{self, Superblock};
 use states::random::SplitMix64;
 
-use super::beginning::{OPTIONS, initial_disk};
 use super::health::Flips;
+use super::startup::{OPTIONS, initial_disk};
 use super::{Cluster, Node};
 use crate::checks::Violation;
-use crate::damage::{self, Verdict};
 use crate::disk::SimulatedDisk;
 use crate::durable_state::{Change, Kept, Promises};
+use crate::offline_damage::{self, Verdict};
 use crate::settings::{Conditions, DAMAGES};
 
 /// More starts than an old twin has, so that the runs of twins differ.
@@ -158,8 +158,8 @@ impl<M: StateMachine> Node<M> {
         }
         let disk = self.disk.fork();
         let places = match DAMAGES.get(random.random_range(0..DAMAGES.len() + 2)) {
-            Some(kind) => damage::damage(&disk, *kind, random),
-            None => damage::damage_tail(&disk, random),
+            Some(kind) => offline_damage::damage(&disk, *kind, random),
+            None => offline_damage::damage_tail(&disk, random),
         };
         let opened = storage::open(disk.fork(), &self.expected(cluster), &OPTIONS, 1);
         // A database keeps its notes only back to the older checkpoint, however long the log is.

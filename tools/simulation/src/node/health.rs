@@ -3,14 +3,14 @@
 use messages::Term;
 use rand::RngExt;
 use servers::group::background::BackgroundTask;
-use servers::group::health::vitals::Integrity;
+use servers::group::health::member_health::Integrity;
 use servers::machine::StateMachine;
 use servers::storage::{self, Disk, Expected, Superblock};
 use states::Role;
 use states::random::SplitMix64;
 
 use super::Node;
-use super::beginning::OPTIONS;
+use super::startup::OPTIONS;
 use crate::checks::Violation;
 use crate::disk::SimulatedDisk;
 

@@ -1,6 +1,6 @@
 //! The faults of profiles, and the events that they may follow.
 
-use crate::tally::named;
+use crate::counters::named;
 
 named! {
     /// A fault that a profile injects at one node.

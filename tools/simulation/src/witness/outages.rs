@@ -6,9 +6,9 @@ use rand::RngExt;
 use super::OUTAGE;
 use crate::checks::Violation;
 use crate::coverage::{LENT_SLOWLY, STUCK_IN_SNAPSHOT};
+use crate::final_recovery::SETTLE;
 use crate::hanging_disks::DiskThread;
 use crate::node::Node;
-use crate::recovery::SETTLE;
 use crate::settings::Kind;
 use crate::workload::Workload;
 use crate::world::World;
@@ -63,7 +63,7 @@ impl<W: Workload> World<W> {
     }
 
     /// Stops the `present` data nodes. The `absent` ones must then borrow all that they lack from the
-    /// witness, over slow links, on which [`traffic`](crate::traffic) allows few copies.
+    /// witness, over slow links, on which [`traffic`](crate::bandwidth) allows few copies.
     pub(super) fn fail_over_by_lending(
         &mut self,
         present: &[usize],

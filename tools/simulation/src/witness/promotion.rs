@@ -11,9 +11,9 @@ use servers::group::admin::requests::Order;
 use super::dropped_by;
 use crate::checks::Violation;
 use crate::coverage::LOST_IN_PROMOTION;
+use crate::final_recovery::SETTLE;
 use crate::node::Node;
 use crate::profiles::Profile;
-use crate::recovery::SETTLE;
 use crate::workload::Workload;
 use crate::world::World;
 

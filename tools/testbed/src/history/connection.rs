@@ -10,7 +10,7 @@ use client::{CallError, Client, Holds, Reply};
 use linearizability::kv::{self, Bytes, Command};
 
 use super::History;
-use super::words::{self, Meaning};
+use super::command_parser::{self, Meaning};
 
 /// The outcome of a command.
 #[derive(Clone, Debug, PartialEq, Eq)]
@@ -112,7 +112,7 @@ impl Connection {
         if self.holds() == Holds::Queue {
             return self.call_queued(words);
         }
-        match words::meaning(words) {
+        match command_parser::meaning(words) {
             Meaning::Known(command) if self.stale && !command.is_write() => self.client.call(words),
             Meaning::Known(command) => {
                 let number = self.history.ask(self.process, &[command]).start;
@@ -176,7 +176,7 @@ impl Connection {
 
     /// Excludes the keys of a queued command. `done` says whether it has certainly been executed.
     fn leave_out(&mut self, words: &[Bytes], done: bool) {
-        match words::meaning(words) {
+        match command_parser::meaning(words) {
             Meaning::Nothing => {}
             Meaning::Staleness(stale) => self.stale |= stale,
             Meaning::Anything => self.history.leave_out_all(false),

@@ -7,7 +7,7 @@ use std::time::{Duration, Instant};
 
 use rustix::event::{PollFd, PollFlags, Timespec, poll};
 use rustix::io::Errno;
-use servers::net::names::{self, Lookup};
+use servers::net::dns::{self, Lookup};
 use socket2::{Domain, Socket, Type};
 
 /// Time after which the next address is tried as well.
@@ -65,15 +65,15 @@ pub(super) fn connect_while(
     }
 }
 
-fn resolve(address: &str, is_wanted: impl Fn() -> io::Result<()>) -> names::Found {
+fn resolve(address: &str, is_wanted: impl Fn() -> io::Result<()>) -> dns::Found {
     let (mut lookup, began) = (Lookup::start(address), Instant::now());
-    while began.elapsed() < names::SLOW_LOOKUP {
+    while began.elapsed() < dns::SLOW_LOOKUP {
         is_wanted()?;
         if let Some(found) = lookup.wait(CHECK_INTERVAL) {
             return found;
         }
     }
-    Err(names::silent())
+    Err(dns::silent())
 }
 
 /// Waits for an attempt to succeed or fail. Returns its index, or `None` if none has yet.

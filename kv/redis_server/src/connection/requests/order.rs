@@ -7,9 +7,9 @@ use store::events::Key;
 use store::rows::{self, Row};
 
 use super::{MAX_BYTES, MAX_REQUESTS, Pipeline, Told};
-use crate::once::Once;
+use crate::exactly_once::Once;
 use crate::parser::Progress;
-use crate::slot::Slot;
+use crate::route_target::Slot;
 
 /// A command for the store, which may be a part of a transaction or of `RAFT.DO`.
 pub struct Stored<'a> {

@@ -5,7 +5,7 @@ use bytes::Bytes;
 use store::{BATCH_IS_SPENT, EVICTION_IS_BEHIND};
 
 use super::Pipeline;
-use crate::connection::sharing::Kind;
+use crate::connection::batch_sharing::Kind;
 
 /// The error of a transaction ends with that of its command.
 fn awaits_eviction(reply: &[u8]) -> bool {

@@ -4,10 +4,10 @@ use crate::commands::geo::sphere::{Area, Point};
 use crate::commands::geo::{metres_in, point_of, put_distance, put_point, take_point};
 use crate::commands::row::Price::PerArgument;
 use crate::commands::row::{Call, NINTH, Row, TENTH, row};
-use crate::commands::{elements, sorted_sets};
+use crate::commands::{collection_helpers, sorted_sets};
 use crate::keyspace::store::Store;
 use crate::keyspace::view::View;
-use crate::keyspace::work;
+use crate::keyspace::work_costs;
 use crate::memory::collection::Collection;
 use crate::memory::element::{Element, End, Kind};
 use crate::protocol::arguments::Arguments;
@@ -207,7 +207,7 @@ impl<'a> Search<'a> {
         }
         let near = places().flat_map(|places| set.elements(places, End::Front));
         let within = near.filter_map(|element| {
-            view.spend(1 + element.size() / work::BYTES);
+            view.spend(1 + element.size() / work_costs::BYTES);
             let point = Point::of_score(element.score());
             area.contains(centre, point).then(|| (element, centre.distance(point)))
         });
@@ -229,7 +229,7 @@ impl<'a> Search<'a> {
     fn put(&self, view: View, set: &Collection, reply: &mut Vec<u8>) -> Result {
         let found = self.run(view, set)?;
         reply::array(reply, found.len());
-        elements::put_each(view, reply, found, |reply, (element, distance)| {
+        collection_helpers::put_each(view, reply, found, |reply, (element, distance)| {
             if self.details() > 0 {
                 reply::array(reply, 1 + self.details());
             }

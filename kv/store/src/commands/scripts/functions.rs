@@ -8,7 +8,7 @@ use crate::commands::scripts::{ENGINE, NOT_BUSY};
 use crate::keyspace::journal::Before;
 use crate::keyspace::store::Store;
 use crate::keyspace::view::View;
-use crate::keyspace::work::OF_UNIT;
+use crate::keyspace::work_costs::OF_UNIT;
 use crate::protocol::arguments::Arguments;
 use crate::protocol::categories::{SCRIPTING, WRITE};
 use crate::protocol::error::{Error, Result};

@@ -7,7 +7,7 @@ use crate::commands::row::{self, Bill, Call, Find, Invalid, Price, Row};
 use crate::keyspace::meter::OUT_OF_MEMORY;
 use crate::keyspace::store::Store;
 use crate::keyspace::view::View;
-use crate::keyspace::work::OF_UNIT;
+use crate::keyspace::work_costs::OF_UNIT;
 use crate::protocol::arguments::{self, Arguments};
 use crate::protocol::categories::{CONNECTION, FAST};
 use crate::protocol::key_uses::NO_KEYS;

@@ -1,10 +1,10 @@
 //! Commands that combine sorted sets.
 
-use crate::commands::algebra::Operator::{self, Difference, Intersection, Union};
-use crate::commands::algebra::{self, Operands};
-use crate::commands::elements::{self, Shape};
+use crate::commands::collection_helpers::{self, Shape};
 use crate::commands::row::Price::PerArgument;
 use crate::commands::row::{Call, NINTH, Row, TENTH, row};
+use crate::commands::set_operations::Operator::{self, Difference, Intersection, Union};
+use crate::commands::set_operations::{self, Operands};
 use crate::keyspace::store::Store;
 use crate::keyspace::view::View;
 use crate::memory::element::{Element, Kind};
@@ -80,8 +80,8 @@ fn parse<'a>(
                 let name = arguments.shift().to_ascii_uppercase();
                 operands.ignores_scores = name == b"COUNT";
                 operands.aggregate = match &name[..] {
-                    b"COUNT" if view.store.state.level > TENTH => algebra::sum,
-                    b"SUM" => algebra::sum,
+                    b"COUNT" if view.store.state.level > TENTH => set_operations::sum,
+                    b"SUM" => set_operations::sum,
                     b"MIN" => |old, new| if new < old { new } else { old },
                     b"MAX" => |old, new| if new > old { new } else { old },
                     _ => return Err(SYNTAX_ERROR.into()),
@@ -89,7 +89,7 @@ fn parse<'a>(
             }
             b"WITHSCORES" if used == Use::Listed => shape = Shape::WithScores,
             b"LIMIT" if used == Use::Counted && arguments.len() > 0 => {
-                limit = algebra::limit(arguments.shift())?
+                limit = set_operations::limit(arguments.shift())?
             }
             _ => return Err(SYNTAX_ERROR.into()),
         }
@@ -104,7 +104,7 @@ fn list(view: View, call: &mut Call, operator: Operator) -> Result {
     let members: Vec<_> =
         members.into_iter().map(|(member, score)| (member, score.to_le_bytes())).collect();
     let elements = members.iter().map(|(member, value)| Element { member, value });
-    elements::put_all(view, call.reply, shape, members.len(), elements)
+    collection_helpers::put_all(view, call.reply, shape, members.len(), elements)
 }
 
 fn combine_into(store: &mut Store, call: &mut Call, operator: Operator) -> Result {

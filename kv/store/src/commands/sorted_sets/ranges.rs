@@ -2,12 +2,12 @@
 
 use std::ops::Range;
 
-use crate::commands::elements::{self, Shape, Span};
+use crate::commands::collection_helpers::{self, Shape, Span};
 use crate::commands::row::Price::PerArgument;
 use crate::commands::row::{Call, NINTH, Row, row};
 use crate::keyspace::store::Store;
 use crate::keyspace::view::View;
-use crate::keyspace::work;
+use crate::keyspace::work_costs;
 use crate::memory::collection::Collection;
 use crate::memory::element::Element;
 use crate::memory::element::End::{self, Back, Front};
@@ -175,7 +175,7 @@ fn select<'a>(
 
 fn list(view: View, call: &mut Call, named: Option<(By, End)>) -> Result {
     let Selection { set, places, from, shape } = select(view, &mut call.arguments, named, false)?;
-    elements::put_all(view, call.reply, shape, places.len(), set.elements(places, from))
+    collection_helpers::put_all(view, call.reply, shape, places.len(), set.elements(places, from))
 }
 
 fn zrangestore(store: &mut Store, call: &mut Call) -> Result {
@@ -184,7 +184,7 @@ fn zrangestore(store: &mut Store, call: &mut Call) -> Result {
     store.check_building(SortedSet, set.elements(places.clone(), Front).map(Element::size))?;
     let mut copy = Collection::new(SortedSet, target);
     copy.extend(set.elements(places, Front));
-    store.view().spend(work::of(&copy));
+    store.view().spend(work_costs::of(&copy));
     reply::count(call.reply, store.set_collection(target, copy));
     Ok(())
 }

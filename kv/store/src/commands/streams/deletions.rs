@@ -1,7 +1,7 @@
 //! `XDELEX`, `XACKDEL`, and trims with `DELREF` or `ACKED`: deletions that heed the groups which have
 //! not acknowledged an entry. They are those of Redis 8.8, from level 12 on.
 
-use super::{effects, ids};
+use super::{ids, replica_effects};
 use crate::commands::row::Price::PerArgument;
 use crate::commands::row::{Call, Row, TWELFTH, row};
 use crate::events::keys::KeyEvent;
@@ -134,7 +134,7 @@ fn delete(store: &mut Store, call: &mut Call, has_group: bool) -> Result {
         }
     });
     let name = name.filter(|_| references != References::Go);
-    effects::deletions(store, key, name, &done.acknowledged, &done.deleted);
+    replica_effects::deletions(store, key, name, &done.acknowledged, &done.deleted);
     match done.deleted.is_empty() {
         true => store.note(KeyEvent::ACKNOWLEDGED, key),
         false => store.notify("xdel", key),
@@ -216,10 +216,12 @@ pub fn trim(
     if !going.is_empty() {
         store.edit_stream(key, |stream| references.trim(stream, &going));
         match has_holes {
-            true => effects::deletions(store, key, None, &[], &going),
-            false => {
-                effects::trim(store, key, if references == References::Go { &going } else { &[] })
-            }
+            true => replica_effects::deletions(store, key, None, &[], &going),
+            false => replica_effects::trim(
+                store,
+                key,
+                if references == References::Go { &going } else { &[] },
+            ),
         }
     }
     Ok(going.len() as u64)

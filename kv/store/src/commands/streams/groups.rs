@@ -1,7 +1,7 @@
 //! `XGROUP`: makes and removes the groups of a stream, and their consumers.
 
 use super::replies::{misused, no_group};
-use super::{effects, ids};
+use super::{ids, replica_effects};
 use crate::commands::row::Price::PerArgument;
 use crate::commands::row::{Call, Row, TENTH, container, help, row};
 use crate::keyspace::store::Store;
@@ -74,7 +74,7 @@ fn create(store: &mut Store, call: &mut Call) -> Result {
         return Err("BUSYGROUP Consumer Group name already exists".into());
     }
     store.edit_stream(key, |stream| _ = stream.set_group(name, last, read));
-    effects::group(store, [key, name], true);
+    replica_effects::group(store, [key, name], true);
     reply::ok(call.reply);
     Ok(())
 }
@@ -84,7 +84,7 @@ fn setid(store: &mut Store, call: &mut Call) -> Result {
     let ((_, read), (stream, _)) = (options(call, false)?, existing(store, key, name)?);
     let last = if id == b"$" { stream.last } else { ids::bound(id, 0)? };
     store.edit_stream(key, |stream| _ = stream.set_group(name, last, read));
-    effects::group(store, [key, name], false);
+    replica_effects::group(store, [key, name], false);
     reply::ok(call.reply);
     Ok(())
 }

@@ -1,8 +1,8 @@
 //! `XINFO`: describes a stream, its groups and their consumers.
 
-use super::releases::{count_visible_consumers, visible_consumers};
+use super::nack::{count_visible_consumers, visible_consumers};
 use super::replies::{misused, no_group, put_array, put_entries, put_entry, put_id};
-use crate::commands::elements::FEWER_ELEMENTS;
+use crate::commands::collection_helpers::FEWER_ELEMENTS;
 use crate::commands::row::Price::PerArgument;
 use crate::commands::row::{Call, Row, TENTH, container, help, row};
 use crate::keyspace::typed::OF_STREAM;

@@ -2,9 +2,9 @@
 
 use messages::Level;
 
-use super::releases::{placeholder, visible_consumers};
+use super::nack::{placeholder, visible_consumers};
 use super::replies::{no_key_or_group, put_array, put_entry, put_id};
-use super::{effects, ids};
+use super::{ids, replica_effects};
 use crate::commands::row::Price::PerArgument;
 use crate::commands::row::{Call, Row, TENTH, THIRTEENTH, row};
 use crate::keyspace::store::Store;
@@ -162,7 +162,7 @@ impl Claim {
     fn apply(self, store: &mut Store, names @ [key, name, consumer]: [&[u8]; 3], group: Group) {
         if self.taken.is_empty() && self.gone.is_empty() && self.last <= group.last {
             store.see_consumer(key, group, consumer);
-            return effects::deliveries(store, names, &[], &[]);
+            return replica_effects::deliveries(store, names, &[], &[]);
         }
         let (now, is_fed) = (store.state.now.millis(Scale::Log), store.is_fed());
         let (delivered, level) = (self.time.map_or(now, |time| time.min(now)), store.state.level);
@@ -183,7 +183,7 @@ impl Claim {
                 stream.deliver(group, *id, Pending { consumer, delivered, deliveries });
             }
         });
-        effects::deliveries(store, names, &self.taken, &self.gone);
+        replica_effects::deliveries(store, names, &self.taken, &self.gone);
     }
 }
 

@@ -7,8 +7,8 @@ use messages::Level;
 
 use super::pending::one_more;
 use super::replies::{no_key_or_group, put_array, put_entries, put_entry, put_id};
-use super::{claiming, effects, ids};
-use crate::commands::elements::FEWER_ELEMENTS;
+use super::{claiming, ids, replica_effects};
+use crate::commands::collection_helpers::FEWER_ELEMENTS;
 use crate::commands::row::Price::PerArgument;
 use crate::commands::row::{Call, Row, TENTH, THIRTEENTH, row};
 use crate::keyspace::store::Store;
@@ -252,12 +252,12 @@ fn xreadgroup(store: &mut Store, call: &mut Call) -> Result {
         store.edit_stream(key, |stream| delivery.record(stream, &reading, now, level));
         let mut delivered = delivery.claimed.unwrap_or_default();
         delivered.extend(delivery.ids);
-        effects::deliveries(store, [key, name, consumer], &delivered, &[]);
+        replica_effects::deliveries(store, [key, name, consumer], &delivered, &[]);
         earlier.remove(key);
     }
     for (key, (group, _)) in earlier {
         store.see_consumer(key, group, consumer);
-        effects::deliveries(store, [key, name, consumer], &[], &[]);
+        replica_effects::deliveries(store, [key, name, consumer], &[], &[]);
     }
     Ok(())
 }

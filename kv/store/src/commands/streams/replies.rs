@@ -1,6 +1,6 @@
 //! The parts of replies about streams.
 
-use crate::commands::elements::put_each;
+use crate::commands::collection_helpers::put_each;
 use crate::keyspace::typed::OF_STREAM;
 use crate::keyspace::view::View;
 use crate::memory::stream::{Entry, Id};

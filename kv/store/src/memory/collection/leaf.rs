@@ -6,7 +6,7 @@ use std::ops::Range;
 use machine::defrag::{Defragment, Pass};
 
 use crate::memory::element::Element;
-use crate::memory::thin::Thin;
+use crate::memory::thin_bytes::Thin;
 
 /// Number of elements that one round of [`count_leading`] looks at.
 const ROUND: usize = 6;

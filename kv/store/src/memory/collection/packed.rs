@@ -7,7 +7,7 @@ use machine::defrag::{Defragment, Pass};
 
 use crate::memory::collection::large::cursor;
 use crate::memory::element::{Element, Kind, set_order};
-use crate::memory::thin::Thin;
+use crate::memory::thin_bytes::Thin;
 
 /// Maximum number of elements. The form decides the order, so both limits change only with the
 /// level.

@@ -13,7 +13,7 @@
 use std::ops::RangeInclusive;
 
 use crate::memory::element::End;
-use crate::memory::sorted::{numbers, of_numbers};
+use crate::memory::sorted_map::{numbers, of_numbers};
 use crate::memory::stream::{Id, Stream};
 
 const GROUPS: u8 = 1;

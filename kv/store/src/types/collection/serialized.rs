@@ -9,9 +9,9 @@ use crate::memory::element::{Element, Kind};
 use crate::protocol::arguments::take_argument;
 use crate::protocol::scores;
 use crate::types::decoder::{Decoded, Decoder, Flaw};
-use crate::types::forms::Type;
 use crate::types::packed::{self, PackedEntries, Packing, Word};
 use crate::types::rdb::{put_length, put_string};
+use crate::types::traits::Type;
 
 const LIST: u8 = 1;
 const SET: u8 = 2;

@@ -5,7 +5,7 @@ use super::{memory, on_wall};
 use crate::memory::collection::Collection;
 use crate::memory::deadline::{Clock, Deadline, Moment};
 use crate::memory::element::{Element, Kind};
-use crate::memory::fields::{ExpiringHash, LATEST_STORED};
+use crate::memory::expiring_fields::{ExpiringHash, LATEST_STORED};
 use crate::types::decoder::{Decoded, Decoder, Flaw};
 use crate::types::packed::{self, Packing};
 use crate::types::rdb::{EXPIRING_HASH, put_length, put_number, put_string};

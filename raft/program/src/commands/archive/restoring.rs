@@ -4,10 +4,10 @@
 use console::exit::{self, Failure};
 use console::progress::Progress;
 use messages::{Entry, LogIndex, LogPosition};
-use servers::lifecycle::survivor::Survivor;
+use servers::lifecycle::offline_replay::Survivor;
 use states::WallTime;
 use store::Store;
-use store::passing::Passed;
+use store::snapshot_scan::Passed;
 
 use super::catalog::{Catalog, Piece, Stored};
 use super::head::Setback;

@@ -9,7 +9,7 @@ use console::exit::{self, Failure};
 use console::progress::Progress;
 use console::units::rounded_size;
 use messages::{ClusterId, LogPosition, SnapshotMeta};
-use moving::files;
+use migration::files;
 use servers::group::apply::sessions::Sessions;
 use servers::group::snapshots::{Replicated, all_chunks, restore_by};
 use servers::machine::{Chunks, StateMachine};
@@ -17,7 +17,7 @@ use servers::storage::OpenError;
 use servers::storage::application::Application;
 use servers::storage::backup::{self, LooseFile};
 use store::Store;
-use store::passing::Passed;
+use store::snapshot_scan::Passed;
 
 use super::copying::Copying;
 use crate::commands::archive::place::Place;

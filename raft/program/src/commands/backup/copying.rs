@@ -7,7 +7,7 @@ use servers::group::snapshots::of_machine;
 use servers::machine::Chunks;
 use servers::storage::backup::{self, LooseFile};
 use servers::storage::format::snapshot::Reader;
-use store::passing::is_of_keys;
+use store::snapshot_scan::is_of_keys;
 
 /// The chunks of a state without keys, and then those of the keys in its file.
 pub struct Copying {

@@ -3,7 +3,7 @@
 use std::path::Path;
 
 use console::exit::{self, Failure};
-use moving::files::Files;
+use migration::files::Files;
 use states::WallTime;
 
 use super::content::{Checked, Content, Keys, spool, unchanged};

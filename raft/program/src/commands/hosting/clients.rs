@@ -9,7 +9,7 @@ use admin::{Admin, Present, Reply};
 use config::limits::{self, Files};
 use messages::{Level, LogIndex, LogPosition};
 use redis_server::{Backend, RedisServer};
-use servers::background::held::HeldSnapshot;
+use servers::background::pinned_snapshots::HeldSnapshot;
 use servers::group::admin::levels::NotRaised;
 use servers::group::admin::requests::{Done, NotDone, Order};
 use servers::group::api::{

@@ -9,7 +9,7 @@ use client::{Client, Reply, login};
 use console::exit::{self, Failure};
 use console::progress::Progress;
 use console::{print, text};
-use moving::link::is_passing;
+use migration::link::is_passing;
 use store::dump::{self, Key};
 use store::{MAX_REQUEST, Store};
 

@@ -5,7 +5,7 @@ use std::collections::BTreeMap;
 
 use console::exit::Failure;
 use messages::{Entry, Item, LogIndex, Payload, split_origin};
-use servers::lifecycle::survivor::Survivor;
+use servers::lifecycle::offline_replay::Survivor;
 use servers::machine::Applied;
 use servers::storage::application::Application;
 use store::events::{Event, Events};

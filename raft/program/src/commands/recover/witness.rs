@@ -6,7 +6,7 @@ use std::path::Path;
 
 use console::exit::{self, Failure};
 use messages::{Entry, LogIndex, LogPosition};
-use servers::lifecycle::survivor::Survivor;
+use servers::lifecycle::offline_replay::Survivor;
 use servers::storage::{self, DirectoryDisk, OpenError, Reach};
 use store::Store;
 

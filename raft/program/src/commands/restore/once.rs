@@ -5,7 +5,7 @@
 use std::thread;
 use std::time::Duration;
 
-use config::local::NodeDirectory;
+use config::local_node::NodeDirectory;
 use messages::ClusterId;
 use servers::storage::{DirectoryDisk, Superblock};
 

@@ -22,7 +22,7 @@ use runtime::{Restore, takeover};
 use servers::group::api::Trouble;
 use servers::lifecycle::bootstrap::{self, Bootstrapper};
 use servers::lifecycle::takeover::{Marks, Plan};
-use servers::lifecycle::{Creation, creation, directory, survivor};
+use servers::lifecycle::{Creation, creation, directory, offline_replay};
 use servers::storage::{self, DirectoryDisk, Disk, Identity, Options, Superblock, WalError};
 use store::Store;
 
@@ -172,7 +172,7 @@ fn detach(content: &mut Content, identity: &Identity) {
 pub fn inherit(source: &Path, plan: Option<Plan>) -> Result<Restore, Failure> {
     let disk = DirectoryDisk::open_read_only(source)?;
     let cluster = Superblock::read(&disk)?.identity.cluster;
-    let found = survivor::read(&disk, cluster, Store::new(), None)?;
+    let found = offline_replay::read(&disk, cluster, Store::new(), None)?;
     let source = source.display().to_string();
     let mut content = Content::complete(cluster, found.meta, found.state, &source, None)?;
     Ok(Box::new(move |disk, identity| {

@@ -6,7 +6,7 @@ use std::io;
 use std::os::unix::fs::{MetadataExt, fchown, lchown};
 use std::path::{Path, PathBuf};
 
-use config::local::{LocalNode, NodeDirectory};
+use config::local_node::{LocalNode, NodeDirectory};
 use console::exit::{self, Failure};
 use console::units::rounded_size;
 use messages::NodeKind;

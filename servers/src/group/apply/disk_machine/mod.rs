@@ -9,7 +9,7 @@
 
 pub mod engine;
 #[doc(hidden)]
-pub mod notes;
+pub mod metadata;
 mod opening;
 #[doc(hidden)]
 pub mod pipe;
@@ -23,8 +23,8 @@ use messages::{Level, LogIndex, LogPosition, LogTime};
 
 pub use self::engine::on_disk;
 use self::engine::{Content, Database, Engine};
-use self::notes::Record;
-pub(crate) use self::notes::Replies;
+use self::metadata::Record;
+pub(crate) use self::metadata::Replies;
 pub use self::opening::directory_of;
 pub(crate) use self::opening::{import, open, open_copy, refuse_directory};
 use self::pipe::Pipe;

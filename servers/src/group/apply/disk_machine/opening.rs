@@ -8,7 +8,7 @@ use std::sync::Arc;
 use messages::{ClusterId, LogIndex, LogPosition, NodeId, SnapshotMeta};
 use states::{Log, Piece};
 
-use super::notes::{self, Misfit, Record};
+use super::metadata::{self, Misfit, Record};
 use super::{CORRUPT, OnDisk};
 use crate::group::apply::sessions::Sessions;
 use crate::group::snapshots::{Marked, Part, next_of_database};
@@ -138,7 +138,9 @@ impl OnDisk {
         let failed = |error| WalError::new(directory.display().to_string(), action, error);
         let created = self.engine.create(&directory, export).and_then(|mut database| {
             // The first database can only come from a backup, whose position was moved.
-            if !directory.ends_with(FIRST) && !notes::end_at(&database.notes()?, log.base(), time) {
+            if !directory.ends_with(FIRST)
+                && !metadata::end_at(&database.notes()?, log.base(), time)
+            {
                 return Err(io::Error::other(WRONG_EXPORT));
             }
             // This also deletes the notes of the node that made the export.
@@ -161,7 +163,7 @@ impl OnDisk {
         let Some(piece) = log.evicted().piece_from(last) else { return Ok(()) };
         match Fetcher::default().read(disk, Piece { last, ..piece })?[0].time == self.record.time {
             true => Ok(()),
-            false => Err(notes::AHEAD.at(disk.describe(name))),
+            false => Err(metadata::AHEAD.at(disk.describe(name))),
         }
     }
 
@@ -181,14 +183,14 @@ impl OnDisk {
             .and_then(|found| found.map(|database| Ok((database.notes()?, database))).transpose());
         let (notes, database) = match opened.map_err(failed) {
             Ok(Some(opened)) => opened,
-            Ok(None) => return Ok(Err(notes::MISSING)),
+            Ok(None) => return Ok(Err(metadata::MISSING)),
             Err(error) if error.error.kind() == io::ErrorKind::InvalidData => {
                 warn!("{error}");
                 return Ok(Err(Misfit::Damaged(CORRUPT)));
             }
             Err(error) => return Err(error),
         };
-        let checked = notes::check(notes, cluster, node, log);
+        let checked = metadata::check(notes, cluster, node, log);
         Ok(checked.map(|(record, replies)| {
             let index = record.position.index;
             self.wall_ahead = match log.wall_at(index, record.time) {
@@ -208,7 +210,7 @@ impl Misfit {
             Misfit::Version(version) => OpenError::Unsupported {
                 file,
                 version: version.into(),
-                known: notes::VERSION.into(),
+                known: metadata::VERSION.into(),
             },
         }
     }
@@ -315,7 +317,7 @@ pub(crate) fn open_copy(
     let Some(name) = &contents.directory else { return contents.import(machine, copy, NodeId(0)) };
     machine::copy_tree(&disk.path(name), &copy).map_err(failed)?;
     machine.load(copy, cluster, None, log)?.map_err(|misfit| match misfit {
-        notes::AHEAD => {
+        metadata::AHEAD => {
             let why = "it has applied later entries, which cannot be undone. Use a backup";
             WalError::new(disk.describe(name), "recover the database in", io::Error::other(why))
                 .into()

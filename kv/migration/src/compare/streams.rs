@@ -1,0 +1,145 @@
+//! The comparison of a stream: its counters, its groups with their pending entries, and its entries.
+//! Times of deliveries, and how many entries a group has read, are left out: Redis's own replicas
+//! differ in them.
+
+use client::Reply;
+
+use super::Kinship;
+use super::check::{Replies, Rules, Step, Verdict};
+use crate::quoting::shown;
+use crate::requests::{Request, bytes, field, items, number, request};
+
+/// What `XINFO STREAM` tells alike of equal streams. Redis 6 has only the first.
+const COUNTERS: [&str; 3] = ["last-generated-id", "entries-added", "max-deleted-entry-id"];
+
+/// What is compared next.
+pub enum Stream {
+    Outline,
+    Consumers(Vec<Vec<u8>>),
+    /// Groups, each with the start of its next part.
+    Pending(Vec<(Vec<u8>, Vec<u8>)>),
+    /// The start of the next part.
+    Entries(Vec<u8>),
+}
+
+impl Stream {
+    pub fn ask(&self, key: &[u8], count: &str) -> Vec<Request> {
+        match self {
+            Stream::Outline => {
+                vec![request!["XINFO", "STREAM", key], request!["XINFO", "GROUPS", key]]
+            }
+            Stream::Consumers(groups) => {
+                groups.iter().map(|group| request!["XINFO", "CONSUMERS", key, group]).collect()
+            }
+            Stream::Pending(groups) => {
+                let each = groups.iter();
+                each.map(|(group, from)| request!["XPENDING", key, group, from, "+", count])
+                    .collect()
+            }
+            Stream::Entries(from) => vec![request!["XRANGE", key, from, "+", "COUNT", count]],
+        }
+    }
+
+    pub fn take(&mut self, rules: &Rules, count: usize, replies: Replies) -> Verdict {
+        let mut step = Step::Next;
+        *self = match self {
+            Stream::Outline => match same_outline(rules, replies)? {
+                groups if rules.kinship == Kinship::Copy => Stream::Consumers(groups),
+                // A master does not hand on a consumer that has got nothing.
+                groups => Stream::pending(groups),
+            },
+            Stream::Consumers(groups) => {
+                for (at, group) in groups.iter().enumerate() {
+                    let [one, other] = replies.map(|replies| names(&replies[at]));
+                    if one != other {
+                        return Err(format!("the consumers of its group {} differ", shown(group)));
+                    }
+                }
+                Stream::pending(std::mem::take(groups))
+            }
+            Stream::Pending(groups) => {
+                let mut left = Vec::new();
+                for (at, (group, _)) in groups.drain(..).enumerate() {
+                    // Nor that a consumer has read its pending entries again.
+                    let compared =
+                        [0, 1, 3].split_at(2 + usize::from(rules.kinship == Kinship::Copy)).0;
+                    let next = same_entries(replies.map(|replies| &replies[at]), compared, count);
+                    let wrong =
+                        |id| format!("pending entry {id} of its group {} differs", shown(&group));
+                    if let Some(next) = next.map_err(wrong)? {
+                        left.push((group, next));
+                        step = Step::NextPart;
+                    }
+                }
+                if left.is_empty() { Stream::Entries(b"-".to_vec()) } else { Stream::Pending(left) }
+            }
+            Stream::Entries(_) => {
+                let next = same_entries(replies.map(|replies| &replies[0]), &[0, 1], count);
+                let next = next.map_err(|id| format!("its entry {id} differs"))?;
+                let Some(next) = next else { return Ok(Step::Equal) };
+                step = Step::NextPart;
+                Stream::Entries(next)
+            }
+        };
+        Ok(step)
+    }
+
+    fn pending(groups: Vec<Vec<u8>>) -> Stream {
+        Stream::Pending(groups.into_iter().map(|group| (group, b"-".to_vec())).collect())
+    }
+}
+
+/// Returns the names of the groups.
+fn same_outline(rules: &Rules, replies: Replies) -> Verdict<Vec<Vec<u8>>> {
+    // A full copy lowers a deleted id that is above the last one, as Redis 7.0 allows it to be.
+    let counters = &COUNTERS[..2 + usize::from(rules.kinship == Kinship::Copy)];
+    same_fields(rules, replies.map(|replies| &replies[0]), counters, "the stream")?;
+    let [one, other] = replies.map(|replies| &replies[1]);
+    let groups = names(one);
+    if groups != names(other) {
+        return Err("its groups differ".to_owned());
+    }
+    for ((one, other), name) in items(one).iter().zip(items(other)).zip(&groups) {
+        let whose = format!("its group {}", shown(name));
+        same_fields(rules, [one, other], &["last-delivered-id", "pending"], &whose)?;
+    }
+    Ok(groups)
+}
+
+/// Compares those fields that both servers have.
+fn same_fields(rules: &Rules, both: [&Reply; 2], names: &[&str], whose: &str) -> Verdict<()> {
+    let text = |value: &Reply| match number(value) {
+        Some(number) => number.to_string(),
+        None => bytes(value).escape_ascii().to_string(),
+    };
+    for name in names {
+        if let [Some(one), Some(other)] = both.map(|reply| field(reply, name).map(text)) {
+            rules.same(&format!("{name} of {whose}"), [one, other])?;
+        }
+    }
+    Ok(())
+}
+
+/// Returns the names of groups or consumers, which all servers list in the order of their bytes.
+fn names(list: &Reply) -> Vec<Vec<u8>> {
+    let names = items(list).iter().filter_map(|each| field(each, "name"));
+    names.map(|name| bytes(name).to_vec()).collect()
+}
+
+/// Compares some items of each entry; the first is its id. Returns where the next part starts, if
+/// there may be one. The error is the id of an entry that differs.
+fn same_entries(both: [&Reply; 2], compared: &[usize], count: usize) -> Verdict<Option<Vec<u8>>> {
+    const LAST_ID: &[u8] = b"18446744073709551615-18446744073709551615";
+    let [one, other] = both.map(items);
+    let id = |entry| items(entry).first().map(bytes).unwrap_or_default();
+    for at in 0..one.len().max(other.len()) {
+        let entries = [one.get(at), other.get(at)];
+        let [one, other] = entries.map(|entry| entry.map(items).unwrap_or_default());
+        if compared.iter().any(|item| one.get(*item) != other.get(*item)) {
+            let entry = entries.into_iter().flatten().next();
+            return Err(entry.map(id).unwrap_or_default().escape_ascii().to_string());
+        }
+    }
+    let last = one.last().map(id).filter(|last| one.len() == count && *last != LAST_ID);
+    Ok(last.map(|last| [b"(", last].concat()))
+}

@@ -1,0 +1,79 @@
+//! Dry runs of users, functions and scripts on a store in this process, so that the code that will
+//! apply them is the one that judges them.
+
+use client::Client;
+use console::text::plain;
+use machine::{Applied, StateMachine};
+use messages::{Level, LogIndex, LogTime};
+use store::Store;
+use store::arguments::{self, Arguments};
+use store::users::{DEFAULT_NAME, Users};
+
+use crate::quoting::shown;
+use crate::requests::{self, Request, bytes, field, items, request};
+
+/// A store without keys.
+pub struct Rehearsal {
+    store: Store,
+    index: u64,
+}
+
+impl Rehearsal {
+    /// Returns one that follows the rules of this level.
+    pub fn at(level: Level) -> Rehearsal {
+        let mut store = Store::new();
+        store.raise_level(level.clamp(Level::TENTH, Level::NEWEST));
+        Rehearsal { store, index: 0 }
+    }
+
+    fn next_entry(&mut self) -> Applied {
+        self.index += 1;
+        let at = Applied { index: LogIndex(self.index), place: 0, time: LogTime(self.index) };
+        self.store.advance(at);
+        at
+    }
+
+    /// Applies a request as a link does if it is about Lua code, and ignores any other.
+    ///
+    /// # Errors
+    /// The first line of the code, which names a library, and why it is refused.
+    pub fn code(&mut self, words: &[&[u8]]) -> anyhow::Result<()> {
+        let [name, .., source] = words else { return Ok(()) };
+        if !name.eq_ignore_ascii_case(b"function") && !name.eq_ignore_ascii_case(b"script") {
+            return Ok(());
+        }
+        let (at, request) = (self.next_entry(), arguments::encode(words.iter().copied()));
+        self.store.replay(at, 0, Arguments::again(&request)).map_err(|why| {
+            let header = shown(source.split(|byte| *byte == b'\n').next().unwrap_or_default());
+            let text = format!("the Lua code that begins with {header} does not load: {why}");
+            crate::files::RejectedItem(text).into()
+        })
+    }
+
+    /// Loads each function library of a server.
+    pub(crate) fn libraries(&mut self, of: &mut Client) -> anyhow::Result<Vec<anyhow::Result<()>>> {
+        let list = requests::ask_if_known(of, request!["FUNCTION", "LIST", "WITHCODE"])?;
+        let sources = list.iter().flat_map(items).filter_map(|it| field(it, "library_code"));
+        Ok(sources.map(|source| self.code(&[b"FUNCTION", b"LOAD", bytes(source)])).collect())
+    }
+
+    /// Applies an `ACL SETUSER` as a node does. Returns it encoded, with its passwords hashed.
+    pub(crate) fn user(&mut self, request: &Request) -> Result<Vec<u8>, String> {
+        let error = |reply: &[u8]| {
+            plain(String::from_utf8_lossy(reply).trim_end().trim_start_matches("-ERR "))
+        };
+        let request = arguments::encode(request.iter().map(Vec::as_slice));
+        let request = redis_server::users_for_the_log(&request).map_err(|reply| error(&reply))?;
+        let (at, mut reply) = (self.next_entry(), Vec::new());
+        let mut words = Vec::from_iter(Arguments::again(&request));
+        if words[2] == DEFAULT_NAME {
+            words[2] = b"(default)"; // the real one would lock later requests out
+        }
+        self.store.apply(at, &arguments::encode(words), &mut reply);
+        if reply.starts_with(b"-") { Err(error(&reply)) } else { Ok(request) }
+    }
+
+    pub(crate) fn users(&self) -> &Users {
+        store::export::users(&self.store)
+    }
+}

@@ -1,0 +1,105 @@
+//! The file of Redis's users, with a line such as `user ada on >secret ~* +@all` for each. Must
+//! never show a password, nor a word that may be a part of one.
+
+use std::collections::BTreeSet;
+use std::path::Path;
+
+use console::exit::{self, Failure};
+use console::text::plain;
+use machine::{Applied, StateMachine};
+use messages::Level;
+use store::Store;
+
+use super::source::lines;
+use crate::acl_translation::{self, Account};
+use crate::dry_run_store::Rehearsal;
+use crate::quoting::shown;
+
+/// The usual name of the file.
+pub const FILE: &str = "users.acl";
+
+/// The commands and categories of supported servers that rules cannot name here. No server has
+/// checked a file, so any other unknown name may be a misspelled restriction.
+const FOREIGN: &str = "host: post stralgo commandlog clusterscan script|show client|capa \
+    client|import-source cluster|flushslot cluster|migrateslots cluster|getslotmigrations \
+    cluster|cancelslotmigrations @array @search @json @timeseries @bloom @cuckoo @cms @topk @tdigest";
+
+/// The users of a file.
+pub struct Users {
+    /// The file's name for people.
+    pub name: String,
+    /// An encoded `ACL SETUSER` for each, whose passwords are hashed. That of `default` is the last,
+    /// since it may lock out the client that sends them.
+    pub requests: Vec<Vec<u8>>,
+    /// A sentence for each rule that was added or left out.
+    pub notes: Vec<String>,
+}
+
+impl Users {
+    pub(super) fn read(path: &Path, is_of_redis_6: bool) -> Result<Users, Failure> {
+        let (name, lines) = (path.display().to_string(), lines(path)?);
+        let (mut requests, mut seen) = (Vec::new(), BTreeSet::new());
+        let (mut notes, mut without_channels) = (Vec::new(), Vec::new());
+        let mut rehearsal = Rehearsal::at(Level::NEWEST);
+        for (number, line) in &lines {
+            let wrong = |cause: String| {
+                let advice = "change that, or skip the file with --drop users";
+                Failure::new(exit::DATA, format!("{name}, line {number}: {cause}; {advice}"))
+            };
+            let Some(given) = Account::read(line) else {
+                return Err(wrong("it does not have the form: user NAME RULE ...".to_owned()));
+            };
+            let (user, mut account) = (shown(&given.name), given.clone());
+            if !seen.insert(given.name.clone()) {
+                return Err(wrong(format!("user {user} occurs twice")));
+            }
+            if is_of_redis_6 {
+                account.keep_meaning_of_redis_6();
+            }
+            notes.extend(account.translate(is_foreign));
+            let refused = |error: String| wrong(format!("user {user}: {}", blame(&error, &given)));
+            let request = rehearsal.user(&account.request()).map_err(refused)?;
+            requests.push((account.is_default(), request));
+            without_channels.extend((given.has("on") && !given.names_channels()).then_some(given));
+        }
+        if !without_channels.is_empty() {
+            let names = acl_translation::names(&without_channels);
+            let which = if is_of_redis_6 { "all, as in Redis 6" } else { "none, as in Redis 7" };
+            notes.push(format!("Users without a rule for channels may use {which}: {names}."));
+        }
+        requests.sort_by_key(|(is_default, _)| *is_default);
+        let requests = requests.into_iter().map(|(_, request)| request).collect();
+        Ok(Users { name, requests, notes })
+    }
+
+    pub(super) fn put_into(&self, store: &mut Store, at: Applied) -> Result<(), Failure> {
+        self.requests.iter().try_for_each(|request| {
+            let mut reply = Vec::new();
+            store.advance(at);
+            store.apply(at, request, &mut reply);
+            let Some(error) = reply.strip_prefix(b"-") else { return Ok(()) };
+            let cause = plain(String::from_utf8_lossy(error).trim_end());
+            Err(Failure::new(exit::DATA, format!("{}: {cause}", self.name)))
+        })
+    }
+}
+
+fn is_foreign(name: &[u8]) -> bool {
+    let lower = String::from_utf8_lossy(name).to_lowercase();
+    let is_it = |known| lower == known || lower.split('|').next() == Some(known);
+    let is_of_module = lower.contains('.') && !lower.starts_with("raft.");
+    (is_of_module || FOREIGN.split(' ').any(is_it)) && acl_translation::is_unknown_here(name)
+}
+
+/// Rewords the error for a user so that it shows no password.
+fn blame(error: &str, account: &Account) -> String {
+    let Some((before, rest)) = error.split_once(" '") else { return error.to_owned() };
+    let Some((rule, reason)) = rest.rsplit_once("': ") else { return before.to_owned() };
+    let is_right = rule.starts_with(['+', '-']) || rule.starts_with("db=") || rule == "resetdbs";
+    let rule = match account.rules.iter().position(|given| given.starts_with(rule.as_bytes())) {
+        _ if is_right => shown(rule.as_bytes()),
+        Some(place) => format!("word {} of the line", place + 3),
+        None => "a rule".to_owned(),
+    };
+    format!("{rule} is refused: {reason}")
+}

@@ -1,0 +1,321 @@
+//! Follows a Redis or a Valkey as its replica, and feeds our cluster's link. All that must outlast
+//! this process is in the link, so it may be killed at any moment.
+//!
+//! - `admission`: how it begins; `position`: what the link stores;
+//! - `receiver`: the thread that reads from the `master` into the `spool`;
+//! - here, and in `stream`: the way from there into the cluster;
+//! - `report`, `lag`: what people are told;
+//! - `failover`: never being promoted; `trial`: the dry run of a copy.
+
+pub(crate) mod dry_run;
+mod failover;
+mod lag;
+mod master;
+mod position;
+pub(crate) mod preconditions;
+mod receiver;
+mod report;
+mod spool;
+mod stream;
+
+use std::convert::Infallible;
+use std::fs::File;
+use std::io::{BufReader, Seek};
+use std::path::Path;
+use std::sync::atomic::Ordering;
+use std::sync::{Arc, mpsc};
+use std::thread;
+use std::time::{Duration, Instant};
+
+use anyhow::bail;
+use client::cluster::Cluster;
+use console::exit::{self, Failure};
+use console::logging;
+use console::text::plain;
+use console::units::rounded_size;
+use messages::Level;
+
+use self::position::Position;
+use self::preconditions::Start;
+use self::receiver::{Copy, Receiver};
+use self::report::Report;
+use self::spool::{Reach, Spool, SpoolDirectory};
+use self::stream::Stream;
+use crate::dry_run_store::Rehearsal;
+use crate::files::{self, Drops, Put, Summary};
+use crate::inventory::{EXPOSED, FENCE, Ours};
+use crate::link::{self, Feeder, Link, Phase, Status};
+use crate::source_server::{Info, Server};
+
+/// For how long a cluster without a leader is tried at the start. Later it is tried for ever.
+const FIRST_TIMEOUT: Duration = Duration::from_secs(10);
+/// Time between two checks of the link while nothing is fed, which would show that it has ended.
+const POLL_INTERVAL: Duration = Duration::from_millis(500);
+/// Time between two empty items, which tell the nodes that an idle master is still followed.
+const HEARTBEAT: Duration = Duration::from_secs(5);
+/// A master's smaller backlog hardly outlasts a restart of this process, in bytes.
+pub(crate) const SMALL_BACKLOG: u64 = 16 << 20;
+/// Size of the buffer for a copy, in bytes.
+const BUFFER: usize = 256 << 10;
+
+/// What is to be followed, and how.
+#[derive(Clone, Copy)]
+pub struct FollowRequest<'a> {
+    /// The master.
+    pub server: &'a Server,
+    /// The addresses of our cluster, as `--at` gives them.
+    pub at: Option<&'a str>,
+    /// What may be left out.
+    pub drops: &'a Drops,
+    /// The directory in which the copy and the stream wait.
+    pub spool: &'a Path,
+    /// Maximum size of the stream there, in bytes.
+    pub spool_limit: u64,
+    /// Whether the first copy may replace data that did not come from this master.
+    pub replace: bool,
+}
+
+/// Follows until the link is ended. Leaves threads behind, so the process must end after this.
+pub fn follow(request: FollowRequest) -> anyhow::Result<()> {
+    let FollowRequest { server, at, replace, .. } = request;
+    let directory = SpoolDirectory::new(request.spool, request.spool_limit)?;
+    let mut link = Link::new(Cluster::new(at)?).with_timeout(FIRST_TIMEOUT);
+    let status = link.status().map_err(Failure::from)?;
+    if preconditions::is_over(&status, server.address(), replace) {
+        return Ok(());
+    }
+    let was_followed = status.phase.is_fed() && status.source == server.address();
+    let start = match examine(&if was_followed { server.followed() } else { server.clone() }) {
+        Ok(master) => {
+            preconditions::admit(&status, keys(at)? > 0, server.address(), &master, replace)?
+        }
+        // It has been followed, so its address is no mistake.
+        Err(failure) if failure.code() == exit::UNAVAILABLE && was_followed => Start::Resume,
+        Err(failure) => bail!(failure),
+    };
+    if matches!(start, Start::Begin { .. })
+        && server.asks_password().is_ok_and(|asks| asks)
+        && Ours::at(at).asks_password().is_ok_and(|asks| !asks)
+    {
+        logging::say(&format!("warning: {EXPOSED}"));
+    }
+    let level = Level(info(at, "raft")?.and_then(|it| it.number("raft_level")).unwrap_or(0));
+    let (report, link) = (Report::start(server), link.with_timeout(Duration::MAX));
+    let mut follower = Follower { request, directory, report, link, level, status, begins: None };
+    let Err(error) = follower.run(start);
+    follower.report.end();
+    if is_shut_out_by_switch(&error, server) { Ok(()) } else { explain(error) }
+}
+
+/// A switch may give the cluster a password before this process has seen the link end.
+fn is_shut_out_by_switch(error: &anyhow::Error, server: &Server) -> bool {
+    let fence = || server.setting(&mut server.connect().ok()?, FENCE.0).ok()?;
+    matches!(error.downcast_ref(), Some(link::Error::Refused(why)) if client::login::is_denial(why))
+        && fence().is_some_and(|value| value == FENCE.1)
+}
+
+/// Checks that a server can be followed, and returns its `INFO replication`.
+fn examine(server: &Server) -> Result<Info, Failure> {
+    let mut client = server.connect()?;
+    server.check_kind(&mut client)?;
+    let size = server.setting(&mut client, "repl-backlog-size")?.and_then(|it| it.parse().ok());
+    if let Some(size) = size.filter(|size| *size < SMALL_BACKLOG) {
+        logging::say(&format!(
+            "warning: {server} keeps only {} of its stream, so a short interruption may cost a \
+             full copy; to keep more, send it: CONFIG SET repl-backlog-size 256mb",
+            rounded_size(size)
+        ));
+    }
+    server.info(&mut client, "replication")
+}
+
+fn info(at: Option<&str>, section: &str) -> Result<Option<Info>, Failure> {
+    Ok(Info::of(&Cluster::new(at)?.call(&["INFO", section]).map_err(|error| error.failure())?))
+}
+
+/// Returns the number of keys in our cluster.
+fn keys(at: Option<&str>) -> Result<u64, Failure> {
+    let count = |fields: &str| fields.strip_prefix("keys=")?.split(',').next()?.parse::<u64>().ok();
+    Ok(info(at, "keyspace")?.map_or(0, |info| info.fields().filter_map(|(_, it)| count(it)).sum()))
+}
+
+/// Adds the way on to an error of the link. That it was ended is none.
+fn explain(error: anyhow::Error) -> anyhow::Result<()> {
+    let (code, text) = match error.downcast::<link::Error>()? {
+        link::Error::Superseded(status) if !status.phase.is_open() => return Ok(()),
+        link::Error::Superseded(Status { phase: Phase::Fenced, .. }) => return Ok(()),
+        link::Error::Superseded(Status { source, .. }) => {
+            let text = format!(
+                "another raft follow or raft import has taken over, with the data of {}; one is \
+                 enough, and the newer one continues",
+                plain(&source)
+            );
+            (exit::FAILED, text)
+        }
+        link::Error::Broken(reason) => (exit::DATA, preconditions::broken(&reason)),
+        link::Error::Refused(text) if text.starts_with("OOM") => {
+            let advice = "make room, or raise maxmemory, and start raft follow again";
+            (exit::FAILED, format!("our cluster is full: {text}; {advice}"))
+        }
+        link::Error::Refused(text) if text.contains(" in database ") => {
+            let advice = "to begin again with a full copy, run raft cli raft.link end discard, \
+                          and then raft follow --replace";
+            (exit::FAILED, format!("a command exceeds a limit of our cluster: {text}; {advice}"))
+        }
+        other => bail!(Failure::from(other)),
+    };
+    bail!(Failure::new(code, text))
+}
+
+struct Follower<'a> {
+    request: FollowRequest<'a>,
+    directory: SpoolDirectory,
+    report: Report,
+    link: Link,
+    /// The level of our cluster at the start.
+    level: Level,
+    /// The link as it was last left here.
+    status: Status,
+    /// Set until the link is opened: whether that may replace what the cluster holds.
+    begins: Option<bool>,
+}
+
+impl Follower<'_> {
+    fn run(&mut self, start: Start) -> anyhow::Result<Infallible> {
+        let (mut server, mut resumed) = (self.request.server.clone(), None);
+        match start {
+            Start::Begin { replaces } => self.begins = Some(replaces),
+            Start::Resume => {
+                server = server.followed();
+                // Only now does the position stand still: an earlier follower may have fed on.
+                self.status = self.link.resume(self.status.run)?;
+                let is_whole = self.status.phase == Phase::Following;
+                if let Some(position) = Position::read(&self.status.position).filter(|_| is_whole) {
+                    let (id, offset) = (position.id.clone(), position.offset);
+                    let reach = Reach { id, received: offset, committed: Some(offset) };
+                    resumed = Some((position, Arc::new(Spool::new(&self.directory, reach)?)));
+                }
+            }
+        }
+        let (sender, copies) = mpsc::sync_channel(1);
+        let receiver = Receiver {
+            server,
+            directory: self.directory.clone(),
+            report: self.report.clone(),
+            spool: resumed.as_ref().map(|(_, spool)| Arc::clone(spool)),
+            copies: sender,
+        };
+        thread::spawn(|| receiver.run());
+        if let Some((position, spool)) = resumed {
+            self.report.follow(&spool);
+            let feeder = self.link.feeder(&self.status)?;
+            self.feed(feeder, position, &spool)?;
+        }
+        loop {
+            match copies.recv_timeout(POLL_INTERVAL) {
+                Ok(first) => self.take(copies.try_iter().last().unwrap_or(first)?)?,
+                Err(_) => drop(self.check_link()?),
+            }
+        }
+    }
+
+    /// Fails if somebody else has ended the link, or has opened one.
+    fn check_link(&mut self) -> Result<Status, link::Error> {
+        let now = self.link.status()?;
+        let is_live = |status: &Status| matches!(status.phase, Phase::Ended | Phase::Fenced);
+        if now.run != self.status.run || is_live(&now) != is_live(&self.status) {
+            return Err(link::Error::Superseded(now));
+        }
+        Ok(now)
+    }
+
+    /// Fails if the master seems to have lost its data in a restart: ours may be all that is left.
+    fn check_loss(&self, status: &Status, id: &str, theirs: u64) -> Result<(), Failure> {
+        let is_new = Position::read(&status.position).is_some_and(|position| position.id != id);
+        if self.request.replace || status.phase != Phase::Following || !is_new {
+            return Ok(());
+        }
+        match keys(self.request.at)? {
+            ours if theirs < ours.div_ceil(2) => Err(self.request.server.failure(format!(
+                "has come back with {theirs} keys, and our cluster has {ours}. To keep ours and \
+                 open the cluster for writes: raft cli raft.link end. To take that copy: --replace"
+            ))),
+            _ => Ok(()),
+        }
+    }
+
+    /// Replaces the cluster's data by a copy, and feeds the stream behind it.
+    fn take(&mut self, Copy { file, offset, spool }: Copy) -> anyhow::Result<()> {
+        self.report.follow(&spool);
+        // A copy that cannot be loaded leaves the cluster as it is.
+        let mut rehearsal = Rehearsal::at(self.level);
+        let checked = self.read("checking the copy", &file, &mut |_, it| rehearsal.code(it))?;
+        let status = self.check_link()?;
+        self.check_loss(&status, &spool.reach().id, checked.keys)?;
+        self.status = match self.begins.take() {
+            Some(replaces) => self.link.begin(self.request.server.address(), replaces)?,
+            None => self.link.again(self.status.run)?,
+        };
+        let mut feeder = self.link.feeder(&self.status)?;
+        let mut push = |database, words: &[&[u8]]| Ok(feeder.push(database, words)?);
+        let summary = self.read("loading the copy", &file, &mut push)?;
+        drop(file);
+        let position = Position { id: spool.reach().id, offset, database: summary.stream_database };
+        feeder.mark(&position)?;
+        feeder.flush()?;
+        summary.to_string().lines().for_each(|line| self.report.say(line));
+        self.report.say(format!("loaded {} keys; clients can read them now", summary.keys));
+        self.feed(feeder, position, &spool)
+    }
+
+    fn read(&self, step: &'static str, mut file: &File, put: Put) -> anyhow::Result<Summary> {
+        let size = file.rewind().and_then(|()| file.metadata());
+        let size = size.map_err(|error| self.directory.broken(&error))?.len();
+        let work = self.report.begin(step, Some(size));
+        let mut input = BufReader::with_capacity(BUFFER, work.counting(file));
+        files::rdb(
+            &mut input,
+            &format!("the copy of {}", self.request.server),
+            self.request.drops,
+            put,
+        )
+    }
+
+    /// Feeds a stream until it ends. The next items gather while the last ones are committed.
+    fn feed(&mut self, mut feeder: Feeder, from: Position, spool: &Spool) -> anyhow::Result<()> {
+        let (mut stream, mut piece) = (Stream::new(from, self.request.drops), Vec::new());
+        let [mut looked, mut fed] = [Instant::now(); 2];
+        loop {
+            let is_all = spool.take(&mut piece)?;
+            stream.rename(spool.reach().id);
+            stream.keeps_deleted =
+                self.level >= Level::ELEVENTH && spool.is_before_7.load(Ordering::Relaxed);
+            let dropped = stream.dropped;
+            stream.read(&piece, &mut feeder)?;
+            // Dropped commands fill no item, so their positions would pile up.
+            if is_all || stream.dropped > dropped {
+                feeder.flush()?;
+            }
+            if let Some(committed) = Position::read(feeder.committed()) {
+                spool.commit(committed.offset);
+            }
+            self.report.count(stream.writes, stream.dropped);
+            if !piece.is_empty() {
+                [looked, fed] = [Instant::now(); 2];
+            } else if fed.elapsed() >= HEARTBEAT
+                && let Some(position) = stream.settled(&feeder)
+                && self.report.is_current(position)
+            {
+                feeder.mark(position)?;
+                feeder.flush()?;
+                fed = Instant::now();
+            } else if looked.elapsed() >= POLL_INTERVAL {
+                self.check_link()?;
+                looked = Instant::now();
+            }
+            if !spool.wait(POLL_INTERVAL) {
+                return Ok(());
+            }
+        }
+    }
+}

@@ -1,0 +1,28 @@
+//! The dry run of a full copy, for the plan. Must never touch our cluster.
+
+use std::io::BufReader;
+
+use console::exit::Failure;
+use messages::Level;
+
+use super::master::Master;
+use super::report::Report;
+use super::spool::SpoolDirectory;
+use super::{BUFFER, FollowRequest};
+use crate::dry_run_store::Rehearsal;
+use crate::files::{self, Summary};
+
+/// Fails unless a copy can be kept where the order says.
+pub fn spool(request: FollowRequest) -> Result<(), Failure> {
+    SpoolDirectory::new(request.spool, request.spool_limit).map(drop)
+}
+
+/// Receives a full copy, and checks it for a cluster at this level.
+pub fn copy(request: FollowRequest, level: Level) -> anyhow::Result<Summary> {
+    let FollowRequest { server, spool, spool_limit, drops, .. } = request;
+    let file = Master::ask(server, None)?
+        .0
+        .copy(&SpoolDirectory::new(spool, spool_limit)?, &Report::default())?;
+    let (mut input, mut rehearsal) = (BufReader::with_capacity(BUFFER, file), Rehearsal::at(level));
+    files::rdb(&mut input, "its copy", drops, &mut |_, words| rehearsal.code(words))
+}

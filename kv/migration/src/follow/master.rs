@@ -1,0 +1,185 @@
+//! One connection on which we are a replica: the handshake, the full copy, and the stream. Must
+//! never acknowledge what our cluster has not committed: `WAIT` at the master counts on it.
+
+use std::fs::File;
+use std::io::{self, BufRead, Read, Seek, Write};
+use std::sync::atomic::Ordering;
+use std::time::{Duration, Instant};
+
+use client::{Client, Reply};
+use console::exit::{self, Failure};
+use console::text;
+
+use super::report::Report;
+use super::spool::{Reach, Spool, SpoolDirectory};
+use crate::source_server::{Info, Server, TIMEOUT};
+
+/// Maximum number of bytes that are read at once.
+const CHUNK: usize = 256 << 10;
+/// Maximum size of a line before the copy.
+const MAX_LINE: u64 = 1024;
+/// Size of the mark that ends a copy of unknown size.
+const MARK: usize = 40;
+/// Maximum time for which a commitment stays untold.
+const TICK: Duration = Duration::from_millis(10);
+/// Maximum time between two acknowledgements. After a copy, the master waits for one.
+const ACKNOWLEDGE: Duration = Duration::from_millis(200);
+/// The Valkey whose files we read. Valkey 9 sends fields with deadlines to no older one.
+const VALKEY: &str = "9.0.0";
+
+/// The connection.
+pub struct Master<'a> {
+    server: &'a Server,
+    client: Client,
+    /// The server says that it is older than Redis 7.
+    is_before_7: bool,
+}
+
+/// The answer to `PSYNC`.
+pub enum PsyncReply {
+    /// The stream goes on, perhaps under a new id.
+    Stream(Option<String>),
+    /// A full copy comes, and then the stream from here.
+    Copy { id: String, offset: u64 },
+}
+
+impl Master<'_> {
+    /// Connects, and asks for what follows the bytes that were received.
+    pub fn ask<'a>(
+        server: &'a Server,
+        known: Option<&Reach>,
+    ) -> Result<(Master<'a>, PsyncReply), Failure> {
+        let mut client = server.connect()?;
+        let info = Info::of(&server.call(&mut client, &["INFO", "server"])?);
+        let major =
+            info.and_then(|it| it.text("redis_version")?.split('.').next()?.parse::<u32>().ok());
+        let mut master = Master { server, client, is_before_7: major.is_some_and(|it| it < 7) };
+        let capabilities = ["REPLCONF", "capa", "eof", "capa", "psync2"];
+        if let Reply::Error(error) = server.call(&mut master.client, &capabilities)? {
+            return Err(master.forbids("REPLCONF", &error));
+        }
+        server.call(&mut master.client, &["REPLCONF", "version", VALKEY])?; // Redis refuses it
+        let (id, next) = match known {
+            Some(known) => (known.id.as_str(), (known.received + 1).to_string()),
+            None => ("?", "-1".to_owned()),
+        };
+        master.client.send(&["PSYNC", id, &next]).map_err(|error| server.lost(&error))?;
+        let line = master.line()?;
+        let is_id = |id: &str| id.bytes().all(|byte| byte.is_ascii_alphanumeric());
+        let answer = match Vec::from_iter(line.split(' '))[..] {
+            ["+CONTINUE"] if known.is_some() => PsyncReply::Stream(None),
+            ["+CONTINUE", id] if known.is_some() && is_id(id) => {
+                PsyncReply::Stream(Some(id.into()))
+            }
+            ["+FULLRESYNC", id, offset] if is_id(id) => PsyncReply::Copy {
+                id: id.into(),
+                offset: offset.parse().map_err(|_| master.strange(&line))?,
+            },
+            _ => return Err(master.strange(&line)),
+        };
+        Ok((master, answer))
+    }
+
+    /// Receives the full copy into a file, and returns that at its start.
+    pub fn copy(&mut self, directory: &SpoolDirectory, report: &Report) -> Result<File, Failure> {
+        let waiting = report.begin("waiting for the copy", None);
+        let line = self.line()?;
+        let (size, mark) = match (line.strip_prefix("$EOF:"), line.strip_prefix('$')) {
+            (Some(mark), _) if mark.len() == MARK => (None, mark.as_bytes()),
+            (_, Some(size)) => (Some(size.parse().map_err(|_| self.strange(&line))?), &[][..]),
+            _ => return Err(self.strange(&line)),
+        };
+        drop(waiting);
+        let work = report.begin("receiving the copy", size);
+        let mut input = work.counting(self.client.incoming().take(size.unwrap_or(u64::MAX)));
+        let (mut file, mut chunk, mut tail) = (directory.file()?, vec![0; CHUNK], Vec::new());
+        // Nothing follows the mark until we have acknowledged.
+        while size.map_or(tail != mark, |size| work.done() < size) {
+            let length = read(&mut input, &mut chunk).map_err(|error| self.server.lost(&error))?;
+            file.write_all(&chunk[..length]).map_err(|error| directory.broken(&error))?;
+            tail.extend_from_slice(&chunk[length.saturating_sub(MARK)..length]);
+            tail.drain(..tail.len().saturating_sub(MARK));
+        }
+        let cut = file.set_len(work.done() - mark.len() as u64).and_then(|()| file.rewind());
+        cut.map(|()| file).map_err(|error| directory.broken(&error))
+    }
+
+    /// Adds the stream to the spool until something fails.
+    pub fn stream(
+        &mut self,
+        spool: &Spool,
+        report: &Report,
+    ) -> Result<std::convert::Infallible, Failure> {
+        spool.is_before_7.store(self.is_before_7, Ordering::Relaxed);
+        let lost = |error| self.server.lost(&error);
+        self.client.set_timeout(TICK).map_err(lost)?;
+        let (mut chunk, mut heard, mut told) = (vec![0; CHUNK], Instant::now(), None);
+        loop {
+            let committed = spool.reach().committed.unwrap_or(0);
+            let committed = committed.saturating_sub(report.must_yield().into());
+            let is_told =
+                |(offset, at): (u64, Instant)| offset == committed && at.elapsed() < ACKNOWLEDGE;
+            if !told.is_some_and(is_told) {
+                self.client.send(&["REPLCONF", "ACK", &committed.to_string()]).map_err(lost)?;
+                told = Some((committed, Instant::now()));
+            }
+            match read(self.client.incoming(), &mut chunk) {
+                Ok(length) => {
+                    spool.add(&chunk[..length])?;
+                    heard = Instant::now();
+                }
+                Err(error) if error.kind() != io::ErrorKind::WouldBlock => return Err(lost(error)),
+                Err(error) if heard.elapsed() > TIMEOUT => return Err(lost(error)),
+                Err(_) => {}
+            }
+        }
+    }
+
+    /// Reads a line that is no error. A master sends empty ones while it prepares a copy.
+    fn line(&mut self) -> Result<String, Failure> {
+        let mut line = Vec::new();
+        while line.trim_ascii().is_empty() {
+            line.clear();
+            let read = self.client.incoming().take(MAX_LINE).read_until(b'\n', &mut line);
+            let length = read.map_err(|error| self.server.lost(&error))?;
+            if !line.ends_with(b"\n") && length < MAX_LINE as usize {
+                return Err(self.server.lost(&closed()));
+            }
+        }
+        let line = String::from_utf8_lossy(line.trim_ascii()).into_owned();
+        match line.strip_prefix('-') {
+            Some(error) => Err(self.forbids("PSYNC", error)),
+            None => Ok(line),
+        }
+    }
+
+    fn forbids(&self, command: &str, error: &str) -> Failure {
+        let refusal = self.server.refusal(command, error);
+        let advice = match error.split(' ').next() {
+            _ if refusal.code() == exit::UNAVAILABLE => return refusal,
+            Some("NOPERM") => "Give that user +psync +replconf +info",
+            _ => "If it cannot have a replica, export an RDB file there, and use raft import",
+        };
+        Failure::new(refusal.code(), format!("{}. {advice}", refusal.to_string().trim_end()))
+    }
+
+    fn strange(&self, line: &str) -> Failure {
+        let line = text::quoted(line.as_bytes());
+        self.server.invalid_reply(format!("PSYNC: {line}"))
+    }
+}
+
+/// Reads at least one byte.
+fn read(input: &mut impl Read, chunk: &mut [u8]) -> io::Result<usize> {
+    loop {
+        return match input.read(chunk) {
+            Err(error) if error.kind() == io::ErrorKind::Interrupted => continue,
+            Ok(0) => Err(closed()),
+            other => other,
+        };
+    }
+}
+
+fn closed() -> io::Error {
+    io::Error::new(io::ErrorKind::UnexpectedEof, "it closed the connection")
+}

@@ -1,0 +1,73 @@
+//! Decides how following begins, by what the cluster holds. Must never let a cluster be emptied
+//! whose link was ended, whatever the flags: a follower that was forgotten may start at any time.
+
+use console::exit::{self, Failure};
+use console::text::plain;
+
+use super::position::Position;
+use crate::link::{Phase, Status};
+use crate::source_server::Info;
+
+/// What is done first.
+pub enum Start {
+    /// The link is taken over, and goes on from its position, or else with a full copy.
+    Resume,
+    /// A new link is opened for a full copy, which may replace what is there.
+    Begin { replaces: bool },
+}
+
+/// Returns whether this server's move is over, and nobody asks for another.
+pub fn is_over(status: &Status, address: &str, replace: bool) -> bool {
+    status.phase == Phase::Ended && status.source == address && !replace
+}
+
+/// `master` is its `INFO replication`.
+pub fn admit(
+    status: &Status,
+    has_keys: bool,
+    address: &str,
+    master: &Info,
+    replace: bool,
+) -> Result<Start, Failure> {
+    let position = Position::read(&status.position);
+    // After its own fail-over, the same data are at another address.
+    let ids = ["master_replid", "master_replid2"].map(|field| master.text(field));
+    let is_same =
+        status.source == address || position.as_ref().is_some_and(|it| ids.contains(&Some(&it.id)));
+    let refusal = match status.phase {
+        Phase::Following | Phase::Loading if is_same => return Ok(Start::Resume),
+        Phase::None if !has_keys => return Ok(Start::Begin { replaces: replace }),
+        Phase::Ended if !has_keys => return Ok(Start::Begin { replaces: false }),
+        Phase::Ended => {
+            "the cluster has keys, and has accepted writes since its last link was ended, so not \
+                         even --replace removes them. To discard them, send it FLUSHALL first"
+                .to_owned()
+        }
+        Phase::Fenced => {
+            "the cluster is fenced; open it first with: raft cli raft.link end".to_owned()
+        }
+        _ if replace => return Ok(Start::Begin { replaces: true }),
+        Phase::None => {
+            "the cluster is not empty; --replace removes all its keys and functions".to_owned()
+        }
+        Phase::Broken => broken(&status.reason),
+        Phase::Following | Phase::Loading => format!(
+            "the cluster takes its data from {}, and {address} has others; --replace removes \
+             them, and follows this server instead",
+            plain(&status.source)
+        ),
+    };
+    Err(Failure::new(
+        if status.phase == Phase::Broken { exit::DATA } else { exit::FAILED },
+        refusal,
+    ))
+}
+
+/// Returns the message for a link that a command has broken.
+pub fn broken(reason: &str) -> String {
+    format!(
+        "the link is broken, since our cluster cannot execute {}. When the old server gets no \
+         such command any more, --replace begins again with a full copy",
+        plain(reason).trim_end_matches('.')
+    )
+}

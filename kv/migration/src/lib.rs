@@ -1,0 +1,18 @@
+//! Moves data in from Redis or Valkey, and out again. All of it runs outside the state machine, so
+//! a new version of their formats needs no level.
+
+mod access_comparison;
+mod acl_translation;
+pub mod compare;
+pub mod dry_run_store;
+pub mod files;
+pub mod follow;
+mod incompatibilities;
+mod inventory;
+pub mod link;
+pub mod plan;
+mod quoting;
+mod renamed_commands;
+mod requests;
+pub mod source_server;
+pub mod switch;

@@ -1,0 +1,324 @@
+//! Tells what a move from the old server would bring, and what stands in its way. Must change nothing
+//! on either side.
+
+mod dry_runs;
+
+use std::collections::BTreeMap;
+
+use anyhow::bail;
+use client::{Client, Reply};
+use console::progress::Progress;
+use console::units::rounded_size;
+use console::{print, text};
+use messages::Level;
+use store::MAX_VALUE;
+use store::scope::DATABASES;
+
+use crate::compare::{Key, named};
+use crate::files::Loss;
+use crate::follow::preconditions::{self, Start};
+use crate::follow::{FollowRequest, SMALL_BACKLOG};
+use crate::inventory::{self, Ours};
+use crate::link::Link;
+use crate::renamed_commands;
+use crate::requests::{self, Scan, bytes, items, number, request};
+use crate::source_server::Info;
+
+/// The types that we have, as `TYPE` names them.
+const TYPES: [&str; 6] = ["string", "hash", "list", "set", "zset", "stream"];
+/// Stands for the type of a string that is longer than a value may be here.
+const TOO_LONG: &str = "too long";
+
+struct Plan<'a> {
+    request: FollowRequest<'a>,
+    old: Client,
+    node: Client,
+    /// The old server's `INFO`, from before the plan has sent it more than that.
+    info: Info,
+    /// The cluster's.
+    level: Level,
+    /// Why only a full copy can tell whether the data load.
+    doubt: Option<&'static str>,
+    facts: Vec<String>,
+    warnings: Vec<String>,
+    obstacles: Vec<String>,
+}
+
+/// Prints the plan. Fails if something stands in the way.
+pub fn plan(request: FollowRequest) -> anyhow::Result<()> {
+    let FollowRequest { server, at, .. } = request;
+    let (ours, mut old) = (Ours::at(at), server.connect()?);
+    server.check_kind(&mut old)?;
+    let (info, node) = (server.info(&mut old, "all")?, ours.connect()?);
+    let [facts, warnings, obstacles] = Default::default();
+    let (level, doubt) = (Level::NEWEST, None);
+    let mut plan = Plan { request, old, node, info, level, doubt, facts, warnings, obstacles };
+    plan.cluster(&ours)?;
+    plan.keys()?;
+    plan.memory()?;
+    plan.commands()?;
+    plan.renamed_commands();
+    plan.functions();
+    plan.users(&ours)?;
+    plan.left_behind();
+    plan.permissions();
+    plan.replication()?;
+    plan.copy()?;
+    let (kind, version) = inventory::version(&plan.info);
+    print::line(format!(
+        "From {kind} {version} at {server} to the cluster at {}.",
+        plan.node.address()
+    ))?;
+    let parts = [
+        ("What will be migrated", &plan.facts),
+        ("What to know", &plan.warnings),
+        ("What blocks the migration", &plan.obstacles),
+    ];
+    for (heading, lines) in parts.into_iter().filter(|(_, lines)| !lines.is_empty()) {
+        print::line(format!("\n{heading}:\n  - {}", lines.join("\n  - ")))?;
+    }
+    if !plan.obstacles.is_empty() {
+        bail!("the migration is blocked; nothing was changed");
+    }
+    Ok(print::line(
+        "\nNothing blocks the migration, and nothing was changed. Without --plan, the migration \
+         starts.",
+    )?)
+}
+
+impl Plan<'_> {
+    fn cluster(&mut self, ours: &Ours) -> anyhow::Result<()> {
+        let info = requests::info(&mut self.node, "raft")?;
+        if info.number("raft_recovering") == Some(1) || info.number("raft_applied_index") == Some(0)
+        {
+            bail!(
+                "{} has not caught up with a leader; name another node with --at",
+                self.node.address()
+            );
+        }
+        let Some(level) = info.number("raft_level") else {
+            bail!("{} is not a Raft node; --at names the cluster", self.node.address());
+        };
+        if level < Level::TENTH.0 {
+            self.obstacles.push(format!("The cluster has level {level}; run raft upgrade."));
+            return Ok(());
+        }
+        self.level = Level(level);
+        if self.level < Level::ELEVENTH {
+            let text = "some writes of the source would break the link; run raft upgrade first";
+            self.warnings.push(format!("The cluster has level {level}, at which {text}."));
+        }
+        let (status, keys) =
+            (Link::new(ours.cluster()?).status()?, inventory::count_keys(&mut self.node)?);
+        let FollowRequest { server, replace, .. } = self.request;
+        match preconditions::admit(&status, keys > 0, server.address(), &self.info, replace) {
+            Err(refusal) => self.obstacles.push(format!("At present {refusal}.")),
+            Ok(Start::Resume) => self.facts.push("The cluster follows it already.".into()),
+            Ok(Start::Begin { .. }) if keys > 0 => {
+                self.warnings.push(format!("--replace removes the cluster's {keys} keys."));
+            }
+            Ok(Start::Begin { .. }) => {}
+        }
+        Ok(())
+    }
+
+    fn keys(&mut self) -> anyhow::Result<()> {
+        let mut databases = inventory::databases(&mut self.old)?;
+        databases.retain(|(number, _)| *number < DATABASES.into());
+        let mut types = self.census(&databases)?;
+        let is_redis = inventory::version(&self.info).0 == "Redis";
+        if types.contains_key("stream") && is_redis && inventory::release(&self.info) >= (8, 6) {
+            self.doubt = Some("streams may remember producers");
+        }
+        let known = TYPES.iter().filter_map(|name| Some((types.remove(*name)?.0, name)));
+        let known = Vec::from_iter(known);
+        let total: u64 = known.iter().map(|(count, _)| count).sum();
+        let each = Vec::from_iter(known.iter().map(|(count, name)| format!("{name} {count}")));
+        let numbers = Vec::from_iter(databases.iter().map(|(number, _)| number.to_string()));
+        self.facts.push(match total {
+            0 => "No keys.".to_owned(),
+            _ => format!("Keys: {total} ({}). Databases: {}.", each.join(", "), numbers.join(", ")),
+        });
+        for (kind, (count, first)) in types {
+            let (what, loss) = match &*kind {
+                TOO_LONG => {
+                    (format!("Strings above {}", rounded_size(MAX_VALUE as u64)), Loss::LongStrings)
+                }
+                "array" => ("Arrays".to_owned(), Loss::Arrays),
+                _ => (format!("Keys of a module's type {kind}"), Loss::Modules),
+            };
+            self.lose(
+                loss,
+                format!("{what} cannot be migrated: {count}, such as {}.", named(&first)),
+            );
+        }
+        if let Some(text) = inventory::further_databases(&mut self.old)? {
+            self.lose(Loss::Databases, text);
+        }
+        Ok(())
+    }
+
+    fn lose(&mut self, loss: Loss, text: String) {
+        match self.request.drops.allow(loss) {
+            true => self.warnings.push(text),
+            false => self.obstacles.push(format!("{text} --drop {loss} continues without them.")),
+        }
+    }
+
+    /// Returns for each type the number of keys, and one of them.
+    fn census(&mut self, databases: &[(u64, u64)]) -> anyhow::Result<BTreeMap<String, (u64, Key)>> {
+        let (mut types, mut progress, mut seen) = (BTreeMap::new(), Progress::default(), 0);
+        let total: u64 = databases.iter().map(|(_, keys)| keys).sum();
+        progress.begin("scanning the keys");
+        for database in databases.iter().map(|(number, _)| *number as u8) {
+            requests::select(&mut self.old, database)?;
+            let mut scan = Scan::new();
+            while let Some(keys) = scan.more(&mut self.old)? {
+                seen += keys.len();
+                for (kind, key) in self.kinds(&keys)?.into_iter().zip(keys) {
+                    types.entry(kind).or_insert((0, (database, key))).0 += 1;
+                }
+                progress.show(|| format!("scanned {seen} of about {total} keys"));
+            }
+        }
+        types.remove("none");
+        Ok(types)
+    }
+
+    fn kinds(&mut self, keys: &[Vec<u8>]) -> anyhow::Result<Vec<String>> {
+        let requests = Vec::from_iter(keys.iter().map(|key| request!["TYPE", key]));
+        let types = requests::ask_all(&mut self.old, &requests)?;
+        let mut kinds = Vec::from_iter(types.iter().map(|it| bytes(it).escape_ascii().to_string()));
+        let sizes = Vec::from_iter(keys.iter().zip(&kinds).map(|(key, kind)| match &**kind {
+            "string" => request!["STRLEN", key],
+            _ => request!["MEMORY", "USAGE", key, "SAMPLES", "100"],
+        }));
+        requests::send(&mut self.old, &sizes)?;
+        for (size, kind) in requests::receive(&mut self.old, sizes.len())?.iter().zip(&mut kinds) {
+            match &**kind {
+                _ if number(size) <= Some(MAX_VALUE as i64) => {}
+                "string" => *kind = TOO_LONG.to_owned(),
+                _ => self.doubt = Some("a collection may have an element that is too long"),
+            }
+        }
+        Ok(kinds)
+    }
+
+    fn memory(&mut self) -> anyhow::Result<()> {
+        let of = |name: &str| self.info.number(name).unwrap_or(0);
+        let others = [
+            "used_memory_startup",
+            "mem_replication_backlog",
+            "mem_clients_slaves",
+            "mem_clients_normal",
+        ];
+        let data = of("used_memory").saturating_sub(others.map(of).iter().sum());
+        let Some(limit) =
+            requests::info(&mut self.node, "memory")?.number("maxmemory").filter(|it| *it > 0)
+        else {
+            return Ok(());
+        };
+        let sizes = format!(
+            "The data take {} there, and the cluster's maxmemory is {}.",
+            rounded_size(data),
+            rounded_size(limit)
+        );
+        let advice = "Give the nodes more memory, or raise it with CONFIG SET maxmemory.";
+        if data > limit {
+            self.obstacles.push(format!("{sizes} {advice}"));
+        } else if data > limit / 2 {
+            self.warnings.push(format!("{sizes} They may take more here. {advice}"));
+        } else {
+            self.facts.push(format!("{sizes} They fit."));
+        }
+        Ok(())
+    }
+
+    /// Returns the commands that the old server has executed, with the number of calls.
+    fn used(info: &Info) -> Vec<(&str, u64)> {
+        let used = info.fields().filter_map(|(name, counts)| {
+            let calls = counts.split(',').find_map(|count| count.strip_prefix("calls="))?;
+            Some((name.strip_prefix("cmdstat_")?, calls.parse::<u64>().ok().filter(|it| *it > 0)?))
+        });
+        Vec::from_iter(used)
+    }
+
+    fn commands(&mut self) -> anyhow::Result<()> {
+        let used = Plan::used(&self.info);
+        let requests =
+            Vec::from_iter(used.iter().map(|(name, _)| request!["COMMAND", "INFO", name]));
+        let known = requests::ask_all(&mut self.node, &requests)?;
+        let lacking = used.iter().zip(known).filter(|(_, known)| items(known) == [Reply::Nil]);
+        let lacking = Vec::from_iter(lacking.map(|((name, calls), _)| {
+            format!("{} ({calls})", text::plain(name).to_uppercase().replace('|', " "))
+        }));
+        if lacking.is_empty() {
+            self.facts.push(
+                "The cluster has all commands that the old server was sent since its start.".into(),
+            );
+        } else {
+            self.warnings.push(format!(
+                "The old server was sent commands that the cluster lacks: {}. Clients cannot use \
+                 them here, and one that writes may break the link.",
+                lacking.join(", ")
+            ));
+        }
+        Ok(())
+    }
+
+    /// The old server replicates a renamed command under its new name, which the cluster lacks.
+    fn renamed_commands(&mut self) {
+        let renamed = match renamed_commands::list(&mut self.old) {
+            Ok(renamed) => renamed,
+            Err(error) => {
+                let text = "A write command that has another name there would break the link";
+                return self.warnings.push(format!("{text}. That was not checked, since {error}."));
+            }
+        };
+        let used = Plan::used(&self.info);
+        for command in renamed.iter().filter(|command| command.is_replicated) {
+            let is_it = |name: &str| name.split('|').next() == Some(&command.name);
+            let calls: u64 = used.iter().filter(|it| is_it(it.0)).map(|(_, calls)| calls).sum();
+            let text = format!(
+                "{} is renamed there, and may be replicated under its new name, which breaks the link",
+                command.name.to_uppercase()
+            );
+            match calls {
+                0 => self.warnings.push(format!("{text}. Do not use it during the migration.")),
+                _ => self.obstacles.push(format!(
+                    "{text}. It is in use (calls: {calls}). Undo the rename-command, or stop using \
+                     it and send the old server CONFIG RESETSTAT."
+                )),
+            }
+        }
+    }
+
+    fn left_behind(&mut self) {
+        if let Some(count @ 1..) = self.info.number("number_of_cached_scripts") {
+            self.warnings.push(format!(
+                "Cached scripts are not migrated: {count}. Clients get NOSCRIPT, after which \
+                 most resend their scripts."
+            ));
+        }
+        self.warnings.extend(inventory::settings(&mut self.old, &mut self.node));
+    }
+
+    fn replication(&mut self) -> anyhow::Result<()> {
+        let (server, old) = (self.request.server, &mut self.old);
+        if self.info.text("role") != Some("master") {
+            self.warnings.push("It is a replica, so raft switch needs its master's URL.".into());
+        }
+        if let Some(size @ ..SMALL_BACKLOG) = self.info.number("repl_backlog_size") {
+            self.warnings.push(format!(
+                "Its repl-backlog-size is {}. If more is written while raft follow is \
+                 disconnected, the full copy begins again. Send it CONFIG SET repl-backlog-size \
+                 256mb.",
+                rounded_size(size)
+            ));
+        }
+        self.warnings.extend(crate::incompatibilities::warnings(server, old, &self.info)?);
+        self.warnings.extend(inventory::sentinels(server, old)?);
+        self.warnings.extend(inventory::why_no_fence(server, old)?.map(|why| why + "."));
+        Ok(())
+    }
+}

@@ -1,0 +1,280 @@
+//! The switch from a master to its replica, in either direction: compares, fences the master, compares
+//! what has changed, and opens the replica. Must never leave both taking writes, nor neither without
+//! saying so.
+
+mod changed_keys;
+mod cutover;
+mod live_comparison;
+mod operator;
+mod readiness;
+mod rollback;
+mod users;
+mod worker;
+
+use std::ffi::OsString;
+use std::os::unix::ffi::OsStrExt;
+use std::path::PathBuf;
+use std::time::{Duration, Instant};
+
+use anyhow::{Context, anyhow, bail};
+use client::Client;
+use client::cluster::Cluster;
+use console::logging::say;
+use console::progress::Progress;
+use console::{argument_parsers, print};
+use structopt::StructOpt;
+
+use self::changed_keys::FeedOn;
+use self::cutover::Inward;
+use self::live_comparison::{QUIET, Tally};
+use self::operator::User;
+use self::rollback::Outward;
+use self::worker::{Job, Sides, Worker};
+use crate::access_comparison::{Access, Guard};
+use crate::acl_translation::Account;
+use crate::compare::{Difference, Kinship, MOST_DIFFERENCES, Pair, named};
+use crate::inventory::{self, Ours, count_keys};
+use crate::link::{Link, Phase};
+use crate::source_server::Server;
+
+/// Number of keys that a report names.
+const NAMED: usize = 20;
+
+// A doc comment would replace the help of the subcommand.
+#[allow(missing_docs)]
+#[derive(Clone, Debug, StructOpt)]
+pub struct Options {
+    /// Only compares both sides, key by key
+    #[structopt(long, conflicts_with_all = &["back", "yes", "users", "fence-by-hand"])]
+    compare: bool,
+    /// Does not ask for confirmation
+    #[structopt(long)]
+    yes: bool,
+    /// Migrates the users, with their passwords and permissions; also after a switch without them
+    #[structopt(long)]
+    users: bool,
+    /// Switches even if the destination lacks a password, TLS or restrictions of the source
+    #[structopt(long, conflicts_with = "compare")]
+    allow_less_protection: bool,
+    /// Maximum time that writes are paused; after that, the switch is aborted
+    #[structopt(long, value_name = "DURATION", default_value = "2s", parse(try_from_str = argument_parsers::duration))]
+    pause: Duration,
+    /// Excludes keys that match this pattern from the comparison; may be given several times
+    #[structopt(long, value_name = "PATTERN", number_of_values = 1, parse(from_os_str))]
+    except: Vec<OsString>,
+    /// Changes nothing at the old server: you stop its writes when asked, or with --yes beforehand
+    #[structopt(long, conflicts_with = "back")]
+    fence_by_hand: bool,
+    /// Rolls the migration back: makes the old server a replica of the cluster, and then the master
+    #[structopt(long)]
+    back: bool,
+    /// New RDB file in which to save the old server's data before it becomes a replica
+    #[structopt(long, value_name = "FILE", parse(from_os_str), requires = "back")]
+    save: Option<PathBuf>,
+    /// Address at which the old server reaches the node of --at [default: the same]
+    #[structopt(long, value_name = "HOST:PORT", requires = "back")]
+    node_address: Option<String>,
+}
+
+/// What differs between the two directions.
+trait Way {
+    /// Connects to the replica.
+    fn replica(&self) -> anyhow::Result<Client>;
+
+    fn sides(&self) -> anyhow::Result<Sides>;
+
+    /// Says what the fence changes, and how to undo it. Returns the question.
+    fn announce(&self) -> String;
+
+    /// Makes the master refuse writes.
+    fn fence(&mut self) -> anyhow::Result<()>;
+
+    /// Leaves the master as it was before the fence. Returns a sentence about that.
+    fn lift(&mut self) -> String;
+
+    /// Lets the replica take writes.
+    fn open(&mut self) -> Result<(), NotOpened>;
+
+    /// Says what the user has to do now.
+    fn farewell(&self) -> String;
+}
+
+enum NotOpened {
+    Surely(anyhow::Error),
+    /// The order was sent, but not answered. The text says how to find out, and to go on.
+    Perhaps(anyhow::Error, String),
+}
+
+/// Fails if there are any, and lists the first.
+fn refuse_differences(all: Vec<Difference>) -> anyhow::Result<()> {
+    let count = match all.len() {
+        0 => return Ok(()),
+        1 => "1 difference".to_owned(),
+        count if count < MOST_DIFFERENCES => format!("{count} differences"),
+        count => format!("at least {count} differences"),
+    };
+    all.iter().take(NAMED).for_each(|difference| say(&format!("  {difference}")));
+    bail!("the comparison has found {count}; --except leaves keys out that may differ")
+}
+
+impl Options {
+    fn wants(&self, key: &[u8]) -> bool {
+        !self.except.iter().any(|pattern| store::glob::matches(pattern.as_bytes(), key))
+    }
+}
+
+fn seconds(time: Duration) -> String {
+    format!("{:.2} s", time.as_secs_f64())
+}
+
+/// Switches between the old server and the cluster at these addresses, or only compares them.
+pub fn switch(server: &Server, at: Option<&str>, options: &Options) -> anyhow::Result<()> {
+    let (ours, user) = (Ours::at(at), User::new(options.yes || options.compare)?);
+    let mut old = server.connect()?;
+    server.check_kind(&mut old)?;
+    if !options.back {
+        inventory::further_databases(&mut old)?.iter().for_each(|text| say(text));
+    }
+    if options.compare {
+        return compare(server, &ours, options, &user);
+    }
+    let guards = (Guard::of_old(server)?, Guard::of_ours(&ours)?);
+    let (from, to) = if options.back { (guards.1, guards.0) } else { guards };
+    let mut access = Access { from, to };
+    if options.users && !options.back && cutover::is_done(server, &ours)? {
+        let accounts = users::choose(&mut access, options, &user)?;
+        if !accounts.is_empty() {
+            user.confirm("The cluster has switched already. Carry the missing users over?")?;
+            return users::create(&accounts, || ours.connect());
+        }
+    }
+    let inward = (!options.back).then(|| Inward::begin(server, &ours, options)).transpose()?;
+    let settings = inventory::settings(&mut access.from.client, &mut access.to.client);
+    settings.iter().chain(&inventory::sentinels(server, &mut old)?).for_each(|text| say(text));
+    let accounts = users::choose(&mut access, options, &user).context("not switched")?;
+    users::check_protection(&access, &accounts, options).context("not switched")?;
+    let mut way: Box<dyn Way> = match inward {
+        Some(inward) => Box::new(inward),
+        None => Box::new(Outward::begin(server, &ours, &access.from, options, &user)?),
+    };
+    guide(&mut *way, &ours, &accounts, options, &user)
+}
+
+fn compare(server: &Server, ours: &Ours, options: &Options, user: &User) -> anyhow::Result<()> {
+    let (mut old, status) = (server.connect()?, Link::new(ours.cluster()?).status()?);
+    let is_followed = cutover::follows(&status, &server.info(&mut old, "replication")?);
+    let tally = if is_followed && status.phase.is_open() && status.phase != Phase::Fenced {
+        let _feed = FeedOn::new(ours.cluster()?)?;
+        let worker =
+            Worker::start(cutover::sides(server, ours)?, ours.cluster()?, options.clone())?;
+        worker.report(user, None)?.unwrap_or_default()
+    } else {
+        let is_replica = is_followed || status.phase == Phase::Fenced;
+        let kinship = if is_replica { Kinship::Replica } else { Kinship::Copy };
+        let (total, mut node) = (count_keys(&mut old)?, ours.connect()?);
+        let mut progress = Progress::default();
+        progress.begin("comparing");
+        let tell = |keys| {
+            progress.show(|| format!("compared {keys} of about {total} keys"));
+            user.goes_on()
+        };
+        let mut pair = Pair::new([&mut old, &mut node], kinship)?;
+        let outcome = pair.at_rest(|key| options.wants(key), tell)?;
+        drop(progress);
+        refuse_differences(outcome.differences)?;
+        Tally { keys: outcome.keys, ..Tally::default() }
+    };
+    tell_unfinished(&tally);
+    let busy = match tally.busy {
+        0 => String::new(),
+        busy => format!("; {busy} changed while they were last read"),
+    };
+    Ok(print::line(format!("No difference in {} keys{busy}.", tally.keys))?)
+}
+
+fn guide(
+    way: &mut dyn Way,
+    ours: &Ours,
+    accounts: &[Account],
+    options: &Options,
+    user: &User,
+) -> anyhow::Result<()> {
+    let unswitched = |error: anyhow::Error| error.context("not switched");
+    let feed = FeedOn::new(ours.cluster()?).map_err(unswitched)?;
+    let (others, default) = accounts.split_at(accounts.partition_point(|it| !it.is_default()));
+    let worker = prepare(way, ours.cluster()?, others, options, user).map_err(unswitched)?;
+    let start = Instant::now();
+    let opened = behind_fence(way, &worker, options, user).map_err(NotOpened::Surely);
+    let tally = match opened.and_then(|tally| way.open().map(|()| tally)) {
+        Ok(tally) => tally,
+        Err(NotOpened::Surely(error)) => {
+            say(&way.lift());
+            return Err(unswitched(error));
+        }
+        Err(NotOpened::Perhaps(error, advice)) => {
+            say(&advice);
+            return Err(
+                error.context("it is unknown whether the switch is done, so the fence stays")
+            );
+        }
+    };
+    let took = start.elapsed();
+    drop(feed);
+    // This may shut out the connections that the switch needs, so it comes last.
+    let created = users::create(default, || way.replica());
+    tell_unfinished(&tally);
+    say(&way.farewell());
+    if options.back && !accounts.is_empty() {
+        say("Send the old server ACL SAVE or CONFIG REWRITE, or a restart removes its new users.");
+    }
+    let advice = if options.back { "set it with ACL SETUSER" } else { "repeat this with --users" };
+    created.with_context(|| format!("switched, but without the default user; {advice}"))?;
+    Ok(print::line(format!("Switched. Writes were paused for {}.", seconds(took)))?)
+}
+
+/// Does all that comes before the fence.
+fn prepare(
+    way: &dyn Way,
+    cluster: Cluster,
+    accounts: &[Account],
+    options: &Options,
+    user: &User,
+) -> anyhow::Result<Worker> {
+    let worker = Worker::start(way.sides()?, cluster, options.clone())?;
+    let tally = worker.report(user, None)?.unwrap_or_default();
+    say(&format!("No difference in {} keys.", tally.keys));
+    user.confirm(&way.announce())?;
+    users::create(accounts, || way.replica())?;
+    worker.submit(Job::Prepare);
+    worker.report(user, None)?;
+    Ok(worker)
+}
+
+fn behind_fence(
+    way: &mut dyn Way,
+    worker: &Worker,
+    options: &Options,
+    user: &User,
+) -> anyhow::Result<Tally> {
+    let start = Instant::now();
+    way.fence()?;
+    worker.submit(Job::Finish(start + options.pause / 2));
+    // The last tenth is for opening, or for lifting the fence.
+    let watch = if options.fence_by_hand { QUIET } else { Duration::ZERO };
+    let tally = worker.report(user, Some(start + options.pause / 10 * 9 + watch))?;
+    tally.ok_or_else(|| {
+        let pause = seconds(options.pause);
+        anyhow!("the last writes had not arrived and been compared within the --pause of {pause}")
+    })
+}
+
+fn tell_unfinished(Tally { unfinished, .. }: &Tally) {
+    if !unfinished.is_empty() {
+        say(&format!(
+            "Large keys that kept changing: {}. Their type, expiry time and length are equal, \
+             and so is as much of their content as there was time for:",
+            unfinished.len()
+        ));
+        unfinished.iter().take(NAMED).for_each(|key| say(&format!("  {}", named(key))));
+    }
+}

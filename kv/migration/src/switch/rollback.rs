@@ -1,0 +1,343 @@
+//! The way back, from our cluster to the old server. That becomes a replica of one node, and drops
+//! its own data, which must be saved before.
+
+use std::fs::{self, File};
+use std::io::{BufRead, Read, Write};
+use std::net::IpAddr;
+use std::os::unix::fs::OpenOptionsExt;
+use std::path::Path;
+use std::thread;
+use std::time::{Duration, Instant};
+
+use anyhow::{Context, bail};
+use client::{Client, Reply};
+use console::exit::{self, Failure};
+use console::logging::say;
+use console::progress::Progress;
+use console::{text, units};
+
+use super::cutover::{POLL_INTERVAL, STOPPED};
+use super::operator::User;
+use super::worker::Sides;
+use super::{NotOpened, Options, Way, readiness};
+use crate::access_comparison::Guard;
+use crate::inventory::{self, FENCE, Ours, count_keys};
+use crate::link::{Link, Phase};
+use crate::requests::{self, request};
+use crate::source_server::{Info, Server};
+
+/// Time between two checks of a replica that takes its full copy.
+const SLOW_POLL_INTERVAL: Duration = Duration::from_millis(50);
+
+pub struct Outward {
+    server: Server,
+    /// The node whose replica the old server is.
+    node: String,
+    link: Link,
+    was_fenced: bool,
+    /// Whether the old server still has the fence of the move in.
+    has_old_fence: bool,
+}
+
+/// Returns the lines of a node's `INFO` about its replicas.
+fn replicas(node: &Info) -> impl Iterator<Item = &str> {
+    let lines = node.fields().filter(|(name, _)| name.starts_with("redis_replica"));
+    lines.map(|(_, line)| line).filter(|line| line.starts_with("ip="))
+}
+
+/// Returns the offset behind all that a node has applied, if a server with this `INFO` is its replica.
+fn produced(node: &Info, old: &Info) -> Option<u64> {
+    let id = old.text("master_replid").filter(|_| old.text("master_link_status") == Some("up"))?;
+    let line = replicas(node).find(|line| line.contains(id))?;
+    line.split(',').find_map(|field| field.strip_prefix("produced="))?.parse().ok()
+}
+
+fn problem(node: &Info) -> &str {
+    node.text("redis_replica_trouble").unwrap_or_default()
+}
+
+fn is_loopback(host: &str) -> bool {
+    host == "localhost" || host.parse().is_ok_and(|address: IpAddr| address.is_loopback())
+}
+
+fn host_and_port(address: &str) -> Option<(&str, u16)> {
+    let (host, port) = address.trim().rsplit_once(':')?;
+    Some((host.trim_matches(['[', ']']), port.parse().ok()?))
+}
+
+impl Outward {
+    /// Makes the old server a replica, unless it is one.
+    pub fn begin(
+        server: &Server,
+        ours: &Ours,
+        guard: &Guard,
+        options: &Options,
+        user: &User,
+    ) -> anyhow::Result<Outward> {
+        let (mut old, mut link) = (server.connect()?, Link::new(ours.cluster()?));
+        let (phase, replication) = (link.status()?.phase, server.info(&mut old, "replication")?);
+        if phase.is_open() && phase != Phase::Fenced {
+            bail!(
+                "the cluster has not switched yet, so the old server has all data; just stop raft follow"
+            );
+        }
+        let Some(fence) = server.setting(&mut old, FENCE.0)? else {
+            bail!(
+                "{server} forbids CONFIG, so it cannot be reconfigured; write a file for it with \
+                 raft backup --format rdb"
+            );
+        };
+        if fence == FENCE.1 {
+            // Changes nothing, and shows that the old fence can be lifted.
+            requests::ask(&mut old, request!["CONFIG", "SET", FENCE.0, fence])?;
+        }
+        let is_its_master = |address: &String| {
+            let node = inventory::connect(address)
+                .and_then(|mut node| requests::info(&mut node, "replication"));
+            node.is_ok_and(|node| produced(&node, &replication).is_some())
+        };
+        let node = match ours.cluster()?.addresses().iter().find(|address| is_its_master(address)) {
+            Some(address) => address.clone(),
+            None if phase == Phase::Fenced => bail!(
+                "the cluster is fenced, so another server may have newer data, which {server} would \
+                 drop. If none has, send the cluster RAFT.LINK END first"
+            ),
+            None => {
+                let mut node = ours.connect()?;
+                readiness::check(server, &mut node, guard)
+                    .and_then(|()| attach(server, &mut node, &replication, options, user))
+                    .context("not switched")?
+            }
+        };
+        say(&format!("{server} is a replica of {node}; REPLICAOF NO ONE would end that."));
+        let (was_fenced, has_old_fence) = (phase == Phase::Fenced, fence == FENCE.1);
+        Ok(Outward { server: server.clone(), node, link, was_fenced, has_old_fence })
+    }
+}
+
+/// Lets the old server take a full copy from a node. Returns the node's address.
+fn attach(
+    server: &Server,
+    node: &mut Client,
+    replication: &Info,
+    options: &Options,
+    user: &User,
+) -> anyhow::Result<String> {
+    let usage = |text: String| Failure::new(exit::USAGE, text);
+    let (_, own_port) = host_and_port(node.address()).expect("it is connected");
+    let address = config::Address::read_at(
+        options.node_address.as_deref().unwrap_or(node.address()),
+        own_port,
+    );
+    let address =
+        address.map_err(|what| usage(format!("--node-address: expected {what}")))?.to_string();
+    let (host, port) = host_and_port(&address).expect("an address");
+    let is_near = host_and_port(server.address()).is_some_and(|(host, _)| is_loopback(host));
+    if options.node_address.is_none() && is_loopback(host) && !is_near {
+        bail!(usage(format!("{server} cannot reach the node at {address}; give --node-address")));
+    }
+    let keys = count_keys(&mut server.connect()?)?;
+    // An earlier attempt has left it a replica, which has accepted no write since.
+    let is_saved = replication.text("master_host") == Some(host)
+        && replication.number("master_port") == Some(port.into())
+        && options.save.as_ref().is_some_and(|path| path.is_file());
+    let kept = match &options.save {
+        Some(path) if is_saved => format!(" {} is kept from the last attempt.", path.display()),
+        Some(path) => format!(" They are first saved in {}.", path.display()),
+        None if keys == 0 => String::new(),
+        None => bail!(usage(format!(
+            "{server} has {keys} keys, which it drops as a replica; give --save FILE"
+        ))),
+    };
+    say(&format!(
+        "Next, {server} gets REPLICAOF {host} {port}, and drops its {keys} keys for the cluster's {}.{kept}",
+        count_keys(node)?
+    ));
+    user.confirm("Make it a replica?")?;
+    if let Some(path) = options.save.as_ref().filter(|_| !is_saved) {
+        save(server, path, user)?;
+    }
+    let mut old = server.connect()?;
+    let (kind, version) = inventory::version(&server.info(&mut old, "server")?);
+    let release = Vec::from_iter(version.split('.').take(2)).join(".");
+    requests::ask(
+        node,
+        request!["CONFIG", "SET", "replica-target", format!("{}-{release}", kind.to_lowercase())],
+    )?;
+    let earlier_problem = problem(&requests::info(node, "replication")?).to_owned();
+    requests::ask(&mut old, request!["REPLICAOF", host, port.to_string()])?;
+    await_copy(node, &mut old, &earlier_problem, user).inspect_err(|_| {
+        say(&format!("{server} stays a replica, and keeps trying; REPLICAOF NO ONE ends that."));
+    })?;
+    Ok(node.address().to_owned())
+}
+
+fn await_copy(
+    node: &mut Client,
+    old: &mut Client,
+    earlier_problem: &str,
+    user: &User,
+) -> anyhow::Result<()> {
+    let (mut progress, mut absent) = (Progress::default(), Duration::ZERO);
+    progress.begin("the old server takes a full copy");
+    loop {
+        let (ours, theirs) =
+            (requests::info(node, "replication")?, requests::info(old, "replication")?);
+        if produced(&ours, &theirs).is_some() {
+            return Ok(());
+        }
+        let is_copying = replicas(&ours).any(|line| !line.contains("state=online"));
+        absent += if is_copying { Duration::ZERO } else { SLOW_POLL_INTERVAL };
+        match problem(&ours) {
+            "" if absent > STOPPED => bail!(
+                "{} does not connect; its log says why. It may need masteruser and masterauth, \
+                 tls-replication, or --node-address",
+                old.address()
+            ),
+            why if !why.is_empty() && (why != earlier_problem || absent > STOPPED) => {
+                bail!("{} gives no full copy: {}", node.address(), text::plain(why))
+            }
+            _ => {}
+        }
+        user.goes_on()?;
+        thread::sleep(SLOW_POLL_INTERVAL);
+    }
+}
+
+/// Writes the old server's data into a new file. Its own file would not do: a replica replaces that.
+fn save(server: &Server, path: &Path, user: &User) -> anyhow::Result<()> {
+    let created = File::options().write(true).create_new(true).mode(0o600).open(path);
+    let mut file = created.map_err(|error| {
+        Failure::new(exit::CANNOT_CREATE, format!("cannot create {}: {error}", path.display()))
+    })?;
+    let saved = copy(server, &mut file, user).and_then(|()| Ok(file.sync_all()?));
+    saved.with_context(|| format!("cannot save into {}", path.display())).inspect_err(|_| {
+        let _ = fs::remove_file(path); // the error is the one to tell
+    })
+}
+
+fn copy(server: &Server, file: &mut File, user: &User) -> anyhow::Result<()> {
+    let (mut old, mut progress, mut line) = (server.connect()?, Progress::default(), String::new());
+    progress.begin("the old server saves its data");
+    requests::send(&mut old, &[request!["SYNC"]])?;
+    // It sends empty lines until the file is ready.
+    while line.trim().is_empty() {
+        user.goes_on()?;
+        if old.incoming().take(1024).read_line(&mut line).map_err(|error| server.lost(&error))? == 0
+        {
+            bail!("{server} has closed the connection");
+        }
+    }
+    let line = line.trim();
+    let size = line.strip_prefix('$').and_then(|size| size.parse::<u64>().ok());
+    let size = size.ok_or_else(|| server.refusal("SYNC", line.trim_start_matches('-')))?;
+    let mut input = old.incoming().take(size);
+    while input.limit() > 0 {
+        let part = input.fill_buf().map_err(|error| server.lost(&error))?;
+        if part.is_empty() {
+            bail!("{server} has closed the connection");
+        }
+        let length = file.write(part)?;
+        input.consume(length);
+        let [done, all] = [size - input.limit(), size];
+        progress.show(|| {
+            format!("saved {} of {}", units::rounded_size(done), units::rounded_size(all))
+        });
+        user.goes_on()?;
+    }
+    Ok(())
+}
+
+fn catch_up([node, old]: &mut [&mut Client; 2]) -> anyhow::Result<()> {
+    // A read makes the node apply all that was answered before.
+    requests::ask(node, request!["DBSIZE"])?;
+    let (ours, mut last) = (requests::info(node, "replication")?, (None, Instant::now()));
+    loop {
+        let theirs = requests::info(old, "replication")?;
+        let Some(goal) = produced(&ours, &theirs) else {
+            let why = text::plain(problem(&requests::info(node, "replication")?));
+            bail!("{} is no longer a replica of {}. {why}", old.address(), node.address());
+        };
+        match theirs.number("slave_repl_offset") {
+            Some(offset) if offset >= goal => return Ok(()),
+            offset if offset != last.0 => last = (offset, Instant::now()),
+            _ if last.1.elapsed() > STOPPED => {
+                bail!("{} is behind and gets nothing", old.address())
+            }
+            _ => {}
+        }
+        thread::sleep(POLL_INTERVAL);
+    }
+}
+
+impl Way for Outward {
+    fn replica(&self) -> anyhow::Result<Client> {
+        Ok(self.server.connect()?)
+    }
+
+    fn sides(&self) -> anyhow::Result<Sides> {
+        let clients = [inventory::connect(&self.node)?, self.replica()?];
+        Ok(Sides { clients, catch_up: Box::new(catch_up) })
+    }
+
+    fn announce(&self) -> String {
+        let unfence = format!("CONFIG SET {} 0 and ", FENCE.0);
+        say(&format!(
+            "Next, the cluster gets RAFT.LINK FENCE, and refuses writes with READONLY. If the switch \
+             fails, that is undone. To undo it yourself, send it RAFT.LINK END. Then {} gets \
+             {}REPLICAOF NO ONE.",
+            self.server,
+            if self.has_old_fence { &unfence } else { "" },
+        ));
+        "Switch now?".to_owned()
+    }
+
+    fn fence(&mut self) -> anyhow::Result<()> {
+        Ok(self.link.fence()?)
+    }
+
+    fn lift(&mut self) -> String {
+        if self.was_fenced {
+            return "The cluster stays fenced, as it was before; RAFT.LINK END lifts that."
+                .to_owned();
+        }
+        match self.link.end() {
+            Ok(()) => "The fence is lifted: the cluster accepts writes as before.".to_owned(),
+            Err(error) => {
+                format!(
+                    "The fence may still be in place ({error}). Send the cluster RAFT.LINK END."
+                )
+            }
+        }
+    }
+
+    fn open(&mut self) -> Result<(), NotOpened> {
+        let mut old = self.server.connect().map_err(|error| NotOpened::Surely(error.into()))?;
+        if self.has_old_fence {
+            requests::ask(&mut old, request!["CONFIG", "SET", FENCE.0, "0"])
+                .map_err(NotOpened::Surely)?;
+        }
+        match self.server.call(&mut old, &["REPLICAOF", "NO", "ONE"]) {
+            Ok(Reply::Error(error)) => {
+                Err(NotOpened::Surely(self.server.refusal("REPLICAOF", &error).into()))
+            }
+            Ok(_) => Ok(()),
+            Err(error) => {
+                let advice = format!(
+                    "Ask {} for its ROLE. If it is a master, the switch is done. If not, switch again, \
+                     or send the cluster RAFT.LINK END.",
+                    self.server
+                );
+                Err(NotOpened::Perhaps(error.into(), advice))
+            }
+        }
+    }
+
+    fn farewell(&self) -> String {
+        format!(
+            "{} accepts writes: point all clients at it now. The cluster still answers reads \
+             with the old data, and refuses writes until it gets RAFT.LINK END.",
+            self.server
+        )
+    }
+}

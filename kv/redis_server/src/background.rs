@@ -1,0 +1,6 @@
+//! The tasks that a server runs in the background, beside its connections.
+
+pub mod hub_driver;
+pub mod maintenance;
+pub mod memory_limit;
+pub mod user_sync;

@@ -1,0 +1,70 @@
+//! What a node does beside its connections: it closes those that are idle, samples their rates, and takes
+//! the snapshots of `BGSAVE`.
+
+use std::time::Duration;
+
+use servers::os::lazy_timer;
+use states::Micros;
+use tokio::task::AbortHandle;
+
+use crate::backend::Backend;
+use crate::server::RedisServer;
+use crate::server::runtime_config::TIMEOUT;
+
+/// Time between two checks. Redis counts both in seconds.
+const POLL_INTERVAL: Duration = Duration::from_secs(1);
+
+/// Closes the connections that were idle for longer than `timeout`. Never returns.
+pub async fn close_idle(server: &RedisServer) {
+    loop {
+        lazy_timer::sleep(POLL_INTERVAL).await;
+        let (seconds @ 1.., now) = (server.adjustable.get(TIMEOUT), (server.settings.clock)())
+        else {
+            continue;
+        };
+        for client in server.roster.all() {
+            if client.holding.get().is_served
+                || client.inbox.is_subscribed()
+                || client.is_monitor.get()
+                || client.is_replica()
+            {
+                client.idle_since.set(now + Micros::from(POLL_INTERVAL)); // it may be until the next look
+            } else if now > client.idle_since.get() + Micros(1_000_000 * seconds.unsigned_abs()) {
+                server.roster.remove(client.id).inspect(AbortHandle::abort);
+            }
+        }
+    }
+}
+
+/// Samples the rates of commands and traffic. Never returns.
+pub async fn sample_rates(server: &RedisServer) {
+    loop {
+        let now = (server.settings.clock)();
+        server.statistics.borrow_mut().sample(now);
+        server.sample_traffic(now);
+        lazy_timer::sleep(POLL_INTERVAL).await;
+    }
+}
+
+/// Takes a snapshot when one is wanted, and notes the time of all snapshots. Never returns.
+pub async fn save_in_background(server: &RedisServer, backend: &impl Backend) {
+    let (saves, mut newest) = (&server.saves, backend.status().snapshot);
+    loop {
+        let is_wanted = tokio::select! {
+            biased;
+            () = saves.wanted.notified() => true,
+            () = lazy_timer::sleep(POLL_INTERVAL) => false,
+        };
+        let mut is_saved = false;
+        if is_wanted {
+            let taken = backend.snapshot().await;
+            is_saved = taken.inspect_err(|why| log::warn!("BGSAVE has failed: {why}")).is_ok();
+            saves.is_running.set(false);
+            saves.has_failed.set(!is_saved);
+        }
+        let before = std::mem::replace(&mut newest, backend.status().snapshot);
+        if is_saved || before != newest {
+            saves.last.set(server.unix_seconds());
+        }
+    }
+}

@@ -1,0 +1,182 @@
+//! Keeps the cluster's memory limit up, from level 10 on: tells the log this node's memory and what
+//! it has read, and changes the limit. Must never add to the log while nothing changes.
+
+use std::rc::Rc;
+use std::time::Duration;
+
+use bytes::Bytes;
+use messages::{Level, Operation};
+use servers::group::api::{ANY_AGE, Batch, Outcome, Status};
+use servers::os::lazy_timer;
+use states::{Micros, Role};
+use store::arguments;
+use store::capacity::Capacity;
+use store::memory_commands::{self, Gauge};
+use store::scope::{self, Scope};
+
+use crate::backend::Backend;
+use crate::server::RedisServer;
+
+/// Time between two checks of the store: usually, and while there is something to tell.
+const CALM: Duration = Duration::from_millis(250);
+const EAGER: Duration = Duration::from_millis(25);
+
+async fn submit(
+    operation: Operation,
+    stale: Option<Micros>,
+    server: &RedisServer,
+    backend: &impl Backend,
+) -> Outcome {
+    backend
+        .submit(Batch { arrived: (server.settings.clock)(), operations: vec![operation], stale })
+        .await
+}
+
+/// Returns the reply to a query, which may be as old as `stale` says.
+pub async fn ask(
+    query: &'static [u8],
+    stale: Option<Micros>,
+    server: &RedisServer,
+    backend: &impl Backend,
+) -> Option<Bytes> {
+    match submit(Operation::Query(query.into()), stale, server, backend).await {
+        Outcome::Done { mut replies, .. } => replies.pop(),
+        _ => None,
+    }
+}
+
+/// Looks how full the store is, as far as this node has applied the log.
+pub async fn look(server: &RedisServer, backend: &impl Backend) {
+    let reply = ask(memory_commands::GAUGE, Some(ANY_AGE), server, backend).await;
+    if let Some(gauge) = reply.and_then(|reply| Gauge::decode(&reply)) {
+        server.link.note(&gauge, (server.settings.clock)(), (server.settings.wall)());
+        server.memory.note(gauge, (server.settings.clock)());
+    }
+}
+
+/// Reads the gauge linearizably. Returns `None` if no leader is known, or it does not answer.
+pub async fn current(server: &RedisServer, backend: &impl Backend) -> Option<Gauge> {
+    backend.status().leader?;
+    let reply = ask(memory_commands::GAUGE, None, server, backend).await?;
+    // A leader whose program is below level 10 does not know the query, and has nothing set.
+    Some(Gauge::decode(&reply).unwrap_or_default())
+}
+
+/// Changes the limit, or other parameters of the whole cluster, in one entry. Returns `None` if the
+/// cluster is below level 10. Asks the leader for that, since this node may only be behind.
+pub async fn set(
+    commands: Vec<Vec<u8>>,
+    server: &RedisServer,
+    backend: &impl Backend,
+) -> Option<Outcome> {
+    if backend.status().level < Level::TENTH {
+        let scope = Scope { level: Level::TENTH, ..Scope::default() };
+        let question = scope.around(&arguments::encode([&b"dbsize"[..]]));
+        match submit(Operation::Query(question.into()), None, server, backend).await {
+            Outcome::Done { replies, .. } if scope::is_unknown(&replies[0]) => return None,
+            Outcome::Done { .. } => {}
+            unanswered => return Some(unanswered),
+        }
+    }
+    let operations = commands.into_iter().map(|each| Operation::Command(each.into())).collect();
+    Some(
+        backend.submit(Batch { arrived: (server.settings.clock)(), operations, stale: None }).await,
+    )
+}
+
+/// Does all that until the server stops. Must run where local tasks can be spawned.
+pub async fn keep_memory_limit<B: Backend>(server: Rc<RedisServer>, backend: Rc<B>) {
+    let (server, backend) = (&*server, &*backend);
+    let is_replacement = backend.status().forgetful;
+    while !server.stopping.get() {
+        look(server, backend).await;
+        let (status, Gauge { capacity, .. }) = (backend.status(), server.memory.gauge());
+        server.memory.note_shortfall(status.id, (server.settings.clock)());
+        let follows_reads = capacity.policy().follows_reads();
+        if status.level >= Level::TENTH && status.leader.is_some() {
+            let news = match own_news(server, backend, &status, is_replacement).await {
+                None => own_memory(server, backend, &status).await,
+                news => news,
+            };
+            let news = news.or_else(|| departure(&status, &capacity));
+            let mut commands = Vec::from_iter(
+                pressure(server, &status, &capacity).into_iter().chain(news).map(Bytes::from),
+            );
+            if follows_reads {
+                commands.extend(ask(memory_commands::READS, Some(ANY_AGE), server, backend).await);
+            }
+            // What fails is told again, or read again.
+            for command in commands.into_iter().filter(|command| !command.is_empty()) {
+                submit(Operation::Command(command), None, server, backend).await;
+            }
+        }
+        let is_untold = status.level >= Level::TENTH && capacity.limit().is_none();
+        let is_eager = follows_reads || is_untold || !capacity.pressed.is_empty();
+        tokio::select! {
+            biased;
+            () = server.memory.pressure.changed.notified() => {}
+            () = lazy_timer::sleep(if is_eager { EAGER } else { CALM }) => {}
+        }
+    }
+}
+
+/// Returns the command that corrects what the log says of this voter, unless that would take the
+/// limit below the size of the data.
+async fn own_news(
+    server: &RedisServer,
+    backend: &impl Backend,
+    status: &Status,
+    is_replacement: bool,
+) -> Option<Vec<u8>> {
+    let (node, own) = (status.id, server.memory.host.get());
+    let is_due = |Gauge { capacity, used, .. }: &Gauge| {
+        capacity.hosts.get(&node).copied() != own
+            && own.is_none_or(|host| capacity.shortfall(node, host, *used).is_none())
+    };
+    if !status.membership.is_voter(node) || !is_due(&server.memory.gauge()) {
+        return None;
+    }
+    // A node that catches up holds only a part of the data.
+    let Gauge { capacity, used, .. } = current(server, backend).await.filter(is_due)?;
+    // Another host's `maxmemory` is no edit. Once the log has forgotten the old host, this one counts
+    // as a new node, also after a restart.
+    let is_too_small = |host| is_replacement && capacity.lowered_limit(node, host, used).is_some();
+    Some(memory_commands::tell(node, own.filter(|host| !is_too_small(*host))))
+}
+
+/// Returns the command that corrects the memory by which this member limits requests, if
+/// [`own_news`] does not.
+async fn own_memory(
+    server: &RedisServer,
+    backend: &impl Backend,
+    status: &Status,
+) -> Option<Vec<u8>> {
+    let memory = Some(server.memory.host.get()?.memory);
+    let is_due = |gauge: &Gauge| gauge.capacity.memory_of(status.id) != memory;
+    let may_tell = status.level >= Level::ELEVENTH && status.membership.is_member(status.id);
+    (may_tell && is_due(&server.memory.gauge()) && is_due(&current(server, backend).await?))
+        .then(|| memory_commands::tell_memory(status.id, memory))
+}
+
+/// Returns the command that corrects whether this voter is short of memory. A leader also ends the
+/// pressure of those that cannot: they are silent, or no voters.
+fn pressure(server: &RedisServer, status: &Status, capacity: &Capacity) -> Option<Vec<u8>> {
+    let is_voter = |node| status.membership.is_voter(node);
+    let is_short = server.is_short_of_memory() && is_voter(status.id);
+    if status.level >= Level::ELEVENTH && is_short != capacity.pressed.contains(&status.id) {
+        return Some(memory_commands::pressure(status.id, is_short));
+    }
+    let is_heard = |node| node == status.id || server.heard(&status.peers).any(|it| it.id == node);
+    let gone = capacity.pressed.iter().find(|node| !(is_voter(**node) && is_heard(**node)))?;
+    (status.role == Role::Leader).then(|| memory_commands::pressure(*gone, false))
+}
+
+/// At the leader, returns the command that forgets the memory of a former voter or member.
+fn departure(status: &Status, capacity: &Capacity) -> Option<Vec<u8>> {
+    let voter = capacity.hosts.keys().find(|node| !status.membership.is_voter(**node));
+    let member = capacity.uncounted.keys().find(|node| !status.membership.is_member(**node));
+    voter
+        .map(|node| memory_commands::tell(*node, None))
+        .or_else(|| member.map(|node| memory_commands::tell_memory(*node, None)))
+        .filter(|_| status.role == Role::Leader)
+}

@@ -1,0 +1,144 @@
+//! A connection's part in waiting and listening. Must send messages only between whole replies.
+
+use std::future::poll_fn;
+use std::io;
+use std::rc::Rc;
+use std::task::Poll;
+
+use hub::Wish;
+use messages::Operation;
+use servers::group::api::{Batch, Outcome};
+use store::arguments::Arguments;
+
+use super::requests::Pipeline;
+use super::{Connection, MAX_AHEAD_UNREAD};
+use crate::backend::Backend;
+use crate::commands::{Command, Kind};
+use crate::replies;
+use crate::route_target::Slot;
+use crate::server::shared_hub::NO_HUB;
+
+/// Size of the messages that are sent at a time, in bytes.
+const PUSHED: usize = 64 << 10;
+
+/// Number of the hub's errands for which a read waits at most.
+const MOST_AWAITED: usize = 8;
+
+impl<B: Backend> Connection<B> {
+    /// Hands the batch's requests to the hub as one, and waits for the outcome. Fails as soon as the
+    /// client has gone, so that nothing is popped for it.
+    pub(super) async fn ask_hub(&mut self) -> io::Result<Outcome> {
+        let mut outcome = self.ask_hub_once().await?;
+        if let Outcome::Done { replies, .. } = &mut outcome {
+            replies.resize(self.requests.slots().count(), replies[0].clone());
+        }
+        Ok(outcome)
+    }
+
+    async fn ask_hub_once(&mut self) -> io::Result<Outcome> {
+        let (server, inbox) = (Rc::clone(&self.place.server), Rc::clone(&self.state.client.inbox));
+        let (Some(listeners), Some((slot, scope, request))) =
+            (&server.listeners, self.requests.for_the_hub())
+        else {
+            return Ok(Outcome::Done { replies: vec![NO_HUB.into()], position: None });
+        };
+        let now = (server.settings.clock)();
+        let charged = match slot {
+            _ if server.stopping.get() => return Ok(Outcome::Stopped),
+            Slot::Own(&Command { kind: Kind::Listen(audience, adds), .. }) => {
+                let changes =
+                    self.requests.slots().filter(|(slot, _)| slot.changes_subscriptions());
+                let all = Vec::from_iter(changes.map(|(_, request)| Arguments::again(request)));
+                self.price_names(&all, adds).inspect(|_| {
+                    let names = all.into_iter().flat_map(|request| request.skip(1)).collect();
+                    let wish = Wish { audience, adds, names };
+                    listeners.tell(|hub| hub.listen(&inbox, wish, now));
+                })
+            }
+            _ => {
+                let priced = self.price_wait(scope, request).filter(|_| !self.ended);
+                priced.ok_or(io::ErrorKind::UnexpectedEof)?.map(|(wait, bytes)| {
+                    listeners.tell(|hub| hub.wait(Rc::clone(&inbox), wait, now));
+                    bytes
+                })
+            }
+        };
+        match charged {
+            Ok(bytes) => self.kept += bytes,
+            Err(why) => {
+                return Ok(Outcome::Done {
+                    replies: vec![format!("-{why}\r\n").into()],
+                    position: None,
+                });
+            }
+        }
+        self.show();
+        loop {
+            let outcome = poll_fn(|cx| {
+                inbox.on_mail(cx.waker());
+                let outcome = inbox.take_outcome();
+                if outcome.is_some() || inbox.bytes() > 0 {
+                    return Poll::Ready(io::Result::Ok(outcome));
+                }
+                // A client that has sent more than this would hide its end behind it.
+                while !self.ended && self.ahead.bytes < MAX_AHEAD_UNREAD {
+                    std::task::ready!(self.poll_read(cx, true))?;
+                    self.show();
+                }
+                Poll::Ready(Err(io::ErrorKind::UnexpectedEof.into()))
+            });
+            let outcome = outcome.await?;
+            self.send_messages().await?;
+            if let Some(outcome) = outcome {
+                // The wait is no work of the node, so it is neither slow nor a spike.
+                self.held_back_until = (server.settings.clock)();
+                self.state.client.active.set(self.held_back_until);
+                self.state.written = None;
+                return Ok(outcome);
+            }
+        }
+    }
+
+    /// Sends the messages that wait now.
+    pub(super) async fn send_messages(&mut self) -> io::Result<()> {
+        let inbox = Rc::clone(&self.state.client.inbox);
+        for _ in 0..inbox.bytes().div_ceil(PUSHED) {
+            inbox
+                .take_pushes(PUSHED, |push| replies::put(push, self.state.protocol, &mut self.out));
+            self.write().await?;
+        }
+        Ok(())
+    }
+
+    /// Returns whether a batch only reads, while a client of this node waits.
+    pub(super) fn reads_beside_waiters(&self, batch: &Batch) -> bool {
+        self.place.server.listeners.as_ref().is_some_and(|it| it.hub.borrow().has_waiters())
+            && batch.stale.is_none()
+            && !batch.operations.iter().any(Operation::is_command)
+    }
+
+    /// Has a batch of reads executed when no waiter is about to change its keys. In Redis they are
+    /// served right after the push, and no client sees the element between the two. A follower may
+    /// learn of the push only by the read, which then runs again.
+    pub(super) async fn read_behind_waiters(&mut self, mut batch: Batch) -> io::Result<Outcome> {
+        let server = Rc::clone(&self.place.server);
+        let Some(listeners) = &server.listeners else { return self.submit(batch).await };
+        let (operations, clock, mut left) =
+            (batch.operations.clone(), server.settings.clock, MOST_AWAITED);
+        let is_early = |requests: &Pipeline| {
+            let keys = || Vec::from_iter(requests.stored().flat_map(|stored| stored.keys()));
+            listeners.is_astir(clock) && listeners.hub.borrow().may_change(&keys())
+        };
+        loop {
+            while left > 0 && is_early(&self.requests) {
+                listeners.progress.notified().await;
+                left -= 1;
+            }
+            let outcome = self.submit(batch).await?;
+            if left == 0 || !matches!(outcome, Outcome::Done { .. }) || !is_early(&self.requests) {
+                return Ok(outcome);
+            }
+            batch = Batch { arrived: clock(), operations: operations.clone(), stale: None };
+        }
+    }
+}

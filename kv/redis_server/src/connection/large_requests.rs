@@ -1,0 +1,267 @@
+//! Brings a request that is too large for one log entry into the log in parts. Must never log a
+//! part of a request that some member has no memory for, leave its room reserved, or refuse a
+//! session's command that may have been applied before.
+
+use std::future::poll_fn;
+use std::io;
+use std::pin::Pin;
+use std::rc::Rc;
+use std::time::Duration;
+
+use bytes::Bytes;
+use messages::{Level, Operation};
+use servers::group::api::{Batch, Outcome};
+use servers::group::apply::sessions::SessionAnswer;
+use store::memory_commands::{GAUGE, Gauge};
+use store::reply::{self, parse_decimal};
+use store::scope::{self, Scope};
+use store::staging::{self, ENVELOPE, IDLE_SECONDS, INTERRUPTED, NO_ROOM};
+use store::{MAX_UNSTAGED, OUT_OF_MEMORY, arguments};
+use tokio::sync::oneshot;
+use tokio::time::{Instant, sleep};
+
+use super::Connection;
+use super::size_limit::SizeLimit;
+use crate::backend::Backend;
+use crate::server::RedisServer;
+
+/// Size of a part, in bytes. One is under way at a time, so other clients wait for no more.
+const PART: usize = 2 << 20;
+
+/// Time for which a step waits for room. It outlasts a request whose node has died.
+const TIMEOUT: Duration = Duration::from_secs(IDLE_SECONDS + 5);
+/// Time for which a request waits for a new member to tell its memory.
+const INTRODUCTION: Duration = Duration::from_secs(2);
+const RETRY: Duration = Duration::from_millis(100);
+
+/// Returns the place and the bytes of a batch's large request. No other request shares its batch.
+/// A server that tells no memory is an application's own, whose backend gets all requests whole.
+#[inline]
+pub fn find(batch: &Batch, server: &RedisServer) -> Option<(usize, Bytes)> {
+    let place = batch.operations.iter().position(|it| it.size() > MAX_UNSTAGED + ENVELOPE)?;
+    server.memory.host.get()?;
+    match &batch.operations[place] {
+        Operation::Command(bytes)
+        | Operation::Query(bytes)
+        | Operation::Session { command: bytes, .. } => Some((place, bytes.clone())),
+        _ => None,
+    }
+}
+
+impl<B: Backend> Connection<B> {
+    /// Has the batch of a large request executed. That is a task of its own, which outlives a
+    /// connection that is reset or killed.
+    pub(super) async fn submit_large(
+        &mut self,
+        batch: Batch,
+        large: (usize, Bytes),
+    ) -> io::Result<Outcome> {
+        let (server, backend) = (Rc::clone(&self.place.server), Rc::clone(&self.backend));
+        let (changes_users, (client, mut outcome)) =
+            (self.requests.changes_users(), oneshot::channel());
+        let transfer = Transfer { server, backend, changes_users, client, reserved: None };
+        tokio::task::spawn_local(transfer.run(batch.operations, large));
+        let outcome = poll_fn(|cx| self.poll_reading(cx, Pin::new(&mut outcome))).await?;
+        Ok(outcome.unwrap_or(UNKNOWN))
+    }
+}
+
+const UNKNOWN: Outcome = Outcome::Uncertain { position: None };
+
+/// Why this attempt at a request has certainly had no effect.
+enum Refusal {
+    /// The error reply.
+    Error(Vec<u8>),
+    Outcome(Outcome),
+}
+
+fn error(text: &str) -> Refusal {
+    let mut error = Vec::new();
+    reply::error(&mut error, text);
+    Refusal::Error(error)
+}
+
+fn interrupted() -> Refusal {
+    Refusal::Error(INTERRUPTED.into())
+}
+
+/// The transfer of one request.
+struct Transfer<B> {
+    server: Rc<RedisServer>,
+    backend: Rc<B>,
+    /// A node that starts looks for such requests in its log, so they must be there in one piece.
+    changes_users: bool,
+    client: oneshot::Sender<Outcome>,
+    /// The id of the room that the store may still hold for the request.
+    reserved: Option<u64>,
+}
+
+impl<B: Backend> Transfer<B> {
+    async fn run(mut self, operations: Vec<Operation>, large: (usize, Bytes)) {
+        let outcome = self.outcome(operations, large).await;
+        _ = self.client.send(outcome);
+        if let Some(id) = self.reserved {
+            release(&self.server, &*self.backend, id).await;
+        }
+    }
+
+    async fn outcome(
+        &mut self,
+        operations: Vec<Operation>,
+        (place, request): (usize, Bytes),
+    ) -> Outcome {
+        let count = operations.len();
+        let lookup = match operations[place] {
+            Operation::Session { session, number, .. } => {
+                Some(Operation::Outcome { session, number })
+            }
+            _ => None,
+        };
+        let refused =
+            |error: Vec<u8>| Outcome::Done { replies: vec![error.into(); count], position: None };
+        match (self.submit(operations.clone(), place, request).await, lookup) {
+            (Ok(outcome @ (Outcome::Done { .. } | Outcome::Uncertain { .. })), _) => outcome,
+            (Ok(outcome) | Err(Refusal::Outcome(outcome)), None) => outcome,
+            (Err(Refusal::Error(error)), None) => refused(error),
+            (Err(Refusal::Error(error)), Some(lookup)) if !error.starts_with(b"-TRYAGAIN") => {
+                self.look_up(operations, place, lookup).await.unwrap_or_else(|| refused(error))
+            }
+            // A lookup would close the number, with which the client is to try again.
+            (_, Some(_)) => UNKNOWN,
+        }
+    }
+
+    /// A read, too, goes through the log, since no frame could take it to the leader.
+    async fn submit(
+        &mut self,
+        mut operations: Vec<Operation>,
+        place: usize,
+        request: Bytes,
+    ) -> Result<Outcome, Refusal> {
+        self.check(request.len()).await?;
+        let begun = self.step(staging::begin(request.len())).await?;
+        let id = begun.strip_prefix(b":").and_then(|id| parse_decimal(id.trim_ascii_end()));
+        let id = *self.reserved.insert(id.ok_or_else(interrupted)? as u64);
+        let run = staging::run(id, &request).into();
+        let is_numbered = matches!(operations[place], Operation::Session { .. });
+        match &mut operations[place] {
+            Operation::Session { command, .. } => *command = run,
+            plain => *plain = Operation::Command(run),
+        }
+        self.send_parts(id, request).await?;
+        let outcome = self.ask(operations).await;
+        // A session does not run a command that it has run before.
+        if !is_numbered && matches!(outcome, Outcome::Done { .. }) {
+            self.reserved = None;
+        }
+        Ok(outcome)
+    }
+
+    /// Asks a session about a command that cannot be sent. Returns `None` if that was never applied.
+    async fn look_up(
+        &self,
+        mut operations: Vec<Operation>,
+        place: usize,
+        lookup: Operation,
+    ) -> Option<Outcome> {
+        operations[place] = lookup;
+        let outcome = self.ask(operations).await;
+        let Outcome::Done { replies, .. } = &outcome else { return Some(UNKNOWN) };
+        let answer = replies.get(place).and_then(|reply| SessionAnswer::read(reply));
+        (answer != Some(SessionAnswer::Closed)).then_some(outcome)
+    }
+
+    /// Checks a size against what the leader has committed of the members' memory.
+    async fn check(&self, size: usize) -> Result<(), Refusal> {
+        let scope = Scope { level: Level::ELEVENTH, ..Scope::default() };
+        let level = scope.around(&arguments::encode([&b"dbsize"[..]]));
+        let questions = vec![Operation::Query(level.into()), Operation::Query(GAUGE.into())];
+        let deadline = Instant::now() + INTRODUCTION;
+        let limit = loop {
+            let replies = replies_of(self.ask(questions.clone()).await)?;
+            if scope::is_unknown(&replies[0]) {
+                break SizeLimit::OF_LEVEL;
+            } else if self.changes_users {
+                break SizeLimit::OF_COMMAND;
+            }
+            let Gauge { capacity, .. } = Gauge::decode(&replies[1]).ok_or_else(interrupted)?;
+            match SizeLimit::of_cluster(&self.server, &self.backend.status(), &capacity) {
+                _ if !capacity.pressed.is_empty() => return Err(error(OUT_OF_MEMORY)),
+                Ok(limit) => break limit,
+                Err(_) if Instant::now() < deadline => sleep(RETRY).await,
+                Err(node) => {
+                    return Err(error(&format!(
+                        "TRYAGAIN requests are limited to {} MiB until {node} has reported its \
+                         memory; not applied, safe to repeat",
+                        MAX_UNSTAGED >> 20
+                    )));
+                }
+            }
+        };
+        if size > limit.bytes + ENVELOPE {
+            return Err(Refusal::Error(limit.refusal("request")));
+        }
+        Ok(())
+    }
+
+    async fn send_parts(&self, id: u64, request: Bytes) -> Result<(), Refusal> {
+        for (number, part) in request.chunks(PART).enumerate() {
+            self.step(staging::part(id, number * PART, part)).await?;
+        }
+        Ok(())
+    }
+
+    /// Logs a command that changes no data, and returns its reply.
+    async fn step(&self, command: Vec<u8>) -> Result<Bytes, Refusal> {
+        match replies_of(self.ask(vec![Operation::Command(command.into())]).await)?.remove(0) {
+            error if error.starts_with(b"-") => Err(Refusal::Error(error.into())),
+            reply => Ok(reply),
+        }
+    }
+
+    /// Submits a batch, which gets a timeout of its own, until there is room for it or the client
+    /// has gone.
+    async fn ask(&self, operations: Vec<Operation>) -> Outcome {
+        let deadline = Instant::now() + TIMEOUT;
+        while !self.client.is_closed() {
+            let outcome = submit(&self.server, &*self.backend, operations.clone()).await;
+            let lacks_room = match &outcome {
+                Outcome::Done { replies, .. } => replies[..] == [NO_ROOM],
+                other => *other == Outcome::Busy,
+            };
+            if !lacks_room || deadline <= Instant::now() {
+                return outcome;
+            }
+            sleep(RETRY).await;
+        }
+        Outcome::Stopped
+    }
+}
+
+async fn submit(
+    server: &RedisServer,
+    backend: &impl Backend,
+    operations: Vec<Operation>,
+) -> Outcome {
+    backend.submit(Batch { arrived: (server.settings.clock)(), operations, stale: None }).await
+}
+
+/// Gives up a request's room, unless the store does so first.
+async fn release(server: &RedisServer, backend: &impl Backend, id: u64) {
+    let (deadline, discard) =
+        (Instant::now() + TIMEOUT, Operation::Command(staging::discard(id).into()));
+    while Instant::now() < deadline {
+        match submit(server, backend, vec![discard.clone()]).await {
+            Outcome::Done { .. } | Outcome::Stopped => return,
+            _ => sleep(RETRY).await,
+        }
+    }
+}
+
+fn replies_of(outcome: Outcome) -> Result<Vec<Bytes>, Refusal> {
+    match outcome {
+        Outcome::Done { replies, .. } => Ok(replies),
+        Outcome::Uncertain { .. } => Err(interrupted()),
+        refusal => Err(Refusal::Outcome(refusal)),
+    }
+}

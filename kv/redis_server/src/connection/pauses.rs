@@ -1,0 +1,130 @@
+//! Holds a connection up: during a `CLIENT PAUSE`, and in `WAIT`. Must never count that time against a
+//! request's time-out, and never keep the connection of a client that has gone.
+
+use std::future::poll_fn;
+use std::io;
+use std::pin::pin;
+use std::rc::Rc;
+use std::task::{Poll, ready};
+use std::time::Duration;
+
+use servers::group::api::Outcome;
+use states::Micros;
+use store::arguments::Arguments;
+
+use super::transactions::Transaction;
+use super::{Connection, MAX_AHEAD_UNREAD};
+use crate::backend::Backend;
+use crate::fetch::backup::acknowledged;
+use crate::handlers::durability::Wanted;
+use crate::route_target::Slot;
+use crate::server::client_list::{HeldUp, Pause};
+
+/// Time between two counts of the nodes that hold a write. It doubles from the first to the longest.
+const FIRST_NAP: Micros = Micros(500);
+const LONGEST_NAP: Micros = Micros(50_000);
+
+impl<B: Backend> Connection<B> {
+    /// Waits until no pause holds the batch up.
+    pub(super) async fn sit_out_pause(&mut self) -> io::Result<()> {
+        let server = Rc::clone(&self.place.server);
+        while let Some(pause) = server.pause.get().filter(|pause| self.is_paused_by(*pause)) {
+            let now = (server.settings.clock)();
+            if now >= pause.until || server.stopping.get() {
+                server.pause.set(None);
+                break;
+            }
+            self.state.client.held_up.set(HeldUp::ByPause);
+            self.nap(pause.until - now).await?;
+        }
+        self.state.client.held_up.take();
+        // A pause that is over must not cost later requests anything.
+        server.pause.update(|pause| pause.filter(|it| (server.settings.clock)() < it.until));
+        Ok(())
+    }
+
+    fn is_paused_by(&self, pause: Pause) -> bool {
+        let is_paused = |(slot, _)| match slot {
+            Slot::Store(command) => command.is_write() || !pause.spares_reads,
+            Slot::Once(_) => true,
+            Slot::Own(command) => !(pause.spares_reads || command.ignores_pauses()),
+            Slot::Exec | Slot::Watch | Slot::Select => !pause.spares_reads,
+            Slot::Invalid | Slot::Denied { .. } | Slot::Said(_) => false,
+        };
+        self.requests.slots().any(is_paused) || self.requests.executed().any(Transaction::writes)
+    }
+
+    /// Returns the number of data nodes that hold the connection's last write, when they are as many as
+    /// the batch's `WAIT` asks for, or its time is over. One in a transaction does not wait.
+    pub(super) async fn await_holders(&mut self) -> io::Result<Result<usize, Outcome>> {
+        let (server, backend) = (Rc::clone(&self.place.server), Rc::clone(&self.backend));
+        let (client, clock) = (Rc::clone(&self.state.client), server.settings.clock);
+        let begin = clock();
+        let asked = self.requests.last_own().filter(|(command, _)| command.awaits_holders());
+        let parse = |(_, request)| {
+            let mut arguments = Arguments::again(request);
+            arguments.next();
+            Wanted::parse(arguments).ok()
+        };
+        let wanted = asked.and_then(parse).unwrap_or(Wanted { holders: 0, timeout: Micros(0) });
+        // A follower is not told where its client's write is, but it is among those answered so far.
+        let index = match self.state.written {
+            Some(index) => index,
+            None => match acknowledged(&*backend, &server, begin).await {
+                Ok(index) => *self.state.written.insert(index),
+                Err(outcome) => return Ok(Err(outcome)),
+            },
+        };
+        let guaranteed = match server.has_data(|| backend.status()) {
+            true => server.members(&backend.status()).guaranteed_copies(),
+            false => 1,
+        };
+        let (mut nap, end) =
+            (FIRST_NAP, (wanted.timeout > Micros(0)).then(|| begin + wanted.timeout));
+        loop {
+            let (holders, now) = (backend.holders(index).await.max(guaranteed), clock());
+            let is_ended =
+                matches!(client.held_up.get(), HeldUp::Unblocked { .. }) || server.stopping.get();
+            if holders >= wanted.holders || is_ended || end.is_some_and(|end| now >= end) {
+                return Ok(Ok(holders));
+            }
+            client.held_up.set(HeldUp::ByWait);
+            self.nap(end.map_or(nap, |end| nap.min(end - now))).await?;
+            nap = Micros(2 * nap.0).min(LONGEST_NAP);
+        }
+    }
+
+    /// Waits at most so long, while messages are sent and requests are read ahead. Fails if the
+    /// client has gone.
+    async fn nap(&mut self, span: Micros) -> io::Result<()> {
+        let (server, inbox) = (Rc::clone(&self.place.server), Rc::clone(&self.state.client.inbox));
+        self.expect_change(None);
+        let since = self.waiting_since();
+        let span = Duration::from_micros(span.0);
+        let mut woken = pin!(tokio::time::timeout(span, server.release.notified()));
+        let napping = poll_fn(|cx| {
+            inbox.on_mail(cx.waker());
+            if woken.as_mut().poll(cx).is_ready() || inbox.bytes() > 0 || server.stopping.get() {
+                return Poll::Ready(io::Result::Ok(()));
+            }
+            while !self.ended && self.ahead.bytes < MAX_AHEAD_UNREAD {
+                ready!(self.poll_read(cx, true))?;
+                self.show();
+            }
+            if self.ended {
+                Poll::Ready(Err(io::ErrorKind::UnexpectedEof.into()))
+            } else {
+                Poll::Pending
+            }
+        });
+        napping.await?;
+        self.send_messages().await?;
+        // The wait is no work of the node, so it is neither slow nor a spike.
+        self.held_back_until = (server.settings.clock)();
+        self.state.client.active.set(self.held_back_until);
+        if matches!(self.state.client.held_up.get(), HeldUp::No | HeldUp::ByPause) {
+            self.unseen.add(self.held_back_until - since); // the client has not asked for it
+        }
+        Ok(())
+    }
+}

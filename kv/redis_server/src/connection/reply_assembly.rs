@@ -1,0 +1,126 @@
+//! Composes the replies to a batch from its outcome. Must keep the order of the requests.
+
+use servers::group::api::Outcome;
+use store::categories::PUBSUB;
+use store::{reply, scope};
+
+use super::transactions::NO_DATABASE;
+use super::{Connection, slow_commands};
+use crate::backend::Backend;
+use crate::commands::Kind;
+use crate::connection_state::NodeAccess;
+use crate::execute;
+use crate::fetch::Fetched;
+use crate::handlers::cluster::share_of_subscribers;
+use crate::replies::{self, Asked, Replies};
+use crate::route_target::{self, Slot};
+use crate::server::traffic::LARGE;
+
+impl<B: Backend> Connection<B> {
+    /// Appends the replies to all requests of the batch to `out`, in order.
+    pub(super) fn compose(&mut self, outcome: Option<&Outcome>, fetched: &Fetched) {
+        let server = &self.place.server;
+        let status = || self.backend.status();
+        let describe = |files| self.backend.describe(server, files);
+        let history = || self.backend.history();
+        let record = |from| self.backend.record(from);
+        let now = (server.settings.clock)();
+        let took = now - self.state.client.active.get();
+        let (status, describe, history, record) = (&status, &describe, &history, &record);
+        let node = NodeAccess {
+            local_ip: self.state.client.local_ip,
+            server,
+            status,
+            describe,
+            history,
+            record,
+            fetched,
+            took,
+            replied: 0.into(),
+        };
+        let mut replies = Replies::of(outcome, server);
+        let mut executed = self.requests.executed();
+        let (mut watched, mut unselected) = (None, None);
+        for (slot, request) in self.requests.slots() {
+            let begin = self.out.len();
+            match slot {
+                Slot::Store(command) => {
+                    let asked = Asked { name: command.name, writes: command.is_write() };
+                    if let Some(reply) = replies.next(asked, &mut self.out) {
+                        let share =
+                            || share_of_subscribers(command.name, reply, &self.state, &node);
+                        let share = command.stated.meets(PUBSUB).then(share).flatten();
+                        replies::put(
+                            share.as_deref().unwrap_or(reply),
+                            self.state.protocol,
+                            &mut self.out,
+                        );
+                    }
+                }
+                Slot::Own(command) if matches!(command.kind, Kind::Listen(..)) => {
+                    let asked = Asked { name: command.name, writes: true };
+                    replies
+                        .next(asked, &mut self.out)
+                        .inspect(|it| replies::put(it, self.state.protocol, &mut self.out));
+                }
+                Slot::Own(command) => {
+                    execute::run(command, &mut self.state, &node, request, &mut self.out);
+                }
+                Slot::Invalid => route_target::refuse(request, &mut self.out),
+                Slot::Denied { ends, .. } => {
+                    self.out.extend_from_slice(request);
+                    self.state.ends |= ends;
+                }
+                Slot::Said(reply) => self.out.extend_from_slice(reply),
+                Slot::Watch => {
+                    let asked = Asked { name: "watch", writes: false };
+                    let versions = replies.next(asked, &mut self.out);
+                    match versions.map(|reply| &reply[..]) {
+                        Some(error @ [b'-', ..]) => {
+                            replies::put(error, self.state.protocol, &mut self.out)
+                        }
+                        Some(_) => reply::ok(&mut self.out),
+                        None => {}
+                    }
+                    watched = Some((request.to_vec(), versions));
+                }
+                Slot::Select => {
+                    match replies.next(Asked { name: "select", writes: false }, &mut self.out) {
+                        Some(reply) if scope::is_unknown(reply) => self.out.extend(NO_DATABASE),
+                        Some(_) => reply::ok(&mut self.out),
+                        None => {}
+                    }
+                }
+                Slot::Exec => {
+                    let transaction = executed.next().expect("one for each EXEC");
+                    let failed =
+                        transaction.answer(&mut replies, &mut self.state, &node, &mut self.out);
+                    unselected = (failed && transaction.ends_batch).then_some(transaction.before);
+                }
+                Slot::Once(once) => {
+                    let user = self.state.login.stated();
+                    once.answer(&mut replies, user, self.state.protocol, &mut self.out);
+                }
+            }
+            execute::count(&node, slot, request, &self.out[begin..]);
+            if request.len().max(self.out.len() - begin) >= LARGE {
+                server.note_large(&self.state.client, slot, request, self.out.len() - begin);
+            }
+            if !self.state.replying.advance() {
+                self.out.truncate(begin);
+            }
+        }
+        drop(executed);
+        slow_commands::note(server, &self.state.client, &self.requests, took);
+        server.note_latency(took);
+        let count = self.requests.slots().count();
+        self.state.client.traffic.borrow_mut().note_batch(count, took);
+        self.count_latency(now, count, outcome);
+        if let Some(scope) = unselected {
+            self.requests.transactions.scope = scope;
+        }
+        if let Some((request, versions)) = watched {
+            self.requests.transactions.on_versions(&request, versions.map(|reply| &reply[..]));
+        }
+    }
+}

@@ -1,0 +1,77 @@
+//! What a connection is charged for waiting and listening, and as whom it listens.
+
+use store::arguments::Arguments;
+use store::blocking_queries::{Wait, size_in_look};
+use store::scope::Scope;
+
+use super::Connection;
+use crate::backend::Backend;
+use crate::client_quota::NO_MEMORY;
+use crate::server::tracking::Tracking;
+
+/// Bytes that the hub takes for each key or channel, and how many copies it makes of a name.
+const OF_NAME: usize = 640;
+const COPIES: usize = 3;
+
+/// Maximum size of the query for one waiter's keys, in bytes. A follower may have to forward it.
+const LONGEST_LOOK: usize = 16 << 20;
+const TOO_MANY_KEYS: &str = "ERR the keys of one blocking command would exceed 16 MiB";
+
+fn memory_of_names(count: usize, bytes: usize) -> usize {
+    count * OF_NAME + COPIES * bytes
+}
+
+impl<B: Backend> Connection<B> {
+    /// Returns what a change of subscriptions takes, or the reason to refuse it.
+    pub(super) fn price_names(
+        &self,
+        names: &[Arguments],
+        adds: bool,
+    ) -> Result<usize, &'static str> {
+        let bytes = names.iter().map(|it| memory_of_names(it.len(), it.size())).sum();
+        if adds {
+            self.afford(self.kept, bytes)
+        } else {
+            self.afford(0, bytes.saturating_sub(self.kept))
+        }
+    }
+
+    /// Returns a wait with what it takes, or the reason to refuse it.
+    pub(super) fn price_wait(
+        &self,
+        scope: Scope,
+        request: Arguments,
+    ) -> Option<Result<(Wait, usize), &'static str>> {
+        // With more lines than this, the part that is read is too much already.
+        let most = self.place.server.memory.for_clients() / OF_NAME + 1;
+        let wait = Wait::within(most, scope, request.clone())?;
+        let look = wait.lines.iter().map(size_in_look).sum();
+        if LONGEST_LOOK < look {
+            return Some(Err(TOO_MANY_KEYS));
+        }
+        let bytes = memory_of_names(wait.lines.len(), look) + request.size();
+        Some(self.afford(0, bytes).map(|bytes| (wait, bytes)))
+    }
+
+    fn afford(&self, has: usize, bytes: usize) -> Result<usize, &'static str> {
+        self.place.server.has_room_for(has, bytes).then_some(bytes).ok_or(NO_MEMORY)
+    }
+
+    /// Follows what a request may have changed: the user, and what the node keeps for the client.
+    pub(super) fn follow_state(&mut self) {
+        let (server, client) = (&self.place.server, &self.state.client);
+        let inbox = &client.inbox;
+        let names = client.library.iter().chain([&client.name]).map(|name| name.borrow().len());
+        self.kept = memory_of_names(inbox.subscriptions().iter().sum(), inbox.named())
+            + client.tracking.borrow().as_deref().map_or(0, Tracking::memory)
+            + names.sum::<usize>();
+        if let Some(listeners) =
+            server.listeners.as_ref().filter(|_| server.guard.mirror.has_level())
+        {
+            let (user, users) = (client.login.stated(), server.guard.mirror.users());
+            if !inbox.has_login(user, users.version()) {
+                listeners.tell(|hub| hub.log_in(inbox, user, &users));
+            }
+        }
+    }
+}

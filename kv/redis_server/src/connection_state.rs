@@ -1,0 +1,222 @@
+//! The state of a connection, and the short commands that read or change it.
+
+use std::cell::Cell;
+use std::net::IpAddr;
+use std::rc::Rc;
+
+use admin::server::backup::Backup;
+use config::limits::Files;
+use messages::{LogIndex, LogPosition};
+use servers::group::api::{ANY_AGE, Status};
+use states::{Micros, Role};
+use store::arguments::Arguments;
+use store::export::Target;
+use store::{databases, reply};
+
+use crate::fetch::Fetched;
+use crate::protocol::Protocol;
+use crate::server::RedisServer;
+use crate::server::client_list::Client;
+use crate::server::login::Login;
+
+/// The highest bound that clients may set for old reads, in milliseconds: a day.
+const LONGEST_STALENESS: i64 = 86_400_000;
+
+/// State that a connection keeps between its requests.
+pub struct ConnectionState {
+    /// What other connections see of this one.
+    pub client: Rc<Client>,
+    /// The client's login.
+    pub login: Rc<Login>,
+    /// Which replies the client wants.
+    pub replying: Replying,
+    /// Version of RESP that the client uses.
+    pub protocol: Protocol,
+    /// Reads may be answered from this node's own state if it is at most so old.
+    pub reads_stale: Option<Micros>,
+    /// Whether the client has written, or has used `READONLY` while this node led.
+    pub expects_master: bool,
+    /// Whether the connection closes after its replies are sent.
+    pub ends: bool,
+    /// Position of the last write in the log, if this node knows it.
+    pub position: Option<LogPosition>,
+    /// An index of the log that is committed, and not before the client's last write, if this node
+    /// knows one.
+    pub written: Option<LogIndex>,
+    /// The backup that the client reads.
+    pub backup: Option<Backup>,
+    pub handshake: Option<Box<Handshake>>,
+}
+
+/// What a client has said that is about to replicate this node.
+#[derive(Default)]
+pub struct Handshake {
+    pub host: Option<String>,
+    pub port: u16,
+    /// What it can read, if it has given that away.
+    pub target: Option<Target>,
+    pub wants_only_copy: bool,
+    /// `sync` or `psync`, once it has sent that.
+    pub command: Option<&'static str>,
+}
+
+/// Which replies a client wants.
+#[derive(Clone, Copy, PartialEq, Eq)]
+pub enum Replying {
+    On,
+    Off,
+    SkipThisAndNext,
+    SkipThis,
+}
+
+impl Replying {
+    /// Goes on to the next request. Returns whether the reply to this one is sent.
+    pub fn advance(&mut self) -> bool {
+        match self {
+            Replying::On => return true,
+            Replying::Off => {}
+            Replying::SkipThisAndNext => *self = Replying::SkipThis,
+            Replying::SkipThis => *self = Replying::On,
+        }
+        false
+    }
+}
+
+/// Access to the node, for commands that the server answers itself.
+pub struct NodeAccess<'a> {
+    /// State that all connections share.
+    pub server: &'a RedisServer,
+    /// Returns the node's status at this moment.
+    pub status: &'a dyn Fn() -> Status,
+    /// Returns the status of the node and its cluster in JSON, with the size of the node's files.
+    pub describe: &'a dyn Fn(Option<Files>) -> Option<String>,
+    /// Returns what the node remembers of elections in JSON.
+    pub history: &'a dyn Fn() -> Option<String>,
+    /// Returns the record of its last minutes in JSON, from the item with this number on.
+    pub record: &'a dyn Fn(u64) -> Option<String>,
+    /// The address of this host at which the client has connected.
+    pub local_ip: Option<IpAddr>,
+    /// Information that was fetched for the batch.
+    pub fetched: &'a Fetched,
+    /// Time from the batch's arrival to its outcome.
+    pub took: Micros,
+    /// Size of the replies that the server itself has made for the batch, in bytes.
+    pub replied: Cell<usize>,
+}
+
+/// A request that the server answers itself.
+pub struct Call<'a> {
+    pub node: &'a NodeAccess<'a>,
+    /// Arguments after the command's name.
+    pub arguments: Arguments<'a>,
+    pub out: &'a mut Vec<u8>,
+}
+
+/// Returns the beginning of a client's word in quotes, for an error.
+pub fn quoted(word: &[u8]) -> String {
+    format!("'{}'", String::from_utf8_lossy(reply::quotable(word, 128)))
+}
+
+impl ConnectionState {
+    /// Creates the state of a new connection.
+    pub fn new(client: Rc<Client>) -> ConnectionState {
+        ConnectionState {
+            login: Rc::clone(&client.login),
+            client,
+            replying: Replying::On,
+            protocol: Protocol::Resp2,
+            reads_stale: None,
+            expects_master: false,
+            ends: false,
+            position: None,
+            written: None,
+            backup: None,
+            handshake: None,
+        }
+    }
+
+    /// Returns whether the client could not tell a reply from a message.
+    pub fn only_listens(&self) -> bool {
+        self.protocol == Protocol::Resp2 && self.client.inbox.is_subscribed()
+    }
+
+    pub fn ping(&mut self, mut call: Call) {
+        match call.arguments.len() {
+            0 | 1 if self.only_listens() => {
+                reply::array(call.out, 2);
+                [b"pong", call.arguments.shift()]
+                    .into_iter()
+                    .for_each(|word| reply::bulk(call.out, word));
+            }
+            0 => reply::status(call.out, "PONG"),
+            1 => reply::bulk(call.out, call.arguments.shift()),
+            _ => reply::wrong_arity(call.out, "ping"),
+        }
+    }
+
+    pub fn select(&mut self, mut call: Call) {
+        match databases::number(call.arguments.shift()) {
+            Ok(_) => reply::ok(call.out),
+            Err(text) => reply::error(call.out, text),
+        }
+    }
+
+    pub fn quit(&mut self, call: Call) {
+        self.ends = true;
+        reply::ok(call.out);
+    }
+
+    /// Restores the state of a new connection, except for its id and the position of its last
+    /// write.
+    pub fn reset(&mut self, call: Call) {
+        self.login.log_out();
+        call.node.server.leave_hub(self.client.id);
+        self.client.name.take();
+        self.client.no_evict.set(false);
+        self.client.no_touch.set(false);
+        self.client.tracking.take();
+        self.client.is_monitor.set(false);
+        let new = ConnectionState::new(Rc::clone(&self.client));
+        *self = ConnectionState { position: self.position, ..new };
+        reply::status(call.out, "RESET");
+    }
+
+    /// Replies `OK`, for commands whose effect is complete before the reply.
+    pub fn done(&mut self, call: Call) {
+        reply::ok(call.out);
+    }
+
+    pub fn readonly(&mut self, call: Call) {
+        self.reads_stale = Some(ANY_AGE);
+        self.expects_master |= (call.node.status)().role == Role::Leader;
+        reply::ok(call.out);
+    }
+
+    /// Like `READONLY`, but only while this node's state is no older than the argument, in
+    /// milliseconds.
+    pub fn staleness(&mut self, mut call: Call) {
+        match reply::parse_decimal(call.arguments.shift()) {
+            Some(milliseconds @ 1..=LONGEST_STALENESS) => {
+                self.reads_stale = Some(Micros(1_000 * milliseconds.unsigned_abs()));
+                reply::ok(call.out);
+            }
+            Some(_) | None => {
+                let error =
+                    format!("ERR staleness is in milliseconds, from 1 to {LONGEST_STALENESS}");
+                reply::error(call.out, &error);
+            }
+        }
+    }
+
+    pub fn readwrite(&mut self, call: Call) {
+        self.reads_stale = None;
+        reply::ok(call.out);
+    }
+
+    pub fn time(&mut self, call: Call) {
+        let now = (call.node.server.settings.wall)().0;
+        reply::array(call.out, 2);
+        reply::bulk(call.out, (now / 1_000_000).to_string().as_bytes());
+        reply::bulk(call.out, (now % 1_000_000).to_string().as_bytes());
+    }
+}

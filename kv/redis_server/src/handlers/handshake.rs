@@ -1,0 +1,172 @@
+//! `HELLO`, `AUTH` and `CLIENT`, by which clients introduce themselves.
+
+use servers::group::api::Status;
+use store::reply;
+use store::users::DEFAULT_NAME;
+
+use super::role;
+use crate::connection_state::{Call, ConnectionState};
+use crate::protocol::{Protocol, redis_version};
+
+/// Maximum length of a connection's name, in bytes.
+const MAX_NAME: usize = 1024;
+
+const HELLO_OF_STRANGER: &str = "NOAUTH HELLO must be called with the client already authenticated, \
+    otherwise the HELLO AUTH <user> <pass> option can be used to authenticate the client and select \
+    the RESP protocol version at the same time";
+
+impl ConnectionState {
+    pub fn hello(&mut self, mut call: Call) {
+        let protocol = match call.arguments.next().map(reply::parse_decimal) {
+            None => self.protocol,
+            Some(Some(2)) => Protocol::Resp2,
+            Some(Some(3)) => Protocol::Resp3,
+            Some(Some(_)) => return reply::error(call.out, "NOPROTO unsupported protocol version"),
+            Some(None) => {
+                let text = "ERR Protocol version is not an integer or out of range";
+                return reply::error(call.out, text);
+            }
+        };
+        if !self.hello_options(&mut call) {
+            return;
+        }
+        if self.login.is_stranger() {
+            return reply::error(call.out, HELLO_OF_STRANGER);
+        }
+        self.protocol = protocol;
+        self.put_hello(call);
+    }
+
+    /// Logs in with the next argument as password. Returns `false` and appends the error if that
+    /// fails.
+    fn log_in(&self, user: &[u8], call: &mut Call) -> bool {
+        if self.login.log_in(user, call.arguments.shift()) {
+            return true;
+        }
+        let (guard, settings) = (&self.login.guard, &call.node.server.settings);
+        let is_new = |status: Status| status.forgetful || !status.membership.is_member(status.id);
+        if guard.is_unsure() && is_new((call.node.status)()) {
+            let word = settings.unavailable.word();
+            reply::error(call.out, &format!("{word} this node does not know the users yet"));
+        } else {
+            guard.denials.borrow_mut().note_login(user, self.login.client, (settings.clock)());
+            reply::error(call.out, "WRONGPASS invalid username-password pair or user is disabled.");
+        }
+        false
+    }
+
+    /// Applies the options `AUTH user password` and `SETNAME name`. Returns `false` and appends the
+    /// error if one is invalid.
+    fn hello_options(&mut self, call: &mut Call) -> bool {
+        while let Some(option) = call.arguments.next() {
+            let more = call.arguments.len();
+            if option.eq_ignore_ascii_case(b"AUTH") && more >= 2 {
+                let user = call.arguments.shift();
+                if !self.log_in(user, call) {
+                    return false;
+                }
+            } else if option.eq_ignore_ascii_case(b"SETNAME") && more >= 1 {
+                if !self.set_name(call.arguments.shift(), call.out) {
+                    return false;
+                }
+            } else {
+                let option = reply::quotable(option, usize::MAX);
+                let text = [b"ERR Syntax error in HELLO option '", option, b"'"].concat();
+                reply::error_bytes(call.out, &text);
+                return false;
+            }
+        }
+        true
+    }
+
+    fn put_hello(&self, call: Call) {
+        let out = call.out;
+        let status = (call.node.status)();
+        let is_master = role::is_master(call.node.server, &status);
+        let version = if self.protocol == Protocol::Resp3 { 3 } else { 2 };
+        self.protocol.put_map(7, out);
+        reply::bulk(out, b"server");
+        reply::bulk(out, b"redis");
+        reply::bulk(out, b"version");
+        reply::bulk(out, redis_version(status.level).as_bytes());
+        reply::bulk(out, b"proto");
+        reply::integer(out, version);
+        reply::bulk(out, b"id");
+        reply::integer(out, self.client.id as i64);
+        reply::bulk(out, b"mode");
+        reply::bulk(out, role::mode(call.node.server).as_bytes());
+        reply::bulk(out, b"role");
+        reply::bulk(out, if is_master { b"master" } else { b"replica" });
+        reply::bulk(out, b"modules");
+        reply::array(out, 0);
+    }
+
+    /// Executes `AUTH [user] password`.
+    pub fn auth(&mut self, mut call: Call) {
+        let guard = &self.login.guard;
+        match call.arguments.len() {
+            1 if guard.takes_any_password(&guard.mirror.users(), DEFAULT_NAME) => reply::error(
+                call.out,
+                "ERR AUTH <password> called without any password configured for the default user. \
+                 Are you sure your configuration is correct?",
+            ),
+            count @ (1 | 2) => {
+                let user = if count == 2 { call.arguments.shift() } else { DEFAULT_NAME };
+                if self.log_in(user, &mut call) {
+                    reply::ok(call.out);
+                }
+            }
+            _ => reply::error(call.out, reply::SYNTAX_ERROR),
+        }
+    }
+
+    pub fn client_setname(&mut self, mut call: Call) {
+        if self.set_name(call.arguments.shift(), call.out) {
+            reply::ok(call.out);
+        }
+    }
+
+    /// Sets the connection's name. Returns `false` and appends the error if the name is invalid.
+    fn set_name(&mut self, name: &[u8], out: &mut Vec<u8>) -> bool {
+        if !name.iter().all(u8::is_ascii_graphic) {
+            let text = "ERR Client names cannot contain spaces, newlines or special characters.";
+            reply::error(out, text);
+            return false;
+        }
+        if name.len() > MAX_NAME {
+            reply::error(out, &format!("ERR Client names cannot be over {MAX_NAME} bytes."));
+            return false;
+        }
+        self.client.name.replace(String::from_utf8_lossy(name).into_owned());
+        true
+    }
+
+    pub fn client_getname(&mut self, call: Call) {
+        let name = self.client.name.borrow();
+        if name.is_empty() {
+            self.protocol.put_null(call.out);
+        } else {
+            reply::bulk(call.out, name.as_bytes());
+        }
+    }
+
+    /// Executes `CLIENT SETINFO`, by which client libraries report their name and version.
+    pub fn client_setinfo(&mut self, mut call: Call) {
+        let (option, value) = (call.arguments.shift(), call.arguments.shift());
+        let mut known = ["lib-name", "lib-ver"].into_iter().zip(&self.client.library);
+        let Some((name, kept)) =
+            known.find(|(name, _)| option.eq_ignore_ascii_case(name.as_bytes()))
+        else {
+            let option = reply::quotable(option, usize::MAX);
+            let text = [b"ERR Unrecognized option '", option, b"'"].concat();
+            return reply::error_bytes(call.out, &text);
+        };
+        if value.iter().all(u8::is_ascii_graphic) {
+            kept.replace(String::from_utf8_lossy(&value[..value.len().min(MAX_NAME)]).into_owned());
+            reply::ok(call.out);
+        } else {
+            let text = format!("ERR {name} cannot contain spaces, newlines or special characters.");
+            reply::error(call.out, &text);
+        }
+    }
+}

@@ -1,0 +1,226 @@
+//! What the commands on all collections share: replies with elements, places, and handlers.
+
+use std::ops::Range;
+
+use crate::commands::row::Call;
+use crate::keyspace::store::Store;
+use crate::keyspace::view::View;
+use crate::keyspace::work_costs;
+use crate::memory::element::{Element, End, Kind};
+use crate::protocol::arguments::Arguments;
+use crate::protocol::error::Result;
+use crate::protocol::numbers::{at_least, integer};
+use crate::protocol::reply::{self, SYNTAX_ERROR};
+use crate::protocol::scores;
+
+pub const NOT_POSITIVE: &str = "ERR value is out of range, must be positive";
+pub const NO_NUMKEYS: &str = "ERR numkeys should be greater than 0";
+pub const FEWER_ELEMENTS: &str = "ask for fewer elements at a time";
+
+/// The form of a reply with elements.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub enum Shape {
+    Members,
+    Values,
+    Set,
+    Map,
+    /// Pairs, which RESP2 does not nest.
+    WithValues,
+    WithScores,
+    /// Members and scores in one array, in both protocols.
+    FlatScores,
+    /// An array for each member and its score, in both protocols.
+    NestedScores,
+}
+
+/// Appends the parts of a reply, and fails as soon as they exceed the limit.
+pub fn put_each<T>(
+    view: View,
+    reply: &mut Vec<u8>,
+    parts: impl IntoIterator<Item = T>,
+    mut put: impl FnMut(&mut Vec<u8>, T),
+) -> Result {
+    let begin = reply.len();
+    for part in parts {
+        put(reply, part);
+        let checked = view.check_reply(reply.len() - begin, FEWER_ELEMENTS);
+        checked.inspect_err(|_| view.spend(view.store.state.limits.reply / work_costs::BYTES))?;
+    }
+    Ok(())
+}
+
+/// Appends a reply with `count` elements.
+pub fn put_all<'a>(
+    view: View,
+    reply: &mut Vec<u8>,
+    shape: Shape,
+    count: usize,
+    elements: impl Iterator<Item = Element<'a>>,
+) -> Result {
+    match shape {
+        Shape::Members | Shape::Values | Shape::NestedScores => reply::array(reply, count),
+        Shape::Set => reply::set(reply, count),
+        Shape::Map => reply::map(reply, count),
+        Shape::WithValues | Shape::WithScores => reply::pairs(reply, count),
+        Shape::FlatScores => reply::array(reply, 2 * count),
+    }
+    put_each(view, reply, elements, |reply, element| {
+        if shape == Shape::NestedScores {
+            reply::array(reply, 2);
+        }
+        if shape != Shape::Values {
+            reply::bulk(reply, element.member);
+        }
+        match shape {
+            Shape::Members | Shape::Set => {}
+            Shape::Values | Shape::Map | Shape::WithValues => reply::bulk(reply, element.value),
+            Shape::WithScores | Shape::FlatScores | Shape::NestedScores => {
+                put_score(view, reply, Some(element.score()))
+            }
+        }
+    })
+}
+
+/// Appends one of many scores, or nil, and counts the work of printing it.
+#[inline]
+pub fn put_score(view: View, reply: &mut Vec<u8>, score: Option<f64>) {
+    view.charge_if_strict(|| score.map_or(0, scripting::price_of_printing));
+    scores::put(view.store.state.level, reply, score);
+}
+
+/// A first and a last place. Negative ones count from the end.
+#[derive(Clone, Copy, Debug)]
+pub struct Span(i64, i64);
+
+impl Span {
+    pub fn parse(first: &[u8], last: &[u8]) -> Result<Span> {
+        Ok(Span(integer(first)?, integer(last)?))
+    }
+
+    pub fn among(self, len: usize) -> Range<usize> {
+        let [first, last] = [self.0, self.1].map(|at| if at < 0 { at + len as i64 } else { at });
+        let end = last.saturating_add(1).clamp(0, len as i64);
+        first.clamp(0, end) as usize..end as usize
+    }
+}
+
+/// Parses the name of an end.
+pub fn end(word: &[u8], kind: Kind) -> Result<End> {
+    match (kind, &word.to_ascii_uppercase()[..]) {
+        (Kind::List, b"LEFT") | (Kind::SortedSet, b"MIN") => Ok(End::Front),
+        (Kind::List, b"RIGHT") | (Kind::SortedSet, b"MAX") => Ok(End::Back),
+        _ => Err(SYNTAX_ERROR.into()),
+    }
+}
+
+/// Parses how many elements to pop, which is the last argument if there is one.
+pub fn optional_count(arguments: &mut Arguments) -> Result<Option<usize>> {
+    if arguments.len() > 1 {
+        return Err(SYNTAX_ERROR.into());
+    }
+    arguments.next().map(|count| at_least(0, count, NOT_POSITIVE)).transpose()
+}
+
+/// `HLEN`, `LLEN`, `SCARD` and `ZCARD`.
+pub fn length(view: View, call: &mut Call, kind: Kind) -> Result {
+    view.present(call.shift(), kind).map(|all| reply::count(call.reply, all.len()))
+}
+
+/// `HEXISTS` and `SISMEMBER`.
+pub fn contains(view: View, call: &mut Call, kind: Kind) -> Result {
+    view.present(call.shift(), kind)
+        .map(|all| reply::boolean(call.reply, all.value(call.arguments.shift()).is_some()))
+}
+
+/// `HGETALL`, `HKEYS`, `HVALS` and `SMEMBERS`.
+pub fn list_all(view: View, call: &mut Call, kind: Kind, shape: Shape) -> Result {
+    let all = view.present(call.shift(), kind)?;
+    view.spend(all.count_expired());
+    put_all(view, call.reply, shape, all.len(), all.iter())
+}
+
+/// `SREM` and `ZREM`.
+pub fn delete(store: &mut Store, call: &mut Call, kind: Kind) -> Result {
+    let count = store.edit(call.shift(), kind, |all| {
+        call.arguments.by_ref().map(|member| all.delete(member)).sum()
+    })?;
+    reply::count(call.reply, count);
+    Ok(())
+}
+
+/// The event of any command that takes elements from an end.
+pub fn name_of_pop(kind: Kind, end: End) -> &'static str {
+    match (kind, end) {
+        (Kind::List, End::Front) => "lpop",
+        (Kind::List, End::Back) => "rpop",
+        (_, End::Front) => "zpopmin",
+        (_, End::Back) => "zpopmax",
+    }
+}
+
+/// Elements to take from an end.
+pub struct Pop {
+    pub kind: Kind,
+    pub end: End,
+    pub count: usize,
+    pub shape: Shape,
+}
+
+impl Pop {
+    /// Replies with the elements and removes them. If the reply is too long, all stay.
+    pub fn apply(self, store: &mut Store, key: &[u8], reply: &mut Vec<u8>) -> Result {
+        let all = store.collection(key, self.kind)?;
+        let places = self.end.part(0..all.len(), 0, self.count);
+        put_all(
+            store.view(),
+            reply,
+            self.shape,
+            places.len(),
+            all.elements(places.clone(), self.end),
+        )?;
+        store.name_changes(name_of_pop(self.kind, self.end));
+        let count = store.edit(key, self.kind, |all| all.remove(places))?;
+        state_pop(store, key, (self.kind, self.end), count);
+        Ok(())
+    }
+}
+
+/// Tells replicas which key a pop has chosen. They may have others that have expired here.
+pub fn state_pop(store: &mut Store, key: &[u8], (kind, end): (Kind, End), count: usize) {
+    store.state_change(key, |tap, _| {
+        let name = name_of_pop(kind, end).to_uppercase();
+        tap.put(&[name.as_bytes(), key, count.to_string().as_bytes()]);
+    });
+}
+
+/// Parses the arguments of `LMPOP` and `ZMPOP`: keys, an end, and a count.
+pub fn keys_and_end(mut rest: Arguments, kind: Kind) -> Result<(Arguments, End, usize)> {
+    let count = at_least(1, rest.shift(), NO_NUMKEYS)?;
+    let keys = rest.first(count);
+    let (end, mut count) = (end(rest.nth(count).unwrap_or_default(), kind)?, 1);
+    if let Some(behind) = rest.behind_name(b"COUNT").filter(|behind| behind.len() > 0) {
+        rest = behind;
+        count = at_least(1, rest.shift(), "ERR count should be greater than 0")?;
+    }
+    if rest.len() > 0 { Err(SYNTAX_ERROR.into()) } else { Ok((keys, end, count)) }
+}
+
+/// Returns the first of some keys that a pop does not pass over.
+pub fn first_filled<'a>(store: &Store, mut keys: Arguments<'a>, kind: Kind) -> Option<&'a [u8]> {
+    keys.find(|key| {
+        store.collection(key, kind).map_or(!store.request.has_slept, |all| !all.is_empty())
+    })
+}
+
+/// `LMPOP` and `ZMPOP`.
+pub fn pop_from_first(store: &mut Store, call: &mut Call, kind: Kind) -> Result {
+    let (keys, end, count) = keys_and_end(call.arguments.clone(), kind)?;
+    let Some(key) = first_filled(store, keys, kind) else {
+        reply::null_array(call.reply);
+        return Ok(());
+    };
+    reply::array(call.reply, 2);
+    reply::bulk(call.reply, key);
+    let shape = if kind == Kind::List { Shape::Members } else { Shape::NestedScores };
+    Pop { kind, end, count, shape }.apply(store, key, call.reply)
+}

@@ -1,0 +1,129 @@
+//! `DUMP` and `RESTORE`, in the format of Redis, so that keys can move between the two.
+
+use messages::Level;
+
+use crate::commands::collection_helpers::FEWER_ELEMENTS;
+use crate::commands::expiry::{Form, RequestedTtl};
+use crate::commands::row::Price::{By, Growth};
+use crate::commands::row::{Bill, Call, NINTH, Row, row};
+use crate::commands::strings::TOO_LONG;
+use crate::keyspace::pair::Pair;
+use crate::keyspace::store::{Store, WRITTEN};
+use crate::keyspace::view::View;
+use crate::keyspace::work_costs;
+use crate::protocol::arguments::Arguments;
+use crate::protocol::categories::{DANGEROUS, KEYSPACE};
+use crate::protocol::error::{Error, Result};
+use crate::protocol::key_uses::{READS, REPLACES, key};
+use crate::protocol::limits::MAX_VALUE;
+use crate::protocol::numbers::integer;
+use crate::protocol::reply::{self, SYNTAX_ERROR};
+use crate::types::decoder::{Allowance, Decoder, Flaw};
+use crate::types::rdb;
+use crate::types::value::Value;
+
+#[rustfmt::skip]
+pub const ROWS: &[Row] = &[
+    row("dump", 2, NINTH, &[KEYSPACE], key(READS), By(price_of_dump), "K")
+        .reads(dump),
+    row("restore", -4, NINTH, &[KEYSPACE, DANGEROUS], key(REPLACES), Growth(4), "K 0 N")
+        .tells("").grows(restore),
+    // What `MIGRATE` sends from a node of a Redis Cluster.
+    row("restore-asking", -4, Level::ELEVENTH, &[KEYSPACE, DANGEROUS], key(REPLACES), Growth(4),
+        "K 0 N").tells("").grows(restore),
+];
+
+fn price_of_dump(bill: Bill) -> usize {
+    bill.lengths().sum::<usize>() / 2
+}
+
+fn dump(view: View, call: &mut Call) -> Result {
+    let Some(value) = view.pair(call.shift()).map(Pair::value) else {
+        reply::null(call.reply);
+        return Ok(());
+    };
+    view.check_reply(value.size(), FEWER_ELEMENTS)?;
+    view.spend(work_costs::of(value));
+    let mut payload = Vec::new();
+    value.dump(view.now, &mut payload);
+    reply::bulk(call.reply, &rdb::sealed(payload));
+    Ok(())
+}
+
+fn restore(store: &mut Store, call: &mut Call) -> Result {
+    let (key, time, payload) = (call.shift(), call.shift(), call.shift());
+    let (replaces, form) = options(&mut call.arguments)?;
+    if !replaces && store.contains(key) {
+        return Err("BUSYKEY Target key name already exists.".into());
+    }
+    let lasting = match integer(time)? {
+        ..0 => return Err("ERR Invalid TTL value, must be >= 0".into()),
+        0 => RequestedTtl::Endless,
+        _ => RequestedTtl::For(form, time),
+    };
+    let value = decode(store, key, payload)?;
+    store.check_room(value.as_type().memory())?;
+    if value.as_type().size() > MAX_VALUE {
+        return Err(Error::over_limit(TOO_LONG));
+    }
+    store.view().charge(value.as_type().size() / WRITTEN);
+    store.set(key, b"", lasting.lifetime(store.state.now, "restore")?);
+    // Unless its time is over, the key is there now, with its deadline.
+    if let Some(pair) = store.pair(key) {
+        store.put(key, Pair::holding(value.settled(), pair.deadline()));
+        store.notify("restore", key);
+    }
+    reply::ok(call.reply);
+    Ok(())
+}
+
+/// Decodes a payload, and pays for that. From level 10 on, an invalid one costs what was read of it.
+fn decode(store: &Store, key: &[u8], payload: &[u8]) -> Result<Value> {
+    const INVALID: &str = "ERR Bad data format";
+    let (view, level, room) = (store.view(), store.state.level, store.room());
+    let (mut typed, version) = rdb::checked(payload, level).ok_or(rdb::DAMAGED)?;
+    let work = view.steps_left() / work_costs::OF_UNIT;
+    let mut decoder = Decoder::of_payload(&mut typed, Allowance { level, room, work });
+    (decoder.version, decoder.now) = (version, store.state.now);
+    let value = decoder.take().and_then(|[form]| Value::of_rdb(key, form, &mut decoder));
+    if !store.is_metered() {
+        return Ok(value
+            .or(Err(INVALID))
+            .inspect(|it| view.spend(work_costs::of(it.as_type())))?);
+    }
+    view.spend(decoder.work().min(work));
+    value.map_err(|flaw| match flaw {
+        Flaw::NoRoom => store.out_of_room(),
+        Flaw::TooMuchWork => view.out_of_steps(),
+        Flaw::TooLong => Error::over_limit(TOO_LONG),
+        Flaw::Producers => format!("{INVALID}: streams keep no ids of XADD IDMP here").into(),
+        Flaw::UnknownType(form) => {
+            format!("{INVALID}: there is no type {form} here, and no module").into()
+        }
+        Flaw::Cut | Flaw::Unreadable(_) | Flaw::Invalid(_) | Flaw::Empty => INVALID.into(),
+    })
+}
+
+/// Returns whether a key may be replaced, and the form of its time. Hints for eviction are only
+/// checked.
+fn options(arguments: &mut Arguments) -> Result<(bool, Form)> {
+    let (mut replaces, mut form) = (false, Form::MILLISECONDS);
+    let (mut idle, mut frequency) = (None, None);
+    while let Some(option) = arguments.next() {
+        let mut number = || integer(arguments.next().ok_or(SYNTAX_ERROR)?);
+        match &option.to_ascii_uppercase()[..] {
+            b"REPLACE" => replaces = true,
+            b"ABSTTL" => form = Form::UNIX_MILLISECONDS,
+            b"IDLETIME" if frequency.is_none() => {
+                let error = "ERR Invalid IDLETIME value, must be >= 0";
+                idle = Some(u64::try_from(number()?).or(Err(error))?);
+            }
+            b"FREQ" if idle.is_none() => {
+                let error = "ERR Invalid FREQ value, must be >= 0 and <= 255";
+                frequency = Some(u8::try_from(number()?).or(Err(error))?);
+            }
+            _ => return Err(SYNTAX_ERROR.into()),
+        }
+    }
+    Ok((replaces, form))
+}

@@ -1,0 +1,95 @@
+//! Runs commands as a replica must, whether a master has sent them or an append-only file holds
+//! them: no deadline counts as passed, and no permissions are asked for. Must never skip one that
+//! may have changed something there.
+
+use messages::Level;
+
+use crate::commands::row::{self, Call, Find, Invalid, Row};
+use crate::commands::streams::nack::ONLY_FED;
+use crate::keyspace::meter::OUT_OF_MEMORY;
+use crate::keyspace::store::Store;
+use crate::protocol::arguments::Arguments;
+use crate::protocol::categories::ADMIN;
+use crate::protocol::error::{Error, Result};
+
+/// Number of bytes of a name, a key or an error that a reason quotes.
+const QUOTED: usize = 100;
+
+pub struct Runner {
+    find: Find,
+    level: Level,
+    /// Whether the store was at its memory limit before the first command.
+    is_full: bool,
+    reply: Vec<u8>,
+}
+
+impl Runner {
+    pub fn new(store: &Store, find: Find) -> Runner {
+        Runner { find, level: store.state.level, is_full: store.is_full(), reply: Vec::new() }
+    }
+
+    /// The error is one line that names command and key.
+    pub fn run(&mut self, store: &mut Store, database: u8, request: Arguments) -> Result {
+        store.state.now.is_resting = true;
+        let ran = store.in_database(database, |store| self.execute(store, request.clone()));
+        store.state.now.is_resting = false;
+        ran.map_err(|error| self.explained(&error, database, request))
+    }
+
+    fn resolve<'a>(
+        &self,
+        request: Arguments<'a>,
+    ) -> std::result::Result<(&'static Row, Arguments<'a>), Invalid> {
+        let only_fed: Find =
+            |name| ONLY_FED.iter().find(|row| name.eq_ignore_ascii_case(row.name.as_bytes()));
+        match row::resolve(self.find, request.clone(), self.level) {
+            Err(Invalid::Unknown) => row::resolve(only_fed, request, self.level),
+            found => found,
+        }
+    }
+
+    fn execute(&mut self, store: &mut Store, request: Arguments) -> Result {
+        self.reply.clear();
+        match self.resolve(request.clone()) {
+            Ok((row, _)) if row.stated.meets(ADMIN) => return Err("ERR not a write".into()),
+            // Such as `PFCOUNT`, which keeps its result there.
+            Ok((row, _)) if !row.is_write() => {}
+            Ok((row, _)) if self.is_full && row.needs_memory() => {
+                return Err(Error::over_limit(OUT_OF_MEMORY));
+            }
+            Ok((row, arguments)) => {
+                Call { row, arguments, reply: &mut self.reply, find: self.find }.apply(store);
+            }
+            // It changes only the encoding.
+            Err(_)
+                if store.is_lenient()
+                    && request.clone().shift().eq_ignore_ascii_case(b"pfdebug") => {}
+            Err(Invalid::Unknown) => return Err("ERR this server has no such command".into()),
+            Err(invalid) => invalid.put(request, &mut self.reply),
+        }
+        match (store.meter().refusal(), &self.reply[..]) {
+            (Some(limit), _) => Err(limit),
+            (None, [b'-', error @ ..]) => Err(error.trim_ascii_end().to_vec().into()),
+            (None, _) => Ok(()),
+        }
+    }
+
+    fn explained(&self, error: &Error, database: u8, mut request: Arguments) -> Error {
+        let shown = |bytes: &[u8], most: usize| {
+            let text = bytes[..bytes.len().min(most)].escape_ascii().to_string();
+            let text = text.replace("\\'", "'");
+            let dots = if bytes.len() > most || text.len() > most { "..." } else { "" };
+            format!("{}{dots}", &text[..text.len().min(most)])
+        };
+        let (name, key) = match self.resolve(request.clone()) {
+            Ok((row, rest)) => (row.name.replace('|', " "), row.keys.named(rest).next()),
+            Err(_) => (shown(request.shift(), QUOTED), request.next()),
+        };
+        let key = key.map_or_else(String::new, |key| format!(" \"{}\"", shown(key, QUOTED)));
+        let (name, cause) = (name.to_ascii_uppercase(), shown(error.text(), 3 * QUOTED));
+        match error.is_limit() {
+            true => Error::over_limit(format!("{cause} ({name}{key} in database {database})")),
+            false => format!("{name}{key} in database {database}: {cause}").into(),
+        }
+    }
+}

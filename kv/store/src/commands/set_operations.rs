@@ -1,0 +1,168 @@
+//! Unions, intersections and differences, of sets and of sorted sets.
+
+use std::collections::BTreeMap;
+
+use crate::keyspace::view::View;
+use crate::keyspace::work_costs;
+use crate::memory::collection::{Collection, cursor};
+use crate::memory::element::Kind;
+use crate::protocol::error::Result;
+use crate::protocol::numbers::at_least;
+
+/// Number of members that a union gathers before it looks for those that came twice.
+const UNSORTED: usize = 4096;
+
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub enum Operator {
+    Union,
+    Intersection,
+    Difference,
+}
+
+/// A member with its score.
+pub type Scored<'a> = (&'a [u8], f64);
+
+/// Collections to combine, and how.
+pub struct Operands<'a> {
+    view: View<'a>,
+    /// At least one, each with the weight of its scores.
+    pub weighted: Vec<(&'a Collection, f64)>,
+    /// Makes one score of two.
+    pub aggregate: fn(f64, f64) -> f64,
+    /// Whether every score counts as 1.
+    pub ignores_scores: bool,
+    /// The number of members after which an intersection stops.
+    limit: usize,
+}
+
+pub fn sum(one: f64, other: f64) -> f64 {
+    or_zero(one + other)
+}
+
+fn or_zero(score: f64) -> f64 {
+    if score.is_nan() { 0.0 } else { score }
+}
+
+/// Parses the value of `LIMIT`, for [`Operands::count_common`].
+pub fn limit(argument: &[u8]) -> Result<usize> {
+    at_least(0, argument, "ERR LIMIT can't be negative")
+}
+
+impl<'a> Operands<'a> {
+    pub fn of<'k>(
+        view: View<'a>,
+        keys: impl Iterator<Item = &'k [u8]>,
+        kinds: &[Kind],
+    ) -> Result<Operands<'a>> {
+        let weighted =
+            keys.map(|key| Ok((view.any_of(key, kinds)?, 1.0))).collect::<Result<_>>()?;
+        Ok(Operands { view, weighted, aggregate: sum, ignores_scores: false, limit: usize::MAX })
+    }
+
+    /// Counts the intersection, up to `limit` unless that is 0.
+    pub fn count_common(self, limit: usize) -> Result<usize> {
+        if limit > 0 && self.view.pays_per_visit() {
+            return self.count_first_common(limit);
+        }
+        let limit = if limit == 0 { self.limit } else { limit };
+        Ok(Operands { limit, ..self }.combine(Operator::Intersection)?.len())
+    }
+
+    fn count_first_common(mut self, limit: usize) -> Result<usize> {
+        self.weighted.sort_by_key(|(collection, _)| collection.len());
+        let (first, others, mut count) = (self.weighted[0], &self.weighted[1..], 0);
+        for (member, _) in scored(first) {
+            let found = others.iter().take_while(|(other, _)| other.contains(member)).count();
+            self.view.afford((1 + member.len() / work_costs::BYTES) * (1 + found))?;
+            count += usize::from(found == others.len());
+            if count == limit {
+                break;
+            }
+        }
+        Ok(count)
+    }
+
+    pub fn combine(mut self, operator: Operator) -> Result<Vec<Scored<'a>>> {
+        if operator != Operator::Difference {
+            // Redis adds scores in this order, too, which decides how they are rounded.
+            self.weighted.sort_by_key(|(collection, _)| collection.len());
+        }
+        let (first, others) = (self.weighted[0], &self.weighted[1..]);
+        let of_all = self
+            .weighted
+            .iter()
+            .map(|(each, _)| work_costs::of(*each))
+            .fold(0, usize::saturating_add);
+        let of_lookups = work_costs::of(first.0).saturating_mul(self.weighted.len());
+        self.view.afford(if operator == Operator::Union {
+            of_all
+        } else {
+            of_all.min(of_lookups)
+        })?;
+        if operator != Operator::Union {
+            self.view.check_gathered(first.0.len().min(self.limit))?;
+        }
+        Ok(match operator {
+            Operator::Union => {
+                self.view.pay(of_all * 3 * work_costs::OF_UNIT)?; // to sort all members is dear
+                self.unite()?
+            }
+            Operator::Intersection => {
+                let in_all = |(member, score)| {
+                    let mut score = if self.ignores_scores { first.1 } else { score };
+                    for (other, weight) in others {
+                        score = (self.aggregate)(score, self.weigh(other.score(member)?, *weight));
+                    }
+                    Some((member, score))
+                };
+                scored(first).filter_map(in_all).take(self.limit).collect()
+            }
+            Operator::Difference if of_lookups <= of_all => scored(first)
+                .filter(|(member, _)| !others.iter().any(|(other, _)| other.contains(member)))
+                .collect(),
+            Operator::Difference => {
+                let mut left: BTreeMap<_, _> = scored(first).collect();
+                others
+                    .iter()
+                    .copied()
+                    .flat_map(scored)
+                    .for_each(|(member, _)| _ = left.remove(member));
+                left.into_iter().collect()
+            }
+        })
+    }
+
+    fn weigh(&self, score: f64, weight: f64) -> f64 {
+        if self.ignores_scores { weight } else { score * weight }
+    }
+
+    /// Returns the union in the order of cursors. Large operands have that order, so sorting only
+    /// merges them, and a collection is built fastest in it.
+    fn unite(&self) -> Result<Vec<Scored<'a>>> {
+        let settle = |all: &mut Vec<((u64, &[u8]), f64)>| {
+            all.sort_by_key(|(key, _)| *key);
+            all.dedup_by(|(key, score), (first, sum)| {
+                (key == first).then(|| *sum = (self.aggregate)(*sum, *score)).is_some()
+            });
+            self.view.check_gathered(all.len()).map(|()| all.len() / 2 * 3 + UNSORTED)
+        };
+        let (mut all, mut most) = (Vec::new(), UNSORTED);
+        for (collection, weight) in &self.weighted {
+            for (_, each) in collection.scan(0) {
+                all.push((
+                    (cursor(each.member), each.member),
+                    or_zero(self.weigh(each.score(), *weight)),
+                ));
+                if all.len() > most {
+                    most = settle(&mut all)?;
+                }
+            }
+        }
+        settle(&mut all)?;
+        Ok(all.into_iter().map(|((_, member), score)| (member, score)).collect())
+    }
+}
+
+fn scored((collection, weight): (&Collection, f64)) -> impl Iterator<Item = Scored<'_>> {
+    collection.iter().map(move |element| (element.member, or_zero(element.score() * weight)))
+}

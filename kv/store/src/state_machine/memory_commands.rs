@@ -1,0 +1,160 @@
+//! The commands and queries by which the nodes' servers keep the memory limit up, from level 10 on.
+//! They have no rows, so no client can send them.
+
+use messages::{Level, NodeId};
+
+use crate::capacity::{self, Capacity, Setting, VoterReport};
+use crate::events::keys::Classes;
+use crate::keyspace::store::Store;
+use crate::link::Status;
+use crate::memory::sorted_map::{numbers, of_numbers};
+use crate::protocol::arguments::{self, Arguments};
+use crate::state_machine::event_commands::Telling;
+
+const SET: &[u8] = b"raft.limit";
+const HOST: &[u8] = b"raft.host";
+const MEMORY: &[u8] = b"raft.memory";
+const PRESSURE: &[u8] = b"raft.pressure";
+const TOUCH: &[u8] = b"raft.touch";
+pub(super) const UNTOUCHING: &[u8] = b"raft.untouching";
+/// The last word of a gauge with [`Gauge::can_evict`]. Older programs ignore it.
+const CAN_EVICT: &[u8] = b"evicts";
+
+/// The query whose reply is a [`Gauge`].
+pub const GAUGE: &[u8] = b"\x01\x0araft.gauge";
+
+/// The query whose reply is the command that reports what this node has read since the last time;
+/// it is empty if there is nothing to report.
+pub const READS: &[u8] = b"\x01\x0araft.reads";
+
+pub(super) fn encode(name: &[u8], words: impl IntoIterator<Item = Vec<u8>>) -> Vec<u8> {
+    let words = Vec::from_iter([name.to_vec()].into_iter().chain(words));
+    arguments::encode(words.iter().map(Vec::as_slice))
+}
+
+/// Returns the command that changes what `setting` states.
+pub fn set(setting: Setting) -> Vec<u8> {
+    encode(SET, setting.words())
+}
+
+/// Returns the command that records what a voter tells of itself, or that a node is no voter.
+pub fn tell(node: NodeId, host: Option<VoterReport>) -> Vec<u8> {
+    let id = capacity::word(node.0);
+    encode(HOST, [id].into_iter().chain(host.into_iter().flat_map(VoterReport::words)))
+}
+
+/// Returns the command that records or forgets the memory of a member, without effect on the limit.
+pub fn tell_memory(node: NodeId, memory: Option<u64>) -> Vec<u8> {
+    encode(MEMORY, [node.0].into_iter().chain(memory).map(capacity::word))
+}
+
+/// Returns the command that records whether a voter is short of memory.
+pub fn pressure(node: NodeId, is_short: bool) -> Vec<u8> {
+    encode(PRESSURE, [node.0, is_short.into()].map(capacity::word))
+}
+
+/// Returns a query with the same reply, whose reads do not count for eviction.
+pub fn untouching(query: &[u8]) -> Vec<u8> {
+    arguments::encode([UNTOUCHING, query])
+}
+
+/// Executes one of these commands; `None` if the request is none.
+pub(super) fn apply(store: &mut Store, mut request: Arguments) -> Option<()> {
+    match (request.next()?, request.len()) {
+        (SET, 2) => {
+            let setting = Setting::take(&mut request)?;
+            store.change_capacity(|capacity| capacity.set(setting));
+            store.evict_some();
+        }
+        (HOST, 1) => {
+            let node = capacity::node(request.shift())?;
+            store.change_capacity(|capacity| _ = capacity.hosts.remove(&node));
+        }
+        (HOST, 4) => {
+            let (node, used) = (capacity::node(request.shift())?, store.used());
+            let host = VoterReport::take(&mut request)?;
+            store.change_capacity(|capacity| capacity.learn(node, host, used));
+        }
+        (MEMORY, 1 | 2) if store.state.level >= Level::ELEVENTH => {
+            let node = capacity::node(request.shift())?;
+            store.state.capacity.learn_uncounted(node, capacity::number(request.shift()));
+        }
+        (PRESSURE, 2) if store.state.level >= Level::ELEVENTH => {
+            let (node, pressed) =
+                (capacity::node(request.shift())?, &mut store.state.capacity.pressed);
+            _ = if request.shift() == b"1" { pressed.insert(node) } else { pressed.remove(&node) };
+        }
+        (TOUCH, 1) => store.touch(request.shift())?,
+        _ => return None,
+    }
+    Some(())
+}
+
+/// How full a store is.
+#[derive(Clone, Debug, Default, PartialEq, Eq)]
+pub struct Gauge {
+    /// The bytes that count towards the limit.
+    pub used: u64,
+    /// What decides the limit.
+    pub capacity: Capacity,
+    /// What is told of the events of keys.
+    pub telling: Telling,
+    /// Where the link stands.
+    pub link: Status,
+    /// When it was last fed, in milliseconds since the UNIX epoch.
+    pub fed_at: Option<u64>,
+    /// Whether the policy may evict a key that is there. Nodes before 0.5.0 do not say so.
+    pub can_evict: bool,
+}
+
+impl Gauge {
+    /// Returns whether writes that add data are refused because of the limit.
+    pub fn is_full(&self) -> bool {
+        !self.can_evict && self.capacity.limit().is_some_and(|limit| self.used > limit)
+    }
+
+    /// Decodes the reply to [`GAUGE`].
+    pub fn decode(reply: &[u8]) -> Option<Gauge> {
+        let (head, rest) = reply.split_at_checked(3 * 8)?;
+        let [used, notified, feed_bytes] = numbers(head);
+        let telling =
+            Telling { notified: Some(Classes(notified as u16)), feed_bytes: Some(feed_bytes) };
+        let mut rest = Arguments::decode(rest)?;
+        let mut capacity = Arguments::decode(rest.next()?)?.behind_name(capacity::MARK)?;
+        let (capacity, link) = (Capacity::take(&mut capacity)?, Status::take(&mut rest)?);
+        Some(Gauge {
+            used,
+            capacity,
+            telling,
+            link,
+            can_evict: rest.clone().any(|word| word == CAN_EVICT),
+            fed_at: rest.next().and_then(capacity::number),
+        })
+    }
+}
+
+pub(super) fn put_gauge(store: &Store, reply: &mut Vec<u8>) {
+    reply.extend(of_numbers(&[
+        store.used() as u64,
+        store.state.notified.0.into(),
+        store.state.feed.most,
+    ]));
+    let can_evict = store.can_evict().then(|| CAN_EVICT.to_vec());
+    let words = store.state.link.words().into_iter().chain(can_evict);
+    reply.extend(encode(&store.state.capacity.encode(), words));
+}
+
+pub(super) fn put_reads(store: &Store, reply: &mut Vec<u8>) {
+    let report = store.take_reads();
+    if !report.is_empty() {
+        reply.extend(encode(TOUCH, [report]));
+    }
+}
+
+impl Store {
+    /// Returns the steps that the requests of the present entry have taken.
+    #[doc(hidden)]
+    pub fn steps_of_entry(&self) -> usize {
+        self.request.of_entry.earlier_steps()
+    }
+}

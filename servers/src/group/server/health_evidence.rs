@@ -1,0 +1,78 @@
+//! Gathers what a leader knows for the [verdict](crate::group::health::verdict) on its cluster, from
+//! heartbeat replies and from the health reports that members send once a second.
+
+use messages::{Level, NodeId, NodeKind};
+use states::{Role, Space};
+
+use super::Server;
+use super::incarnation::REPORT_GAP;
+use crate::group::health::member_health::Vitals;
+use crate::group::health::verdict::{Evidence, Obstacle};
+use crate::machine::StateMachine;
+
+impl<M: StateMachine> Server<M> {
+    /// Returns what the members have reported; nothing unless this node leads. In a cluster without
+    /// problems or a witness, this allocates no memory.
+    pub fn evidence(&self) -> Evidence {
+        let (state, replica) = (self.state(), self.replica());
+        if state.role() != Role::Leader {
+            return Evidence::default();
+        }
+        let members = replica.membership();
+        let is_full = |node: &NodeId| match *node == replica.id {
+            true => replica.space() != Space::Enough,
+            false => state.is_full(*node),
+        };
+        let is_unsound = |node: &NodeId| {
+            let stores = |vitals| Vitals { is_intact: true, ..vitals }.health().is_ok();
+            self.vitals_of(*node).is_some_and(|vitals| !vitals.is_intact && stores(vitals))
+        };
+        let is_unreported = |node: &NodeId| {
+            self.voters_heard_by(*node).is_none()
+                || self.health.new_voters.contains(*node, self.now)
+        };
+        let links =
+            members.all().flat_map(|from| members.followers(from).map(move |to| (from, to)));
+        Evidence {
+            witnesses: members.all().filter(|it| self.kind_of(*it) == NodeKind::Witness).collect(),
+            has_abandoned_node: !replica.log().roles().abandoned.is_empty(),
+            is_leader_new: !self.has_committed_as_leader(),
+            full: members.all().filter(is_full).collect(),
+            unsound: members.all().filter(is_unsound).collect(),
+            broken_links: links.filter(|(from, to)| self.is_broken(*from, *to)).collect(),
+            unreported: members.others(replica.id).filter(is_unreported).collect(),
+            obstacle: self.obstacle(),
+        }
+    }
+
+    fn obstacle(&self) -> Option<Obstacle> {
+        if self.health.own.withholds_data() {
+            Some(Obstacle::WrongData)
+        } else if !self.replica().awaited().is_empty() {
+            Some(Obstacle::FullWitness)
+        } else {
+            self.lacks_snapshots().then_some(Obstacle::FailingSnapshots)
+        }
+    }
+
+    /// Returns the voters that a running member hears, if its version reports them.
+    fn voters_heard_by(&self, node: NodeId) -> Option<&[NodeId]> {
+        let is_current = self.hears(node, REPORT_GAP);
+        let lists_voters = self.state().level_of(node) >= Some(Level::ELEVENTH);
+        let report = self.peers.present_report(node).filter(|_| is_current && lists_voters);
+        report.map(|report| &report.heard[..])
+    }
+
+    /// Returns whether this leader knows that messages from one member do not reach another.
+    fn is_broken(&self, from: NodeId, to: NodeId) -> bool {
+        let replica = self.replica();
+        if from == replica.id || to == replica.id {
+            return !self.answers(if from == replica.id { to } else { from });
+        }
+        // Followers send each other nothing but their reports, which some older nodes omit.
+        let should_be_heard = replica.membership().is_voter(from)
+            && !self.health.new_voters.contains(from, self.now)
+            && (self.peers.present_report(from).is_some() || !self.answers(from));
+        should_be_heard && self.voters_heard_by(to).is_some_and(|heard| !heard.contains(&from))
+    }
+}

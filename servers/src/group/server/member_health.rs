@@ -1,0 +1,179 @@
+//! Gathers the [vitals](crate::group::health::member_health) of this node and, at a leader, of all members.
+
+use std::sync::Arc;
+
+use messages::health::Condition;
+use messages::{Level, Membership, NodeId};
+use states::{Micros, Role, Time, WallTime, quorum};
+
+use super::Server;
+use super::incarnation::REPORT_GAP;
+use crate::group::health::local_state::Finding;
+use crate::group::health::member_health::{SelfCheck, Vitals};
+use crate::group::health::verdict::{Evidence, Situation};
+use crate::machine::StateMachine;
+
+impl<M: StateMachine> Server<M> {
+    /// Returns what this node knows besides its status.
+    pub fn self_check(&self) -> SelfCheck {
+        let (replica, log) = (self.replica(), self.replica().log());
+        let emptied_ago = replica.membership().all().filter_map(|node| {
+            Some((node, Micros(self.log_time?.0.saturating_sub(replica.log().emptied_at(node)?.0))))
+        });
+        let counted_incarnations = replica.membership().followers(replica.id).filter_map(|node| {
+            let counted = self.health.handshake.last_counted(node)?.incarnation;
+            (counted < self.peers.incarnation(node)?).then_some((node, counted))
+        });
+        SelfCheck {
+            integrity: self.integrity(),
+            is_disputed: self.is_disputed(),
+            readiness: self.health.own.readiness(self.own_vitals()),
+            emptied_ago: emptied_ago.collect(),
+            counted_incarnations: counted_incarnations.collect(),
+            one_way: replica.membership().all().filter(|node| self.is_one_way(*node)).collect(),
+            versions: self.versions(),
+            kind: self.kind(),
+            roles: Arc::clone(replica.log().roles()),
+            budget: self.budget(),
+            awaited: replica.awaited().to_vec(),
+            standby_lags: self.standby_lags(),
+            is_detached: self.settings.is_detached,
+            last_written: WallTime(log.last_time().0.saturating_add_signed(log.wall_ahead())),
+        }
+    }
+
+    /// Returns whether this node leads, and a member's process has long answered none of its
+    /// heartbeats. Without fences, such a process could not be replaced safely, so none is named.
+    fn is_one_way(&self, node: NodeId) -> bool {
+        let replica = self.replica();
+        let is_long_ago = |at: Time| self.now >= at + replica.config.election + REPORT_GAP;
+        self.health.led_since.is_some_and(is_long_ago)
+            && replica.log().level() >= Level::ELEVENTH
+            && self.peers.answered(node).is_some_and(is_long_ago)
+    }
+
+    fn own_vitals(&self) -> Vitals {
+        let replica = self.replica();
+        let counts = !replica.is_recovering() && replica.membership().is_member(replica.id);
+        self.health.own.vitals(counts, self.state().leader(replica).is_some())
+    }
+
+    /// Returns whether a member is healthy, or `None` if this node does not lead.
+    pub(super) fn is_healthy(&self, node: NodeId) -> Option<bool> {
+        Some(self.vitals_of(node)?.health().is_ok())
+    }
+
+    /// Returns what this node knows of a member, or `None` if it does not lead.
+    pub(super) fn vitals_of(&self, node: NodeId) -> Option<Vitals> {
+        let (state, replica) = (self.state(), self.replica());
+        Some(if node == replica.id && state.role() == Role::Leader {
+            let is_current = self.health.watermark.is_reached_by(replica.log().durable());
+            Vitals { is_current, ..self.own_vitals() }
+        } else {
+            let condition = self.peers.present_report(node).map(|report| report.condition);
+            Vitals {
+                counts: state.counts(node)?,
+                is_intact: condition.map_or(!self.exchanges_reports(), |it| it == Condition::Well),
+                is_led: self.answers(node),
+                is_current: self.health.watermark.is_reached_by(state.matched(node)?)
+                    && !replica.log().roles().abandoned.contains(&node),
+            }
+        })
+    }
+
+    /// Returns whether a node was heard within the longest election timeout plus `slack`.
+    pub(super) fn hears(&self, node: NodeId, slack: Micros) -> bool {
+        self.peers.heard(node).is_some_and(|at| self.now < at + self.silence() + slack)
+    }
+
+    /// Returns whether a node has answered a heartbeat within the longest election timeout. Being heard
+    /// is not enough, since a node behind a firewall may send without receiving.
+    pub(super) fn answers(&self, node: NodeId) -> bool {
+        self.peers.answered(node).is_some_and(|at| self.now < at + self.silence())
+    }
+
+    fn silence(&self) -> Micros {
+        Micros(self.replica().config.election.0 * 3 / 2)
+    }
+
+    /// Returns a voter that is to blame if the cluster could not commit after a change: an unhealthy
+    /// one, or one that a broken link cuts off. A change that is invalid for other reasons is left to
+    /// the rules.
+    pub(super) fn obstacle_to(&self, wanted: &Membership) -> Option<NodeId> {
+        let present = self.replica().membership();
+        let changes_voters = self.has_committed_as_leader()
+            && !present.is_joint()
+            && wanted.version == present.version
+            && wanted.voters != present.voters;
+        if !changes_voters {
+            return None;
+        }
+        // A full disk still takes membership changes, which may be the way to replace it.
+        let evidence = Evidence { full: Vec::new(), ..self.evidence() };
+        let after = Situation::of(&self.status(), evidence)?.with_voters(wanted.voters.clone());
+        if after.can_commit_without(&[]) {
+            return None;
+        }
+        let is_healthy = |voter| after.healthy.contains(&voter);
+        match quorum::is_majority(&wanted.voters, is_healthy) {
+            true => after.broken_links().next().map(|(_, receiver)| receiver),
+            false => wanted.voters.iter().copied().find(|voter| !is_healthy(*voter)),
+        }
+    }
+
+    pub(super) fn has_committed_as_leader(&self) -> bool {
+        let replica = self.replica();
+        self.state().role() == Role::Leader
+            && replica.log().term_at(replica.commit_index()) == Some(replica.term())
+    }
+
+    pub(super) fn update_vitals(&mut self) {
+        let leads = self.state().role() == Role::Leader;
+        self.health.led_since = leads.then_some(self.health.led_since.unwrap_or(self.now));
+        self.health.new_voters.update(self.raft.replica.membership(), self.now);
+        if leads {
+            self.health.watermark.advance(self.now, &self.raft.replica);
+            let learners = self.replica().membership().learners.iter().map(|learner| learner.node);
+            let unhealthy = learners.filter(|node| self.is_healthy(*node) != Some(true)).collect();
+            self.raft.defer_promotion(unhealthy);
+        }
+        if self.replica().is_recovering() || self.is_unloaded() {
+            self.find(Finding::LacksState);
+        } else if self.health.own.is_warming_up() && self.has_caught_up() {
+            self.find(Finding::CaughtUp);
+        }
+        if self.health.own.is_warming_up() && self.is_connected() {
+            self.find(Finding::Connected);
+        }
+    }
+
+    /// Returns whether this node has applied a commit index of its leader. Heartbeats tell only the
+    /// part that a follower has, so it needs the index of a linearizable read. Level 1 has no such
+    /// reads; there an entry of the present term has to do. A witness also goes by the commit index
+    /// in appends.
+    fn has_caught_up(&self) -> bool {
+        let (replica, applied) = (self.replica(), self.applied());
+        if replica.is_witness() {
+            if applied < self.requests.leader_commit {
+                return false;
+            }
+        } else if self.state().role() != Role::Leader && self.applier.level() >= Level::NINTH {
+            return self.requests.questions.last_index().is_some_and(|index| index <= applied);
+        }
+        applied >= replica.commit_index() && replica.log().term_at(applied) == Some(replica.term())
+    }
+
+    /// Returns whether frames have gone both ways between this node and each voter that the leader
+    /// hears.
+    fn is_connected(&self) -> bool {
+        let replica = self.replica();
+        let Some(leader) = self.state().leader(replica) else { return false };
+        if leader == replica.id || !self.exchanges_reports() {
+            return self.own_vitals().is_current;
+        }
+        self.peers.present_report(leader).is_some_and(|report| {
+            let mut others = report.heard.iter().filter(|voter| **voter != replica.id);
+            others.all(|voter| self.health.handshake.is_known_to(*voter))
+        })
+    }
+}

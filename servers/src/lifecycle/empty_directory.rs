@@ -1,0 +1,253 @@
+//! A node with an empty directory bootstraps a cluster, joins one, or returns as the member that it
+//! was. Must never take the place of a member that the leader still hears, nor undo a removal.
+
+use messages::{Boot, Level, NodeId, NodeKind};
+use states::Micros;
+
+use super::probe_round::Round;
+use super::{Action, Context, Creation, Exit, HostAnswer, Origin, Phase, Report, members, roles};
+use crate::lifecycle::bootstrap::{self, Bootstrapper, Step};
+use crate::os::log::Level::{Info, Warn};
+use crate::storage::{Identity, OpenError};
+
+/// How far a replacement's incarnations begin above all known ones: 1,024 starts. Peers listen to
+/// the highest incarnation, so the old host does not displace the new one by restarting unseen.
+const HEAD_START: u64 = 1024 << 32;
+
+#[expect(clippy::large_enum_variant, reason = "a round has one verdict")]
+enum Verdict {
+    /// Create the directory, and log this.
+    Create(Creation, Action),
+    Wait(String),
+    Refuse(String),
+}
+
+pub(super) fn enter(context: &mut Context, bootstrapper: Option<Bootstrapper>) -> Phase {
+    match (&context.settings.origin, &bootstrapper) {
+        (Origin::Hashed(identity), _) => {
+            let (identity, level) = (identity.clone(), Level::FIRST);
+            let replaces = Some(context.clock_bound(level).max(Boot(HEAD_START)));
+            return context.change_directory(Action::Create(Creation {
+                identity,
+                level,
+                replaces,
+            }));
+        }
+        (_, Some(bootstrapper)) => {
+            let text = "this node has no cluster yet".to_owned();
+            context.actions.push(Action::Offer(bootstrapper.offer().clone(), text));
+        }
+        (_, None) if !context.settings.readmits => {
+            return context.exit(Exit::Storage(missing(context)));
+        }
+        (_, None) => {}
+    }
+    Phase::Empty(bootstrapper)
+}
+
+pub(super) fn decide(
+    context: &mut Context,
+    mut bootstrapper: Option<&mut Bootstrapper>,
+    round: Round,
+) -> Option<Phase> {
+    if let Some(phase) = context.give_up_joining(&round) {
+        return Some(phase);
+    }
+    let verdict = match &mut bootstrapper {
+        Some(bootstrapper) => bootstrap(context, bootstrapper, round),
+        None => come_back(context, &round),
+    };
+    match verdict {
+        Verdict::Create(creation, log) => {
+            context.actions.push(log);
+            context.note_admission(false);
+            Some(context.change_directory(Action::Create(creation)))
+        }
+        Verdict::Refuse(why) => Some(context.exit(Exit::Refused(why))),
+        Verdict::Wait(why) => {
+            let why =
+                format!("{} is empty, and this node waits: {why}", context.settings.directory);
+            let offer = bootstrapper
+                .map(|bootstrapper| Action::Offer(bootstrapper.offer().clone(), why.clone()));
+            context.actions.extend(offer);
+            context.wait(why);
+            None
+        }
+    }
+}
+
+fn bootstrap(context: &mut Context, bootstrapper: &mut Bootstrapper, mut round: Round) -> Verdict {
+    let answers = context.settings.others.iter().filter_map(|host| {
+        let silence =
+            |why: &str| bootstrap::MemberAnswer::Silence(format!("{}: {why}", host.address));
+        let answer = match round.answer(&host.address)? {
+            HostAnswer::Report(report) if round.is_superseded(report.cluster) => {
+                silence("its cluster has been superseded")
+            }
+            HostAnswer::Report(report) => {
+                bootstrap::MemberAnswer::Member(report.cluster, report.names())
+            }
+            HostAnswer::Empty(offer) => bootstrap::MemberAnswer::Empty(offer.clone()),
+            HostAnswer::Busy => silence("it has no free connection"),
+            HostAnswer::Down => silence("connection refused"),
+            HostAnswer::Denied(why) | HostAnswer::Silent(why) => silence(why),
+        };
+        Some((host.name.clone(), answer))
+    });
+    let step = match &context.settings.marks.succession {
+        Some(succession) => Step::Join(succession.to),
+        None => bootstrapper.decide(&answers.collect()),
+    };
+    let cluster = match step {
+        Step::Wait(why)
+            if context.settings.is_standalone
+                && (!context.settings.kind.holds_data()
+                    || bootstrapper.offer().objection.is_some()) =>
+        {
+            return Verdict::Refuse(format!("{}: {why}", context.settings.directory));
+        }
+        Step::Wait(why) => return Verdict::Wait(why),
+        Step::Join(cluster) if context.cluster.is_none_or(|own| own == cluster) => cluster,
+        Step::Join(_) => {
+            return Verdict::Wait(
+                "it was a member of another cluster than the one that answers".to_owned(),
+            );
+        }
+        Step::Bootstrap(identity) => {
+            let text = format!(
+                "all members were empty, and have bootstrapped a cluster: this is {identity}"
+            );
+            let creation = Creation { identity, level: Level::NEWEST, replaces: None };
+            return Verdict::Create(creation, Action::Log(Info, text));
+        }
+    };
+    round.cluster = Some(cluster);
+    let Some(leader) = round.leader() else {
+        return Verdict::Wait(format!(
+            "cluster {:016x} runs, but {}",
+            cluster.0,
+            round.why_no_leader()
+        ));
+    };
+    match members::named(&round, leader, &context.settings.name) {
+        Some(node) => replace(context, &round, leader, node),
+        None => {
+            context.adopt_role_of_site(&round, leader);
+            join(context, &round, leader, bootstrapper.id_for_joining())
+        }
+    }
+}
+
+/// Decides for a node whose directory `raft init` had created.
+fn come_back(context: &mut Context, round: &Round) -> Verdict {
+    let settings = &context.settings;
+    let why = match round.leader().map(|it| (it, members::named(round, it, &settings.name))) {
+        Some((leader, Some(node))) => return replace(context, round, leader, node),
+        Some((_, None)) => format!(
+            "node {} is not a member of the cluster any more; create a new node with `raft init \
+             --join`",
+            settings.name
+        ),
+        None if settings.others.is_empty() => {
+            let missing = missing(context);
+            return Verdict::Refuse(format!(
+                "{missing}. If others have joined it, name one with --join"
+            ));
+        }
+        None if !context.has_waited_too_long() => {
+            return Verdict::Wait(round.why_no_leader().to_owned());
+        }
+        None if let Some(denial) = round.denial() => {
+            format!("the other members reject this node: {denial}")
+        }
+        None => format!(
+            "none of {} answers. If the members have changed, correct `cluster.members`. A new \
+             cluster gets its directories from `raft init`",
+            Vec::from_iter(settings.others.iter().map(|host| &*host.address)).join(", ")
+        ),
+    };
+    Verdict::Refuse(format!("{} is empty, and {why}", settings.directory))
+}
+
+fn join(context: &Context, round: &Round, leader: &Report, node: NodeId) -> Verdict {
+    let settings = &context.settings;
+    if context.was_member {
+        let why = "it was removed from the cluster. Stop it for good, or restart it to join again";
+        return Verdict::Wait(why.to_owned());
+    }
+    let refusal = match settings.kind {
+        NodeKind::Data => None,
+        NodeKind::Witness => roles::refuse_witness(leader, node),
+        NodeKind::Standby => roles::refuse_level(NodeKind::Standby, leader),
+    };
+    if let Some(why) = refusal {
+        return Verdict::Wait(why);
+    }
+    if settings.kind.holds_data() && leader.needed_capacity > settings.capacity {
+        return Verdict::Wait(format!(
+            "its memory allows only {} MiB of data, and the cluster holds more. Give it more memory",
+            settings.capacity >> 20
+        ));
+    }
+    let mut members = members::names(round, leader);
+    members.insert(node, settings.name.clone());
+    let identity = Identity { cluster: leader.cluster, node, members, joined: true };
+    let text = format!("this node is new, and asks to join cluster {:016x}", leader.cluster.0);
+    let creation = Creation { identity, level: leader.level, replaces: None };
+    Verdict::Create(creation, Action::Log(Info, text))
+}
+
+/// Decides whether this directory takes the place of the one that a member has lost.
+fn replace(context: &mut Context, round: &Round, leader: &Report, node: NodeId) -> Verdict {
+    if leader.member(node).is_none() {
+        return Verdict::Wait("the leader's cluster.members omits this node".to_owned());
+    }
+    context.was_member = true;
+    let settings = &context.settings;
+    let (name, directory) = (&settings.name, &settings.directory);
+    if !settings.readmits {
+        return Verdict::Refuse(format!(
+            "{directory} is empty though this node is a member, and cluster.readmit is off"
+        ));
+    }
+    // A new leader may not have heard a new witness yet, so this is no reason to exit. A learner may
+    // have lost its directory before any leader has heard it.
+    let kind = leader.kind_of(node);
+    if (kind == NodeKind::Witness || leader.voters.contains(&node) || leader.is_changing)
+        && let Some(why) = roles::refuse_change(name, kind, settings.kind)
+    {
+        return Verdict::Wait(why);
+    }
+    if leader.supported < Level::NINTH {
+        return Verdict::Wait("the leader runs an older version".to_owned());
+    }
+    if leader.has_heard(node, Micros(settings.election.0 * 3 / 2)) {
+        return Verdict::Wait(format!(
+            "until just now, another process was running as node {name}"
+        ));
+    }
+    if context.was_just_replaced(round, leader, node) {
+        let why = "its directory was empty within the last hour, too. Check the disk; after an \
+                   hour this node is readmitted";
+        return Verdict::Wait(why.to_owned());
+    }
+    let identity = match members::of_replacement(context, round, leader, node) {
+        Ok(identity) => identity,
+        Err(why) => return Verdict::Wait(why.to_owned()),
+    };
+    let newest = round.newest_incarnation(node);
+    let above = match context.clock_bound(leader.level) {
+        Boot(0) => Boot(newest.0.saturating_add(HEAD_START)),
+        clock => clock.max(newest),
+    };
+    let text = format!(
+        "{} was empty: the cluster readmits this node. It votes once it has caught up",
+        context.settings.directory
+    );
+    let creation = Creation { identity, level: leader.level, replaces: Some(above) };
+    Verdict::Create(creation, Action::Log(Warn, text))
+}
+
+fn missing(context: &Context) -> OpenError {
+    OpenError::Empty { file: context.settings.directory.clone() }
+}

@@ -1,0 +1,228 @@
+//! One round of questions to the other nodes. Must never use an answer to an earlier round, nor
+//! take silence for evidence.
+
+use std::collections::BTreeMap;
+
+use messages::{Boot, ClusterId, Contact, Level, NodeId};
+use states::{Micros, Time};
+
+use super::host_reachability::Hosts;
+use super::{Action, Context, HostAnswer, Report};
+use crate::os::log::Level::Warn;
+
+/// Bounds of the time for an answer, unless its host is known to be slower. With TLS and the secret,
+/// one takes five round trips.
+const TIMEOUTS: (Micros, Micros) = (Micros(1_500_000), Micros(10_000_000));
+
+/// The questions of a round, and the answers so far.
+#[derive(Debug)]
+pub(super) struct Round {
+    /// The cluster whose reports count; all do while it is unknown.
+    pub cluster: Option<ClusterId>,
+    /// The report of this node, if it runs, from before the questions were sent.
+    pub own: Option<Report>,
+    answers: BTreeMap<String, Option<HostAnswer>>,
+    /// Members that are not listed are asked, too.
+    asks_members: bool,
+    timeout: Micros,
+    deadline: Time,
+}
+
+impl Round {
+    pub fn deadline(&self) -> Time {
+        self.deadline
+    }
+
+    pub fn is_over(&self, now: Time) -> bool {
+        now >= self.deadline || self.answers.values().all(Option::is_some)
+    }
+
+    /// Fills in why the hosts that have not answered in time are silent, as far as that is known.
+    pub fn explain_silence(&mut self, hosts: &Hosts) {
+        for (address, answer) in &mut self.answers {
+            answer.get_or_insert_with(|| HostAnswer::Silent(hosts.why_silent(address)));
+        }
+    }
+
+    pub fn answer(&self, address: &str) -> Option<&HostAnswer> {
+        self.answers.get(address)?.as_ref()
+    }
+
+    pub fn answers(&self) -> impl Iterator<Item = &HostAnswer> {
+        self.answers.values().flatten()
+    }
+
+    /// Returns the reports of this node's cluster.
+    pub fn reports(&self) -> impl Iterator<Item = &Report> {
+        let reports = self.answers().filter_map(|answer| match answer {
+            HostAnswer::Report(report) if self.is_ours(report) => Some(report),
+            _ => None,
+        });
+        reports.chain(&self.own)
+    }
+
+    /// Returns the cluster of a host, if that is another one.
+    pub fn foreign(&self, address: &str) -> Option<ClusterId> {
+        match self.answer(address)? {
+            HostAnswer::Report(report) if !self.is_ours(report) => Some(report.cluster),
+            _ => None,
+        }
+    }
+
+    /// Returns whether any host's cluster has replaced this one.
+    pub fn is_superseded(&self, cluster: ClusterId) -> bool {
+        self.answers()
+            .any(|it| matches!(it, HostAnswer::Report(its) if its.superseded.contains(&cluster)))
+    }
+
+    fn is_ours(&self, report: &Report) -> bool {
+        self.cluster.is_none_or(|cluster| cluster == report.cluster)
+    }
+
+    /// Returns the leader's report, unless another node follows a later leader.
+    pub fn leader(&self) -> Option<&Report> {
+        let led = self.reports().filter(|report| report.leader.is_some());
+        led.max_by_key(|report| (report.term, report.leads())).filter(|report| report.leads())
+    }
+
+    /// Returns why no leader has answered.
+    pub fn why_no_leader(&self) -> &'static str {
+        if self.answers().any(|answer| matches!(answer, HostAnswer::Busy)) {
+            "a member has no free connection; see client.max_clients"
+        } else if self.denial().is_some() {
+            "a member denies it access; see the warning above"
+        } else if self.reports().any(|report| report.leader.is_some()) {
+            "the leader does not answer"
+        } else if self.reports().next().is_some() {
+            "the others have no leader. If most disks are lost, see `raft recover --help`"
+        } else {
+            "no other member answers"
+        }
+    }
+
+    pub fn denial(&self) -> Option<&str> {
+        self.answers().find_map(|answer| match answer {
+            HostAnswer::Denied(why) => Some(why.as_str()),
+            _ => None,
+        })
+    }
+
+    /// Returns whether anybody knows a later incarnation of a node that may have counted.
+    pub fn has_counted_after(&self, node: NodeId, incarnation: Boot) -> bool {
+        let mut known = self.reports().filter_map(|report| report.peers.get(&node));
+        known.any(|peer| peer.counted_incarnation.or(peer.incarnation) > Some(incarnation))
+    }
+
+    /// Returns the newest incarnation of a node that anybody knows.
+    pub fn newest_incarnation(&self, node: NodeId) -> Boot {
+        self.reports()
+            .filter_map(|report| report.peers.get(&node)?.incarnation)
+            .max()
+            .unwrap_or_default()
+    }
+}
+
+impl Context {
+    /// Returns the time for the answers of a round.
+    pub(super) fn timeout(&self) -> Micros {
+        Micros(2 * self.settings.election.0).clamp(TIMEOUTS.0, TIMEOUTS.1)
+    }
+
+    /// Begins a round without questions.
+    pub(super) fn begin_round(&mut self, timeout: Micros, asks_members: bool) {
+        self.rounds += 1;
+        let (cluster, answers, deadline) = (self.cluster, BTreeMap::new(), self.now);
+        self.round = Some(Round { cluster, own: None, answers, asks_members, timeout, deadline });
+    }
+
+    /// Begins a round that asks the listed hosts, and then the other members that they name.
+    pub(super) fn ask_listed(&mut self, timeout: Micros) {
+        self.begin_round(timeout, true);
+        for host in self.settings.others.clone() {
+            self.ask(host.address);
+        }
+        for address in self.settings.marks.succession.clone().into_iter().flat_map(|it| it.hosts) {
+            self.ask(address);
+        }
+    }
+
+    /// Adds a question to the round, unless it has that one, or the address is unknown.
+    pub(super) fn ask(&mut self, address: String) {
+        let is_new =
+            |round: &&mut Round| !address.is_empty() && !round.answers.contains_key(&address);
+        let Some(round) = self.round.as_mut().filter(is_new) else { return };
+        round.answers.insert(address.clone(), None);
+        let timeout = round.timeout.max(self.hosts.time_needed(&address));
+        round.deadline = round.deadline.max(self.now + timeout);
+        self.hosts.on_question(self.now, self.rounds, &address);
+        self.actions.push(Action::Ask { round: self.rounds, address, timeout });
+    }
+
+    /// Adds this node's report to the round.
+    pub(super) fn add_own(&mut self, own: Report) {
+        self.ask_members(&own);
+        if let Some(round) = &mut self.round {
+            round.own = Some(own);
+        }
+    }
+
+    /// Asks those in a report that have joined or moved since the list was written.
+    fn ask_members(&mut self, report: &Report) {
+        if !self.round.as_ref().is_some_and(|round| round.asks_members) {
+            return;
+        }
+        // A leader under this node's name is another process, unless this node runs.
+        let is_other = |member: &&Contact| {
+            member.node != report.node
+                && (member.name != self.settings.name || Some(member.node) == report.leader)
+        };
+        for member in Vec::from_iter(report.members.iter().filter(is_other)) {
+            self.ask(member.client.clone());
+        }
+    }
+
+    /// Handles the answer to a question of this round or an earlier one.
+    pub(super) fn on_answer(&mut self, asked_in: u64, address: String, answer: HostAnswer) {
+        self.hosts.on_answer(self.now, asked_in, &address, &answer);
+        let Some(round) = self.round.as_ref().filter(|_| asked_in == self.rounds) else {
+            // The content may be out of date, but the next round will wait long enough.
+            if let HostAnswer::Report(report) = &answer
+                && self.cluster.is_none_or(|cluster| cluster == report.cluster)
+            {
+                self.answered = self.now;
+            }
+            return;
+        };
+        match &answer {
+            HostAnswer::Report(report) if round.is_ours(report) => {
+                self.answered = self.now;
+                self.ask_members(report);
+            }
+            HostAnswer::Busy => self.answered = self.now,
+            HostAnswer::Denied(why) if !std::mem::replace(&mut self.has_logged_denial, true) => {
+                let text = format!("cannot ask another member about this node: {why}");
+                self.actions.push(Action::Log(Warn, text));
+            }
+            _ => {}
+        }
+        if let Some(round) = &mut self.round {
+            round.answers.insert(address, Some(answer));
+        }
+    }
+
+    /// Returns the clock as a lower bound for incarnations. Below level 11, peers may run programs that
+    /// drop the frames of an older incarnation without telling it which one to exceed.
+    pub(super) fn clock_bound(&self, level: Level) -> Boot {
+        if level < Level::ELEVENTH { Boot::at(self.wall.0) } else { Boot(0) }
+    }
+
+    /// Returns whether a member has come back with an empty directory too recently to do so again.
+    pub(super) fn was_just_replaced(&self, round: &Round, leader: &Report, node: NodeId) -> bool {
+        let by_clock = round.newest_incarnation(node).emptied_before(Boot::at(self.wall.0));
+        let ago = match leader.level < Level::ELEVENTH {
+            true => by_clock.map(|seconds| Micros(seconds * 1_000_000)),
+            false => leader.emptied_ago.get(&node).copied(),
+        };
+        ago.is_some_and(|ago| ago < self.settings.replacement_interval)
+    }
+}

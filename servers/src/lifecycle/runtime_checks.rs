@@ -1,0 +1,386 @@
+//! What a running node finds out by asking: whether it was removed, whether a listed host belongs
+//! to another cluster, whether a successor has taken over, and whether it may quarantine its files. A healthy member whose list is
+//! right asks nobody.
+
+use std::collections::{BTreeMap, BTreeSet};
+
+use messages::{ClusterId, Contact, NodeId};
+use states::{Micros, Time};
+
+use super::probe_round::Round;
+use super::{
+    Action, Context, HostAnswer, ListedHost, Origin, Phase, Report, Service, Standing, Warning,
+    bootstrap, quarantine, takeover,
+};
+use crate::group::health::member_health::Integrity;
+use crate::os::log::Level::Warn;
+use crate::storage::Identity;
+use crate::storage::identity::has_hashed_ids;
+
+/// Interval at which the node looks at its own report.
+const POLL_INTERVAL: Micros = Micros(500_000);
+/// Interval at which a node without a leader asks whether it is still a member.
+const REMOVAL_INTERVAL: Micros = Micros(5_000_000);
+/// Time that listed hosts have to join before the node warns of them.
+const JOIN_GRACE: Micros = Micros(10_000_000);
+/// Time that a node has to learn of removals before it warns of members that its list omits.
+const REMOVAL_GRACE: Micros = Micros(2_000_000);
+
+const REMOVED: &str = "this node is not a member of the cluster: it was removed while it was \
+                       offline; stop it, and delete its configuration and its data directory";
+
+#[derive(Debug)]
+pub(super) struct Running {
+    /// When the node first reported.
+    started: Option<Time>,
+    joining: Joining,
+    /// The report of the last leader that answered, while this node follows none.
+    leader: Option<Report>,
+    next_removal_check: Time,
+    /// The names of the listed hosts that have been members while this process ran. The list is
+    /// read only once, so it cannot follow a removal.
+    seen_members: BTreeSet<String>,
+    /// The members when the node started. The list cannot follow a later join, either.
+    members_at_start: BTreeSet<NodeId>,
+    /// What the listed hosts have shown, by name.
+    neighbours: BTreeMap<String, Neighbour>,
+    /// A round has ended that began when this node answered others. So of two clusters that start
+    /// at the same time, at least one finds the other.
+    has_asked: bool,
+    /// Before the node started, it has found a cluster that may have replaced its own.
+    was_warned: bool,
+    /// Its cluster began with an empty state, and so is not one of several restored copies.
+    began_empty: bool,
+    next_successor_check: Time,
+    /// See [`Standing::unmigrated`]. Only nodes of the builder answer questions.
+    unmigrated: BTreeMap<NodeId, String>,
+    standing: Standing,
+}
+
+#[derive(Debug)]
+enum Neighbour {
+    /// It is of this cluster, empty, or down.
+    Harmless,
+    Foreign(ClusterId),
+    /// It is of another cluster, but is configured as a standby, so its clients expect no voter.
+    ForeignStandby(ClusterId),
+    /// A node runs there, and has had no free connection to tell its cluster. A harmless host never
+    /// becomes busy or denying: a node that starts there later has to ask before it serves.
+    Busy,
+    /// A node runs there, and has refused to tell its cluster, for this reason.
+    Denying(String),
+}
+
+#[derive(Debug, PartialEq)]
+enum Joining {
+    No,
+    Due,
+    Asked,
+}
+
+impl Running {
+    pub fn new(context: &mut Context, identity: &Identity, round: &Round) -> Running {
+        let is_pinned = context.settings.origin.pinned().is_some();
+        let leader = round.leader().cloned();
+        let is_member = leader.as_ref().is_none_or(|leader| leader.member(identity.node).is_some());
+        // Only its log tells whether it has to look for a successor first.
+        let may_have_stopped = context.settings.has_secret || context.settings.marks.stop.is_some();
+        let is_open = is_pinned && is_member && !may_have_stopped;
+        let service = if is_open { Service::Open } else { Service::Pending };
+        let migrates =
+            matches!(context.settings.origin, Origin::Bootstrap(_)) && has_hashed_ids(identity);
+        let mut unmigrated = identity.members.clone();
+        unmigrated.retain(|node, _| migrates && *node != identity.node);
+        let standing = Standing {
+            service,
+            warning: None,
+            unmigrated: unmigrated.values().cloned().collect(),
+            marks: context.settings.marks.clone(),
+        };
+        context.actions.push(Action::Publish(standing.clone()));
+        Running {
+            started: None,
+            joining: Joining::No,
+            leader,
+            next_removal_check: context.now + REMOVAL_INTERVAL,
+            seen_members: BTreeSet::new(),
+            members_at_start: BTreeSet::new(),
+            neighbours: BTreeMap::new(),
+            has_asked: false,
+            was_warned: context.may_be_replaced(identity.cluster, round),
+            began_empty: bootstrap::began_empty(identity),
+            next_successor_check: context.now,
+            unmigrated,
+            standing,
+        }
+    }
+
+    pub fn on_tick(&mut self, context: &mut Context, own: Report) {
+        self.join(context, &own);
+        if self.started.is_none() {
+            let members = self.leader.iter().chain([&own]).flat_map(|report| &report.members);
+            self.members_at_start = members.map(|member| member.node).collect();
+            self.started = Some(context.now);
+        }
+        self.publish(context, &own);
+        if own.integrity == Integrity::RemovedDamage {
+            context.actions.push(Action::ClearRemovedDamage); // no earlier round is open any more
+        }
+        let checks_removal = own.leader.is_none() && context.now >= self.next_removal_check;
+        if checks_removal || own.integrity.needs_quarantine() {
+            self.next_removal_check = context.now + REMOVAL_INTERVAL;
+            context.ask_listed(context.timeout());
+        } else {
+            context.begin_round(context.timeout(), false);
+            for host in context.settings.others.clone() {
+                let is_unknown = |node| self.unmigrated.contains_key(&node);
+                if host.member_in(&own).is_none_or(is_unknown) || !has_precedence(context, &own) {
+                    context.ask(host.address);
+                }
+            }
+        }
+        // A restore may have superseded it on any member's host. That is rare, and delays no start.
+        let is_due =
+            (self.has_asked || self.was_warned) && context.now >= self.next_successor_check;
+        if is_due {
+            self.next_successor_check = context.now + REMOVAL_INTERVAL;
+        }
+        context.ask_for_successor(&own, is_due);
+        context.add_own(own);
+    }
+
+    fn join(&mut self, context: &mut Context, own: &Report) {
+        // A node that was removed has a log, which names voters, and must not come back by itself.
+        let is_new = matches!(context.settings.origin, Origin::Bootstrap(_))
+            && !context.was_member
+            && own.voters.is_empty();
+        if self.started.is_none() && (std::mem::take(&mut context.settings.joins) || is_new) {
+            self.joining = Joining::Due;
+        }
+        let is_member = own.member(own.node).is_some();
+        context.was_member |= is_member;
+        if is_member && own.leader.is_some() {
+            self.joining = Joining::No;
+        } else if self.joining == Joining::Due {
+            self.joining = Joining::Asked;
+            context.actions.push(Action::Join);
+        }
+    }
+
+    pub fn on_joined(&mut self, context: &mut Context, result: Result<(), String>) {
+        match result {
+            Err(why) if self.joining == Joining::Asked => {
+                self.joining = Joining::Due;
+                context.wait(format!("not a member yet, retrying: {why}"));
+            }
+            Ok(()) | Err(_) => self.joining = Joining::No,
+        }
+    }
+
+    pub fn decide(&mut self, context: &mut Context, round: &Round) -> Option<Phase> {
+        context.wake_in(POLL_INTERVAL);
+        let own = round.own.as_ref()?;
+        let has_served = std::mem::replace(&mut self.has_asked, true);
+        for report in round.reports() {
+            self.unmigrated.retain(|node, _| *node != report.node && report.members_version == 0);
+        }
+        self.leader = round.leader().cloned().or(self.leader.take());
+        for ListedHost { name, address } in &context.settings.others {
+            let is_new = !self.neighbours.contains_key(name);
+            let neighbour = match (round.foreign(address), round.answer(address)) {
+                (Some(cluster), Some(HostAnswer::Report(its)))
+                    if its.takeover.is_configured_standby && !own.superseded.contains(&cluster) =>
+                {
+                    Neighbour::ForeignStandby(cluster)
+                }
+                (Some(cluster), _) => Neighbour::Foreign(cluster),
+                (_, Some(HostAnswer::Report(_) | HostAnswer::Empty(_) | HostAnswer::Down)) => {
+                    Neighbour::Harmless
+                }
+                (_, Some(HostAnswer::Busy)) if is_new => Neighbour::Busy,
+                (_, Some(HostAnswer::Denied(why))) if is_new => Neighbour::Denying(why.clone()),
+                // A partition ends no conflict, or both sides would serve.
+                (
+                    _,
+                    Some(HostAnswer::Busy | HostAnswer::Denied(_) | HostAnswer::Silent(_)) | None,
+                ) => continue,
+            };
+            self.neighbours.insert(name.clone(), neighbour);
+        }
+        context.yield_to_successor(own, round, has_served);
+        self.publish(context, own);
+        let has_stopped = context.settings.marks.stop_of(own.cluster).is_some();
+        if !own.integrity.needs_quarantine() || has_stopped {
+            return None;
+        }
+        if let Some(blocker) = quarantine::blocker(context, round) {
+            quarantine::explain(context, &blocker);
+            return None;
+        }
+        context.actions.push(Action::Stop);
+        Some(context.change_directory(Action::Quarantine))
+    }
+
+    /// Publishes the standing if it has changed, and logs a new warning.
+    pub fn publish(&mut self, context: &mut Context, own: &Report) {
+        self.leader.take_if(|_| own.leader.is_some());
+        let members = context.settings.others.iter().filter(|host| host.member_in(own).is_some());
+        self.seen_members.extend(members.map(|it| it.name.clone()));
+        let (service, problem) = self.assess(context, own);
+        let warning = problem.map(|(kind, text)| {
+            let known = self.standing.warning.as_ref().filter(|known| known.text == text);
+            if known.is_none() {
+                context.actions.push(Action::Log(Warn, text.clone()));
+            }
+            Warning { kind, since: known.map_or(context.now, |known| known.since), text }
+        });
+        let unmigrated = self.unmigrated.values().cloned().collect();
+        let standing =
+            Standing { service, warning, unmigrated, marks: context.settings.marks.clone() };
+        if standing != self.standing {
+            self.standing = standing.clone();
+            context.actions.push(Action::Publish(standing));
+        }
+    }
+
+    /// Returns whether the node serves, and the kind and text of its gravest problem.
+    fn assess(&self, context: &Context, own: &Report) -> (Service, Option<(&'static str, String)>) {
+        if let Some(warning) = context.takeover_warning(own) {
+            let successor = context.settings.marks.successor_of(own.cluster);
+            return (successor.map_or(Service::Open, |_| Service::OtherCluster), Some(warning));
+        }
+        let is_member = own.member(own.node).is_some();
+        let has_removed = |leader: &Report| {
+            leader.members_version > own.members_version && leader.member(own.node).is_none()
+        };
+        if is_member && self.leader.as_ref().is_some_and(has_removed) {
+            return (Service::Removed, Some(("no-member", REMOVED.to_owned())));
+        }
+        let serves = has_precedence(context, own);
+        let others = || context.settings.others.iter();
+        let conflicts = others().filter_map(|host| self.conflict(host, own, serves));
+        if let Some(Conflict { stops, kind, text }) = conflicts.min_by_key(|it| !it.stops) {
+            return (if stops { Service::OtherCluster } else { Service::Open }, Some((kind, text)));
+        }
+        let names = others().map(|host| host.name.as_str());
+        let absent = Vec::from_iter(names.filter(|name| !self.seen_members.contains(*name)));
+        let is_late = self.started.is_some_and(|started| context.now >= started + JOIN_GRACE);
+        let problem = (is_member && is_late && !absent.is_empty()).then(|| {
+            let sites = &context.settings.marks.sites;
+            let advice = match absent.iter().all(|name| sites.iter().any(|it| it.contains(*name))) {
+                true => "Once the forced takeover is done, start them, and run `raft takeover --rejoin`",
+                false => "Their logs say why they have not joined",
+            };
+            let text = format!(
+                "cluster.members lists hosts that are not members, and so hold no copy of the data: \
+                 {}. {advice}; if they were removed, correct the list",
+                absent.join(", ")
+            );
+            ("listed-no-member", text)
+        });
+        let problem = problem.or_else(|| self.unlisted(context, own).filter(|_| is_member));
+        let is_sure = serves && !self.was_warned && !context.expects_successor(own);
+        (if is_sure || self.has_asked { Service::Open } else { Service::Pending }, problem)
+    }
+
+    /// Returns the warning about members that the list omits. A file of `raft init` need not name a
+    /// member whose address is in the log, since such a file never bootstraps a cluster.
+    fn unlisted(&self, context: &Context, own: &Report) -> Option<(&'static str, String)> {
+        let settings = &context.settings;
+        let listed = settings.others.iter().filter_map(|host| host.member_in(own));
+        let listed = BTreeSet::from_iter(listed.chain([own.node]));
+        let bootstraps = matches!(settings.origin, Origin::Bootstrap(_));
+        let is_omitted = |member: &&Contact| {
+            let is_needed = member.client.is_empty()
+                || (bootstraps && self.members_at_start.contains(&member.node));
+            is_needed && !member.name.is_empty() && !listed.contains(&member.node)
+        };
+        let names = BTreeSet::from_iter(own.members.iter().filter(is_omitted).map(|it| &*it.name));
+        (!names.is_empty() && context.now >= self.started? + REMOVAL_GRACE).then(|| {
+            let text = format!(
+                "cluster.members omits members of the cluster: {}. Editing the list removes no \
+                 member: use `raft member remove`, or correct the list and restart this node",
+                Vec::from_iter(names).join(", ")
+            );
+            ("unlisted-member", text)
+        })
+    }
+
+    /// Describes why a listed host may serve the same clients for another cluster, if it may.
+    fn conflict(&self, host: &ListedHost, own: &Report, serves: bool) -> Option<Conflict> {
+        let (name, member) = (&host.name, host.member_in(own));
+        let other = |stops, text| Some(Conflict { stops, kind: "other-cluster", text });
+        let foreign = |cluster: &ClusterId, stops: bool| {
+            let text = format!(
+                "listed host {name} belongs to cluster {:016x}, and this node to {:016x}{}. Stop the \
+                 nodes of the wrong cluster, and empty their data directories",
+                cluster.0,
+                own.cluster.0,
+                if stops { ", so it serves no client" } else { "" }
+            );
+            other(stops, text)
+        };
+        let unknown = |why: &str| {
+            let text = format!(
+                "listed host {name} may belong to another cluster, so this node serves no client \
+                 until that host answers: {why}. If you turn it off, restart this node"
+            );
+            other(true, text)
+        };
+        match (self.neighbours.get(name)?, member) {
+            (Neighbour::Foreign(cluster), None) if own.superseded.contains(cluster) => {
+                let text = format!(
+                    "listed host {name} belongs to the cluster that this one has superseded: make it \
+                     a standby with `raft takeover --rejoin --at {}`",
+                    host.address
+                );
+                other(false, text)
+            }
+            (Neighbour::Foreign(cluster), Some(node))
+                if own.superseded.contains(cluster) && !own.has_heard(node, takeover::SILENCE) =>
+            {
+                let text = format!(
+                    "forced takeover, step 3 of 3: node {name} has not joined the new cluster yet. \
+                     If no command runs, repeat `raft takeover --force`"
+                );
+                Some(Conflict { stops: false, kind: "takeover", text })
+            }
+            (Neighbour::Foreign(cluster), _) if !serves || member.is_none() => {
+                foreign(cluster, !serves)
+            }
+            (Neighbour::ForeignStandby(cluster), None) => foreign(cluster, false),
+            // So many clients suggest a cluster that serves. A node that joins knows no members yet.
+            (Neighbour::Busy, None) if !serves && !own.voters.is_empty() => {
+                unknown("it has no free connection")
+            }
+            // Only `raft restore --members` makes a cluster of one voter on each listed host. In any
+            // other cluster, a new standby with a mistyped secret must not stop the voters.
+            (Neighbour::Denying(why), None)
+                if !serves && own.voters.len() == 1 && !self.began_empty =>
+            {
+                unknown(why)
+            }
+            _ => None,
+        }
+    }
+}
+
+/// A listed host that belongs to another cluster, or may.
+struct Conflict {
+    /// This node serves no client because of it.
+    stops: bool,
+    /// The kind of the warning.
+    kind: &'static str,
+    text: String,
+}
+
+/// Returns whether this node may serve beside another cluster from its list: an operator has pinned
+/// its id or made it a successor, or its voters are most of the list, not counting standbys.
+fn has_precedence(context: &Context, own: &Report) -> bool {
+    let settings = &context.settings;
+    let listed = settings.others.iter().filter_map(|host| host.member_in(own)).chain([own.node]);
+    let among = |nodes: &BTreeSet<NodeId>| listed.clone().filter(|it| nodes.contains(it)).count();
+    settings.origin.pinned().is_some()
+        || !own.superseded.is_empty()
+        || 2 * among(&own.voters) > settings.others.len() + 1 - among(&own.standbys)
+}

@@ -1,0 +1,192 @@
+//! The checks before a node starts on an intact directory: is it of this cluster, is it an older
+//! copy, and does another process run as this node? Must never wait long for silent hosts, since
+//! the first node of a stopped cluster has to start.
+
+use std::collections::BTreeSet;
+
+use messages::{Level, NodeKind, Term};
+use states::{Micros, Time};
+
+use super::probe_round::Round;
+use super::runtime_checks::Running;
+use super::{Action, Context, Exit, Found, Origin, Phase, Start, roles};
+use crate::os::log::Level::Warn;
+
+/// Number of heartbeat intervals within which a leader hears a running follower.
+const HEARTBEATS: u64 = 3;
+/// Time for which a twin must be heard if it does not answer itself. On a slow network, the frames
+/// of a process that has exited arrive for seconds.
+const BACKLOG: Micros = Micros(20_000_000);
+
+#[derive(Debug)]
+pub(super) struct Intact {
+    found: Found,
+    twin: Option<Twin>,
+}
+
+/// Frames under this node's id that a leader has just received.
+#[derive(Debug)]
+struct Twin {
+    since: Time,
+    address: String,
+    term: Term,
+    frames: u64,
+}
+
+impl Intact {
+    pub fn new(context: &mut Context, found: Found) -> Intact {
+        context.cluster = Some(found.identity.cluster);
+        context.was_member |= !found.identity.joined || found.is_replacement;
+        context.is_suspect = found.is_suspect;
+        context.note_admission(true);
+        Intact { found, twin: None }
+    }
+
+    pub fn ask(&self, context: &mut Context) {
+        context.ask_listed(context.timeout().min(Micros(2 * context.settings.election.0)));
+        if let Some(twin) = &self.twin {
+            context.ask(twin.address.clone());
+        }
+    }
+
+    pub fn has_heard_enough(&self, round: &Round) -> bool {
+        round.leader().is_some()
+            && self.twin.as_ref().is_none_or(|twin| round.answer(&twin.address).is_some())
+    }
+
+    pub fn decide(&mut self, context: &mut Context, round: &Round) -> Option<Phase> {
+        let pause = Micros(HEARTBEATS * context.settings.heartbeat.0);
+        self.twin = self.watch_twin(context.now, round, pause);
+        let refusal = match context.settings.origin {
+            _ if context.settings.is_standalone => self.refuse_member(context),
+            Origin::Bootstrap(_) => self.refuse_foreign(context, round),
+            Origin::Created(_) | Origin::Hashed(_) => self.refuse_list(context, round),
+        };
+        let refusal = self.refuse_role(context, round).or(refusal);
+        if let Some(why) = refusal.or_else(|| self.refuse_twin(context, round)) {
+            return Some(context.exit(Exit::Refused(why)));
+        }
+        if self.twin.is_some() {
+            context.wake_in(pause);
+            return None;
+        }
+        Some(self.start(context, round))
+    }
+
+    fn start(&self, context: &mut Context, round: &Round) -> Phase {
+        let Found { identity, level, incarnation, .. } = self.found.clone();
+        let is_rolled_back = round.has_counted_after(identity.node, incarnation);
+        if is_rolled_back {
+            let text = format!(
+                "{} is older than what this node had when it last ran: it does not vote until it \
+                 has caught up with a leader",
+                context.settings.directory
+            );
+            context.actions.push(Action::Log(Warn, text));
+        }
+        let level = round.reports().map(|report| report.level).fold(level, Level::max);
+        // With fences, the peers decide whether it may exceed a later incarnation, which may be that
+        // of its replacement.
+        let above = match level < Level::ELEVENTH {
+            true => round.newest_incarnation(identity.node).max(context.clock_bound(level)),
+            false => incarnation,
+        };
+        let members = round.leader().map(|leader| leader.members.clone());
+        let members = members.unwrap_or_else(|| context.planned_members(identity.cluster));
+        context.learn_from_peers(identity.cluster, round);
+        let running = Running::new(context, &identity, round);
+        let is_detached = context.settings.marks.detaches(identity.cluster);
+        let start = Start { identity, above, is_rolled_back, is_detached, members };
+        context.actions.push(Action::Start(start));
+        Phase::Running(running)
+    }
+
+    /// Returns the suspected twin, as long as one leader keeps receiving new frames from it.
+    fn watch_twin(&self, now: Time, round: &Round, within: Micros) -> Option<Twin> {
+        let node = self.found.identity.node;
+        let leader = round.leader().filter(|leader| leader.has_heard(node, within))?;
+        let (term, frames) = (leader.term, leader.peers.get(&node)?.frames);
+        let since = match &self.twin {
+            Some(twin) if twin.term != term || twin.frames >= frames => return None,
+            Some(twin) => twin.since,
+            None => now,
+        };
+        Some(Twin { since, address: leader.member(node)?.client.clone(), term, frames })
+    }
+
+    /// Refuses another role than the directory's. One from `raft init` has none yet.
+    fn refuse_role(&self, context: &Context, round: &Round) -> Option<String> {
+        let (settings, node) = (&context.settings, self.found.identity.node);
+        match self.found.kind {
+            Some(kind) => roles::refuse_change(&settings.name, kind, settings.kind),
+            None if settings.kind == NodeKind::Witness
+                && matches!(settings.origin, Origin::Created(_)) =>
+            {
+                // Before its first commit, a leader reports the first level.
+                roles::refuse_witness(round.leader().filter(|it| it.commit.0 > 0)?, node)
+            }
+            None => None,
+        }
+    }
+
+    fn refuse_twin(&self, context: &Context, round: &Round) -> Option<String> {
+        let node = self.found.identity.node;
+        let address = match round.reports().find(|report| report.node == node) {
+            Some(twin) => &twin.member(node)?.client,
+            None => &self.twin.as_ref().filter(|twin| context.now >= twin.since + BACKLOG)?.address,
+        };
+        Some(format!(
+            "node {} of this cluster is already running, and clients reach it at {address}: {} \
+             is a copy of its directory. That node is not affected; to add this host, see \"Add \
+             a node\" in docs/members.md",
+            context.settings.name, context.settings.directory
+        ))
+    }
+
+    /// Refuses the directory if most listed hosts are of one other cluster, unless one of the two
+    /// has superseded the other.
+    fn refuse_foreign(&self, context: &Context, round: &Round) -> Option<String> {
+        let others = &context.settings.others;
+        let foreign = || others.iter().filter_map(|host| round.foreign(&host.address));
+        let theirs = foreign()
+            .find(|id| 2 * foreign().filter(|other| other == id).count() > others.len() + 1)?;
+        let (marks, own) = (&context.settings.marks, self.found.identity.cluster);
+        if (context.settings.has_secret && round.is_superseded(own))
+            || round.is_superseded(theirs)
+            || marks.succession.as_ref().is_some_and(|it| it.from == theirs)
+        {
+            return None;
+        }
+        Some(format!(
+            "{} belongs to cluster {:016x}, but most members belong to cluster {:016x}; give \
+             this node its own volume, or an empty one",
+            context.settings.directory, self.found.identity.cluster.0, theirs.0
+        ))
+    }
+
+    /// Refuses to run a member of a cluster as a standalone node, which would never have a quorum.
+    fn refuse_member(&self, context: &Context) -> Option<String> {
+        self.found.contradicts_list.then(|| {
+            format!(
+                "{} belongs to a cluster of several nodes, so this node cannot run standalone. Start \
+                 it with cluster.members; if the others are lost, see `raft recover --help`",
+                context.settings.directory
+            )
+        })
+    }
+
+    /// Refuses a list that somebody has edited in the belief that this changes the members.
+    fn refuse_list(&self, context: &Context, round: &Round) -> Option<String> {
+        if !self.found.contradicts_list || round.reports().any(|report| report.members_version > 0)
+        {
+            return None;
+        }
+        let list = |names: BTreeSet<&str>| Vec::from_iter(names).join(", ");
+        Some(format!(
+            "{} was created with the members {}, but the configuration names {}; expected the same",
+            context.settings.directory,
+            list(self.found.identity.members.values().map(String::as_str).collect()),
+            list(context.settings.names())
+        ))
+    }
+}

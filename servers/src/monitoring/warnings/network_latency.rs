@@ -1,0 +1,66 @@
+//! Finds out whether the other nodes are too far away for the election timeout.
+
+use std::cmp::Reverse;
+use std::collections::VecDeque;
+
+use messages::NodeId;
+use states::{Micros, Time, quorum};
+
+use super::Facts;
+use super::checks::{AT_ONCE, SELDOM, View};
+use super::log_suppression::Finding;
+use crate::group::api::Status;
+use crate::monitoring::observer::RoundTrips;
+
+/// Time for which a round trip counts. The shortest one shows the distance, the others the load.
+const RECENT: Micros = Micros(6_000_000);
+/// Number of round trips that must fit into an election timeout, and the number that is advised.
+const NEEDED: u64 = 3;
+const ADVISED: u64 = 10;
+
+/// The recent round trips to the other nodes.
+#[derive(Debug, Default)]
+pub(super) struct Distances(VecDeque<(Time, NodeId, RoundTrips)>);
+
+impl Distances {
+    pub fn look(&mut self, now: Time, facts: &Facts) {
+        while self.0.pop_front_if(|(at, ..)| *at + RECENT <= now).is_some() {}
+        self.0.extend(facts.peers.iter().filter_map(|(id, it)| Some((now, *id, it.round_trips?))));
+    }
+
+    /// A single round trip tells nothing, since either node may have been paused in it.
+    fn to(&self, node: NodeId) -> Option<Micros> {
+        let own = self.0.iter().filter(|(_, id, _)| *id == node).map(|(.., times)| *times);
+        own.reduce(RoundTrips::and).filter(|all| all.count > 1).map(|all| all.least)
+    }
+
+    /// Returns the round trip to the nearest majority, if it is too long for this election timeout.
+    pub fn excess(&self, status: &Status, election: Micros) -> Option<Micros> {
+        let to = |node| if node == status.id { Some(Micros(0)) } else { self.to(node) };
+        let Reverse(time) = quorum::reached(&status.membership, |node| to(node).map(Reverse))?;
+        (NEEDED * time.0 > election.0).then_some(time)
+    }
+}
+
+/// A follower leaves this check to its leader: the follower has only timed votes, which also wait
+/// for a disk.
+pub(super) fn distant(view: &View<'_>) -> Vec<Finding> {
+    let follows = view.status.leader.is_some_and(|leader| leader != view.status.id);
+    let Some(Micros(time)) = view.excessive_round_trip.filter(|_| !follows) else {
+        return Vec::new();
+    };
+    let millis = time.div_ceil(1_000);
+    let heartbeat = millis.next_multiple_of(10);
+    let election = ADVISED * heartbeat;
+    let timeout = 3 * election.div_ceil(1_000);
+    vec![Finding {
+        what: "the round-trip time has been too long for the election timeout".to_owned(),
+        why: format!(
+            "a majority answers after {millis} ms. On all nodes, set raft.election to {election}ms, \
+             raft.heartbeat to {heartbeat}ms, and client.timeout to at least {timeout}s"
+        ),
+        over: "this node no longer measures a round-trip time that is too long".to_owned(),
+        calm: SELDOM,
+        ..Finding::new("distant", None, AT_ONCE)
+    }]
+}

@@ -1,0 +1,209 @@
+//! What the driver of a real server takes from the disk, the clients and the peers, and what it
+//! gives them. Must never wait for any of them.
+
+use messages::Boot;
+use states::{Space, Time};
+
+use crate::group::api::{Batch, Outcome, Token};
+use crate::group::background::BackgroundEvent;
+use crate::group::outbox::{Parcel, Split};
+use crate::group::requests::pending::Placement;
+use crate::group::server::Event;
+use crate::monitoring::failure_detector::FailureDetector;
+use crate::node::keep_alive::SharedTransport;
+use crate::node::mailbox::Mailbox;
+use crate::node::request_batching::Recipient;
+use crate::node::turn::{Edges, Moment};
+use crate::os::clock::{now, wall};
+use crate::os::log::{info, warn};
+use crate::peers::gate::Gate;
+use crate::storage::{WalError, Writer};
+use crate::transport::{Change, Lane, Sent, Transport};
+
+/// Maximum number of frames in one turn. More of them wait for the next.
+const FRAMES_A_TURN: usize = 256;
+
+/// What seals this node's frames, and what notes them.
+type Sender<'a> = (&'a Gate, Boot, &'a Mailbox);
+
+/// Disk, clients, peers and clocks of a running node.
+pub struct RealEdges<'a> {
+    pub transport: &'a SharedTransport,
+    pub gate: &'a mut Gate,
+    pub incarnation: Boot,
+    pub writer: &'a Writer,
+    pub mailbox: &'a Mailbox,
+    pub waiting: &'a mut OutcomeChannels,
+    pub failure_detector: &'a mut FailureDetector,
+    /// When each batch of this turn arrived, and its number of callers.
+    pub arrivals: &'a mut Vec<(Time, usize)>,
+    /// No more frames wait.
+    pub drained: bool,
+}
+
+impl Edges for RealEdges<'_> {
+    type Error = WalError;
+
+    fn gather(&mut self, events: &mut Vec<Event>) -> Result<(), WalError> {
+        let mut transport = self.transport.lock();
+        // Promises that the disk has released go first: others wait for them.
+        release(
+            self.writer,
+            transport.as_mut(),
+            (self.gate, self.incarnation, self.mailbox),
+            events,
+        )?;
+        for (batch, placement, sender) in self.mailbox.take() {
+            self.arrivals.push((batch.arrived, sender.count()));
+            events.push(self.waiting.add(batch, placement, sender));
+        }
+        for _ in 0..FRAMES_A_TURN {
+            let Some(frame) = transport.receive() else {
+                self.drained = true;
+                break;
+            };
+            if let Some((from, incarnation, envelopes)) = self.gate.admit(&frame) {
+                self.mailbox.published().observer().on_frame(false, from, &envelopes);
+                events.push(Event::Envelopes { from, incarnation, envelopes });
+            }
+            events.extend(self.gate.take_outdated());
+        }
+        Ok(())
+    }
+
+    /// Greets whom it can reach by a frame without messages. So all nodes know each other's newest
+    /// incarnation, and can tell later if a directory is an older copy.
+    fn change(&mut self) -> Option<Change> {
+        let mut transport = self.transport.lock();
+        let change = if self.drained { transport.change() } else { None };
+        change.inspect(|change| self.failure_detector.note(*change));
+        if let Some(Change::Lost(peer)) = change {
+            self.mailbox.published().observer().on_lost(peer);
+        }
+        if let Some(Change::Found(peer)) = change {
+            self.gate.directory.addresses.note_reached(peer);
+            let frame = self.gate.seal(self.incarnation, peer, Lane::Control, &[]);
+            // Lost if the connection is again.
+            let _ = transport.send(peer, Lane::Control, frame);
+        }
+        change
+    }
+
+    fn clock(&mut self) -> Moment {
+        let now = now();
+        if !self.arrivals.is_empty() {
+            let queue = &mut self.mailbox.published().observer().stages.queue;
+            for (arrived, callers) in self.arrivals.drain(..) {
+                (0..callers).for_each(|_| queue.note(now - arrived));
+            }
+        }
+        (now, wall())
+    }
+}
+
+/// Sends the promises that the disk has released, and adds the disk's news to `events`.
+pub fn release(
+    writer: &Writer,
+    transport: &mut dyn Transport,
+    sender: Sender,
+    events: &mut Vec<Event>,
+) -> Result<(), WalError> {
+    let done = writer.take()?;
+    send_all(transport, sender, &done.promises);
+    events.extend(done.written.map(Event::Written));
+    if let Some(space) = done.space {
+        log_space(space);
+        events.push(Event::Space(space));
+    }
+    events.extend(
+        done.kept.into_iter().map(|kept| Event::Background(BackgroundEvent::InPlace(kept))),
+    );
+    Ok(())
+}
+
+fn log_space(space: Space) {
+    match space {
+        Space::Enough => info!("there is room for the log"),
+        Space::Full => warn!(
+            "no space left on the disk for another segment of the log: writes are refused until there \
+             is, reads are served"
+        ),
+        Space::Exhausted => {
+            warn!("no space left on the disk except for a few votes: free some space");
+        }
+    }
+}
+
+/// Sends parcels as frames. Returns those that certainly never leave.
+pub fn send_all<'a>(
+    transport: &mut dyn Transport,
+    (gate, incarnation, mailbox): Sender,
+    parcels: &'a [Parcel],
+) -> Vec<&'a Parcel> {
+    let mut stayed = Vec::new();
+    for parcel in parcels {
+        let (to, lane, envelopes) = parcel;
+        mailbox.published().observer().on_frame(true, *to, envelopes);
+        let frame = gate.seal(incarnation, *to, *lane, envelopes);
+        if transport.send(*to, *lane, frame) == Sent::Dropped {
+            stayed.push(parcel);
+        }
+    }
+    stayed
+}
+
+/// Channels for outcomes, by token. A token is reused after its batch was answered.
+#[derive(Default)]
+pub struct OutcomeChannels {
+    senders: Vec<Option<Recipient>>,
+    free: Vec<usize>,
+    callers: usize,
+}
+
+impl OutcomeChannels {
+    /// Returns the number of callers that wait. Several may share a batch.
+    pub fn callers(&self) -> usize {
+        self.callers
+    }
+
+    /// Keeps the channels of a batch, and returns the event that passes it to the server.
+    fn add(&mut self, batch: Batch, placement: Placement, sender: Recipient) -> Event {
+        self.callers += sender.count();
+        let (place, grouping) = (self.free.pop().unwrap_or(self.senders.len()), sender.grouping());
+        if place == self.senders.len() {
+            self.senders.push(None);
+        }
+        self.senders[place] = Some(sender);
+        Event::Batch { token: Token(place as u64), batch, placement, grouping }
+    }
+
+    fn remove(&mut self, Token(place): Token) -> Recipient {
+        let place = place as usize;
+        let sender = self.senders[place].take().expect("one outcome a batch");
+        self.free.push(place);
+        self.callers -= sender.count();
+        sender
+    }
+
+    pub fn answer(&mut self, token: Token, outcome: Outcome) {
+        self.remove(token).send(outcome);
+    }
+
+    /// Sends the replies that a split batch has, and adds an event for each of its other queries.
+    pub fn split(&mut self, split: Split, events: &mut Vec<Event>) {
+        let Split { token, arrived, placement, queries } = split;
+        let Recipient::Each(senders) = self.remove(token) else {
+            unreachable!("only a shared batch is split");
+        };
+        for (sender, (query, reply)) in senders.into_iter().zip(queries) {
+            let caller = Recipient::One(sender);
+            match reply {
+                Some(reply) => caller.send(Outcome::Done { replies: vec![reply], position: None }),
+                None => {
+                    let batch = Batch { arrived, operations: vec![query], stale: None };
+                    events.push(self.add(batch, placement, caller));
+                }
+            }
+        }
+    }
+}

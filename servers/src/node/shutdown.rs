@@ -1,0 +1,68 @@
+//! The time limits of a node's stop, and the status of a node that has ended.
+
+use std::time::Duration;
+
+use states::{Role, Time};
+
+use crate::group::api::{Status, Trouble};
+use crate::group::health::member_health::{SelfCheck, Unhealthy};
+use crate::group::status::Leadership;
+use crate::monitoring::warnings::plain;
+use crate::node::mailbox::Mailbox;
+use crate::storage::WalError;
+
+/// Maximum time that a stop waits for requests under way.
+const LIMIT: Duration = Duration::from_millis(3_500);
+/// Maximum time for the clients' connections to answer what they have read, and then to send the
+/// last replies.
+pub(super) const LAST_REPLIES_LIMIT: Duration = Duration::from_millis(500);
+
+/// The deadlines of a node that is shutting down.
+pub struct Ending {
+    /// Clients' connections may still bring batches that they had read before.
+    has_clients: bool,
+    /// When no more batches are accepted all the same.
+    left_at: Time,
+    /// When the server ends, whatever is under way.
+    over_at: Time,
+}
+
+impl Ending {
+    /// Begins a stop.
+    pub fn new(now: Time) -> Ending {
+        let left_at = now + LAST_REPLIES_LIMIT.into();
+        Ending { has_clients: true, left_at, over_at: now + LIMIT.into() }
+    }
+
+    /// Returns whether no more batches are to be accepted.
+    pub fn is_left(&mut self, mailbox: &Mailbox, now: Time) -> bool {
+        self.has_clients &= !mailbox.is_left() && now < self.left_at;
+        !self.has_clients
+    }
+
+    /// Returns when the stop goes on, even if nothing happens.
+    pub fn deadline(&self) -> Time {
+        if self.has_clients { self.left_at } else { self.over_at }
+    }
+}
+
+/// Turns a node's last status into that of a node that has ended with `result`.
+pub(super) fn withdraw(
+    status: &mut Status,
+    check: &mut SelfCheck,
+    result: &Result<(), WalError>,
+) -> Leadership {
+    let text = match result {
+        Ok(()) => "this node has stopped".to_owned(),
+        Err(error) => plain(&format!("this node has stopped: {error}")),
+    };
+    status.troubles = [Trouble { kind: "stopped", about: None, lasts: 0, text }].into();
+    (status.role, status.leader) = (Role::Follower, None);
+    (status.replicates, status.survives) = (None, None);
+    for peer in &mut status.peers {
+        (peer.matched, peer.level, peer.replicates) = (None, None, None);
+        (peer.clock_ahead, peer.snapshot) = (None, None);
+    }
+    check.readiness = Err(Unhealthy::Leaderless);
+    Leadership { role: status.role, term: status.term, leader: None }
+}

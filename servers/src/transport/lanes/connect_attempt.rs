@@ -1,0 +1,203 @@
+//! One attempt to connect a lane to a peer. Must never let a silent address delay the next attempt
+//! for long, nor rule out an address because it is slow.
+//!
+//! Each step of an attempt has a short time limit, so that a peer is found soon after a network has
+//! recovered. A step that exceeds it fails the attempt, but continues as a [`Probe`]. If the probe
+//! succeeds, the address is slow rather than dead, and later attempts wait longer for it. The probe's
+//! own connection is not used: the peer may have replaced it with that of a later attempt by then.
+
+use std::future::Future;
+use std::io;
+use std::net::SocketAddr;
+use std::pin::Pin;
+use std::sync::Arc;
+use std::time::Duration;
+
+use messages::NodeId;
+use tokio::io::{AsyncReadExt, AsyncWriteExt};
+use tokio::net::{TcpSocket, TcpStream};
+use tokio::time::timeout;
+
+use super::keep_alive;
+use super::peer_address::{self, SharedAddress};
+use super::preamble::Preamble;
+use super::protocol::{Protocol, Said};
+use super::security::Security;
+use crate::net::SLOW_CONNECTION;
+use crate::net::socket::Socket;
+use crate::transport::{Lane, LinkFailure};
+
+/// Size of the kernel's buffer for the control lane, in bytes. The kernel fits those of the other
+/// lanes to the link, unless a size is set.
+const CONTROL_BUFFER: u32 = 256 << 10;
+/// Maximum time to open a TCP connection, unless the address is known to be slow.
+const CONNECT_LIMIT: Duration = Duration::from_millis(1_000);
+/// Maximum time until the peer has answered the hello, unless the address is known to be slow.
+const ANSWER_LIMIT: Duration = Duration::from_millis(2_000);
+/// Time after which a host that acknowledges nothing counts as dead.
+const HOST_LIMIT: Duration = Duration::from_millis(3_000);
+
+/// An attempt in progress. Its result is the connection, and the peer's address for people.
+pub type Attempt = Pin<Box<dyn Future<Output = Result<(Socket, String), Failed>> + Send>>;
+
+/// An overdue step that continues. If it succeeds, it returns the address that it has marked as slow.
+pub type Probe = Pin<Box<dyn Future<Output = Option<SharedAddress>> + Send>>;
+
+/// What is left of an attempt that has failed.
+pub struct Failed {
+    pub failure: LinkFailure,
+    pub probes: Vec<(SocketAddr, Probe)>,
+}
+
+/// Creates an attempt to connect to the peer at any of its addresses.
+pub fn begin<P: Protocol>(
+    place: &SharedAddress,
+    security: &Security,
+    preamble: Preamble,
+) -> Attempt {
+    let (place, security) = (Arc::clone(place), security.clone());
+    Box::pin(Dialing { place, security, preamble, probes: Vec::new() }.run::<P>())
+}
+
+struct Dialing {
+    place: SharedAddress,
+    security: Security,
+    preamble: Preamble,
+    probes: Vec<(SocketAddr, Probe)>,
+}
+
+/// How long the steps at one address may take, and have taken.
+struct Timing {
+    address: SocketAddr,
+    is_known_slow: bool,
+    was_overdue: bool,
+}
+
+impl Dialing {
+    async fn run<P: Protocol>(mut self) -> Result<(Socket, String), Failed> {
+        let addresses = self.place.lock().await.addresses(self.preamble.lane).await;
+        let mut telling = None;
+        for address in addresses {
+            let (words, is_known_slow) = {
+                let place = self.place.lock().await;
+                (place.words(address), place.is_slow(address))
+            };
+            let mut timing = Timing { address, is_known_slow, was_overdue: false };
+            let result = self.connect::<P>(&mut timing, &words).await;
+            let mut place = self.place.lock().await;
+            if is_known_slow && (result.is_err() || !timing.was_overdue) {
+                place.set_slow(address, false);
+            }
+            match result {
+                Ok(stream) => {
+                    place.prefer(Some(address));
+                    return Ok((stream, words));
+                }
+                // An answer from the wrong node or service says more than no answer.
+                Err(failure) if telling.is_none() || was_answered(&failure) => {
+                    telling = Some(failure);
+                }
+                Err(_) => {}
+            }
+        }
+        let failure = self.place.lock().await.failure(telling);
+        Err(Failed { failure, probes: self.probes })
+    }
+
+    async fn connect<P: Protocol>(
+        &mut self,
+        timing: &mut Timing,
+        words: &str,
+    ) -> Result<Socket, LinkFailure> {
+        let failed = |error: io::Error| peer_address::failure(words.to_owned(), &error);
+        let (security, preamble) = (self.security.clone(), self.preamble);
+        let opening = open(timing.address, preamble.lane);
+        let stream = self.step(timing, CONNECT_LIMIT, opening).await.map_err(failed)?;
+        let greeting = async move {
+            let mut stream = security.connect(stream, preamble.to).await?;
+            greet::<P>(&mut stream, &preamble).await.map(|answer| (stream, answer))
+        };
+        let (stream, answer) = self.step(timing, ANSWER_LIMIT, greeting).await.map_err(failed)?;
+        match answer {
+            // Nodes of other programs do not tell their ids.
+            Said::Whole(node) if node.is_none_or(|node| node == preamble.to) => Ok(stream),
+            Said::Whole(Some(node)) => {
+                Err(LinkFailure::AnotherNode { address: words.to_owned(), node })
+            }
+            _ => Err(LinkFailure::AnotherService { address: words.to_owned() }),
+        }
+    }
+
+    /// Runs a step. If it exceeds `limit` at an address that is not known to be slow, it fails and
+    /// continues as a probe.
+    async fn step<T: Send>(
+        &mut self,
+        timing: &mut Timing,
+        limit: Duration,
+        step: impl Future<Output = io::Result<T>> + Send + 'static,
+    ) -> io::Result<T> {
+        let mut step = Box::pin(timeout(SLOW_CONNECTION, step));
+        if let Ok(result) = timeout(limit, &mut step).await {
+            return result?;
+        }
+        timing.was_overdue = true;
+        if timing.is_known_slow {
+            return step.await?;
+        }
+        let (place, address) = (Arc::clone(&self.place), timing.address);
+        let probe = async move {
+            drop(step.await.ok()?.ok()?);
+            place.lock().await.set_slow(address, true);
+            Some(place)
+        };
+        self.probes.push((address, Box::pin(probe)));
+        Err(io::ErrorKind::TimedOut.into())
+    }
+}
+
+fn was_answered(failure: &LinkFailure) -> bool {
+    matches!(failure, LinkFailure::AnotherNode { .. } | LinkFailure::AnotherService { .. })
+}
+
+async fn open(address: SocketAddr, lane: Lane) -> io::Result<TcpStream> {
+    let socket = match address {
+        SocketAddr::V4(_) => TcpSocket::new_v4(),
+        SocketAddr::V6(_) => TcpSocket::new_v6(),
+    }?;
+    if lane == Lane::Control {
+        socket.set_send_buffer_size(CONTROL_BUFFER)?;
+    }
+    let stream = socket.connect(address).await?;
+    // If nobody listens, the kernel may have connected the socket to itself.
+    if stream.local_addr()? == stream.peer_addr()? {
+        return Err(io::ErrorKind::ConnectionRefused.into());
+    }
+    stream.set_nodelay(true)?;
+    keep_alive(&stream)?;
+    crate::os::limit_unacknowledged(&stream, HOST_LIMIT)?;
+    Ok(stream)
+}
+
+/// Sends the hello and reads the answer.
+async fn greet<P: Protocol>(
+    stream: &mut Socket,
+    preamble: &Preamble,
+) -> io::Result<Said<Option<NodeId>>> {
+    stream.write_all(&P::hello(preamble)).await?;
+    stream.flush().await?;
+    let mut said = Vec::new();
+    loop {
+        let missing = match P::hear_answer(&said) {
+            Said::Missing(missing) => missing,
+            whole => return Ok(whole),
+        };
+        // Reads no more than the answer, since other code handles what follows.
+        let heard = said.len();
+        said.resize(heard + missing, 0);
+        let count = stream.read(&mut said[heard..]).await?;
+        if count == 0 {
+            return Err(io::ErrorKind::UnexpectedEof.into());
+        }
+        said.truncate(heard + count);
+    }
+}
