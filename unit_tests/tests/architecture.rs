@@ -22,9 +22,9 @@ const LAYERS: [&str; 12] = [
     "languages",
     "raft",
     "examples",
+    "learn",
     "unit_tests",
     "behavioral_tests",
-    "learn",
 ];
 
 fn root() -> PathBuf {
@@ -201,7 +201,7 @@ fn the_store_has_layers_and_no_cycle() {
         "subscriptions",
         "feed",
         "link",
-        "staged",
+        "staged_requests",
         "events",
         "keyspace",
         "commands",

@@ -6,7 +6,7 @@ use std::path::Path;
 use std::pin::pin;
 use std::time::Duration;
 
-use admin::takeover::{Asked, Requests};
+use admin::server::takeover::{Asked, Requests};
 use config::extended::Extended;
 use console::exit::{self, Failure};
 use console::text;
@@ -26,7 +26,7 @@ use servers::storage::{self, DirectoryDisk, Disk, Identity, OpenError, Options};
 use tokio::sync::{mpsc, watch};
 
 use crate::bootstrap_port::{self, BootstrapPort};
-use crate::{NotStarted, Restore, Security, assembly, takeover};
+use crate::{NotStarted, Restore, Security, node_settings, takeover};
 
 /// What a driver needs to know.
 pub struct DriverSettings {
@@ -431,10 +431,10 @@ impl<S: Service> Driver<S> {
 
     fn report(&self) -> Option<Report> {
         let node = self.node.as_ref()?;
-        let names = assembly::names(&self.settings.config, node.identity());
+        let names = node_settings::names(&self.settings.config, node.identity());
         let (status, check) = node.mailbox().published().checked_status();
         let takeover = self.lifecycle.settings().marks.summary(names.cluster, status.last.index);
-        Some(Report { takeover, ..admin::report::own(&names, &status, check) })
+        Some(Report { takeover, ..admin::protocol::report::own(&names, &status, check) })
     }
 }
 

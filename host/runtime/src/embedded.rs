@@ -7,7 +7,7 @@ use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
 use std::time::Duration;
 
 use admin::Admin;
-use admin::takeover::Requests;
+use admin::server::takeover::Requests;
 use config::OFF;
 use config::extended::Extended;
 use console::exit::{self, Failure};
@@ -29,10 +29,10 @@ use tokio::task::spawn_local;
 
 use crate::boxed_machine::{BoxedMachine, Factory};
 use crate::error::failed;
-use crate::no_machine::NoMachine;
+use crate::witness_machine::NoMachine;
 use crate::{
     Driver, DriverSettings, DriverStage, Error, ErrorKind, NotStarted, Restore, Security, Service,
-    Source, assembly, exclusion, memory, ports, restore,
+    Source, cannot_serve, memory_limit, node_settings, ports, restore,
 };
 
 /// The RAM that is assumed where the system does not tell it.
@@ -138,7 +138,7 @@ impl Embedded {
         let stop = async {
             tokio::select! {
                 () = stop => {}
-                why = exclusion::wait(self, published.admin.subscribe()) => exclusion = Some(why),
+                why = cannot_serve::wait(self, published.admin.subscribe()) => exclusion = Some(why),
             }
         };
         let service = EmbeddedService { embedded: self, factory, published, cause: &cause };
@@ -159,8 +159,8 @@ impl Embedded {
         service: impl Service,
         stop: impl Future<Output = ()>,
     ) -> Result<(), Failure> {
-        let ram = memory::ram().unwrap_or(UNKNOWN_RAM);
-        let available = memory::Allowance::of(&self.config).memory(Some(ram));
+        let ram = memory_limit::ram().unwrap_or(UNKNOWN_RAM);
+        let available = memory_limit::Allowance::of(&self.config).memory(Some(ram));
         let config = self.config.clone().fitted(available);
         let security = Security::from_config(&config)?;
         let _closing = Closing(security.clone());
@@ -189,7 +189,7 @@ impl Service for EmbeddedService<'_> {
     ) -> Result<RunningNode, NotStarted> {
         let DriverSettings { config, security, application, .. } = settings;
         let (port, http) = claim_ports(config)?;
-        let of_admin = assembly::admin_settings(
+        let of_admin = node_settings::admin_settings(
             config,
             &start.identity,
             security,
@@ -213,8 +213,8 @@ impl Service for EmbeddedService<'_> {
             drop(http);
             admin.serve(listen(port), encryption).await;
         };
-        let network = assembly::network(config, start, security);
-        let mut node = assembly::node_settings(config, start, network);
+        let network = node_settings::network(config, start, security);
+        let mut node = node_settings::node_settings(config, start, network);
         (node.server.version, node.server.sentinel) = (self.embedded.version, Some(OFF.to_owned()));
         let (leadership, interrupt) =
             (self.published.leadership.clone(), &self.published.interrupt);

@@ -5,9 +5,9 @@
 use std::fmt;
 use std::time::Duration;
 
-use admin::witness;
+use admin::protocol::witness;
 use config::Address;
-use config::local::LocalNode;
+use config::local_node::LocalNode;
 use console::exit::{self, Failure};
 
 use crate::choices::Choices;

@@ -9,7 +9,7 @@ pub mod choices;
 pub mod cluster;
 #[doc(hidden)]
 pub mod info;
-mod local;
+mod local_credentials;
 pub mod login;
 pub mod numbered;
 pub mod render;
@@ -21,13 +21,13 @@ use std::io::{self, BufRead, BufReader, Write};
 use std::net::{SocketAddr, TcpStream};
 use std::time::Duration;
 
-use admin::dialer::{self, set_timeout};
-pub use admin::history;
-use admin::resp::{self, closed, invalid};
-pub use admin::resp::{CallError, Reply, reason, request};
+use admin::client::dialer::{self, set_timeout};
+pub use admin::protocol::history;
+use admin::protocol::resp::{self, closed, invalid};
+pub use admin::protocol::resp::{CallError, Reply, reason, request};
 use store::arguments::{self, Arguments};
+use store::blocking_queries::Wait;
 use store::scope::Scope;
-use store::waits::Wait;
 use tls::Stream;
 
 /// The error for a command that was not sent, since its transaction is gone.

@@ -4,35 +4,35 @@
 //! A connection must never have two batches in flight. It must not close merely because the outcome
 //! of a batch is unknown, unless the client is in a blocking command or is subscribed to messages.
 
+pub mod acl_rules;
 mod admission;
-mod ahead;
-mod compose;
-mod delays;
+mod batch_sharing;
+mod blocking;
+pub mod buffer_pool;
 mod eviction;
 mod fetching;
 mod interruptions;
-mod large;
+mod large_requests;
 mod latency;
-mod listening;
+mod local_reads;
 mod monitors;
 mod order;
+mod output;
+mod pauses;
+mod read_ahead;
 mod reading;
 mod replica;
+mod reply_assembly;
 mod requests;
 mod routing;
-pub mod rules;
-mod sharing;
+mod script_traces;
 mod size_limit;
-mod slow;
-pub mod spares;
-mod staleness;
-mod store_part;
+mod slow_commands;
+mod store_request;
 mod submission;
-mod traces;
+mod subscription_limits;
 mod tracking;
 mod transactions;
-mod waiting;
-mod writing;
 
 use std::cell::Cell;
 use std::future::poll_fn;
@@ -50,17 +50,17 @@ use states::Time;
 use store::reply;
 
 use crate::backend::Backend;
+use crate::client_quota::ClientPermit;
+use crate::connection_state::ConnectionState;
 use crate::fetch::NOTHING_FETCHED;
-use crate::place::ClientPermit;
 use crate::prefetch;
 use crate::protocol::{Protocol, ProtocolError};
 use crate::server::RedisServer;
 use crate::server::access::PROTECTED;
-use crate::server::roster::{Client, Holding};
-use crate::state::ConnectionState;
-use ahead::Ahead;
+use crate::server::client_list::{Client, Holding};
 use interruptions::Resume;
 use latency::Unseen;
+use read_ahead::Ahead;
 use requests::Pipeline;
 use size_limit::SizeLimit;
 use submission::{NEEDS_LEVEL, Submission};
@@ -105,7 +105,7 @@ pub struct Connection<B> {
     unseen: Unseen,
     /// Encoded replies that have not been written to the socket yet.
     out: Vec<u8>,
-    /// Whether the connection returned its large buffers to the pool in [`spares`] when it became
+    /// Whether the connection returned its large buffers to the pool in [`buffer_pool`] when it became
     /// idle, and should take buffers from there when the next request arrives.
     borrows: bool,
     /// Memory charged to this client for its names, subscriptions, tracking prefixes and the keys
@@ -329,7 +329,7 @@ impl<B: Backend> Connection<B> {
             unparsed_bytes: self.ahead.bytes + self.requests.parser.buffered(),
             request_bytes: self.requests.size() + self.requests.transactions.held_bytes(),
             reply_bytes: self.out.len(),
-            kept_bytes: self.kept + spares::retained(&self.requests, &self.out),
+            kept_bytes: self.kept + buffer_pool::retained(&self.requests, &self.out),
         });
         client.inbox.set_resp3(self.state.protocol == Protocol::Resp3);
         if !self.place.hold(client.holding.get().bytes(), || client.login.is_stranger()) {
@@ -381,7 +381,7 @@ impl<B: Backend> Connection<B> {
         }
         let outcome = match refusal {
             Some(refusal) => refusal,
-            None if let Some(large) = large::find(&batch, &server) => {
+            None if let Some(large) = large_requests::find(&batch, &server) => {
                 Box::pin(self.submit_large(batch, large)).await?
             }
             None => {

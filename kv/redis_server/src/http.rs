@@ -6,14 +6,15 @@ mod metrics;
 use std::cell::Cell;
 use std::rc::Rc;
 
-use admin::http::{self, Monitored};
-use admin::metrics::count_leaders;
+use admin::server::http::{self, Monitored};
+use admin::server::metrics::count_leaders;
 use servers::group::status::Leadership;
 use servers::net::listen::Listeners;
 use tokio::sync::watch;
 
 use crate::backend::Backend;
-use crate::fetch::{Fetch, Fetched, user_sync};
+use crate::background::user_sync;
+use crate::fetch::{Fetch, Fetched};
 use crate::server::RedisServer;
 
 /// The server for monitoring.
@@ -44,7 +45,7 @@ impl<B: Backend> Monitored for Http<B> {
         let fetched = Fetched::new(&needs, &*self.backend, &self.server, None).await;
         let (seen, ends) = (self.leaders_seen.get(), self.backend.certificate_ends());
         metrics::page(&self.server, self.backend.status(), &fetched, seen, ends)
-            + &admin::disk::metrics(self.backend.disk_usage())
+            + &admin::protocol::disk::metrics(self.backend.disk_usage())
             + &self.backend.cluster_metrics()
     }
 

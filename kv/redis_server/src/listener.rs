@@ -7,13 +7,13 @@ use tokio::net::TcpStream;
 use tokio::time::timeout;
 
 use crate::backend::Backend;
-use crate::connection::{Connection, spares};
-use crate::fetch::{chores, errands, user_sync};
-use crate::place::ClientPermit;
+use crate::background::{hub_driver, maintenance, user_sync};
+use crate::client_quota::ClientPermit;
+use crate::connection::{Connection, buffer_pool};
 use crate::prefetch::Prefetching;
-use crate::server::pressure::Measured;
-use crate::server::roster::Client;
-use crate::server::{ACCEPT_PAUSE, RedisServer, reserve};
+use crate::server::client_list::Client;
+use crate::server::memory_pressure::Measured;
+use crate::server::{ACCEPT_PAUSE, RedisServer, reserved_connections};
 
 /// Accepts client connections until the server stops, and spawns a task for each. Also spawns the
 /// server's background tasks: the initial fetch of ACL users, closing idle clients, sampling rates,
@@ -32,9 +32,9 @@ pub async fn serve<B: Backend>(
         let chores = async {
             tokio::join!(
                 user_sync::make_sure(&task_server, &*task_backend),
-                chores::close_idle(&task_server),
-                chores::sample_rates(&task_server),
-                chores::save_in_background(&task_server, &*task_backend),
+                maintenance::close_idle(&task_server),
+                maintenance::sample_rates(&task_server),
+                maintenance::save_in_background(&task_server, &*task_backend),
             )
         };
         tokio::select! {
@@ -42,7 +42,7 @@ pub async fn serve<B: Backend>(
             () = task_server.stopped() => {}
         }
     });
-    tokio::task::spawn_local(errands::drive_hub(Rc::clone(&server), Rc::clone(&backend)));
+    tokio::task::spawn_local(hub_driver::drive_hub(Rc::clone(&server), Rc::clone(&backend)));
     loop {
         let accepted = tokio::select! {
             accepted = listeners.accept() => accepted,
@@ -72,7 +72,7 @@ pub fn on_measured(server: &RedisServer, measured: Measured) {
         listeners.tell(|hub| hub.set_budget(server.memory.for_clients()));
     }
     if server.is_short_of_memory() {
-        spares::free();
+        buffer_pool::free();
         server.shed();
     }
 }
@@ -93,9 +93,13 @@ fn welcome<B: Backend>(stream: TcpStream, server: &Rc<RedisServer>, backend: &Rc
     let (client, backend) = (Rc::clone(&roster_entry), Rc::clone(backend));
     let task = if permit.is_reserved() {
         tokio::task::spawn_local(async move {
-            match timeout(reserve::FIRST_BYTE, stream.peek(&mut [0])).await {
+            match timeout(reserved_connections::FIRST_BYTE, stream.peek(&mut [0])).await {
                 Ok(_) => {
-                    _ = timeout(reserve::LIFETIME, talk(stream, permit, client, backend)).await
+                    _ = timeout(
+                        reserved_connections::LIFETIME,
+                        talk(stream, permit, client, backend),
+                    )
+                    .await
                 }
                 Err(_) => turn_away(&stream),
             }
@@ -123,5 +127,5 @@ async fn talk<B: Backend>(
 /// Sends the error "max number of clients reached", if the socket accepts it without blocking. The
 /// caller then closes the connection.
 fn turn_away(stream: &TcpStream) {
-    let _ = stream.try_write(reserve::FULL);
+    let _ = stream.try_write(reserved_connections::FULL);
 }

@@ -9,7 +9,7 @@ pub fn ram() -> Option<u64> {
     if !is_linux() {
         return allocator::os::physical_memory();
     }
-    runtime::memory::ram()
+    runtime::memory_limit::ram()
 }
 
 /// Returns the memory that the process has now, in bytes; on Linux without files (proc_pid_statm(5)).
@@ -27,7 +27,7 @@ pub fn resident() -> u64 {
 pub fn provide_gauges() {
     if !is_linux() {
         use allocator::os::{memory, processor_time};
-        admin::metrics::process::Gauges { memory, processor_time }.install();
+        admin::server::metrics::process::Gauges { memory, processor_time }.install();
     }
 }
 

@@ -10,9 +10,9 @@
 //! The invariant is `proven ≤ synced ≤ end`, as byte offsets in the whole log, including segment
 //! headers.
 
+mod opening;
 mod options;
 mod segments;
-mod settling;
 
 use std::collections::VecDeque;
 
@@ -27,7 +27,7 @@ use crate::storage::format::snapshot;
 use crate::storage::manifest::SharedManifest;
 use crate::storage::recovery::{self, Examined, Reach, Segment};
 use crate::storage::snapshot_files::{InPlace, SnapshotFiles, Whole};
-use crate::storage::staged::Staged;
+use crate::storage::write_buffer::Staged;
 use crate::storage::{Cut, Disk, OpenError, Owner, Superblock, WalError};
 
 /// The Raft state that was read from disk when the log was opened. All of it is durable.

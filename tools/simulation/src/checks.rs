@@ -16,9 +16,9 @@ use servers::group::apply::sessions::Limits;
 use servers::machine::StateMachine;
 use states::Log;
 
-use crate::once::Once;
-use crate::recorder::{Seen, chain};
-use crate::reference::Reference;
+use crate::exactly_once_model::Once;
+use crate::recording_machine::{Seen, chain};
+use crate::reference_machine::Reference;
 
 /// Describes a violated property, in the form `name of the property: what happened`.
 pub type Violation = String;

@@ -7,7 +7,7 @@ use std::task::{Context, Poll, ready};
 
 use tokio::io::{AsyncRead, ReadBuf};
 
-use super::{Connection, spares};
+use super::{Connection, buffer_pool};
 use crate::backend::Backend;
 
 /// Limit of the read-ahead buffer while a batch is in flight, in bytes. Reading from the socket
@@ -42,7 +42,7 @@ impl<B: Backend> Connection<B> {
                 Poll::Pending if self.requests.is_empty() => {
                     self.expect_change(None);
                     if self.requests.size() == 0 {
-                        self.borrows |= spares::put_back(&mut self.requests, &mut self.out);
+                        self.borrows |= buffer_pool::put_back(&mut self.requests, &mut self.out);
                     }
                     if self.requests.size() + self.requests.parser.buffered() > 0 {
                         self.show();
@@ -79,7 +79,7 @@ impl<B: Backend> Connection<B> {
         self.state.client.idle_since.set(now);
         if !in_flight {
             if std::mem::take(&mut self.borrows) && self.requests.size() == 0 {
-                spares::borrow(&mut self.requests, &mut self.out);
+                buffer_pool::borrow(&mut self.requests, &mut self.out);
             }
             self.unseen.note_read(now, server.poll_due.get());
             self.requests.read(&mut bytes, now);

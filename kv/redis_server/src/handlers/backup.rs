@@ -1,12 +1,12 @@
 //! `RAFT.BACKUP`: a client reads a snapshot of this node, part by part.
 
-use admin::backup::{self, Backup};
+use admin::server::backup::{self, Backup};
 use store::reply;
 
-use super::own::view;
+use super::raft_commands::view;
+use crate::connection_state::{Call, ConnectionState};
 use crate::fetch::backup::NoBackup;
 use crate::replies::{Asked, Replies};
-use crate::state::{Call, ConnectionState};
 
 /// Executes `RAFT.BACKUP BEGIN` or `STALE`: replies as `RAFT.SNAPSHOT` does.
 pub fn on_begin(state: &mut ConnectionState, call: Call) {

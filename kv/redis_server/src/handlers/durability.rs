@@ -6,9 +6,9 @@ use store::arguments::Arguments;
 use store::reply::{self, NOT_AN_INTEGER, parse_decimal};
 
 use super::clients::timeout;
+use crate::connection_state::{Call, ConnectionState};
 use crate::replies::{Asked, Replies};
-use crate::server::roster::HeldUp;
-use crate::state::{Call, ConnectionState};
+use crate::server::client_list::HeldUp;
 
 /// What a `WAIT` or `WAITAOF` asks for.
 pub struct Wanted {
@@ -66,7 +66,7 @@ pub fn bgsave(_: &mut ConnectionState, mut call: Call) {
     if !is_valid || call.arguments.len() > 0 {
         reply::error(call.out, reply::SYNTAX_ERROR);
     } else if !call.node.server.kind().holds_data() {
-        reply::error(call.out, &format!("ERR {}", admin::witness::HAS_NO_DATA));
+        reply::error(call.out, &format!("ERR {}", admin::protocol::witness::HAS_NO_DATA));
     } else if saves.is_running.replace(true) {
         reply::error(call.out, "ERR Background save already in progress");
     } else {

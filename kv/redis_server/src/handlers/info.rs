@@ -5,21 +5,21 @@ use std::env::consts::{ARCH, OS};
 use std::fmt::Write;
 use std::net::SocketAddr;
 
-use admin::metrics::process;
+use admin::server::metrics::process;
 use config::extended::ClientMode;
 use messages::{LogIndex, NodeKind};
 use servers::group::api::Status;
 use states::{Micros, Space};
 use store::arguments::Arguments;
-use store::upkeep::Gauge;
+use store::memory_commands::Gauge;
 
 use super::role;
+use crate::connection_state::{Call, ConnectionState, NodeAccess};
 use crate::protocol::redis_version;
-use crate::server::denials::REASONS;
-use crate::server::roster::Client;
+use crate::server::acl_log::REASONS;
+use crate::server::client_list::Client;
 use crate::server::statistics::Calls;
 use crate::server::topology::TopologyMember;
-use crate::state::{Call, ConnectionState, NodeAccess};
 
 /// Function that appends the lines of one section.
 type Section = fn(&NodeAccess, &Status, &mut String) -> std::fmt::Result;
@@ -216,7 +216,11 @@ fn among_nodes(node: &NodeAccess, status: &Status, text: &mut String) -> std::fm
     write!(text, "master_link_status:{}\r\n", if status.leader.is_some() { "up" } else { "down" })?;
     let silence = topology.leader().map_or(-1, |leader| leader.silence.as_secs() as i64);
     write!(text, "master_last_io_seconds_ago:{silence}\r\n")?;
-    write!(text, "master_sync_in_progress:{}\r\n", u8::from(!admin::commands::has_data(status)))?;
+    write!(
+        text,
+        "master_sync_in_progress:{}\r\n",
+        u8::from(!admin::server::commands::has_data(status))
+    )?;
     write!(text, "slave_repl_offset:{}\r\n", status.last.index)?;
     let may_lead = node.server.members(status).data_voters().any(|voter| voter == status.id);
     write!(text, "slave_priority:{}\r\n", if may_lead { 100 } else { 0 })?;

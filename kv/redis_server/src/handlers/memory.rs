@@ -1,10 +1,10 @@
 //! `MEMORY STATS`: those of Redis's figures that a node measures. The store executes `MEMORY USAGE`.
 
-use admin::metrics::process;
+use admin::server::metrics::process;
 use store::reply;
 
+use crate::connection_state::{Call, ConnectionState};
 use crate::replies;
-use crate::state::{Call, ConnectionState};
 
 pub fn stats(state: &mut ConnectionState, call: Call) {
     let (server, status) = (call.node.server, (call.node.status)());

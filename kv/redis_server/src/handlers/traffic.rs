@@ -1,6 +1,6 @@
 //! `RAFT.TRAFFIC`. Must name no key and no client that the user could not learn of otherwise.
 
-use admin::traffic::{self, BusyClient, HotKey, LargeValues, Second, SlowCommand};
+use admin::protocol::traffic::{self, BusyClient, HotKey, LargeValues, Second, SlowCommand};
 use console::text::quoted;
 use store::arguments::Arguments;
 use store::categories::{ADMIN, CONNECTION};
@@ -8,9 +8,9 @@ use store::reply;
 use store::rows::NO_KEYS;
 use store::users::Claim;
 
+use crate::connection_state::{Call, ConnectionState};
 use crate::server::slowlog::Sender;
 use crate::server::traffic::Sample;
-use crate::state::{Call, ConnectionState};
 
 pub fn traffic(state: &mut ConnectionState, mut call: Call) {
     let Some(count @ 1..) = reply::parse_decimal(call.arguments.shift()) else {

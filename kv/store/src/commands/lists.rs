@@ -1,11 +1,11 @@
 //! The Redis list commands (`LPUSH`, `LPOP`, `LRANGE` and so on), apart from the blocking ones.
 
-use crate::commands::elements::{self, Pop, Shape, Span};
+use crate::commands::collection_helpers::{self, Pop, Shape, Span};
 use crate::commands::row::Price::PerArgument;
 use crate::commands::row::{Call, NINTH, Row, row};
 use crate::keyspace::store::Store;
 use crate::keyspace::view::View;
-use crate::keyspace::work;
+use crate::keyspace::work_costs;
 use crate::memory::collection::Collection;
 use crate::memory::element::End::{self, Back, Front};
 use crate::memory::element::Kind::List;
@@ -36,7 +36,7 @@ pub const ROWS: &[Row] = &[
     row("rpop", -2, NINTH, &[LIST, FAST], key(TAKES), PerArgument, "l")
         .writes(|store, call| pop(store, call, Back)),
     row("lmpop", -4, NINTH, &[LIST], keys(Counted, TAKES), PerArgument, "2 m l left")
-        .writes(|store, call| elements::pop_from_first(store, call, List)),
+        .writes(|store, call| collection_helpers::pop_from_first(store, call, List)),
     row("lmove", 5, NINTH, &[LIST], unlike(Two, TAKES, INSERTS), PerArgument, "l m left right")
         .grows(lmove),
     row("rpoplpush", 3, NINTH, &[LIST], unlike(Two, TAKES, INSERTS), PerArgument, "l l")
@@ -50,7 +50,7 @@ pub const ROWS: &[Row] = &[
     row("ltrim", 4, NINTH, &[LIST], key(DELETES), PerArgument, "l 0 N")
         .writes(ltrim),
     row("llen", 2, NINTH, &[LIST, FAST], key(INSPECTS), PerArgument, "l")
-        .reads(|view, call| elements::length(view, call, List)),
+        .reads(|view, call| collection_helpers::length(view, call, List)),
     row("lindex", 3, NINTH, &[LIST], key(READS), PerArgument, "l N")
         .reads(lindex),
     row("lrange", 4, NINTH, &[LIST], key(READS), PerArgument, "l 0 N")
@@ -97,7 +97,7 @@ fn pop(store: &mut Store, call: &mut Call, end: End) -> Result {
     if call.arguments.len() > 1 {
         return Err(Error::wrong_arity(call.row.name));
     }
-    match elements::optional_count(&mut call.arguments)? {
+    match collection_helpers::optional_count(&mut call.arguments)? {
         Some(_) if !store.contains(key) => reply::null_array(call.reply),
         Some(count) => {
             Pop { kind: List, end, count, shape: Shape::Members }.apply(store, key, call.reply)?
@@ -109,7 +109,7 @@ fn pop(store: &mut Store, call: &mut Call, end: End) -> Result {
 
 /// Removes the element at `end` of the list, and writes it to `reply`, or null if there is none.
 fn pop_one(store: &mut Store, key: &[u8], end: End, reply: &mut Vec<u8>) -> Result {
-    store.name_changes(elements::name_of_pop(List, end));
+    store.name_changes(collection_helpers::name_of_pop(List, end));
     let popped = store.edit(key, List, |list| {
         reply::optional_bulk(reply, outermost(list, end));
         list.remove(end.part(0..list.len(), 0, 1))
@@ -126,8 +126,9 @@ fn outermost(list: &Collection, end: End) -> Option<&[u8]> {
 /// of the source to the front of the target.
 fn lmove(store: &mut Store, call: &mut Call) -> Result {
     let (source, target) = (call.shift(), call.shift());
-    let mut end =
-        |default| call.arguments.next().map_or(Ok(default), |word| elements::end(word, List));
+    let mut end = |default| {
+        call.arguments.next().map_or(Ok(default), |word| collection_helpers::end(word, List))
+    };
     move_one(store, (source, end(Back)?), (target, end(Front)?), call.reply)
 }
 
@@ -162,7 +163,7 @@ fn places_of<'a>(
     let elements = list.elements(0..list.len(), from).take(max_scanned).enumerate();
     elements.filter_map(move |(offset, element)| {
         if offset.is_multiple_of(ELEMENTS_PER_WORK_UNIT) {
-            view.spend(1 + member.len() / work::BYTES);
+            view.spend(1 + member.len() / work_costs::BYTES);
         }
         (element.member == member).then(|| from.part(0..list.len(), offset, 1).start)
     })
@@ -254,7 +255,13 @@ fn lrange(view: View, call: &mut Call) -> Result {
     let (key, span) = (call.shift(), Span::parse(call.shift(), call.shift())?);
     let list = view.collection(key, List)?;
     let range = span.among(list.len());
-    elements::put_all(view, call.reply, Shape::Members, range.len(), list.elements(range, Front))
+    collection_helpers::put_all(
+        view,
+        call.reply,
+        Shape::Members,
+        range.len(),
+        list.elements(range, Front),
+    )
 }
 
 /// Handles `LPOS`: replies with the index of a matching element, or with an array of indexes if
@@ -281,5 +288,5 @@ fn lpos(view: View, call: &mut Call) -> Result {
     } else if indexes.is_empty() {
         reply::null(call.reply);
     }
-    elements::put_each(view, call.reply, indexes, reply::count)
+    collection_helpers::put_each(view, call.reply, indexes, reply::count)
 }

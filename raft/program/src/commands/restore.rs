@@ -13,15 +13,15 @@ use std::path::Path;
 use std::sync::Arc;
 use std::time::{Duration, UNIX_EPOCH};
 
-use admin::archives::{self, ArchiveStatus};
-use admin::backup::Target;
+use admin::backup_file::Target;
+use admin::protocol::archives::{self, ArchiveStatus};
 use config::create::{Protection, create_protected};
 use config::{Address, Transport};
 use console::exit::{self, Failure};
 use console::progress::Progress;
 use console::{logging, print};
 use messages::{ClusterId, Level, LogIndex, LogPosition, LogTime, SnapshotMeta, Term};
-use moving::files::{Drops, Files, Users};
+use migration::files::{Drops, Files, Users};
 use servers::group::apply::sessions::Sessions;
 use servers::lifecycle::creation::{self, Origin};
 use servers::storage::backup;

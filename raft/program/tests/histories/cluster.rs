@@ -2,7 +2,7 @@
 
 use std::io::Write;
 
-use admin::backup::Target;
+use admin::backup_file::Target;
 use console::exit::{self, Failure};
 use messages::{
     ClusterId, Entry, Item, Level, LogIndex, LogPosition, LogTime, Payload, SnapshotMeta,
@@ -11,7 +11,7 @@ use program::archive::Cursor;
 use program::archive::world::{Comparison, Fetched, Read, Unread};
 use servers::group::apply::sessions::Sessions;
 use servers::group::snapshots::all_chunks;
-use servers::lifecycle::survivor::Survivor;
+use servers::lifecycle::offline_replay::Survivor;
 use servers::machine::StateMachine;
 use servers::storage::backup;
 use servers::storage::format::excerpt::Excerpt;

@@ -7,7 +7,7 @@ use servers::machine::{Applied, StateMachine};
 
 use super::{Checks, Progress, Violation};
 use crate::coverage::Mark;
-use crate::recorder::{OF_TIMER, Seen, Shown, number_of, own_part};
+use crate::recording_machine::{OF_TIMER, Seen, Shown, number_of, own_part};
 
 impl<M: StateMachine> Checks<M> {
     /// Checks that a node's command history, state machine and sessions are those expected at its

@@ -1,0 +1,263 @@
+//! The open connections of a node, as other connections see them.
+
+use std::cell::{Cell, RefCell};
+use std::collections::BTreeMap;
+use std::net::{IpAddr, SocketAddr};
+use std::os::fd::{AsRawFd, RawFd};
+use std::rc::{Rc, Weak};
+
+use admin::protocol::traffic::BusyClient;
+use hub::Inbox;
+use states::{Micros, Time};
+use store::users::DEFAULT_NAME;
+use tokio::net::TcpStream;
+use tokio::task::AbortHandle;
+
+use super::access::Guard;
+use super::login::Login;
+use super::replicas::Replica;
+use super::slowlog::Sender;
+use super::tracking::Tracking;
+
+/// Maximum number of bytes of a client's name that are kept after it has gone.
+const MAX_KEPT_NAME: usize = 256;
+
+/// The connections by their ids, each with its task.
+#[derive(Default)]
+pub struct Roster(RefCell<BTreeMap<u64, (Rc<Client>, AbortHandle)>>);
+
+impl Roster {
+    pub fn add(&self, client: Rc<Client>, task: AbortHandle) {
+        self.0.borrow_mut().insert(client.id, (client, task));
+    }
+
+    /// Removes a connection, and returns its task.
+    pub fn remove(&self, id: u64) -> Option<AbortHandle> {
+        self.0.borrow_mut().remove(&id).map(|(_, task)| task)
+    }
+
+    pub fn get(&self, id: u64) -> Option<Rc<Client>> {
+        self.0.borrow().get(&id).map(|(client, _)| Rc::clone(client))
+    }
+
+    /// Returns all connections, oldest first.
+    pub fn all(&self) -> Vec<Rc<Client>> {
+        self.0.borrow().values().map(|(client, _)| Rc::clone(client)).collect()
+    }
+}
+
+/// A time in which this node begins no requests of its clients.
+#[derive(Clone, Copy)]
+pub struct Pause {
+    pub until: Time,
+    /// Whether only writes are held up.
+    pub spares_reads: bool,
+}
+
+/// What holds a connection up, besides the hub and the node.
+#[derive(Clone, Copy, Default, PartialEq, Eq)]
+pub enum HeldUp {
+    #[default]
+    No,
+    ByPause,
+    ByWait,
+    /// `CLIENT UNBLOCK` has ended its `WAIT`, which is not answered yet.
+    Unblocked {
+        with_error: bool,
+    },
+}
+
+/// One connection.
+pub struct Client {
+    pub id: u64,
+    pub login: Rc<Login>,
+    pub inbox: Rc<Inbox>,
+    pub address: String,
+    pub local_address: String,
+    pub local_ip: Option<IpAddr>,
+    descriptor: RawFd,
+    pub opened: Time,
+    /// Name that the client gave to the connection.
+    pub name: RefCell<String>,
+    /// Name and version of the client's library.
+    pub library: [RefCell<String>; 2],
+    pub no_evict: Cell<bool>,
+    pub no_touch: Cell<bool>,
+    pub held_up: Cell<HeldUp>,
+    /// When the client last sent a byte, or was seen to wait for something.
+    pub idle_since: Cell<Time>,
+    pub tracking: RefCell<Option<Box<Tracking>>>,
+    pub is_monitor: Cell<bool>,
+    pub replica: RefCell<Weak<Replica>>,
+    /// When the last request arrived.
+    pub active: Cell<Time>,
+    /// The last command that was executed or begun.
+    pub command: Cell<&'static str>,
+    pub holding: Cell<Holding>,
+    pub traffic: RefCell<Traffic>,
+}
+
+/// What a connection has exchanged.
+#[derive(Default)]
+pub struct Traffic {
+    pub received: u64,
+    pub sent: u64,
+    commands: u64,
+    /// These three at the last sample.
+    sampled: [u64; 3],
+    /// The batches since then, and their time in microseconds.
+    batches: u64,
+    waited: u64,
+}
+
+impl Traffic {
+    pub fn note_batch(&mut self, commands: usize, took: Micros) {
+        self.commands += commands as u64;
+        self.batches += 1;
+        self.waited += took.0;
+    }
+
+    /// Returns the traffic since the last call.
+    pub fn take_new(&mut self) -> BusyClient {
+        let totals = [self.received, self.sent, self.commands];
+        let before = std::mem::replace(&mut self.sampled, totals);
+        let [received, sent, commands] = std::array::from_fn(|at| totals[at] - before[at]);
+        let [batches, waited] = [&mut self.batches, &mut self.waited].map(std::mem::take);
+        BusyClient { received, sent, commands, batches, waited, ..BusyClient::default() }
+    }
+}
+
+/// A copy of what a connection's task owns.
+#[derive(Clone, Copy, Default)]
+pub struct Holding {
+    pub database: u8,
+    pub is_resp3: bool,
+    pub reads_stale: bool,
+    /// Whether a whole request is not answered yet.
+    pub is_served: bool,
+    pub watched_keys: usize,
+    /// Number and size of the requests that are queued after `MULTI`.
+    pub queued: Option<(usize, usize)>,
+    pub unparsed_bytes: usize,
+    pub request_bytes: usize,
+    pub reply_bytes: usize,
+    /// For its names, subscriptions and prefixes, and the keys that it waits for.
+    pub kept_bytes: usize,
+}
+
+impl Holding {
+    /// Returns all that it is charged for.
+    pub fn bytes(self) -> usize {
+        let queued = self.queued.map_or(0, |(_, bytes)| bytes);
+        self.unparsed_bytes + self.request_bytes + queued + self.reply_bytes + self.kept_bytes
+    }
+}
+
+impl Client {
+    pub fn new(id: u64, stream: &TcpStream, guard: &Rc<Guard>, now: Time) -> Client {
+        let unmapped = |at: SocketAddr| SocketAddr::new(at.ip().to_canonical(), at.port());
+        let text = |at: Option<SocketAddr>| at.map_or("?:0".into(), |at| unmapped(at).to_string());
+        let (peer, local) = (stream.peer_addr().ok(), stream.local_addr().ok());
+        Client {
+            id,
+            login: Rc::new(Login::new(Rc::clone(guard), peer)),
+            inbox: Rc::new(Inbox::new(id)),
+            address: text(peer),
+            local_address: text(local),
+            local_ip: local.map(|at| at.ip()),
+            descriptor: stream.as_raw_fd(),
+            opened: now,
+            name: RefCell::default(),
+            library: Default::default(),
+            no_evict: Cell::new(false),
+            no_touch: Cell::new(false),
+            held_up: Cell::default(),
+            idle_since: Cell::new(now),
+            tracking: RefCell::default(),
+            is_monitor: Cell::new(false),
+            replica: RefCell::default(),
+            active: Cell::new(now),
+            command: Cell::new("NULL"),
+            holding: Cell::default(),
+            traffic: RefCell::default(),
+        }
+    }
+
+    pub fn sender(&self) -> Sender {
+        let name = self.name.borrow().chars().take(MAX_KEPT_NAME).collect();
+        Sender { address: self.address.clone(), name }
+    }
+
+    /// Returns whether it is a replica or one of this program's tools, such as a backup.
+    pub fn copies_data(&self) -> bool {
+        self.is_replica() || self.command.get().strip_prefix("raft.").is_some_and(|it| it != "do")
+    }
+
+    pub fn is_held_up(&self) -> bool {
+        self.held_up.get() != HeldUp::No
+    }
+
+    pub fn is_replica(&self) -> bool {
+        self.replica.borrow().strong_count() > 0
+    }
+
+    /// Returns the size of the changes that wait for it, if it is a replica.
+    pub fn unsent_changes(&self) -> usize {
+        self.replica.borrow().upgrade().map_or(0, |it| it.outlet.waiting())
+    }
+
+    /// Returns the user's name, which is empty if the user was deleted.
+    pub fn user(&self) -> Vec<u8> {
+        let anonymous = self.login.is_anonymous().then(|| DEFAULT_NAME.to_vec());
+        anonymous.or_else(|| self.login.name()).unwrap_or_default()
+    }
+
+    /// Returns the line of `CLIENT LIST`. Libraries fail without the fields that are always 0 here.
+    pub fn line(&self, now: Time) -> String {
+        let Client { id, address, local_address, descriptor, .. } = self;
+        let holding = self.holding.get();
+        let Holding { database, queued, unparsed_bytes, request_bytes, reply_bytes, .. } = holding;
+        let [age, idle] = [self.opened, self.active.get()].map(|then| (now - then).0 / 1_000_000);
+        let tracking = self.tracking.borrow();
+        let tracking = tracking.as_deref();
+        let flags = [
+            ('O', self.is_monitor.get()),
+            ('S', self.is_replica()),
+            ('P', self.inbox.is_subscribed()),
+            ('x', queued.is_some()),
+            ('b', self.inbox.is_asleep() || self.is_held_up()),
+            ('t', tracking.is_some()),
+            ('R', tracking.is_some_and(|it| it.interest.is_broken())),
+            ('B', tracking.is_some_and(Tracking::is_broadcast)),
+            ('r', holding.reads_stale),
+            ('e', self.no_evict.get()),
+            ('T', self.no_touch.get()),
+        ];
+        let flags: String = flags.iter().filter_map(|(flag, on)| on.then_some(flag)).collect();
+        let flags = if flags.is_empty() { "N" } else { &flags };
+        let (queued, queued_bytes) = queued.map_or((-1, 0), |(count, size)| (count as i64, size));
+        let ([channels, patterns, shards], reply_bytes) =
+            (self.inbox.subscriptions(), reply_bytes + self.inbox.bytes() + self.unsent_changes());
+        let Traffic { received, sent, commands, .. } = *self.traffic.borrow();
+        format!(
+            "id={id} addr={address} laddr={local_address} fd={descriptor} name={name} age={age} \
+             idle={idle} flags={flags} db={database} sub={channels} psub={patterns} ssub={shards} \
+             multi={queued} watch={watched} qbuf={unparsed_bytes} qbuf-free=0 argv-mem={request_bytes} \
+             multi-mem={queued_bytes} rbs=0 rbp=0 \
+             obl=0 oll={blocks} omem={reply_bytes} tot-mem={total} events={events} cmd={command} \
+             user={user} redir={redirect} resp={version} lib-name={library} lib-ver={release} \
+             tot-net-in={received} tot-net-out={sent} tot-cmds={commands}\n",
+            watched = holding.watched_keys,
+            library = self.library[0].borrow(),
+            release = self.library[1].borrow(),
+            name = self.name.borrow(),
+            blocks = reply_bytes.min(1),
+            total = holding.bytes(),
+            events = if reply_bytes > 0 { "rw" } else { "r" },
+            command = self.command.get(),
+            user = String::from_utf8_lossy(&self.user()),
+            redirect = Tracking::redirect(tracking),
+            version = if holding.is_resp3 { 3 } else { 2 },
+        )
+    }
+}
