@@ -72,7 +72,7 @@ impl Clients {
                 let state = Progress::Ended(Outcome::Refused); // until this turn's answer appends it
                 self.requests.insert(*id, Request { node, text, state });
                 self.writes += 1;
-            } else if let Input::Read(id) = input {
+            } else if let Input::ReadIndex(id) = input {
                 let state = Progress::Reading(LogIndex(safety.committed.len() as u64));
                 self.requests.insert(*id, Request { node, text: "read".to_owned(), state });
             }
@@ -153,7 +153,7 @@ pub(crate) fn label(entry: &Entry) -> String {
         Payload::Batch(items) => assignment(items).unwrap_or_default(),
         Payload::Members(members) if members.is_joint() => "joint".to_owned(),
         Payload::Members(_) | Payload::Roles(_) => "config".to_owned(),
-        Payload::NoOp | Payload::Level(_) | Payload::Clock(_) | Payload::Fence { .. } => {
+        Payload::NoOp | Payload::RaiseLevel(_) | Payload::WallClock(_) | Payload::Fence { .. } => {
             "no-op".to_owned()
         }
     }

@@ -128,17 +128,20 @@ pub(crate) fn turn(turn: &Turn) -> Vec<Event> {
 
 /// Tells of an input that leads to no decision.
 fn input(turn: &Turn, input: &Input) -> Option<Deed> {
-    let beats = turn.effects.sends.iter().any(|(.., it)| matches!(it, Message::Heartbeat(_)));
+    let beats =
+        turn.effects.immediate_messages.iter().any(|(.., it)| matches!(it, Message::Heartbeat(_)));
     match input {
         Input::Message { from, term, message } => received(turn, *from, *term, message),
         Input::Timeout if beats && turn.role == Role::Leader => {
             by(Rule::Heartbeat, "sends heartbeats, which put off the followers' elections")
         }
-        Input::Written(_) if turn.role == Role::Candidate => {
+        Input::WriteDurable(_) if turn.role == Role::Candidate => {
             by(Rule::OwnVote, "syncs its disk: its own vote counts once it is durable")
         }
-        Input::Written(_) => by(Rule::Sync, "syncs its disk, so what it wrote survives a crash"),
-        Input::Read(_) if turn.role == Role::Leader => {
+        Input::WriteDurable(_) => {
+            by(Rule::Sync, "syncs its disk, so what it wrote survives a crash")
+        }
+        Input::ReadIndex(_) if turn.role == Role::Leader => {
             by(Rule::Read, "holds the read until a majority confirms that it still leads")
         }
         _ => None,
@@ -186,10 +189,11 @@ fn received(turn: &Turn, from: NodeId, term: Term, message: &Message) -> Option<
                 format!("learns that n{from} has its log up to index {index}"),
             ),
             AppendOutcome::Mismatched { .. } => {
-                let previous = turn.effects.sends.iter().find_map(|sent| match sent {
-                    (to, _, Message::AppendEntries(next)) if *to == from => Some(next.previous),
-                    _ => None,
-                })?;
+                let previous =
+                    turn.effects.immediate_messages.iter().find_map(|sent| match sent {
+                        (to, _, Message::AppendEntries(next)) if *to == from => Some(next.previous),
+                        _ => None,
+                    })?;
                 by(Rule::BackUp, format!("backs up, and sends n{from} what follows {previous}"))
             }
         },
@@ -200,9 +204,9 @@ fn received(turn: &Turn, from: NodeId, term: Term, message: &Message) -> Option<
 fn stored(turn: &Turn, from: NodeId, request: &AppendEntries) -> Option<Deed> {
     let effects = &turn.effects;
     let is_match = |(.., message): &(NodeId, Term, Message)| matches!(message, Message::AppendEntriesReply(it) if matches!(it.outcome, AppendOutcome::Matched(_)));
-    let reply = match effects.sends.iter().any(is_match) {
+    let reply = match effects.immediate_messages.iter().any(is_match) {
         true => "and acknowledges at once",
-        false if effects.promises.iter().any(is_match) => {
+        false if effects.messages_after_write.iter().any(is_match) => {
             "and will acknowledge once its disk is synced"
         }
         false => return None,
@@ -281,25 +285,25 @@ fn decision(turn: &Turn, decision: &Decision) -> Option<Deed> {
 fn commitment(turn: &Turn) -> Option<Deed> {
     let (replica, state) = (&turn.raft.replica, turn.raft.state());
     if state.role() != Role::Leader {
-        let index = turn.effects.commit?;
+        let index = turn.effects.commit_index?;
         return by(
             Rule::LearnCommit,
             format!("learns that the log is committed up to index {index}"),
         );
     }
     let stored = |id| match id == replica.id {
-        true => replica.log().durable(),
-        false => state.matched(id).unwrap_or_default(),
+        true => replica.log().durable_index(),
+        false => state.match_index(id).unwrap_or_default(),
     };
     let holders = |index: LogIndex| {
         let voters = replica.membership().all().filter(|id| stored(*id) >= index);
         list(&Vec::from_iter(voters.map(notation::node)))
     };
-    if let Some(index) = turn.effects.commit {
+    if let Some(index) = turn.effects.commit_index {
         let (entry, holders) = (describe(replica.log().entry(index)?), holders(index));
         return by(Rule::Commit, format!("commits {entry}, acknowledged by {holders}"));
     }
-    let reached = quorum::reached(replica.membership(), stored);
+    let reached = quorum::highest_reached_by_quorum(replica.membership(), stored);
     let entry = replica.log().entry(reached).filter(|_| reached > replica.commit_index())?;
     let (entry, holders) = (describe(entry), holders(reached));
     by(Rule::OwnTerm, format!("does not commit {entry}: it is on {holders}, but of an older term"))
@@ -310,7 +314,7 @@ fn answer(turn: &Turn, answer: &Answer) -> Option<Deed> {
         Answer::Appended(position) => {
             let entry = describe(turn.raft.replica.log().entry(position.index)?);
             match turn.inputs.first() {
-                Some(Input::Change(..)) => {
+                Some(Input::ChangeMembership(..)) => {
                     by(Rule::Members, format!("appends {entry}, in force at once"))
                 }
                 _ => by(Rule::Propose, format!("appends {entry} to its log")),

@@ -63,7 +63,7 @@ impl Safety {
     fn check_leader(&mut self, turn: &Turn) {
         let replica = &turn.raft.replica;
         let (id, term, log) = (replica.id, replica.term(), replica.log());
-        if !log.holds(turn.last) {
+        if !log.contains_position(turn.last) {
             let how = format!("n{id} leads, and has removed its entry {}.", turn.last);
             self.violate(Property::LeaderAppendOnly, how);
         }

@@ -6,7 +6,7 @@ use std::sync::Arc;
 use bytes::Bytes;
 
 use crate::{
-    Boot, CommandNumber, Level, LogPosition, LogTime, Membership, NodeId, Roles, SessionId,
+    Boot, CommandNumber, Level, LogPosition, LogTime, MemberRoles, Membership, NodeId, SessionId,
 };
 
 /// One entry of the replicated log (paper, Figure 2 and section 5.3).
@@ -31,11 +31,11 @@ pub enum Payload {
     /// avoids copying the entry for each follower and for the disk.
     Batch(Arc<[Item]>),
     /// Raises the cluster's feature level. Later entries are applied by the rules of the new level.
-    Level(Level),
+    RaiseLevel(Level),
     /// Records the median of the nodes' wall clocks at this entry's log time, in microseconds since
     /// the UNIX epoch, so that log time can be mapped to the time of day. Requires
     /// [`Level::NINTH`].
-    Clock(u64),
+    WallClock(u64),
     /// A membership change. It takes effect on a node as soon as it is in that node's log, whether
     /// committed or not. Requires [`Level::NINTH`].
     Members(Arc<Membership>),
@@ -47,10 +47,10 @@ pub enum Payload {
         /// The member whose earlier data directories are invalidated.
         node: NodeId,
         /// Whether the member came back with an empty data directory.
-        emptied: bool,
+        directory_was_empty: bool,
     },
     /// Replaces the record of which members are witnesses or standbys. Requires [`Level::TWELFTH`].
-    Roles(Arc<Roles>),
+    Roles(Arc<MemberRoles>),
 }
 
 /// One element of a batch in a log entry: a command, a session operation, or metadata.
@@ -60,7 +60,7 @@ pub enum Item {
     Command(Bytes),
     /// A command within a client session. It takes effect at most once, even if the log contains it
     /// several times.
-    Session {
+    SessionCommand {
         /// The session that the command belongs to.
         session: SessionId,
         /// The command's sequence number within the session.
@@ -73,7 +73,7 @@ pub enum Item {
     OpenSession,
     /// Asks whether an earlier command of a session was applied. If it was not, its sequence number
     /// is retired, so that a delayed copy can never be applied.
-    Outcome {
+    QueryOutcome {
         /// The session that the command belongs to.
         session: SessionId,
         /// The sequence number of the command in question.
@@ -84,39 +84,42 @@ pub enum Item {
     /// Identifies the batch for deduplication, and must be its first item. A batch that is retried
     /// with a new leader may be in the log several times, but takes effect only once. Requires
     /// [`Level::NINTH`].
-    Origin(Origin),
+    Origin(BatchOrigin),
     /// Raises the version of the application that embeds this library. It is the only item in its
     /// batch. Requires [`Level::ELEVENTH`].
-    Version(u32),
+    RaiseApplicationVersion(u32),
 }
 
 /// Identifies a client's batch for deduplication. The node, incarnation and batch number are the
 /// same in every retry of the batch.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Hash)]
-pub struct Origin {
+pub struct BatchOrigin {
     /// The node whose client sent the batch.
     pub node: NodeId,
     /// The incarnation (process lifetime) of the node that received the batch from its client.
     pub incarnation: Boot,
     /// The originating node's sequence number for the batch, unique within one incarnation.
-    pub number: u64,
+    pub batch_number: u64,
     /// The originating node's low-water mark when it sent this copy: the lowest batch number for
     /// which a client was still waiting. Once this is applied, lower-numbered batches are ignored.
-    pub floor: u64,
+    pub lowest_pending_batch: u64,
 }
 
 /// The size in bytes that an [`Origin`] counts towards size limits.
 const ORIGIN_BYTES: usize = 32;
 
 /// The size in bytes of a session id plus a command's sequence number.
-pub(crate) const SESSION_BYTES: usize = 16;
+pub(crate) const SESSION_HEADER_BYTES: usize = 16;
 
 impl Payload {
     /// Returns the approximate size in bytes of the commands, membership or roles, for size limits.
     /// The overhead of encoding commands is not counted.
     pub fn size(&self) -> usize {
         match self {
-            Payload::NoOp | Payload::Level(_) | Payload::Clock(_) | Payload::Fence { .. } => 0,
+            Payload::NoOp
+            | Payload::RaiseLevel(_)
+            | Payload::WallClock(_)
+            | Payload::Fence { .. } => 0,
             Payload::Members(members) => members.size(),
             Payload::Roles(roles) => roles.size(),
             Payload::Batch(items) => items.iter().map(Item::size).sum(),
@@ -129,29 +132,31 @@ impl Item {
     pub fn size(&self) -> usize {
         match self {
             Item::Command(command) => command.len(),
-            Item::Session { command, .. } => SESSION_BYTES + command.len(),
-            Item::OpenSession | Item::Outcome { .. } | Item::CloseSession(_) => SESSION_BYTES,
+            Item::SessionCommand { command, .. } => SESSION_HEADER_BYTES + command.len(),
+            Item::OpenSession | Item::QueryOutcome { .. } | Item::CloseSession(_) => {
+                SESSION_HEADER_BYTES
+            }
             Item::Origin(_) => ORIGIN_BYTES,
-            Item::Version(_) => size_of::<u32>(),
+            Item::RaiseApplicationVersion(_) => size_of::<u32>(),
         }
     }
 
     /// Returns the state machine command that this item carries, if any.
     pub fn command(&self) -> Option<&Bytes> {
         match self {
-            Item::Command(command) | Item::Session { command, .. } => Some(command),
+            Item::Command(command) | Item::SessionCommand { command, .. } => Some(command),
             Item::OpenSession
-            | Item::Outcome { .. }
+            | Item::QueryOutcome { .. }
             | Item::CloseSession(_)
             | Item::Origin(_)
-            | Item::Version(_) => None,
+            | Item::RaiseApplicationVersion(_) => None,
         }
     }
 }
 
 /// Splits a batch into its leading [`Origin`], if it has one, and the remaining items, which
 /// correspond to the client's operations.
-pub fn split_origin(items: &[Item]) -> (Option<&Origin>, &[Item]) {
+pub fn split_origin(items: &[Item]) -> (Option<&BatchOrigin>, &[Item]) {
     match items {
         [Item::Origin(origin), rest @ ..] => (Some(origin), rest),
         all => (None, all),

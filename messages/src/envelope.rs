@@ -7,8 +7,8 @@
 
 use bytes::Bytes;
 
-use crate::entry::SESSION_BYTES;
-use crate::health::Health;
+use crate::entry::SESSION_HEADER_BYTES;
+use crate::health::HealthReport;
 use crate::{
     Boot, CommandNumber, Entry, GroupId, LogIndex, LogPosition, LogTime, Message, SessionId,
     SnapshotPart, SnapshotPartReply, Term,
@@ -49,44 +49,44 @@ pub enum Content {
     /// Opens a handshake. The sender lists the incarnations (process lifetimes) that its data
     /// directory has recorded, so that the receiver can detect a stale copy of that directory. The
     /// handshake requires [`Level::NINTH`](crate::Level::NINTH).
-    Introduction(Introduction),
+    HandshakeRequest(HandshakeRequest),
     /// Answers a handshake, once the sender has persisted the peer's current incarnation or found
     /// the peer's data directory to be stale. Also sent when a frame is dropped because a later
     /// incarnation of its sender is known.
-    Recognition(Recognition),
+    HandshakeReply(HandshakeReply),
     /// Reports the position up to which the sender's log is both committed and on its disk. Peers
     /// persist it, to detect later whether the sender has lost entries. Requires
     /// [`Level::NINTH`](crate::Level::NINTH).
-    Kept(LogPosition),
+    DurableCommitPosition(LogPosition),
     /// Tells the leader that this follower is ready to take over, and with which configured
     /// priority. The value `u64::MAX` instead relays an operator's request to transfer leadership
     /// to any suitable voter. Requires [`Level::TENTH`](crate::Level::TENTH).
-    Offer(u64),
+    LeadershipOffer(u64),
     /// The sender's periodic health report, which includes digests of its data. Requires
     /// [`Level::TENTH`](crate::Level::TENTH).
-    Health(Health),
+    HealthReport(HealthReport),
     /// Asks the leader how much of the committed log each data node has persisted, for a client's
     /// `WAIT`. The request and its reply require [`Level::TENTH`](crate::Level::TENTH).
-    AskHeld,
-    /// The leader's answer to [`Content::AskHeld`]: the highest committed index that is on disk,
+    DurableIndexesRequest,
+    /// The leader's answer to [`Content::DurableIndexesRequest`]: the highest committed index that is on disk,
     /// for the leader itself and for each data node that it has recently heard from.
-    Held(Vec<LogIndex>),
+    DurableIndexesReply(Vec<LogIndex>),
 }
 
 /// A handshake request. It lists the sender's recent incarnations (process lifetimes) as recorded
 /// in its data directory, and the sender's addresses. If the receiver remembers an incarnation that
 /// is not listed, the directory is a stale copy.
 #[derive(Clone, Debug, Default, PartialEq, Eq, Hash)]
-pub struct Introduction {
+pub struct HandshakeRequest {
     /// The most recent incarnations recorded in the sender's data directory, in ascending order.
     /// The last is the current one.
-    pub starts: Vec<Boot>,
+    pub recent_incarnations: Vec<Boot>,
     /// The sender has been through recovery since all incarnations below this one. Their votes and
     /// acknowledgements are already treated as lost, so they may be missing from its list.
-    pub forgotten: Boot,
+    pub forgotten_before: Boot,
     /// The generation of the sender's data directory, which rises when the node is readmitted after
     /// data loss. Incarnations of earlier generations may be missing from the sender's list.
-    pub generation: LogIndex,
+    pub directory_generation: LogIndex,
     /// The sender's peer addresses as `host:port`: first from the membership in its log, then from
     /// its configuration.
     pub addresses: Vec<String>,
@@ -95,32 +95,32 @@ pub struct Introduction {
     pub members_version: u64,
     /// Whether the sender has not heard from the receiver for a while. If so, the receiver repeats
     /// its own handshake to test the connection.
-    pub misses_receiver: bool,
+    pub receiver_is_silent: bool,
 }
 
 /// A handshake reply: what the sender remembers about the receiver. The receiver uses it to detect
 /// that its own data directory is a stale copy.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Hash)]
-pub struct Recognition {
+pub struct HandshakeReply {
     /// The receiver's incarnation that this reply is addressed to. Other incarnations ignore it.
     pub incarnation: Boot,
     /// An incarnation of the receiver that the sender knows but the receiver's data directory does
     /// not, which suggests that the directory is a stale copy. Zero if there is none.
-    pub missing: Boot,
+    pub missing_incarnation: Boot,
     /// The position up to which the receiver's log is known to have been committed and on disk. If
     /// the receiver lacks this entry, it has lost data.
-    pub kept: LogPosition,
+    pub known_durable_commit: LogPosition,
     /// The data directory generation of the receiver's newest incarnation that may have counted
     /// towards a quorum; `u64::MAX` if unknown. A directory of a later generation has been
     /// readmitted since, so it is not stale.
-    pub generation: LogIndex,
+    pub known_directory_generation: LogIndex,
     /// The lowest generation that the receiver's data directory must have for the receiver to
     /// supersede the missing incarnation, by switching to a higher incarnation number.
-    pub fence: LogIndex,
+    pub min_generation_to_supersede: LogIndex,
     /// Whether no later incarnation of the receiver is known to have counted towards a quorum. If
     /// so, the receiver need not enter recovery. It only needs an incarnation number above the
     /// missing one.
-    pub is_harmless: bool,
+    pub missing_never_counted: bool,
 }
 
 /// A batch of requests from one client connection, which the node that received it forwards to the
@@ -129,7 +129,7 @@ pub struct Recognition {
 pub struct Forward {
     /// Identifies this forwarding attempt, and is echoed in the reply. It increases with every
     /// attempt, including retries, within one incarnation of the sender.
-    pub number: u64,
+    pub request_id: u64,
     /// The term of the leader that this request is addressed to. The batch is not appended in any
     /// other term.
     pub leader_term: Term,
@@ -138,17 +138,17 @@ pub struct Forward {
     /// In a retry, the request id of the first attempt to send this batch to the same leader in the
     /// same term. In the first attempt, its own id or zero. A leader that is still processing the
     /// batch does not execute it again, and replies to the latest attempt.
-    pub first: u64,
+    pub first_request_id: u64,
     /// Whether the sender accepts a large result in chunks, as [`ForwardReplyPart`] messages.
-    pub takes_parts: bool,
+    pub accepts_reply_in_parts: bool,
     /// The sender's sequence number for the batch. It is the same in all retries, and is logged in
     /// an [`Origin`](crate::Origin) for deduplication. Zero from older versions.
-    pub batch: u64,
+    pub batch_number: u64,
     /// The sender's low-water mark: the lowest batch number for which a client is still waiting.
-    pub floor: u64,
+    pub lowest_pending_batch: u64,
     /// The generation of the sender's data directory. If the leader has fenced (invalidated) that
     /// generation, a read index request does not count as the sender's confirmation of leadership.
-    pub generation: LogIndex,
+    pub directory_generation: LogIndex,
 }
 
 /// One request in a client's batch.
@@ -186,7 +186,7 @@ pub enum Operation {
 #[derive(Clone, Debug, PartialEq, Eq, Hash)]
 pub struct ForwardReply {
     /// The request id of the [`Forward`] that this reply answers.
-    pub number: u64,
+    pub request_id: u64,
     /// The result of the forwarded batch.
     pub outcome: ForwardOutcome,
 }
@@ -195,9 +195,9 @@ pub struct ForwardReply {
 #[derive(Clone, Debug, PartialEq, Eq, Hash)]
 pub struct ForwardReplyPart {
     /// The request id of the [`Forward`] whose result this chunk belongs to.
-    pub number: u64,
+    pub request_id: u64,
     /// The total size of the encoded outcome, in bytes.
-    pub size: u64,
+    pub total_size: u64,
     /// The byte offset of this chunk within the encoded outcome.
     pub offset: u64,
     /// The content of this chunk.
@@ -208,10 +208,10 @@ pub struct ForwardReplyPart {
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Hash)]
 pub struct ForwardReplyAck {
     /// The request id of the [`Forward`] whose result is being acknowledged.
-    pub number: u64,
+    pub request_id: u64,
     /// The number of bytes of the result received so far. Set to the total size if the forwarding
     /// node no longer waits for the result.
-    pub taken: u64,
+    pub received_bytes: u64,
 }
 
 /// Result of a forwarded batch.
@@ -224,7 +224,7 @@ pub enum ForwardOutcome {
     /// The answer to an empty batch, which is a read index request: the follower may serve its
     /// pending reads once it has applied the log up to this index. The second field is the leader's
     /// log time. Requires [`Level::NINTH`](crate::Level::NINTH).
-    ReadAt(LogIndex, LogTime),
+    ReadIndex(LogIndex, LogTime),
 }
 
 /// Reason why a forwarded batch was not appended.
@@ -236,7 +236,7 @@ pub enum NotAppended {
     Busy,
     /// The leader's disk is full, or so many followers' disks are full that no majority could
     /// append the entry.
-    Full,
+    DiskFull,
 }
 
 impl Content {
@@ -254,13 +254,13 @@ impl Content {
             | Content::ForwardReplyAck(_)
             | Content::SnapshotPart(_)
             | Content::SnapshotPartReply(_)
-            | Content::Introduction(_)
-            | Content::Recognition(_)
-            | Content::Offer(_)
-            | Content::AskHeld
-            | Content::Held(_)
-            | Content::Kept(_)
-            | Content::Health(_) => 0,
+            | Content::HandshakeRequest(_)
+            | Content::HandshakeReply(_)
+            | Content::LeadershipOffer(_)
+            | Content::DurableIndexesRequest
+            | Content::DurableIndexesReply(_)
+            | Content::DurableCommitPosition(_)
+            | Content::HealthReport(_) => 0,
         }
     }
 
@@ -276,18 +276,18 @@ impl Content {
             Content::Raft { .. }
             | Content::ForwardReplyAck(_)
             | Content::SnapshotPartReply(_)
-            | Content::Recognition(_)
-            | Content::Offer(_)
-            | Content::AskHeld
-            | Content::Kept(_) => 0,
-            Content::Held(indexes) => 9 * indexes.len(),
-            Content::Health(health) => {
+            | Content::HandshakeReply(_)
+            | Content::LeadershipOffer(_)
+            | Content::DurableIndexesRequest
+            | Content::DurableCommitPosition(_) => 0,
+            Content::DurableIndexesReply(indexes) => 9 * indexes.len(),
+            Content::HealthReport(health) => {
                 let checks = health.checks.len() + health.digests.len();
-                32 * checks + health.sentinel.len() + 9 * health.heard.len()
+                32 * checks + health.sentinel_address.len() + 9 * health.recently_heard_voters.len()
             }
-            Content::Introduction(request) => {
+            Content::HandshakeRequest(request) => {
                 let addresses: usize = request.addresses.iter().map(|it| 5 + it.len()).sum();
-                8 * request.starts.len() + addresses
+                8 * request.recent_incarnations.len() + addresses
             }
             Content::SnapshotPart(part) => part.meta.membership.size() + part.bytes.len(),
             Content::Forward(forward) => {
@@ -305,7 +305,7 @@ impl ForwardOutcome {
     pub fn size(&self) -> usize {
         match self {
             ForwardOutcome::Done(replies) => replies.iter().map(|each| 8 + each.len()).sum(),
-            ForwardOutcome::NotAppended(_) | ForwardOutcome::ReadAt(..) => 0,
+            ForwardOutcome::NotAppended(_) | ForwardOutcome::ReadIndex(..) => 0,
         }
     }
 }
@@ -315,7 +315,7 @@ impl ForwardOutcome {
 /// the replies to their commands, but two more cases are unsafe:
 /// - a command after a query, because the repeated query would see that command's effect;
 /// - closing a session after another operation, because that discards the cached replies.
-pub fn is_repeatable(batch: &[Operation]) -> bool {
+pub fn is_safe_to_retry(batch: &[Operation]) -> bool {
     let is_plain = |each: &Operation| matches!(each, Operation::Command(_));
     let closes = |each: &Operation| matches!(each, Operation::CloseSession(_));
     let mut behind_commands = batch.iter().skip_while(|each| each.is_command());
@@ -345,9 +345,9 @@ impl Operation {
     pub fn size(&self) -> usize {
         match self {
             Operation::Command(bytes) | Operation::Query(bytes) => bytes.len(),
-            Operation::Session { command, .. } => SESSION_BYTES + command.len(),
+            Operation::Session { command, .. } => SESSION_HEADER_BYTES + command.len(),
             Operation::OpenSession | Operation::Outcome { .. } | Operation::CloseSession(_) => {
-                SESSION_BYTES
+                SESSION_HEADER_BYTES
             }
         }
     }

@@ -6,66 +6,66 @@ use std::fmt;
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub enum DecodeError {
     /// The frame is shorter than a header.
-    Short {
+    FrameTooShort {
         /// Size of the frame, in bytes.
         length: usize,
     },
     /// The frame does not begin with the magic bytes.
-    Magic,
+    BadMagic,
     /// The frame has a format version that this program does not support.
-    Version(u8),
+    UnsupportedVersion(u8),
     /// The frame is longer than `MAX_FRAME`.
-    Long {
+    FrameTooLong {
         /// Size of the frame, in bytes.
         length: usize,
     },
     /// The length in the header is not that of the body.
-    Length {
+    LengthMismatch {
         /// Length of the body according to the header.
         claimed: u32,
         /// Number of bytes after the header.
         actual: usize,
     },
     /// The checksum does not match: the frame was corrupted in transit.
-    Checksum,
+    ChecksumMismatch,
     /// The input is well-formed, but has an enum variant that only newer versions know. The string
     /// names the type and the variant's number. A node halts rather than skip such a log entry.
     UnknownKind(String),
     /// The input is not valid MessagePack for the expected type. The string describes the problem.
-    Body(String),
+    InvalidBody(String),
     /// The input has extra bytes after the decoded value.
-    Trailing,
+    TrailingBytes,
 }
 
 impl fmt::Display for DecodeError {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
         match self {
-            DecodeError::Short { length } => {
+            DecodeError::FrameTooShort { length } => {
                 write!(f, "{length} bytes are too few for the header of a frame")
             }
-            DecodeError::Magic => f.write_str("not a frame: wrong magic bytes"),
-            DecodeError::Version(version) => {
+            DecodeError::BadMagic => f.write_str("not a frame: wrong magic bytes"),
+            DecodeError::UnsupportedVersion(version) => {
                 write!(f, "unsupported frame format {version}")
             }
-            DecodeError::Long { length } => {
+            DecodeError::FrameTooLong { length } => {
                 write!(f, "{length} bytes are too many for a frame")
             }
-            DecodeError::Length { claimed, actual } => {
+            DecodeError::LengthMismatch { claimed, actual } => {
                 write!(
                     f,
                     "the frame's header gives {claimed} bytes of body, but there are {actual}"
                 )
             }
-            DecodeError::Checksum => {
+            DecodeError::ChecksumMismatch => {
                 f.write_str("wrong checksum: the frame was damaged in transit")
             }
             DecodeError::UnknownKind(what) => {
                 write!(f, "{what}: made by a newer version of this program; upgrade this node")
             }
-            DecodeError::Body(what) => {
+            DecodeError::InvalidBody(what) => {
                 write!(f, "unexpected MessagePack: {what}")
             }
-            DecodeError::Trailing => f.write_str("unexpected bytes after the value"),
+            DecodeError::TrailingBytes => f.write_str("unexpected bytes after the value"),
         }
     }
 }

@@ -7,7 +7,7 @@ use bytes::Bytes;
 use crate::{Boot, ClusterId, DecodeError, Envelope, NodeId, wire};
 
 /// The size of a frame's header, in bytes.
-pub const HEADER: usize = 48;
+pub const HEADER_SIZE: usize = 48;
 
 /// The maximum size of a frame in bytes, including the header. Receivers reject larger frames, so
 /// senders stay below it. Versions that do not support [`Level::NINTH`](crate::Level::NINTH) accept
@@ -16,7 +16,7 @@ pub const MAX_FRAME: usize = 20 << 20;
 
 /// The maximum ratio of a frame's size to the size of its commands for zero-copy decoding. Above it
 /// the commands are copied, so that small commands do not keep a large frame in memory.
-const MAX_FRAME_TO_COMMANDS: usize = 4;
+const MAX_FRAME_TO_COMMANDS_RATIO: usize = 4;
 
 /// Version of the frame format. The header has the same layout in all versions; the body may
 /// change.
@@ -26,7 +26,7 @@ pub const VERSION: u8 = 1;
 const MAGIC: [u8; 4] = *b"RFT1";
 
 /// The byte offset of the checksum in the header. The checksum covers all other bytes of the frame.
-const CHECKSUM: usize = 44;
+const CHECKSUM_OFFSET: usize = 44;
 
 /// The decoded header of a frame, which identifies its sender and receiver.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
@@ -47,47 +47,47 @@ pub struct Header {
 /// Encodes a header and envelopes into a frame, and fills in the length and checksum.
 pub fn encode(header: &Header, envelopes: &[Envelope]) -> Vec<u8> {
     let size: usize = envelopes.iter().map(|envelope| envelope.content.size()).sum();
-    let mut frame = Vec::with_capacity(HEADER + size);
+    let mut frame = Vec::with_capacity(HEADER_SIZE + size);
     frame.extend_from_slice(&MAGIC);
     frame.extend_from_slice(&[VERSION, header.lane, 0, 0]);
     for number in [header.cluster.0, header.from.0, header.incarnation.0, header.to.0] {
         frame.extend_from_slice(&number.to_le_bytes());
     }
-    frame.resize(HEADER, 0);
+    frame.resize(HEADER_SIZE, 0);
     wire::encode(envelopes, &mut frame);
     // Saturating is safe: such a body is far above `MAX_FRAME`, so receivers reject it anyway.
-    let body_length = u32::try_from(frame.len() - HEADER).unwrap_or(u32::MAX);
-    frame[CHECKSUM - 4..CHECKSUM].copy_from_slice(&body_length.to_le_bytes());
+    let body_length = u32::try_from(frame.len() - HEADER_SIZE).unwrap_or(u32::MAX);
+    frame[CHECKSUM_OFFSET - 4..CHECKSUM_OFFSET].copy_from_slice(&body_length.to_le_bytes());
     let checksum = checksum(&frame);
-    frame[CHECKSUM..HEADER].copy_from_slice(&checksum.to_le_bytes());
+    frame[CHECKSUM_OFFSET..HEADER_SIZE].copy_from_slice(&checksum.to_le_bytes());
     frame
 }
 
 /// Validates a frame's header, verifies its checksum, and then decodes its envelopes.
 pub fn decode(frame: &[u8]) -> Result<(Header, Vec<Envelope>), DecodeError> {
-    let (header, body) = open(frame)?;
+    let (header, body) = verify_and_split(frame)?;
     Ok((header, wire::decode(body)?))
 }
 
 /// Decodes only the header, and validates the magic bytes, version and length. The checksum is
 /// *not* verified, so the caller may use the header to reject the frame but must not store anything
 /// from it.
-pub fn header(frame: &[u8]) -> Result<Header, DecodeError> {
-    if frame.len() < HEADER {
-        return Err(DecodeError::Short { length: frame.len() });
+pub fn decode_header(frame: &[u8]) -> Result<Header, DecodeError> {
+    if frame.len() < HEADER_SIZE {
+        return Err(DecodeError::FrameTooShort { length: frame.len() });
     }
     if frame[..4] != MAGIC {
-        return Err(DecodeError::Magic);
+        return Err(DecodeError::BadMagic);
     }
     if frame[4] != VERSION {
-        return Err(DecodeError::Version(frame[4]));
+        return Err(DecodeError::UnsupportedVersion(frame[4]));
     }
     if frame.len() > MAX_FRAME {
-        return Err(DecodeError::Long { length: frame.len() });
+        return Err(DecodeError::FrameTooLong { length: frame.len() });
     }
-    let (claimed, actual) = (u32_at(frame, CHECKSUM - 4), frame.len() - HEADER);
+    let (claimed, actual) = (u32_at(frame, CHECKSUM_OFFSET - 4), frame.len() - HEADER_SIZE);
     if claimed as usize != actual {
-        return Err(DecodeError::Length { claimed, actual });
+        return Err(DecodeError::LengthMismatch { claimed, actual });
     }
     Ok(Header {
         lane: frame[5],
@@ -99,29 +99,29 @@ pub fn header(frame: &[u8]) -> Result<Header, DecodeError> {
 }
 
 /// Decodes the header and verifies the checksum. Returns the header and the undecoded body. Use
-/// [`envelopes`] to decode the body.
-pub fn open(frame: &[u8]) -> Result<(Header, &[u8]), DecodeError> {
-    let header = header(frame)?;
-    if u32_at(frame, CHECKSUM) != checksum(frame) {
-        return Err(DecodeError::Checksum);
+/// [`decode_envelopes`] to decode the body.
+pub fn verify_and_split(frame: &[u8]) -> Result<(Header, &[u8]), DecodeError> {
+    let header = decode_header(frame)?;
+    if u32_at(frame, CHECKSUM_OFFSET) != checksum(frame) {
+        return Err(DecodeError::ChecksumMismatch);
     }
-    Ok((header, &frame[HEADER..]))
+    Ok((header, &frame[HEADER_SIZE..]))
 }
 
-/// Decodes the envelopes of a frame whose checksum [`open`] has already verified. Commands share
+/// Decodes the envelopes of a frame whose checksum [`verify_and_split`] has already verified. Commands share
 /// the frame's buffer without copying, unless the frame is much larger than they are.
-pub fn envelopes(frame: &Bytes) -> Result<Vec<Envelope>, DecodeError> {
-    let envelopes: Vec<Envelope> = wire::decode_parts(frame, HEADER)?;
+pub fn decode_envelopes(frame: &Bytes) -> Result<Vec<Envelope>, DecodeError> {
+    let envelopes: Vec<Envelope> = wire::decode_zero_copy(frame, HEADER_SIZE)?;
     let commands: usize = envelopes.iter().map(|envelope| envelope.content.commands_size()).sum();
-    if commands == 0 || commands * MAX_FRAME_TO_COMMANDS >= frame.len() {
+    if commands == 0 || commands * MAX_FRAME_TO_COMMANDS_RATIO >= frame.len() {
         return Ok(envelopes);
     }
-    wire::decode(&frame[HEADER..])
+    wire::decode(&frame[HEADER_SIZE..])
 }
 
 /// Computes the CRC-32C of a frame, excluding the checksum field itself.
 fn checksum(frame: &[u8]) -> u32 {
-    crc32c::crc32c_append(crc32c::crc32c(&frame[..CHECKSUM]), &frame[HEADER..])
+    crc32c::crc32c_append(crc32c::crc32c(&frame[..CHECKSUM_OFFSET]), &frame[HEADER_SIZE..])
 }
 
 /// Reads the little-endian `u32` at byte offset `at`.

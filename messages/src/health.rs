@@ -6,43 +6,43 @@ use crate::{LogIndex, NodeId};
 
 /// How thoroughly a consistency check examines a node's data.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord, Hash)]
-pub enum Depth {
+pub enum CheckDepth {
     /// Uses the cheap digest that the state machine maintains incrementally.
     Quick,
     /// Computes a digest over every byte of the state.
     Deep,
     /// Computes a digest over every byte of the state, and also scrubs the node's files: reads them
     /// back from disk to detect corruption.
-    Files,
+    DeepAndScrubFiles,
 }
 
 /// The leader's request that every node compute a digest of its state at a given log index, so that
 /// the nodes can compare their data.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Hash)]
-pub struct Check {
+pub struct ConsistencyCheck {
     /// Distinguishes this check from other checks at the same log index.
     pub number: u64,
     /// The digest covers the state just after the entry with this index was applied.
     pub index: LogIndex,
     /// How thoroughly the nodes examine their data.
-    pub depth: Depth,
+    pub depth: CheckDepth,
 }
 
-/// The digest (checksum) of its state that a node computed for a [`Check`].
+/// The digest (checksum) of its state that a node computed for a [`ConsistencyCheck`].
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Hash)]
-pub struct Digest {
+pub struct StateDigest {
     /// The request that this digest answers.
-    pub check: Check,
+    pub check: ConsistencyCheck,
     /// The checksum, which is equal on nodes that have the same state.
     pub value: u64,
 }
 
 /// The integrity of a node's data, as diagnosed by the node itself.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq, PartialOrd, Ord, Hash)]
-pub enum Condition {
+pub enum DataCondition {
     /// No damage or divergence has been detected.
     #[default]
-    Well,
+    Healthy,
     /// The node's log on disk is corrupt, so it could not restart. Its state in memory is still
     /// correct.
     DamagedLog,
@@ -53,35 +53,35 @@ pub enum Condition {
 /// The health report that a node periodically sends to all other members. Each report replaces the
 /// sender's previous one.
 #[derive(Clone, Debug, Default, PartialEq, Eq, Hash)]
-pub struct Health {
+pub struct HealthReport {
     /// If the sender is the leader, its latest requests for a quick digest and for a deep digest.
-    pub checks: Vec<Check>,
+    pub checks: Vec<ConsistencyCheck>,
     /// The latest quick digest and the latest deep digest of the sender's state.
-    pub digests: Vec<Digest>,
+    pub digests: Vec<StateDigest>,
     /// Whether peers have verified the sender's data: since it last started or installed a
     /// snapshot, its deep digest has matched those of two confirmed nodes, or of all members. Only
     /// a confirmed node's digest counts towards discarding another node's data.
-    pub is_confirmed: bool,
+    pub is_data_confirmed: bool,
     /// Whether the sender has found its own data to be damaged or diverged.
-    pub condition: Condition,
+    pub condition: DataCondition,
     /// Whether the sender asks the leader for a deep check, because it missed the last one or has
     /// never had one.
-    pub wants_check: bool,
+    pub wants_deep_check: bool,
     /// Whether the sender is currently computing a deep digest or scrubbing its files.
     pub is_checking: bool,
     /// The address at which the sender serves Redis Sentinel clients: `host:port`, `off` if
     /// disabled, or empty for the default port, which is derived from its client address.
-    pub sentinel: String,
+    pub sentinel_address: String,
     /// The other voters that the sender has recently heard from; empty from versions before 0.3.0.
-    pub heard: Vec<NodeId>,
+    pub recently_heard_voters: Vec<NodeId>,
     /// The version of the application that embeds the sender; zero unless the node was started
     /// through the library's builder.
-    pub version: u32,
+    pub application_version: u32,
 }
 
-impl Check {
+impl ConsistencyCheck {
     /// Returns whether the check computes a digest over every byte of the state.
     pub fn is_deep(self) -> bool {
-        self.depth >= Depth::Deep
+        self.depth >= CheckDepth::Deep
     }
 }

@@ -50,7 +50,7 @@ number! {
 number! {
     /// The replicated clock that leaders stamp on entries, in microseconds since approximately the
     /// UNIX epoch. It never decreases along the log, and advances steadily even when wall clocks
-    /// are adjusted. `Payload::Clock` entries record the corresponding wall clock time.
+    /// are adjusted. `Payload::WallClock` entries record the corresponding wall clock time.
     LogTime
 }
 number! {
@@ -69,10 +69,10 @@ number! {
 }
 
 /// The number of seconds in an hour.
-const HOUR: u64 = 3_600;
+const SECONDS_PER_HOUR: u64 = 3_600;
 /// The cap on the UNIX time, in seconds, from which an incarnation number is derived (in 2097). It
 /// leaves room to increment the counter even if the clock is set absurdly far ahead.
-const LAST_SECOND: u64 = 0xF000_0000;
+const MAX_INCARNATION_UNIX_SECONDS: u64 = 0xF000_0000;
 
 impl Boot {
     /// Returns the next incarnation number: the counter plus one, with `random` as the low 32 bits.
@@ -84,7 +84,9 @@ impl Boot {
     /// epoch. The high 32 bits hold the seconds, the next 20 the microseconds, and the low 12 are
     /// left zero for random bits.
     pub fn at(now: u64) -> Boot {
-        Boot(((now / 1_000_000).min(LAST_SECOND) << 32) | ((now % 1_000_000) << 12))
+        Boot(
+            ((now / 1_000_000).min(MAX_INCARNATION_UNIX_SECONDS) << 32) | ((now % 1_000_000) << 12),
+        )
     }
 
     /// Returns this incarnation number with its lowest bit set if the node's data directory was
@@ -93,7 +95,7 @@ impl Boot {
     #[must_use]
     pub fn marked(self, began: Boot) -> Boot {
         let was_just_emptied =
-            began != Boot(0) && self.seconds_since(began).is_some_and(|ago| ago < HOUR);
+            began != Boot(0) && self.seconds_since(began).is_some_and(|ago| ago < SECONDS_PER_HOUR);
         Boot((self.0 & !1) | u64::from(was_just_emptied))
     }
 
@@ -102,7 +104,7 @@ impl Boot {
     /// `now`, returns how many seconds before `now` it started. Otherwise returns `None`.
     pub fn emptied_before(self, now: Boot) -> Option<u64> {
         // Rapid restarts can push the counter ahead of the clock, hence the absolute difference.
-        let is_recent = (now.0 >> 32).abs_diff(self.0 >> 32) < HOUR;
+        let is_recent = (now.0 >> 32).abs_diff(self.0 >> 32) < SECONDS_PER_HOUR;
         (is_recent && self.0 & 1 == 1).then(|| now.seconds_since(self).unwrap_or(0))
     }
 

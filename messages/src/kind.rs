@@ -1,5 +1,5 @@
 //! The kinds of node (data node, witness and standby), and what each may do: vote, hold data, lead
-//! and serve clients. Code that iterates over the members should use a [`Roster`], so that it does
+//! and serve clients. Code that iterates over the members should use a [`MembersByKind`], so that it does
 //! not treat every member as an ordinary data node.
 
 use std::fmt;
@@ -43,7 +43,7 @@ impl NodeKind {
 
     /// Returns whether a node of kind `asked` may redirect its clients to a node of this kind.
     /// Clients stay at their own site, and are never redirected to a witness.
-    pub fn serves_clients_of(self, asked: NodeKind) -> bool {
+    pub fn accepts_redirects_from(self, asked: NodeKind) -> bool {
         match self {
             NodeKind::Data => asked != NodeKind::Standby,
             NodeKind::Standby => asked == NodeKind::Standby,
@@ -53,7 +53,7 @@ impl NodeKind {
 
     /// Returns the kind that is recorded in the data directory of a node of this kind. A standby is
     /// recorded as a data node, because a takeover by its site turns one into the other.
-    pub fn of_directory(self) -> NodeKind {
+    pub fn data_directory_kind(self) -> NodeKind {
         match self {
             NodeKind::Data | NodeKind::Standby => NodeKind::Data,
             NodeKind::Witness => NodeKind::Witness,
@@ -89,17 +89,17 @@ impl fmt::Display for NodeKind {
 /// A view of the cluster membership that knows each member's [`NodeKind`], and can list members by
 /// what they may do.
 #[derive(Clone, Copy)]
-pub struct Roster<'a, K> {
+pub struct MembersByKind<'a, K> {
     members: &'a Membership,
     /// Returns the kind of a member.
     kind_of: K,
 }
 
-impl<'a, K: Fn(NodeId) -> NodeKind + Copy> Roster<'a, K> {
+impl<'a, K: Fn(NodeId) -> NodeKind + Copy> MembersByKind<'a, K> {
     /// Creates a view of `members` that looks up each member's kind with `kind_of`. For the kinds
     /// as recorded in the log, use [`Roles::kind_of`](crate::Roles::kind_of).
     pub fn new(members: &'a Membership, kind_of: K) -> Self {
-        Roster { members, kind_of }
+        MembersByKind { members, kind_of }
     }
 
     /// Returns the members that count towards a quorum, including a witness.
@@ -132,7 +132,7 @@ impl<'a, K: Fn(NodeId) -> NodeKind + Copy> Roster<'a, K> {
     /// Returns whether `node` is a data voter and, because of a witness, the other data voters do
     /// not form a majority. A witness has no data to compare, so no majority could then prove that
     /// the node's data has diverged.
-    pub fn cannot_be_outvoted(self, node: NodeId) -> bool {
+    pub fn is_needed_for_data_majority(self, node: NodeId) -> bool {
         let (voters, data_voters) = (self.voters().count(), self.data_voters().count());
         self.data_voters().any(|voter| voter == node)
             && data_voters < voters

@@ -32,23 +32,23 @@ pub mod roles;
 pub mod snapshot;
 pub mod wire;
 
-pub use entry::{Entry, Item, Origin, Payload, split_origin};
+pub use entry::{BatchOrigin, Entry, Item, Payload, split_origin};
 pub use envelope::{
     Content, Envelope, Forward, ForwardOutcome, ForwardReply, ForwardReplyAck, ForwardReplyPart,
-    Introduction, NotAppended, Operation, Recognition, is_repeatable,
+    HandshakeReply, HandshakeRequest, NotAppended, Operation, is_safe_to_retry,
 };
 pub use error::DecodeError;
 pub use ids::{
     Boot, ClusterId, CommandNumber, GroupId, LogIndex, LogPosition, LogTime, NodeId, Round,
     SessionId, Term,
 };
-pub use kind::{NodeKind, Roster};
+pub use kind::{MembersByKind, NodeKind};
 pub use level::Level;
-pub use membership::{Contact, LONGEST_LEASE, Learner, Membership};
+pub use membership::{Contact, Learner, MAX_LEASE_MICROS, Membership};
 pub use message::{
     AppendEntries, AppendEntriesReply, AppendOutcome, Heartbeat, HeartbeatReply, LentEntries,
-    Message, PreVote, PreVoteReply, Recovering, RequestVote, RequestVoteReply, SnapshotReply,
-    Stamped, TermStart, Trust, WrongClock,
+    Message, PreVote, PreVoteReply, RecoveringReply, ReplyWithGeneration, RequestVote,
+    RequestVoteReply, SnapshotReply, TermStart, Trust, WrongClock,
 };
-pub use roles::{Budget, Roles};
-pub use snapshot::{Fence, SnapshotMeta, SnapshotPart, SnapshotPartReply};
+pub use roles::{MemberRoles, WitnessDiskBudget};
+pub use snapshot::{FenceRecord, SnapshotMeta, SnapshotPart, SnapshotPartReply};

@@ -23,14 +23,14 @@ pub struct Membership {
     /// addresses from the node's configuration.
     pub contacts: BTreeSet<Contact>,
     /// The duration of the leader lease, in microseconds: how long after a quorum has confirmed it
-    /// the leader may serve reads without contacting followers. At most [`LONGEST_LEASE`]. Zero
+    /// the leader may serve reads without contacting followers. At most [`MAX_LEASE_MICROS`]. Zero
     /// disables leases, and other values require [`Level::NINTH`](crate::Level::NINTH).
     pub lease: u64,
 }
 
 /// The maximum duration of a leader lease, in microseconds. After a leader fails, writes may have
 /// to wait this long for its lease to expire.
-pub const LONGEST_LEASE: u64 = 100_000;
+pub const MAX_LEASE_MICROS: u64 = 100_000;
 
 /// A member that replicates the log but does not vote.
 #[derive(Clone, Debug, PartialEq, Eq, PartialOrd, Ord, Hash)]

@@ -8,7 +8,7 @@
 
 use std::sync::Arc;
 
-use crate::{Budget, Entry, Level, LogIndex, LogPosition, LogTime, NodeId, Round, Term};
+use crate::{Entry, Level, LogIndex, LogPosition, LogTime, NodeId, Round, Term, WitnessDiskBudget};
 
 /// A message that the Raft state machine handles. The sender's term travels next to it, in
 /// [`Content::Raft`](crate::Content::Raft).
@@ -45,7 +45,7 @@ pub enum Message {
     // This project's additions, for the rules in `states/src/extensions`.
     /// Wraps a reply from a recovering node, which may have lost votes or acknowledged entries. The
     /// leader uses the reply to replicate its log, but does not count it towards any quorum.
-    Recovering(Recovering),
+    RecoveringReply(RecoveringReply),
     /// Sent by the leader to a follower that seems to have lost entries. Carries the position of
     /// the last entry that the follower acknowledged, with term zero if the leader no longer knows
     /// that entry's term. A follower that really lacks the entry enters recovery.
@@ -63,7 +63,7 @@ pub enum Message {
     /// Wraps a reply with the generation of the sender's data directory, so that the receiver can
     /// ignore replies from a directory that has been replaced. Only used if the generation is above
     /// zero. Requires [`Level::ELEVENTH`].
-    Stamped(Stamped),
+    ReplyWithGeneration(ReplyWithGeneration),
     /// Tells a follower that its data directory has been replaced and no longer counts, so it must
     /// enter recovery. Carries the index of the node's newest fence entry, which is the lowest
     /// directory generation that still counts. Requires [`Level::ELEVENTH`].
@@ -114,13 +114,13 @@ pub struct RequestVoteReply {
     pub granted: bool,
     /// The voter's wall clock, in microseconds since the UNIX epoch. The new leader may advance the
     /// log time (the replicated clock) to the median of a quorum's wall clocks.
-    pub wall: u64,
+    pub wall_clock: u64,
     /// The highest feature level that the voter's binary supports.
-    pub level: Level,
+    pub max_feature_level: Level,
     /// The candidate's last log position, echoed from the [`RequestVote`]; zero from older
     /// versions. The candidate checks it because the reply may reach another process with the same
     /// node id, whose log the voter has not compared with its own.
-    pub request_last: LogPosition,
+    pub candidate_last_position: LogPosition,
 }
 
 /// The leader's request to append entries to a follower's log (paper, section 5.3).
@@ -170,12 +170,12 @@ pub struct Heartbeat {
     /// The leader's commit index, limited to the index up to which this follower is known to match.
     pub commit: LogIndex,
     /// The leader's current log time (the replicated clock); zero if unknown.
-    pub time: LogTime,
+    pub log_time: LogTime,
     /// The nodes whose wall clocks are too far from the cluster's median. Only used for reporting.
     pub wrong_clocks: Vec<WrongClock>,
     /// The first entry of the leader's term. The follower checks that it does not contradict the
     /// follower's own committed entries.
-    pub start: TermStart,
+    pub term_start: TermStart,
     /// The index up to which a witness (a voter without a state machine) may discard committed
     /// entries, because a quorum of data nodes has stored them.
     pub released: LogIndex,
@@ -197,17 +197,17 @@ pub struct TermStart {
 }
 
 impl Message {
-    /// Returns the inner reply if this message is a [`Stamped`] wrapper, and otherwise the message
+    /// Returns the inner reply if this message is a [`ReplyWithGeneration`] wrapper, and otherwise the message
     /// itself.
-    pub fn unstamped(&self) -> &Message {
-        if let Message::Stamped(stamped) = self { &stamped.reply } else { self }
+    pub fn without_generation(&self) -> &Message {
+        if let Message::ReplyWithGeneration(stamped) = self { &stamped.reply } else { self }
     }
 
     /// Returns whether this is a heartbeat or heartbeat reply with round zero. Busy nodes send
     /// these as keep-alives, which show that the sender is running but do not confirm leadership.
-    pub fn is_sign_of_life(&self) -> bool {
+    pub fn is_keep_alive(&self) -> bool {
         matches!(
-            self.unstamped(),
+            self.without_generation(),
             Message::Heartbeat(Heartbeat { round: Round(0), .. })
                 | Message::HeartbeatReply(HeartbeatReply { round: Round(0), .. })
         )
@@ -221,9 +221,9 @@ impl Heartbeat {
         Heartbeat {
             round,
             commit,
-            time: LogTime(0),
+            log_time: LogTime(0),
             wrong_clocks: Vec::new(),
-            start: TermStart::default(),
+            term_start: TermStart::default(),
             released: LogIndex(0),
             awaited: Vec::new(),
         }
@@ -266,19 +266,25 @@ pub struct HeartbeatReply {
     /// Whether the sender's disk is full, in which case it does not append client commands.
     pub full: bool,
     /// The highest feature level that the sender's binary supports.
-    pub level: Level,
+    pub max_feature_level: Level,
     /// The sender's wall clock, in microseconds since the UNIX epoch; zero if unknown.
-    pub wall: u64,
+    pub wall_clock: u64,
     /// The sender's disk usage and limit if it is a witness (a voter without a state machine). All
     /// zero if the sender is a data node, or if the round is zero.
-    pub budget: Budget,
+    pub budget: WitnessDiskBudget,
 }
 
 impl HeartbeatReply {
     /// Creates a reply that reports this binary's highest feature level, with no wall clock time
     /// and no witness budget. `full` says whether the sender's disk is full.
     pub fn new(round: Round, full: bool) -> HeartbeatReply {
-        HeartbeatReply { round, full, level: Level::NEWEST, wall: 0, budget: Budget::default() }
+        HeartbeatReply {
+            round,
+            full,
+            max_feature_level: Level::NEWEST,
+            wall_clock: 0,
+            budget: WitnessDiskBudget::default(),
+        }
     }
 }
 
@@ -293,24 +299,24 @@ pub struct SnapshotReply {
 /// A reply to the leader from a recovering node, which may have lost votes or log entries. It does
 /// not count towards any quorum.
 #[derive(Clone, Debug, PartialEq, Eq, Hash)]
-pub struct Recovering {
+pub struct RecoveringReply {
     /// A random id of this recovery attempt, which changes with each restart and each recovery. The
     /// leader echoes it in [`Trust`].
-    pub run: u64,
+    pub recovery_id: u64,
     /// The wrapped [`AppendEntriesReply`], [`HeartbeatReply`] or [`SnapshotReply`].
     pub reply: Arc<Message>,
     /// Whether the sender knows that the cluster is not newly created. If so, the leader must not
     /// readmit it immediately, as it does with the empty nodes of a new cluster.
-    pub established: bool,
+    pub knows_cluster_is_not_new: bool,
     /// Whether the sender's log was empty when its process started.
-    pub was_empty: bool,
+    pub started_with_empty_log: bool,
 }
 
 /// A reply tagged with the generation of the sender's data directory. The receiver ignores it if
 /// its own log has a later fence entry for the sender, which means that the directory has been
 /// replaced.
 #[derive(Clone, Debug, PartialEq, Eq, Hash)]
-pub struct Stamped {
+pub struct ReplyWithGeneration {
     /// The generation of the sender's data directory when it created the reply: the index of the
     /// fence entry that readmitted the directory.
     pub generation: LogIndex,
@@ -322,8 +328,8 @@ pub struct Stamped {
 /// again.
 #[derive(Clone, Debug, PartialEq, Eq, Hash)]
 pub struct Trust {
-    /// The id of the recovery attempt that this message ends, echoed from [`Recovering`].
-    pub run: u64,
+    /// The id of the recovery attempt that this message ends, echoed from [`RecoveringReply`].
+    pub recovery_id: u64,
     /// The new generation of the node's data directory: the index of the fence entry that the
     /// leader committed for this recovery. Zero if there is no such entry.
     pub generation: LogIndex,
@@ -352,8 +358,8 @@ impl Message {
             | Message::AppendEntriesReply(_)
             | Message::HeartbeatReply(_)
             | Message::SnapshotReply(_)
-            | Message::Stamped(_)
-            | Message::Recovering(_)
+            | Message::ReplyWithGeneration(_)
+            | Message::RecoveringReply(_)
             | Message::LentEntries(_) => true,
             Message::PreVote(_)
             | Message::RequestVote(_)

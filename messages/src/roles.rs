@@ -11,7 +11,7 @@ use crate::{ClusterId, Learner, Membership, NodeId, NodeKind};
 /// The replicated record of which members are witnesses or standbys, with related state. It is
 /// separate from [`Membership`] because no fields can be added to that type.
 #[derive(Clone, Debug, Default, PartialEq, Eq, Hash)]
-pub struct Roles {
+pub struct MemberRoles {
     /// Members that store entries and vote, but have no state machine and never lead.
     pub witnesses: BTreeSet<NodeId>,
     /// The data nodes that the leader has stopped waiting for. A witness may discard entries that
@@ -29,7 +29,7 @@ pub struct Roles {
 /// The disk usage and limit that a witness (a voter without a state machine) reports to the leader.
 /// A witness must retain entries until a quorum of data nodes has stored them.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq, Hash)]
-pub struct Budget {
+pub struct WitnessDiskBudget {
     /// The total size in bytes of the entries that the witness may not discard yet.
     pub used: u64,
     /// The size in bytes of the witness's retained entries at which the leader starts to reject
@@ -40,7 +40,7 @@ pub struct Budget {
     pub abandon_after: u64,
 }
 
-impl Roles {
+impl MemberRoles {
     /// Returns the approximate encoded size in bytes.
     pub fn size(&self) -> usize {
         let nodes = self.witnesses.len() + self.abandoned.len() + self.standbys.len();
@@ -75,7 +75,7 @@ impl Roles {
     /// Returns the nodes, including `node`, that would form the new cluster if `node` forced a
     /// takeover. For a standby, these are all standbys. In a planned takeover that is stuck in
     /// joint consensus, they are the voters at the same site as `node`. Otherwise the set is empty.
-    pub fn heirs(&self, members: &Membership, node: NodeId) -> BTreeSet<NodeId> {
+    pub fn forced_takeover_nodes(&self, members: &Membership, node: NodeId) -> BTreeSet<NodeId> {
         if self.is_standby(members, node) {
             return self.standbys_among(members);
         }
@@ -88,9 +88,9 @@ impl Roles {
 
     /// Returns the membership to request for a planned takeover by the second site: the standbys
     /// become the voters, and the voters become standbys.
-    pub fn swapped(&self, members: &Membership) -> Membership {
+    pub fn swap_voters_and_standbys(&self, members: &Membership) -> Membership {
         let mut wanted = Membership { voters: self.standbys_among(members), ..members.clone() };
-        wanted.learners.extend(members.voters.iter().copied().map(Learner::standby));
+        wanted.learners.extend(members.voters.iter().copied().map(Learner::standby_request));
         wanted
     }
 }
@@ -98,14 +98,14 @@ impl Roles {
 impl Learner {
     /// Returns the value that stands for a new standby in a membership change request: a learner
     /// that replaces itself. The leader logs a plain learner instead, and marks the node as a
-    /// standby in [`Roles`].
+    /// standby in [`MemberRoles`].
     #[doc(hidden)]
-    pub fn standby(node: NodeId) -> Learner {
+    pub fn standby_request(node: NodeId) -> Learner {
         Learner { node, joins: false, replaces: [node].into() }
     }
 }
 
-impl Budget {
+impl WitnessDiskBudget {
     /// Returns whether this budget came from a witness or from a data node. A heartbeat reply has
     /// no field for the node's kind, so a limit of zero identifies a data node.
     pub fn kind_of_sender(&self) -> NodeKind {

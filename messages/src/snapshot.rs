@@ -5,7 +5,7 @@ use std::sync::Arc;
 
 use bytes::Bytes;
 
-use crate::{Level, LogIndex, LogPosition, LogTime, Membership, NodeId, Roles, Term};
+use crate::{Level, LogIndex, LogPosition, LogTime, MemberRoles, Membership, NodeId, Term};
 
 /// The metadata of a snapshot, which holds the state after applying all entries up to some position
 /// (paper, section 7 and Figure 13).
@@ -24,15 +24,15 @@ pub struct SnapshotMeta {
     pub wall: u64,
     /// For each node whose earlier data directories have been invalidated by a fence entry, a
     /// record of its newest such entry. Ordered oldest first.
-    pub fences: Vec<Fence>,
+    pub fences: Vec<FenceRecord>,
     /// Which members are witnesses or standbys as of the snapshot's last entry.
-    pub roles: Arc<Roles>,
+    pub roles: Arc<MemberRoles>,
 }
 
-/// A summary of one node's [fence entries](crate::Payload::Fence), which invalidate its earlier
+/// A summary of one node's [fence entries](crate::Payload::FenceRecord), which invalidate its earlier
 /// data directories. Snapshots store it so that it survives log compaction.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Hash)]
-pub struct Fence {
+pub struct FenceRecord {
     /// The node whose earlier data directories were invalidated.
     pub node: NodeId,
     /// The index of the node's newest fence entry. Replies from a data directory with a lower
@@ -60,7 +60,7 @@ pub struct SnapshotPart {
     /// The metadata of the snapshot that this chunk belongs to.
     pub meta: SnapshotMeta,
     /// Size of the whole file, in bytes.
-    pub size: u64,
+    pub file_size: u64,
     /// The byte offset of this chunk within the snapshot file.
     pub offset: u64,
     /// The content of this chunk. Empty if the leader is only asking how much of the file the
@@ -74,5 +74,5 @@ pub struct SnapshotPartReply {
     /// Position of the last entry that the snapshot covers.
     pub position: LogPosition,
     /// The byte offset of the next chunk that the follower expects. It has the file up to there.
-    pub wanted: u64,
+    pub next_offset: u64,
 }

@@ -23,11 +23,11 @@ use crate::{DecodeError, Entry};
 
 /// The maximum nesting depth of arrays that the decoder accepts. It is well above the depth of any
 /// type, to leave room for new fields.
-const MAX_DEPTH: usize = 32;
+const MAX_NESTING_DEPTH: usize = 32;
 
 /// The prefix of the error message for an unknown enum variant. serde passes custom errors as text,
 /// so the decoder recognizes this error by its prefix.
-const UNKNOWN_KIND: &str = "unknown kind";
+const UNKNOWN_KIND_PREFIX: &str = "unknown kind";
 
 /// Encodes a log entry for storage on disk, and appends it to `out`.
 pub fn encode_entry(entry: &Entry, out: &mut Vec<u8>) {
@@ -44,36 +44,38 @@ pub fn encode<T: Encode + ?Sized>(value: &T, out: &mut Vec<u8>) {
     value.write(out);
 }
 
-/// Decodes one value, which must occupy all of `bytes`.
+/// Decodes one value, which must occupy all of `write_bytes`.
 pub fn decode<T: Decode>(bytes: &[u8]) -> Result<T, DecodeError> {
-    decode_from(bytes, Source(None))
+    decode_from(bytes, ZeroCopySource(None))
 }
 
 /// Decodes one value from `whole[start..]` without copying. [`Bytes`] fields in the result are
 /// slices of `whole`, and keep its entire allocation alive.
-pub fn decode_parts<T: Decode>(whole: &Bytes, start: usize) -> Result<T, DecodeError> {
-    decode_from(&whole[start..], Source(Some(whole)))
+pub fn decode_zero_copy<T: Decode>(whole: &Bytes, start: usize) -> Result<T, DecodeError> {
+    decode_from(&whole[start..], ZeroCopySource(Some(whole)))
 }
 
-/// Decodes one value from `bytes`, enforcing the nesting limit and rejecting trailing bytes.
+/// Decodes one value from `write_bytes`, enforcing the nesting limit and rejecting trailing bytes.
 /// `source` determines whether byte strings are shared or copied.
-fn decode_from<T: Decode>(bytes: &[u8], source: Source<'_>) -> Result<T, DecodeError> {
+fn decode_from<T: Decode>(bytes: &[u8], source: ZeroCopySource<'_>) -> Result<T, DecodeError> {
     let mut deserializer = rmp_serde::Deserializer::from_read_ref(bytes);
-    deserializer.set_max_depth(MAX_DEPTH);
-    let value = T::read(&mut deserializer, source).map_err(refusal)?;
+    deserializer.set_max_depth(MAX_NESTING_DEPTH);
+    let value = T::read(&mut deserializer, source).map_err(to_decode_error)?;
     // rmp-serde does not report its position, so detect trailing bytes by reading one more value.
     // Only at the end of the input does that fail with `InvalidMarkerRead`.
     match bool::read(&mut deserializer, source) {
         Err(ReadError::InvalidMarkerRead(_)) => Ok(value),
-        _ => Err(DecodeError::Trailing),
+        _ => Err(DecodeError::TrailingBytes),
     }
 }
 
 /// Converts an rmp-serde error into a [`DecodeError`].
-fn refusal(error: ReadError) -> DecodeError {
+fn to_decode_error(error: ReadError) -> DecodeError {
     match error {
-        ReadError::Syntax(what) if what.starts_with(UNKNOWN_KIND) => DecodeError::UnknownKind(what),
-        other => DecodeError::Body(other.to_string()),
+        ReadError::Syntax(what) if what.starts_with(UNKNOWN_KIND_PREFIX) => {
+            DecodeError::UnknownKind(what)
+        }
+        other => DecodeError::InvalidBody(other.to_string()),
     }
 }
 
@@ -90,18 +92,18 @@ pub trait Decode: Sized {
     /// value share that buffer instead of being copied.
     fn read<'de, D: Deserializer<'de>>(
         deserializer: D,
-        source: Source<'_>,
+        source: ZeroCopySource<'_>,
     ) -> Result<Self, D::Error>;
 }
 
 /// The input buffer for zero-copy decoding, or `None` if decoded byte strings must be copied.
 #[derive(Clone, Copy, Debug)]
-pub struct Source<'a>(Option<&'a Bytes>);
+pub struct ZeroCopySource<'a>(Option<&'a Bytes>);
 
-impl Source<'_> {
-    /// Returns `bytes` as a zero-copy slice of the input buffer if they lie within it, and
+impl ZeroCopySource<'_> {
+    /// Returns `write_bytes` as a zero-copy slice of the input buffer if they lie within it, and
     /// otherwise as a copy.
-    fn take(self, bytes: &[u8]) -> Bytes {
+    fn slice_or_copy(self, bytes: &[u8]) -> Bytes {
         match self.0 {
             Some(whole) if whole.as_ptr_range().contains(&bytes.as_ptr()) => whole.slice_ref(bytes),
             Some(_) | None => Bytes::copy_from_slice(bytes),
@@ -110,9 +112,9 @@ impl Source<'_> {
 }
 
 /// A serde [`DeserializeSeed`] that decodes a `T` through its [`Decode`] implementation.
-struct Reader<'a, T>(Source<'a>, PhantomData<T>);
+struct DecodeSeed<'a, T>(ZeroCopySource<'a>, PhantomData<T>);
 
-impl<'de, T: Decode> DeserializeSeed<'de> for Reader<'_, T> {
+impl<'de, T: Decode> DeserializeSeed<'de> for DecodeSeed<'_, T> {
     type Value = T;
 
     fn deserialize<D: Deserializer<'de>>(self, deserializer: D) -> Result<T, D::Error> {
@@ -121,11 +123,11 @@ impl<'de, T: Decode> DeserializeSeed<'de> for Reader<'_, T> {
 }
 
 /// Decodes the next element of an array, or returns `None` at the end of the array.
-fn next<'de, T: Decode, A: SeqAccess<'de>>(
+fn decode_next_element<'de, T: Decode, A: SeqAccess<'de>>(
     fields: &mut A,
-    source: Source<'_>,
+    source: ZeroCopySource<'_>,
 ) -> Result<Option<T>, A::Error> {
-    fields.next_element_seed(Reader(source, PhantomData))
+    fields.next_element_seed(DecodeSeed(source, PhantomData))
 }
 
 /// A struct or enum that is encoded as a MessagePack array of its fields.
@@ -135,14 +137,17 @@ trait Record: Sized {
 
     /// Builds the value from the leading elements of the array. Any further elements are fields
     /// from newer versions, which the caller skips.
-    fn take<'de, A: SeqAccess<'de>>(fields: &mut A, source: Source<'_>) -> Result<Self, A::Error>;
+    fn take<'de, A: SeqAccess<'de>>(
+        fields: &mut A,
+        source: ZeroCopySource<'_>,
+    ) -> Result<Self, A::Error>;
 }
 
 /// A serde visitor that decodes a [`Record`] and skips unknown trailing fields. It is used with
 /// `deserialize_any`, because rmp-serde's `deserialize_seq` would also accept a byte string.
-struct Fields<'a, T>(Source<'a>, PhantomData<T>);
+struct RecordVisitor<'a, T>(ZeroCopySource<'a>, PhantomData<T>);
 
-impl<'de, T: Record> Visitor<'de> for Fields<'_, T> {
+impl<'de, T: Record> Visitor<'de> for RecordVisitor<'_, T> {
     type Value = T;
 
     fn expecting(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
@@ -161,12 +166,12 @@ impl<'de, T: Record> Visitor<'de> for Fields<'_, T> {
 /// Reads the next field of `$record`. A missing field is an error, unless it has a default.
 macro_rules! field {
     ($record:ident, $fields:ident, $source:ident, $field:ident) => {
-        next($fields, $source)?.ok_or_else(|| {
+        decode_next_element($fields, $source)?.ok_or_else(|| {
             A::Error::custom(concat!(stringify!($record), " without ", stringify!($field)))
         })?
     };
     ($record:ident, $fields:ident, $source:ident, $field:ident, $default:expr) => {
-        next($fields, $source)?.unwrap_or($default)
+        decode_next_element($fields, $source)?.unwrap_or($default)
     };
 }
 
@@ -174,7 +179,7 @@ macro_rules! field {
 /// groups have their default values.
 macro_rules! write_fields {
     ($out:ident, $($field:ident),+) => {{
-        encoder::array($out, [$(stringify!($field)),+].len());
+        encoder::write_array_header($out, [$(stringify!($field)),+].len());
         $($field.write($out);)+
     }};
     ($out:ident, $($field:ident),+; $($next:ident),+ $(; $($later:ident),+)*) => {
@@ -197,7 +202,7 @@ macro_rules! record {
             const NAME: &'static str = stringify!($name);
 
             #[inline]
-            fn take<'de, A: SeqAccess<'de>>(fields: &mut A, source: Source<'_>) -> Result<Self, A::Error> {
+            fn take<'de, A: SeqAccess<'de>>(fields: &mut A, source: ZeroCopySource<'_>) -> Result<Self, A::Error> {
                 $(let $field = field!($name, fields, source, $field $(, $default)?);)+
                 $($(let $later = field!($name, fields, source, $later, Default::default());)+)*
                 Ok($name { $($field,)+ $($($later,)+)* })
@@ -213,8 +218,8 @@ macro_rules! record {
         }
 
         impl Decode for $name {
-            fn read<'de, D: Deserializer<'de>>(deserializer: D, source: Source<'_>) -> Result<Self, D::Error> {
-                deserializer.deserialize_any(Fields(source, PhantomData))
+            fn read<'de, D: Deserializer<'de>>(deserializer: D, source: ZeroCopySource<'_>) -> Result<Self, D::Error> {
+                deserializer.deserialize_any(RecordVisitor(source, PhantomData))
             }
         }
     };
@@ -230,7 +235,7 @@ macro_rules! kinds {
             const NAME: &'static str = stringify!($name);
 
             #[inline]
-            fn take<'de, A: SeqAccess<'de>>(fields: &mut A, source: Source<'_>) -> Result<Self, A::Error> {
+            fn take<'de, A: SeqAccess<'de>>(fields: &mut A, source: ZeroCopySource<'_>) -> Result<Self, A::Error> {
                 let kind: u64 = field!($name, fields, source, kind);
                 match kind {
                     $($kind => {
@@ -238,7 +243,7 @@ macro_rules! kinds {
                         $($(let $later = field!($name, fields, source, $later, Default::default());)+)*
                         Ok($name::$($variant)+)
                     })+
-                    _ => Err(A::Error::custom(format_args!("{UNKNOWN_KIND} {kind} of {}", Self::NAME))),
+                    _ => Err(A::Error::custom(format_args!("{UNKNOWN_KIND_PREFIX} {kind} of {}", Self::NAME))),
                 }
             }
         }
@@ -256,8 +261,8 @@ macro_rules! kinds {
         }
 
         impl Decode for $name {
-            fn read<'de, D: Deserializer<'de>>(deserializer: D, source: Source<'_>) -> Result<Self, D::Error> {
-                deserializer.deserialize_any(Fields(source, PhantomData))
+            fn read<'de, D: Deserializer<'de>>(deserializer: D, source: ZeroCopySource<'_>) -> Result<Self, D::Error> {
+                deserializer.deserialize_any(RecordVisitor(source, PhantomData))
             }
         }
     };
@@ -269,12 +274,12 @@ macro_rules! numbers {
         $(impl Encode for $name {
             #[inline]
             fn write(&self, out: &mut Vec<u8>) {
-                encoder::number(out, self.0);
+                encoder::write_uint(out, self.0);
             }
         }
 
         impl Decode for $name {
-            fn read<'de, D: Deserializer<'de>>(deserializer: D, source: Source<'_>) -> Result<Self, D::Error> {
+            fn read<'de, D: Deserializer<'de>>(deserializer: D, source: ZeroCopySource<'_>) -> Result<Self, D::Error> {
                 u64::read(deserializer, source).map($name)
             }
         })+
@@ -284,12 +289,15 @@ macro_rules! numbers {
 impl Encode for u64 {
     #[inline]
     fn write(&self, out: &mut Vec<u8>) {
-        encoder::number(out, *self);
+        encoder::write_uint(out, *self);
     }
 }
 
 impl Decode for u64 {
-    fn read<'de, D: Deserializer<'de>>(deserializer: D, _: Source<'_>) -> Result<Self, D::Error> {
+    fn read<'de, D: Deserializer<'de>>(
+        deserializer: D,
+        _: ZeroCopySource<'_>,
+    ) -> Result<Self, D::Error> {
         serde::Deserialize::deserialize(deserializer)
     }
 }
@@ -301,35 +309,41 @@ impl Encode for u32 {
 }
 
 impl Decode for u32 {
-    fn read<'de, D: Deserializer<'de>>(deserializer: D, _: Source<'_>) -> Result<Self, D::Error> {
+    fn read<'de, D: Deserializer<'de>>(
+        deserializer: D,
+        _: ZeroCopySource<'_>,
+    ) -> Result<Self, D::Error> {
         serde::Deserialize::deserialize(deserializer)
     }
 }
 
 impl Encode for bool {
     fn write(&self, out: &mut Vec<u8>) {
-        encoder::boolean(out, *self);
+        encoder::write_bool(out, *self);
     }
 }
 
 impl Decode for bool {
-    fn read<'de, D: Deserializer<'de>>(deserializer: D, _: Source<'_>) -> Result<Self, D::Error> {
+    fn read<'de, D: Deserializer<'de>>(
+        deserializer: D,
+        _: ZeroCopySource<'_>,
+    ) -> Result<Self, D::Error> {
         serde::Deserialize::deserialize(deserializer)
     }
 }
 
 impl Encode for Bytes {
     fn write(&self, out: &mut Vec<u8>) {
-        encoder::bytes(out, self);
+        encoder::write_bytes(out, self);
     }
 }
 
 impl Decode for Bytes {
     fn read<'de, D: Deserializer<'de>>(
         deserializer: D,
-        source: Source<'_>,
+        source: ZeroCopySource<'_>,
     ) -> Result<Self, D::Error> {
-        struct Bin<'a>(Source<'a>);
+        struct Bin<'a>(ZeroCopySource<'a>);
 
         impl Visitor<'_> for Bin<'_> {
             type Value = Bytes;
@@ -339,7 +353,7 @@ impl Decode for Bytes {
             }
 
             fn visit_bytes<E>(self, bytes: &[u8]) -> Result<Bytes, E> {
-                Ok(self.0.take(bytes))
+                Ok(self.0.slice_or_copy(bytes))
             }
         }
 
@@ -350,14 +364,14 @@ impl Decode for Bytes {
 /// A string is encoded as a byte string (MessagePack `bin`) that holds its UTF-8.
 impl Encode for String {
     fn write(&self, out: &mut Vec<u8>) {
-        encoder::bytes(out, self.as_bytes());
+        encoder::write_bytes(out, self.as_bytes());
     }
 }
 
 impl Decode for String {
     fn read<'de, D: Deserializer<'de>>(
         deserializer: D,
-        source: Source<'_>,
+        source: ZeroCopySource<'_>,
     ) -> Result<Self, D::Error> {
         let bytes = Bytes::read(deserializer, source)?;
         String::from_utf8(bytes.into()).map_err(|_| D::Error::custom("a text that is not UTF-8"))
@@ -373,7 +387,7 @@ impl<T: Encode> Encode for Arc<T> {
 impl<T: Decode> Decode for Arc<T> {
     fn read<'de, D: Deserializer<'de>>(
         deserializer: D,
-        source: Source<'_>,
+        source: ZeroCopySource<'_>,
     ) -> Result<Self, D::Error> {
         T::read(deserializer, source).map(Arc::new)
     }

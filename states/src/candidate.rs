@@ -6,7 +6,7 @@ use std::collections::BTreeMap;
 use messages::{Level, LogPosition, Message, NodeId, RequestVote, RequestVoteReply, Term};
 
 use crate::extensions::lending;
-use crate::voting::{self, Ballot};
+use crate::voting::{self, VoteTally};
 use crate::{
     Decision, Follower, Leader, PreCandidate, Replica, Role, State, Time, WallTime, WriteId,
 };
@@ -15,14 +15,14 @@ use crate::{
 #[derive(Clone, Debug, PartialEq, Eq, Hash)]
 pub struct Candidate {
     /// The votes received so far.
-    ballot: Ballot,
+    tally: VoteTally,
     /// Whether this node's vote for itself is durable yet.
     own_vote: OwnVote,
     /// Whether this election is part of a leadership transfer, requested by the previous leader.
-    is_transfer: bool,
+    is_leadership_transfer: bool,
     /// The highest level (version of the rules for applying entries) that each voter supports, as
     /// reported in its vote reply.
-    levels: BTreeMap<NodeId, Level>,
+    supported_levels: BTreeMap<NodeId, Level>,
 }
 
 /// Whether a candidate's vote for itself has been persisted.
@@ -38,20 +38,20 @@ enum OwnVote {
 /// An election that timed out while still undecided. The missing votes may only be delayed by slow
 /// disks, so they still count when they arrive, until this node moves to another term.
 #[derive(Clone, Debug, PartialEq, Eq, Hash)]
-pub(crate) struct OverdueElection {
+pub(crate) struct TimedOutElection {
     /// The candidate state at the timeout, plus any votes received since.
     candidate: Candidate,
     /// The term of the election.
     term: Term,
     /// This node's last log position when the election timed out. Late votes count only while it is
     /// unchanged.
-    last: LogPosition,
+    last_log_position: LogPosition,
 }
 
-impl OverdueElection {
+impl TimedOutElection {
     /// Counts a vote that arrived after the election timeout. Returns the new leader state if the
     /// vote wins the election.
-    pub fn on_vote(
+    pub fn on_late_vote(
         &mut self,
         replica: &mut Replica,
         from: NodeId,
@@ -59,7 +59,7 @@ impl OverdueElection {
     ) -> Option<Leader> {
         // Entries from a peer or a snapshot may have changed the membership since, or invalidated
         // the data directory of a voter. The votes collected so far could then be wrong.
-        if (self.term, self.last) != (replica.term(), replica.log.last()) {
+        if (self.term, self.last_log_position) != (replica.term(), replica.log.last()) {
             return None;
         }
         match self.candidate.clone().on_request_vote_reply(replica, from, reply) {
@@ -70,10 +70,10 @@ impl OverdueElection {
         None
     }
 
-    /// Discards the level that a disconnected peer has reported, as [`Candidate::on_peer_lost`]
+    /// Discards the level that a disconnected peer has reported, as [`Candidate::on_peer_disconnected`]
     /// does.
-    pub fn on_peer_lost(&mut self, peer: NodeId) {
-        self.candidate.on_peer_lost(peer);
+    pub fn on_peer_disconnected(&mut self, peer: NodeId) {
+        self.candidate.on_peer_disconnected(peer);
     }
 }
 
@@ -82,19 +82,24 @@ impl Candidate {
     /// transitions to candidate state. It then votes for itself and issues RequestVote RPCs"
     /// (paper, section 5.2). `is_transfer` is true if the leader requested the election to transfer
     /// its leadership.
-    pub(crate) fn stand(replica: &mut Replica, is_transfer: bool) -> Candidate {
+    pub(crate) fn start_election(replica: &mut Replica, is_transfer: bool) -> Candidate {
         let term = replica.term().next();
         replica.adopt_term(term);
         replica.vote_for(replica.id);
-        replica.decide(Decision::Became(Role::Candidate, term));
+        replica.record_decision(Decision::Became(Role::Candidate, term));
         let request = RequestVote { last: replica.log.last(), is_transfer };
-        for peer in replica.peers() {
+        for peer in replica.other_voters() {
             // The request implies that this node has voted for itself, so it must wait until that
             // vote is durable.
-            replica.promise(peer, Message::RequestVote(request.clone()));
+            replica.send_when_durable(peer, Message::RequestVote(request.clone()));
         }
-        let own_vote = OwnVote::Writing(replica.upcoming_write());
-        Candidate { ballot: Ballot::default(), own_vote, is_transfer, levels: BTreeMap::new() }
+        let own_vote = OwnVote::Writing(replica.upcoming_write_id());
+        Candidate {
+            tally: VoteTally::default(),
+            own_vote,
+            is_leadership_transfer: is_transfer,
+            supported_levels: BTreeMap::new(),
+        }
     }
 
     /// Returns when the election times out, or `None` while this node's own vote is not durable
@@ -126,7 +131,7 @@ impl Candidate {
             }
             Message::RequestVoteReply(reply) => self.on_request_vote_reply(replica, from, reply),
             Message::AskForEntries(after) => {
-                lending::on_ask_for_entries(replica, from, after);
+                lending::on_entries_request(replica, from, after);
                 State::Candidate(self)
             }
             // Replies to this node's earlier pre-vote or leadership, and messages that a candidate
@@ -139,8 +144,8 @@ impl Candidate {
             | Message::AppendEntriesReply(_)
             | Message::HeartbeatReply(_)
             | Message::SnapshotReply(_)
-            | Message::Stamped(_)
-            | Message::Recovering(_)
+            | Message::ReplyWithGeneration(_)
+            | Message::RecoveringReply(_)
             | Message::LentEntries(_) => State::Candidate(self),
         }
     }
@@ -151,39 +156,42 @@ impl Candidate {
         match self.own_vote {
             OwnVote::Writing(_) => State::Candidate(self),
             OwnVote::Durable { .. } => {
-                replica.decide(Decision::ElectionFailed(replica.term()));
-                let is_undecided = !self.ballot.is_lost(replica);
-                PreCandidate::probe_again(replica, is_undecided.then(|| self.suspend(replica)))
+                replica.record_decision(Decision::ElectionFailed(replica.term()));
+                let is_undecided = !self.tally.is_lost(replica);
+                PreCandidate::restart_pre_vote(
+                    replica,
+                    is_undecided.then(|| self.into_timed_out_election(replica)),
+                )
             }
         }
     }
 
     /// Keeps this timed-out election, so that votes that arrive late can still be counted.
-    fn suspend(self, replica: &Replica) -> Box<OverdueElection> {
-        Box::new(OverdueElection {
+    fn into_timed_out_election(self, replica: &Replica) -> Box<TimedOutElection> {
+        Box::new(TimedOutElection {
             candidate: self,
             term: replica.term(),
-            last: replica.log.last(),
+            last_log_position: replica.log.last(),
         })
     }
 
     /// Handles a completed disk write. Once this node's own vote is durable, counts that vote and
     /// starts the election timer. Becomes the leader if it then has a quorum.
-    pub(crate) fn on_written(mut self, replica: &mut Replica, id: WriteId) -> State {
+    pub(crate) fn on_write_durable(mut self, replica: &mut Replica, id: WriteId) -> State {
         if let OwnVote::Writing(write) = self.own_vote
             && write <= id
         {
-            self.own_vote = OwnVote::Durable { deadline: replica.election_deadline() };
-            self.ballot.record(replica.id, true, replica.wall);
+            self.own_vote = OwnVote::Durable { deadline: replica.random_election_deadline() };
+            self.tally.record(replica.id, true, replica.wall_time);
             self.retry_sooner_if_lost(replica);
         }
-        self.count(replica)
+        self.become_leader_if_won(replica)
     }
 
     /// Discards the level (version of the rules for applying entries) that a disconnected peer has
     /// reported, because the peer may restart with a different software version.
-    pub(crate) fn on_peer_lost(&mut self, peer: NodeId) {
-        self.levels.remove(&peer);
+    pub(crate) fn on_peer_disconnected(&mut self, peer: NodeId) {
+        self.supported_levels.remove(&peer);
     }
 
     /// Records a voter's reply, unless it is stale, and becomes the leader if the election is won.
@@ -196,33 +204,33 @@ impl Candidate {
         if reply.request_term != replica.term() {
             return State::Candidate(self); // a reply to an earlier election
         }
-        if reply.request_last > replica.log.last() {
+        if reply.candidate_last_position > replica.log.last() {
             return State::Candidate(self); // a reply to another process with this node's id
         }
-        let was_lost = self.ballot.is_lost(replica);
-        self.ballot.record(from, reply.granted, WallTime(reply.wall));
-        self.levels.insert(from, reply.level);
+        let was_lost = self.tally.is_lost(replica);
+        self.tally.record(from, reply.granted, WallTime(reply.wall_clock));
+        self.supported_levels.insert(from, reply.max_feature_level);
         if !was_lost {
             self.retry_sooner_if_lost(replica);
         }
-        self.count(replica)
+        self.become_leader_if_won(replica)
     }
 
     /// Shortens the election timeout if so many voters have refused that the election cannot be
     /// won.
     fn retry_sooner_if_lost(&mut self, replica: &mut Replica) {
         if let OwnVote::Durable { deadline } = &mut self.own_vote
-            && self.ballot.is_lost(replica)
+            && self.tally.is_lost(replica)
         {
-            *deadline = (*deadline).min(replica.retry_deadline());
+            *deadline = (*deadline).min(replica.election_retry_deadline());
         }
     }
 
     /// Becomes the leader if a quorum has granted its vote and this node's own vote is durable.
     /// Otherwise remains a candidate.
-    fn count(self, replica: &mut Replica) -> State {
+    fn become_leader_if_won(self, replica: &mut Replica) -> State {
         match self.own_vote {
-            OwnVote::Durable { .. } if self.ballot.is_won(replica) => {
+            OwnVote::Durable { .. } if self.tally.is_won(replica) => {
                 State::Leader(self.into_leader(replica))
             }
             OwnVote::Durable { .. } | OwnVote::Writing(_) => State::Candidate(self),
@@ -233,6 +241,11 @@ impl Candidate {
     fn into_leader(self, replica: &mut Replica) -> Leader {
         let vote = replica.hard_state().voted_for;
         assert_eq!(vote, Some(replica.id), "a leader voted for itself, durably");
-        Leader::elected(replica, &self.ballot.walls(), &self.levels, self.is_transfer)
+        Leader::elected(
+            replica,
+            &self.tally.voter_wall_times(),
+            &self.supported_levels,
+            self.is_leadership_transfer,
+        )
     }
 }

@@ -10,38 +10,38 @@ use crate::{Answer, Log, Micros, RequestId, WriteId};
 /// The work that the server must do after Raft has processed a batch of inputs (a *turn*), similar
 /// to `Ready` in etcd. The server executes the fields in the order of their declaration.
 ///
-/// A turn is atomic. It has at most one disk write, and its votes and acknowledgements (`promises`)
+/// A turn is atomic. It has at most one disk write, and its votes and acknowledgements (`messages_after_write`)
 /// are sent only once that write is durable. So after a crash, the turn has happened either
-/// entirely or not at all. The messages in `sends` do not wait for the write, and must therefore be
+/// entirely or not at all. The messages in `immediate_messages` do not wait for the write, and must therefore be
 /// correct even if the turn is lost.
 #[derive(Clone, Debug, Default, PartialEq, Eq, Hash)]
 pub struct Effects {
     /// If set, the server must replace its state machine with the one that it has restored from
     /// this snapshot. The log now begins after the snapshot.
-    pub install: Option<SnapshotMeta>,
+    pub snapshot_to_install: Option<SnapshotMeta>,
     /// Messages to send immediately, without waiting for the disk write, as (recipient, sender's
     /// term, message).
-    pub sends: Vec<(NodeId, Term, Message)>,
-    /// The hard state and entries to persist. The server reports completion with `Input::Written`.
+    pub immediate_messages: Vec<(NodeId, Term, Message)>,
+    /// The hard state and entries to persist. The server reports completion with `Input::WriteDurable`.
     pub write: Option<Write>,
     /// Messages to send only after this turn's write and all earlier writes are durable, such as
     /// votes and acknowledgements. Each is (recipient, sender's term, message).
-    pub promises: Vec<(NodeId, Term, Message)>,
+    pub messages_after_write: Vec<(NodeId, Term, Message)>,
     /// Entries to read from disk, because another node needs them and they were evicted from the
-    /// in-memory log. The server answers each request with `Input::Fetched`.
-    pub fetches: Vec<Fetch>,
+    /// in-memory log. The server answers each request with `Input::EntriesFetched`.
+    pub entries_to_fetch: Vec<Fetch>,
     /// Followers to which the server must send the latest snapshot.
-    pub snapshots: Vec<NodeId>,
+    pub send_snapshot_to: Vec<NodeId>,
     /// Incoming snapshots whose data the server should accept, as (sender, last position that the
     /// snapshot covers).
-    pub receive: Vec<(NodeId, LogPosition)>,
+    pub snapshots_to_receive: Vec<(NodeId, LogPosition)>,
     /// If set, the server must load this fully received snapshot into a new state machine, separate
     /// from the current one, and then report `Input::SnapshotRestored`.
-    pub restore: Option<SnapshotMeta>,
+    pub snapshot_to_restore: Option<SnapshotMeta>,
     /// Results of the server's requests, such as proposals and reads, with the id of each request.
     pub answers: Vec<(RequestId, Answer)>,
     /// The new commit index, if it has advanced. The server can apply entries up to this index.
-    pub commit: Option<LogIndex>,
+    pub commit_index: Option<LogIndex>,
     /// Notable events of this turn, such as role changes and refused votes. They are used for
     /// logging, and by tests that check which cases occurred.
     pub decisions: Vec<Decision>,
@@ -63,8 +63,8 @@ pub struct Fetch {
 impl Fetch {
     /// Creates a request to read entries from disk for node `to`, starting at `index`. Panics
     /// unless the entry at `index` has been evicted from memory.
-    pub(crate) fn of(log: &Log, to: NodeId, index: LogIndex) -> Fetch {
-        let piece = log.evicted().piece_from(index).expect("an evicted entry");
+    pub(crate) fn starting_at(log: &Log, to: NodeId, index: LogIndex) -> Fetch {
+        let piece = log.evicted().read_range_from(index).expect("an evicted entry");
         Fetch { to, first: piece.first, last: piece.last }
     }
 }
@@ -72,13 +72,13 @@ impl Fetch {
 /// The changes to the hard state and log that the server must persist, atomically.
 #[derive(Clone, Debug, PartialEq, Eq, Hash)]
 pub struct Write {
-    /// The id that the server passes back in `Input::Written` once the write is durable.
+    /// The id that the server passes back in `Input::WriteDurable` once the write is durable.
     pub id: WriteId,
     /// The term, vote and other persistent state at the end of the turn.
     pub hard_state: HardState,
     /// If set, a snapshot was installed: the entire old log is discarded, and the new log begins
     /// after this position.
-    pub reset: Option<LogPosition>,
+    pub reset_log_to: Option<LogPosition>,
     /// Entries to append. They replace all stored entries from the index of the first one on. If
     /// empty, the log does not change.
     pub entries: Vec<Entry>,
@@ -99,7 +99,7 @@ pub struct HardState {
     /// Whether the cluster is known to have existed before, as opposed to being bootstrapped. If
     /// so, this node helps no candidate with an empty log to win an election. Only recorded while
     /// the node is recovering or its log is empty.
-    pub established: bool,
+    pub cluster_established: bool,
     /// Distinguishes this data directory from earlier ones of the same node. It is the index of the
     /// fence entry that invalidated the earlier directories when this one was admitted, or zero if
     /// no fence was needed.
@@ -116,7 +116,7 @@ impl HardState {
         term: Term(0),
         voted_for: None,
         recovering: false,
-        established: false,
+        cluster_established: false,
         generation: LogIndex(0),
         halted: false,
     };

@@ -7,7 +7,7 @@ use messages::{
     LogPosition, LogTime, Message, NodeId, Payload, RequestVote, SnapshotMeta, SnapshotReply,
 };
 
-use crate::extensions::fast_election::Hints;
+use crate::extensions::fast_election::LeaderFailureDetector;
 use crate::{Candidate, Decision, PreCandidate, Replica, Role, State, Time, extensions, voting};
 
 /// The state of a node in the follower role: its current leader and its election timer.
@@ -15,29 +15,33 @@ use crate::{Candidate, Decision, PreCandidate, Replica, Role, State, Time, exten
 pub struct Follower {
     /// The leader of the current term and when it was last heard from, or `None` if no leader is
     /// known.
-    leader: Option<Heard>,
+    leader: Option<LeaderContact>,
     /// When the election timer expires. `None` if no timer is running, as on most nodes that are
     /// not eligible to campaign.
     pub(crate) deadline: Option<Time>,
     /// Tracks whether a lost connection suggests that the leader has failed, which triggers an
     /// early election.
-    pub(crate) hints: Hints,
+    pub(crate) leader_failure_hints: LeaderFailureDetector,
 }
 
 /// A follower's most recent contact with the leader of the current term.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Hash)]
-struct Heard {
+struct LeaderContact {
     leader: NodeId,
     /// When the follower last received a heartbeat, entries or a snapshot chunk from the leader.
-    at: Time,
+    last_heard_at: Time,
 }
 
 impl Follower {
     /// Creates a follower with no known leader, and starts its election timer if it needs one.
     pub(crate) fn new(replica: &mut Replica) -> Follower {
-        replica.decide(Decision::Became(Role::Follower, replica.term()));
-        let mut follower = Follower { leader: None, deadline: None, hints: Hints::default() };
-        follower.put_off_election(replica);
+        replica.record_decision(Decision::Became(Role::Follower, replica.term()));
+        let mut follower = Follower {
+            leader: None,
+            deadline: None,
+            leader_failure_hints: LeaderFailureDetector::default(),
+        };
+        follower.reset_election_timer(replica);
         follower
     }
 
@@ -45,8 +49,8 @@ impl Follower {
     /// reset, since a new term does not prove that there is a leader. A deadline that was shortened
     /// on suspicion of the old leader's failure reverts to the regular one.
     pub(crate) fn into_leaderless(self) -> Follower {
-        let hints = self.hints.in_new_term();
-        Follower { leader: None, hints, ..self.with_usual_deadline() }
+        let leader_failure_hints = self.leader_failure_hints.carry_into_new_term();
+        Follower { leader: None, leader_failure_hints, ..self.with_original_election_deadline() }
     }
 
     /// Returns when the election timer expires, or `None` if it is not running.
@@ -61,9 +65,11 @@ impl Follower {
 
     /// Returns whether this follower has heard from the leader within the minimum election timeout,
     /// and has not begun to suspect a failure since then because of a lost connection.
-    pub(crate) fn hears_leader(&self, replica: &Replica) -> bool {
-        !self.hints.suspects_leader()
-            && self.leader.is_some_and(|heard| replica.now < heard.at + replica.config.election)
+    pub(crate) fn has_active_leader(&self, replica: &Replica) -> bool {
+        !self.leader_failure_hints.suspects_leader()
+            && self
+                .leader
+                .is_some_and(|heard| replica.now < heard.last_heard_at + replica.config.election)
     }
 
     /// Handles a message of the current term, and returns the next state.
@@ -76,31 +82,31 @@ impl Follower {
         match message {
             Message::PreVote(request) => {
                 if voting::answer_pre_vote(replica, from, request) {
-                    self.yield_to(replica, from);
+                    self.postpone_fast_election_for(replica, from);
                 }
             }
             Message::RequestVote(request) => self.on_request_vote(replica, from, request),
             Message::AppendEntries(request) => self.on_append_entries(replica, from, request),
             Message::Heartbeat(heartbeat) => self.on_heartbeat(replica, from, heartbeat),
             Message::TimeoutNow => {
-                if self.leader() == Some(from) && replica.may_stand_early() {
-                    return State::Candidate(Candidate::stand(replica, true));
+                if self.leader() == Some(from) && replica.may_campaign_before_timeout() {
+                    return State::Candidate(Candidate::start_election(replica, true));
                 }
             }
             // Plain Raft has none of these messages.
-            Message::Remind(promised) => self.on_remind(replica, from, promised),
+            Message::Remind(promised) => self.on_acknowledgement_reminder(replica, from, promised),
             Message::Fenced(fence) => self.on_fenced(replica, from, fence),
-            Message::Trust(trust) => self.on_trust(replica, from, trust),
-            Message::AskForEntries(after) => self.on_ask_for_entries(replica, from, after),
-            Message::LentEntries(lent) => return self.on_lent_entries(replica, from, lent),
+            Message::Trust(trust) => self.on_readmitted(replica, from, trust),
+            Message::AskForEntries(after) => self.on_peer_entries_request(replica, from, after),
+            Message::LentEntries(lent) => return self.on_entries_from_peer(replica, from, lent),
             // Late replies to requests that this node sent as a candidate or leader.
             Message::PreVoteReply(_)
             | Message::RequestVoteReply(_)
             | Message::AppendEntriesReply(_)
             | Message::HeartbeatReply(_)
             | Message::SnapshotReply(_)
-            | Message::Stamped(_)
-            | Message::Recovering(_) => {}
+            | Message::ReplyWithGeneration(_)
+            | Message::RecoveringReply(_) => {}
         }
         State::Follower(self)
     }
@@ -108,10 +114,10 @@ impl Follower {
     /// Handles the expiry of the election timer by starting a pre-vote, if this node is eligible to
     /// campaign.
     pub(crate) fn on_timeout(self, replica: &mut Replica) -> State {
-        if self.stands_on_hint(replica.now) && replica.may_stand_early() {
-            return PreCandidate::probe_on_hint(self, replica);
+        if self.is_fast_election(replica.now) && replica.may_campaign_before_timeout() {
+            return PreCandidate::start_fast_election(self, replica);
         }
-        PreCandidate::probe(replica)
+        PreCandidate::start_pre_vote(replica)
     }
 
     /// Answers a RequestVote, and resets the election timer if the vote is granted.
@@ -119,7 +125,7 @@ impl Follower {
         // "If election timeout elapses without receiving AppendEntries RPC from current leader or
         // granting vote to candidate: convert to candidate" (paper, Figure 2, followers).
         if voting::answer_request_vote(replica, from, request) {
-            self.put_off_election(replica);
+            self.reset_election_timer(replica);
         }
     }
 
@@ -132,19 +138,19 @@ impl Follower {
         from: NodeId,
         mut request: AppendEntries,
     ) {
-        if !self.note_leader(replica, from) {
+        if !self.record_leader_contact(replica, from) {
             return;
         }
-        let Some(outcome) = splice(replica, from, &mut request) else { return };
+        let Some(outcome) = merge_entries_into_log(replica, from, &mut request) else { return };
         if let AppendOutcome::Matched(matched) = outcome {
-            replica.matched = replica.matched.max(matched);
+            replica.match_index = replica.match_index.max(matched);
             // Step 5: "set commitIndex = min(leaderCommit, index of last new entry)". Entries
             // beyond those that this request has verified may still differ from the leader's.
-            replica.commit(request.commit.min(matched));
-            replica.note_caught_up(request.commit);
+            replica.commit_up_to(request.commit.min(matched));
+            replica.end_truncation_wait_if_caught_up(request.commit);
         }
         let reply = AppendEntriesReply { outcome };
-        replica.promise(from, Message::AppendEntriesReply(reply));
+        replica.send_when_durable(from, Message::AppendEntriesReply(reply));
     }
 
     /// Handles a heartbeat: resets the election timer, advances the commit index, and replies
@@ -155,17 +161,17 @@ impl Follower {
         from: NodeId,
         heartbeat: Heartbeat,
     ) {
-        if !self.note_leader(replica, from) {
+        if !self.record_leader_contact(replica, from) {
             return;
         }
         // This implementation's leaders cap the commit index at the follower's match index, but
         // other implementations may send their full commit index. So cap it here too.
         let leader_commit = heartbeat.commit;
-        replica.commit(leader_commit.min(replica.matched));
+        replica.commit_up_to(leader_commit.min(replica.match_index));
         let reply = extensions::on_heartbeat(replica, heartbeat);
         replica.send(from, Message::HeartbeatReply(reply));
         if leader_commit > replica.log.last().index {
-            replica.decide(Decision::Lacks(from, leader_commit));
+            replica.record_decision(Decision::Lacks(from, leader_commit));
         }
     }
 
@@ -181,67 +187,69 @@ impl Follower {
         complete: bool,
     ) {
         if meta.position.term > replica.term() {
-            replica
-                .decide(Decision::Impossible(from, "a snapshot of a later term than its sender's"));
+            replica.record_decision(Decision::Impossible(
+                from,
+                "a snapshot of a later term than its sender's",
+            ));
             return;
         }
-        if !self.note_leader(replica, from) {
+        if !self.record_leader_contact(replica, from) {
             return;
         }
-        if replica.holds_up_to(meta.position) {
+        if replica.has_entries_up_to(meta.position) {
             // The leader has applied the entries that its snapshot covers, so they are committed.
-            replica.matched = replica.matched.max(meta.position.index);
-            replica.commit(meta.position.index);
-            self.promise_snapshotted(replica, &meta);
+            replica.match_index = replica.match_index.max(meta.position.index);
+            replica.commit_up_to(meta.position.index);
+            self.acknowledge_snapshot(replica, &meta);
         } else if complete {
-            replica.effects.restore = Some(meta);
+            replica.effects.snapshot_to_restore = Some(meta);
         } else {
-            replica.effects.receive.push((from, meta.position));
+            replica.effects.snapshots_to_receive.push((from, meta.position));
         }
     }
 
     /// Installs a snapshot that the server has loaded, unless the log has caught up in the
     /// meantime, and acknowledges it to the leader.
     pub(crate) fn on_snapshot_restored(&mut self, replica: &mut Replica, meta: SnapshotMeta) {
-        replica.on_restored(meta.clone());
-        self.promise_snapshotted(replica, &meta);
+        replica.on_snapshot_restored(meta.clone());
+        self.acknowledge_snapshot(replica, &meta);
     }
 
     /// Acknowledges to the leader, if one is known, that this node has everything that the snapshot
     /// covers. The reply is sent once pending writes are durable.
-    fn promise_snapshotted(&self, replica: &mut Replica, meta: &SnapshotMeta) {
+    fn acknowledge_snapshot(&self, replica: &mut Replica, meta: &SnapshotMeta) {
         if let Some(leader) = self.leader() {
             let reply = SnapshotReply { position: meta.position };
-            replica.promise(leader, Message::SnapshotReply(reply));
+            replica.send_when_durable(leader, Message::SnapshotReply(reply));
         }
     }
 
     /// Records contact with `from` as the leader of the current term, and resets the election
     /// timer. Returns false if a different node is already known to lead this term, in which case
     /// the message must be ignored.
-    fn note_leader(&mut self, replica: &mut Replica, from: NodeId) -> bool {
+    fn record_leader_contact(&mut self, replica: &mut Replica, from: NodeId) -> bool {
         if self.leader().is_some_and(|leader| leader != from) {
-            replica.decide(Decision::Impossible(from, "two leaders in one term"));
+            replica.record_decision(Decision::Impossible(from, "two leaders in one term"));
             return false;
         }
-        self.leader = Some(Heard { leader: from, at: replica.now });
-        self.hints.on_leader(replica, from);
-        self.put_off_election(replica);
+        self.leader = Some(LeaderContact { leader: from, last_heard_at: replica.now });
+        self.leader_failure_hints.on_leader_contact(replica, from);
+        self.reset_election_timer(replica);
         true
     }
 
     /// Starts the election timer if it is not running but should be, for example because this node
     /// has just become a voter.
-    pub(crate) fn ensure_deadline(&mut self, replica: &mut Replica) {
+    pub(crate) fn ensure_election_timer(&mut self, replica: &mut Replica) {
         if self.deadline.is_none() {
-            self.put_off_election(replica);
+            self.reset_election_timer(replica);
         }
     }
 
     /// Resets the election timer to a new random timeout, or stops it if this node needs none.
-    pub(crate) fn put_off_election(&mut self, replica: &mut Replica) {
+    pub(crate) fn reset_election_timer(&mut self, replica: &mut Replica) {
         let has_timer = extensions::has_election_timer(replica, self.leader.is_some());
-        self.deadline = has_timer.then(|| replica.election_deadline());
+        self.deadline = has_timer.then(|| replica.random_election_deadline());
     }
 }
 
@@ -252,18 +260,18 @@ impl Follower {
 ///
 /// Returns the outcome to report to the sender, or `None` if the request must be dropped because it
 /// violates the protocol or the disk has no space for it.
-pub(crate) fn splice(
+pub(crate) fn merge_entries_into_log(
     replica: &mut Replica,
     from: NodeId,
     request: &mut AppendEntries,
 ) -> Option<AppendOutcome> {
-    if let Err(why) = check(replica, request) {
-        replica.decide(Decision::Impossible(from, why));
+    if let Err(why) = validate_append_entries(replica, request) {
+        replica.record_decision(Decision::Impossible(from, why));
         return None;
     }
     let matched = LogIndex(request.previous.index.0 + request.entries.len() as u64);
-    if let Err(why) = skip_covered(replica.log.base(), request) {
-        replica.decide(Decision::Impossible(from, why));
+    if let Err(why) = skip_compacted_entries(replica.log.base(), request) {
+        replica.record_decision(Decision::Impossible(from, why));
         return None;
     }
     if matched < replica.log.base().index {
@@ -271,25 +279,31 @@ pub(crate) fn splice(
     }
     // Step 2: "Reply false if log doesn't contain an entry at prevLogIndex whose term matches
     // prevLogTerm".
-    if !replica.log.holds(request.previous) {
-        replica.decide(Decision::Mismatched(from, request.previous));
+    if !replica.log.contains_position(request.previous) {
+        replica.record_decision(Decision::Mismatched(from, request.previous));
         return Some(AppendOutcome::Mismatched {
             rejected: request.previous.index,
-            try_at: replica.log.last_not_above(request.previous),
+            try_at: replica.log.last_possible_match(request.previous),
         });
     }
-    let existing =
-        request.entries.iter().take_while(|entry| replica.log.holds(entry.position)).count();
+    let existing = request
+        .entries
+        .iter()
+        .take_while(|entry| replica.log.contains_position(entry.position))
+        .count();
     let new = &request.entries[existing..];
     if !new.iter().all(|entry| replica.has_room_for(&entry.payload)) {
-        replica.decide(Decision::NoSpace); // drop the request, as if the network had lost it
+        replica.record_decision(Decision::NoSpace); // drop the request, as if the network had lost it
         return None;
     }
     if let Some(first) = new.first() {
         let last = replica.log.last().index;
         let previous_time = replica.log.time_at(LogIndex(first.position.index.0 - 1));
         if previous_time.is_some_and(|time| first.time < time) {
-            replica.decide(Decision::Impossible(from, "log time decreases along the entries"));
+            replica.record_decision(Decision::Impossible(
+                from,
+                "log time decreases along the entries",
+            ));
             return None;
         }
         if first.position.index <= last {
@@ -297,15 +311,15 @@ pub(crate) fn splice(
             // terms), delete the existing entry and all that follow it". Only a conflict truncates
             // the log, never a request that merely ends before the log does.
             if first.position.index <= replica.commit_index {
-                replica.decide(Decision::Impossible(from, Decision::TWO_PASTS));
+                replica.record_decision(Decision::Impossible(from, Decision::TWO_PASTS));
                 return None;
             }
-            replica.decide(Decision::Truncated(first.position));
+            replica.record_decision(Decision::Truncated(first.position));
             replica.log.truncate(first.position.index);
         }
         // Step 4: "Append any new entries not already in the log".
         request.entries.drain(existing..).for_each(|entry| replica.log.append(entry));
-        replica.on_fence(replica.log.fence(replica.id));
+        replica.start_recovery_if_fenced(replica.log.latest_fence_index(replica.id));
     }
     Some(AppendOutcome::Matched(matched))
 }
@@ -313,7 +327,10 @@ pub(crate) fn splice(
 /// Removes the entries up to `base`, which this node has already compacted, from the front of the
 /// request. They are committed, so the leader's entries are the same (paper, section 5.4). Fails if
 /// the request has a different term at `base`.
-fn skip_covered(base: LogPosition, request: &mut AppendEntries) -> Result<(), &'static str> {
+fn skip_compacted_entries(
+    base: LogPosition,
+    request: &mut AppendEntries,
+) -> Result<(), &'static str> {
     let Some(covered) = base.index.0.checked_sub(request.previous.index.0) else { return Ok(()) };
     let covered = usize::try_from(covered).unwrap_or(usize::MAX).min(request.entries.len());
     if let Some(last) = request.entries.drain(..covered).next_back() {
@@ -329,14 +346,14 @@ fn skip_covered(base: LogPosition, request: &mut AppendEntries) -> Result<(), &'
 /// terms and timestamps must never decrease, no term may exceed the leader's, and no entry may
 /// raise the cluster's level beyond what this software supports. Returns a description of the first
 /// violation.
-fn check(replica: &Replica, request: &AppendEntries) -> Result<(), &'static str> {
+fn validate_append_entries(replica: &Replica, request: &AppendEntries) -> Result<(), &'static str> {
     let mut last = request.previous;
     let mut time = LogTime(0);
     if last.term > replica.term() {
         return Err("an append builds on a later term than its sender's");
     }
     for Entry { position, time: entry_time, payload } in &request.entries {
-        if matches!(payload, Payload::Level(level) if *level > Level::NEWEST) {
+        if matches!(payload, Payload::RaiseLevel(level) if *level > Level::NEWEST) {
             return Err("an entry raises the level beyond what this program knows");
         }
         if last.index.0.checked_add(1) != Some(position.index.0) {

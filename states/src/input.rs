@@ -48,32 +48,32 @@ pub enum Input {
     /// The deadline returned by [`State::deadline`](crate::State::deadline) has passed.
     Timeout,
     /// The disk write with this id, and all earlier writes, are durable.
-    Written(WriteId),
+    WriteDurable(WriteId),
     /// The disk space available for the log has changed to the given state.
-    Space(Space),
+    DiskSpaceChanged(Space),
     /// This node's disk has become slower than those of a majority (`true`), or no longer is
     /// (`false`).
     SlowDisk(bool),
     /// A peer has reported, in the connection handshake, what it remembers about this node. This
     /// lets the node detect that it has lost data, for example because its disk was restored from
     /// an older copy.
-    Recognized {
+    RememberedByPeer {
         /// The peer that sent the report.
-        by: NodeId,
+        peer: NodeId,
         /// Whether the peer knows of a later incarnation (start) of this node than the disk
         /// records. If so, the disk holds an outdated copy.
-        is_older: bool,
+        is_disk_outdated: bool,
         /// A committed position that this node's log is known to have reached. If the log lacks it,
         /// the node has lost data.
-        kept: LogPosition,
+        known_committed: LogPosition,
     },
     /// Another node is known to hold committed entries, so the cluster already exists and is not
     /// being bootstrapped.
-    Established,
+    ClusterEstablished,
     /// The connection to the given peer was lost, or the peer's process restarted. All messages
     /// received from it before that have already been passed in. This is only a hint of a failure:
     /// the peer may still be running.
-    PeerLost(NodeId),
+    PeerDisconnected(NodeId),
     /// Requests that client commands be appended to the log, as a single entry.
     Propose {
         /// The id with which the result is reported in `Effects::answers`.
@@ -85,28 +85,28 @@ pub enum Input {
     },
     /// Requests an entry without commands, which advances the replicated clock (log time). The
     /// result is reported as for a proposal.
-    NoOp(RequestId),
+    ProposeNoOp(RequestId),
     /// Requests that the cluster's level (version of the rules for applying entries) be raised to
     /// the given one. Refused unless every member's software supports it. The result is reported as
     /// for a proposal.
-    Raise(RequestId, Level),
+    RaiseLevel(RequestId, Level),
     /// Requests the index that must be applied before a linearizable read can run (ReadIndex;
     /// thesis, section 6.4).
-    Read(RequestId),
+    ReadIndex(RequestId),
     /// Requests a read index on behalf of a follower. The fields are the request id, the follower,
     /// and the follower's term and data directory generation after its reads had arrived. The
     /// follower must not have been recovering from data loss at that time.
     ///
     /// The request itself confirms that the follower was still in that term. If leader and follower
     /// form a quorum, the leader can answer without a round of heartbeats. Otherwise this is
-    /// handled like [`Input::Read`].
-    ReadFor(RequestId, NodeId, Term, LogIndex),
+    /// handled like [`Input::ReadIndex`].
+    ReadIndexForFollower(RequestId, NodeId, Term, LogIndex),
     /// Requests a leadership transfer to the given voter, or to the best-suited voter if `None`.
-    Transfer(RequestId, Option<NodeId>),
+    TransferLeadership(RequestId, Option<NodeId>),
     /// Requests a change to the given membership. Its `version` must equal that of the current
     /// membership, which guards against concurrent changes, and its `next_voters` must be empty.
     /// The result is reported as for a proposal.
-    Change(RequestId, Arc<Membership>),
+    ChangeMembership(RequestId, Arc<Membership>),
     /// A snapshot of this node's own state machine is completely stored on disk, and will be loaded
     /// at the next start.
     SnapshotTaken(SnapshotMeta),
@@ -122,23 +122,23 @@ pub enum Input {
         complete: bool,
     },
     /// A received snapshot is on disk and has been loaded into a new state machine, as
-    /// `Effects::restore` requested. That state machine is not in use yet.
+    /// `Effects::snapshot_to_restore` requested. That state machine is not in use yet.
     SnapshotRestored(SnapshotMeta),
     /// Sending a snapshot to the given follower failed: the follower accepted no chunk for too
     /// long, or a newer snapshot replaced the one being sent.
     SnapshotFailed(NodeId),
     /// A follower has acknowledged a chunk of the snapshot that this leader is sending to it.
-    SnapshotAccepted {
+    SnapshotPartAcknowledged {
         /// The follower that is receiving the snapshot.
-        by: NodeId,
+        follower: NodeId,
         /// The last position that the snapshot covers.
         position: LogPosition,
         /// How many bytes of the snapshot the follower has received so far.
-        bytes: u64,
+        received_bytes: u64,
     },
-    /// The entries requested in `Effects::fetches` have been read from disk. The list is empty if
+    /// The entries requested in `Effects::entries_to_fetch` have been read from disk. The list is empty if
     /// they could not be read.
-    Fetched(Fetch, Vec<Entry>),
+    EntriesFetched(Fetch, Vec<Entry>),
 }
 
 /// The result of a request to the Raft core, such as a proposal or read. Each request gets exactly
@@ -160,31 +160,31 @@ pub enum Answer {
     Busy,
     /// The proposal was rejected and will never take effect, because this node's disk is full, or
     /// so many other disks are that no quorum could store the entry.
-    Full,
+    DiskFull,
     /// The request was rejected because the leader cannot tell which software version the given
     /// member runs: it has not heard from that member recently, or not since the member restarted.
-    Unheard(NodeId),
+    MemberUnresponsive(NodeId),
     /// The request was rejected because it needs a higher level (version of the rules for applying
     /// entries) than the given one. That is the highest level that the given member supports or, if
     /// the member is the leader itself, the cluster's current level.
-    Outdated(NodeId, Level),
+    LevelTooLow(NodeId, Level),
     /// A leadership transfer to the given node is in progress. It may still fail, within an
     /// election timeout.
-    Transferring(NodeId),
+    TransferringLeadership(NodeId),
     /// The leadership transfer was rejected, because the requested node cannot lead or, if none was
     /// requested, no other voter can.
-    NoSuccessor,
+    NoTransferTarget,
     /// The membership change was rejected because another one is in progress, or because the leader
     /// was elected too recently to know whether one is.
-    Changing,
+    MembershipChangeInProgress,
     /// The membership change was rejected because it was not based on the current membership, whose
     /// version is given.
-    OtherVersion(u64),
+    MembershipVersionMismatch(u64),
     /// The membership change was rejected because no majority of the new voters is both caught up
     /// and responding. The given node is one that is not.
-    Lags(NodeId),
+    NewVoterLagging(NodeId),
     /// The membership change was rejected because the requested membership is invalid: it has no
     /// voter, is a joint configuration, has too long a read lease, or has too many witnesses
     /// (voters without a state machine) for its data nodes.
-    InvalidMembers,
+    InvalidMembership,
 }

@@ -1,8 +1,8 @@
 //! The leader role: accepts proposals, replicates its log, and decides what is committed and when a
 //! read can run (paper, sections 5.3, 5.4.2 and 8).
 //!
-//! The node works in turns: it handles a batch of inputs, and then calls `finish` once. Entries and
-//! heartbeats must be sent only from `finish`, so that they reflect the state after all inputs.
+//! The node works in turns: it handles a batch of inputs, and then calls `finish_input_batch` once. Entries and
+//! heartbeats must be sent only from `finish_input_batch`, so that they reflect the state after all inputs.
 //!
 //! The submodules are `progress` (the replication state of one follower), `replicate`, `commit`,
 //! `heartbeat` (heartbeat rounds, and stepping down without a quorum, which etcd calls
@@ -22,14 +22,14 @@ use std::collections::{BTreeMap, BTreeSet};
 
 use messages::{Level, LogIndex, LogTime, Message, NodeId, Payload, Term};
 
-pub use self::extensions::give_way::Observations;
+pub use self::extensions::give_way::PeerObservations;
 use self::extensions::hooks::Extensions;
 use self::extensions::levels;
-use self::heartbeat::Rounds;
-use self::members::Changes;
+use self::heartbeat::HeartbeatRounds;
+use self::members::MembershipChanges;
 use self::progress::Progress;
-use self::reads::Reads;
-use self::transfer::Transfer;
+use self::reads::PendingReads;
+use self::transfer::LeadershipTransfer;
 use crate::{Answer, Decision, Follower, Replica, RequestId, Role, State, Time, WallTime, voting};
 
 /// The volatile state that a node has only while it is the leader. It is created when the node wins
@@ -41,29 +41,29 @@ pub struct Leader {
     progress: BTreeMap<NodeId, Progress>,
     /// Index of the no-op entry that this leader appended at the start of its term. No read is
     /// served until that entry is committed (paper, section 8).
-    no_op: LogIndex,
+    no_op_index: LogIndex,
     /// Log time (the replicated clock) of the no-op entry that starts this leader's term.
     no_op_time: LogTime,
     /// The heartbeat rounds that were sent and acknowledged, and the timers that depend on them.
-    rounds: Rounds,
+    heartbeat_rounds: HeartbeatRounds,
     /// Nodes whose pre-vote request was just rejected. They get an immediate heartbeat, so that
     /// they learn that there is a leader.
-    reassured: BTreeSet<NodeId>,
+    extra_heartbeat_recipients: BTreeSet<NodeId>,
     /// Linearizable reads that are waiting for a quorum to confirm this node's leadership.
-    reads: Reads,
+    reads: PendingReads,
     /// The leadership transfer in progress, if any.
-    transfer: Option<Box<Transfer>>,
+    transfer: Option<Box<LeadershipTransfer>>,
     /// The voters to which a leadership transfer has failed in this term, the most recent one last.
     failed_successors: Vec<NodeId>,
     /// The state and timers of membership changes.
-    changes: Changes,
+    membership_changes: MembershipChanges,
     /// Index up to which entries are both committed and durable on this node, or already evicted
     /// from memory. Only later entries count towards the limit `uncommitted_bytes`.
-    settled: LogIndex,
+    committed_durable_index: LogIndex,
     /// Total size in bytes of the entries that are uncommitted or not yet durable on this node.
     /// They must stay in memory, so proposals are rejected when this size reaches the configured
     /// limit.
-    unsettled_bytes: usize,
+    uncommitted_or_unsynced_bytes: usize,
     /// State of the features that go beyond plain Raft, such as read leases and the log's clock.
     extensions: Extensions,
 }
@@ -81,51 +81,51 @@ impl Leader {
         levels: &BTreeMap<NodeId, Level>,
         is_successor: bool,
     ) -> Leader {
-        replica.decide(Decision::Became(Role::Leader, replica.term()));
+        replica.record_decision(Decision::Became(Role::Leader, replica.term()));
         let extensions = Extensions::on_elected(replica, wall_clocks, is_successor);
         let next = replica.log.last().index.next();
         // "reinitialized after election ... initialized to leader last log index + 1" (Figure 2).
         let new = |peer| (peer, Progress::new(next, levels.get(&peer).copied(), replica.now));
-        let progress = replica.followers().into_iter().map(new).collect();
-        let settled = commit::settled(replica);
+        let progress = replica.other_members().into_iter().map(new).collect();
+        let committed_durable_index = commit::committed_durable_index(replica);
         let mut leader = Leader {
             progress,
-            no_op: next,
+            no_op_index: next,
             no_op_time: LogTime(0),
-            rounds: Rounds::start(replica.now),
-            reassured: BTreeSet::new(),
-            reads: Reads::default(),
+            heartbeat_rounds: HeartbeatRounds::start(replica.now),
+            extra_heartbeat_recipients: BTreeSet::new(),
+            reads: PendingReads::default(),
             transfer: None,
             failed_successors: Vec::new(),
-            changes: Changes::default(),
-            settled,
-            unsettled_bytes: commit::bytes_after(replica, settled),
+            membership_changes: MembershipChanges::default(),
+            committed_durable_index,
+            uncommitted_or_unsynced_bytes: commit::bytes_after(replica, committed_durable_index),
             extensions,
         };
         // "having each leader commit a blank no-op entry into the log at the start of its term"
         // (paper, section 8).
-        leader.append(replica, levels::first_payload(replica));
+        leader.append(replica, levels::first_entry_payload(replica));
         leader.no_op_time = replica.log.last_time();
-        leader.compare_clocks(replica); // a provisional time must precede the term's first TTL
+        leader.compare_wall_clocks(replica); // a provisional time must precede the term's first TTL
         leader
     }
 
     /// Returns the earliest time at which one of the leader's timers fires.
     pub(crate) fn deadline(&self) -> Time {
         let others = [self.extensions.deadline(), self.reads.deadline()];
-        others.into_iter().flatten().fold(self.rounds.deadline(), Time::min)
+        others.into_iter().flatten().fold(self.heartbeat_rounds.deadline(), Time::min)
     }
 
     /// Returns a follower's match index: the index up to which its log is known to equal the
     /// leader's. Returns `None` if the leader does not replicate to that node.
-    pub(crate) fn matched(&self, follower: NodeId) -> Option<LogIndex> {
-        self.progress.get(&follower).map(Progress::matched)
+    pub(crate) fn match_index(&self, follower: NodeId) -> Option<LogIndex> {
+        self.progress.get(&follower).map(Progress::match_index)
     }
 
     /// Returns whether a follower's replies count towards quorums, which they do not while it is
     /// recovering from data loss. Returns `None` if the leader does not replicate to that node.
-    pub(crate) fn counts(&self, follower: NodeId) -> Option<bool> {
-        self.progress.get(&follower).map(Progress::counts)
+    pub(crate) fn counts_towards_quorum(&self, follower: NodeId) -> Option<bool> {
+        self.progress.get(&follower).map(Progress::counts_towards_quorum)
     }
 
     /// Returns whether this follower waits for a snapshot.
@@ -135,14 +135,14 @@ impl Leader {
 
     /// Returns the size of the entries that are uncommitted or not yet durable on this node, in
     /// bytes.
-    pub(crate) fn unsettled_bytes(&self) -> usize {
-        self.unsettled_bytes
+    pub(crate) fn uncommitted_or_unsynced_bytes(&self) -> usize {
+        self.uncommitted_or_unsynced_bytes
     }
 
     /// Returns the number of unacknowledged AppendEntries requests to a follower, and the size of
     /// their entries in bytes. Returns `None` if the leader does not replicate to that node.
-    pub(crate) fn in_flight(&self, follower: NodeId) -> Option<(usize, usize)> {
-        self.progress.get(&follower).map(Progress::in_flight)
+    pub(crate) fn in_flight_count_and_bytes(&self, follower: NodeId) -> Option<(usize, usize)> {
+        self.progress.get(&follower).map(Progress::in_flight_count_and_bytes)
     }
 
     /// Handles a Raft message from a peer, and returns the node's next state.
@@ -155,7 +155,7 @@ impl Leader {
         match message {
             Message::PreVote(request) => {
                 if !voting::answer_pre_vote(replica, from, request) {
-                    self.reassure(from);
+                    self.schedule_heartbeat_to(from);
                 }
             }
             Message::RequestVote(request) => {
@@ -167,25 +167,25 @@ impl Leader {
             | Message::Remind(_)
             | Message::Fenced(_)
             | Message::Trust(_) => {
-                replica.decide(Decision::Impossible(from, "two leaders in one term"));
+                replica.record_decision(Decision::Impossible(from, "two leaders in one term"));
             }
             Message::AppendEntriesReply(_)
             | Message::HeartbeatReply(_)
             | Message::SnapshotReply(_) => {
-                if self.believes(replica, from, &message) {
-                    self.on_reply(replica, from, &message);
+                if self.screen_regular_reply(replica, from, &message) {
+                    self.dispatch_follower_reply(replica, from, &message);
                 }
             }
-            Message::Recovering(marked) => {
-                if self.on_recovering(replica, from, &marked) {
-                    self.on_reply(replica, from, &marked.reply);
+            Message::RecoveringReply(marked) => {
+                if self.screen_recovering_reply(replica, from, &marked) {
+                    self.dispatch_follower_reply(replica, from, &marked.reply);
                 }
             }
             // Ignore votes that arrive after the election was won, and the messages with which
             // nodes exchange entries while there is no leader. AppendEntries supplies what a node
             // lacks.
             Message::PreVoteReply(_)
-            | Message::Stamped(_)
+            | Message::ReplyWithGeneration(_)
             | Message::RequestVoteReply(_)
             | Message::AskForEntries(_)
             | Message::LentEntries(_) => {}
@@ -198,20 +198,20 @@ impl Leader {
     /// stalled and should let another node lead.
     ///
     /// Other work that is due, such as sending heartbeats or resuming commits after the previous
-    /// leader's lease, is left to `finish`.
+    /// leader's lease, is left to `finish_input_batch`.
     pub(crate) fn on_timeout(mut self, replica: &mut Replica) -> State {
-        if !self.hears_quorum(replica) {
+        if !self.is_quorum_active(replica) {
             // The unresponsive nodes may just be the new voters of an uncommitted membership
             // change. Rolling the change back then restores the quorum.
-            self.roll_back(replica);
-            self.count_echoes(replica);
+            self.roll_back_joint_config(replica);
+            self.update_confirmed_round(replica);
         }
-        if self.hears_quorum(replica) {
-            return self.give_way_if_stalled(replica);
+        if self.is_quorum_active(replica) {
+            return self.resign_if_stalled(replica);
         }
         // "a leader steps down if an election timeout elapses without a successful round of
         // heartbeats to a majority of its cluster" (thesis, section 6.2).
-        replica.decide(Decision::LostQuorum);
+        replica.record_decision(Decision::LostQuorum);
         State::Follower(self.into_follower(replica))
     }
 
@@ -227,18 +227,18 @@ impl Leader {
     ) {
         let answer = if leader_term.is_some_and(|term| term != replica.term()) {
             Answer::NotLeader
-        } else if let Some(refusal) = self.refusal(replica, &payload) {
+        } else if let Some(refusal) = self.proposal_rejection(replica, &payload) {
             refusal
         } else {
             Answer::Appended(self.append(replica, payload))
         };
-        replica.answer(id, answer);
+        replica.answer_request(id, answer);
     }
 
     /// Returns the answer with which to reject a proposal of this payload, or `None` if it can be
     /// appended now.
-    fn refusal(&self, replica: &Replica, payload: &Payload) -> Option<Answer> {
-        if self.has_asked_successor() {
+    fn proposal_rejection(&self, replica: &Replica, payload: &Payload) -> Option<Answer> {
+        if self.has_sent_timeout_now() {
             return Some(Answer::NotLeader); // the successor would not have the whole log
         }
         if let Some(refusal) = self.check_proposal(replica, payload) {
@@ -249,24 +249,25 @@ impl Leader {
         let is_exempt =
             matches!(payload, Payload::Members(_) | Payload::Roles(_) | Payload::Fence { .. });
         let busy = !is_exempt
-            && self.unsettled_bytes > 0
-            && self.unsettled_bytes + payload.size() > replica.config.uncommitted_bytes;
+            && self.uncommitted_or_unsynced_bytes > 0
+            && self.uncommitted_or_unsynced_bytes + payload.size()
+                > replica.config.uncommitted_bytes;
         busy.then_some(Answer::Busy)
     }
 
     /// Queues a linearizable read request. It is answered with a read index once this node's
     /// leadership is confirmed.
     pub(crate) fn on_read(&mut self, id: RequestId) {
-        self.reads.wait(id);
+        self.reads.enqueue(id);
     }
 
     /// Handles a lost connection to a follower. Messages in flight may be lost, too.
-    pub(crate) fn on_peer_lost(&mut self, replica: &mut Replica, peer: NodeId) {
-        self.rounds.on_lost(peer, replica.now);
+    pub(crate) fn on_peer_disconnected(&mut self, replica: &mut Replica, peer: NodeId) {
+        self.heartbeat_rounds.on_peer_disconnected(peer, replica.now);
         if let Some(progress) = self.progress.get_mut(&peer)
-            && progress.on_lost(replica.now)
+            && progress.on_disconnected(replica.now)
         {
-            replica.decide(Decision::Probing(peer));
+            replica.record_decision(Decision::Probing(peer));
         }
     }
 
@@ -277,19 +278,19 @@ impl Leader {
     /// Confirmed reads are answered twice: before the heartbeats, so that waiting reads can start a
     /// new round, and after them, because a sole voter confirms that round by itself. The `before_`
     /// and `after_` steps are hooks for extensions, and do nothing in plain Raft.
-    pub(crate) fn finish(&mut self, replica: &mut Replica) {
+    pub(crate) fn finish_input_batch(&mut self, replica: &mut Replica) {
         self.before_commit(replica);
         self.advance_commit(replica);
-        self.settle_entries(replica);
+        self.release_uncommitted_bytes(replica);
         self.after_commit(replica);
-        self.confirm_reads(replica);
-        self.beat(replica);
-        self.confirm_reads(replica);
+        self.answer_confirmed_reads(replica);
+        self.send_heartbeats(replica);
+        self.answer_confirmed_reads(replica);
         self.after_heartbeats(replica);
-        self.advance_members(replica);
+        self.advance_membership_change(replica);
         self.replicate(replica);
         self.advance_transfer(replica);
-        self.compact(replica);
+        self.compact_log(replica);
     }
 
     /// Steps down to follower. Pending reads are answered with `NotLeader`, so that clients can
@@ -297,7 +298,7 @@ impl Leader {
     pub(crate) fn into_follower(self, replica: &mut Replica) -> Follower {
         self.on_step_down(replica);
         for id in self.reads.into_requests() {
-            replica.answer(id, Answer::NotLeader);
+            replica.answer_request(id, Answer::NotLeader);
         }
         Follower::new(replica)
     }
@@ -305,11 +306,11 @@ impl Leader {
     /// Appends an entry with this payload and the current log time to the leader's own log, and
     /// returns its position. Does not check whether the proposal should be rejected.
     fn append(&mut self, replica: &mut Replica, payload: Payload) -> messages::LogPosition {
-        let time = self.extensions.clock.read(replica.now, replica.wall);
+        let time = self.extensions.log_clock.read(replica.now, replica.wall_time);
         let position = replica.append(time, payload);
-        self.extensions.clock.on_level(replica.log.level());
+        self.extensions.log_clock.set_feature_level(replica.log.level());
         let entry = replica.log.entry(position.index).expect("the entry just appended");
-        self.unsettled_bytes += entry.size();
+        self.uncommitted_or_unsynced_bytes += entry.size();
         position
     }
 }

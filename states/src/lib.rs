@@ -27,7 +27,7 @@
 //! connection that only one follower has lost changes nothing.
 //!
 //! A node cannot run turns while its state machine is busy. If that takes long, the server
-//! repeatedly sends a keep-alive message on its behalf ([`State::sign_of_life`]), so that followers
+//! repeatedly sends a keep-alive message on its behalf ([`State::keep_alive_message`]), so that followers
 //! do not start an election and the leader does not step down.
 //!
 //! Log compaction discards entries that a snapshot of the state machine covers. A follower that
@@ -83,8 +83,8 @@ pub use config::Config;
 pub use effects::{Decision, Effects, Fetch, HardState, Refusal, Role, Write};
 pub use follower::Follower;
 pub use input::{Answer, Input, RequestId, Space, WriteId};
-pub use leader::{Leader, Observations};
-pub use log::{EvictedEntries, Log, Piece};
+pub use leader::{Leader, PeerObservations};
+pub use log::{DiskReadRange, EvictedEntries, Log};
 pub use pre_candidate::PreCandidate;
 pub use raft::Raft;
 pub use replica::Replica;

@@ -15,16 +15,16 @@ use std::collections::VecDeque;
 use std::sync::Arc;
 
 use messages::{
-    Entry, Fence, Level, LogIndex, LogPosition, LogTime, Membership, Payload, Roles, SnapshotMeta,
-    Term,
+    Entry, FenceRecord, Level, LogIndex, LogPosition, LogTime, MemberRoles, Membership, Payload,
+    SnapshotMeta, Term,
 };
 
-pub use self::evicted::{EvictedEntries, Piece};
+pub use self::evicted::{DiskReadRange, EvictedEntries};
 use crate::WriteId;
 
 /// Estimated memory overhead in bytes of each item (command) in a batch entry, on top of its size.
 /// For short commands, the overhead is most of the memory used.
-const OF_ITEM: usize = 64;
+const ITEM_OVERHEAD_BYTES: usize = 64;
 
 /// A node's Raft log, as held in memory. It does no I/O.
 ///
@@ -41,24 +41,24 @@ pub struct Log {
     /// The feature level (version of the rules for applying entries) in effect at `base`.
     base_level: Level,
     /// The index of each entry that raises the feature level, with the level from there on.
-    raised: Vec<(LogIndex, Level)>,
+    level_changes: Vec<(LogIndex, Level)>,
     /// Wall-clock time minus log time as of `base`, in microseconds; zero if unknown.
-    base_wall_ahead: i64,
+    base_wall_clock_offset: i64,
     /// The index of each entry that records the wall-clock time, with that time minus the entry's
     /// log time, in microseconds.
-    clocks: Vec<(LogIndex, i64)>,
+    wall_clock_offsets: Vec<(LogIndex, i64)>,
     /// The cluster membership in effect at `base`, before the first entry.
-    base_members: Arc<Membership>,
+    base_membership: Arc<Membership>,
     /// The index of each membership entry, with the membership that it establishes.
-    members: Vec<(LogIndex, Arc<Membership>)>,
+    membership_changes: Vec<(LogIndex, Arc<Membership>)>,
     /// The members' special roles (such as witness or standby) in effect at `base`.
-    base_roles: Arc<Roles>,
+    base_roles: Arc<MemberRoles>,
     /// The index of each entry that changes the members' special roles (such as witness or
     /// standby), with the new roles.
-    roles: Vec<(LogIndex, Arc<Roles>)>,
+    roles: Vec<(LogIndex, Arc<MemberRoles>)>,
     /// The fence entries, each of which excludes a node's earlier data directories from quorums.
     /// Oldest first, including those that a snapshot covers.
-    fences: Vec<Fence>,
+    fences: Vec<FenceRecord>,
     /// Summary of the entries right after `base` that are only on disk.
     evicted: EvictedEntries,
     /// The entries held in memory. They follow the evicted ones, which are only on disk.
@@ -66,37 +66,37 @@ pub struct Log {
     /// Size of the entries in memory, in bytes.
     bytes: usize,
     /// Total number of batch items (commands) in the in-memory entries, to estimate memory use.
-    items: usize,
+    item_count: usize,
     /// Entries up to this index have been submitted to the server for writing to disk.
-    handed_out: LogIndex,
+    submitted_index: LogIndex,
     /// The log's current entries are durable up to this index. Truncation lowers it.
-    durable: LogIndex,
+    durable_index: LogIndex,
     /// Disk writes that have not completed, oldest first, each with the index up to which the log
     /// is durable once it completes. Truncation lowers these indexes.
-    writing: VecDeque<(WriteId, LogIndex)>,
+    pending_writes: VecDeque<(WriteId, LogIndex)>,
 }
 
 impl Log {
     /// Creates a log that starts at index 1, without a snapshot, from entries recovered from disk.
     /// They count as durable.
     pub fn recovered(entries: Vec<Entry>) -> Log {
-        Log::recovered_with(None, EvictedEntries::default(), entries)
+        Log::recovered_with_evicted(None, EvictedEntries::default(), entries)
     }
 
     /// Creates a log that begins after a snapshot, from entries recovered from disk, which are
     /// durable.
-    pub fn recovered_after(meta: &SnapshotMeta, entries: Vec<Entry>) -> Log {
-        Log::recovered_with(Some(meta), EvictedEntries::default(), entries)
+    pub fn recovered_after_snapshot(meta: &SnapshotMeta, entries: Vec<Entry>) -> Log {
+        Log::recovered_with_evicted(Some(meta), EvictedEntries::default(), entries)
     }
 
     /// Creates an empty log whose base, membership and other settings come from a snapshot.
-    fn after(meta: &SnapshotMeta) -> Log {
+    fn empty_after_snapshot(meta: &SnapshotMeta) -> Log {
         Log {
             base: meta.position,
             base_time: Some(meta.time),
             base_level: meta.level,
-            base_wall_ahead: meta.wall_ahead(),
-            base_members: Arc::clone(&meta.membership),
+            base_wall_clock_offset: meta.wall_ahead(),
+            base_membership: Arc::clone(&meta.membership),
             base_roles: Arc::clone(&meta.roles),
             fences: meta.fences.clone(),
             ..Log::default()
@@ -105,21 +105,24 @@ impl Log {
 
     /// Creates a log from the state recovered from disk: an optional snapshot, then the `evicted`
     /// entries that stay on disk only, then the `entries` loaded into memory. All count as durable.
-    pub fn recovered_with(
+    pub fn recovered_with_evicted(
         snapshot: Option<&SnapshotMeta>,
         evicted: EvictedEntries,
         entries: Vec<Entry>,
     ) -> Log {
-        let mut log = Log { evicted, ..snapshot.map_or_else(Log::default, Log::after) };
-        std::mem::take(&mut log.evicted.facts).iter().for_each(|entry| log.note_facts(entry));
+        let mut log =
+            Log { evicted, ..snapshot.map_or_else(Log::default, Log::empty_after_snapshot) };
+        std::mem::take(&mut log.evicted.metadata_entries)
+            .iter()
+            .for_each(|entry| log.record_metadata(entry));
         entries.into_iter().for_each(|entry| log.append(entry));
-        (log.handed_out, log.durable) = (log.last().index, log.last().index);
+        (log.submitted_index, log.durable_index) = (log.last().index, log.last().index);
         log
     }
 
     /// Returns an estimate of the memory that an entry occupies in a log, in bytes.
-    pub fn memory_of(entry: &Entry) -> usize {
-        entry.size() + items_of(entry) * OF_ITEM
+    pub fn entry_memory_bytes(entry: &Entry) -> usize {
+        entry.size() + batch_item_count(entry) * ITEM_OVERHEAD_BYTES
     }
 
     /// Returns the summary of the entries that were evicted from memory and are only on disk.
@@ -139,7 +142,7 @@ impl Log {
     }
 
     /// Returns the total size in bytes of all entries, both in memory and evicted to disk.
-    pub fn all_bytes(&self) -> usize {
+    pub fn total_bytes(&self) -> usize {
         self.evicted.bytes() + self.bytes
     }
 
@@ -151,8 +154,8 @@ impl Log {
 
     /// Returns the last index of the oldest run of evicted entries, or `None` if none are evicted.
     /// Runs are discarded whole, so compaction has no effect until it reaches this index.
-    pub(crate) fn first_run_end(&self) -> Option<LogIndex> {
-        self.evicted.run_of(self.base.index).map(|run| run.last.index)
+    pub(crate) fn first_evicted_run_end(&self) -> Option<LogIndex> {
+        self.evicted.run_at_or_after(self.base.index).map(|run| run.last.index)
     }
 
     /// Returns the position of the last entry, or the base if there is none.
@@ -167,19 +170,19 @@ impl Log {
     }
 
     /// Returns the index up to which the log's current entries are durable on this node's disk.
-    pub fn durable(&self) -> LogIndex {
-        self.durable
+    pub fn durable_index(&self) -> LogIndex {
+        self.durable_index
     }
 
     /// Converts a log index to an offset in `entries`, which may be past the end. Returns `None` if
     /// the entry is evicted or compacted.
-    fn place(&self, index: LogIndex) -> Option<usize> {
+    fn offset_in_memory(&self, index: LogIndex) -> Option<usize> {
         usize::try_from(index.0.checked_sub(self.last_evicted().index.0)?.checked_sub(1)?).ok()
     }
 
     /// Returns the entry at `index`, if it is in memory.
     pub fn entry(&self, index: LogIndex) -> Option<&Entry> {
-        self.entries.get(self.place(index)?)
+        self.entries.get(self.offset_in_memory(index)?)
     }
 
     /// Returns the term at `index`; `None` after the end and before the base.
@@ -197,28 +200,34 @@ impl Log {
         if index == self.base.index {
             return self.base_time.or((index == LogIndex(0)).then(LogTime::default));
         }
-        let last_evicted = || self.evicted.newest().filter(|run| run.last.index == index)?.time;
+        let last_evicted =
+            || self.evicted.last_run().filter(|run| run.last.index == index)?.last_entry_time;
         self.entry(index).map(|entry| entry.time).or_else(last_evicted)
     }
 
     /// Returns the log time of the entry at `index` if it is known, and otherwise, for an evicted
     /// entry, an upper bound on it. Returns `None` if neither is available.
-    pub(crate) fn latest_time_at(&self, index: LogIndex) -> Option<LogTime> {
-        self.time_at(index).or_else(|| self.evicted.run_of(index)?.time)
+    pub(crate) fn time_upper_bound_at(&self, index: LogIndex) -> Option<LogTime> {
+        self.time_at(index).or_else(|| self.evicted.run_at_or_after(index)?.last_entry_time)
     }
 
     /// Returns whether the log has an entry with this index and term (paper, section 5.3: the
     /// consistency check).
-    pub fn holds(&self, position: LogPosition) -> bool {
+    pub fn contains_position(&self, position: LogPosition) -> bool {
         self.term_at(position.index) == Some(position.term)
     }
 
     /// Validates entries read back from disk: returns the longest prefix of `entries` that is
     /// contiguous from index `first` and matches this log. The disk may also hold entries that were
     /// since overwritten. Comparing index and term is enough to detect them (paper, section 5.3).
-    pub(crate) fn own_among(&self, first: LogIndex, mut entries: Vec<Entry>) -> Vec<Entry> {
+    pub(crate) fn keep_matching_prefix(
+        &self,
+        first: LogIndex,
+        mut entries: Vec<Entry>,
+    ) -> Vec<Entry> {
         let positions = entries.iter().map(|entry| entry.position).zip(first.0..);
-        let held = positions.take_while(|(at, index)| at.index.0 == *index && self.holds(*at));
+        let held =
+            positions.take_while(|(at, index)| at.index.0 == *index && self.contains_position(*at));
         entries.truncate(held.count());
         entries
     }
@@ -227,11 +236,12 @@ impl Log {
     /// at most `at.term`, or the base, which is committed, if there is none. Used after a rejected
     /// AppendEntries to skip entries that cannot match.
     #[doc(hidden)]
-    pub fn last_not_above(&self, at: LogPosition) -> LogPosition {
-        let end = self.place(at.index.min(self.last().index)).map_or(0, |place| place + 1);
+    pub fn last_possible_match(&self, at: LogPosition) -> LogPosition {
+        let end =
+            self.offset_in_memory(at.index.min(self.last().index)).map_or(0, |place| place + 1);
         let count = self.entries.partition_point(|entry| entry.position.term <= at.term).min(end);
         let last_evicted = || {
-            let index = self.evicted.end_of_term(at)?.min(at.index);
+            let index = self.evicted.last_index_up_to_term(at)?.min(at.index);
             Some(LogPosition { term: self.term_at(index)?, index })
         };
         let in_memory = count.checked_sub(1).map(|place| self.entries[place].position);
@@ -241,15 +251,17 @@ impl Log {
     /// Returns the entries from `first` on: as many as fit into `bytes`, but at least one. Returns
     /// none if `first` is not in memory.
     pub fn slice(&self, first: LogIndex, bytes: usize) -> impl Iterator<Item = &Entry> {
-        let start = self.place(first).unwrap_or(self.entries.len()).min(self.entries.len());
-        fitting(self.entries.range(start..), bytes)
+        let start =
+            self.offset_in_memory(first).unwrap_or(self.entries.len()).min(self.entries.len());
+        take_within_bytes(self.entries.range(start..), bytes)
     }
 
     /// Returns the index up to which the log can be compacted for a snapshot at `index`, while
     /// retaining up to `bytes` bytes of the newest entries that the snapshot covers. Only in-memory
     /// entries are retained.
-    pub fn droppable_up_to(&self, index: LogIndex, bytes: usize) -> LogIndex {
-        let end = self.place(index).map_or(0, |place| (place + 1).min(self.entries.len()));
+    pub fn compactable_index(&self, index: LogIndex, bytes: usize) -> LogIndex {
+        let end =
+            self.offset_in_memory(index).map_or(0, |place| (place + 1).min(self.entries.len()));
         let mut size = 0;
         let stays = |entry: &&Entry| {
             size += entry.size();
@@ -266,9 +278,9 @@ impl Log {
         assert_eq!(entry.position.index, last.index.next(), "no gap in the log");
         assert!(entry.position.term >= last.term, "terms never fall along the log");
         assert!(entry.time >= self.last_time(), "log time never falls");
-        self.note_facts(&entry);
+        self.record_metadata(&entry);
         self.bytes += entry.size();
-        self.items += items_of(&entry);
+        self.item_count += batch_item_count(&entry);
         self.entries.push_back(entry);
     }
 
@@ -279,26 +291,27 @@ impl Log {
         assert!(first > self.base.index, "what a snapshot covers is committed");
         let kept = LogIndex(first.0 - 1);
         while let Some(last) = self.entries.pop_back_if(|entry| entry.position.index > kept) {
-            self.uncount(&last);
+            self.subtract_from_memory_usage(&last);
         }
-        self.evicted.forget_after(kept);
+        self.evicted.remove_after(kept);
         self.fences.retain(|fence| fence.index <= kept);
-        self.raised.retain(|(index, _)| *index <= kept);
-        self.clocks.retain(|(index, _)| *index <= kept);
-        self.members.retain(|(index, _)| *index <= kept);
+        self.level_changes.retain(|(index, _)| *index <= kept);
+        self.wall_clock_offsets.retain(|(index, _)| *index <= kept);
+        self.membership_changes.retain(|(index, _)| *index <= kept);
         self.roles.retain(|(index, _)| *index <= kept);
-        self.handed_out = self.handed_out.min(kept);
-        self.durable = self.durable.min(kept);
-        for (_, last) in &mut self.writing {
+        self.submitted_index = self.submitted_index.min(kept);
+        self.durable_index = self.durable_index.min(kept);
+        for (_, last) in &mut self.pending_writes {
             *last = (*last).min(kept);
         }
     }
 
     /// Subtracts an entry that was removed from memory from the byte and item counters. Returns the
     /// entry's size in bytes.
-    fn uncount(&mut self, entry: &Entry) -> usize {
+    fn subtract_from_memory_usage(&mut self, entry: &Entry) -> usize {
         let size = entry.size();
-        (self.bytes, self.items) = (self.bytes - size, self.items - items_of(entry));
+        (self.bytes, self.item_count) =
+            (self.bytes - size, self.item_count - batch_item_count(entry));
         size
     }
 
@@ -306,11 +319,11 @@ impl Log {
     /// durable entries up to `index` are evicted. They remain part of the log, on disk.
     #[doc(hidden)]
     pub fn evict(&mut self, index: LogIndex, bytes: usize) {
-        let index = index.min(self.durable);
-        while self.bytes + self.items * OF_ITEM > bytes
+        let index = index.min(self.durable_index);
+        while self.bytes + self.item_count * ITEM_OVERHEAD_BYTES > bytes
             && let Some(first) = self.entries.pop_front_if(|entry| entry.position.index <= index)
         {
-            let size = self.uncount(&first);
+            let size = self.subtract_from_memory_usage(&first);
             self.evicted.add(&first, size);
         }
     }
@@ -319,27 +332,27 @@ impl Log {
     /// once `bytes` bytes of in-memory entries are freed. Evicted entries are discarded only in
     /// whole runs. Panics unless the entries up to `index` are durable.
     pub fn compact(&mut self, index: LogIndex, bytes: usize) {
-        assert!(index <= self.durable, "base ≤ durable");
-        while let Some(run) = self.evicted.take_oldest(index) {
-            (self.base, self.base_time) = (run.last, run.time);
+        assert!(index <= self.durable_index, "base ≤ durable");
+        while let Some(run) = self.evicted.pop_oldest_run_up_to(index) {
+            (self.base, self.base_time) = (run.last, run.last_entry_time);
         }
         let most = self.bytes.saturating_sub(bytes);
         while let Some(first) = self.entries.pop_front_if(|entry| entry.position.index <= index) {
-            self.uncount(&first);
+            self.subtract_from_memory_usage(&first);
             (self.base, self.base_time) = (first.position, Some(first.time));
             if self.bytes <= most {
                 break;
             }
         }
         let base = self.base.index;
-        for (_, level) in self.raised.extract_if(.., |(index, _)| *index <= base) {
+        for (_, level) in self.level_changes.extract_if(.., |(index, _)| *index <= base) {
             self.base_level = level;
         }
-        for (_, ahead) in self.clocks.extract_if(.., |(index, _)| *index <= base) {
-            self.base_wall_ahead = ahead;
+        for (_, ahead) in self.wall_clock_offsets.extract_if(.., |(index, _)| *index <= base) {
+            self.base_wall_clock_offset = ahead;
         }
-        for (_, members) in self.members.extract_if(.., |(index, _)| *index <= base) {
-            self.base_members = members;
+        for (_, members) in self.membership_changes.extract_if(.., |(index, _)| *index <= base) {
+            self.base_membership = members;
         }
         for (_, roles) in self.roles.extract_if(.., |(index, _)| *index <= base) {
             self.base_roles = roles;
@@ -350,44 +363,44 @@ impl Log {
     /// the log does not contain the snapshot's last entry.
     pub fn reset(&mut self, meta: &SnapshotMeta) {
         let index = meta.position.index;
-        *self = Log::after(meta);
-        (self.handed_out, self.durable) = (index, index);
+        *self = Log::empty_after_snapshot(meta);
+        (self.submitted_index, self.durable_index) = (index, index);
     }
 
     /// Returns whether some entries have not yet been submitted for writing to disk.
     pub fn has_unwritten(&self) -> bool {
-        self.handed_out < self.last().index
+        self.submitted_index < self.last().index
     }
 
     /// Returns the entries that have not yet been submitted for writing to disk, and records them
     /// as part of the pending write `id`.
     #[doc(hidden)]
-    pub fn hand_out(&mut self, id: WriteId) -> Vec<Entry> {
-        let unwritten = self.slice(self.handed_out.next(), usize::MAX).cloned().collect();
-        self.handed_out = self.last().index;
-        self.writing.push_back((id, self.handed_out));
+    pub fn submit_unwritten(&mut self, id: WriteId) -> Vec<Entry> {
+        let unwritten = self.slice(self.submitted_index.next(), usize::MAX).cloned().collect();
+        self.submitted_index = self.last().index;
+        self.pending_writes.push_back((id, self.submitted_index));
         unwritten
     }
 
     /// Records that the disk write `id` and all earlier ones have completed, and advances the
     /// durable index accordingly.
     #[doc(hidden)]
-    pub fn written(&mut self, id: WriteId) {
-        while let Some((_, last)) = self.writing.pop_front_if(|(write, _)| *write <= id) {
-            self.durable = self.durable.max(last);
+    pub fn on_write_completed(&mut self, id: WriteId) {
+        while let Some((_, last)) = self.pending_writes.pop_front_if(|(write, _)| *write <= id) {
+            self.durable_index = self.durable_index.max(last);
         }
-        assert!(self.durable <= self.handed_out, "durable ≤ handed out");
+        assert!(self.durable_index <= self.submitted_index, "durable ≤ handed out");
     }
 }
 
 /// Returns the number of items (commands) in a batch entry, or zero for any other entry.
-fn items_of(entry: &Entry) -> usize {
+fn batch_item_count(entry: &Entry) -> usize {
     if let Payload::Batch(items) = &entry.payload { items.len() } else { 0 }
 }
 
 /// Returns the longest prefix of `entries` whose total size is at most `bytes`, but always includes
 /// the first entry.
-pub(crate) fn fitting<'a>(
+pub(crate) fn take_within_bytes<'a>(
     entries: impl Iterator<Item = &'a Entry>,
     bytes: usize,
 ) -> impl Iterator<Item = &'a Entry> {

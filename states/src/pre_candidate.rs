@@ -4,47 +4,52 @@
 
 use messages::{Message, NodeId, PreVote, PreVoteReply, RequestVote, RequestVoteReply, Round};
 
-use crate::candidate::OverdueElection;
-use crate::extensions::fast_election::Hinted;
+use crate::candidate::TimedOutElection;
+use crate::extensions::fast_election::FastPreVote;
 use crate::extensions::lending;
-use crate::voting::{self, Ballot};
+use crate::voting::{self, VoteTally};
 use crate::{Candidate, Decision, Follower, Replica, Role, State, Time};
 
 /// The state of a node that is running a pre-vote, to check whether it could win an election.
 #[derive(Clone, Debug, PartialEq, Eq, Hash)]
 pub struct PreCandidate {
     /// The pre-votes received so far.
-    ballot: Ballot,
+    tally: VoteTally,
     /// When the current round of pre-votes times out.
     deadline: Time,
     /// Set if the pre-vote was started early, because a lost connection suggested that the leader
     /// has failed. `None` for a regular pre-vote.
-    hinted: Option<Hinted>,
+    fast_election: Option<FastPreVote>,
     /// This node's timed-out election in the current term, if late votes can still win it.
-    overdue: Option<Box<OverdueElection>>,
+    timed_out_election: Option<Box<TimedOutElection>>,
 }
 
 impl PreCandidate {
     /// Starts a regular pre-vote, as after an election timeout, by sending PreVote requests to all
     /// other voters. A node that is not eligible to campaign becomes a follower instead.
-    pub(crate) fn probe(replica: &mut Replica) -> State {
-        if !replica.may_stand() {
+    pub(crate) fn start_pre_vote(replica: &mut Replica) -> State {
+        if !replica.may_campaign() {
             return State::Follower(Follower::new(replica));
         }
-        replica.decide(Decision::Became(Role::PreCandidate, replica.term()));
-        let deadline = replica.election_deadline();
-        PreCandidate::ask(replica, replica.usual_round(), deadline, None)
+        replica.record_decision(Decision::Became(Role::PreCandidate, replica.term()));
+        let deadline = replica.random_election_deadline();
+        PreCandidate::start_pre_vote_round(
+            replica,
+            replica.regular_pre_vote_round(),
+            deadline,
+            None,
+        )
     }
 
     /// Starts another pre-vote after an election or pre-vote has timed out. `overdue` is the
     /// timed-out election, if late votes can still win it.
-    pub(crate) fn probe_again(
+    pub(crate) fn restart_pre_vote(
         replica: &mut Replica,
-        overdue: Option<Box<OverdueElection>>,
+        overdue: Option<Box<TimedOutElection>>,
     ) -> State {
-        let mut state = PreCandidate::probe(replica);
+        let mut state = PreCandidate::start_pre_vote(replica);
         if let State::PreCandidate(candidate) = &mut state {
-            candidate.overdue = overdue;
+            candidate.timed_out_election = overdue;
         }
         state
     }
@@ -52,16 +57,17 @@ impl PreCandidate {
     /// Sends a round of PreVote requests and grants this node's own pre-vote. Returns a
     /// pre-candidate, or a candidate if this node is a quorum by itself and can start the election
     /// at once.
-    pub(crate) fn ask(
+    pub(crate) fn start_pre_vote_round(
         replica: &mut Replica,
         round: Round,
         deadline: Time,
-        hinted: Option<Hinted>,
+        fast_election: Option<FastPreVote>,
     ) -> State {
         send_pre_votes(replica, round);
-        let mut ballot = Ballot::default();
-        ballot.record(replica.id, true, replica.wall); // a pre-vote is not persisted
-        PreCandidate { ballot, deadline, hinted, overdue: None }.count(replica)
+        let mut tally = VoteTally::default();
+        tally.record(replica.id, true, replica.wall_time); // a pre-vote is not persisted
+        PreCandidate { tally, deadline, fast_election, timed_out_election: None }
+            .start_election_if_won(replica)
     }
 
     /// Returns when the current round of pre-votes times out.
@@ -81,17 +87,17 @@ impl PreCandidate {
             }
             Message::PreVoteReply(reply) => self.on_pre_vote_reply(replica, from, reply),
             Message::AskForEntries(after) => {
-                lending::on_ask_for_entries(replica, from, after);
+                lending::on_entries_request(replica, from, after);
                 State::PreCandidate(self)
             }
             Message::LentEntries(lent) => {
                 let term = replica.term();
-                let is_complete = lending::accept_lent_entries(replica, from, lent);
+                let is_complete = lending::append_entries_from_peer(replica, from, lent);
                 // Restart the pre-vote if the log has caught up with the peer's. Also restart an
                 // early pre-vote if the term has changed, since the suspicion concerned the old
                 // term's leader.
-                if is_complete || (self.hinted.is_some() && replica.term() > term) {
-                    return PreCandidate::probe(replica);
+                if is_complete || (self.fast_election.is_some() && replica.term() > term) {
+                    return PreCandidate::start_pre_vote(replica);
                 }
                 State::PreCandidate(self)
             }
@@ -105,8 +111,8 @@ impl PreCandidate {
             | Message::AppendEntriesReply(_)
             | Message::HeartbeatReply(_)
             | Message::SnapshotReply(_)
-            | Message::Stamped(_)
-            | Message::Recovering(_) => State::PreCandidate(self),
+            | Message::ReplyWithGeneration(_)
+            | Message::RecoveringReply(_) => State::PreCandidate(self),
         }
     }
 
@@ -114,20 +120,20 @@ impl PreCandidate {
     /// started on a suspected leader failure, is retried a few times before this node becomes a
     /// follower again.
     pub(crate) fn on_timeout(mut self, replica: &mut Replica) -> State {
-        let Some(hinted) = &mut self.hinted else {
-            replica.decide(Decision::ElectionFailed(replica.term().next()));
-            return PreCandidate::probe_again(replica, self.overdue);
+        let Some(hinted) = &mut self.fast_election else {
+            replica.record_decision(Decision::ElectionFailed(replica.term().next()));
+            return PreCandidate::restart_pre_vote(replica, self.timed_out_election);
         };
-        match hinted.ask_again(replica) {
+        match hinted.retry_pre_vote(replica) {
             Some(deadline) => State::PreCandidate(PreCandidate { deadline, ..self }),
             None => State::Follower(self.into_follower(replica)),
         }
     }
 
     /// Passes a lost connection on to the timed-out election, if there is one.
-    pub(crate) fn on_peer_lost(&mut self, peer: NodeId) {
-        if let Some(election) = &mut self.overdue {
-            election.on_peer_lost(peer);
+    pub(crate) fn on_peer_disconnected(&mut self, peer: NodeId) {
+        if let Some(election) = &mut self.timed_out_election {
+            election.on_peer_disconnected(peer);
         }
     }
 
@@ -139,7 +145,8 @@ impl PreCandidate {
         from: NodeId,
         vote: RequestVoteReply,
     ) -> State {
-        let leader = self.overdue.as_mut().and_then(|it| it.on_vote(replica, from, vote));
+        let leader =
+            self.timed_out_election.as_mut().and_then(|it| it.on_late_vote(replica, from, vote));
         leader.map_or(State::PreCandidate(self), State::Leader)
     }
 
@@ -147,7 +154,7 @@ impl PreCandidate {
     /// suspected leader failure, the previous follower state is restored, with its leader and
     /// regular election deadline.
     pub(crate) fn into_follower(self, replica: &mut Replica) -> Follower {
-        match self.hinted {
+        match self.fast_election {
             Some(hinted) => hinted.into_follower(replica),
             None => Follower::new(replica),
         }
@@ -156,7 +163,7 @@ impl PreCandidate {
     /// Answers a competing node's pre-vote request. If this node started its own pre-vote early, on
     /// a suspected leader failure, it may become a follower to let the other node campaign first.
     fn on_pre_vote(mut self, replica: &mut Replica, from: NodeId, request: PreVote) -> State {
-        let follower = match &mut self.hinted {
+        let follower = match &mut self.fast_election {
             Some(hinted) => hinted.on_pre_vote(replica, from, request),
             None => {
                 voting::answer_pre_vote(replica, from, request);
@@ -186,30 +193,31 @@ impl PreCandidate {
         if reply.proposed != replica.term().next() {
             return State::PreCandidate(self); // a reply for another term
         }
-        let usual = replica.usual_round();
-        let valid_rounds = self.hinted.map_or(usual..=usual, |hinted| hinted.rounds());
+        let usual = replica.regular_pre_vote_round();
+        let valid_rounds =
+            self.fast_election.map_or(usual..=usual, |hinted| hinted.accepted_rounds());
         if !valid_rounds.contains(&reply.round) {
             return State::PreCandidate(self); // a reply to an earlier pre-vote in this term
         }
-        let was_lost = self.ballot.is_lost(replica);
-        self.ballot.record_in(reply.round, from, reply.granted, replica.wall);
-        if self.hinted.is_none() && !was_lost && self.ballot.is_lost(replica) {
-            self.deadline = self.deadline.min(replica.retry_deadline());
+        let was_lost = self.tally.is_lost(replica);
+        self.tally.record_in_round(reply.round, from, reply.granted, replica.wall_time);
+        if self.fast_election.is_none() && !was_lost && self.tally.is_lost(replica) {
+            self.deadline = self.deadline.min(replica.election_retry_deadline());
         }
-        self.count(replica)
+        self.start_election_if_won(replica)
     }
 
     /// Starts an election if a quorum has granted the pre-vote. Remains a pre-candidate otherwise,
     /// and also while an earlier vote is still being persisted, or if possible data loss makes it
     /// unsafe for this node to vote for itself.
-    fn count(self, replica: &mut Replica) -> State {
+    fn start_election_if_won(self, replica: &mut Replica) -> State {
         // If this node's vote for another candidate is still being written, that candidate may yet
         // win, so do not disrupt it with a new term.
-        if self.ballot.is_won(replica)
+        if self.tally.is_won(replica)
             && !replica.is_writing_vote()
-            && !replica.may_have_promised_more(replica.log.last())
+            && !replica.is_vote_unsafe_after_data_loss(replica.log.last())
         {
-            return State::Candidate(Candidate::stand(replica, false));
+            return State::Candidate(Candidate::start_election(replica, false));
         }
         State::PreCandidate(self)
     }
@@ -219,7 +227,7 @@ impl PreCandidate {
 pub(crate) fn send_pre_votes(replica: &mut Replica, round: Round) {
     let (proposed, last) = (replica.term().next(), replica.log.last());
     let request = PreVote { proposed, last, round };
-    for peer in replica.peers() {
+    for peer in replica.other_voters() {
         replica.send(peer, Message::PreVote(request.clone()));
     }
 }

@@ -10,7 +10,7 @@ use messages::{Membership, NodeId};
 
 /// Returns whether the voters for which `agrees` returns true form a quorum. During joint
 /// consensus, that takes a majority of both the old and the new voters.
-pub fn agrees(membership: &Membership, agrees: impl Fn(NodeId) -> bool) -> bool {
+pub fn is_quorum(membership: &Membership, agrees: impl Fn(NodeId) -> bool) -> bool {
     is_majority(&membership.voters, &agrees)
         && (!membership.is_joint() || is_majority(&membership.next_voters, &agrees))
 }
@@ -18,26 +18,26 @@ pub fn agrees(membership: &Membership, agrees: impl Fn(NodeId) -> bool) -> bool 
 /// Returns the highest value `v` such that `value_of` is at least `v` for a quorum of the voters.
 /// For example, given each voter's match index, it returns the highest index stored on a quorum.
 /// Returns the default value if there are no voters.
-pub fn reached<V: Ord + Copy + Default>(
+pub fn highest_reached_by_quorum<V: Ord + Copy + Default>(
     membership: &Membership,
     value_of: impl Fn(NodeId) -> V,
 ) -> V {
-    let by_current = reached_by(&membership.voters, &value_of);
+    let by_current = highest_reached_by_majority(&membership.voters, &value_of);
     if !membership.is_joint() {
         return by_current;
     }
-    by_current.min(reached_by(&membership.next_voters, &value_of))
+    by_current.min(highest_reached_by_majority(&membership.next_voters, &value_of))
 }
 
 /// Returns whether `agrees` returns true for more than half of `voters`.
 pub fn is_majority(voters: &BTreeSet<NodeId>, agrees: impl Fn(NodeId) -> bool) -> bool {
-    voters.iter().filter(|voter| agrees(**voter)).count() >= majority(voters.len())
+    voters.iter().filter(|voter| agrees(**voter)).count() >= majority_size(voters.len())
 }
 
 /// Checks the witnesses (voters without a state machine) in a set of voters: there may be at most
 /// one, and the other voters must form a majority without it. Returns an error message if the set
 /// violates that, and `None` if it is valid.
-pub fn why_unsuited(
+pub fn witness_rule_violation(
     voters: &BTreeSet<NodeId>,
     is_witness: impl Fn(NodeId) -> bool,
 ) -> Option<&'static str> {
@@ -51,7 +51,10 @@ pub fn why_unsuited(
 
 /// Returns how many more healthy voters can fail without losing the quorum. The result is negative
 /// if the healthy voters already do not form a quorum.
-pub fn spare(membership: &Membership, is_healthy: impl Fn(NodeId) -> bool) -> i64 {
+pub fn remaining_fault_tolerance(
+    membership: &Membership,
+    is_healthy: impl Fn(NodeId) -> bool,
+) -> i64 {
     let tolerance_of = |voters: &BTreeSet<NodeId>| {
         more_failures(voters.iter().filter(|voter| is_healthy(**voter)).count(), voters.len())
     };
@@ -62,12 +65,12 @@ pub fn spare(membership: &Membership, is_healthy: impl Fn(NodeId) -> bool) -> i6
 /// Returns how many more nodes can fail without losing the majority, if `alive` of `members` voters
 /// are running. The result is negative if the majority is already lost.
 pub fn more_failures(alive: usize, members: usize) -> i64 {
-    alive as i64 - majority(members) as i64
+    alive as i64 - majority_size(members) as i64
 }
 
 /// Returns the highest value `v` such that `value_of` is at least `v` for a majority of `voters`,
 /// or the default value if there are no voters.
-fn reached_by<V: Ord + Copy + Default>(
+fn highest_reached_by_majority<V: Ord + Copy + Default>(
     voters: &BTreeSet<NodeId>,
     value_of: impl Fn(NodeId) -> V,
 ) -> V {
@@ -79,10 +82,10 @@ fn reached_by<V: Ord + Copy + Default>(
     });
     values.iter_mut().zip(voters).for_each(|(value, voter)| *value = value_of(*voter));
     values.sort_unstable_by(|a, b| b.cmp(a));
-    values.get(majority(values.len()) - 1).copied().unwrap_or_default()
+    values.get(majority_size(values.len()) - 1).copied().unwrap_or_default()
 }
 
 /// Returns the smallest number of nodes that is a majority of `voters` nodes.
-fn majority(voters: usize) -> usize {
+fn majority_size(voters: usize) -> usize {
     voters / 2 + 1
 }

@@ -16,7 +16,7 @@ impl SplitMix64 {
     }
 
     /// Advances the generator and returns the next 64 random bits.
-    fn draw(&mut self) -> u64 {
+    fn generate_u64(&mut self) -> u64 {
         self.0 = self.0.wrapping_add(0x9E37_79B9_7F4A_7C15);
         let mut mixed = self.0;
         mixed = (mixed ^ (mixed >> 30)).wrapping_mul(0xBF58_476D_1CE4_E5B9);
@@ -29,16 +29,16 @@ impl TryRng for SplitMix64 {
     type Error = std::convert::Infallible;
 
     fn try_next_u32(&mut self) -> Result<u32, Self::Error> {
-        Ok((self.draw() >> 32) as u32)
+        Ok((self.generate_u64() >> 32) as u32)
     }
 
     fn try_next_u64(&mut self) -> Result<u64, Self::Error> {
-        Ok(self.draw())
+        Ok(self.generate_u64())
     }
 
     fn try_fill_bytes(&mut self, target: &mut [u8]) -> Result<(), Self::Error> {
         for chunk in target.chunks_mut(8) {
-            chunk.copy_from_slice(&self.draw().to_le_bytes()[..chunk.len()]);
+            chunk.copy_from_slice(&self.generate_u64().to_le_bytes()[..chunk.len()]);
         }
         Ok(())
     }

@@ -10,10 +10,10 @@ use messages::{
 };
 use rand::RngExt;
 
-use crate::extensions::cut_tail::CutTail;
-use crate::extensions::fitness::Fitness;
+use crate::extensions::cut_tail::TruncatedTailWait;
+use crate::extensions::fitness::LeadershipFitness;
 use crate::extensions::leader_clock::LeaderClock;
-use crate::extensions::lending::Loan;
+use crate::extensions::lending::CatchUpBatch;
 use crate::extensions::recovering::Recovery;
 use crate::extensions::witness::WitnessState;
 use crate::random::SplitMix64;
@@ -24,7 +24,7 @@ use crate::{
 
 /// Approximate limit on the bytes of entries that log compaction frees in one turn (one batch of
 /// inputs). Freeing memory takes time, so a large compaction is spread over several turns.
-const FORGOTTEN_A_TURN: usize = 1 << 20;
+const MAX_COMPACTION_BYTES_PER_TURN: usize = 1 << 20;
 
 /// The Raft state that a node keeps in every role: its term, vote, log and commit index. It also
 /// collects the [`Effects`] that the role handlers produce.
@@ -41,7 +41,7 @@ pub struct Replica {
     /// it has gathered the inputs, so no message is handled with a time before its arrival.
     pub(crate) now: Time,
     /// This node's wall clock at `now`.
-    pub(crate) wall: WallTime,
+    pub(crate) wall_time: WallTime,
     /// The messages, disk write and other output accumulated in the current turn.
     pub(crate) effects: Effects,
     /// The Raft log, including entries that are not durable yet.
@@ -50,7 +50,7 @@ pub struct Replica {
     pub(crate) commit_index: LogIndex,
     /// The highest index at which this node's log is known to match the current leader's. Reset to
     /// zero in each new term.
-    pub(crate) matched: LogIndex,
+    pub(crate) match_index: LogIndex,
     /// The seeded generator that randomizes election timeouts.
     pub(crate) random: SplitMix64,
     /// The current term, vote and other persistent state. The latest changes may not be durable
@@ -61,27 +61,27 @@ pub struct Replica {
     /// Whether this node, as leader, holds back log compaction even for followers that are not
     /// responding. Useful if a snapshot is far larger than the log between two snapshots, so that
     /// catching up from the log is much cheaper.
-    pub pins_for_absent: bool,
+    pub retains_log_for_offline_followers: bool,
     /// The index up to which the log may be compacted. A snapshot covers these entries, and any
     /// that remain are kept only for other nodes.
-    covered: LogIndex,
+    compactable_index: LogIndex,
     /// The position of a newly installed snapshot, until the next disk write records that the log
     /// restarts after it.
-    reset: Option<LogPosition>,
+    pending_log_reset: Option<LogPosition>,
     /// The hard state in the latest disk write given to the server. Used to detect whether another
     /// write is needed.
-    handed_out: HardState,
+    last_submitted_hard_state: HardState,
     /// The id of the disk write that contains this node's latest vote, or `None` once that write is
     /// durable.
-    vote_write: Option<WriteId>,
+    pending_vote_write: Option<WriteId>,
     /// The id that the next disk write will get.
-    next_write: WriteId,
+    next_write_id: WriteId,
 
     // Plain Raft needs none of the remaining fields. They belong to the `extensions`.
     /// What this node last learned about the leader's clock.
     pub(crate) leader_clock: LeaderClock,
     /// Conditions such as a full disk, under which another node would be a better leader.
-    pub(crate) fitness: Fitness,
+    pub(crate) fitness: LeadershipFitness,
     /// State for clusters with a witness, which is a voter without a state machine.
     pub(crate) witness: WitnessState,
     /// State of this node's recovery from lost data.
@@ -89,10 +89,10 @@ pub struct Replica {
     /// Set if an unreadable tail was truncated from the log at startup, until the node has caught
     /// up with a leader. The tail may have held acknowledged entries, so the node is cautious about
     /// voting for a while.
-    pub(crate) cut_tail: Option<CutTail>,
+    pub(crate) truncated_tail: Option<TruncatedTailWait>,
     /// Transfers of log entries in progress from this node, while it is not the leader, to peers
     /// whose logs are behind. Keyed by the receiving peer.
-    pub(crate) loans: BTreeMap<NodeId, Loan>,
+    pub(crate) peer_catch_ups: BTreeMap<NodeId, CatchUpBatch>,
     /// Whether this node ignores the current term's leader, because that leader's log conflicts
     /// with entries that this node knows to be committed.
     pub(crate) rejects_leader: bool,
@@ -102,7 +102,7 @@ impl Replica {
     /// Creates a replica from the hard state, snapshot and log that were loaded from disk.
     /// `initial_members` is the membership with which the cluster was bootstrapped; the snapshot
     /// and log hold any later changes. `seed` seeds the random election timeouts.
-    pub fn recovered(
+    pub fn from_persisted_state(
         id: NodeId,
         initial_members: Membership,
         config: Config,
@@ -119,64 +119,64 @@ impl Replica {
             id,
             config,
             now: Time::default(),
-            wall: WallTime::default(),
+            wall_time: WallTime::default(),
             effects: Effects::default(),
             commit_index: snapshot.as_ref().map_or(LogIndex(0), |meta| meta.position.index),
-            matched: LogIndex(0),
+            match_index: LogIndex(0),
             snapshot,
-            pins_for_absent: false,
-            covered: log.base().index,
-            reset: None,
+            retains_log_for_offline_followers: false,
+            compactable_index: log.base().index,
+            pending_log_reset: None,
             leader_clock: LeaderClock::default(),
-            fitness: Fitness::default(),
+            fitness: LeadershipFitness::default(),
             witness: WitnessState::default(),
             recovery: Recovery::new(seed, hard_state, &log),
-            cut_tail: None,
-            loans: BTreeMap::new(),
+            truncated_tail: None,
+            peer_catch_ups: BTreeMap::new(),
             rejects_leader: false,
             log,
             random: SplitMix64::new(seed),
             hard_state,
-            handed_out: hard_state,
-            vote_write: None,
-            next_write: WriteId(1),
+            last_submitted_hard_state: hard_state,
+            pending_vote_write: None,
+            next_write_id: WriteId(1),
         }
     }
 
     /// Begins a turn (one batch of inputs) by setting the time that its handlers see.
-    pub(crate) fn begin(&mut self, now: Time, wall: WallTime) {
-        (self.now, self.wall) = (now, wall);
+    pub(crate) fn begin_turn(&mut self, now: Time, wall: WallTime) {
+        (self.now, self.wall_time) = (now, wall);
     }
 
     /// Ends the current turn (batch of inputs) and takes its accumulated effects, including the
     /// disk write if one is needed.
-    pub(crate) fn end(&mut self) -> Effects {
-        self.hand_out_write();
-        self.begin(Time::default(), WallTime::default());
+    pub(crate) fn end_turn(&mut self) -> Effects {
+        self.prepare_disk_write();
+        self.begin_turn(Time::default(), WallTime::default());
         std::mem::take(&mut self.effects)
     }
 
     /// Adds an event to `Effects::decisions`, for logging and tests.
-    pub(crate) fn decide(&mut self, decision: Decision) {
+    pub(crate) fn record_decision(&mut self, decision: Decision) {
         self.effects.decisions.push(decision);
     }
 
     /// Queues a message to be sent without waiting for the disk. The message must be correct even
-    /// if a crash loses this turn's write. Otherwise use [`promise`](Self::promise).
+    /// if a crash loses this turn's write. Otherwise use [`send_when_durable`](Self::send_when_durable).
     pub(crate) fn send(&mut self, to: NodeId, message: Message) {
-        let message = self.marked(message);
-        self.effects.sends.push((to, self.term(), message));
+        let message = self.tag_with_recovery_state(message);
+        self.effects.immediate_messages.push((to, self.term(), message));
     }
 
     /// Queues a message to be sent only after all state changes of this turn and earlier turns are
     /// durable. Used for votes and acknowledgements.
-    pub(crate) fn promise(&mut self, to: NodeId, message: Message) {
-        let message = self.marked(message);
-        self.effects.promises.push((to, self.term(), message));
+    pub(crate) fn send_when_durable(&mut self, to: NodeId, message: Message) {
+        let message = self.tag_with_recovery_state(message);
+        self.effects.messages_after_write.push((to, self.term(), message));
     }
 
     /// Queues the result of the server's request `id`. Each request must be answered only once.
-    pub(crate) fn answer(&mut self, id: RequestId, answer: Answer) {
+    pub(crate) fn answer_request(&mut self, id: RequestId, answer: Answer) {
         self.effects.answers.push((id, answer));
     }
 
@@ -202,8 +202,8 @@ impl Replica {
     }
 
     /// Returns the highest index at which this node's log is known to match the current leader's.
-    pub fn matched(&self) -> LogIndex {
-        self.matched
+    pub fn match_index(&self) -> LogIndex {
+        self.match_index
     }
 
     /// Returns the metadata of the latest snapshot on this node's disk.
@@ -224,25 +224,25 @@ impl Replica {
 
     /// Returns whether this node forms a quorum by itself, as in a cluster with one voter.
     pub(crate) fn is_quorum_alone(&self) -> bool {
-        quorum::agrees(self.membership(), |voter| voter == self.id)
+        quorum::is_quorum(self.membership(), |voter| voter == self.id)
     }
 
     /// Returns all voters except this node. During a membership change, that includes both the old
     /// and the new voters.
-    pub(crate) fn peers(&self) -> Vec<NodeId> {
+    pub(crate) fn other_voters(&self) -> Vec<NodeId> {
         self.membership().others(self.id).collect()
     }
 
     /// Returns all members except this node, including learners. A leader replicates its log to
     /// these nodes.
-    pub(crate) fn followers(&self) -> Vec<NodeId> {
+    pub(crate) fn other_members(&self) -> Vec<NodeId> {
         self.membership().followers(self.id).collect()
     }
 
     /// Returns the id that the next disk write will get. That write will contain the changes made
     /// in the current turn.
-    pub(crate) fn upcoming_write(&self) -> WriteId {
-        self.next_write
+    pub(crate) fn upcoming_write_id(&self) -> WriteId {
+        self.next_write_id
     }
 
     /// Moves to a higher term and clears the vote (paper, section 5.1). Panics unless `term` is
@@ -250,9 +250,9 @@ impl Replica {
     pub(crate) fn adopt_term(&mut self, term: Term) {
         assert!(term > self.hard_state.term, "the term never falls");
         self.hard_state = HardState { term, voted_for: None, ..self.hard_state };
-        self.matched = LogIndex(0);
+        self.match_index = LogIndex(0);
         extensions::on_new_term(self);
-        self.decide(Decision::NewTerm(term));
+        self.record_decision(Decision::NewTerm(term));
     }
 
     /// Records this node's vote for `candidate` in the current term. Panics if it has already voted
@@ -261,19 +261,19 @@ impl Replica {
         let vote = self.hard_state.voted_for;
         assert!(vote.is_none() || vote == Some(candidate), "one vote a term");
         if self.hard_state.voted_for.replace(candidate).is_none() {
-            self.vote_write = Some(self.next_write);
+            self.pending_vote_write = Some(self.next_write_id);
         }
     }
 
     /// Returns whether this node has cast a vote that is not durable yet, and so has not been sent.
     pub(crate) fn is_writing_vote(&self) -> bool {
-        self.vote_write.is_some()
+        self.pending_vote_write.is_some()
     }
 
     /// Records that disk write `id` and all earlier writes are durable.
-    pub(crate) fn on_written(&mut self, id: WriteId) {
-        self.log.written(id);
-        self.vote_write.take_if(|write| *write <= id);
+    pub(crate) fn on_write_durable(&mut self, id: WriteId) {
+        self.log.on_write_completed(id);
+        self.pending_vote_write.take_if(|write| *write <= id);
     }
 
     /// Appends an entry in the current term and returns its position. If `time` is before the
@@ -287,11 +287,11 @@ impl Replica {
     }
 
     /// Advances the commit index to `index`. Does nothing if it is already at least that high.
-    pub(crate) fn commit(&mut self, index: LogIndex) {
+    pub(crate) fn commit_up_to(&mut self, index: LogIndex) {
         assert!(index <= self.log.last().index, "commit index ≤ last");
         if index > self.commit_index {
             self.commit_index = index;
-            self.effects.commit = Some(index);
+            self.effects.commit_index = Some(index);
         }
     }
 
@@ -305,51 +305,52 @@ impl Replica {
         let index = meta.position.index;
         assert!(index <= self.commit_index, "snapshot ≤ commit index");
         assert!(extensions::may_compact(self, index), "a witness drops only what is released");
-        self.covered = self.covered.max(self.log.droppable_up_to(index, self.config.kept_bytes));
+        self.compactable_index =
+            self.compactable_index.max(self.log.compactable_index(index, self.config.kept_bytes));
         self.snapshot = Some(meta);
     }
 
     /// Returns whether this node already has all entries up to `position`, so that it does not need
     /// a snapshot that ends there: "if existing log entry has same index and term as snapshot's
     /// last included entry, retain log entries following it" (paper, Figure 13).
-    pub(crate) fn holds_up_to(&self, position: LogPosition) -> bool {
-        position.index <= self.commit_index || self.log.holds(position)
+    pub(crate) fn has_entries_up_to(&self, position: LogPosition) -> bool {
+        position.index <= self.commit_index || self.log.contains_position(position)
     }
 
     /// Installs a snapshot received from a leader. If the log has caught up with the snapshot in
     /// the meantime, keeps the log and only advances the commit index to the snapshot's index.
-    pub(crate) fn on_restored(&mut self, meta: SnapshotMeta) {
-        match self.holds_up_to(meta.position) {
-            true => self.commit(meta.position.index),
-            false => self.install(meta),
+    pub(crate) fn on_snapshot_restored(&mut self, meta: SnapshotMeta) {
+        match self.has_entries_up_to(meta.position) {
+            true => self.commit_up_to(meta.position.index),
+            false => self.install_snapshot(meta),
         }
     }
 
     /// Replaces the whole log with a snapshot, and tells the server to switch to the restored state
     /// machine. Panics unless the snapshot is ahead of the commit index.
-    fn install(&mut self, meta: SnapshotMeta) {
+    fn install_snapshot(&mut self, meta: SnapshotMeta) {
         assert!(meta.position.index > self.commit_index, "a snapshot only moves forward");
         self.log.reset(&meta);
-        self.on_fence(self.log.fence(self.id));
+        self.start_recovery_if_fenced(self.log.latest_fence_index(self.id));
         self.commit_index = meta.position.index;
-        self.matched = meta.position.index;
-        self.covered = meta.position.index;
-        self.reset = Some(meta.position);
+        self.match_index = meta.position.index;
+        self.compactable_index = meta.position.index;
+        self.pending_log_reset = Some(meta.position);
         self.snapshot = Some(meta.clone());
-        self.decide(Decision::Installed(meta.position));
-        self.effects.install = Some(meta);
+        self.record_decision(Decision::Installed(meta.position));
+        self.effects.snapshot_to_install = Some(meta);
     }
 
     /// Returns whether the log still retains entries for a follower that exist only on disk and
     /// that a snapshot already covers.
-    pub fn pins_evicted(&self) -> bool {
-        self.log.first_run_end().is_some_and(|end| end <= self.covered)
+    pub fn retains_evicted_entries(&self) -> bool {
+        self.log.first_evicted_run_end().is_some_and(|end| end <= self.compactable_index)
     }
 
     /// Evicts entries up to index `applied` from memory until the in-memory log is no larger than
     /// `bytes`. Evicted entries are read back from disk if a follower needs them. Call this only
     /// between turns.
-    pub fn evict(&mut self, applied: LogIndex, bytes: usize) {
+    pub fn evict_applied_entries(&mut self, applied: LogIndex, bytes: usize) {
         assert!(applied <= self.commit_index, "applied ≤ commit index");
         self.log.evict(applied, bytes);
     }
@@ -357,29 +358,35 @@ impl Replica {
     /// Discards log entries that a snapshot covers. Entries after `needed` are retained for a
     /// follower, unless the log is larger than `Config::pinned_bytes`. Each call frees only a
     /// limited number of bytes.
-    pub(crate) fn compact(&mut self, needed: Option<LogIndex>) {
-        let pinned = needed.filter(|_| self.log.all_bytes() <= self.config.pinned_bytes);
-        self.log.compact(pinned.unwrap_or(self.covered).min(self.covered), FORGOTTEN_A_TURN);
+    pub(crate) fn compact_log(&mut self, needed: Option<LogIndex>) {
+        let pinned = needed.filter(|_| self.log.total_bytes() <= self.config.pinned_bytes);
+        self.log.compact(
+            pinned.unwrap_or(self.compactable_index).min(self.compactable_index),
+            MAX_COMPACTION_BYTES_PER_TURN,
+        );
     }
 
     /// Collects the unwritten changes to the hard state and log into `Effects::write`, the turn's
     /// only disk write. Does nothing if there are no changes.
-    pub(crate) fn hand_out_write(&mut self) {
-        if self.hard_state == self.handed_out && !self.log.has_unwritten() && self.reset.is_none() {
+    pub(crate) fn prepare_disk_write(&mut self) {
+        if self.hard_state == self.last_submitted_hard_state
+            && !self.log.has_unwritten()
+            && self.pending_log_reset.is_none()
+        {
             return;
         }
-        let id = self.next_write;
-        self.next_write = WriteId(id.0 + 1);
-        self.handed_out = self.hard_state;
-        let entries = self.log.hand_out(id);
-        let reset = self.reset.take();
-        self.effects.write = Some(Write { id, hard_state: self.hard_state, reset, entries });
+        let id = self.next_write_id;
+        self.next_write_id = WriteId(id.0 + 1);
+        self.last_submitted_hard_state = self.hard_state;
+        let entries = self.log.submit_unwritten(id);
+        let reset_log_to = self.pending_log_reset.take();
+        self.effects.write = Some(Write { id, hard_state: self.hard_state, reset_log_to, entries });
     }
 
     /// Generates a randomized election deadline, between 1 and 1.5 election timeouts from now. The
     /// deadline is later if this node would be a poor leader, for example with a full or slow disk.
     /// A sole voter gets the current time.
-    pub(crate) fn election_deadline(&mut self) -> Time {
+    pub(crate) fn random_election_deadline(&mut self) -> Time {
         if self.is_quorum_alone() {
             return self.now; // nobody to wait for
         }
@@ -390,7 +397,7 @@ impl Replica {
 
     /// Generates the deadline for retrying a lost or split election: a random time within half an
     /// election timeout from now.
-    pub(crate) fn retry_deadline(&mut self) -> Time {
+    pub(crate) fn election_retry_deadline(&mut self) -> Time {
         let half = (self.config.election.0 / 2).max(1);
         self.now + Micros(self.random.random_range(0..half))
     }

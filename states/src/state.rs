@@ -8,7 +8,7 @@ mod terms;
 
 use messages::{Heartbeat, HeartbeatReply, LogIndex, Message, NodeId, Payload, Round, Term};
 
-use self::terms::{answer_older_term, is_unreachable, protects_leader};
+use self::terms::{is_disruptive_vote_request, is_implausible_term, reject_stale_request};
 use crate::extensions::{fencing, lending, recovering};
 use crate::{
     Answer, Candidate, Decision, Follower, Input, Leader, PreCandidate, Refusal, Replica,
@@ -37,20 +37,20 @@ impl State {
     pub fn new(replica: &mut Replica) -> State {
         // The log may show that this data directory was replaced while the hard state does not: the
         // node may have crashed between storing a snapshot and the write that follows it.
-        replica.on_fence(replica.log.fence(replica.id));
+        replica.start_recovery_if_fenced(replica.log.latest_fence_index(replica.id));
         State::Follower(Follower::new(replica))
     }
 
     /// Handles one input and returns the next state, which may have a different role. Messages to
     /// send and other work for the server accumulate in `replica.effects`.
     pub fn step(self, replica: &mut Replica, input: Input) -> State {
-        let shows_commit = matches!(input, Input::Established | Input::SnapshotPart { .. })
-            || matches!(&input, Input::Message { message, .. } if recovering::shows_commit(message));
+        let shows_commit = matches!(input, Input::ClusterEstablished | Input::SnapshotPart { .. })
+            || matches!(&input, Input::Message { message, .. } if recovering::proves_cluster_has_committed(message));
         let state = self.dispatch(replica, input);
         if shows_commit {
-            replica.note_established();
+            replica.mark_cluster_not_new();
         }
-        if state.role() != Role::Follower && replica.must_follow() {
+        if state.role() != Role::Follower && replica.must_remain_follower() {
             return state.into_follower(replica);
         }
         state
@@ -61,42 +61,42 @@ impl State {
     fn dispatch(mut self, replica: &mut Replica, input: Input) -> State {
         match input {
             Input::Message { from, message: Message::Heartbeat(_), .. } if replica.is_halted() => {
-                replica.decide(Decision::Impossible(from, Decision::TWO_PASTS));
+                replica.record_decision(Decision::Impossible(from, Decision::TWO_PASTS));
                 self
             }
             Input::Message { .. }
             | Input::SnapshotPart { .. }
             | Input::SnapshotRestored(_)
-            | Input::Recognized { .. }
+            | Input::RememberedByPeer { .. }
                 if replica.is_halted() =>
             {
                 self
             }
             Input::Message { from, term, message } => self.on_message(replica, from, term, message),
             Input::Timeout => self.on_timeout(replica),
-            Input::Written(id) => self.on_written(replica, id),
-            Input::Space(space) => {
-                replica.fitness.space = space;
+            Input::WriteDurable(id) => self.on_write_durable(replica, id),
+            Input::DiskSpaceChanged(space) => {
+                replica.fitness.disk_space = space;
                 self
             }
             Input::SlowDisk(is_slow) => {
                 replica.fitness.slow_disk = is_slow;
-                replica.decide(Decision::SlowDisk(is_slow));
+                replica.record_decision(Decision::SlowDisk(is_slow));
                 self
             }
-            Input::Recognized { by, is_older, kept } => {
-                if is_older {
-                    replica.forget();
+            Input::RememberedByPeer { peer: by, is_disk_outdated, known_committed } => {
+                if is_disk_outdated {
+                    replica.start_recovery();
                 } else {
-                    replica.on_reminded(kept);
+                    replica.start_recovery_if_entry_lost(known_committed);
                 }
-                if !self.hears_leader(replica) {
-                    lending::ask(replica, by);
+                if !self.has_active_leader(replica) {
+                    lending::request_missing_entries(replica, by);
                 }
                 self
             }
-            Input::Established => self,
-            Input::PeerLost(peer) => self.on_peer_lost(replica, peer),
+            Input::ClusterEstablished => self,
+            Input::PeerDisconnected(peer) => self.on_peer_disconnected(replica, peer),
             Input::SnapshotTaken(meta) => {
                 replica.on_snapshot_taken(meta);
                 self
@@ -111,20 +111,20 @@ impl State {
                 }
                 self
             }
-            Input::SnapshotAccepted { by, position, bytes } => {
+            Input::SnapshotPartAcknowledged { follower: by, position, received_bytes } => {
                 if let State::Leader(leader) = &mut self {
-                    leader.on_snapshot_accepted(replica, by, position, bytes);
+                    leader.on_snapshot_progress(replica, by, position, received_bytes);
                 }
                 self
             }
-            Input::Fetched(fetch, entries) => {
+            Input::EntriesFetched(fetch, entries) => {
                 match &mut self {
                     State::Leader(leader) => {
-                        lending::cancel(replica, fetch.to); // the peer gets AppendEntries instead
-                        leader.on_fetched(replica, fetch, entries);
+                        lending::forget_batch_in_flight(replica, fetch.to); // the peer gets AppendEntries instead
+                        leader.on_entries_fetched(replica, fetch, entries);
                     }
                     State::Follower(_) | State::PreCandidate(_) | State::Candidate(_) => {
-                        lending::on_fetched(replica, fetch, entries);
+                        lending::on_entries_read_from_disk(replica, fetch, entries);
                     }
                 }
                 self
@@ -132,53 +132,53 @@ impl State {
             Input::Propose { id, leader_term, items } => {
                 self.on_propose(replica, id, leader_term, Payload::Batch(items.into()))
             }
-            Input::NoOp(id) => self.on_propose(replica, id, None, Payload::NoOp),
-            Input::Raise(id, level) => {
+            Input::ProposeNoOp(id) => self.on_propose(replica, id, None, Payload::NoOp),
+            Input::RaiseLevel(id, level) => {
                 match &mut self {
-                    State::Leader(leader) => leader.on_raise(replica, id, level),
+                    State::Leader(leader) => leader.on_raise_level_request(replica, id, level),
                     State::Follower(_) | State::PreCandidate(_) | State::Candidate(_) => {
-                        replica.answer(id, Answer::NotLeader);
+                        replica.answer_request(id, Answer::NotLeader);
                     }
                 }
                 self
             }
-            Input::Read(id) => {
+            Input::ReadIndex(id) => {
                 match &mut self {
                     State::Leader(leader) => leader.on_read(id),
                     State::Follower(_) | State::PreCandidate(_) | State::Candidate(_) => {
-                        replica.answer(id, Answer::NotLeader);
+                        replica.answer_request(id, Answer::NotLeader);
                     }
                 }
                 self
             }
-            Input::ReadFor(id, follower, term, generation) => {
+            Input::ReadIndexForFollower(id, follower, term, generation) => {
                 if let State::Leader(leader) = &mut self
                     && !replica.is_fenced(follower, generation)
-                    && let Some(index) = leader.on_question(replica, follower, term)
+                    && let Some(index) = leader.on_read_index_request(replica, follower, term)
                 {
-                    replica.answer(id, Answer::ReadAt(index));
+                    replica.answer_request(id, Answer::ReadAt(index));
                     return self;
                 }
-                self.step(replica, Input::Read(id))
+                self.step(replica, Input::ReadIndex(id))
             }
-            Input::Transfer(id, to) => {
+            Input::TransferLeadership(id, to) => {
                 let answer = match &mut self {
-                    State::Leader(leader) => leader.on_transfer(replica, to),
+                    State::Leader(leader) => leader.on_transfer_request(replica, to),
                     State::Follower(_) | State::PreCandidate(_) | State::Candidate(_) => {
                         Answer::NotLeader
                     }
                 };
-                replica.answer(id, answer);
+                replica.answer_request(id, answer);
                 self
             }
-            Input::Change(id, membership) => {
+            Input::ChangeMembership(id, membership) => {
                 let answer = match &mut self {
-                    State::Leader(leader) => leader.on_change(replica, membership),
+                    State::Leader(leader) => leader.on_membership_change(replica, membership),
                     State::Follower(_) | State::PreCandidate(_) | State::Candidate(_) => {
                         Answer::NotLeader
                     }
                 };
-                replica.answer(id, answer);
+                replica.answer_request(id, answer);
                 self
             }
         }
@@ -186,17 +186,17 @@ impl State {
 
     /// Does the work that is batched until the end of a turn, after all inputs have been handled: a
     /// leader's replication and commits, log compaction, and building the turn's disk write.
-    pub fn finish(&mut self, replica: &mut Replica) {
+    pub fn finish_turn(&mut self, replica: &mut Replica) {
         match self {
-            State::Leader(leader) => leader.finish(replica),
+            State::Leader(leader) => leader.finish_input_batch(replica),
             State::Follower(_) | State::PreCandidate(_) | State::Candidate(_) => {
-                replica.compact(None);
+                replica.compact_log(None);
             }
         }
         if let State::Follower(follower) = self {
-            follower.ensure_deadline(replica);
+            follower.ensure_election_timer(replica);
         }
-        replica.hand_out_write();
+        replica.prepare_disk_write();
     }
 
     /// Returns when the server must next deliver `Input::Timeout`. Returns `None` if no timer is
@@ -237,14 +237,15 @@ impl State {
     ///
     /// The message may be sent at any time and any number of times with the current term, because
     /// it is equivalent to a delayed heartbeat or heartbeat reply.
-    pub fn sign_of_life(&self, replica: &Replica) -> Option<Message> {
+    pub fn keep_alive_message(&self, replica: &Replica) -> Option<Message> {
         match self {
             State::Leader(_) => Some(Message::Heartbeat(Heartbeat::new(Round(0), LogIndex(0)))),
             State::Follower(follower)
                 if follower.leader().is_some() && !replica.is_recovering() =>
             {
-                let echo = HeartbeatReply::new(Round(0), replica.fitness.space != Space::Enough);
-                Some(replica.stamped(Message::HeartbeatReply(echo)))
+                let echo =
+                    HeartbeatReply::new(Round(0), replica.fitness.disk_space != Space::Enough);
+                Some(replica.tag_with_generation(Message::HeartbeatReply(echo)))
             }
             State::Follower(_) | State::PreCandidate(_) | State::Candidate(_) => None,
         }
@@ -252,7 +253,7 @@ impl State {
 
     /// Returns whether this node is the leader and holds a read lease that is not yet due for
     /// renewal. If so, the server may serve reads that have already arrived at the commit index,
-    /// without submitting `Input::Read`. Call this only during a turn, since it uses the turn's
+    /// without submitting `Input::ReadIndex`. Call this only during a turn, since it uses the turn's
     /// time.
     pub fn has_fresh_lease(&self, replica: &Replica) -> bool {
         matches!(self, State::Leader(leader) if leader.has_fresh_lease(replica))
@@ -261,11 +262,11 @@ impl State {
     /// Returns whether this node believes that a leader is active: as a follower it has recently
     /// heard from the leader, or as the leader it has recently heard from a quorum. Such a node
     /// refuses votes and pre-votes (thesis, section 4.2.3).
-    pub fn hears_leader(&self, replica: &Replica) -> bool {
+    pub fn has_active_leader(&self, replica: &Replica) -> bool {
         match self {
-            State::Follower(follower) => follower.hears_leader(replica),
+            State::Follower(follower) => follower.has_active_leader(replica),
             State::PreCandidate(_) | State::Candidate(_) => false,
-            State::Leader(leader) => leader.hears_quorum(replica),
+            State::Leader(leader) => leader.is_quorum_active(replica),
         }
     }
 
@@ -281,44 +282,47 @@ impl State {
         message: Message,
     ) -> State {
         if from == replica.id {
-            replica.decide(Decision::Impossible(from, "a message in this node's own name"));
+            replica
+                .record_decision(Decision::Impossible(from, "a message in this node's own name"));
             return self;
         }
-        let is_known = replica.membership().is_member(from) || self.matched(from).is_some();
+        let is_known = replica.membership().is_member(from) || self.match_index(from).is_some();
         if message.is_reply() && !is_known {
-            replica.decide(Decision::StrangerIgnored(from));
+            replica.record_decision(Decision::StrangerIgnored(from));
             return self;
         }
-        replica.compare_logs(from, &message);
-        if protects_leader(&message) && self.hears_leader(replica) {
+        replica.record_voter_last_position(from, &message);
+        if is_disruptive_vote_request(&message) && self.has_active_leader(replica) {
             // "If a server receives a RequestVote request within the minimum election timeout of
             // hearing from a current leader, it does not update its term or grant its vote"
             // (thesis, section 4.2.3).
-            voting::refuse(replica, from, term, &message, Refusal::HearsLeader);
+            voting::refuse_vote(replica, from, term, &message, Refusal::HearsLeader);
             if let (State::Leader(leader), Message::PreVote(_)) = (&mut self, &message) {
-                leader.reassure(from);
+                leader.schedule_heartbeat_to(from);
             }
             return self;
         }
-        if is_unreachable(replica, from, term) {
+        if is_implausible_term(replica, from, term) {
             return self;
         }
-        let state = self.adopt(replica, term);
+        let state = self.step_down_if_higher_term(replica, term);
         if term < replica.term() {
-            answer_older_term(replica, from, term, message);
+            reject_stale_request(replica, from, term, message);
             return state;
         }
-        let (message, generation) = fencing::unstamp(message);
+        let (message, generation) = fencing::split_generation_tag(message);
         if generation.is_some_and(|generation| replica.is_fenced(from, generation)) {
             // The reply comes from a data directory that was replaced. The leader sends that node
             // no entries, so it would never see the fence entry in its log. Tell it directly.
             if let (State::Leader(_), Message::HeartbeatReply(_)) = (&state, message) {
-                replica.send(from, Message::Fenced(replica.log.fence(from)));
+                replica.send(from, Message::Fenced(replica.log.latest_fence_index(from)));
             }
             return state;
         }
-        if state.may_follow(replica, from) && replica.rejects_message(from, &message) {
-            return state.without_leader();
+        if state.could_be_leader(replica, from)
+            && replica.detect_conflict_in_message(from, &message)
+        {
+            return state.forget_leader();
         }
         match state {
             State::Follower(follower) => follower.on_message(replica, from, message),
@@ -330,12 +334,12 @@ impl State {
 
     /// Returns whether `node` could be the leader of the current term: either it is the known
     /// leader, or no leader is known.
-    fn may_follow(&self, replica: &Replica, node: NodeId) -> bool {
+    fn could_be_leader(&self, replica: &Replica, node: NodeId) -> bool {
         self.leader(replica).is_none_or(|leader| leader == node)
     }
 
     /// Makes a follower forget its leader. Other roles are returned unchanged.
-    fn without_leader(self) -> State {
+    fn forget_leader(self) -> State {
         match self {
             State::Follower(follower) => State::Follower(follower.into_leaderless()),
             State::PreCandidate(_) | State::Candidate(_) | State::Leader(_) => self,
@@ -345,7 +349,7 @@ impl State {
     /// Moves to `term` and becomes a follower if `term` is higher than the current term; otherwise
     /// changes nothing. "If RPC request or response contains term T > currentTerm: set currentTerm
     /// = T, convert to follower" (paper, Figure 2, rules for all servers).
-    fn adopt(self, replica: &mut Replica, term: Term) -> State {
+    fn step_down_if_higher_term(self, replica: &mut Replica, term: Term) -> State {
         if term <= replica.term() {
             return self;
         }
@@ -364,7 +368,7 @@ impl State {
         match &mut self {
             State::Leader(leader) => leader.on_propose(replica, id, leader_term, payload),
             State::Follower(_) | State::PreCandidate(_) | State::Candidate(_) => {
-                replica.answer(id, Answer::NotLeader);
+                replica.answer_request(id, Answer::NotLeader);
             }
         }
         self
@@ -385,25 +389,25 @@ impl State {
 
     /// Handles a lost connection to `peer`. This is only a hint of a failure: the peer may still be
     /// running, and may be reachable over another connection.
-    fn on_peer_lost(mut self, replica: &mut Replica, peer: NodeId) -> State {
-        lending::cancel(replica, peer);
+    fn on_peer_disconnected(mut self, replica: &mut Replica, peer: NodeId) -> State {
+        lending::forget_batch_in_flight(replica, peer);
         match &mut self {
             State::Follower(follower) => follower.on_peer_lost(replica, peer),
-            State::Leader(leader) => leader.on_peer_lost(replica, peer),
+            State::Leader(leader) => leader.on_peer_disconnected(replica, peer),
             // A candidate continues to ask for votes.
-            State::Candidate(candidate) => candidate.on_peer_lost(peer),
-            State::PreCandidate(candidate) => candidate.on_peer_lost(peer),
+            State::Candidate(candidate) => candidate.on_peer_disconnected(peer),
+            State::PreCandidate(candidate) => candidate.on_peer_disconnected(peer),
         }
         self
     }
 
     /// Handles the notification that disk write `id` and all earlier writes are durable.
-    fn on_written(self, replica: &mut Replica, id: WriteId) -> State {
-        replica.on_written(id);
+    fn on_write_durable(self, replica: &mut Replica, id: WriteId) -> State {
+        replica.on_write_durable(id);
         match self {
-            State::Candidate(candidate) => candidate.on_written(replica, id),
+            State::Candidate(candidate) => candidate.on_write_durable(replica, id),
             // The server itself releases a follower's acknowledgements once the write is durable. A
-            // leader checks for newly durable entries in `finish`.
+            // leader checks for newly durable entries in `finish_input_batch`.
             State::Follower(_) | State::PreCandidate(_) | State::Leader(_) => self,
         }
     }

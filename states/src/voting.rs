@@ -20,7 +20,7 @@ pub(crate) fn answer_pre_vote(replica: &mut Replica, from: NodeId, request: PreV
         Some(Refusal::OldTerm)
     } else if request.last < replica.log.last() {
         Some(Refusal::LogBehind)
-    } else if replica.may_have_promised_more(request.last) {
+    } else if replica.is_vote_unsafe_after_data_loss(request.last) {
         Some(Refusal::Forgetful)
     } else if replica.is_writing_vote() {
         // This node's vote in the previous election has not even been sent yet. With slow disks,
@@ -30,7 +30,7 @@ pub(crate) fn answer_pre_vote(replica: &mut Replica, from: NodeId, request: PreV
         None
     };
     if let Some(why) = refusal {
-        replica.decide(Decision::VoteRefused(from, why));
+        replica.record_decision(Decision::VoteRefused(from, why));
     }
     let PreVote { proposed, last, round } = request;
     let reply = PreVoteReply { proposed, granted: refusal.is_none(), round };
@@ -39,7 +39,7 @@ pub(crate) fn answer_pre_vote(replica: &mut Replica, from: NodeId, request: PreV
     // if it campaigns early because it suspects a leader failure (a nonzero round), and this node
     // can campaign too: this node is then about to do so itself.
     let should_send_entries =
-        round == Round(0) || last == LogPosition::ZERO || !replica.may_stand();
+        round == Round(0) || last == LogPosition::ZERO || !replica.may_campaign();
     if refusal == Some(Refusal::LogBehind) && should_send_entries {
         lending::on_pre_vote_refused(replica, from, last);
     }
@@ -61,59 +61,65 @@ pub(crate) fn answer_request_vote(
         // "the voter denies its vote if its own log is more up-to-date than that of the
         // candidate" (paper, section 5.4.1).
         Some(Refusal::LogBehind)
-    } else if replica.may_have_promised_more(request.last) {
+    } else if replica.is_vote_unsafe_after_data_loss(request.last) {
         Some(Refusal::Forgetful)
     } else {
         None
     };
     match refusal {
-        Some(why) => replica.decide(Decision::VoteRefused(from, why)),
+        Some(why) => replica.record_decision(Decision::VoteRefused(from, why)),
         None => {
             replica.vote_for(from);
-            replica.decide(Decision::VoteGranted(from, term));
+            replica.record_decision(Decision::VoteGranted(from, term));
         }
     }
-    promise_vote_reply(replica, from, term, request.last, refusal.is_none());
+    send_vote_reply_when_durable(replica, from, term, request.last, refusal.is_none());
     refusal.is_none()
 }
 
 /// Refuses a vote or pre-vote request, without changing this node's term or vote. The reply carries
 /// this node's term. `term` is the term of the request.
-pub(crate) fn refuse(
+pub(crate) fn refuse_vote(
     replica: &mut Replica,
     from: NodeId,
     term: Term,
     request: &Message,
     why: Refusal,
 ) {
-    replica.decide(Decision::VoteRefused(from, why));
+    replica.record_decision(Decision::VoteRefused(from, why));
     if let Message::PreVote(request) = request {
         let PreVote { proposed, round, .. } = *request;
         let reply = PreVoteReply { proposed, granted: false, round };
         replica.send(from, Message::PreVoteReply(reply));
     } else if let Message::RequestVote(request) = request {
-        promise_vote_reply(replica, from, term, request.last, false);
+        send_vote_reply_when_durable(replica, from, term, request.last, false);
     }
 }
 
 /// Queues a RequestVote reply, to be sent once this node's term and vote are durable. The reply
 /// repeats the request's term and last log position, so that the candidate can recognize a stale
 /// reply.
-fn promise_vote_reply(
+fn send_vote_reply_when_durable(
     replica: &mut Replica,
     to: NodeId,
     request_term: Term,
-    request_last: LogPosition,
+    candidate_last_position: LogPosition,
     granted: bool,
 ) {
-    let (wall, level) = (replica.wall.0, Level::NEWEST);
-    let reply = RequestVoteReply { request_term, granted, wall, level, request_last };
-    replica.promise(to, Message::RequestVoteReply(reply));
+    let (wall_clock, max_feature_level) = (replica.wall_time.0, Level::NEWEST);
+    let reply = RequestVoteReply {
+        request_term,
+        granted,
+        wall_clock,
+        max_feature_level,
+        candidate_last_position,
+    };
+    replica.send_when_durable(to, Message::RequestVoteReply(reply));
 }
 
 /// The votes that a candidate or pre-candidate has received in one election.
 #[derive(Clone, Debug, Default, PartialEq, Eq, Hash)]
-pub(crate) struct Ballot {
+pub(crate) struct VoteTally {
     /// The response of each node that has replied so far.
     votes: BTreeMap<NodeId, Vote>,
 }
@@ -123,24 +129,30 @@ pub(crate) struct Ballot {
 struct Vote {
     granted: bool,
     /// The voter's wall clock when it replied. Only meaningful for real votes, not for pre-votes.
-    wall: WallTime,
+    wall_time: WallTime,
     /// The pre-vote round that the response belongs to. Zero for real votes.
     round: Round,
 }
 
-impl Ballot {
+impl VoteTally {
     /// Records a voter's response. Once a voter has granted its vote, a later refusal does not
     /// revoke it.
     pub fn record(&mut self, voter: NodeId, granted: bool, wall: WallTime) {
-        self.record_in(Round(0), voter, granted, wall);
+        self.record_in_round(Round(0), voter, granted, wall);
     }
 
     /// Records a voter's response to the given pre-vote round. It replaces that voter's response to
     /// an earlier round, and is ignored if the voter has already responded to a later one.
-    pub fn record_in(&mut self, round: Round, voter: NodeId, granted: bool, wall: WallTime) {
-        let vote = self.votes.entry(voter).or_insert(Vote { granted, wall, round });
+    pub fn record_in_round(
+        &mut self,
+        round: Round,
+        voter: NodeId,
+        granted: bool,
+        wall_time: WallTime,
+    ) {
+        let vote = self.votes.entry(voter).or_insert(Vote { granted, wall_time, round });
         if round > vote.round {
-            *vote = Vote { granted, wall, round };
+            *vote = Vote { granted, wall_time, round };
         } else if round == vote.round {
             vote.granted |= granted;
         }
@@ -148,21 +160,21 @@ impl Ballot {
 
     /// Returns whether a quorum of the voters has granted its vote.
     pub fn is_won(&self, replica: &Replica) -> bool {
-        quorum::agrees(replica.membership(), |voter| {
+        quorum::is_quorum(replica.membership(), |voter| {
             self.votes.get(&voter).is_some_and(|vote| vote.granted)
         })
     }
 
     /// Returns whether so many voters have refused that the election can no longer be won.
     pub fn is_lost(&self, replica: &Replica) -> bool {
-        !quorum::agrees(replica.membership(), |voter| {
+        !quorum::is_quorum(replica.membership(), |voter| {
             self.votes.get(&voter).is_none_or(|vote| vote.granted)
         })
     }
 
     /// Returns each voter's wall clock time from its reply. A new leader uses these to initialize
     /// the clock that timestamps log entries.
-    pub fn walls(&self) -> BTreeMap<NodeId, WallTime> {
-        self.votes.iter().map(|(voter, vote)| (*voter, vote.wall)).collect()
+    pub fn voter_wall_times(&self) -> BTreeMap<NodeId, WallTime> {
+        self.votes.iter().map(|(voter, vote)| (*voter, vote.wall_time)).collect()
     }
 }

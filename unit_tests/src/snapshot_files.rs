@@ -57,7 +57,7 @@ pub fn entries(first: u64, term: u64, count: u64) -> Write {
 
 /// A write for the log.
 pub fn write(hard_state: HardState, reset: Option<LogPosition>, entries: Vec<Entry>) -> Write {
-    Write { id: WriteId(1), hard_state, reset, entries }
+    Write { id: WriteId(1), hard_state, reset_log_to: reset, entries }
 }
 
 /// The chunks of a state machine that is to be written.
@@ -86,7 +86,7 @@ pub fn take<D: Disk>(
 
 /// Puts a snapshot in place, and removes the files that it makes obsolete.
 pub fn keep<D: Disk>(wal: &mut Wal<D>, whole: Whole) {
-    let kept = wal.keep(whole).expect("a healthy disk");
+    let kept = wal.install_snapshot(whole).expect("a healthy disk");
     wal.snapshot_files().remove_obsolete(&kept.obsolete).expect("a healthy disk");
 }
 
@@ -102,7 +102,7 @@ pub fn part(file: &[u8], position: LogPosition, offset: usize, length: usize) ->
     SnapshotPart {
         term: Term(3),
         meta: meta(position),
-        size: file.len() as u64,
+        file_size: file.len() as u64,
         offset: offset as u64,
         bytes: Bytes::copy_from_slice(&file[offset..offset + length]),
     }
@@ -123,7 +123,7 @@ pub fn open(disk: &SimulatedDisk, seed: u64) -> Result<(Wal<SimulatedDisk>, Reco
 
 /// All chunks of a snapshot that is in place.
 pub fn chunks_of<D: Disk>(wal: &Wal<D>, position: LogPosition) -> Vec<Vec<u8>> {
-    let mut reader = wal.snapshot(position).expect("a snapshot");
+    let mut reader = wal.open_snapshot(position).expect("a snapshot");
     std::iter::from_fn(|| reader.next_chunk().expect("as it was written")).collect()
 }
 

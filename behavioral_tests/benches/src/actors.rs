@@ -100,7 +100,7 @@ impl Servers {
             assert_eq!(node.disk.stage(job).expect("memory does not fail"), None, "there is room");
         }
         let done = node.disk.sync().expect("memory does not fail");
-        node.events.extend(done.written.map(Event::Written));
+        node.events.extend(done.last_durable_write.map(Event::Written));
         self.post(place, &done.promises);
     }
 
@@ -134,6 +134,6 @@ impl Node {
     }
 
     fn has_work(&self) -> bool {
-        !self.events.is_empty() || self.server.has_more()
+        !self.events.is_empty() || self.server.has_immediate_work()
     }
 }

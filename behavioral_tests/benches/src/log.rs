@@ -37,7 +37,7 @@ impl Log {
         let hard_state = HardState { term: Term(1), ..HardState::NEW };
         let entries = samples::entries(self.next, entries);
         self.next += entries.len() as u64;
-        Write { id: WriteId(self.next), hard_state, reset: None, entries }
+        Write { id: WriteId(self.next), hard_state, reset_log_to: None, entries }
     }
 
     /// Makes a batch durable.

@@ -89,8 +89,9 @@ impl Trio {
     fn turn(&mut self, place: usize) {
         let node = &mut self.nodes[place];
         let from = node.id;
-        let Effects { sends, write, promises, .. } = node.turn(self.now);
-        node.inbox.extend(write.map(|write| Input::Written(write.id)));
+        let Effects { immediate_messages: sends, write, messages_after_write: promises, .. } =
+            node.turn(self.now);
+        node.inbox.extend(write.map(|write| Input::WriteDurable(write.id)));
         match self.passing {
             Passing::Values => {
                 for (to, term, message) in sends.into_iter().chain(promises) {
@@ -128,18 +129,19 @@ impl Node {
         let membership = Membership::of((1..=NODES).map(NodeId));
         let (config, hard_state) = (Config::default(), HardState::default());
         let log = Log::default();
-        let replica = Replica::recovered(id, membership, config, id.0, hard_state, None, log);
+        let replica =
+            Replica::from_persisted_state(id, membership, config, id.0, hard_state, None, log);
         let raft = Raft::new(replica, Time(0), WallTime(0));
         let gate = Gate::new(ClusterId(1), id);
         Node { id, raft, gate, inbox: Vec::new() }
     }
 
     fn turn(&mut self, now: Time) -> Effects {
-        self.raft.begin(now, WallTime(now.0));
+        self.raft.begin_turn(now, WallTime(now.0));
         for input in self.inbox.drain(..) {
             self.raft.step(input);
         }
-        self.raft.finish()
+        self.raft.finish_turn()
     }
 }
 

@@ -90,8 +90,8 @@ impl fmt::Display for Rule {
 pub(crate) fn value(entry: &Entry) -> Option<u8> {
     match &entry.payload {
         Payload::NoOp
-        | Payload::Level(_)
-        | Payload::Clock(_)
+        | Payload::RaiseLevel(_)
+        | Payload::WallClock(_)
         | Payload::Members(_)
         | Payload::Roles(_)
         | Payload::Fence { .. } => None,
@@ -123,7 +123,9 @@ pub(crate) fn turn(stage: &mut Stage, before: &Node, effects: &Effects) {
 /// Notes if an entry was replaced that a majority held (Figure 8, d).
 fn replaced(stage: &Stage, before: &Node, position: LogPosition) {
     let Some(old) = before.log().get(position.index.0 as usize - 1) else { return };
-    let holds = |node: &Node| node.id() == before.id() || node.replica().log().holds(old.position);
+    let holds = |node: &Node| {
+        node.id() == before.id() || node.replica().log().contains_position(old.position)
+    };
     if is_quorum(stage, before.log(), holds) {
         stage.met.add(Mark::MajorityReplaced);
     }
@@ -211,7 +213,7 @@ fn commit(stage: &mut Stage, before: &Node, after: &Node) {
 /// may send as the leader of a term that is not durable on it.
 fn sends(stage: &mut Stage, node: &Node, effects: &Effects) {
     let durable = node.disk().hard_state.term;
-    for (_, term, message) in &effects.sends {
+    for (_, term, message) in &effects.immediate_messages {
         let leads = matches!(message, Message::AppendEntries(_) | Message::Heartbeat(_));
         if leads && *term > durable {
             let what = format!("n{} leads term {term}; durable is {durable}", node.id());
@@ -249,7 +251,7 @@ pub(crate) fn promise(stage: &mut Stage, id: NodeId, promise: &Outgoing) {
         stage.breaks(Rule::Promises, what);
     }
     let reply = match message {
-        Message::Recovering(recovering) => &recovering.reply,
+        Message::RecoveringReply(recovering) => &recovering.reply,
         message => message,
     };
     if let Message::AppendEntriesReply(reply) = reply
@@ -365,7 +367,7 @@ fn log_matching(stage: &mut Stage, node: &Node) {
 /// What a node takes for durable must be on its disk, since as a leader it counts itself among the
 /// holders.
 fn durability(stage: &mut Stage, node: &Node) {
-    let durable = node.replica().log().durable();
+    let durable = node.replica().log().durable_index();
     let count = durable.0 as usize;
     if node.log().get(..count).is_none_or(|log| node.disk().entries.get(..count) != Some(log)) {
         let what = format!("n{} takes its log up to {durable} for durable", node.id());

@@ -73,10 +73,17 @@ impl Node {
     ) -> Node {
         let (hard_state, entries) = (disk.hard_state, disk.entries.clone());
         let log = Log::recovered(entries);
-        let replica =
-            Replica::recovered(id, initial_members, config, starts, hard_state, None, log);
+        let replica = Replica::from_persisted_state(
+            id,
+            initial_members,
+            config,
+            starts,
+            hard_state,
+            None,
+            log,
+        );
         let mut raft = Raft::new(replica, clock, WallTime(0));
-        raft.finish();
+        raft.finish_turn();
         let (jobs, log) = (VecDeque::new(), Vec::new());
         Node { raft, disk, jobs, clock, timeout, log, starts, digest: 0 }.sealed()
     }
@@ -113,18 +120,18 @@ impl Node {
         if let Some(timeout) = self.timeout.filter(|_| self.leads() && !is_election(&input)) {
             raft.replica.config.election = timeout;
         }
-        raft.begin(clock, WallTime(0));
+        raft.begin_turn(clock, WallTime(0));
         raft.step(input);
-        let mut effects = raft.finish();
+        let mut effects = raft.finish_turn();
         raft.replica.config.election = election;
-        for (_, _, message) in &mut effects.sends {
+        for (_, _, message) in &mut effects.immediate_messages {
             if let Message::Heartbeat(heartbeat) = message {
-                heartbeat.time = LogTime(0); // no rule here depends on it
+                heartbeat.log_time = LogTime(0); // no rule here depends on it
             }
         }
         let waits = !jobs.is_empty() || effects.write.is_some();
-        if effects.write.is_some() || (waits && !effects.promises.is_empty()) {
-            let (write, promises) = (effects.write.clone(), effects.promises.clone());
+        if effects.write.is_some() || (waits && !effects.messages_after_write.is_empty()) {
+            let (write, promises) = (effects.write.clone(), effects.messages_after_write.clone());
             jobs.push_back(Job { write, promises });
         }
         let node = Node { raft, disk, jobs, clock, log: Vec::new(), ..*self };
@@ -136,7 +143,7 @@ impl Node {
         let mut node = self.clone();
         let job = node.jobs.pop_front()?;
         if let Some(write) = &job.write {
-            assert_eq!(write.reset, None, "no snapshots in small worlds");
+            assert_eq!(write.reset_log_to, None, "no snapshots in small worlds");
             let disk = Arc::make_mut(&mut node.disk);
             disk.hard_state = write.hard_state;
             if let Some(first) = write.entries.first() {
@@ -164,7 +171,7 @@ impl Node {
         let mut hasher = hasher();
         let replica = &self.raft.replica;
         (self.raft.state(), replica.hard_state(), replica.log()).hash(&mut hasher);
-        (replica.commit_index(), replica.matched()).hash(&mut hasher);
+        (replica.commit_index(), replica.match_index()).hash(&mut hasher);
         (&self.disk, &self.jobs, self.clock, self.starts).hash(&mut hasher);
         self.digest = hasher.finish();
         self.log = self.raft.replica.log().slice(LogIndex(1), usize::MAX).cloned().collect();

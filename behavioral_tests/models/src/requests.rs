@@ -40,7 +40,7 @@ impl Stage<'_> {
         match operation {
             Operation::Read => {
                 self.say(|| format!("read n{id}"));
-                self.input(id, Input::Read(request));
+                self.input(id, Input::ReadIndex(request));
             }
             Operation::Write(value) => {
                 self.say(|| format!("propose n{id} bytes={bytes}"));
@@ -52,17 +52,17 @@ impl Stage<'_> {
                 self.say(|| format!("change n{id} learners=\"{}\"", names(nodes)));
                 let mut wanted = self.present_members(id);
                 wanted.learners = nodes.iter().map(|node| learner(*node)).collect();
-                self.input(id, Input::Change(request, Arc::new(wanted)));
+                self.input(id, Input::ChangeMembership(request, Arc::new(wanted)));
             }
             Operation::Change(nodes) => {
                 self.say(|| format!("change n{id} voters=\"{}\"", names(nodes)));
                 let mut wanted = self.present_members(id);
                 wanted.voters = nodes.iter().copied().map(NodeId).collect();
-                self.input(id, Input::Change(request, Arc::new(wanted)));
+                self.input(id, Input::ChangeMembership(request, Arc::new(wanted)));
             }
             Operation::Transfer => {
                 self.say(|| format!("transfer_leadership n{id}"));
-                self.input(id, Input::Transfer(request, None));
+                self.input(id, Input::TransferLeadership(request, None));
             }
         }
         true
@@ -88,15 +88,15 @@ impl Stage<'_> {
             // return.
             Answer::NotLeader
             | Answer::Busy
-            | Answer::Full
-            | Answer::Unheard(_)
-            | Answer::Outdated(..)
-            | Answer::Transferring(_)
-            | Answer::NoSuccessor
-            | Answer::Changing
-            | Answer::OtherVersion(_)
-            | Answer::Lags(_)
-            | Answer::InvalidMembers => {
+            | Answer::DiskFull
+            | Answer::MemberUnresponsive(_)
+            | Answer::LevelTooLow(..)
+            | Answer::TransferringLeadership(_)
+            | Answer::NoTransferTarget
+            | Answer::MembershipChangeInProgress
+            | Answer::MembershipVersionMismatch(_)
+            | Answer::NewVoterLagging(_)
+            | Answer::InvalidMembership => {
                 if waiting.operation == Operation::Read {
                     self.met.add(Mark::ReadRefused);
                 }
@@ -128,7 +128,7 @@ impl Stage<'_> {
             let Some(waiting) = &self.world.clients[client].waiting else { continue };
             let Some(position) = waiting.appended else { continue };
             let is_applied = waiting.node == id && node.commit() >= position.index.0;
-            if is_applied && node.replica().log().holds(position) {
+            if is_applied && node.replica().log().contains_position(position) {
                 self.returns(client, RegisterRet::WriteOk);
             }
         }

@@ -106,8 +106,8 @@ pub(crate) fn arrival(parcel: &Parcel) -> String {
         Message::HeartbeatReply(m) => ("echo", format!("round={}", m.round)),
         Message::SnapshotReply(m) => ("snapshotted", format!("snapshot={}", m.position)),
         Message::TimeoutNow => ("timeout_now", String::new()),
-        Message::Recovering(_)
-        | Message::Stamped(_)
+        Message::RecoveringReply(_)
+        | Message::ReplyWithGeneration(_)
         | Message::Remind(_)
         | Message::Fenced(_)
         | Message::Trust(_)

@@ -56,7 +56,7 @@ impl<'a> Stage<'a> {
                 let node = self.world.node(*id);
                 let node = node.at(node.clock() + GIVES_UP);
                 self.world.put(node);
-                self.input(*id, Input::Space(Space::Enough)); // any input without news
+                self.input(*id, Input::DiskSpaceChanged(Space::Enough)); // any input without news
                 true
             }
             Action::Deliver(parcel) => self.deliver(parcel),
@@ -71,7 +71,7 @@ impl<'a> Stage<'a> {
             Action::Empty(id) => self.empty(*id),
             Action::Lose { node, peer } => {
                 self.say(|| format!("lost n{node} peer=n{peer}"));
-                self.input(*node, Input::PeerLost(*peer));
+                self.input(*node, Input::PeerDisconnected(*peer));
                 self.world.used.losses += 1;
                 true
             }
@@ -201,9 +201,9 @@ impl<'a> Stage<'a> {
         self.world.put(node);
         checks::turn(self, &before, &effects);
         self.note(id, &effects);
-        self.post(id, &effects.sends);
+        self.post(id, &effects.immediate_messages);
         if !waits {
-            self.release(id, &effects.promises);
+            self.release(id, &effects.messages_after_write);
         }
         for (request, answer) in &effects.answers {
             self.answered(*request, answer);
@@ -228,7 +228,7 @@ impl<'a> Stage<'a> {
         }
         self.release(id, &job.promises);
         if let Some(write) = job.write {
-            self.input(id, Input::Written(write.id));
+            self.input(id, Input::WriteDurable(write.id));
         }
         true
     }
@@ -287,7 +287,8 @@ impl<'a> Stage<'a> {
         for (to, term, message) in messages {
             let is_lost = self.setting.lost_links.contains(&(from.0, to.0))
                 || (self.setting.loses)(*term, message)
-                || self.greets(message) && self.world.node(from).state().level_of(*to).is_some();
+                || self.greets(message)
+                    && self.world.node(from).state().max_supported_level(*to).is_some();
             if !is_lost {
                 self.world.post(Parcel::new(from, *to, *term, message.clone()));
             }

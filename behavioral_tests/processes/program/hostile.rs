@@ -287,7 +287,7 @@ impl Target {
         // node takes such a header as valid, and would otherwise note node 2's incarnation number
         // from it.
         let whole = self.under(frame::Header { from: NodeId(77), ..header });
-        frames.extend((frame::HEADER..whole.len()).map(|length| reseal(&whole[..length])));
+        frames.extend((frame::HEADER_SIZE..whole.len()).map(|length| reseal(&whole[..length])));
         frames.push(reseal(&[&whole[..], b"\xc0"].concat()));
         frames
     }
@@ -296,9 +296,9 @@ impl Target {
 /// Corrects the length and the checksum in a frame's header.
 fn reseal(bytes: &[u8]) -> Vec<u8> {
     let mut frame = bytes.to_vec();
-    let body = (frame.len() - frame::HEADER) as u32;
+    let body = (frame.len() - frame::HEADER_SIZE) as u32;
     frame[40..44].copy_from_slice(&body.to_le_bytes());
-    let covered = [&frame[..44], &frame[frame::HEADER..]].concat();
+    let covered = [&frame[..44], &frame[frame::HEADER_SIZE..]].concat();
     frame[44..48].copy_from_slice(&crc32c(&covered).to_le_bytes());
     frame
 }

@@ -5,7 +5,7 @@ use messages::{Entry, Item, LogIndex, LogPosition, LogTime, NodeId, Payload, Ter
 use servers::machine::{Applied, Chunks, StateMachine, Unreadable, one_chunk};
 use states::Log;
 
-use simulation::checks::{Checks, Violation};
+use simulation::checks::{SafetyChecker, Violation};
 use simulation::node::Node;
 use simulation::recording_machine::Recorder;
 use simulation::settings::Conditions;
@@ -50,13 +50,13 @@ fn log(entries: &[Entry]) -> Log {
 }
 
 /// Checks that saw these entries committed.
-fn committed(entries: &[Entry]) -> Checks<Count> {
+fn committed(entries: &[Entry]) -> SafetyChecker<Count> {
     let mut checks = nothing_yet();
     commit(&mut checks, entries).expect("a good history");
     checks
 }
 
-fn commit(checks: &mut Checks<Count>, entries: &[Entry]) -> Result<(), Violation> {
+fn commit(checks: &mut SafetyChecker<Count>, entries: &[Entry]) -> Result<(), Violation> {
     let term = entries.last().map_or(Term(1), |entry| entry.position.term);
     checks.on_commit(term, &log(entries), LogIndex(0), LogIndex(entries.len() as u64))
 }
@@ -112,8 +112,8 @@ fn isolate(world: &mut World<impl Workload>, node: usize) {
     world.network.cut(links);
 }
 
-fn nothing_yet() -> Checks<Count> {
-    Checks::new(Count::default(), servers::group::apply::sessions::Limits::default())
+fn nothing_yet() -> SafetyChecker<Count> {
+    SafetyChecker::new(Count::default(), servers::group::apply::sessions::Limits::default())
 }
 
 /// The replies of a [`Recorder`] to these commands.

@@ -121,7 +121,7 @@ impl Reading {
                 format!("either this or cluster.members (${MEMBERS_VARIABLE}), not both");
             return Err(self.wrong("node.standalone", &expected));
         }
-        standalone::complete(&mut self.config);
+        standalone::apply_defaults(&mut self.config);
         Ok(())
     }
 

@@ -9,7 +9,7 @@ const NAME: &str = "first";
 const DATA: &str = "raft-data/standalone";
 
 /// Sets the list of members, and the name and the data directory if they are missing.
-pub fn complete(config: &mut Extended) {
+pub fn apply_defaults(config: &mut Extended) {
     if config.name.is_empty() {
         NAME.clone_into(&mut config.name);
     }

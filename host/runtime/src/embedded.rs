@@ -78,7 +78,7 @@ impl Published {
 
     /// Publishes that the node is not running: clears the admin handle, and reports a follower
     /// without a leader.
-    pub fn withdraw(&self) {
+    pub fn publish_stopped(&self) {
         self.admin.send_replace(None);
         let term = self.leadership.borrow().term;
         tell(&self.leadership, Leadership { role: Role::Follower, term, leader: None });
@@ -271,7 +271,7 @@ impl Service for EmbeddedService<'_> {
     fn on_stage(&mut self, stage: DriverStage) {
         match stage {
             DriverStage::NeedsOthers => drop(self.published.needs_others.send_replace(true)),
-            DriverStage::Stopped => self.published.withdraw(),
+            DriverStage::Stopped => self.published.publish_stopped(),
             DriverStage::Bootstrap(_) => {}
         }
     }

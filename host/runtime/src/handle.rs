@@ -233,7 +233,7 @@ impl RunningState {
             let life = embedded.run(factory, &published, stop.notified());
             let result = catch(|| poll_outside(life, |wait| Handle::current().block_on(wait)))
                 .unwrap_or_else(|panic| Err(Error::new(WalError::from(panic))));
-            published.withdraw();
+            published.publish_stopped();
             if let Err(error) = &result
                 && published.needs_others.is_closed()
             {

@@ -71,7 +71,7 @@ pub fn node_settings(config: &Extended, start: &Start, network: Network) -> Node
             rises: config.rises,
             priority: config.priority,
             verify_every: Micros::from(config.verify),
-            kind: config.kind().of_directory(),
+            kind: config.kind().data_directory_kind(),
             is_detached: start.is_detached,
             witness_log: config.witness_log,
             abandon_after: config.abandon_after.map(Micros::from),

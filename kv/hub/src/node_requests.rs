@@ -2,7 +2,7 @@
 
 use bytes::Bytes;
 use messages::Operation;
-use servers::group::api::{Batch, Outcome, WHILE_LED};
+use servers::group::api::{ANY_STALENESS_WITH_LEADER, Batch, Outcome};
 use states::Time;
 use store::events::Line;
 
@@ -51,7 +51,7 @@ pub struct Outbox {
 impl Outbox {
     pub fn send(&mut self, reason: Reason, operations: Vec<Operation>, now: Time) {
         // A node that is cut off must make no attempt, since it would not learn the outcome.
-        let stale = matches!(reason, Reason::Peek(_)).then_some(WHILE_LED);
+        let stale = matches!(reason, Reason::Peek(_)).then_some(ANY_STALENESS_WITH_LEADER);
         let batch = Batch { arrived: now, operations, stale };
         self.errands.push(Errand { batch, purpose: Purpose(reason) });
     }

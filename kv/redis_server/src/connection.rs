@@ -70,12 +70,12 @@ use submission::{NEEDS_LEVEL, Submission};
 ///
 /// Many clients send a whole pipeline before they read any reply. With a small limit, client and
 /// server would deadlock, each waiting for the other to read.
-const MAX_AHEAD_UNREAD: usize = 16 << 20;
+const MAX_READ_AHEAD_WHILE_STALLED: usize = 16 << 20;
 
 /// Delay before a request is rejected because no majority is reachable, if an earlier request of
 /// the connection has already failed during the same outage. Without the delay, clients would retry
 /// in a tight loop.
-const SHORT_WAIT: Duration = Duration::from_millis(100);
+const NO_LEADER_REPLY_DELAY: Duration = Duration::from_millis(100);
 
 /// One client's connection: its socket, buffers and protocol state. [`Connection::serve`] drives
 /// it.
@@ -83,53 +83,53 @@ pub struct Connection<B> {
     stream: Socket,
     /// The connection's slot among `max_clients` or in the reserve. Also gives access to the
     /// server.
-    place: ClientPermit,
+    permit: ClientPermit,
     /// The node that executes the batches.
     backend: Rc<B>,
     state: ConnectionState,
     /// Parsed requests that have no reply yet, and the start of the next request.
     requests: Pipeline,
     /// Bytes that were read from the socket but not parsed yet, with their arrival times.
-    ahead: Ahead,
+    read_ahead: Ahead,
     /// Whether the client has closed its side of the connection.
-    ended: bool,
+    has_read_eof: bool,
     /// When a batch of this client last failed for lack of a leader or ended with an unknown
     /// outcome. Later batches fail faster while the same outage lasts.
-    gave_up: Option<Time>,
+    last_failure_time: Option<Time>,
     /// Earliest time from which a batch's timeout is counted. Until then, requests that were read
     /// ahead were only waiting for the client's earlier requests to be executed, or for the client
     /// to read replies. That delay must not count towards their timeout.
-    held_back_until: Time,
+    earliest_timeout_start: Time,
     /// Latency of the current batch that its arrival time does not show, such as the time that its
     /// bytes lay in the socket while the thread was busy.
-    unseen: Unseen,
+    hidden_latency: Unseen,
     /// Encoded replies that have not been written to the socket yet.
-    out: Vec<u8>,
+    reply_buffer: Vec<u8>,
     /// Whether the connection returned its large buffers to the pool in [`buffer_pool`] when it became
     /// idle, and should take buffers from there when the next request arrives.
-    borrows: bool,
+    uses_buffer_pool: bool,
     /// Memory charged to this client for its names, subscriptions, tracking prefixes and the keys
     /// that it is blocked on, in bytes. Part of [`Holding::kept_bytes`].
-    kept: usize,
+    kept_bytes: usize,
     /// Whether the pub/sub hub was told that this client has a subscribe or unsubscribe request
     /// pending. Later batches of other clients may wait for that request.
-    is_changing: bool,
+    has_pending_subscription_change: bool,
     /// Size of the replies to the last batch, in bytes.
-    replied: usize,
+    last_reply_bytes: usize,
 }
 
 /// A guard that adds an amount to a server-wide counter, and subtracts it again when dropped. This
 /// keeps the counter correct when `CLIENT KILL` aborts the task at an `await`.
-struct Counted<'a>(&'a Cell<usize>, usize);
+struct CounterGuard<'a>(&'a Cell<usize>, usize);
 
-impl Counted<'_> {
-    fn new(counter: &Cell<usize>, amount: usize) -> Counted<'_> {
+impl CounterGuard<'_> {
+    fn new(counter: &Cell<usize>, amount: usize) -> CounterGuard<'_> {
         counter.update(|sum| sum + amount);
-        Counted(counter, amount)
+        CounterGuard(counter, amount)
     }
 }
 
-impl Drop for Counted<'_> {
+impl Drop for CounterGuard<'_> {
     fn drop(&mut self) {
         self.0.update(|sum| sum - self.1);
     }
@@ -138,7 +138,7 @@ impl Drop for Counted<'_> {
 impl<B: Backend> Connection<B> {
     pub(crate) fn new(
         stream: Socket,
-        place: ClientPermit,
+        permit: ClientPermit,
         client: Rc<Client>,
         backend: Rc<B>,
     ) -> Self {
@@ -147,23 +147,23 @@ impl<B: Backend> Connection<B> {
             stream,
             state: ConnectionState::new(client),
             requests: Pipeline::new(
-                SizeLimit::of_node(&place.server),
+                SizeLimit::of_node(&permit.server),
                 backend.status().level,
                 login,
-                Rc::clone(&place.server.memory.pressure),
+                Rc::clone(&permit.server.memory.pressure),
             ),
-            place,
+            permit,
             backend,
-            ahead: Ahead::default(),
-            ended: false,
-            gave_up: None,
-            held_back_until: Time(0),
-            unseen: Unseen::default(),
-            out: Vec::new(),
-            borrows: false,
-            kept: 0,
-            is_changing: false,
-            replied: 0,
+            read_ahead: Ahead::default(),
+            has_read_eof: false,
+            last_failure_time: None,
+            earliest_timeout_start: Time(0),
+            hidden_latency: Unseen::default(),
+            reply_buffer: Vec::new(),
+            uses_buffer_pool: false,
+            kept_bytes: 0,
+            has_pending_subscription_change: false,
+            last_reply_bytes: 0,
         }
     }
 
@@ -175,17 +175,18 @@ impl<B: Backend> Connection<B> {
     /// request does not await are boxed.
     pub async fn serve(&mut self) -> io::Result<()> {
         if !self.admit_client() {
-            return self.close_with(PROTECTED).await;
+            return self.close_with_error(PROTECTED).await;
         }
         // Poll the stop signal once to register this task's waker. The task is then woken when the
         // server stops, without the cost of polling the signal for every request.
-        let server = Rc::clone(&self.place.server);
+        let server = Rc::clone(&self.permit.server);
         let mut stopped = pin!(server.stopped());
         let _ = poll_fn(|cx| Poll::Ready(stopped.as_mut().poll(cx))).await;
         loop {
-            self.ahead.read(&mut self.requests);
+            self.read_ahead.read(&mut self.requests);
             let mut has_slept = false;
-            poll_fn(|cx| self.poll_collect(cx, std::mem::replace(&mut has_slept, true))).await?;
+            poll_fn(|cx| self.poll_collect_batch(cx, std::mem::replace(&mut has_slept, true)))
+                .await?;
             if !self.is_batch_next() {
                 match self.handle_interruption().await? {
                     Resume::Collect => continue,
@@ -204,11 +205,11 @@ impl<B: Backend> Connection<B> {
             let shares = self.may_share();
             let mut outcome = match self.plan_submission() {
                 Submission::Ordinary(batch) => {
-                    Some(self.submit_as(batch, shares || self.may_divide()).await?)
+                    Some(self.submit_with_sharing(batch, shares || self.may_divide()).await?)
                 }
                 Submission::NotNeeded => None,
                 Submission::Special(special) => match self.submit_special(special).await? {
-                    None => return self.close_with(NEEDS_LEVEL).await,
+                    None => return self.close_with_error(NEEDS_LEVEL).await,
                     outcome => outcome,
                 },
             };
@@ -219,7 +220,7 @@ impl<B: Backend> Connection<B> {
                 Box::pin(self.submit_after_eviction(&mut outcome)).await?;
             }
 
-            self.note_outcome(outcome.as_ref());
+            self.record_batch_outcome(outcome.as_ref());
             if self.requests.are_for_the_store() {
                 self.compose(outcome.as_ref(), &NOTHING_FETCHED);
             } else {
@@ -244,12 +245,12 @@ impl<B: Backend> Connection<B> {
     /// client. A client that has proved the cluster's secret is always admitted, and is logged in
     /// as a node.
     fn admit_client(&mut self) -> bool {
-        self.requests.admission.is_reserved = self.place.is_reserved();
+        self.requests.admission.is_reserved = self.permit.is_reserved();
         if self.stream.knows_secret() {
             self.state.login.log_in_as_node();
             return true;
         }
-        !self.place.server.guard.shuts_out(self.state.login.client)
+        !self.permit.server.guard.shuts_out(self.state.login.client)
     }
 
     /// Prepares a batch for submission: tells the pub/sub hub about any pending change of
@@ -259,17 +260,17 @@ impl<B: Backend> Connection<B> {
         self.expect_change(self.requests.next_subscription());
         if self.requests.may_affect_listening() {
             self.follow_state();
-            self.ahead.read_subscriptions(&mut self.requests);
+            self.read_ahead.read_subscriptions(&mut self.requests);
         }
-        self.show();
+        self.publish_client_info();
     }
 
     /// Updates the connection's state after a batch has run: stores its log position, leaves the
     /// requests that the node deferred for the next batch, and carries over an unused `CLIENT
     /// CACHING`. Also prefetches the replies into the CPU cache.
     #[inline]
-    fn note_outcome(&mut self, outcome: Option<&Outcome>) {
-        self.prefetch();
+    fn record_batch_outcome(&mut self, outcome: Option<&Outcome>) {
+        self.prefetch_cpu_cache();
         if let Some(Outcome::Done { position, replies }) = outcome {
             replies.iter().take(MAX_PREFETCH).for_each(|reply| prefetch::buffer(reply));
             self.state.position = position.or(self.state.position);
@@ -285,10 +286,10 @@ impl<B: Backend> Connection<B> {
         self.requests.admission.reads_locally = self.surely_reads_locally();
         self.requests.admission.only_listens = self.state.only_listens();
         self.requests.clear();
-        self.replied = self.out.len();
+        self.last_reply_bytes = self.reply_buffer.len();
         let is_broken = self.requests.is_empty() && self.requests.broken.is_some();
         if is_broken {
-            self.refuse();
+            self.report_protocol_error();
         }
         is_broken
     }
@@ -297,23 +298,23 @@ impl<B: Backend> Connection<B> {
     /// the time spent behind the previous batch does not count against them.
     #[inline]
     fn restart_timeouts(&mut self) {
-        if self.ahead.bytes > 0 || self.requests.size() > 0 {
-            self.held_back_until = (self.place.server.settings.clock)();
+        if self.read_ahead.bytes > 0 || self.requests.size() > 0 {
+            self.earliest_timeout_start = (self.permit.server.settings.clock)();
         }
     }
 
     /// Prefetches into the CPU cache the heap data that every request touches: the client's record,
     /// its login, and the request and reply buffers.
-    fn prefetch(&self) {
+    fn prefetch_cpu_cache(&self) {
         prefetch::value(&*self.state.client);
         prefetch::value(&*self.state.login);
-        prefetch::buffer(&self.out);
+        prefetch::buffer(&self.reply_buffer);
         self.requests.prefetch();
     }
 
     /// Publishes the connection's state for `CLIENT LIST`, and charges its buffers to the server's
     /// memory budget for clients. Disconnects the client if it may not hold that much memory.
-    fn show(&self) {
+    fn publish_client_info(&self) {
         let client = &self.state.client;
         if let Some((slot, arrived)) = self.requests.last() {
             client.active.set(arrived);
@@ -323,17 +324,17 @@ impl<B: Backend> Connection<B> {
             database: self.requests.transactions.scope.database,
             is_resp3: self.state.protocol == Protocol::Resp3,
             reads_stale: self.state.reads_stale.is_some(),
-            is_served: !self.requests.is_empty() || !self.out.is_empty(),
+            is_served: !self.requests.is_empty() || !self.reply_buffer.is_empty(),
             watched_keys: self.requests.transactions.watched_keys(),
             queued: self.requests.transactions.queued(),
-            unparsed_bytes: self.ahead.bytes + self.requests.parser.buffered(),
+            unparsed_bytes: self.read_ahead.bytes + self.requests.parser.buffered(),
             request_bytes: self.requests.size() + self.requests.transactions.held_bytes(),
-            reply_bytes: self.out.len(),
-            kept_bytes: self.kept + buffer_pool::retained(&self.requests, &self.out),
+            reply_bytes: self.reply_buffer.len(),
+            kept_bytes: self.kept_bytes + buffer_pool::retained(&self.requests, &self.reply_buffer),
         });
         client.inbox.set_resp3(self.state.protocol == Protocol::Resp3);
-        if !self.place.hold(client.holding.get().bytes(), || client.login.is_stranger()) {
-            self.place.server.disconnect(client.id);
+        if !self.permit.hold(client.holding.get().bytes(), || client.login.is_stranger()) {
+            self.permit.server.disconnect(client.id);
         }
     }
 
@@ -347,9 +348,9 @@ impl<B: Backend> Connection<B> {
     }
 
     /// Sends an encoded error reply, counts the connection as refused, and closes it gracefully.
-    async fn close_with(&mut self, error: &[u8]) -> io::Result<()> {
-        self.place.server.count_refused();
-        self.out.extend_from_slice(error);
+    async fn close_with_error(&mut self, error: &[u8]) -> io::Result<()> {
+        self.permit.server.count_refused();
+        self.reply_buffer.extend_from_slice(error);
         self.write().await?;
         self.linger().await
     }
@@ -357,7 +358,7 @@ impl<B: Backend> Connection<B> {
     /// Submits a batch to the node, and waits for its outcome. The node neither merges the batch
     /// with those of other clients nor splits it.
     fn submit(&mut self, batch: Batch) -> impl Future<Output = io::Result<Outcome>> {
-        self.submit_as(batch, false)
+        self.submit_with_sharing(batch, false)
     }
 
     /// Submits a batch to the node, waits for its outcome, and counts failures in the statistics.
@@ -365,19 +366,21 @@ impl<B: Backend> Connection<B> {
     ///
     /// If `shares` is true, the node may merge a small request into one batch with those of other
     /// clients, and may answer only the first of several queries.
-    async fn submit_as(&mut self, mut batch: Batch, shares: bool) -> io::Result<Outcome> {
-        batch.arrived = batch.arrived.max(self.held_back_until);
+    async fn submit_with_sharing(&mut self, mut batch: Batch, shares: bool) -> io::Result<Outcome> {
+        batch.arrived = batch.arrived.max(self.earliest_timeout_start);
         let backend = Rc::clone(&self.backend);
-        let server = Rc::clone(&self.place.server);
+        let server = Rc::clone(&self.permit.server);
         let writes = batch.operations.iter().any(Operation::is_command);
         if self.state.client.no_touch.get() {
             server.memory.leave_untouched(&mut batch);
         }
-        let _counted = Counted::new(&server.waiting, 1);
+        let _counted = CounterGuard::new(&server.waiting, 1);
         let mut refusal = None;
-        if let Some(gave_up) = self.gave_up.filter(|_| batch.stale.is_none() && !server.is_led()) {
-            let mut check = Box::pin(early_refusal(&*backend, &server, gave_up));
-            refusal = poll_fn(|cx| self.poll_reading(cx, check.as_mut())).await?;
+        if let Some(gave_up) =
+            self.last_failure_time.filter(|_| batch.stale.is_none() && !server.is_led())
+        {
+            let mut check = Box::pin(fail_fast_without_leader(&*backend, &server, gave_up));
+            refusal = poll_fn(|cx| self.poll_while_reading_ahead(cx, check.as_mut())).await?;
         }
         let outcome = match refusal {
             Some(refusal) => refusal,
@@ -386,7 +389,7 @@ impl<B: Backend> Connection<B> {
             }
             None => {
                 let mut outcome = pin!(backend.submit_as(batch, shares));
-                poll_fn(|cx| self.poll_reading(cx, outcome.as_mut())).await?
+                poll_fn(|cx| self.poll_while_reading_ahead(cx, outcome.as_mut())).await?
             }
         };
         if writes {
@@ -401,7 +404,7 @@ impl<B: Backend> Connection<B> {
             _ => server.statistics.borrow_mut().failed_reads += 1,
         }
         if let Outcome::NoLeader { .. } | Outcome::Uncertain { .. } = outcome {
-            self.gave_up = Some((server.settings.clock)());
+            self.last_failure_time = Some((server.settings.clock)());
         }
         Ok(outcome)
     }
@@ -409,18 +412,18 @@ impl<B: Backend> Connection<B> {
     /// Reports the protocol error that the parser has found, if any. The client gets an error
     /// reply, unless it speaks a protocol other than RESP; that is noted for the server log
     /// instead.
-    fn refuse(&mut self) {
+    fn report_protocol_error(&mut self) {
         let Some(error) = self.requests.broken else { return };
-        let server = &self.place.server;
+        let server = &self.permit.server;
         server.count_refused();
         if let ProtocolError::Foreign(protocol) = error {
             let (now, from) = ((server.settings.clock)(), self.stream.tcp().peer_addr().ok());
             server.strangers.note(now, from, protocol, self.requests.parser.foreign());
         } else if self.requests.parser.is_oversized() {
             let subject = format!("Protocol error: {error}: it");
-            self.out.extend(self.requests.admission.limit.refusal(&subject));
+            self.reply_buffer.extend(self.requests.admission.limit.refusal(&subject));
         } else {
-            reply::error_bytes(&mut self.out, &error.text());
+            reply::error_bytes(&mut self.reply_buffer, &error.text());
         }
     }
 }
@@ -428,15 +431,15 @@ impl<B: Backend> Connection<B> {
 /// Fails a request quickly during an outage, so that it does not wait for its full timeout.
 ///
 /// `gave_up` is when an earlier request of the same client failed. If no leader has been known
-/// since then, and no majority of the voters is reachable, waits for `SHORT_WAIT` and returns
+/// since then, and no majority of the voters is reachable, waits for `NO_LEADER_REPLY_DELAY` and returns
 /// `Outcome::NoLeader` if both still hold. Otherwise returns `None`: submit the request as usual.
-async fn early_refusal<B: Backend>(
+async fn fail_fast_without_leader<B: Backend>(
     backend: &B,
     server: &RedisServer,
     gave_up: Time,
 ) -> Option<Outcome> {
     let refusal = || server.no_leader(gave_up, || backend.status());
     refusal()?;
-    tokio::time::sleep(SHORT_WAIT).await;
+    tokio::time::sleep(NO_LEADER_REPLY_DELAY).await;
     refusal()
 }

@@ -7,7 +7,7 @@ use std::rc::Rc;
 use admin::server::backup::Backup;
 use config::limits::Files;
 use messages::{LogIndex, LogPosition};
-use servers::group::api::{ANY_AGE, Status};
+use servers::group::api::{ANY_STALENESS, Status};
 use states::{Micros, Role};
 use store::arguments::Arguments;
 use store::export::Target;
@@ -187,7 +187,7 @@ impl ConnectionState {
     }
 
     pub fn readonly(&mut self, call: Call) {
-        self.reads_stale = Some(ANY_AGE);
+        self.reads_stale = Some(ANY_STALENESS);
         self.expects_master |= (call.node.status)().role == Role::Leader;
         reply::ok(call.out);
     }

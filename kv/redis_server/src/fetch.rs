@@ -10,7 +10,7 @@ use admin::server::backup::{Backup, Part};
 use admin::server::commands::{MOST_ENTRIES, dispatch};
 use config::limits::Files;
 use messages::LogPosition;
-use servers::group::api::{ANY_AGE, Outcome};
+use servers::group::api::{ANY_STALENESS, Outcome};
 use servers::monitoring::observer::Stages;
 use store::memory_commands::Gauge;
 
@@ -133,7 +133,7 @@ impl Fetched {
 async fn keyspace<B: Backend>(backend: &B, server: &RedisServer) -> Option<String> {
     let reply = crate::background::memory_limit::ask(
         store::databases::KEYSPACE,
-        Some(ANY_AGE),
+        Some(ANY_STALENESS),
         server,
         backend,
     )

@@ -50,7 +50,7 @@ pub use catalog::missing_commands::absent_commands;
 use commands::{Kind, SessionCommand};
 pub use handlers::parameters;
 #[doc(hidden)]
-pub use listener::on_measured;
+pub use listener::on_memory_sample;
 pub use listener::serve;
 pub use server::RedisServer;
 pub use server::access::Access;

@@ -49,7 +49,7 @@ pub async fn serve<B: Backend>(
             () = server.stopped() => return,
         };
         match accepted {
-            Ok(stream) => welcome(stream, &server, &backend),
+            Ok(stream) => spawn_client_task(stream, &server, &backend),
             Err(error) => {
                 if !has_logged_error {
                     log::warn!("cannot accept clients, retrying: {error}");
@@ -66,7 +66,7 @@ pub async fn serve<B: Backend>(
 /// Records a new sample of the process's memory usage, and updates the memory budget for clients.
 /// If memory is short, frees the pooled connection buffers, and disconnects the clients that use
 /// the most memory until the others fit the budget.
-pub fn on_measured(server: &RedisServer, measured: Measured) {
+pub fn on_memory_sample(server: &RedisServer, measured: Measured) {
     server.memory.pressure.note(measured, server.connected(), (server.settings.clock)());
     if let Some(listeners) = &server.listeners {
         listeners.tell(|hub| hub.set_budget(server.memory.for_clients()));
@@ -82,11 +82,11 @@ pub fn on_measured(server: &RedisServer, measured: Measured) {
 /// Beyond `max_clients`, a connection may still get one of a few slots that are reserved for
 /// cluster members and operators. It must then send its first byte promptly, and is closed after
 /// `reserve::LIFETIME`. If no slot is free, the connection is rejected.
-fn welcome<B: Backend>(stream: TcpStream, server: &Rc<RedisServer>, backend: &Rc<B>) {
+fn spawn_client_task<B: Backend>(stream: TcpStream, server: &Rc<RedisServer>, backend: &Rc<B>) {
     // All replies of a batch are written together, so Nagle's algorithm could only delay them.
     let _ = stream.set_nodelay(true);
     let Some(permit) = server.admit().or_else(|| server.admit_to_reserve()) else {
-        return turn_away(&stream);
+        return reject_over_max_clients(&stream);
     };
     let now = (server.settings.clock)();
     let roster_entry = Rc::new(Client::new(permit.id, &stream, &server.guard, now));
@@ -97,22 +97,24 @@ fn welcome<B: Backend>(stream: TcpStream, server: &Rc<RedisServer>, backend: &Rc
                 Ok(_) => {
                     _ = timeout(
                         reserved_connections::LIFETIME,
-                        talk(stream, permit, client, backend),
+                        serve_client(stream, permit, client, backend),
                     )
                     .await
                 }
-                Err(_) => turn_away(&stream),
+                Err(_) => reject_over_max_clients(&stream),
             }
         })
     } else {
-        tokio::task::spawn_local(Prefetching { future: talk(stream, permit, client, backend) })
+        tokio::task::spawn_local(Prefetching {
+            future: serve_client(stream, permit, client, backend),
+        })
     };
     server.roster.add(roster_entry, task.abort_handle());
 }
 
 /// Performs the TLS handshake, if one is needed, and then serves the client until the connection
 /// closes.
-async fn talk<B: Backend>(
+async fn serve_client<B: Backend>(
     stream: TcpStream,
     permit: ClientPermit,
     client: Rc<Client>,
@@ -126,6 +128,6 @@ async fn talk<B: Backend>(
 
 /// Sends the error "max number of clients reached", if the socket accepts it without blocking. The
 /// caller then closes the connection.
-fn turn_away(stream: &TcpStream) {
+fn reject_over_max_clients(stream: &TcpStream) {
     let _ = stream.try_write(reserved_connections::FULL);
 }

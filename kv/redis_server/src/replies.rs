@@ -7,7 +7,7 @@ use std::slice::Iter;
 use bytes::Bytes;
 use config::Unavailable;
 use messages::LogPosition;
-use servers::group::api::{AT_WITNESS, NodeRefusal, Outcome};
+use servers::group::api::{NodeRefusal, Outcome, REFUSED_BY_WITNESS};
 use store::reply::{self, parse_decimal};
 use store::scope;
 
@@ -54,7 +54,7 @@ impl<'a> Replies<'a> {
 
     /// Like [`new`](Self::new), with the errors of a server.
     pub(crate) fn of(outcome: Option<&'a Outcome>, server: &RedisServer) -> Replies<'a> {
-        let refusal = outcome.filter(|it| matches!(**it, Outcome::Busy | AT_WITNESS));
+        let refusal = outcome.filter(|it| matches!(**it, Outcome::Busy | REFUSED_BY_WITNESS));
         let explanation = refusal.and_then(&server.explain);
         Replies { explanation, ..Replies::with(outcome, server.settings.unavailable) }
     }
@@ -85,7 +85,9 @@ impl<'a> Replies<'a> {
             Outcome::Busy if let Some(why) = &self.explanation => {
                 reply::error(out, &format!("TRYAGAIN {why}; not applied, safe to repeat"));
             }
-            Outcome::NoLeader { .. } if let Some(why) = self.outcome.and_then(NodeRefusal::of) => {
+            Outcome::NoLeader { .. }
+                if let Some(why) = self.outcome.and_then(NodeRefusal::from_outcome) =>
+            {
                 reply::error(out, &format!("{} {}", self.unavailable.word(), describe(why)));
             }
             Outcome::NoLeader { waited, heard, members } => {
@@ -285,7 +287,7 @@ fn describe(refusal: NodeRefusal) -> &'static str {
         }
         NodeRefusal::Witness => "this node is a witness, and has no data; not applied",
         // Only the library sends batches that are bound to a term or to a node.
-        NodeRefusal::NoMember | NodeRefusal::Deposed | NodeRefusal::Behind => {
+        NodeRefusal::NotAMember | NodeRefusal::Deposed | NodeRefusal::Behind => {
             "this node is no member of the cluster; not applied, safe to repeat at another"
         }
     }

@@ -8,14 +8,14 @@ use std::sync::Arc;
 
 use serde::de::{Deserializer, SeqAccess, Visitor};
 
-use super::{Decode, Encode, Source, encoder, next};
+use super::{Decode, Encode, ZeroCopySource, decode_next_element, encoder};
 
 /// The maximum number of elements to preallocate based on the untrusted length in a list's header.
-const MAX_RESERVED: usize = 1024;
+const MAX_PREALLOCATED_ELEMENTS: usize = 1024;
 
 impl<T: Encode> Encode for [T] {
     fn write(&self, out: &mut Vec<u8>) {
-        encoder::array(out, self.len());
+        encoder::write_array_header(out, self.len());
         self.iter().for_each(|element| element.write(out));
     }
 }
@@ -28,7 +28,7 @@ impl<T: Encode> Encode for Vec<T> {
 
 impl<T: Encode> Encode for BTreeSet<T> {
     fn write(&self, out: &mut Vec<u8>) {
-        encoder::array(out, self.len());
+        encoder::write_array_header(out, self.len());
         self.iter().for_each(|element| element.write(out));
     }
 }
@@ -36,7 +36,7 @@ impl<T: Encode> Encode for BTreeSet<T> {
 impl<T: Decode + Ord> Decode for BTreeSet<T> {
     fn read<'de, D: Deserializer<'de>>(
         deserializer: D,
-        source: Source<'_>,
+        source: ZeroCopySource<'_>,
     ) -> Result<Self, D::Error> {
         Vec::read(deserializer, source).map(BTreeSet::from_iter)
     }
@@ -51,25 +51,25 @@ impl<T: Encode> Encode for Arc<[T]> {
 impl<T: Decode> Decode for Arc<[T]> {
     fn read<'de, D: Deserializer<'de>>(
         deserializer: D,
-        source: Source<'_>,
+        source: ZeroCopySource<'_>,
     ) -> Result<Self, D::Error> {
-        deserializer.deserialize_any(List(source, PhantomData))
+        deserializer.deserialize_any(ListVisitor(source, PhantomData))
     }
 }
 
 impl<T: Decode> Decode for Vec<T> {
     fn read<'de, D: Deserializer<'de>>(
         deserializer: D,
-        source: Source<'_>,
+        source: ZeroCopySource<'_>,
     ) -> Result<Self, D::Error> {
-        deserializer.deserialize_any(List(source, PhantomData))
+        deserializer.deserialize_any(ListVisitor(source, PhantomData))
     }
 }
 
 /// A serde visitor that decodes a MessagePack array of any length into the collection `L`.
-struct List<'a, L>(Source<'a>, PhantomData<L>);
+struct ListVisitor<'a, L>(ZeroCopySource<'a>, PhantomData<L>);
 
-impl<'de, L: FromElements> Visitor<'de> for List<'_, L> {
+impl<'de, L: FromElements> Visitor<'de> for ListVisitor<'_, L> {
     type Value = L;
 
     fn expecting(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
@@ -85,17 +85,20 @@ impl<'de, L: FromElements> Visitor<'de> for List<'_, L> {
 /// A collection that can be decoded from the elements of a MessagePack array.
 trait FromElements: Sized {
     /// Decodes all elements of the array into a collection.
-    fn take<'de, A: SeqAccess<'de>>(elements: A, source: Source<'_>) -> Result<Self, A::Error>;
+    fn take<'de, A: SeqAccess<'de>>(
+        elements: A,
+        source: ZeroCopySource<'_>,
+    ) -> Result<Self, A::Error>;
 }
 
 impl<T: Decode> FromElements for Vec<T> {
     fn take<'de, A: SeqAccess<'de>>(
         mut elements: A,
-        source: Source<'_>,
+        source: ZeroCopySource<'_>,
     ) -> Result<Vec<T>, A::Error> {
         let claimed = elements.size_hint().unwrap_or(0);
-        let mut list = Vec::with_capacity(claimed.min(MAX_RESERVED));
-        while let Some(element) = next(&mut elements, source)? {
+        let mut list = Vec::with_capacity(claimed.min(MAX_PREALLOCATED_ELEMENTS));
+        while let Some(element) = decode_next_element(&mut elements, source)? {
             list.push(element);
         }
         Ok(list)
@@ -105,13 +108,13 @@ impl<T: Decode> FromElements for Vec<T> {
 impl<T: Decode> FromElements for Arc<[T]> {
     fn take<'de, A: SeqAccess<'de>>(
         mut elements: A,
-        source: Source<'_>,
+        source: ZeroCopySource<'_>,
     ) -> Result<Arc<[T]>, A::Error> {
         // Fast path: most batches consist of an origin and one command. Building the `Arc` directly
         // avoids allocating and copying a temporary `Vec`.
         if elements.size_hint() == Some(2)
-            && let Some(first) = next(&mut elements, source)?
-            && let Some(second) = next(&mut elements, source)?
+            && let Some(first) = decode_next_element(&mut elements, source)?
+            && let Some(second) = decode_next_element(&mut elements, source)?
         {
             return Ok(Arc::new([first, second]));
         }

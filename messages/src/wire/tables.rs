@@ -6,18 +6,18 @@
 //! their defaults.
 
 use super::*;
-use crate::health::{Check, Condition, Depth, Digest, Health};
+use crate::health::{CheckDepth, ConsistencyCheck, DataCondition, HealthReport, StateDigest};
 use crate::message::{
     AppendEntries, AppendEntriesReply, AppendOutcome, Heartbeat, HeartbeatReply, LentEntries,
-    Message, PreVote, PreVoteReply, Recovering, RequestVote, RequestVoteReply, SnapshotReply,
-    Stamped, TermStart, Trust, WrongClock,
+    Message, PreVote, PreVoteReply, RecoveringReply, ReplyWithGeneration, RequestVote,
+    RequestVoteReply, SnapshotReply, TermStart, Trust, WrongClock,
 };
 use crate::{
-    Boot, Budget, ClusterId, CommandNumber, Contact, Content, Envelope, Fence, Forward,
-    ForwardOutcome, ForwardReply, ForwardReplyAck, ForwardReplyPart, GroupId, Introduction, Item,
-    Learner, Level, LogIndex, LogPosition, LogTime, Membership, NodeId, NotAppended, Operation,
-    Origin, Payload, Recognition, Roles, Round, SessionId, SnapshotMeta, SnapshotPart,
-    SnapshotPartReply, Term,
+    BatchOrigin, Boot, ClusterId, CommandNumber, Contact, Content, Envelope, FenceRecord, Forward,
+    ForwardOutcome, ForwardReply, ForwardReplyAck, ForwardReplyPart, GroupId, HandshakeReply,
+    HandshakeRequest, Item, Learner, Level, LogIndex, LogPosition, LogTime, MemberRoles,
+    Membership, NodeId, NotAppended, Operation, Payload, Round, SessionId, SnapshotMeta,
+    SnapshotPart, SnapshotPartReply, Term, WitnessDiskBudget,
 };
 
 numbers! { Boot ClusterId CommandNumber GroupId Level LogIndex LogTime NodeId Round SessionId Term }
@@ -29,21 +29,21 @@ record! { Entry [position, time, payload] }
 kinds! { Payload {
     1 [] (NoOp)
     2 [items] (Batch(items))
-    3 [level] (Level(level))
-    4 [wall] (Clock(wall))
+    3 [level] (RaiseLevel(level))
+    4 [wall] (WallClock(wall))
     5 [members] (Members(members))
-    6 [node, emptied] (Fence { node, emptied })
+    6 [node, emptied] (Fence { node, directory_was_empty: emptied })
     7 [roles] (Roles(roles))
 } }
 
 kinds! { Item {
     1 [command] (Command(command))
-    2 [session, number, command] (Session { session, number, command })
+    2 [session, number, command] (SessionCommand { session, number, command })
     3 [] (OpenSession)
-    4 [session, number] (Outcome { session, number })
+    4 [session, number] (QueryOutcome { session, number })
     5 [session] (CloseSession(session))
-    6 [node, incarnation, number, floor] (Origin(Origin { node, incarnation, number, floor }))
-    7 [version] (Version(version))
+    6 [node, incarnation, number, floor] (Origin(BatchOrigin { node, incarnation, batch_number: number, lowest_pending_batch: floor }))
+    7 [version] (RaiseApplicationVersion(version))
 } }
 
 record! { Membership [voters; version, next_voters, learners, contacts; lease] }
@@ -54,47 +54,47 @@ record! { Contact [node, name, peer, client] }
 
 record! { SnapshotMeta [position, time, membership, level = Level::FIRST, wall = 0; fences; roles] }
 
-record! { Roles [witnesses, abandoned; standbys, superseded] }
-record! { Budget [used, limit, abandon_after] }
-record! { Fence [node, index, emptied_at] }
+record! { MemberRoles [witnesses, abandoned; standbys, superseded] }
+record! { WitnessDiskBudget [used, limit, abandon_after] }
+record! { FenceRecord [node, index, emptied_at] }
 
 record! { Envelope [group, content] }
 
 kinds! { Content {
     1 [term, message] (Raft { term, message })
     2 [number, leader_term, operations, first = 0, takes_parts = false, batch = 0, floor = 0; generation]
-        (Forward(Forward { number, leader_term, operations, first, takes_parts, batch, floor, generation }))
-    3 [number, outcome] (ForwardReply(ForwardReply { number, outcome }))
+        (Forward(Forward { request_id: number, leader_term, operations, first_request_id: first, accepts_reply_in_parts: takes_parts, batch_number: batch, lowest_pending_batch: floor, directory_generation: generation }))
+    3 [number, outcome] (ForwardReply(ForwardReply { request_id: number, outcome }))
     4 [term, meta, size, offset, bytes]
-        (SnapshotPart(SnapshotPart { term, meta, size, offset, bytes }))
-    5 [position, wanted] (SnapshotPartReply(SnapshotPartReply { position, wanted }))
+        (SnapshotPart(SnapshotPart { term, meta, file_size: size, offset, bytes }))
+    5 [position, wanted] (SnapshotPartReply(SnapshotPartReply { position, next_offset: wanted }))
     6 [number, size, offset, bytes]
-        (ForwardReplyPart(ForwardReplyPart { number, size, offset, bytes }))
-    7 [number, taken] (ForwardReplyAck(ForwardReplyAck { number, taken }))
+        (ForwardReplyPart(ForwardReplyPart { request_id: number, total_size: size, offset, bytes }))
+    7 [number, taken] (ForwardReplyAck(ForwardReplyAck { request_id: number, received_bytes: taken }))
     8 [starts, forgotten; generation, addresses, members_version, misses_receiver]
-        (Introduction(Introduction { starts, forgotten, generation, addresses, members_version, misses_receiver }))
+        (HandshakeRequest(HandshakeRequest { recent_incarnations: starts, forgotten_before: forgotten, directory_generation: generation, addresses, members_version, receiver_is_silent: misses_receiver }))
     9 [incarnation, missing, kept; generation, fence, is_harmless]
-        (Recognition(Recognition { incarnation, missing, kept, generation, fence, is_harmless }))
-    10 [position] (Kept(position))
-    11 [priority] (Offer(priority))
+        (HandshakeReply(HandshakeReply { incarnation, missing_incarnation: missing, known_durable_commit: kept, known_directory_generation: generation, min_generation_to_supersede: fence, missing_never_counted: is_harmless }))
+    10 [position] (DurableCommitPosition(position))
+    11 [priority] (LeadershipOffer(priority))
     12 [checks, digests, is_confirmed, condition, wants_check, is_checking, sentinel = String::new(); heard, version]
-        (Health(Health { checks, digests, is_confirmed, condition, wants_check, is_checking, sentinel, heard, version }))
-    13 [] (AskHeld)
-    14 [held] (Held(held))
+        (HealthReport(HealthReport { checks, digests, is_data_confirmed: is_confirmed, condition, wants_deep_check: wants_check, is_checking, sentinel_address: sentinel, recently_heard_voters: heard, application_version: version }))
+    13 [] (DurableIndexesRequest)
+    14 [held] (DurableIndexesReply(held))
 } }
 
-record! { Check [number, index, depth] }
+record! { ConsistencyCheck [number, index, depth] }
 
-record! { Digest [check, value] }
+record! { StateDigest [check, value] }
 
-kinds! { Depth {
+kinds! { CheckDepth {
     1 [] (Quick)
     2 [] (Deep)
-    3 [] (Files)
+    3 [] (DeepAndScrubFiles)
 } }
 
-kinds! { Condition {
-    1 [] (Well)
+kinds! { DataCondition {
+    1 [] (Healthy)
     2 [] (DamagedLog)
     3 [] (WrongData)
 } }
@@ -111,13 +111,13 @@ kinds! { Operation {
 kinds! { ForwardOutcome {
     1 [replies] (Done(replies))
     2 [why] (NotAppended(why))
-    3 [index, time] (ReadAt(index, time))
+    3 [index, time] (ReadIndex(index, time))
 } }
 
 kinds! { NotAppended {
     1 [] (NotLeader)
     2 [] (Busy)
-    3 [] (Full)
+    3 [] (DiskFull)
 } }
 
 // The defaults for missing fields are harmless: a commit index of zero commits nothing, and a reply
@@ -128,25 +128,25 @@ kinds! { Message {
         (PreVoteReply(PreVoteReply { proposed, granted, round }))
     3 [last] (RequestVote(RequestVote { last, is_transfer: false }))
     4 [request_term, granted, wall, level = Level::FIRST; request_last]
-        (RequestVoteReply(RequestVoteReply { request_term, granted, wall, level, request_last }))
+        (RequestVoteReply(RequestVoteReply { request_term, granted, wall_clock: wall, max_feature_level: level, candidate_last_position: request_last }))
     5 [previous, entries, commit = LogIndex(0)]
         (AppendEntries(AppendEntries { previous, entries, commit }))
     6 [outcome] (AppendEntriesReply(AppendEntriesReply { outcome }))
     7 [round, commit = LogIndex(0), time = LogTime(0), wrong_clocks = Vec::new(); start; released, awaited]
-        (Heartbeat(Heartbeat { round, commit, time, wrong_clocks, start, released, awaited }))
+        (Heartbeat(Heartbeat { round, commit, log_time: time, wrong_clocks, term_start: start, released, awaited }))
     8 [round, full = false, level = Level::FIRST, wall = 0; budget]
-        (HeartbeatReply(HeartbeatReply { round, full, level, wall, budget }))
+        (HeartbeatReply(HeartbeatReply { round, full, max_feature_level: level, wall_clock: wall, budget }))
     9 [position] (SnapshotReply(SnapshotReply { position }))
     10 [] (TimeoutNow)
     11 [last] (RequestVote(RequestVote { last, is_transfer: true }))
     12 [run, reply; established, was_empty]
-        (Recovering(Recovering { run, reply, established, was_empty }))
+        (RecoveringReply(RecoveringReply { recovery_id: run, reply, knows_cluster_is_not_new: established, started_with_empty_log: was_empty }))
     13 [position] (Remind(position))
-    14 [run; generation] (Trust(Trust { run, generation }))
+    14 [run; generation] (Trust(Trust { recovery_id: run, generation }))
     15 [after] (AskForEntries(after))
     16 [last, previous, entries; commit]
         (LentEntries(LentEntries { last, previous, entries, commit }))
-    17 [generation, reply] (Stamped(Stamped { generation, reply }))
+    17 [generation, reply] (ReplyWithGeneration(ReplyWithGeneration { generation, reply }))
     18 [fence] (Fenced(fence))
 } }
 

@@ -10,7 +10,7 @@ use std::pin::Pin;
 use std::time::Duration;
 
 use config::embedded::{Given, Sources, check_application};
-use messages::LONGEST_LEASE;
+use messages::MAX_LEASE_MICROS;
 use runtime::{Embedded, Running, Source};
 
 use crate::application::codec::is_untyped;
@@ -297,7 +297,7 @@ impl<A: Application> Builder<A> {
                  which creates a new cluster";
             return Err(Error::new(text));
         }
-        let longest = Duration::from_micros(LONGEST_LEASE);
+        let longest = Duration::from_micros(MAX_LEASE_MICROS);
         if self.lease.is_some_and(|it| it > longest || it.subsec_nanos() % 1_000_000 != 0) {
             let text = format!("Builder::lease: expected whole milliseconds, at most {longest:?}");
             return Err(Error::new(text));

@@ -8,7 +8,7 @@ use admin::protocol::witness::HAS_NO_DATA;
 use bytes::Bytes;
 use messages::{LogPosition, Operation};
 use runtime::{ErrorKind, Running};
-use servers::group::api::{ANY_AGE, AT_WITNESS, Batch, NodeRefusal, Outcome};
+use servers::group::api::{ANY_STALENESS, Batch, NodeRefusal, Outcome, REFUSED_BY_WITNESS};
 use servers::group::requests::pending::Placement;
 use servers::monitoring::warnings::health::SNAPSHOT_FAILED;
 use servers::node::mailbox::Mailbox;
@@ -51,7 +51,7 @@ impl Route {
     }
 
     async fn send(&self, operations: Vec<Operation>, stale: bool) -> Result<Outcome, ProposeError> {
-        let batch = Batch { arrived: now(), operations, stale: stale.then_some(ANY_AGE) };
+        let batch = Batch { arrived: now(), operations, stale: stale.then_some(ANY_STALENESS) };
         match self {
             Route::Direct(mailbox) => match mailbox.submit(batch).await {
                 Outcome::Busy if let Some(refusal) = failing_snapshots(mailbox) => Err(refusal),
@@ -88,11 +88,11 @@ async fn submit(
                 _ => ProposeError::Stopped,
             })
         }
-        refusal @ (Outcome::Busy | AT_WITNESS)
+        refusal @ (Outcome::Busy | REFUSED_BY_WITNESS)
             if let Some(why) = running.admin().and_then(|admin| admin.explain(&refusal)) =>
         {
             Err(match refusal {
-                AT_WITNESS => ProposeError::Witness(why),
+                REFUSED_BY_WITNESS => ProposeError::Witness(why),
                 _ => ProposeError::NotApplied(why),
             })
         }
@@ -131,13 +131,13 @@ fn result(outcome: Outcome) -> Result<(Vec<Bytes>, Option<LogPosition>), Propose
         Outcome::Done { replies, position } => return Ok((replies, position)),
         Outcome::Uncertain { position } => return Err(ProposeError::Unknown(position)),
         Outcome::Stopped => return Err(ProposeError::Stopped),
-        Outcome::NoLeader { .. } if let Some(refusal) = NodeRefusal::of(&outcome) => {
+        Outcome::NoLeader { .. } if let Some(refusal) = NodeRefusal::from_outcome(&outcome) => {
             match refusal {
                 NodeRefusal::Behind => "this node has not caught up with the leader",
                 NodeRefusal::Deposed => return Err(ProposeError::Deposed),
                 NodeRefusal::WrongData => "this node's data differs from that of the majority",
                 NodeRefusal::OtherCluster => "the other members belong to another cluster",
-                NodeRefusal::NoMember => "this node is not a member of the cluster",
+                NodeRefusal::NotAMember => "this node is not a member of the cluster",
                 NodeRefusal::Witness => return Err(ProposeError::Witness(HAS_NO_DATA.to_owned())),
             }
         }

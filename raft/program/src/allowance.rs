@@ -32,7 +32,7 @@ pub async fn watch(allowance: Allowance, server: Rc<RedisServer>) {
                 allocator::collect(true);
                 used = resident();
             }
-            redis_server::on_measured(&server, Measured { resident: used, allowed });
+            redis_server::on_memory_sample(&server, Measured { resident: used, allowed });
         }
         lazy_timer::sleep(POLL_INTERVAL).await;
     }

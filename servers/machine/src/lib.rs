@@ -18,7 +18,7 @@ use messages::{Level, LogIndex, LogTime};
 
 /// Maximum number of commands in one log entry, and so in one client batch. [`Applied::revision`]
 /// reserves this many revision numbers for each entry.
-const PLACES: u64 = 1024;
+const MAX_COMMANDS_PER_ENTRY: u64 = 1024;
 
 /// Maximum number of commands that [`StateMachine::prefetch`] gets at once: about as many as a
 /// processor fetches from memory at the same time.
@@ -42,13 +42,14 @@ impl Applied {
     /// place`. Commands from the 1,024th of an entry on would share a number, but nodes never
     /// create a batch with more than 1,024 commands.
     pub fn revision(self) -> u64 {
-        self.index.0.saturating_mul(PLACES) + (self.place as u64).min(PLACES - 1)
+        self.index.0.saturating_mul(MAX_COMMANDS_PER_ENTRY)
+            + (self.place as u64).min(MAX_COMMANDS_PER_ENTRY - 1)
     }
 
     /// Returns the index of the log entry that contains the command with this
     /// [`revision`](Applied::revision).
     pub fn index_of(revision: u64) -> LogIndex {
-        LogIndex(revision / PLACES)
+        LogIndex(revision / MAX_COMMANDS_PER_ENTRY)
     }
 
     /// The old name of [`revision`](Applied::revision).

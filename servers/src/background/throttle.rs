@@ -48,7 +48,7 @@ impl Throttle {
     /// Must be called at the end of each turn.
     pub fn tell<M: StateMachine + 'static>(&mut self, server: &Server<M>, thread: &Worker<M>) {
         let (now, log) = (server.now(), server.replica().log());
-        let waits = server.waiting() > 0 || log.durable() < log.last().index;
+        let waits = server.pending_request_count() > 0 || log.durable_index() < log.last().index;
         if let Some(since) = std::mem::replace(&mut self.waits_since, waits.then_some(now)) {
             thread.demand().note_wait(now - since);
         }

@@ -12,8 +12,8 @@ use std::time::Duration;
 use std::{io, mem};
 
 use messages::SnapshotMeta;
-use messages::health::{Check, Digest};
-use states::{Micros, Piece, Time};
+use messages::health::{ConsistencyCheck, StateDigest};
+use states::{DiskReadRange, Micros, Time};
 
 use crate::background::pinned_snapshots::PartRequest;
 use crate::background::snapshot_pacing::{CheckPace, Demand, FAR_BEHIND, LONGEST_GAP, Pace};
@@ -395,13 +395,13 @@ where
 
 /// Computes a digest, unless `goes_on` returns false between two steps.
 fn digest(
-    check: Check,
+    check: ConsistencyCheck,
     steps: DigestSteps,
     mut goes_on: impl FnMut() -> bool,
 ) -> Option<BackgroundEvent> {
     let mut steps = steps.map(|step| goes_on().then_some(step));
     let value = steps.try_fold(0, |sum: u64, step| Some(sum.wrapping_add(step?)))?;
-    Some(BackgroundEvent::Digested(Digest { check, value }))
+    Some(BackgroundEvent::Digested(StateDigest { check, value }))
 }
 
 /// Does a task, except restoring. Returns its result, if there is one at once.
@@ -439,7 +439,11 @@ pub fn perform<D: Disk>(
             Ok(Some(BackgroundEvent::Read { to, position, offset, bytes }))
         }
         BackgroundTask::Fetch(fetch) => {
-            let piece = Piece { first: fetch.first, last: fetch.last, bytes: Piece::BYTES };
+            let piece = DiskReadRange {
+                first: fetch.first,
+                last: fetch.last,
+                max_bytes: DiskReadRange::DEFAULT_MAX_BYTES,
+            };
             Ok(Some(BackgroundEvent::Fetched(fetch, snapshot_files.fetch(piece))))
         }
         BackgroundTask::Load(piece) => {

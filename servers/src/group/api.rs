@@ -26,18 +26,18 @@ pub struct Batch {
     pub operations: Vec<Operation>,
     /// The maximum staleness that the client accepts. If set, queries are answered from this node's
     /// local state, without contacting the leader, provided that the state is no older than this.
-    /// Ignored if the batch contains commands. See also [`ANY_AGE`] and [`WHILE_LED`].
+    /// Ignored if the batch contains commands. See also [`ANY_STALENESS`] and [`ANY_STALENESS_WITH_LEADER`].
     pub stale: Option<Micros>,
 }
 
 /// A value for [`Batch::stale`] that lets the node answer queries from its local state, however
 /// stale that is.
-pub const ANY_AGE: Micros = Micros(u64::MAX);
+pub const ANY_STALENESS: Micros = Micros(u64::MAX);
 
 /// A value for [`Batch::stale`] that allows local reads of any staleness, but only while the node
 /// is in contact with a leader, or is the leader and in contact with a majority. Otherwise the
 /// batch is rejected at once with [`BEHIND`].
-pub const WHILE_LED: Micros = Micros(u64::MAX - 1);
+pub const ANY_STALENESS_WITH_LEADER: Micros = Micros(u64::MAX - 1);
 
 /// The outcome with which a node rejects every batch because its data differs from that of a
 /// majority of the nodes.
@@ -45,7 +45,7 @@ pub const WRONG_DATA: Outcome = Outcome::NoLeader { waited: 0, heard: 0, members
 
 /// The outcome with which a node rejects a batch because it is not a member of the cluster, for
 /// example after its removal.
-pub const NO_MEMBER: Outcome = Outcome::NoLeader { waited: 0, heard: 1, members: 0 };
+pub const NOT_A_MEMBER: Outcome = Outcome::NoLeader { waited: 0, heard: 1, members: 0 };
 
 /// The outcome with which a node rejects every batch because one of its configured hosts belongs,
 /// or may belong, to a different cluster, which could serve the same clients.
@@ -56,44 +56,44 @@ pub const OTHER_CLUSTER: Outcome = Outcome::NoLeader { waited: 0, heard: 2, memb
 pub const DEPOSED: Outcome = Outcome::NoLeader { waited: 0, heard: 3, members: 0 };
 
 /// The outcome of a read that must run on this node, if the node knows a leader but does not catch
-/// up with the log before the timeout. Also the outcome of a rejected [`WHILE_LED`] read.
+/// up with the log before the timeout. Also the outcome of a rejected [`ANY_STALENESS_WITH_LEADER`] read.
 pub const BEHIND: Outcome = Outcome::NoLeader { waited: 0, heard: 4, members: 0 };
 
 /// The outcome with which a witness rejects a client's batch. A witness votes, but keeps only
 /// recent writes, and so cannot serve clients.
-pub const AT_WITNESS: Outcome = Outcome::NoLeader { waited: 0, heard: 5, members: 0 };
+pub const REFUSED_BY_WITNESS: Outcome = Outcome::NoLeader { waited: 0, heard: 5, members: 0 };
 
 /// A reason why this particular node rejects a batch, other than that it found no leader.
 ///
 /// [`Outcome`] is part of the released API and cannot gain variants. Each reason is therefore
-/// encoded as a special value of [`Outcome::NoLeader`], which [`NodeRefusal::of`] decodes.
+/// encoded as a special value of [`Outcome::NoLeader`], which [`NodeRefusal::from_outcome`] decodes.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub enum NodeRefusal {
     /// The node's data differs from that of a majority. Encoded as [`WRONG_DATA`].
     WrongData,
-    /// The node is not a member of the cluster. Encoded as [`NO_MEMBER`].
-    NoMember,
+    /// The node is not a member of the cluster. Encoded as [`NOT_A_MEMBER`].
+    NotAMember,
     /// One of the configured hosts may belong to a different cluster. Encoded as [`OTHER_CLUSTER`].
     OtherCluster,
     /// The node is not the leader of the term that the batch requires. Encoded as [`DEPOSED`].
     Deposed,
     /// The node is not up to date enough for a read that must run locally. Encoded as [`BEHIND`].
     Behind,
-    /// The node is a witness, which votes but has no data to serve. Encoded as [`AT_WITNESS`].
+    /// The node is a witness, which votes but has no data to serve. Encoded as [`REFUSED_BY_WITNESS`].
     Witness,
 }
 
 impl NodeRefusal {
     /// Decodes the reason from an outcome. Returns `None` for any other outcome, including an
     /// ordinary failure to find a leader.
-    pub fn of(outcome: &Outcome) -> Option<NodeRefusal> {
+    pub fn from_outcome(outcome: &Outcome) -> Option<NodeRefusal> {
         Some(match *outcome {
             OTHER_CLUSTER => NodeRefusal::OtherCluster,
             DEPOSED => NodeRefusal::Deposed,
             BEHIND => NodeRefusal::Behind,
-            AT_WITNESS => NodeRefusal::Witness,
+            REFUSED_BY_WITNESS => NodeRefusal::Witness,
             Outcome::NoLeader { heard: 0, .. } => NodeRefusal::WrongData,
-            Outcome::NoLeader { members: 0, .. } => NodeRefusal::NoMember,
+            Outcome::NoLeader { members: 0, .. } => NodeRefusal::NotAMember,
             _ => return None,
         })
     }
@@ -180,16 +180,16 @@ pub enum SnapshotError {
     /// The node could not take the snapshot, for a reason that [`NoSnapshot`] covers.
     NotTaken(NoSnapshot),
     /// The state machine failed with this error while producing the snapshot's data.
-    Machine(String),
+    StateMachineFailed(String),
 }
 
 impl SnapshotError {
     /// Converts this error to the [`NoSnapshot`] of the released API. A failure of the state
     /// machine becomes [`NoSnapshot::NoSpace`].
-    pub fn released(self) -> NoSnapshot {
+    pub fn into_no_snapshot(self) -> NoSnapshot {
         match self {
             SnapshotError::NotTaken(why) => why,
-            SnapshotError::Machine(_) => NoSnapshot::NoSpace,
+            SnapshotError::StateMachineFailed(_) => NoSnapshot::NoSpace,
         }
     }
 }
@@ -198,7 +198,9 @@ impl fmt::Display for SnapshotError {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
         match self {
             SnapshotError::NotTaken(why) => why.fmt(f),
-            SnapshotError::Machine(why) => write!(f, "the state machine has failed: {why}"),
+            SnapshotError::StateMachineFailed(why) => {
+                write!(f, "the state machine has failed: {why}")
+            }
         }
     }
 }

@@ -1,8 +1,8 @@
 //! The slow work that a server leaves to the background worker, and its results.
 
-use messages::health::{Check, Digest};
+use messages::health::{ConsistencyCheck, StateDigest};
 use messages::{Entry, LogIndex, LogPosition, NodeId, SnapshotMeta, SnapshotPart, Term};
-use states::{Fetch, Piece};
+use states::{DiskReadRange, Fetch};
 
 use crate::machine::{Chunks, DigestSteps};
 use crate::storage::scrub::Found;
@@ -41,7 +41,7 @@ pub enum BackgroundTask {
     /// Read entries of the log. `BackgroundEvent::Fetched` follows.
     Fetch(Fetch),
     /// Read entries that this node has yet to apply. `BackgroundEvent::Loaded` follows.
-    Load(Piece),
+    Load(DiskReadRange),
     /// Restore a snapshot into the result of `Server::fresh`. `Server::restored` and
     /// `BackgroundEvent::Restored` follow.
     Restore(Whole),
@@ -56,7 +56,7 @@ pub enum BackgroundTask {
     /// Compute a deep digest. `BackgroundEvent::Digested` follows.
     Digest {
         /// The check that it answers.
-        check: Check,
+        check: ConsistencyCheck,
         /// Its steps.
         steps: DigestSteps,
     },
@@ -103,15 +103,15 @@ pub enum BackgroundEvent {
     /// Entries of the log were read; none if they could not be.
     Fetched(Fetch, Vec<Entry>),
     /// Likewise for this node itself.
-    Loaded(Piece, Vec<Entry>),
+    Loaded(DiskReadRange, Vec<Entry>),
     /// A snapshot was restored and passed to `Server::restored`.
     Restored,
     /// A snapshot is in place.
     InPlace(InPlace),
     /// A deep digest is computed.
-    Digested(Digest),
+    Digested(StateDigest),
     /// The state machine has panicked in a deep digest.
-    NotDigested(Check, String),
+    NotDigested(ConsistencyCheck, String),
     /// The snapshot up to this position was read again, or else all files.
     Scrub(Option<LogPosition>, Found),
     /// Files are missing or were replaced.

@@ -116,12 +116,12 @@ fn lane_of(content: &Content) -> Lane {
         Content::Raft { .. }
         | Content::ForwardReplyAck(_)
         | Content::SnapshotPartReply(_)
-        | Content::Introduction(_)
-        | Content::Recognition(_)
-        | Content::Offer(_)
-        | Content::AskHeld
-        | Content::Held(_)
-        | Content::Kept(_)
-        | Content::Health(_) => Lane::Control,
+        | Content::HandshakeRequest(_)
+        | Content::HandshakeReply(_)
+        | Content::LeadershipOffer(_)
+        | Content::DurableIndexesRequest
+        | Content::DurableIndexesReply(_)
+        | Content::DurableCommitPosition(_)
+        | Content::HealthReport(_) => Lane::Control,
     }
 }

@@ -3,8 +3,8 @@
 
 use std::collections::BTreeMap;
 
-use messages::health::{Condition, Health};
-use messages::{Boot, Forward, Introduction, NodeId};
+use messages::health::{DataCondition, HealthReport};
+use messages::{Boot, Forward, HandshakeRequest, NodeId};
 use states::{Micros, Time};
 
 /// Maximum size of an address, in bytes: the longest host name and a port.
@@ -42,7 +42,7 @@ struct Peer {
     /// The newest copy of a batch that this node has accepted from it.
     copy: Option<AdmittedCopy>,
     /// What it has last reported, and in which incarnation.
-    report: Option<(Boot, Health)>,
+    report: Option<(Boot, HealthReport)>,
     /// When that report arrived.
     reported_at: Time,
     /// When an older incarnation of it may next be told of this one.
@@ -76,7 +76,7 @@ impl Peers {
     }
 
     /// Remembers where a peer says that it is reached.
-    pub fn note_addresses(&mut self, peer: NodeId, told: &Introduction) {
+    pub fn note_addresses(&mut self, peer: NodeId, told: &HandshakeRequest) {
         let usable = told.addresses.iter().take(2).filter(|it| it.len() <= LONGEST_ADDRESS);
         let addresses = (usable.cloned().collect(), told.members_version);
         self.0.entry(peer).and_modify(|peer| peer.addresses = addresses);
@@ -88,7 +88,7 @@ impl Peers {
     }
 
     /// Remembers what a peer reports of itself.
-    pub fn note_report(&mut self, peer: NodeId, report: &Health, now: Time) {
+    pub fn note_report(&mut self, peer: NodeId, report: &HealthReport, now: Time) {
         if let Some(peer) = self.0.get_mut(&peer) {
             peer.report = Some((peer.incarnation, report.clone()));
             peer.reported_at = now;
@@ -96,13 +96,13 @@ impl Peers {
     }
 
     /// Returns the condition that a peer has last reported, and where it answers as a sentinel.
-    pub fn report(&self, peer: NodeId) -> Option<(Condition, &str)> {
+    pub fn report(&self, peer: NodeId) -> Option<(DataCondition, &str)> {
         let (_, report) = self.0.get(&peer)?.report.as_ref()?;
-        Some((report.condition, &report.sentinel))
+        Some((report.condition, &report.sentinel_address))
     }
 
     /// Returns the last report of a peer, unless it has restarted since.
-    pub fn present_report(&self, peer: NodeId) -> Option<&Health> {
+    pub fn present_report(&self, peer: NodeId) -> Option<&HealthReport> {
         let peer = self.0.get(&peer)?;
         peer.report
             .as_ref()
@@ -125,7 +125,7 @@ impl Peers {
     /// Returns whether a copy of a batch is new, that is, from the newest incarnation of its sender
     /// and with a higher number than all before it. Remembers the copy.
     pub fn admit(&mut self, from: NodeId, incarnation: Boot, forward: &Forward) -> bool {
-        let Forward { number, takes_parts, .. } = *forward;
+        let Forward { request_id: number, accepts_reply_in_parts: takes_parts, .. } = *forward;
         let Some(peer) = self.0.get_mut(&from) else { return false };
         let is_new = |seen: &AdmittedCopy| (incarnation, number) > (seen.incarnation, seen.number);
         let is_admitted = number > 0 && peer.copy.as_ref().is_none_or(is_new);

@@ -47,7 +47,7 @@ use crate::group::requests::no_ops::NO_OP;
 use crate::group::requests::pending::RequestStage;
 use crate::group::requests::proposals::refused;
 pub use crate::group::settings::{ServerSettings, WITNESS_LOG};
-use crate::group::snapshots::{Replicated, SnapshotTables};
+use crate::group::snapshots::{Replicated, SnapshotState};
 use crate::group::trace;
 use crate::machine::StateMachine;
 use crate::storage::snapshot_files::Whole;
@@ -65,7 +65,7 @@ pub struct Server<M> {
     replay: Replay,
     /// The pending requests of clients and of other nodes.
     requests: RequestTables,
-    snapshots: SnapshotTables<M>,
+    snapshots: SnapshotState<M>,
     /// State of the checks for diverged data, corrupt files and rolled-back data directories.
     health: HealthTables,
     /// State of leadership transfers, membership changes and upgrades.
@@ -74,18 +74,18 @@ pub struct Server<M> {
     peers: Peers,
     outbox: Outbox,
     /// Tracks whether periodic bookkeeping is due, so that read-only turns can skip it.
-    routine: Routine,
+    bookkeeping: Routine,
     /// Monotonic time at the start of the current event loop iteration.
     now: Time,
     /// This node's wall-clock time at the start of the current event loop iteration.
-    wall: WallTime,
+    wall_time: WallTime,
     /// Current value of the replicated clock that timestamps log entries. `None` unless this node
     /// is the leader.
     log_time: Option<LogTime>,
     /// Whether crash recovery truncated the end of the log. If so, the node waits for a limited
     /// time for peers that still have those entries. This flag defers the start of that wait to the
     /// first `receive` call, because loading a snapshot may take longer than the wait itself.
-    pub(crate) has_cut_tail: bool,
+    pub(crate) has_truncated_tail: bool,
 }
 
 impl<M: StateMachine> Server<M> {
@@ -98,25 +98,25 @@ impl<M: StateMachine> Server<M> {
         replicated: Replicated<M>,
         snapshot_size: u64,
         now: Time,
-        wall: WallTime,
+        wall_time: WallTime,
     ) -> Server<M> {
         let mut applier = Applier::new(replicated, replica.snapshot());
         if !settings.kind.holds_data() {
-            replica.begin_as_witness(settings.witness_log, settings.abandon_after);
+            replica.init_as_witness(settings.witness_log, settings.abandon_after);
             replica.config.kept_bytes = 0;
             applier.is_stateless = true;
         }
         applier.set_node(replica.id, settings.incarnation);
         applier.version = settings.version.max(1);
         let is_on_disk = applier.machine.on_disk().is_some();
-        let snapshots = SnapshotTables::new(&settings, &replica, snapshot_size, is_on_disk);
+        let snapshots = SnapshotState::new(&settings, &replica, snapshot_size, is_on_disk);
         let health = HealthTables::new(&settings, &replica, now);
-        replica.config.pinned_bytes = snapshots.own.log_limit();
-        replica.pins_for_absent = is_on_disk;
-        replica.stand_back(health.own.withholds_data());
+        replica.config.pinned_bytes = snapshots.local.retention_limit();
+        replica.retains_log_for_offline_followers = is_on_disk;
+        replica.set_campaigning_disabled(health.own.withholds_data());
         let mut server = Server {
             requests: RequestTables::new(&settings, replica.config.heartbeat),
-            raft: Raft::new(replica, now, wall),
+            raft: Raft::new(replica, now, wall_time),
             applier,
             replay: Replay::new(settings.resident_bytes),
             snapshots,
@@ -124,11 +124,11 @@ impl<M: StateMachine> Server<M> {
             admin: AdminTables::new(settings.priority, now),
             peers: Peers::default(),
             outbox: Outbox::default(),
-            routine: Routine::default(),
+            bookkeeping: Routine::default(),
             now,
-            wall,
+            wall_time,
             log_time: None,
-            has_cut_tail: false,
+            has_truncated_tail: false,
             settings,
         };
         server.note_divergence();
@@ -143,42 +143,42 @@ impl<M: StateMachine> Server<M> {
     /// in `docs/internals/design.md`). Without events, the call only handles deadlines.
     pub fn receive(&mut self, now: Time, wall: WallTime, events: impl IntoIterator<Item = Event>) {
         self.begin_turn(now, wall);
-        self.take_inputs(events);
+        self.handle_events_and_timeout(events);
         self.prepare_for_requests();
         self.advance_requests();
         self.advance_snapshots();
         self.advance_log_time();
-        self.fire_timer();
+        self.propose_due_timer_command();
         self.advance_admin();
         self.advance_handshakes();
-        let effects = self.raft.finish();
-        self.perform(effects);
+        let effects = self.raft.finish_turn();
+        self.perform_effects(effects);
     }
 
     /// Prepares an event loop iteration: updates the clocks, resets the per-iteration work budgets,
     /// and evicts applied entries from the in-memory log.
     fn begin_turn(&mut self, now: Time, wall: WallTime) {
-        (self.now, self.wall) = (self.now.max(now), wall);
-        self.raft.replica.evict(self.applier.applied(), self.resident_bytes());
-        if std::mem::take(&mut self.has_cut_tail) {
-            self.raft.replica.begin_cut(self.now);
+        (self.now, self.wall_time) = (self.now.max(now), wall);
+        self.raft.replica.evict_applied_entries(self.applier.applied(), self.resident_bytes());
+        if std::mem::take(&mut self.has_truncated_tail) {
+            self.raft.replica.init_with_truncated_tail(self.now);
         }
-        self.raft.begin(self.now, wall);
+        self.raft.begin_turn(self.now, wall);
         self.requests.lease_reads_left = self.settings.apply_budget;
         self.applier.begin_turn();
     }
 
     /// Handles the events, and then fires Raft's timeout if it has expired. The order matters,
     /// because an event such as a heartbeat may postpone the timeout.
-    fn take_inputs(&mut self, events: impl IntoIterator<Item = Event>) {
+    fn handle_events_and_timeout(&mut self, events: impl IntoIterator<Item = Event>) {
         let mut is_empty = true;
         for event in events {
             is_empty = false;
-            self.routine.note(&event);
+            self.bookkeeping.note(&event);
             self.on_event(event);
         }
         if is_empty {
-            self.routine.interrupt(); // a deadline expired, or the driver changed something
+            self.bookkeeping.interrupt(); // a deadline expired, or the driver changed something
         }
         if self.state().deadline().is_some_and(|deadline| deadline <= self.now) {
             self.step(Input::Timeout);
@@ -203,7 +203,7 @@ impl<M: StateMachine> Server<M> {
         let now = self.time_for_reads();
         let log = self.raft.replica.log();
         for finished in self.applier.apply(log, &self.requests.pending, commit, budget, now) {
-            self.on_finished(finished);
+            self.on_apply_result(finished);
         }
         for id in self.requests.pending.due(self.now) {
             if self.requests.pending.get(id).is_some_and(|request| request.expires <= self.now) {
@@ -216,14 +216,14 @@ impl<M: StateMachine> Server<M> {
             self.applier.level(),
             &self.raft,
         );
-        self.send_answers();
+        self.send_long_reply_parts();
         if self.take_bookkeeping() {
             self.look_after_health();
             self.update_vitals();
             self.update_observations();
             self.follow_standbys();
         }
-        self.update_timer();
+        self.update_machine_timer();
         let (log, commit) = (self.raft.replica.log(), self.raft.replica.commit_index());
         self.outbox.tasks.extend(self.replay.task(log, commit, &self.applier));
         self.take_snapshot_if_due();
@@ -231,7 +231,7 @@ impl<M: StateMachine> Server<M> {
 
     /// Returns the buffer that records the changes applied to the state machine, for subscribers.
     /// Set it to `Some` to enable recording, or to `None` to disable it.
-    pub fn changes(&mut self) -> &mut Option<Vec<Change>> {
+    pub fn recorded_changes_mut(&mut self) -> &mut Option<Vec<Change>> {
         &mut self.applier.changes
     }
 
@@ -244,7 +244,7 @@ impl<M: StateMachine> Server<M> {
     /// Returns the time at which `receive` must be called even if no event arrives. A time in the
     /// past means immediately.
     pub fn deadline(&self) -> Option<Time> {
-        if self.has_more() {
+        if self.has_immediate_work() {
             return Some(Time(0));
         }
         let deadlines = [
@@ -263,7 +263,7 @@ impl<M: StateMachine> Server<M> {
 
     /// Returns whether work is left that needs no new event or deadline, so that the event loop
     /// should run again immediately.
-    pub fn has_more(&self) -> bool {
+    pub fn has_immediate_work(&self) -> bool {
         self.requests.place_again
             || self.snapshots.sending.has_more()
             || self.health.handshake.has_more()
@@ -279,7 +279,7 @@ impl<M: StateMachine> Server<M> {
 
     /// Prepares for a shutdown by starting a leadership transfer if this node is the leader. The
     /// node keeps serving requests until [`stop`](Server::stop). Repeated calls do nothing.
-    pub fn retire(&mut self) {
+    pub fn prepare_for_shutdown(&mut self) {
         if !std::mem::replace(&mut self.admin.is_retiring, true)
             && self.state().role() == Role::Leader
         {
@@ -293,7 +293,7 @@ impl<M: StateMachine> Server<M> {
     /// Raft or forwarded yet, are rejected with `Stopped`. A leader also starts a leadership
     /// transfer.
     pub fn stop(&mut self) {
-        self.retire();
+        self.prepare_for_shutdown();
         if !std::mem::replace(&mut self.admin.is_stopping, true) {
             self.health.handshake.exchange_kept(&self.raft);
         }
@@ -307,7 +307,7 @@ impl<M: StateMachine> Server<M> {
     /// Returns whether the server has no work in flight and can shut down: no request is pending,
     /// no large reply is being sent to a peer, no leadership transfer from this node is in
     /// progress, and no handshake message is waiting to be sent.
-    pub fn is_idle(&self) -> bool {
+    pub fn is_drained(&self) -> bool {
         self.requests.pending.count() == 0
             && self.requests.long_replies.count() == 0
             && !(self.state().role() == Role::Leader && self.admin.requests.has_transfer())
@@ -315,21 +315,21 @@ impl<M: StateMachine> Server<M> {
     }
 
     /// Fails every pending client request as if it had timed out.
-    pub fn abandon(&mut self) {
+    pub fn time_out_all_clients(&mut self) {
         for id in self.requests.pending.of_clients() {
             self.time_out(id);
         }
     }
 
     /// On the leader, proposes the command of the state machine's earliest timer if it is due.
-    fn fire_timer(&mut self) {
+    fn propose_due_timer_command(&mut self) {
         let proposal = self.log_time.and_then(|time| self.requests.timers.input(self.now, time));
         self.step(proposal);
     }
 
     /// On the leader, fetches the state machine's earliest timer. Clears the timer if this node is
     /// not the leader or its data is suspect.
-    fn update_timer(&mut self) {
+    fn update_machine_timer(&mut self) {
         match self.log_time.is_some() && !self.health.own.withholds_data() {
             true => self.requests.timers.update(self.raft.replica.log(), &self.applier),
             false => self.requests.timers.clear(),
@@ -353,48 +353,48 @@ impl<M: StateMachine> Server<M> {
     /// Carries out the effects that Raft produced in this event loop iteration, mostly by queueing
     /// them in the outbox. The `commit` effect is ignored, because `apply` reads the commit index
     /// itself.
-    fn perform(&mut self, mut effects: Effects) {
+    fn perform_effects(&mut self, mut effects: Effects) {
         if self.settings.is_detached {
-            (effects.sends, effects.promises) = Default::default();
+            (effects.immediate_messages, effects.messages_after_write) = Default::default();
         }
         let Effects {
-            sends,
+            immediate_messages,
             write,
-            promises,
+            messages_after_write,
             answers,
-            commit: _,
-            fetches,
-            snapshots,
-            receive,
-            restore,
-            install,
+            commit_index: _,
+            entries_to_fetch,
+            send_snapshot_to,
+            snapshots_to_receive,
+            snapshot_to_restore,
+            snapshot_to_install,
             decisions,
         } = effects;
-        let installed = install.map(|meta| self.install(&meta));
-        for (to, term, message) in sends {
+        let installed = snapshot_to_install.map(|meta| self.install(&meta));
+        for (to, term, message) in immediate_messages {
             trace::sent(&self.raft.replica, to, &message);
             self.send(to, Content::Raft { term, message });
         }
-        self.queue_write(installed, write, promises);
-        self.outbox.tasks.extend(fetches.into_iter().map(BackgroundTask::Fetch));
-        self.queue_for_snapshot(snapshots);
-        self.receive_parts(&receive);
-        if let Some(meta) = restore {
+        self.queue_write(installed, write, messages_after_write);
+        self.outbox.tasks.extend(entries_to_fetch.into_iter().map(BackgroundTask::Fetch));
+        self.queue_for_snapshot(send_snapshot_to);
+        self.receive_parts(&snapshots_to_receive);
+        if let Some(meta) = snapshot_to_restore {
             self.begin_restore(&meta);
         }
         for (id, answer) in answers {
             match id {
-                NO_OP => self.on_no_op(answer),
+                NO_OP => self.on_no_op_answer(answer),
                 ADMIN_REQUEST => self.admin.requests.on_answer(answer),
-                _ => self.on_answer(id, answer),
+                _ => self.on_raft_answer(id, answer),
             }
         }
         if !decisions.is_empty() {
-            self.routine.interrupt();
+            self.bookkeeping.interrupt();
         }
         self.outbox.decisions.extend(decisions);
         self.remove_obsolete();
-        self.send_answers();
+        self.send_long_reply_parts();
     }
 
     /// Queues a job for the log writer thread, if there is anything to persist or to send after it.
@@ -402,7 +402,7 @@ impl<M: StateMachine> Server<M> {
     /// that must not be sent until both are durable.
     fn queue_write(
         &mut self,
-        keep: Option<Whole>,
+        snapshot_to_install: Option<Whole>,
         write: Option<Write>,
         promises: Vec<(NodeId, Term, Message)>,
     ) {
@@ -422,7 +422,7 @@ impl<M: StateMachine> Server<M> {
                 parcels.add(to, group, Content::Raft { term, message });
             }
             self.outbox.jobs.push(Job {
-                keep,
+                snapshot_to_install,
                 write,
                 known_incarnations,
                 promises: parcels.take(),

@@ -79,10 +79,10 @@ pub struct ServerSettings {
     /// Of the voters that keep up, the one with the highest priority is to lead.
     pub priority: u64,
     /// What the node tells the others of its port for clients of Redis Sentinel: see
-    /// [`Health::sentinel`](messages::health::Health::sentinel). With that, it reports once a
+    /// [`HealthReport::sentinel_address`](messages::health::HealthReport::sentinel_address). With that, it reports once a
     /// second even if it compares no data.
     pub sentinel: Option<String>,
-    /// See [`Health::version`](messages::health::Health::version).
+    /// See [`HealthReport::application_version`](messages::health::HealthReport::application_version).
     pub version: u32,
 }
 

@@ -41,63 +41,63 @@ use self::sending::Sending;
 use self::witness_snapshots::Passed;
 
 /// Initial delay before a failed snapshot is retried.
-const RETRY: Micros = Micros(1_000_000);
+const RETRY_DELAY: Micros = Micros(1_000_000);
 /// Upper limit of the retry delay, which doubles each time the state machine fails to produce a
 /// snapshot. An explicitly requested snapshot ignores this backoff.
-const LONGEST_RETRY: Micros = Micros(60_000_000);
+const MAX_RETRY_DELAY: Micros = Micros(60_000_000);
 /// Upper limit of the snapshot retry delay while writes are throttled, if a write was applied since
 /// the last attempt. That write may have fixed the cause of the failure.
-const RETRY_AFTER_REPAIR: Micros = Micros(4_000_000);
+const MAX_RETRY_DELAY_WHILE_THROTTLED: Micros = Micros(4_000_000);
 /// While there are almost no writes, the log growth that triggers a snapshot is divided by this.
-const EARLIER_IN_A_LULL: u64 = 16;
+const IDLE_THRESHOLD_DIVISOR: u64 = 16;
 /// Even while there are almost no writes, the log must grow by at least the `storage.snapshot`
 /// setting divided by this to trigger a snapshot.
-const LEAST_IN_A_LULL: u64 = 4;
+const MIN_IDLE_THRESHOLD_DIVISOR: u64 = 4;
 /// Converts time spent applying entries into equivalent log growth. Slow commands thus trigger a
 /// snapshot sooner, because a restart has to replay them. For plain writes, size dominates.
-const BYTES_A_MICROSECOND: u64 = 8;
+const LOG_BYTES_PER_APPLY_MICROSECOND: u64 = 8;
 /// Time spent applying entries only triggers a snapshot once it reaches this total, however small
 /// the `storage.snapshot` setting is.
-const LEAST_WORK: Micros = Micros(500_000);
+const MIN_APPLY_TIME_FOR_SNAPSHOT: Micros = Micros(500_000);
 
 /// All of a server's snapshot state: its own snapshots, and transfers to and from other nodes.
-pub(super) struct SnapshotTables<M> {
+pub(super) struct SnapshotState<M> {
     /// This node's newest snapshot, and the scheduling of its next one.
-    pub own: Snapshots,
+    pub local: LocalSnapshots,
     /// Full copies of a disk-backed state machine, for followers and backups. `None` if in memory.
     pub exports: Option<Exports>,
     /// On a witness (a voter without a state machine), the log positions at which it can compact.
-    pub passed: Option<Passed>,
+    pub witness_snapshot_points: Option<Passed>,
     /// Files that newer snapshots have superseded, kept while a follower still needs them.
-    pub obsolete: Obsolete,
+    pub obsolete_files: Obsolete,
     /// The outgoing snapshot transfer, and the followers that are waiting for one.
     pub sending: Sending,
     /// Witnesses (voters without a state machine) that were sent a snapshot's metadata so that they
     /// skip ahead to it, each with the deadline for its acknowledgement.
-    pub skipping: BTreeMap<NodeId, Time>,
+    pub witness_ack_deadlines: BTreeMap<NodeId, Time>,
     /// The snapshot that is being received from the leader or restored.
     pub receiving: Receiving<M>,
     /// If the last snapshot from the leader failed to restore, the commit index at that time.
-    pub unrestored_at: Option<LogIndex>,
+    pub commit_at_restore_failure: Option<LogIndex>,
     /// Whether applying entries is paused because memory is low while a snapshot or digest holds a
     /// copy of the state.
     pub has_backpressure: bool,
 }
 
-impl<M: StateMachine> SnapshotTables<M> {
-    /// Creates the initial state. `size` is the size in bytes of the replica's snapshot, if it has
+impl<M: StateMachine> SnapshotState<M> {
+    /// Creates the initial state. `newest_size` is the size in bytes of the replica's snapshot, if it has
     /// one, and `is_on_disk` says whether the state machine is disk-backed.
     pub fn new(settings: &ServerSettings, replica: &Replica, size: u64, is_on_disk: bool) -> Self {
         let newest = replica.snapshot().map(|meta| (meta.clone(), size));
-        SnapshotTables {
-            own: Snapshots::new(newest, settings, replica.config.pinned_bytes),
+        SnapshotState {
+            local: LocalSnapshots::new(newest, settings, replica.config.pinned_bytes),
             exports: is_on_disk.then(Exports::default),
-            passed: (!settings.kind.holds_data()).then(|| Passed::new(settings)),
-            obsolete: Obsolete::default(),
-            skipping: BTreeMap::new(),
+            witness_snapshot_points: (!settings.kind.holds_data()).then(|| Passed::new(settings)),
+            obsolete_files: Obsolete::default(),
+            witness_ack_deadlines: BTreeMap::new(),
             sending: Sending::new(settings, &replica.config),
             receiving: Receiving::new(),
-            unrestored_at: None,
+            commit_at_restore_failure: None,
             has_backpressure: false,
         }
     }
@@ -105,66 +105,72 @@ impl<M: StateMachine> SnapshotTables<M> {
 
 /// Whether the newest snapshot's file is believed to be intact.
 #[derive(Clone, Copy, Default, PartialEq, Eq)]
-enum File {
+enum FileIntegrity {
     /// There is no sign that the file is corrupt.
     #[default]
-    Sound,
+    Intact,
     /// The file must be scrubbed (read back and verified), which has not started yet.
-    Doubted,
+    NeedsScrub,
     /// A background task is reading the file to verify it.
-    BeingRead,
+    Scrubbing,
     /// The file is corrupt, and must be replaced by a new snapshot of the in-memory state.
     Damaged,
 }
 
 /// Tracks this node's newest installed snapshot, and decides when to take the next one.
 #[derive(Default)]
-pub(crate) struct Snapshots {
+pub(crate) struct LocalSnapshots {
     /// The newest installed snapshot, and the size of its file in bytes.
     newest: Option<(SnapshotMeta, u64)>,
-    file: File,
-    taking: Option<Taking>,
+    file_integrity: FileIntegrity,
+    pending: Option<PendingSnapshot>,
     /// When the last failed attempt to take a snapshot ended.
     failed_at: Option<Time>,
     /// The error of the last failed snapshot, until `take_error` collects it.
-    error: Option<SnapshotError>,
+    unreported_error: Option<SnapshotError>,
     /// The state machine's last snapshot error and the retry delay. Cleared by the next install.
-    failure: Option<(String, Micros)>,
+    machine_failure: Option<(String, Micros)>,
     /// The OS error if a snapshot failed because the disk was full. Cleared by the next install.
-    no_space: Option<String>,
+    disk_full_error: Option<String>,
     /// Index that an explicitly requested snapshot must cover, however little the log has grown.
-    wanted: LogIndex,
+    requested_index: LogIndex,
     /// Configured growth of the log after which a snapshot is taken, in bytes.
-    growth: u64,
+    configured_threshold: u64,
     /// Configured limit on the size of the log that is retained for lagging followers, in bytes.
     pinned_bytes: usize,
     /// Configured size budget for the log after the newest snapshot; see
     /// [`ServerSettings::log_bytes`].
     log_bytes: u64,
     /// Log bytes between the newest installed snapshot and the start of the latest attempt.
-    uncovered: u64,
+    uncovered_log_bytes: u64,
     /// Detects periods with almost no writes, in which a snapshot is taken earlier.
-    lull: Lull,
+    idle_detector: Lull,
     /// Rate limit for the writes that are admitted while the log is full and snapshots fail.
-    repairs: Repairs,
+    repair_rate_limit: Repairs,
 }
 
 /// Progress of a snapshot that this node is taking and has not installed yet.
-enum Taking {
+enum PendingSnapshot {
     /// A background task is writing the snapshot file.
-    Begun,
+    Writing,
     /// The snapshot file is complete, and is waiting for the log writer thread to install it.
-    Whole(Whole),
+    Installing(Whole),
 }
 
-impl Snapshots {
+impl LocalSnapshots {
     pub fn new(
         newest: Option<(SnapshotMeta, u64)>,
         settings: &ServerSettings,
         pinned_bytes: usize,
-    ) -> Snapshots {
-        let (growth, log_bytes) = (settings.snapshot_bytes, settings.log_bytes);
-        Snapshots { newest, growth, pinned_bytes, log_bytes, ..Snapshots::default() }
+    ) -> LocalSnapshots {
+        let (configured_threshold, log_bytes) = (settings.snapshot_bytes, settings.log_bytes);
+        LocalSnapshots {
+            newest,
+            configured_threshold,
+            pinned_bytes,
+            log_bytes,
+            ..LocalSnapshots::default()
+        }
     }
 
     /// Returns the newest installed snapshot's metadata, and its file size in bytes.
@@ -173,42 +179,43 @@ impl Snapshots {
     }
 
     /// Returns the growth of the log after which the next snapshot is taken, in bytes.
-    pub fn due_after(&self) -> u64 {
-        self.size().max(self.growth)
+    pub fn threshold_bytes(&self) -> u64 {
+        self.newest_size().max(self.configured_threshold)
     }
 
     /// Returns the target maximum size of the log after the newest snapshot, in bytes. It is
     /// limited because a restart replays that log, and the disk must hold it.
-    fn room(&self) -> u64 {
-        self.log_bytes.max(self.pinned_bytes as u64).max(2 * self.size())
+    fn log_budget_bytes(&self) -> u64 {
+        self.log_bytes.max(self.pinned_bytes as u64).max(2 * self.newest_size())
     }
 
     /// Estimates the next snapshot's size in bytes, assuming that every entry added data. `logged`
     /// is the number of log bytes applied since the last snapshot attempt began.
-    pub fn next_size(&self, logged: u64) -> u64 {
-        self.size() + self.uncovered + logged
+    pub fn estimate_next_size(&self, logged: u64) -> u64 {
+        self.newest_size() + self.uncovered_log_bytes + logged
     }
 
-    fn size(&self) -> u64 {
+    fn newest_size(&self) -> u64 {
         self.newest().map_or(0, |(_, size)| *size)
     }
 
     /// Returns the lower log growth, in bytes, that triggers a snapshot while there are almost no
     /// writes. Without it, a store that is loaded once and then only read would replay that load at
     /// every restart.
-    fn due_in_a_lull_after(&self) -> u64 {
-        (self.due_after() / EARLIER_IN_A_LULL).max(self.growth / LEAST_IN_A_LULL)
+    fn idle_threshold_bytes(&self) -> u64 {
+        (self.threshold_bytes() / IDLE_THRESHOLD_DIVISOR)
+            .max(self.configured_threshold / MIN_IDLE_THRESHOLD_DIVISOR)
     }
 
     /// Returns how many bytes of log may be retained for lagging followers. The limit grows with
     /// the size of the newest snapshot, which they would otherwise have to be sent.
-    pub fn log_limit(&self) -> usize {
-        self.log_limit_for(self.size())
+    pub fn retention_limit(&self) -> usize {
+        self.retention_limit_for(self.newest_size())
     }
 
-    /// Returns how many bytes of log may be retained for followers if a snapshot has `size` bytes.
-    pub fn log_limit_for(&self, size: u64) -> usize {
-        let usual = self.growth.max(1);
+    /// Returns how many bytes of log may be retained for followers if a snapshot has `newest_size` bytes.
+    pub fn retention_limit_for(&self, size: u64) -> usize {
+        let usual = self.configured_threshold.max(1);
         let grown = self.pinned_bytes as u128 * u128::from(size) / u128::from(usual);
         usize::try_from(grown).unwrap_or(usize::MAX).max(self.pinned_bytes)
     }
@@ -216,43 +223,48 @@ impl Snapshots {
     /// Returns whether the log has outgrown twice its size budget, so that writes must wait for a
     /// snapshot. `logged` is the number of log bytes applied since the last attempt began.
     pub fn is_overdue(&self, logged: u64) -> bool {
-        (self.uncovered + logged) / 2 > self.room()
+        (self.uncovered_log_bytes + logged) / 2 > self.log_budget_bytes()
     }
 
     /// Returns whether the leader may append this batch, which it may not while a snapshot is
     /// overdue. If the state machine is failing to produce snapshots, only a command can fix the
     /// cause, so small batches are still admitted at a low rate.
-    pub fn admits(&mut self, batch: &[Operation], logged: u64, now: Time) -> bool {
-        !self.is_overdue(logged) || (self.failure.is_some() && self.repairs.admit(batch, now))
+    pub fn admit_write(&mut self, batch: &[Operation], logged: u64, now: Time) -> bool {
+        !self.is_overdue(logged)
+            || (self.machine_failure.is_some() && self.repair_rate_limit.admit(batch, now))
     }
 
     /// Returns how many bytes of the snapshot in progress should have been written once `logged`
     /// bytes of log have been applied. At this pace, the snapshot finishes before the log grows by
     /// twice the snapshot's size, or by half of the log's size budget.
-    pub fn owed(&self, logged: u64) -> u64 {
-        self.share(self.size(), logged).max(logged / 2)
+    pub fn target_bytes_written(&self, logged: u64) -> u64 {
+        self.prorate_by_log_growth(self.newest_size(), logged).max(logged / 2)
     }
 
     /// Returns how many bytes of the snapshot in progress must have been written after `logged`
     /// bytes of log, to finish within half of the log's size budget even if every entry added data.
     /// Returns 0 if no snapshot is being written.
-    pub fn due(&self, logged: u64) -> u64 {
-        let is_begun = matches!(self.taking, Some(Taking::Begun));
-        if is_begun { self.share(self.size() + self.uncovered, logged) } else { 0 }
+    pub fn min_bytes_written(&self, logged: u64) -> u64 {
+        let is_begun = matches!(self.pending, Some(PendingSnapshot::Writing));
+        if is_begun {
+            self.prorate_by_log_growth(self.newest_size() + self.uncovered_log_bytes, logged)
+        } else {
+            0
+        }
     }
 
-    /// Scales `size` by the ratio of `logged` to half of the log's size budget.
-    fn share(&self, size: u64, logged: u64) -> u64 {
-        let half = self.room() / 2 + 1;
+    /// Scales `newest_size` by the ratio of `logged` to half of the log's size budget.
+    fn prorate_by_log_growth(&self, size: u64, logged: u64) -> u64 {
+        let half = self.log_budget_bytes() / 2 + 1;
         u64::try_from(u128::from(logged) * u128::from(size) / u128::from(half)).unwrap_or(u64::MAX)
     }
 
     /// Requests a snapshot that covers `index`. If the newest one already does, its file is
     /// verified instead. Returns `index`, or `None` if it is zero and there is nothing to snapshot.
-    pub fn want(&mut self, index: LogIndex) -> Option<LogIndex> {
-        self.wanted = index;
+    pub fn request_snapshot(&mut self, index: LogIndex) -> Option<LogIndex> {
+        self.requested_index = index;
         if self.newest_position().index >= index {
-            self.doubt();
+            self.request_scrub();
         }
         (index > LogIndex(0)).then_some(index)
     }
@@ -262,26 +274,26 @@ impl Snapshots {
     }
 
     /// Returns whether a snapshot has been started and is not installed yet.
-    pub fn is_taking(&self) -> bool {
-        self.taking.is_some()
+    pub fn is_in_progress(&self) -> bool {
+        self.pending.is_some()
     }
 
     /// Returns whether the newest snapshot's file is neither corrupt nor awaiting verification.
-    pub fn is_sound(&self) -> bool {
-        self.file == File::Sound
+    pub fn is_file_intact(&self) -> bool {
+        self.file_integrity == FileIntegrity::Intact
     }
 
     /// Requests that the newest snapshot's file, if any, be read back and checked for corruption.
-    pub fn doubt(&mut self) {
-        if self.is_sound() && self.newest.is_some() {
-            self.file = File::Doubted;
+    pub fn request_scrub(&mut self) {
+        if self.is_file_intact() && self.newest.is_some() {
+            self.file_integrity = FileIntegrity::NeedsScrub;
         }
     }
 
     /// Returns the task that verifies the newest snapshot's file, if that has been requested.
-    pub fn scrub_if_doubted(&mut self) -> Option<BackgroundTask> {
-        (self.file == File::Doubted).then(|| {
-            self.file = File::BeingRead;
+    pub fn start_requested_scrub(&mut self) -> Option<BackgroundTask> {
+        (self.file_integrity == FileIntegrity::NeedsScrub).then(|| {
+            self.file_integrity = FileIntegrity::Scrubbing;
             BackgroundTask::Scrub(Some(self.newest_position()))
         })
     }
@@ -289,41 +301,44 @@ impl Snapshots {
     /// Handles the result of a corruption check of the snapshot at `only`, or of all files. Marks
     /// the newest snapshot for replacement if it is damaged. Returns a task that deletes damaged
     /// older ones.
-    pub fn on_scrub(
+    pub fn on_scrub_finished(
         &mut self,
         only: Option<LogPosition>,
         damaged: Vec<(LogPosition, Damage)>,
     ) -> Option<BackgroundTask> {
         let newest = self.newest_position();
-        if only == Some(newest) && self.file == File::BeingRead {
-            self.file = File::Sound;
+        if only == Some(newest) && self.file_integrity == FileIntegrity::Scrubbing {
+            self.file_integrity = FileIntegrity::Intact;
         }
         let mut older = Vec::new();
         for (position, damage) in damaged {
             if position.index < newest.index {
                 warn!("{damage}; removing it, because a newer snapshot exists");
                 older.push(snapshot::name(position));
-            } else if position == newest && self.file != File::Damaged {
+            } else if position == newest && self.file_integrity != FileIntegrity::Damaged {
                 warn!("{damage}; replacing it with a new snapshot of the in-memory state");
-                self.file = File::Damaged;
+                self.file_integrity = FileIntegrity::Damaged;
             }
         }
         (!older.is_empty()).then_some(BackgroundTask::Remove(older))
     }
 
     pub fn take_error(&mut self) -> Option<SnapshotError> {
-        self.error.take()
+        self.unreported_error.take()
     }
 
     /// Returns why snapshots are failing: the state machine's error, or else a disk-full error.
-    pub fn failure(&self) -> Option<&str> {
-        self.failure.as_ref().map(|(why, _)| why.as_str()).or(self.no_space.as_deref())
+    pub fn machine_failure(&self) -> Option<&str> {
+        self.machine_failure
+            .as_ref()
+            .map(|(why, _)| why.as_str())
+            .or(self.disk_full_error.as_deref())
     }
 
     /// Returns the time of the last failed attempt, if a snapshot has run out of disk space since
     /// the last install and no retry is in progress.
-    pub fn lacked_space_at(&self) -> Option<Time> {
-        self.failed_at.filter(|_| self.no_space.is_some() && self.taking.is_none())
+    pub fn disk_full_at(&self) -> Option<Time> {
+        self.failed_at.filter(|_| self.disk_full_error.is_some() && self.pending.is_none())
     }
 
     /// Starts a snapshot if one is due, and returns the background task that writes it. One is due
@@ -335,31 +350,35 @@ impl Snapshots {
         log: &Log,
         applier: &mut Applier<impl StateMachine>,
     ) -> Option<BackgroundTask> {
-        let (newest, is_damaged) = (self.newest_position(), self.file == File::Damaged);
+        let (newest, is_damaged) =
+            (self.newest_position(), self.file_integrity == FileIntegrity::Damaged);
         let is_on_disk = applier.machine.on_disk().is_some(); // if so, restarts replay no work
-        let worked =
-            if is_on_disk || applier.worked() < LEAST_WORK { 0 } else { applier.worked().0 };
-        let grown = applier.logged().max(worked * BYTES_A_MICROSECOND);
-        let is_lull = self.lull.note(now, grown, self.growth);
-        let due_after = if is_lull { self.due_in_a_lull_after() } else { self.due_after() };
+        let worked = if is_on_disk || applier.worked() < MIN_APPLY_TIME_FOR_SNAPSHOT {
+            0
+        } else {
+            applier.worked().0
+        };
+        let grown = applier.logged().max(worked * LOG_BYTES_PER_APPLY_MICROSECOND);
+        let is_lull = self.idle_detector.note(now, grown, self.configured_threshold);
+        let due_after = if is_lull { self.idle_threshold_bytes() } else { self.threshold_bytes() };
         let is_due = grown >= due_after
-            || self.wanted > newest.index
+            || self.requested_index > newest.index
             || is_damaged
-            || self.failure.is_some()
+            || self.machine_failure.is_some()
             || self.is_overdue(applier.logged());
-        let pause = match self.failure {
-            Some(_) if self.wanted > newest.index => RETRY,
+        let pause = match self.machine_failure {
+            Some(_) if self.requested_index > newest.index => RETRY_DELAY,
             Some((_, pause)) if applier.logged() > 0 && self.is_overdue(applier.logged()) => {
-                pause.min(RETRY_AFTER_REPAIR)
+                pause.min(MAX_RETRY_DELAY_WHILE_THROTTLED)
             }
             Some((_, pause)) => pause,
-            None => RETRY,
+            None => RETRY_DELAY,
         };
         let retry = self.failed_at.map(|at| at + pause);
-        if self.taking.is_some() || Some(now) < retry || !is_due {
+        if self.pending.is_some() || Some(now) < retry || !is_due {
             return None;
         }
-        let meta = meta_at(log, applier)?;
+        let meta = meta_at_applied_index(log, applier)?;
         let position = meta.position;
         if newest > position || (newest == position && !is_damaged) {
             return None;
@@ -374,73 +393,78 @@ impl Snapshots {
             true => BackgroundTask::Checkpoint(applier.checkpoint(meta)?),
             false => BackgroundTask::Take { meta, chunks: applier.snapshot()? },
         };
-        self.taking = Some(Taking::Begun);
-        self.uncovered += logged;
+        self.pending = Some(PendingSnapshot::Writing);
+        self.uncovered_log_bytes += logged;
         Some(task)
     }
 
     /// Starts a metadata-only snapshot on a witness (a voter without a state machine), and returns
     /// the task that writes it. If `meta` is `None`, only rewrites a damaged newest snapshot.
-    pub fn take_without_state(
+    pub fn take_witness_snapshot(
         &mut self,
         now: Time,
         meta: Option<SnapshotMeta>,
     ) -> Option<BackgroundTask> {
-        if self.taking.is_some() || self.failed_at.is_some_and(|at| now < at + RETRY) {
+        if self.pending.is_some() || self.failed_at.is_some_and(|at| now < at + RETRY_DELAY) {
             return None;
         }
-        let damaged = self.newest().filter(|_| self.file == File::Damaged);
+        let damaged = self.newest().filter(|_| self.file_integrity == FileIntegrity::Damaged);
         let meta = meta.or_else(|| damaged.map(|(meta, _)| meta.clone()))?;
-        self.taking = Some(Taking::Begun);
+        self.pending = Some(PendingSnapshot::Writing);
         Some(BackgroundTask::Take { meta, chunks: chunks::without_state() })
     }
 
     /// Handles the end of the task that wrote a snapshot file. On success, returns the log writer
     /// job that installs it, which thus runs after the queued writes of the entries that it covers.
-    pub fn on_taken(&mut self, taken: Taken, now: Time) -> Option<Job> {
-        self.error = Some(match taken {
+    pub fn on_write_finished(&mut self, taken: Taken, now: Time) -> Option<Job> {
+        self.unreported_error = Some(match taken {
             Taken::NoSpace { why } => {
                 warn!("no space left for a snapshot: {why}");
-                self.no_space = Some(why);
+                self.disk_full_error = Some(why);
                 SnapshotError::NotTaken(NoSnapshot::NoSpace)
             }
             Taken::Failed { why } => {
                 warn!("discarded a snapshot, since the state machine has failed: {why}");
-                let pause = self.failure.take().map_or(RETRY, |(_, last)| Micros(2 * last.0));
-                self.failure = Some((why.clone(), pause.min(LONGEST_RETRY)));
-                SnapshotError::Machine(why)
+                let pause =
+                    self.machine_failure.take().map_or(RETRY_DELAY, |(_, last)| Micros(2 * last.0));
+                self.machine_failure = Some((why.clone(), pause.min(MAX_RETRY_DELAY)));
+                SnapshotError::StateMachineFailed(why)
             }
             Taken::Whole(whole) => {
-                self.taking = Some(Taking::Whole(whole.clone()));
-                return Some(Job { keep: Some(whole), ..Job::default() });
+                self.pending = Some(PendingSnapshot::Installing(whole.clone()));
+                return Some(Job { snapshot_to_install: Some(whole), ..Job::default() });
             }
         });
-        (self.taking, self.failed_at) = (None, Some(now));
-        self.wanted = LogIndex(0); // the requesters get the error instead
+        (self.pending, self.failed_at) = (None, Some(now));
+        self.requested_index = LogIndex(0); // the requesters get the error instead
         None
     }
 
     /// Records that a snapshot was installed, whether it was taken locally or received. If it
     /// replaces a damaged snapshot, returns the position of that one.
-    pub fn on_in_place(&mut self, whole: &Whole) -> Option<LogPosition> {
-        self.taking.take_if(|taking| matches!(taking, Taking::Whole(own) if own == whole));
+    pub fn on_installed(&mut self, whole: &Whole) -> Option<LogPosition> {
+        self.pending
+            .take_if(|taking| matches!(taking, PendingSnapshot::Installing(own) if own == whole));
         // A newer snapshot from the leader may have been installed in the meantime.
         if self.newest_position().index > whole.meta.position.index {
             return None;
         }
-        (self.uncovered, self.failure, self.no_space) = (0, None, None);
+        (self.uncovered_log_bytes, self.machine_failure, self.disk_full_error) = (0, None, None);
         let (before, _) = self.newest.replace((whole.meta.clone(), whole.size)).unzip();
-        let was_damaged = std::mem::take(&mut self.file) == File::Damaged;
+        let was_damaged = std::mem::take(&mut self.file_integrity) == FileIntegrity::Damaged;
         before.filter(|_| was_damaged).map(|meta| meta.position)
     }
 }
 
 /// Returns the metadata for a snapshot at the applied index, or `None` if its term is unknown.
-pub(crate) fn meta_at(log: &Log, applier: &Applier<impl StateMachine>) -> Option<SnapshotMeta> {
+pub(crate) fn meta_at_applied_index(
+    log: &Log,
+    applier: &Applier<impl StateMachine>,
+) -> Option<SnapshotMeta> {
     let index = applier.applied();
     let (position, time) = (LogPosition { term: log.term_at(index)?, index }, applier.time);
     let membership = Arc::clone(log.membership_at(index));
-    let (level, wall) = (applier.level(), log.wall_at(index, time));
-    let (fences, roles) = (log.fences_at(index), Arc::clone(log.roles_at(index)));
+    let (level, wall) = (applier.level(), log.wall_clock_time_at(index, time));
+    let (fences, roles) = (log.fences_for_snapshot(index), Arc::clone(log.roles_at(index)));
     Some(SnapshotMeta { position, time, membership, level, wall, fences, roles })
 }

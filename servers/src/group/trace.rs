@@ -4,7 +4,7 @@
 
 use std::fmt::{self, Display, Formatter};
 
-use messages::{AppendOutcome, LentEntries, Message, NodeId, Recovering, Round};
+use messages::{AppendOutcome, LentEntries, Message, NodeId, RecoveringReply, Round};
 use states::{Input, Replica, State};
 
 use crate::os::log::{Level, debug, log_enabled};
@@ -34,30 +34,36 @@ impl Display for InputLine<'_> {
                 write!(f, "n{from}@{term} {}", MessageLine(message))
             }
             Input::Timeout => write!(f, "timeout"),
-            Input::Written(id) => write!(f, "written w{}", id.0),
+            Input::WriteDurable(id) => write!(f, "written w{}", id.0),
             Input::Propose { id, .. } => write!(f, "propose #{}", id.0),
-            Input::NoOp(id) => write!(f, "no-op #{}", id.0),
-            Input::Raise(id, level) => write!(f, "raise the level to {level} #{}", id.0),
-            Input::Read(id) | Input::ReadFor(id, ..) => write!(f, "read #{}", id.0),
-            Input::Transfer(_, Some(to)) => write!(f, "hand over to n{to}"),
-            Input::Transfer(_, None) => write!(f, "hand over"),
-            Input::Change(_, wanted) => write!(f, "change the members to {wanted:?}"),
+            Input::ProposeNoOp(id) => write!(f, "no-op #{}", id.0),
+            Input::RaiseLevel(id, level) => write!(f, "raise the level to {level} #{}", id.0),
+            Input::ReadIndex(id) | Input::ReadIndexForFollower(id, ..) => {
+                write!(f, "read #{}", id.0)
+            }
+            Input::TransferLeadership(_, Some(to)) => write!(f, "hand over to n{to}"),
+            Input::TransferLeadership(_, None) => write!(f, "hand over"),
+            Input::ChangeMembership(_, wanted) => write!(f, "change the members to {wanted:?}"),
             Input::SlowDisk(is_slow) => write!(f, "slow disk: {is_slow}"),
-            Input::Space(space) => write!(f, "space for the log: {space:?}"),
-            Input::Established => f.write_str("told of a commit"),
-            Input::Recognized { is_older: true, .. } => f.write_str("known by a later start"),
-            Input::Recognized { kept, .. } => write!(f, "known to have kept {kept}"),
-            Input::Fetched(fetch, all) => {
+            Input::DiskSpaceChanged(space) => write!(f, "space for the log: {space:?}"),
+            Input::ClusterEstablished => f.write_str("told of a commit"),
+            Input::RememberedByPeer { is_disk_outdated: true, .. } => {
+                f.write_str("known by a later start")
+            }
+            Input::RememberedByPeer { known_committed: kept, .. } => {
+                write!(f, "known to have kept {kept}")
+            }
+            Input::EntriesFetched(fetch, all) => {
                 write!(f, "read {} entries from {} on", all.len(), fetch.first)
             }
-            Input::PeerLost(peer) => write!(f, "lost n{peer}"),
+            Input::PeerDisconnected(peer) => write!(f, "lost n{peer}"),
             Input::SnapshotTaken(meta) => write!(f, "snapshot {} in place", meta.position),
             Input::SnapshotPart { from, term, meta, complete } => {
                 let what = if *complete { "all" } else { "part" };
                 write!(f, "n{from}@{term} {what} of snapshot {}", meta.position)
             }
             Input::SnapshotRestored(meta) => write!(f, "snapshot {} restored", meta.position),
-            Input::SnapshotAccepted { by, position, bytes } => {
+            Input::SnapshotPartAcknowledged { follower: by, position, received_bytes: bytes } => {
                 write!(f, "n{by} has {bytes} bytes of snapshot {position}")
             }
             Input::SnapshotFailed(peer) => write!(f, "snapshot to n{peer} failed"),
@@ -115,11 +121,11 @@ impl Display for MessageLine<'_> {
                 if reply.full { write!(f, " full") } else { Ok(()) }
             }
             Message::SnapshotReply(reply) => write!(f, "SnapshotReply {}", reply.position),
-            Message::Recovering(Recovering { reply, .. }) => {
+            Message::RecoveringReply(RecoveringReply { reply, .. }) => {
                 write!(f, "{} forgetful", MessageLine(reply))
             }
             Message::Remind(position) => write!(f, "Remind {position}"),
-            Message::Stamped(it) => {
+            Message::ReplyWithGeneration(it) => {
                 write!(f, "{} generation={}", MessageLine(&it.reply), it.generation)
             }
             Message::Fenced(fence) => write!(f, "Fenced below {fence}"),

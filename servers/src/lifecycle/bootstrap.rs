@@ -125,7 +125,7 @@ fn ticket_in(name: &str) -> Option<NodeId> {
 /// Returns whether a file may hold data: those that healing has quarantined, or those of a Redis.
 fn is_content(name: &str) -> bool {
     !(ticket_in(name).is_some()
-        || storage::application::name_in(name).is_some()
+        || storage::application::application_from_file_name(name).is_some()
         || name.starts_with('.')
         || ["lock", "lost+found"].contains(&name))
 }
@@ -250,7 +250,9 @@ impl Bootstrapper {
         }
         let is_witness =
             |node| offers.iter().any(|it| it.ticket == node && it.kind == NodeKind::Witness);
-        if let Some(why) = quorum::why_unsuited(&members.keys().copied().collect(), is_witness) {
+        if let Some(why) =
+            quorum::witness_rule_violation(&members.keys().copied().collect(), is_witness)
+        {
             return Step::Wait(format!("{why}; check node.witness on all members"));
         }
         let data_node = voters.iter().find(|offer| offer.needs_state());

@@ -202,7 +202,7 @@ fn fill(
     disks.iter_mut().try_for_each(clear_interrupted)?;
     snapshot_files::put(disks, identities[0].cluster, &meta, chunks)?;
     for (disk, identity) in disks.iter_mut().zip(identities) {
-        Wal::create_after(meta.position, disk, identity.owner(), options, seed())?;
+        Wal::create_after_snapshot(meta.position, disk, identity.owner(), options, seed())?;
         Superblock::create(disk, identity, meta.level, Boot(0))?;
     }
     Ok(())

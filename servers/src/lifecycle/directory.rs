@@ -64,7 +64,7 @@ pub fn inspect(
     let cluster = settings.origin.pinned().unwrap_or(superblock.identity.cluster);
     superblock.check(disk, &Expected { cluster, name: settings.name.clone() })?;
     let kind = superblock.has_started().then_some(superblock.kind);
-    if kind.is_none() && superblock.kind != settings.kind.of_directory() {
+    if kind.is_none() && superblock.kind != settings.kind.data_directory_kind() {
         superblock.assign(disk, settings.kind)?;
     }
     let Superblock { identity, first_level, incarnation, began, known_incarnations, .. } =

@@ -27,7 +27,7 @@ pub(super) fn enter(context: &mut Context, bootstrapper: Option<Bootstrapper>) -
         (Origin::Hashed(identity), _) => {
             let (identity, level) = (identity.clone(), Level::FIRST);
             let replaces = Some(context.clock_bound(level).max(Boot(HEAD_START)));
-            return context.change_directory(Action::Create(Creation {
+            return context.modify_data_directory(Action::Create(Creation {
                 identity,
                 level,
                 replaces,
@@ -42,7 +42,7 @@ pub(super) fn enter(context: &mut Context, bootstrapper: Option<Bootstrapper>) -
         }
         (_, None) => {}
     }
-    Phase::Empty(bootstrapper)
+    Phase::EmptyDirectory(bootstrapper)
 }
 
 pub(super) fn decide(
@@ -61,7 +61,7 @@ pub(super) fn decide(
         Verdict::Create(creation, log) => {
             context.actions.push(log);
             context.note_admission(false);
-            Some(context.change_directory(Action::Create(creation)))
+            Some(context.modify_data_directory(Action::Create(creation)))
         }
         Verdict::Refuse(why) => Some(context.exit(Exit::Refused(why))),
         Verdict::Wait(why) => {
@@ -70,7 +70,7 @@ pub(super) fn decide(
             let offer = bootstrapper
                 .map(|bootstrapper| Action::Offer(bootstrapper.offer().clone(), why.clone()));
             context.actions.extend(offer);
-            context.wait(why);
+            context.log_wait_reason(why);
             None
         }
     }

@@ -67,7 +67,7 @@ impl Context {
     /// leave the new directory without members.
     fn has_committed_members(&mut self, leader: &Report) -> bool {
         // A busy leader always has uncommitted entries, so its first report sets the goal.
-        self.awaited_commit.take_if(|(term, _)| *term != leader.term);
-        leader.commit >= self.awaited_commit.get_or_insert((leader.term, leader.last)).1
+        self.awaited_membership_commit.take_if(|(term, _)| *term != leader.term);
+        leader.commit >= self.awaited_membership_commit.get_or_insert((leader.term, leader.last)).1
     }
 }

@@ -21,7 +21,7 @@
 //!
 //! - `api`: the facts and actions
 //! - `round`: one round of status requests
-//! - `hosts`: how long each host takes to answer
+//! - `host_response_times`: how long each host takes to answer
 //! - `empty`, `intact`, `running`, `quarantine`: the decisions in each phase
 //! - `bootstrap`: how empty nodes agree on a new cluster
 //! - `members`: which members a new directory starts with
@@ -66,7 +66,7 @@ use crate::storage::OpenError;
 /// Default delay between the end of one round of status requests to other hosts and the next tick.
 const RETRY_INTERVAL: Micros = Micros(100_000);
 /// How long the node must wait for the same reason before that reason is logged.
-const LOG_AFTER: Micros = Micros(200_000);
+const LOG_WAIT_REASON_AFTER: Micros = Micros(200_000);
 /// A node that cannot start exits if no other host answers for this long plus two election
 /// timeouts, because its configuration may be wrong.
 const GIVE_UP_AFTER: Micros = Micros(3_000_000);
@@ -85,18 +85,18 @@ pub struct Lifecycle {
 #[expect(clippy::large_enum_variant, reason = "a process has one phase")]
 enum Phase {
     /// Waiting for the driver to report the state of the data directory.
-    Inspecting,
+    InspectingDirectory,
     /// The data directory is empty. The node has to bootstrap a cluster, join one, or be readmitted
     /// as the member that it was.
-    Empty(Option<Bootstrapper>),
+    EmptyDirectory(Option<Bootstrapper>),
     /// The data directory belongs to this node. Before starting, the node checks with other hosts
     /// that it is in the right cluster, is no outdated copy, and is not already running elsewhere.
-    Intact(Intact),
+    IntactDirectory(Intact),
     /// The node has been started.
     Running(Running),
     /// The data directory cannot be opened, because of this error. Its files are quarantined once a
     /// quorum of healthy voters is known to continue without this node.
-    Damaged(OpenError),
+    DamagedDirectory(OpenError),
     /// The driver was told to end the process.
     Exited,
 }
@@ -112,38 +112,38 @@ struct Context {
     was_member: bool,
     /// Whether the data directory disagrees with other nodes but may hold the only correct data. If
     /// such a directory is damaged, the process exits instead of quarantining it. See
-    /// [`Found::is_suspect`].
-    is_suspect: bool,
+    /// [`Found::has_disputed_data`].
+    has_disputed_data: bool,
     /// The leader's term, and its last log index when it first reported a logged membership in that
     /// term. Once the leader has committed this index, that membership is committed too, and a new
     /// data directory can rely on it.
-    awaited_commit: Option<(Term, LogIndex)>,
+    awaited_membership_commit: Option<(Term, LogIndex)>,
     /// The monotonic time of the current step.
     now: Time,
     /// The wall-clock time of the current step.
-    wall: WallTime,
+    wall_time: WallTime,
     /// The round of status requests to other hosts that is in progress, if any.
-    round: Option<Round>,
+    current_round: Option<Round>,
     /// Number of rounds of status requests started so far, which is also the id of the latest.
-    rounds: u64,
+    rounds_started: u64,
     /// The response times seen from each host, so that later rounds wait longer for slow hosts.
-    hosts: Hosts,
+    host_response_times: Hosts,
     /// When the next [`Fact::Tick`] is due. While a round of status requests is in progress, that
     /// round's deadline applies instead.
-    wakes: Option<Time>,
+    next_tick_at: Option<Time>,
     /// When another node last answered a status request, or when the current phase began if that is
     /// later.
-    answered: Time,
+    last_answer_at: Time,
     /// When the cluster that this node is to join after a forced takeover was last seen with a
     /// leader, or when the current phase began if that is later. After a timeout, the node returns
     /// to its earlier files.
     leaderless_since: Time,
     /// The reason why the node is waiting, and since when. The time is cleared once the reason has
     /// been logged.
-    waits: (String, Option<Time>),
+    wait_reason: (String, Option<Time>),
     /// Whether it was logged that a host rejected this node's credentials. That is logged only
     /// once.
-    has_logged_denial: bool,
+    has_logged_auth_failure: bool,
     /// The actions that the current step will return.
     actions: Vec<Action>,
 }
@@ -155,22 +155,22 @@ impl Lifecycle {
             cluster: settings.origin.pinned(),
             settings,
             was_member: false,
-            is_suspect: false,
-            awaited_commit: None,
+            has_disputed_data: false,
+            awaited_membership_commit: None,
             now: Time(0),
-            wall: WallTime(0),
-            round: None,
-            rounds: 0,
-            hosts: Hosts::default(),
-            wakes: None,
-            answered: Time(0),
+            wall_time: WallTime(0),
+            current_round: None,
+            rounds_started: 0,
+            host_response_times: Hosts::default(),
+            next_tick_at: None,
+            last_answer_at: Time(0),
             leaderless_since: Time(0),
-            waits: Default::default(),
-            has_logged_denial: false,
+            wait_reason: Default::default(),
+            has_logged_auth_failure: false,
             actions: Vec::new(),
         };
         context.adopt_succession();
-        Lifecycle { phase: Phase::Inspecting, context }
+        Lifecycle { phase: Phase::InspectingDirectory, context }
     }
 
     /// Returns the settings.
@@ -180,16 +180,16 @@ impl Lifecycle {
 
     /// Returns when the driver must next pass [`Fact::Tick`], or `None` if no timer is set.
     pub fn deadline(&self) -> Option<Time> {
-        self.context.round.as_ref().map(Round::deadline).or(self.context.wakes)
+        self.context.current_round.as_ref().map(Round::deadline).or(self.context.next_tick_at)
     }
 
     /// Advances the state machine by one event, and returns the resulting actions. The driver must
     /// perform them in order before it passes the next event.
     pub fn step(&mut self, (now, wall): (Time, WallTime), fact: Fact) -> Vec<Action> {
-        (self.context.now, self.context.wall) = (now, wall);
+        (self.context.now, self.context.wall_time) = (now, wall);
         match fact {
             Fact::Directory(directory) => self.on_directory(directory),
-            Fact::Tick(own) if self.context.round.is_none() => self.on_tick(own),
+            Fact::Tick(own) if self.context.current_round.is_none() => self.on_tick(own),
             Fact::Tick(_) => {}
             Fact::Answer { round, address, answer } => {
                 self.context.on_answer(round, address, answer)
@@ -200,7 +200,7 @@ impl Lifecycle {
                 }
             }
         }
-        self.end_round();
+        self.finish_round_if_over();
         std::mem::take(&mut self.context.actions)
     }
 
@@ -210,24 +210,25 @@ impl Lifecycle {
         let context = &mut self.context;
         let phase = match directory {
             Directory::Empty(bootstrapper) => empty_directory::enter(context, bootstrapper),
-            Directory::Intact(found) => Phase::Intact(Intact::new(context, found)),
+            Directory::Intact(found) => Phase::IntactDirectory(Intact::new(context, found)),
             Directory::Diverged(error) => context.exit(Exit::Storage(error)),
-            Directory::Damaged { error, .. } if context.is_suspect => {
+            Directory::Damaged { error, .. } if context.has_disputed_data => {
                 context.exit(Exit::Storage(error))
             }
             Directory::Damaged { cluster, error } => quarantine::enter(context, cluster, error),
             Directory::Succeeded(last) => context.succeed(last),
-            Directory::HalfQuarantined => context.change_directory(Action::Quarantine),
+            Directory::HalfQuarantined => context.modify_data_directory(Action::Quarantine),
         };
-        self.enter(phase);
+        self.enter_phase(phase);
         self.on_tick(None);
     }
 
     /// Switches to `phase`, abandons any round of status requests, and resets the per-phase timers.
-    fn enter(&mut self, phase: Phase) {
+    fn enter_phase(&mut self, phase: Phase) {
         let context = &mut self.context;
-        context.wakes = matches!(phase, Phase::Running(_)).then_some(context.now);
-        (context.round, context.answered, context.waits) = (None, context.now, Default::default());
+        context.next_tick_at = matches!(phase, Phase::Running(_)).then_some(context.now);
+        (context.current_round, context.last_answer_at, context.wait_reason) =
+            (None, context.now, Default::default());
         context.leaderless_since = context.now;
         self.phase = phase;
     }
@@ -237,72 +238,80 @@ impl Lifecycle {
     fn on_tick(&mut self, own: Option<Report>) {
         let context = &mut self.context;
         match (&mut self.phase, own) {
-            (Phase::Empty(_) | Phase::Damaged(_), _) => context.ask_listed(context.timeout()),
-            (Phase::Intact(intact), _) => intact.ask(context),
+            (Phase::EmptyDirectory(_) | Phase::DamagedDirectory(_), _) => {
+                context.ask_listed(context.timeout())
+            }
+            (Phase::IntactDirectory(intact), _) => intact.ask(context),
             (Phase::Running(running), Some(own)) => running.on_tick(context, own),
-            (Phase::Running(_), None) => context.wake_in(RETRY_INTERVAL),
-            (Phase::Inspecting | Phase::Exited, _) => {}
+            (Phase::Running(_), None) => context.schedule_tick_in(RETRY_INTERVAL),
+            (Phase::InspectingDirectory | Phase::Exited, _) => {}
         }
     }
 
     /// If the round of status requests is complete or has timed out, passes its answers to the
     /// current phase, which may choose a new phase. Otherwise does nothing.
-    fn end_round(&mut self) {
+    fn finish_round_if_over(&mut self) {
         let context = &mut self.context;
         let is_over = |round: &mut Round| {
             round.is_over(context.now)
-                || matches!(&self.phase, Phase::Intact(intact) if intact.has_heard_enough(round))
+                || matches!(&self.phase, Phase::IntactDirectory(intact) if intact.has_heard_enough(round))
         };
-        let Some(mut round) = context.round.take_if(is_over) else { return };
-        round.explain_silence(&context.hosts);
-        context.wake_in(RETRY_INTERVAL);
+        let Some(mut round) = context.current_round.take_if(is_over) else { return };
+        round.explain_silence(&context.host_response_times);
+        context.schedule_tick_in(RETRY_INTERVAL);
         let next = match &mut self.phase {
-            Phase::Empty(bootstrapper) => {
+            Phase::EmptyDirectory(bootstrapper) => {
                 empty_directory::decide(context, bootstrapper.as_mut(), round)
             }
-            Phase::Intact(intact) => intact.decide(context, &round),
+            Phase::IntactDirectory(intact) => intact.decide(context, &round),
             Phase::Running(running) => running.decide(context, &round),
-            Phase::Damaged(error) => quarantine::decide(context, error, &round),
-            Phase::Inspecting | Phase::Exited => None,
+            Phase::DamagedDirectory(error) => quarantine::decide(context, error, &round),
+            Phase::InspectingDirectory | Phase::Exited => None,
         };
         if let Some(next) = next {
-            self.enter(next);
+            self.enter_phase(next);
         }
     }
 }
 
 impl Context {
     /// Schedules the next tick for `delay` from now.
-    fn wake_in(&mut self, delay: Micros) {
-        self.wakes = Some(self.now + delay);
+    fn schedule_tick_in(&mut self, delay: Micros) {
+        self.next_tick_at = Some(self.now + delay);
     }
 
     /// Returns whether the node should give up waiting: no other node has answered within the
     /// give-up timeout, and no answer is still expected.
     fn has_waited_too_long(&self) -> bool {
-        self.now >= self.answered + self.patience() && !self.hosts.is_any_pending(self.now)
+        self.now >= self.last_answer_at + self.give_up_timeout()
+            && !self.host_response_times.is_any_pending(self.now)
     }
 
     /// Returns how long the node waits for an answer or for a leader before it gives up.
-    fn patience(&self) -> Micros {
+    fn give_up_timeout(&self) -> Micros {
         Micros(GIVE_UP_AFTER.0 + 2 * self.settings.election.0)
     }
 
     /// Records why the node cannot proceed. Logs the reason as a warning, once, if it is still the
-    /// same after `LOG_AFTER`.
-    fn wait(&mut self, why: String) {
-        if self.waits.0 != why {
-            self.waits = (why, Some(self.now));
-        } else if self.waits.1.take_if(|since| self.now >= *since + LOG_AFTER).is_some() {
+    /// same after `LOG_WAIT_REASON_AFTER`.
+    fn log_wait_reason(&mut self, why: String) {
+        if self.wait_reason.0 != why {
+            self.wait_reason = (why, Some(self.now));
+        } else if self
+            .wait_reason
+            .1
+            .take_if(|since| self.now >= *since + LOG_WAIT_REASON_AFTER)
+            .is_some()
+        {
             self.actions.push(Action::Log(Warn, why));
         }
     }
 
     /// Emits an action that modifies the data directory, followed by a request to inspect the
     /// directory again. Returns the phase to enter.
-    fn change_directory(&mut self, change: Action) -> Phase {
+    fn modify_data_directory(&mut self, change: Action) -> Phase {
         self.actions.extend([change, Action::Inspect]);
-        Phase::Inspecting
+        Phase::InspectingDirectory
     }
 
     /// Tells the driver to end the process. Returns the phase to enter.

@@ -3,13 +3,13 @@
 //! never change the directory.
 
 use messages::{ClusterId, Entry, LogIndex, SnapshotMeta};
-use states::{Log, Piece};
+use states::{DiskReadRange, Log};
 
 use crate::group::apply::applier::Applier;
 use crate::group::apply::disk_machine::{self, OnDisk};
 use crate::group::apply::sessions::Sessions;
 use crate::group::server::ServerSettings;
-use crate::group::snapshots::{Replicated, meta_at, restore};
+use crate::group::snapshots::{Replicated, meta_at_applied_index, restore};
 use crate::machine::StateMachine;
 use crate::storage::retention::WithRetained;
 use crate::storage::{self, Disk, Inspection, OpenError, Reach, Verdict};
@@ -41,7 +41,7 @@ pub fn read<M: StateMachine>(
             found = storage::inspect_from(disk, Reach::Index(until))?;
         }
         found.drop_detached_entries();
-        found.evicted.forget_after(until);
+        found.evicted.remove_after(until);
         found.entries.retain(|entry| entry.position.index <= until);
     }
     let mut fetcher = found.fetcher();
@@ -50,7 +50,7 @@ pub fn read<M: StateMachine>(
         return Err(damage.into());
     }
     let mut state = (machine, Sessions::default());
-    let log = Log::recovered_with(snapshot.as_ref(), evicted, entries);
+    let log = Log::recovered_with_evicted(snapshot.as_ref(), evicted, entries);
     if let Some(machine) = OnDisk::of(&mut state.0) {
         disk_machine::open_copy(machine, &mut state.1, disk, cluster, &log)?;
     } else {
@@ -72,7 +72,7 @@ impl<M: StateMachine> Survivor<M> {
     /// # Errors
     /// If the state machine fails.
     pub fn advance(self, entries: Vec<Entry>) -> Result<Survivor<M>, OpenError> {
-        let log = Log::recovered_after(&self.meta, entries);
+        let log = Log::recovered_after_snapshot(&self.meta, entries);
         let applier = Applier::new(self.state, Some(&self.meta));
         apply_all(applier, &log, |_| unreachable!("all entries are in memory"))
     }
@@ -81,11 +81,11 @@ impl<M: StateMachine> Survivor<M> {
 fn apply_all<M: StateMachine>(
     mut applier: Applier<M>,
     log: &Log,
-    read: impl FnMut(Piece) -> Result<Vec<Entry>, storage::WalError>,
+    read: impl FnMut(DiskReadRange) -> Result<Vec<Entry>, storage::WalError>,
 ) -> Result<Survivor<M>, OpenError> {
     // In the usual steps, since each step is a transaction of a machine on disk.
     applier.apply_all(log, log.last().index, ServerSettings::default().apply_budget, read)?;
     storage::WalError::check(applier.machine())?;
-    let meta = meta_at(log, &applier).expect("the log holds what was applied");
+    let meta = meta_at_applied_index(log, &applier).expect("the log holds what was applied");
     Ok(Survivor { meta, state: applier.into_state() })
 }

@@ -130,9 +130,10 @@ impl Context {
 
     /// Begins a round without questions.
     pub(super) fn begin_round(&mut self, timeout: Micros, asks_members: bool) {
-        self.rounds += 1;
+        self.rounds_started += 1;
         let (cluster, answers, deadline) = (self.cluster, BTreeMap::new(), self.now);
-        self.round = Some(Round { cluster, own: None, answers, asks_members, timeout, deadline });
+        self.current_round =
+            Some(Round { cluster, own: None, answers, asks_members, timeout, deadline });
     }
 
     /// Begins a round that asks the listed hosts, and then the other members that they name.
@@ -150,25 +151,25 @@ impl Context {
     pub(super) fn ask(&mut self, address: String) {
         let is_new =
             |round: &&mut Round| !address.is_empty() && !round.answers.contains_key(&address);
-        let Some(round) = self.round.as_mut().filter(is_new) else { return };
+        let Some(round) = self.current_round.as_mut().filter(is_new) else { return };
         round.answers.insert(address.clone(), None);
-        let timeout = round.timeout.max(self.hosts.time_needed(&address));
+        let timeout = round.timeout.max(self.host_response_times.time_needed(&address));
         round.deadline = round.deadline.max(self.now + timeout);
-        self.hosts.on_question(self.now, self.rounds, &address);
-        self.actions.push(Action::Ask { round: self.rounds, address, timeout });
+        self.host_response_times.on_question(self.now, self.rounds_started, &address);
+        self.actions.push(Action::Ask { round: self.rounds_started, address, timeout });
     }
 
     /// Adds this node's report to the round.
     pub(super) fn add_own(&mut self, own: Report) {
         self.ask_members(&own);
-        if let Some(round) = &mut self.round {
+        if let Some(round) = &mut self.current_round {
             round.own = Some(own);
         }
     }
 
     /// Asks those in a report that have joined or moved since the list was written.
     fn ask_members(&mut self, report: &Report) {
-        if !self.round.as_ref().is_some_and(|round| round.asks_members) {
+        if !self.current_round.as_ref().is_some_and(|round| round.asks_members) {
             return;
         }
         // A leader under this node's name is another process, unless this node runs.
@@ -183,29 +184,32 @@ impl Context {
 
     /// Handles the answer to a question of this round or an earlier one.
     pub(super) fn on_answer(&mut self, asked_in: u64, address: String, answer: HostAnswer) {
-        self.hosts.on_answer(self.now, asked_in, &address, &answer);
-        let Some(round) = self.round.as_ref().filter(|_| asked_in == self.rounds) else {
+        self.host_response_times.on_answer(self.now, asked_in, &address, &answer);
+        let Some(round) = self.current_round.as_ref().filter(|_| asked_in == self.rounds_started)
+        else {
             // The content may be out of date, but the next round will wait long enough.
             if let HostAnswer::Report(report) = &answer
                 && self.cluster.is_none_or(|cluster| cluster == report.cluster)
             {
-                self.answered = self.now;
+                self.last_answer_at = self.now;
             }
             return;
         };
         match &answer {
             HostAnswer::Report(report) if round.is_ours(report) => {
-                self.answered = self.now;
+                self.last_answer_at = self.now;
                 self.ask_members(report);
             }
-            HostAnswer::Busy => self.answered = self.now,
-            HostAnswer::Denied(why) if !std::mem::replace(&mut self.has_logged_denial, true) => {
+            HostAnswer::Busy => self.last_answer_at = self.now,
+            HostAnswer::Denied(why)
+                if !std::mem::replace(&mut self.has_logged_auth_failure, true) =>
+            {
                 let text = format!("cannot ask another member about this node's membership: {why}");
                 self.actions.push(Action::Log(Warn, text));
             }
             _ => {}
         }
-        if let Some(round) = &mut self.round {
+        if let Some(round) = &mut self.current_round {
             round.answers.insert(address, Some(answer));
         }
     }
@@ -213,12 +217,12 @@ impl Context {
     /// Returns the clock as a lower bound for incarnations. Below level 11, peers may run programs that
     /// drop the frames of an older incarnation without telling it which one to exceed.
     pub(super) fn clock_bound(&self, level: Level) -> Boot {
-        if level < Level::ELEVENTH { Boot::at(self.wall.0) } else { Boot(0) }
+        if level < Level::ELEVENTH { Boot::at(self.wall_time.0) } else { Boot(0) }
     }
 
     /// Returns whether a member has come back with an empty directory too recently to do so again.
     pub(super) fn was_just_replaced(&self, round: &Round, leader: &Report, node: NodeId) -> bool {
-        let by_clock = round.newest_incarnation(node).emptied_before(Boot::at(self.wall.0));
+        let by_clock = round.newest_incarnation(node).emptied_before(Boot::at(self.wall_time.0));
         let ago = match leader.level < Level::ELEVENTH {
             true => by_clock.map(|seconds| Micros(seconds * 1_000_000)),
             false => leader.emptied_ago.get(&node).copied(),

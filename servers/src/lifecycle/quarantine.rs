@@ -28,14 +28,14 @@ pub(super) fn enter(context: &mut Context, cluster: Option<ClusterId>, error: Op
         return context.exit(Exit::Storage(error));
     }
     context.actions.push(Action::Log(Error, format!("{error}: this node cannot start")));
-    Phase::Damaged(error)
+    Phase::DamagedDirectory(error)
 }
 
 pub(super) fn decide(context: &mut Context, error: &OpenError, round: &Round) -> Option<Phase> {
     match blocker(context, round) {
         None => {
             context.was_member = true;
-            Some(context.change_directory(Action::Quarantine))
+            Some(context.modify_data_directory(Action::Quarantine))
         }
         Some(blocker @ Blocker::Temporary(_)) if !context.has_waited_too_long() => {
             explain(context, &blocker);
@@ -90,7 +90,7 @@ pub(super) fn explain(context: &mut Context, blocker: &Blocker) {
         Blocker::Permanent(why) => why,
         Blocker::Temporary(why) => why.as_str(),
     };
-    context.wait(format!(
+    context.log_wait_reason(format!(
         "this node keeps its files for now: {why}. If that lasts, an operator must decide which \
          copy to keep; see \"When a node cannot heal\" in docs/backups.md"
     ));

@@ -2,15 +2,15 @@
 //! change a member's role: a former witness would have an empty state and a log that wins elections.
 
 use messages::{Level, NodeId, NodeKind};
-use states::quorum::why_unsuited;
+use states::quorum::witness_rule_violation;
 
 use super::Report;
 
 /// Returns why a member cannot run with the configured role, if it has the other one.
 pub(super) fn refuse_change(name: &str, present: NodeKind, wanted: NodeKind) -> Option<String> {
-    let kind = present.of_directory();
+    let kind = present.data_directory_kind();
     let remedy = if kind == NodeKind::Witness { "on" } else { "off" };
-    (kind != wanted.of_directory()).then(|| {
+    (kind != wanted.data_directory_kind()).then(|| {
         format!(
             "node {name} is a {kind}, and a member keeps its role: turn node.witness {remedy}. To \
              change the role, remove the node with `raft member remove`, and start it with an empty \
@@ -25,7 +25,9 @@ pub(super) fn refuse_witness(leader: &Report, node: NodeId) -> Option<String> {
         return Some(why);
     }
     let voters = leader.voters.iter().copied().chain([node]).collect();
-    let why = why_unsuited(&voters, |voter| voter == node || leader.witnesses.contains(&voter))?;
+    let why = witness_rule_violation(&voters, |voter| {
+        voter == node || leader.witnesses.contains(&voter)
+    })?;
     Some(format!("{why}; correct that first, with `raft member`"))
 }
 

@@ -171,14 +171,14 @@ impl Running {
         match result {
             Err(why) if self.joining == Joining::Asked => {
                 self.joining = Joining::Due;
-                context.wait(format!("not a member yet, retrying: {why}"));
+                context.log_wait_reason(format!("not a member yet, retrying: {why}"));
             }
             Ok(()) | Err(_) => self.joining = Joining::No,
         }
     }
 
     pub fn decide(&mut self, context: &mut Context, round: &Round) -> Option<Phase> {
-        context.wake_in(POLL_INTERVAL);
+        context.schedule_tick_in(POLL_INTERVAL);
         let own = round.own.as_ref()?;
         let has_served = std::mem::replace(&mut self.has_asked, true);
         for report in round.reports() {
@@ -218,7 +218,7 @@ impl Running {
             return None;
         }
         context.actions.push(Action::Stop);
-        Some(context.change_directory(Action::Quarantine))
+        Some(context.modify_data_directory(Action::Quarantine))
     }
 
     /// Publishes the standing if it has changed, and logs a new warning.

@@ -37,7 +37,7 @@ impl Intact {
     pub fn new(context: &mut Context, found: Found) -> Intact {
         context.cluster = Some(found.identity.cluster);
         context.was_member |= !found.identity.joined || found.is_replacement;
-        context.is_suspect = found.is_suspect;
+        context.has_disputed_data = found.is_suspect;
         context.note_admission(true);
         Intact { found, twin: None }
     }
@@ -67,7 +67,7 @@ impl Intact {
             return Some(context.exit(Exit::Refused(why)));
         }
         if self.twin.is_some() {
-            context.wake_in(pause);
+            context.schedule_tick_in(pause);
             return None;
         }
         Some(self.start(context, round))

@@ -53,8 +53,8 @@ impl Lifecycle {
         self.context.settings.marks = marks;
         if self.context.settings.marks.is_moving(own.cluster) {
             self.context.adopt_succession();
-            let phase = self.context.change_directory(Action::Stop);
-            self.enter(phase);
+            let phase = self.context.modify_data_directory(Action::Stop);
+            self.enter_phase(phase);
         } else if let Phase::Running(running) = &mut self.phase {
             running.publish(&mut self.context, own);
         }
@@ -95,8 +95,8 @@ impl Context {
             NodeKind::Data | NodeKind::Standby if votes => NodeKind::Data,
             NodeKind::Data | NodeKind::Standby => NodeKind::Standby,
         };
-        (self.cluster, self.awaited_commit) = (Some(to), None);
-        (self.was_member, self.is_suspect) = (false, false);
+        (self.cluster, self.awaited_membership_commit) = (Some(to), None);
+        (self.was_member, self.has_disputed_data) = (false, false);
     }
 
     /// Handles a directory whose files have yet to move, and whose log ends at `last`.
@@ -116,7 +116,7 @@ impl Context {
         self.mark(marks);
         self.adopt_succession();
         self.actions.push(Action::Inspect);
-        Phase::Inspecting
+        Phase::InspectingDirectory
     }
 
     /// Records that an empty node creates its directory, or that a joining one has done so.
@@ -134,7 +134,7 @@ impl Context {
         if round.leader().is_some() {
             self.leaderless_since = self.now;
         }
-        let is_late = self.now >= self.leaderless_since + self.patience();
+        let is_late = self.now >= self.leaderless_since + self.give_up_timeout();
         let marks = self.settings.marks.after_failed_join().filter(|_| is_late)?;
         let text = "the cluster that this node was to join has no leader, so the node is switching \
              back to its earlier files";
@@ -142,7 +142,7 @@ impl Context {
         self.mark(marks);
         self.adopt_succession();
         self.actions.push(Action::Inspect);
-        Some(Phase::Inspecting)
+        Some(Phase::InspectingDirectory)
     }
 
     /// Gives a new node the role that its site has since a forced takeover, whatever its setting.

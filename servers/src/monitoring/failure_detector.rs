@@ -4,7 +4,7 @@
 
 use std::collections::{BTreeMap, BTreeSet};
 
-use messages::health::Condition;
+use messages::health::DataCondition;
 use messages::{NodeId, NodeKind};
 use states::Micros;
 
@@ -26,7 +26,7 @@ pub struct Seen {
     pub is_down: bool,
     /// The member's kind, which decides whose clients are sent to it.
     pub kind: NodeKind,
-    /// The member's [`Health::sentinel`](messages::health::Health::sentinel), if it has reported.
+    /// The member's [`HealthReport::sentinel_address`](messages::health::HealthReport::sentinel_address), if it has reported.
     pub sentinel: Option<String>,
 }
 
@@ -61,7 +61,7 @@ impl FailureDetector {
         let see = |peer: Option<&PeerStatus>| {
             let id = peer.map_or(status.id, |peer| peer.id);
             let (condition, sentinel) = server.report_of(id).unzip();
-            let is_down = condition == Some(Condition::WrongData)
+            let is_down = condition == Some(DataCondition::WrongData)
                 || peer.is_some_and(|peer| is_away(peer, condition.is_some()));
             (id, (is_down, server.kind_of(id)), sentinel)
         };

@@ -113,12 +113,12 @@ impl Observer {
     }
 
     fn time(&mut self, is_sent: bool, peer: NodeId, term: Term, message: &Message) {
-        let Some(link) = self.links.get_mut(&peer).filter(|_| !message.is_sign_of_life()) else {
+        let Some(link) = self.links.get_mut(&peer).filter(|_| !message.is_keep_alive()) else {
             return;
         };
         if is_sent {
             link.stopwatch.on_sent(term, message, self.turn);
-        } else if let Some(time) = link.stopwatch.on_received(term, message.unstamped()) {
+        } else if let Some(time) = link.stopwatch.on_received(term, message.without_generation()) {
             link.round_trip = (self.stand.role == Role::Leader.name()).then_some(time);
             link.least_round_trip = link.least_round_trip.into_iter().chain(link.round_trip).min();
             link.distance = link.distance.into_iter().chain(link.round_trip).min();
@@ -189,7 +189,7 @@ impl Observer {
             vote: hard.voted_for,
             leader,
             is_recovering: hard.recovering,
-            marks: [snapshot, server.applied(), replica.commit_index(), log.durable(), last],
+            marks: [snapshot, server.applied(), replica.commit_index(), log.durable_index(), last],
             terms,
         };
         for step in self.steps.iter_mut().rev().take(std::mem::take(&mut self.open)) {

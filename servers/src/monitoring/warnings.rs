@@ -19,7 +19,7 @@ pub mod witness;
 use std::collections::{BTreeMap, BTreeSet, VecDeque};
 use std::sync::Arc;
 
-use messages::health::Condition;
+use messages::health::DataCondition;
 use messages::{LogIndex, LogPosition, NodeId};
 use states::{Decision, Micros, Time};
 
@@ -77,7 +77,7 @@ pub struct Facts {
     /// The syncs since the last look.
     pub syncs: Histogram,
     /// What this node and those that it hears have found out about themselves.
-    pub conditions: BTreeMap<NodeId, Condition>,
+    pub conditions: BTreeMap<NodeId, DataCondition>,
     /// The finer verdict of this node on itself.
     pub integrity: Integrity,
     /// The nodes whose data differed from this node's when last compared, and at which index.
@@ -170,21 +170,21 @@ impl Facts {
         Facts {
             peers: replica.membership().followers(replica.id).map(|id| (id, peer(id))).collect(),
             refused: gate.take_refusals(),
-            disk_round: writer.round(),
+            disk_round: writer.busy_iteration(),
             disk_usage: DiskUsage::default(),
-            syncs: writer.take_syncs(),
+            syncs: writer.take_sync_latencies(),
             conditions: server.conditions(),
             integrity: server.integrity(),
             differing: server.differing().clone(),
             is_disputed: server.is_disputed(),
             machine: server.machine_warnings(),
             awaited_for_version: server.awaited_for_version(),
-            yields: replica.yields(server.now()),
+            yields: replica.is_in_election_backoff(server.now()),
             witness: WitnessFacts {
                 roles: Arc::clone(replica.log().roles()),
                 budget: server.budget(),
                 unattainable_budget: server.unattainable_budget(),
-                awaited: replica.awaited().to_vec(),
+                awaited: replica.data_nodes_blocking_writes().to_vec(),
             },
             evidence: server.evidence(),
         }
@@ -258,7 +258,7 @@ impl Warnings {
         };
         self.pace.look(now, status, cannot);
         self.distances.look(now, facts);
-        self.slow_syncs.look(now, &facts.syncs);
+        self.slow_syncs.record_sample(now, &facts.syncs);
         self.consumption.look(now, facts.witness.budget);
         self.complete(status, facts.evidence.clone());
         if facts.disk_round != self.disk.round {

@@ -87,7 +87,7 @@ impl OpenAdminRequests {
         match request {
             AdminRequest::Tail(count, to) => send(to, tail(server.replica().log(), count)),
             AdminRequest::Committed(after, to) => send(to, Committed::of(server, after)),
-            AdminRequest::Holders(index, to) => send(to, server.count_holders(index)),
+            AdminRequest::Holders(index, to) => send(to, server.count_durable_replicas(index)),
             AdminRequest::Snapshot(to) => match server.want_snapshot() {
                 Some(index) => self.snapshots.push((index, to)),
                 None => send(to, Err(SnapshotError::NotTaken(NoSnapshot::NothingApplied))),

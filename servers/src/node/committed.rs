@@ -38,12 +38,12 @@ impl Committed {
             return Some(Committed::Ahead);
         }
         if after < log.last_evicted().index.min(commit) {
-            return position(commit.min(log.durable())).map(Committed::OnDisk);
+            return position(commit.min(log.durable_index())).map(Committed::OnDisk);
         }
         let count = (commit.0 - after.0) as usize;
         let entries = Vec::from_iter(log.slice(after.next(), Self::BYTES).take(count).cloned());
-        let now = server.present_log_time().filter(|_| entries.len() == count);
-        let now = now.map(|time| WallTime(time.0.saturating_add_signed(log.wall_ahead())));
+        let now = server.current_log_time().filter(|_| entries.len() == count);
+        let now = now.map(|time| WallTime(time.0.saturating_add_signed(log.wall_clock_offset())));
         Some(Committed::Resident { after: position(after)?, entries, now })
     }
 }

@@ -39,19 +39,19 @@ use crate::transport::Lane;
 
 /// Maximum number of `Server::apply` calls in one event loop iteration. Each call executes up to
 /// about `ServerSettings::apply_budget` operations.
-const APPLIED_A_TURN: usize = 8;
+const MAX_APPLY_CALLS_PER_TURN: usize = 8;
 /// Maximum number of times that the event loop yields before an iteration so that the runtime polls
 /// the sockets. By then keep-alive messages have been sent, and the runtime has marked the sockets
 /// of all responsive peers as readable.
-const REFRESHES: usize = 3;
+const MAX_SOCKET_REFRESH_YIELDS: usize = 3;
 /// Delay before the transport is flushed again if it could not send all buffered data.
-const RETRY_SENDING: Duration = Duration::from_millis(1);
+const FLUSH_RETRY_DELAY: Duration = Duration::from_millis(1);
 
 /// A function that is called with each change of role, term or leader.
 pub type OnLeadership = Box<dyn FnMut(Leadership) + Send>;
 
 /// The components that a [`Driver`] runs: a server, and its network, disk and client interfaces.
-pub struct Parts<M> {
+pub struct DriverParts<M> {
     /// The deterministic core of the node: Raft state, state machine and pending requests.
     pub server: Server<M>,
     /// The connections to other nodes.
@@ -59,7 +59,7 @@ pub struct Parts<M> {
     /// The thread that sends heartbeats on this node's behalf while the event loop is busy.
     pub keep_alive: KeepAlive,
     /// Validates incoming network frames (integrity, cluster, sender), and encodes outgoing ones.
-    pub gate: Gate,
+    pub frame_gate: Gate,
     /// The thread that writes the log. It wakes the event loop through the mailbox when it has
     /// results.
     pub writer: Writer,
@@ -76,13 +76,13 @@ pub struct Parts<M> {
 /// The event loop of a node: connects a deterministic [`Server`] to the real clock, network, disk
 /// and clients.
 pub struct Driver<M> {
-    parts: Parts<M>,
+    parts: DriverParts<M>,
     /// Wakes the event loop at its next deadline.
-    alarm: Alarm,
+    wakeup_timer: Alarm,
     /// When the event loop last yielded on purpose so that the runtime would poll the sockets.
-    refreshed: Time,
+    sockets_refreshed_at: Time,
     /// The reply channels of the client requests that are in progress.
-    waiting: OutcomeChannels,
+    reply_channels: OutcomeChannels,
     /// Events that are queued for the server's next `receive` call.
     events: Vec<Event>,
     /// Arrival time and number of callers of each client batch in this iteration; see
@@ -91,22 +91,22 @@ pub struct Driver<M> {
     /// The role, term and leader that were last reported.
     leadership: Leadership,
     /// When the node's status was last published, and the applied index at that time.
-    published: (Time, LogIndex),
+    last_status_publish: (Time, LogIndex),
     /// Whether the node's status has changed since it was last published, so that a later iteration
     /// must publish it.
-    is_status_behind: bool,
+    is_status_stale: bool,
     admin_requests: OpenAdminRequests,
     /// The membership for which peer connections were last set up.
     members: Arc<Membership>,
     /// The heartbeat message that was last given to the keep-alive thread, with the leader and this
     /// node's incarnation at that time. Used to detect when the thread needs an update.
-    sign: (Option<Envelope>, Option<NodeId>, Boot),
+    last_keep_alive: (Option<Envelope>, Option<NodeId>, Boot),
     /// Produces log warnings about replication to followers, and suppresses repeats.
-    notices: Notices,
+    replication_notices: Notices,
     /// Detects lasting problems, and logs when each begins and ends.
     warnings: Warnings,
     /// Decides when the event loop busy-polls instead of sleeping, to reduce read latency.
-    polling: Polling,
+    busy_polling: Polling,
     /// Tracks which members appear to be down, for clients that choose a node.
     failure_detector: FailureDetector,
     /// Balances background work, such as snapshots, against client requests.
@@ -115,26 +115,26 @@ pub struct Driver<M> {
 
 impl<M: StateMachine + 'static> Driver<M> {
     /// Creates a driver from its parts.
-    pub fn new(mut parts: Parts<M>) -> Driver<M> {
+    pub fn new(mut parts: DriverParts<M>) -> Driver<M> {
         parts.mailbox.published().set_machine_directory(parts.server.machine_directory());
         let leadership = parts.server.leadership();
         let warnings = Warnings::new(parts.server.replica().config.election);
         Driver {
             parts,
-            alarm: Alarm::default(),
-            refreshed: Time(0),
-            waiting: OutcomeChannels::default(),
+            wakeup_timer: Alarm::default(),
+            sockets_refreshed_at: Time(0),
+            reply_channels: OutcomeChannels::default(),
             events: Vec::new(),
             arrivals: Vec::new(),
             leadership,
-            published: Default::default(),
-            is_status_behind: false,
+            last_status_publish: Default::default(),
+            is_status_stale: false,
             admin_requests: OpenAdminRequests::default(),
             members: Arc::default(),
-            sign: Default::default(),
-            notices: Notices::default(),
+            last_keep_alive: Default::default(),
+            replication_notices: Notices::default(),
             warnings,
-            polling: Polling::default(),
+            busy_polling: Polling::default(),
             failure_detector: FailureDetector::default(),
             throttle: Throttle::default(),
         }
@@ -144,21 +144,23 @@ impl<M: StateMachine + 'static> Driver<M> {
     /// machine fails, or a thread panics. In every case the node gives up its role before it fails
     /// the requests that are in progress.
     pub async fn run(mut self) -> Result<(), WalError> {
-        let turns = catch_async(self.take_turns()).await;
+        let turns = catch_async(self.run_event_loop()).await;
         let is_consistent = turns.is_ok();
         let mut result = turns.map_err(WalError::from).flatten();
         self.parts.mailbox.close(&result);
         if is_consistent {
-            result = result.and(try_catch(|| self.abandon()));
+            result = result.and(try_catch(|| self.fail_pending_requests()));
         }
-        drop((self.waiting, self.admin_requests)); // unanswered writes get `Uncertain`
-        let Parts { server, transport, keep_alive, gate, writer, worker, mailbox, .. } = self.parts;
+        drop((self.reply_channels, self.admin_requests)); // unanswered writes get `Uncertain`
+        let DriverParts {
+            server, transport, keep_alive, frame_gate, writer, worker, mailbox, ..
+        } = self.parts;
         if result.is_ok() {
             result = writer.stop().map(|done| {
                 let mut transport = transport.lock();
                 send_all(
                     transport.as_mut(),
-                    (&gate, server.incarnation(), &mailbox),
+                    (&frame_gate, server.incarnation(), &mailbox),
                     &done.promises,
                 );
                 transport.flush();
@@ -172,21 +174,21 @@ impl<M: StateMachine + 'static> Driver<M> {
     /// Runs event loop iterations until a graceful shutdown completes or an error occurs. On
     /// shutdown, a leader first transfers leadership, while client connections finish the requests
     /// that they have already read.
-    async fn take_turns(&mut self) -> Result<(), WalError> {
+    async fn run_event_loop(&mut self) -> Result<(), WalError> {
         let mut ending: Option<Ending> = None;
         loop {
-            self.wait(ending.as_ref().map(Ending::deadline)).await;
+            self.wait_for_events(ending.as_ref().map(Ending::deadline)).await;
             self.refresh_sockets().await;
-            self.turn()?;
+            self.run_turn()?;
             if !self.parts.mailbox.is_stopping() {
                 continue;
             }
             let ending = ending.get_or_insert_with(|| Ending::new(now()));
-            self.parts.server.retire();
+            self.parts.server.prepare_for_shutdown();
             if ending.is_left(&self.parts.mailbox, now()) {
                 self.parts.server.stop();
-                self.deliver();
-                if self.parts.server.is_idle() || now() >= ending.deadline() {
+                self.dispatch_outbox();
+                if self.parts.server.is_drained() || now() >= ending.deadline() {
                     return Ok(());
                 }
             }
@@ -195,21 +197,24 @@ impl<M: StateMachine + 'static> Driver<M> {
 
     /// Waits for an event, the next deadline, or `stop_at`. Always lets the client connection tasks
     /// run before it returns, so that the next iteration includes the requests that they have read.
-    async fn wait(&mut self, stop_at: Option<Time>) {
+    async fn wait_for_events(&mut self, stop_at: Option<Time>) {
         let has_unsent = self.parts.transport.lock().flush();
         let warnings_due = self.warnings.deadline() + lazy_timer::SLACK.into();
         let deadlines = [self.parts.server.deadline(), Some(warnings_due), stop_at];
         let deadline = deadlines.into_iter().flatten().min();
         let now = now();
         let span = deadline.map(|deadline| Duration::from_micros((deadline - now).0));
-        let span =
-            if has_unsent { Some(span.unwrap_or(RETRY_SENDING).min(RETRY_SENDING)) } else { span };
+        let span = if has_unsent {
+            Some(span.unwrap_or(FLUSH_RETRY_DELAY).min(FLUSH_RETRY_DELAY))
+        } else {
+            span
+        };
         if span == Some(Duration::ZERO) || !self.events.is_empty() {
             return tokio::task::yield_now().await;
         }
         let timeout = async {
             match span {
-                Some(span) => self.alarm.ring(span).await,
+                Some(span) => self.wakeup_timer.ring(span).await,
                 None => pending().await,
             }
         };
@@ -221,8 +226,8 @@ impl<M: StateMachine + 'static> Driver<M> {
                 () = timeout => {}
             }
         };
-        let waiting = self.parts.server.waiting().max(self.waiting.callers());
-        let until = self.polling.until(now, self.leadership.role, waiting);
+        let waiting = self.parts.server.pending_request_count().max(self.reply_channels.callers());
+        let until = self.busy_polling.until(now, self.leadership.role, waiting);
         if busy_polling::wait(news, until).await {
             tokio::task::yield_now().await;
         }
@@ -232,25 +237,25 @@ impl<M: StateMachine + 'static> Driver<M> {
     /// heartbeat interval. An iteration only reads sockets that the runtime has marked readable. If
     /// other tasks have blocked the thread since the last poll, live peers would appear silent.
     async fn refresh_sockets(&mut self) {
-        for _ in 0..REFRESHES {
+        for _ in 0..MAX_SOCKET_REFRESH_YIELDS {
             let now = now();
-            if now < self.refreshed + self.parts.server.replica().config.heartbeat {
+            if now < self.sockets_refreshed_at + self.parts.server.replica().config.heartbeat {
                 return;
             }
-            self.refreshed = now;
+            self.sockets_refreshed_at = now;
             tokio::task::yield_now().await;
         }
     }
 
     /// Runs one event loop iteration: passes all pending events to the server, sends messages,
     /// applies committed entries, and replies to clients.
-    fn turn(&mut self) -> Result<(), WalError> {
+    fn run_turn(&mut self) -> Result<(), WalError> {
         self.receive()?;
         self.free_replaced_machine()?;
         self.throttle.apply_backpressure(&mut self.parts.server, &self.parts.worker);
-        self.follow_members();
-        self.update_sign_of_life();
-        self.deliver(); // send messages before commands are applied
+        self.update_peer_connections();
+        self.update_keep_alive_frames();
+        self.dispatch_outbox(); // send messages before commands are applied
         for request in self.parts.mailbox.take_admin_requests() {
             self.parts.server.interrupt_routine();
             self.admin_requests.add(request, &mut self.parts.server, &self.parts.worker);
@@ -262,7 +267,7 @@ impl<M: StateMachine + 'static> Driver<M> {
         self.parts.server.check_machine()?;
         // Publish before replying, so that a client that has its reply can also see the effects.
         self.publish(applied_at);
-        self.deliver();
+        self.dispatch_outbox();
         self.admin_requests.answer(&mut self.parts.server);
         self.admin_requests.lend_state(&mut self.parts.server);
         lazy_timer::wake_due(applied_at);
@@ -272,8 +277,16 @@ impl<M: StateMachine + 'static> Driver<M> {
     /// Collects the events from the background worker, the log writer, clients and peers, and
     /// passes them to the server.
     fn receive(&mut self) -> Result<(), WalError> {
-        let Parts { server, transport, keep_alive, gate, writer, mailbox, worker, .. } =
-            &mut self.parts;
+        let DriverParts {
+            server,
+            transport,
+            keep_alive,
+            frame_gate: gate,
+            writer,
+            mailbox,
+            worker,
+            ..
+        } = &mut self.parts;
         if keep_alive.begin_turn()? {
             server.note_busy(now());
         }
@@ -286,8 +299,8 @@ impl<M: StateMachine + 'static> Driver<M> {
                 }
             }
         }
-        *server.changes() = Some(Vec::new());
-        let (waiting, failure_detector) = (&mut self.waiting, &mut self.failure_detector);
+        *server.recorded_changes_mut() = Some(Vec::new());
+        let (waiting, failure_detector) = (&mut self.reply_channels, &mut self.failure_detector);
         let incarnation = server.incarnation();
         let mut edges = RealEdges {
             transport,
@@ -305,13 +318,13 @@ impl<M: StateMachine + 'static> Driver<M> {
         server.check_replay()?;
         // Check for subscribers only after taking the requests: a client may have subscribed just
         // before it submitted one of them, and must see its changes.
-        server.changes().take_if(|_| !mailbox.feed().has_subscribers());
+        server.recorded_changes_mut().take_if(|_| !mailbox.feed().has_subscribers());
         Ok(())
     }
 
     /// Frees the state machine that a snapshot from the leader has replaced, if there is one.
     fn free_replaced_machine(&mut self) -> Result<(), WalError> {
-        let Parts { server, mailbox, worker, .. } = &mut self.parts;
+        let DriverParts { server, mailbox, worker, .. } = &mut self.parts;
         match server.take_replaced() {
             Some(machine) if server.is_unloaded() => worker.free(machine),
             Some(machine) if server.machine_directory().is_some() => {
@@ -334,15 +347,15 @@ impl<M: StateMachine + 'static> Driver<M> {
     /// Between steps, it sends the messages whose log writes have become durable, because the
     /// leader is waiting for those acknowledgements.
     fn apply(&mut self) -> Result<Time, WalError> {
-        let Parts { server, transport, gate, writer, mailbox, .. } = &mut self.parts;
+        let DriverParts { server, transport, frame_gate, writer, mailbox, .. } = &mut self.parts;
         let has_entries = server.has_entries_to_apply();
         let begun = (has_entries || server.has_more_to_apply()).then(now);
         server.apply();
-        for _ in 1..APPLIED_A_TURN {
+        for _ in 1..MAX_APPLY_CALLS_PER_TURN {
             if !server.has_more_to_apply() || server.has_done_enough() {
                 break;
             }
-            let sender = (&*gate, server.incarnation(), &*mailbox);
+            let sender = (&*frame_gate, server.incarnation(), &*mailbox);
             release(writer, transport.lock().as_mut(), sender, &mut self.events)?;
             server.apply();
         }
@@ -358,44 +371,48 @@ impl<M: StateMachine + 'static> Driver<M> {
 
     /// Updates the heartbeat frames that the keep-alive thread sends while the event loop is busy,
     /// if the message, the leader or this node's incarnation has changed.
-    fn update_sign_of_life(&mut self) {
-        let Parts { server, keep_alive, gate, .. } = &self.parts;
+    fn update_keep_alive_frames(&mut self) {
+        let DriverParts { server, keep_alive, frame_gate, .. } = &self.parts;
         let sign = (server.sign_of_life(), server.leadership().leader, server.incarnation());
-        if sign != self.sign {
+        if sign != self.last_keep_alive {
             let sealed = |to| {
-                Some((to, gate.seal(server.incarnation(), to, Lane::Control, &[sign.0.clone()?])))
+                Some((
+                    to,
+                    frame_gate.seal(server.incarnation(), to, Lane::Control, &[sign.0.clone()?]),
+                ))
             };
             keep_alive.set_frames(server.watchers().into_iter().filter_map(sealed).collect());
-            self.sign = sign;
+            self.last_keep_alive = sign;
         }
     }
 
     /// After a membership change, connects to members that are new or have a new address, and
     /// records their names.
-    fn follow_members(&mut self) {
+    fn update_peer_connections(&mut self) {
         let members = self.parts.server.replica().membership();
         if Arc::ptr_eq(members, &self.members) {
             return;
         }
         // Invalidate the keep-alive frames, because their recipients may have changed.
-        (self.members, self.sign.1) = (Arc::clone(members), None);
+        (self.members, self.last_keep_alive.1) = (Arc::clone(members), None);
         let mut transport = self.parts.transport.lock();
         for contact in &members.contacts {
-            if self.parts.gate.directory.learn(contact) {
+            if self.parts.frame_gate.directory.learn(contact) {
                 transport.learn_name(contact.node, &contact.name);
                 transport.connect(contact.node, &contact.peer);
             }
         }
         if members.version > 0 {
             transport.learn_members(&Vec::from_iter(members.all()));
-            info!("{}", self.parts.gate.directory.members(members));
+            info!("{}", self.parts.frame_gate.directory.members(members));
         }
     }
 
     /// Drains the server's outbox: submits background tasks, sends messages to peers, queues log
     /// writes, and then replies to clients. Work that others are waiting for goes first.
-    fn deliver(&mut self) {
-        let Parts { server, transport, gate, writer, worker, mailbox, .. } = &mut self.parts;
+    fn dispatch_outbox(&mut self) {
+        let DriverParts { server, transport, frame_gate, writer, worker, mailbox, .. } =
+            &mut self.parts;
         if server.outbox().is_empty() && server.outbox().decisions.is_empty() {
             return;
         }
@@ -408,10 +425,13 @@ impl<M: StateMachine + 'static> Driver<M> {
             worker.submit(task, || server.fresh());
         }
         let sends = server.outbox().sends.take();
-        let unsent =
-            send_all(transport.lock().as_mut(), (gate, server.incarnation(), mailbox), &sends);
+        let unsent = send_all(
+            transport.lock().as_mut(),
+            (frame_gate, server.incarnation(), mailbox),
+            &sends,
+        );
         for (to, _, envelopes) in unsent {
-            server.not_sent(*to, envelopes);
+            server.on_send_failed(*to, envelopes);
         }
         let now = server.now();
         let outbox = server.outbox();
@@ -420,26 +440,26 @@ impl<M: StateMachine + 'static> Driver<M> {
         for job in outbox.jobs.drain(..) {
             writer.submit(job);
         }
-        let callers = self.waiting.callers();
+        let callers = self.reply_channels.callers();
         for (token, outcome) in outbox.replies.drain(..) {
-            self.waiting.answer(token, outcome);
+            self.reply_channels.answer(token, outcome);
         }
         for split in outbox.splits.drain(..) {
-            self.waiting.split(split, &mut self.events);
+            self.reply_channels.split(split, &mut self.events);
         }
-        self.polling.note(now, is_other_work, callers - self.waiting.callers());
+        self.busy_polling.note(now, is_other_work, callers - self.reply_channels.callers());
         self.log_decisions();
     }
 
     /// Fails all pending client requests at shutdown. If the state machine has failed, returns its
     /// error and sends nothing, because the outbox may hold replies from the failed state.
-    fn abandon(&mut self) -> Result<(), WalError> {
+    fn fail_pending_requests(&mut self) -> Result<(), WalError> {
         self.parts.server.check_machine()?;
-        if !self.parts.server.is_idle() {
+        if !self.parts.server.is_drained() {
             warn!("stopped before all requests were answered");
         }
-        self.parts.server.abandon();
-        self.deliver();
+        self.parts.server.time_out_all_clients();
+        self.dispatch_outbox();
         Ok(())
     }
 }

@@ -108,15 +108,17 @@ pub fn release(
     sender: Sender,
     events: &mut Vec<Event>,
 ) -> Result<(), WalError> {
-    let done = writer.take()?;
+    let done = writer.take_results()?;
     send_all(transport, sender, &done.promises);
-    events.extend(done.written.map(Event::Written));
+    events.extend(done.last_durable_write.map(Event::Written));
     if let Some(space) = done.space {
         log_space(space);
         events.push(Event::Space(space));
     }
     events.extend(
-        done.kept.into_iter().map(|kept| Event::Background(BackgroundEvent::InPlace(kept))),
+        done.installed_snapshots
+            .into_iter()
+            .map(|kept| Event::Background(BackgroundEvent::InPlace(kept))),
     );
     Ok(())
 }

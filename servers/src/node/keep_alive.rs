@@ -23,10 +23,10 @@ use crate::transport::{Lane, Transport};
 /// Lets the keep-alive thread see whether the node's event loop is idle, making progress, or stuck
 /// in one iteration. Clones share the same state.
 #[derive(Clone, Debug, Default)]
-pub struct Pulse(Arc<PulseState>);
+pub struct EventLoopActivity(Arc<EventLoopActivityState>);
 
 #[derive(Debug, Default)]
-struct PulseState {
+struct EventLoopActivityState {
     /// Rises with each turn, and whenever the thread wakes.
     count: AtomicU64,
     is_asleep: AtomicBool,
@@ -34,7 +34,7 @@ struct PulseState {
     was_busy: AtomicBool,
 }
 
-impl Pulse {
+impl EventLoopActivity {
     /// Notes that the node's thread has nothing to do.
     pub fn sleep(&self) {
         self.0.is_asleep.store(true, Relaxed);
@@ -71,7 +71,7 @@ type Thread = JoinHandle<Result<(), Panic>>;
 /// The handle of the keep-alive thread, which ends when this is dropped.
 pub struct KeepAlive {
     frames: Arc<Mutex<Frames>>,
-    pulse: Pulse,
+    pulse: EventLoopActivity,
     thread: Option<(mpsc::Sender<()>, Thread)>,
 }
 
@@ -83,13 +83,13 @@ impl KeepAlive {
     /// If the system refuses a thread.
     pub fn start(
         transport: SharedTransport,
-        pulse: Pulse,
+        pulse: EventLoopActivity,
         &Config { heartbeat, election, .. }: &Config,
         max_busy: Micros,
         overtime: Overtime,
     ) -> io::Result<KeepAlive> {
         let frames: Arc<Mutex<Frames>> = Arc::default();
-        let (signs, Pulse(beats)) = (Arc::clone(&frames), pulse.clone());
+        let (signs, EventLoopActivity(beats)) = (Arc::clone(&frames), pulse.clone());
         let (runtime, (end, ended)) = (Handle::current(), mpsc::channel());
         let watch = move || {
             let _entered = runtime.enter(); // sending may set a timer

@@ -182,7 +182,7 @@ impl Mailbox {
 
     /// Like [`try_snapshot`](Mailbox::try_snapshot), with the error of the released API.
     pub async fn snapshot(&self) -> Result<Snapshot, NoSnapshot> {
-        self.try_snapshot().await.map_err(SnapshotError::released)
+        self.try_snapshot().await.map_err(SnapshotError::into_no_snapshot)
     }
 
     /// Returns a snapshot for a backup of this cluster. If the disk is full, it is read from memory.

@@ -2,7 +2,7 @@
 
 use tokio::sync::watch;
 
-use crate::group::api::{Batch, NO_MEMBER, OTHER_CLUSTER, Outcome};
+use crate::group::api::{Batch, NOT_A_MEMBER, OTHER_CLUSTER, Outcome};
 use crate::group::requests::pending::Placement;
 use crate::lifecycle::{Service, Standing};
 use crate::node::mailbox::Mailbox;
@@ -30,7 +30,7 @@ impl Mailbox {
         match service {
             Service::Open => None,
             Service::Pending => Some(Outcome::Stopped),
-            Service::Removed => Some(NO_MEMBER),
+            Service::Removed => Some(NOT_A_MEMBER),
             Service::OtherCluster => Some(OTHER_CLUSTER),
         }
     }

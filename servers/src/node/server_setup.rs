@@ -76,7 +76,7 @@ fn load_machine<M: StateMachine, D: Disk>(
                 replicated.0 = replicated.0.fresh();
             }
             let Some(position) = chosen else { return Ok(0) };
-            let mut reader = wal.snapshot(position)?;
+            let mut reader = wal.open_snapshot(position)?;
             restore(&mut reader, replicated)?;
             reader.size()
         }
@@ -128,8 +128,11 @@ pub(super) fn load_preloaded<M: StateMachine, D: Disk>(
     } = opened;
     let config = Config { first_level, ..config };
     let mut replicated = (machine, Sessions::new(settings.sessions));
-    let log =
-        Log::recovered_with(recovered.snapshot.as_ref(), recovered.evicted, recovered.entries);
+    let log = Log::recovered_with_evicted(
+        recovered.snapshot.as_ref(),
+        recovered.evicted,
+        recovered.entries,
+    );
     let (mut fetcher, mut size) = (Fetcher::default(), 0);
     if kind.holds_data() {
         size =
@@ -148,7 +151,7 @@ pub(super) fn load_preloaded<M: StateMachine, D: Disk>(
         disk.is_unused = true;
     }
     let is_unused = log.last() == LogPosition::ZERO && recovered.hard_state == HardState::default();
-    let mut replica = Replica::recovered(
+    let mut replica = Replica::from_persisted_state(
         identity.node,
         identity.membership(),
         config,
@@ -158,11 +161,11 @@ pub(super) fn load_preloaded<M: StateMachine, D: Disk>(
         log,
     );
     if is_older || (is_remade && is_unused) || replica.is_recovering() {
-        replica.begin_recovering(!is_older && has_hashed_ids(&identity));
+        replica.init_as_recovering(!is_older && has_hashed_ids(&identity));
     }
-    known_incarnations.committed().for_each(|position| replica.begin_committed(position));
+    known_incarnations.committed().for_each(|position| replica.init_commit_index(position));
     if let Some(disk) = OnDisk::of(&mut replicated.0) {
-        replica.begin_committed(disk.position());
+        replica.init_commit_index(disk.position());
     }
     let is_original = !is_remade && !has_hashed_ids(&identity);
     let initial_voters = is_original.then(|| identity.membership().voters);
@@ -182,7 +185,7 @@ pub(super) fn load_preloaded<M: StateMachine, D: Disk>(
     };
     let mut server = Server::new(settings, replica, replicated, size, now, wall);
     server.replay_sessions(|piece| fetcher.read(wal.disk(), piece))?;
-    server.has_cut_tail = recovered.cut.is_some();
+    server.has_truncated_tail = recovered.truncated_tail.is_some();
     let mut gate = Gate::new(identity.cluster, identity.node);
     gate.directory = Directory::of(identity.members.clone());
     gate.directory.addresses = addresses;

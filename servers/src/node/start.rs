@@ -21,8 +21,8 @@ use crate::group::apply::sessions::Sessions;
 use crate::group::server::ServerSettings;
 use crate::machine::StateMachine;
 use crate::machine::typed::thread_for;
-use crate::node::driver::{Driver, OnLeadership, Parts};
-use crate::node::keep_alive::{KeepAlive, Pulse, SharedTransport};
+use crate::node::driver::{Driver, DriverParts, OnLeadership};
+use crate::node::keep_alive::{EventLoopActivity, KeepAlive, SharedTransport};
 use crate::node::mailbox::Mailbox;
 use crate::node::server_setup::{LoadedServer, Preloaded, load_preloaded};
 use crate::node::shutdown::LAST_REPLIES_LIMIT;
@@ -249,7 +249,7 @@ where
     F: Future<Output = ()> + 'static,
 {
     let _kernel_files = crate::os::polled_file::KeepOpen::new();
-    let pulse = Pulse::default();
+    let pulse = EventLoopActivity::default();
     let (sleeping, waking) = (pulse.clone(), pulse.clone());
     let runtime = runtime::Builder::new_current_thread()
         .on_thread_park(move || sleeping.sleep())
@@ -307,7 +307,7 @@ fn open<M: StateMachine>(
 
 /// Runs the server and the clients' connections until the node ends.
 fn run_opened<M, D, F>(
-    (runtime, pulse): (&LocalRuntime, Pulse),
+    (runtime, pulse): (&LocalRuntime, EventLoopActivity),
     settings: NodeSettings,
     opened: Opened<DirectoryDisk>,
     machine: Starting<M>,
@@ -322,14 +322,14 @@ where
     let (configured, mut called) = (settings.configured, opened.identity.members.clone());
     called.retain(|_, name| configured.is_empty() || configured.contains_key(name));
     let transport = settings.network.open(opened.identity.node, &called)?;
-    if let Some(cut) = &opened.recovered.cut {
+    if let Some(cut) = &opened.recovered.truncated_tail {
         warn!("{cut}");
     }
     let term = opened.recovered.hard_state.term;
     let entries = opened.recovered.evicted.count() + opened.recovered.entries.len();
     let seed = rand::rng().next_u64();
     let moment = (now(), wall());
-    let lost = opened.recovered.lost.clone();
+    let lost = opened.recovered.damaged_snapshots.clone();
     let snapshot = opened.recovered.snapshot.clone();
     let ServerSettings { max_busy, log_bytes, .. } = settings.server;
     let loaded =
@@ -359,11 +359,11 @@ where
     let keep_alive =
         KeepAlive::start(transport.clone(), pulse, config, max_busy, server.overtime())
             .map_err(StartError::System)?;
-    let driver = Driver::new(Parts {
+    let driver = Driver::new(DriverParts {
         server,
         transport,
         keep_alive,
-        gate,
+        frame_gate: gate,
         writer: Writer::start(wal, move || waker.wake()),
         worker,
         mailbox: mailbox.clone(),

@@ -179,7 +179,8 @@ impl Gate {
     }
 
     fn check(&mut self, frame: &Bytes) -> Result<(NodeId, Boot, Vec<Envelope>), Refusal> {
-        let frame::Header { cluster, from, to, .. } = frame::header(frame).map_err(shapeless)?;
+        let frame::Header { cluster, from, to, .. } =
+            frame::decode_header(frame).map_err(shapeless)?;
         if cluster != self.cluster {
             return Err(Refusal::OtherCluster(cluster));
         }
@@ -189,9 +190,10 @@ impl Gate {
         if from == self.own {
             return Err(Refusal::FromMyself);
         }
-        let (frame::Header { from, incarnation, .. }, _) = frame::open(frame).map_err(shapeless)?;
+        let (frame::Header { from, incarnation, .. }, _) =
+            frame::verify_and_split(frame).map_err(shapeless)?;
         self.remember(from, incarnation)?;
-        let envelopes = frame::envelopes(frame).map_err(|_| Refusal::Body(from))?;
+        let envelopes = frame::decode_envelopes(frame).map_err(|_| Refusal::Body(from))?;
         Ok((from, incarnation, envelopes))
     }
 
@@ -211,14 +213,14 @@ impl Gate {
 /// Returns the refusal of a frame whose header cannot be trusted. The refusal names no sender.
 fn shapeless(error: DecodeError) -> Refusal {
     match error {
-        DecodeError::Version(_) => Refusal::Version,
-        DecodeError::Short { .. }
-        | DecodeError::Magic
-        | DecodeError::Long { .. }
-        | DecodeError::Length { .. }
-        | DecodeError::Checksum
+        DecodeError::UnsupportedVersion(_) => Refusal::Version,
+        DecodeError::FrameTooShort { .. }
+        | DecodeError::BadMagic
+        | DecodeError::FrameTooLong { .. }
+        | DecodeError::LengthMismatch { .. }
+        | DecodeError::ChecksumMismatch
         | DecodeError::UnknownKind(_)
-        | DecodeError::Body(_)
-        | DecodeError::Trailing => Refusal::Garbage,
+        | DecodeError::InvalidBody(_)
+        | DecodeError::TrailingBytes => Refusal::Garbage,
     }
 }

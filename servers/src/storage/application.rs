@@ -68,7 +68,7 @@ impl fmt::Display for Application {
 /// If the disk fails.
 pub fn of(disk: &impl Disk) -> Result<Option<Application>, OpenError> {
     let files = disk.list().map_err(|error| WalError::new(disk.describe(""), "list", error))?;
-    if let Some(name) = files.iter().find_map(|file| name_in(file)) {
+    if let Some(name) = files.iter().find_map(|file| application_from_file_name(file)) {
         return Ok(Some(Application::Named(name.to_owned())));
     }
     match Superblock::read(disk) {
@@ -100,6 +100,6 @@ pub fn mark(disk: &mut impl Disk, name: &str) -> Result<(), OpenError> {
 }
 
 /// Returns the application name in the name of a marker file, or `None` for any other file.
-pub(crate) fn name_in(file: &str) -> Option<&str> {
+pub(crate) fn application_from_file_name(file: &str) -> Option<&str> {
     file.strip_prefix(PREFIX)
 }

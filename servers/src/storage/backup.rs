@@ -38,7 +38,7 @@ pub fn label(application: &str) -> Vec<u8> {
 /// If the file cannot be read, or its label was changed.
 pub fn take_label(file: &mut LooseFile) -> Result<Option<String>, OpenError> {
     let head = beginning(file, LABEL_HEAD + usize::from(u8::MAX));
-    let head = head.map_err(|error| WalError::new(file.title(""), "read", error))?;
+    let head = head.map_err(|error| WalError::new(file.display_path(""), "read", error))?;
     if !head.starts_with(LABEL) {
         return Ok(None);
     }
@@ -47,7 +47,7 @@ pub fn take_label(file: &mut LooseFile) -> Result<Option<String>, OpenError> {
         .and_then(|length| str::from_utf8(head[LABEL_HEAD..].get(..usize::from(*length))?).ok());
     let Some(name) = name.filter(|name| head.starts_with(&label(name))) else {
         let what = "the backup's label is corrupt";
-        return Err(Damage { file: file.title(""), offset: 0, what }.into());
+        return Err(Damage { file: file.display_path(""), offset: 0, what }.into());
     };
     file.skip((LABEL_HEAD + name.len()) as u64);
     Ok(Some(name.to_owned()))
@@ -61,7 +61,7 @@ pub fn read(file: &LooseFile) -> Result<Reader<'_, LooseFile>, OpenError> {
     let reader = Reader::open_of(file, "", None)?;
     if reader.is_checkpoint() {
         let why = io::Error::other("it is a checkpoint, which does not contain the database");
-        return Err(WalError::new(file.title(""), "restore", why).into());
+        return Err(WalError::new(file.display_path(""), "restore", why).into());
     }
     Ok(reader)
 }

@@ -5,7 +5,7 @@
 //! reach the term of a committed entry, their log at that point agrees with the committed one.
 
 use messages::{Entry, LogIndex, LogPosition};
-use states::Piece;
+use states::DiskReadRange;
 
 use crate::storage::recovery::segment_ids;
 use crate::storage::segment_reader::Batches;
@@ -22,7 +22,7 @@ pub struct CommittedLog {
 }
 
 impl CommittedLog {
-    /// Returns the position at `after`, and about `bytes` of the entries that follow it, up to
+    /// Returns the position at `after`, and about `max_bytes` of the entries that follow it, up to
     /// `commit`, which must be committed and durable. Returns `None` if the files lack the first
     /// of them, or do not prove that it was committed.
     pub fn read(
@@ -30,7 +30,7 @@ impl CommittedLog {
         disk: &impl Disk,
         after: LogIndex,
         commit: LogPosition,
-        bytes: usize,
+        max_bytes: usize,
     ) -> Option<(LogPosition, Vec<Entry>)> {
         if after >= self.known || self.position(after).is_none() {
             (self.starts, self.known) = (term_starts(disk, after, commit)?, commit.index);
@@ -38,7 +38,7 @@ impl CommittedLog {
         let (after, first) = (self.position(after)?, self.position(after.next())?);
         let next_term = self.starts.iter().find(|start| start.index > first.index);
         let last = next_term.map_or(self.known, |start| LogIndex(start.index.0 - 1));
-        Some((after, self.fetcher.read(disk, Piece { first, last, bytes }).ok()?))
+        Some((after, self.fetcher.read(disk, DiskReadRange { first, last, max_bytes }).ok()?))
     }
 
     fn position(&self, index: LogIndex) -> Option<LogPosition> {

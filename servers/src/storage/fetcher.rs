@@ -5,7 +5,7 @@ use std::collections::VecDeque;
 use std::io;
 
 use messages::{Entry, LogIndex};
-use states::{EvictedEntries, Piece};
+use states::{DiskReadRange, EvictedEntries};
 
 use crate::storage::format::segment::SegmentId;
 use crate::storage::recovery::segment_ids;
@@ -41,7 +41,7 @@ impl Fetcher {
         mut show: impl FnMut(&Entry) -> Result<(), E>,
     ) -> Result<(), E> {
         let mut next = evicted.first().map(|first| first.index);
-        while let Some(piece) = next.and_then(|index| evicted.piece_from(index)) {
+        while let Some(piece) = next.and_then(|index| evicted.read_range_from(index)) {
             let entries = self.read(disk, piece)?;
             entries.iter().try_for_each(&mut show)?;
             next = entries.last().map(|entry| entry.position.index.next());
@@ -50,7 +50,11 @@ impl Fetcher {
     }
 
     /// Returns the entries of a piece: at least the first.
-    pub(crate) fn read(&mut self, disk: &impl Disk, piece: Piece) -> Result<Vec<Entry>, WalError> {
+    pub(crate) fn read(
+        &mut self,
+        disk: &impl Disk,
+        piece: DiskReadRange,
+    ) -> Result<Vec<Entry>, WalError> {
         Some(self.fetch(disk, piece)).filter(|entries| !entries.is_empty()).ok_or_else(|| {
             let why = io::Error::other(format!("entry {} is no longer readable", piece.first));
             WalError::new(disk.describe(""), "read the log in", why)
@@ -58,8 +62,8 @@ impl Fetcher {
     }
 
     /// Like [`read`](Self::read), but returns no entries instead of an error.
-    pub(super) fn fetch(&mut self, disk: &impl Disk, piece: Piece) -> Vec<Entry> {
-        let Piece { first: mut next, last, bytes } = piece;
+    pub(super) fn fetch(&mut self, disk: &impl Disk, piece: DiskReadRange) -> Vec<Entry> {
+        let DiskReadRange { first: mut next, last, max_bytes } = piece;
         let (mut ids, mut found, mut size) = (segment_ids(disk).unwrap_or_default(), Vec::new(), 0);
         ids.retain(|id| self.last_segment.is_none_or(|last| id.sequence <= last));
         let open = |id: &SegmentId| Batches::open(disk, *id, || true).ok();
@@ -80,7 +84,7 @@ impl Fetcher {
                         is_passed |= entry.position.term == next.term && entry.position > next;
                     }
                 }
-                if size > bytes || next.index > last {
+                if size > max_bytes || next.index > last {
                     let is_used_up = end == found.last().map(|entry| entry.position);
                     let place = if is_used_up { batches.next } else { place };
                     self.marks.truncate(MARKS);

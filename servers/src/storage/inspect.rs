@@ -63,7 +63,7 @@ impl Inspection {
 
     /// Returns the members that the log states last.
     pub(crate) fn logged_members(&self) -> Option<&Membership> {
-        self.evicted.facts().iter().chain(&self.entries).rev().find_map(|entry| {
+        self.evicted.metadata_entries().iter().chain(&self.entries).rev().find_map(|entry| {
             match &entry.payload {
                 Payload::Members(members) => Some(&**members),
                 _ => None,
@@ -92,7 +92,7 @@ impl Inspection {
     ) -> Result<(), E> {
         let mut ahead = self.snapshot.as_ref().map_or(0, SnapshotMeta::wall_ahead);
         self.fetcher().visit(&WithRetained::new(disk), &self.evicted, &self.entries, |entry| {
-            if let Payload::Clock(wall) = entry.payload {
+            if let Payload::WallClock(wall) = entry.payload {
                 ahead = entry.time.to_wall(wall);
             }
             show(entry, WallTime(entry.time.0.saturating_add_signed(ahead)))

@@ -5,7 +5,7 @@
 
 use std::collections::BTreeMap;
 
-use messages::{Boot, Introduction, Level, LogIndex, LogPosition, NodeId, Term};
+use messages::{Boot, HandshakeRequest, Level, LogIndex, LogPosition, NodeId, Term};
 
 /// Maximum number of the node's own incarnations that are kept. Another node that has met none of
 /// them since is out of date itself.
@@ -49,12 +49,12 @@ impl LastIncarnation {
 
 impl KnownIncarnations {
     /// Returns what the node tells others of its incarnations; `None` if it does not know any.
-    pub fn introduction(&self) -> Option<Introduction> {
-        let (starts, forgotten) = (self.own.clone(), self.forgotten);
-        (!starts.is_empty()).then_some(Introduction {
-            starts,
-            forgotten,
-            ..Introduction::default()
+    pub fn introduction(&self) -> Option<HandshakeRequest> {
+        let (recent_incarnations, forgotten_before) = (self.own.clone(), self.forgotten);
+        (!recent_incarnations.is_empty()).then_some(HandshakeRequest {
+            recent_incarnations,
+            forgotten_before,
+            ..HandshakeRequest::default()
         })
     }
 
@@ -86,21 +86,22 @@ impl KnownIncarnations {
 
     /// Returns an incarnation of another node that the directory of that node has lost; `None` if
     /// it has lost none, as far as is known here.
-    pub fn missing(&self, node: NodeId, introduction: &Introduction) -> Option<Boot> {
+    pub fn missing(&self, node: NodeId, introduction: &HandshakeRequest) -> Option<Boot> {
         let LastIncarnation { incarnation: newest, generation, .. } = *self.others.get(&node)?;
-        let is_known = introduction.starts.contains(&newest)
-            || newest < introduction.forgotten
-            || generation < introduction.generation;
+        let is_known = introduction.recent_incarnations.contains(&newest)
+            || newest < introduction.forgotten_before
+            || generation < introduction.directory_generation;
         (!is_known).then_some(newest)
     }
 
     /// Returns whether an incarnation of another node may count, and so replaces the one that is
     /// known. With fences, an incarnation of a recovering or replaced directory cannot count before
     /// the directory has a new generation.
-    pub fn may_count(&self, node: NodeId, incarnation: Boot, told: &Introduction) -> bool {
+    pub fn may_count(&self, node: NodeId, incarnation: Boot, told: &HandshakeRequest) -> bool {
         self.others.get(&node).filter(|_| self.has_fences()).is_none_or(|last| {
-            told.generation > last.generation
-                || (told.generation == last.generation && told.forgotten != incarnation)
+            told.directory_generation > last.generation
+                || (told.directory_generation == last.generation
+                    && told.forgotten_before != incarnation)
         })
     }
 

@@ -62,7 +62,7 @@ pub use known_incarnations::{KnownIncarnations, LastIncarnation};
 pub use recovery::Reach;
 pub use superblock::Superblock;
 pub use wal::{Options, Recovered, Wal};
-pub use writer::{Done, GroupCommit, Job, Writer};
+pub use writer::{GroupCommit, Job, Writer, WriterResults};
 
 use std::io;
 

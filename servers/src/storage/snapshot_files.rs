@@ -12,7 +12,7 @@ use std::sync::{Arc, Weak};
 use messages::{
     ClusterId, Entry, LogIndex, LogPosition, NodeId, NodeKind, SnapshotMeta, SnapshotPart,
 };
-use states::Piece;
+use states::DiskReadRange;
 
 pub use self::checkpoints::Checkpoint;
 pub(crate) use self::initial_snapshot::put;
@@ -195,7 +195,7 @@ impl<D: Disk> SnapshotFiles<D> {
     }
 
     /// Reads a piece of the log. Returns no entries if its first is gone or damaged.
-    pub fn fetch(&mut self, piece: Piece) -> Vec<Entry> {
+    pub fn fetch(&mut self, piece: DiskReadRange) -> Vec<Entry> {
         self.fetcher.fetch(&self.disk, piece)
     }
 
@@ -344,7 +344,7 @@ impl<D: Disk> SnapshotFiles<D> {
             draft.write(&mut self.disk, &part.bytes)?;
         }
         let wanted = draft.end;
-        if wanted < part.size {
+        if wanted < part.file_size {
             return Ok(Stored { wanted, whole: None, lost: None });
         }
         draft.sync(&mut self.disk)?;

@@ -21,7 +21,7 @@ pub struct Superblock {
     pub identity: Identity,
     /// The level at which the cluster's first leader begins the log.
     pub first_level: Level,
-    /// The [kind of the directory](NodeKind::of_directory). It is fixed from the first start on.
+    /// The [kind of the directory](NodeKind::data_directory_kind). It is fixed from the first start on.
     pub kind: NodeKind,
     /// The newest incarnation; `began` before the first.
     pub incarnation: Boot,
@@ -195,7 +195,7 @@ impl Superblock {
     pub(crate) fn assign(&mut self, disk: &mut impl Disk, kind: NodeKind) -> Result<(), WalError> {
         assert!(!self.has_started(), "the role is fixed");
         self.write_again(disk)?;
-        self.kind = kind.of_directory();
+        self.kind = kind.data_directory_kind();
         self.write(disk, 2)
     }
 

@@ -42,9 +42,9 @@ pub struct Recovered {
     /// The entries that were loaded into memory. They follow the snapshot and any `evicted` ones.
     pub entries: Vec<Entry>,
     /// Descriptions of damaged snapshots. Recovery used an older snapshot and the log instead.
-    pub lost: Vec<String>,
+    pub damaged_snapshots: Vec<String>,
     /// The tail that recovery truncated as a torn write, since it lay beyond every recorded sync.
-    pub cut: Option<Cut>,
+    pub truncated_tail: Option<Cut>,
 }
 
 /// An open write-ahead log, which stores Raft entries, the term and the vote in segment files.
@@ -57,32 +57,32 @@ pub struct Wal<D: Disk> {
     options: Options,
     /// Random number chosen when the log was opened. It is stored in each batch, to distinguish the
     /// batches written since then from all others.
-    run: u64,
+    open_nonce: u64,
     /// The segment that is being written.
-    segment: Segment,
+    active_segment: Segment,
     /// File name of the segment that is being written.
-    name: String,
+    active_segment_name: String,
     /// Running hash over all batches so far, which links each batch to its predecessor.
-    chain: u64,
+    chain_hash: u64,
     hard_state: HardState,
     /// Index and term of the last entry, including staged ones.
-    last: LogPosition,
+    last_position: LogPosition,
     /// The segments, oldest first, each with the highest entry index that it contains.
-    row: VecDeque<(SegmentId, LogIndex)>,
+    segments: VecDeque<(SegmentId, LogIndex)>,
     /// Byte offset in the whole log up to which it is durable.
     synced: u64,
     /// Offset of the last staged batch in its segment. `None` if none was staged since opening.
-    last_batch: Option<u64>,
+    last_batch_offset: Option<u64>,
     /// The list of files that the data directory must contain, shared with the scrubber.
     pub(super) manifest: SharedManifest,
     /// Whether the last batch may still lack a later batch that records it as synced.
-    unproven: bool,
+    needs_sync_marker: bool,
     /// Names of earlier segments that still have unsynced bytes. The next `sync` syncs them too.
-    left: Vec<String>,
+    unsynced_segments: Vec<String>,
     /// Batches at the end of the segment that are staged but not written.
     staged: Staged,
     /// The I/O error that made the log unusable. All later writes and syncs return it.
-    failed: Option<WalError>,
+    fatal_error: Option<WalError>,
 }
 
 /// Number of snapshots that are kept: the newest, and one in case it is damaged.
@@ -90,7 +90,7 @@ const KEPT_SNAPSHOTS: usize = 2;
 /// Size in bytes at which buffered batches are written without waiting for a sync. A buffer that
 /// has grown larger is only shrunk when the log is idle, because faulting in fresh memory pages
 /// costs more than copying the data.
-const STAGED: usize = 4 << 20;
+const MAX_STAGED_BYTES: usize = 4 << 20;
 
 impl<D: Disk> Wal<D> {
     /// Creates an empty log in a directory without one. It is durable when this returns. `seed`
@@ -101,12 +101,12 @@ impl<D: Disk> Wal<D> {
         options: &Options,
         seed: u64,
     ) -> Result<(), OpenError> {
-        Wal::create_after(LogPosition::ZERO, disk, owner, options, seed)
+        Wal::create_after_snapshot(LogPosition::ZERO, disk, owner, options, seed)
     }
 
     /// Like [`create`](Wal::create), but the empty log starts after the snapshot at this position.
     /// The snapshot file must already be installed.
-    pub(crate) fn create_after(
+    pub(crate) fn create_after_snapshot(
         snapshot: LogPosition,
         disk: &mut D,
         owner: Owner,
@@ -157,9 +157,10 @@ impl<D: Disk> Wal<D> {
         if let Some(damage) = examined.damage {
             return Err(damage.into());
         }
-        let segment = examined.segments.last().expect("a log without damage has a segment").clone();
+        let active_segment =
+            examined.segments.last().expect("a log without damage has a segment").clone();
         if examined.owner != Some(owner) {
-            let file = disk.describe(&segment.id.name());
+            let file = disk.describe(&active_segment.id.name());
             let what = "the log belongs to another node than the superblock";
             return Err(crate::storage::Damage { file, offset: 0, what }.into());
         }
@@ -167,39 +168,49 @@ impl<D: Disk> Wal<D> {
             disk,
             owner,
             options: *options,
-            run: mix(seed ^ examined.chain),
-            name: segment.id.name(),
-            segment,
-            chain: examined.chain,
+            open_nonce: mix(seed ^ examined.chain),
+            active_segment_name: active_segment.id.name(),
+            active_segment,
+            chain_hash: examined.chain,
             hard_state: examined.hard_state,
-            last: examined.last,
-            row: std::mem::take(&mut examined.row),
+            last_position: examined.last,
+            segments: std::mem::take(&mut examined.row),
             synced: examined.proven,
-            last_batch: None,
+            last_batch_offset: None,
             manifest: SharedManifest::default(),
-            unproven: true,
-            left: Vec::new(),
+            needs_sync_marker: true,
+            unsynced_segments: Vec::new(),
             staged: Staged::default(),
-            failed: None,
+            fatal_error: None,
         };
         wal.manifest.lock().gap = examined.gap;
-        let cut = wal.settle(&examined)?;
+        let truncated_tail = wal.settle(&examined)?;
         let Examined { hard_state, snapshot, entries, contradicted, lost, .. } = examined;
         if let Some(meta) = snapshot.as_ref().filter(|_| contradicted) {
             // The log conflicts with the snapshot. Reset it, so that the next entry follows the
             // snapshot.
-            let reset = Some(meta.position);
-            wal.stage(&Write { id: WriteId(0), hard_state, reset, entries: Vec::new() })?;
+            let reset_log_to = Some(meta.position);
+            wal.stage(&Write { id: WriteId(0), hard_state, reset_log_to, entries: Vec::new() })?;
             wal.sync()?;
         }
         wal.manifest.lock().snapshot = snapshot.as_ref().map(|meta| meta.position);
         let (evicted, entries) = entries.into_parts();
-        Ok((wal, Recovered { hard_state, snapshot, evicted, entries, lost, cut }))
+        Ok((
+            wal,
+            Recovered {
+                hard_state,
+                snapshot,
+                evicted,
+                entries,
+                damaged_snapshots: lost,
+                truncated_tail,
+            },
+        ))
     }
 
     /// Returns the byte offset of the end of the whole log, including batches not yet written.
-    pub fn end(&self) -> u64 {
-        self.segment.base + self.segment.end
+    pub fn end_offset(&self) -> u64 {
+        self.active_segment.base + self.active_segment.end
     }
 
     /// Returns the byte offset in the whole log up to which it is durable.
@@ -207,9 +218,9 @@ impl<D: Disk> Wal<D> {
         self.synced
     }
 
-    /// Returns whether nothing was staged since the last [`mark`](Wal::mark).
+    /// Returns whether nothing was staged since the last [`write_sync_marker`](Wal::write_sync_marker).
     pub(super) fn is_idle(&self) -> bool {
-        !self.unproven
+        !self.needs_sync_marker
     }
 
     pub(crate) fn owner(&self) -> Owner {
@@ -224,7 +235,10 @@ impl<D: Disk> Wal<D> {
     ///
     /// # Errors
     /// If the snapshot does not exist or was changed.
-    pub fn snapshot(&self, position: LogPosition) -> Result<snapshot::Reader<'_, D>, OpenError> {
+    pub fn open_snapshot(
+        &self,
+        position: LogPosition,
+    ) -> Result<snapshot::Reader<'_, D>, OpenError> {
         snapshot::Reader::open(&self.disk, &snapshot::name(position), self.owner.cluster)
     }
 
@@ -242,17 +256,17 @@ impl<D: Disk> Wal<D> {
     /// retried. Any other error is fatal.
     pub fn stage(&mut self, write: &Write) -> Result<(), WalError> {
         assert!(write.hard_state.term >= self.hard_state.term, "the term never falls");
-        let last = write.reset.unwrap_or(self.last);
+        let last = write.reset_log_to.unwrap_or(self.last_position);
         if let Some(first) = write.entries.first() {
             assert!(first.position.index <= last.index.next(), "no gap in the log");
         }
-        self.unproven = true;
-        self.stage_batch(write.hard_state, write.reset, &write.entries)?;
-        self.last = write.entries.last().map_or(last, |entry| entry.position);
-        if let Some((_, highest)) = self.row.back_mut() {
-            *highest = self.last.index.max(*highest);
+        self.needs_sync_marker = true;
+        self.stage_batch(write.hard_state, write.reset_log_to, &write.entries)?;
+        self.last_position = write.entries.last().map_or(last, |entry| entry.position);
+        if let Some((_, highest)) = self.segments.back_mut() {
+            *highest = self.last_position.index.max(*highest);
         }
-        if let Some(position) = write.reset {
+        if let Some(position) = write.reset_log_to {
             self.manifest.lock().gap = position.index;
         }
         Ok(())
@@ -262,24 +276,24 @@ impl<D: Disk> Wal<D> {
     /// on return. Only the newest snapshot, one fallback snapshot and the log after the fallback
     /// are still needed. Returns the names of the other files for the caller to delete, because
     /// deleting large files would block the writer thread for too long.
-    pub fn keep(&mut self, whole: Whole) -> Result<InPlace, WalError> {
+    pub fn install_snapshot(&mut self, whole: Whole) -> Result<InPlace, WalError> {
         self.sync()?;
         let name = snapshot::name(whole.meta.position);
         self.disk
             .rename(&whole.name, &name)
-            .map_err(|error| self.fail(&whole.name, "rename", error))?;
-        self.disk.sync_dir().map_err(|error| self.fail("", "sync", error))?;
+            .map_err(|error| self.fail_permanently(&whole.name, "rename", error))?;
+        self.disk.sync_dir().map_err(|error| self.fail_permanently("", "sync", error))?;
         let mut kept = snapshot::all(&self.disk)?;
         self.manifest.lock().choose_fallback(&mut kept);
         let newest = kept.split_off(kept.len().saturating_sub(KEPT_SNAPSHOTS));
         let mut obsolete: Vec<String> = kept.into_iter().map(snapshot::name).collect();
         if let [older, _] = newest[..] {
-            obsolete.extend(self.drop_segments(older.index));
+            obsolete.extend(self.release_segments_up_to(older.index));
         }
         // Keep enough spare segments to last until the next snapshot. By then the log will have
         // grown by the size of this snapshot, or by as much as last time.
-        let by_size = whole.size.div_ceil(self.next_length(0)) as usize;
-        self.disk.limit_spares(by_size.max(self.row.len()));
+        let by_size = whole.size.div_ceil(self.next_segment_length(0)) as usize;
+        self.disk.limit_spares(by_size.max(self.segments.len()));
         let mut manifest = self.manifest.lock();
         manifest.snapshot = manifest.snapshot.max(Some(whole.meta.position));
         if manifest.snapshot == Some(whole.meta.position)
@@ -288,7 +302,7 @@ impl<D: Disk> Wal<D> {
         {
             obsolete.push(std::mem::replace(present, named.clone()));
         }
-        manifest.segments.retain(|id| *id >= self.row[0].0);
+        manifest.segments.retain(|id| *id >= self.segments[0].0);
         Ok(InPlace { whole, obsolete })
     }
 
@@ -296,22 +310,22 @@ impl<D: Disk> Wal<D> {
     /// was started since the last sync.
     pub fn sync(&mut self) -> Result<(), WalError> {
         self.check_usable()?;
-        if self.synced == self.end() {
+        if self.synced == self.end_offset() {
             return Ok(());
         }
-        self.write()?;
-        let has_new_segment = !self.left.is_empty();
-        for name in std::mem::take(&mut self.left) {
-            self.disk.sync(&name).map_err(|error| self.fail(&name, "sync", error))?;
+        self.write_staged()?;
+        let has_new_segment = !self.unsynced_segments.is_empty();
+        for name in std::mem::take(&mut self.unsynced_segments) {
+            self.disk.sync(&name).map_err(|error| self.fail_permanently(&name, "sync", error))?;
         }
-        if let Err(error) = self.disk.sync(&self.name) {
-            return Err(self.fail(&self.name.clone(), "sync", error));
+        if let Err(error) = self.disk.sync(&self.active_segment_name) {
+            return Err(self.fail_permanently(&self.active_segment_name.clone(), "sync", error));
         }
         if has_new_segment {
             // A batch in a new segment is only durable once the directory entry is, too.
-            self.disk.sync_dir().map_err(|error| self.fail("", "sync", error))?;
+            self.disk.sync_dir().map_err(|error| self.fail_permanently("", "sync", error))?;
         }
-        self.note_synced(self.end());
+        self.note_synced(self.end_offset());
         Ok(())
     }
 
@@ -319,9 +333,9 @@ impl<D: Disk> Wal<D> {
     fn note_synced(&mut self, offset: u64) {
         self.synced = offset;
         let mut manifest = self.manifest.lock();
-        (manifest.synced, manifest.last_batch) = (offset, self.last_batch);
-        if manifest.segments.last() != Some(&self.segment.id) {
-            manifest.segments = self.row.iter().map(|(id, _)| *id).collect();
+        (manifest.synced, manifest.last_batch) = (offset, self.last_batch_offset);
+        if manifest.segments.last() != Some(&self.active_segment.id) {
+            manifest.segments = self.segments.iter().map(|(id, _)| *id).collect();
         }
     }
 
@@ -329,15 +343,15 @@ impl<D: Disk> Wal<D> {
     /// with one. The marker records that the previous batch was durable, so recovery treats bad
     /// bytes in that batch as corruption instead of a torn write. Call this after the log has been
     /// idle for a while. Returns whether a marker was written.
-    pub fn mark(&mut self) -> Result<bool, WalError> {
+    pub fn write_sync_marker(&mut self) -> Result<bool, WalError> {
         self.sync()?;
-        self.staged.shrink_to(STAGED);
-        if !self.unproven {
+        self.staged.shrink_to(MAX_STAGED_BYTES);
+        if !self.needs_sync_marker {
             return Ok(false);
         }
         self.stage_batch(self.hard_state, None, &[])?;
         self.sync()?;
-        self.unproven = false;
+        self.needs_sync_marker = false;
         Ok(true)
     }
 
@@ -349,33 +363,33 @@ impl<D: Disk> Wal<D> {
         entries: &[Entry],
     ) -> Result<(), WalError> {
         self.check_usable()?;
-        let buffer = self.staged.tail(self.segment.end);
+        let buffer = self.staged.tail(self.active_segment.end);
         buffer.extend_from_slice(&[0; HEADER]);
         let records = record::encode_records(buffer, reset, entries, hard_state.generation);
         let length = HEADER as u64 + u64::from(records.length);
-        if self.segment.end + length > self.segment.length {
+        if self.active_segment.end + length > self.active_segment.length {
             let batch = self.staged.take_last(length as usize);
             self.begin_segment(length)?;
-            self.staged.tail(self.segment.end).extend_from_slice(&batch);
+            self.staged.tail(self.active_segment.end).extend_from_slice(&batch);
         }
         let header = Header {
-            offset: self.end(),
+            offset: self.end_offset(),
             synced: self.synced,
-            chain: self.chain,
-            run: self.run,
+            chain: self.chain_hash,
+            run: self.open_nonce,
             hard_state,
             records,
         };
-        let (header, chain) = header.encode(self.segment.id.salt);
+        let (header, chain) = header.encode(self.active_segment.id.salt);
         self.staged.last(length as usize)[..HEADER].copy_from_slice(&header);
-        self.chain = chain;
+        self.chain_hash = chain;
         self.hard_state = hard_state;
-        self.last_batch = Some(self.segment.end);
-        self.segment.end += length;
-        if self.staged.bytes().len() >= STAGED {
-            self.write()?;
+        self.last_batch_offset = Some(self.active_segment.end);
+        self.active_segment.end += length;
+        if self.staged.bytes().len() >= MAX_STAGED_BYTES {
+            self.write_staged()?;
         }
-        self.space(); // preallocates the next segment if due
+        self.preallocate_and_check_space(); // preallocates the next segment if due
         Ok(())
     }
 
@@ -384,16 +398,18 @@ impl<D: Disk> Wal<D> {
     ///
     /// # Errors
     /// Any error is fatal.
-    pub fn write(&mut self) -> Result<(), WalError> {
+    pub fn write_staged(&mut self) -> Result<(), WalError> {
         self.check_usable()?;
         if self.staged.bytes().is_empty() {
             return Ok(());
         }
-        let end = self.segment.end;
+        let end = self.active_segment.end;
         let begin = end - self.staged.bytes().len() as u64;
-        self.staged.pad_to((self.segment.padded(end) - begin) as usize);
-        if let Err(error) = self.disk.write_at(&self.name, begin, self.staged.bytes()) {
-            return Err(self.fail(&self.name.clone(), "write", error));
+        self.staged.pad_to((self.active_segment.padded(end) - begin) as usize);
+        if let Err(error) =
+            self.disk.write_at(&self.active_segment_name, begin, self.staged.bytes())
+        {
+            return Err(self.fail_permanently(&self.active_segment_name.clone(), "write", error));
         }
         self.staged.clear();
         Ok(())
@@ -402,23 +418,33 @@ impl<D: Disk> Wal<D> {
     /// Returns whether the log can be used, that is, whether no error other than a full disk has
     /// occurred.
     pub fn is_usable(&self) -> bool {
-        self.failed.is_none()
+        self.fatal_error.is_none()
     }
 
     fn check_usable(&self) -> Result<(), WalError> {
-        self.failed.clone().map_or(Ok(()), Err)
+        self.fatal_error.clone().map_or(Ok(()), Err)
     }
 
     /// Wraps an I/O error with the file's path and the operation. The log remains usable.
-    fn error(&self, name: &str, operation: &'static str, error: std::io::Error) -> WalError {
+    fn wrap_io_error(
+        &self,
+        name: &str,
+        operation: &'static str,
+        error: std::io::Error,
+    ) -> WalError {
         WalError::new(self.disk.describe(name), operation, error)
     }
 
     /// Records an I/O error as fatal and returns it. The log becomes unusable, because the content
     /// of the disk is no longer known.
-    fn fail(&mut self, name: &str, operation: &'static str, error: std::io::Error) -> WalError {
-        let error = self.error(name, operation, error);
-        self.failed = Some(error.clone());
+    fn fail_permanently(
+        &mut self,
+        name: &str,
+        operation: &'static str,
+        error: std::io::Error,
+    ) -> WalError {
+        let error = self.wrap_io_error(name, operation, error);
+        self.fatal_error = Some(error.clone());
         error
     }
 }

@@ -28,7 +28,7 @@ use crate::transport::Lane;
 pub struct Job {
     /// A complete snapshot file to install, after all earlier writes are durable and before
     /// `write`.
-    pub keep: Option<Whole>,
+    pub snapshot_to_install: Option<Whole>,
     /// The log entries, term and vote to persist.
     pub write: Option<Write>,
     /// The node incarnations (process lifetimes) to record in the superblock, along with the log's
@@ -41,29 +41,32 @@ pub struct Job {
 
 /// The accumulated results of the log writer's completed jobs, in job order.
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
-pub struct Done {
+pub struct WriterResults {
     /// Messages that may now be sent, because the writes that they depend on are durable.
     pub promises: Vec<(NodeId, Lane, Vec<Envelope>)>,
     /// The ID of the latest write that became durable. All earlier writes are durable too.
-    pub written: Option<WriteId>,
+    pub last_durable_write: Option<WriteId>,
     /// The snapshots that were installed, each with the files that it made obsolete.
-    pub kept: Vec<InPlace>,
+    pub installed_snapshots: Vec<InPlace>,
     /// The new status of the log's free disk space, if it has changed.
     pub space: Option<Space>,
 }
 
-impl Done {
+impl WriterResults {
     /// Returns whether there are no results.
     pub fn is_empty(&self) -> bool {
-        let Done { promises, written, kept, space } = self;
-        promises.is_empty() && written.is_none() && kept.is_empty() && space.is_none()
+        let WriterResults { promises, last_durable_write, installed_snapshots, space } = self;
+        promises.is_empty()
+            && last_durable_write.is_none()
+            && installed_snapshots.is_empty()
+            && space.is_none()
     }
 
     /// Appends the results of later jobs to these.
-    fn add(&mut self, later: Done) {
+    fn merge(&mut self, later: WriterResults) {
         self.promises.extend(later.promises);
-        self.kept.extend(later.kept);
-        self.written = later.written.or(self.written);
+        self.installed_snapshots.extend(later.installed_snapshots);
+        self.last_durable_write = later.last_durable_write.or(self.last_durable_write);
         self.space = later.space.or(self.space);
     }
 }
@@ -71,10 +74,10 @@ impl Done {
 /// Idle time after which the writer appends an empty marker batch, which records that the last
 /// batch is durable. Under load, the next write does that for free. The delay ends just before the
 /// superblock is updated, so that this update sees an idle log and writes both superblock slots.
-pub const IDLE: Duration = Duration::from_millis(900);
+pub const SYNC_MARKER_DELAY: Duration = Duration::from_millis(900);
 
 /// Interval at which the writer checks for free space while the disk is full.
-const POLL_INTERVAL: Duration = Duration::from_millis(200);
+const DISK_SPACE_POLL_INTERVAL: Duration = Duration::from_millis(200);
 
 /// The event loop's handle to the log writer thread, used to submit jobs and collect their results.
 #[derive(Debug)]
@@ -88,7 +91,7 @@ pub struct Writer {
 struct WriterState {
     queues: Mutex<Queues>,
     /// Wakes the writer thread when a job is queued or the writer is closed.
-    work: Condvar,
+    work_available: Condvar,
 }
 
 /// The jobs, results and flags that the event loop and the writer thread exchange under a mutex.
@@ -99,19 +102,19 @@ struct Queues {
     /// Whether the writer thread is waiting on the condition variable, and needs a notification.
     asleep: bool,
     /// Counts the iterations of the writer thread's loop, so that a hung disk can be detected.
-    round: u64,
+    iteration: u64,
     /// Whether shutdown was requested. The writer thread exits after the queued jobs.
     closing: bool,
     /// Results that the event loop has not collected yet.
-    done: Done,
+    results: WriterResults,
     /// How long each group commit took to write and sync.
-    syncs: Histogram,
+    sync_latencies: Histogram,
     /// Whether the event loop was already woken for the results and has not collected them yet.
-    told: bool,
+    is_wakeup_pending: bool,
     /// The error or panic that stopped the writer thread.
-    failed: Option<WalError>,
+    fatal_error: Option<WalError>,
     /// Whether the writer thread has exited.
-    ended: bool,
+    has_exited: bool,
 }
 
 impl WriterState {
@@ -123,19 +126,19 @@ impl WriterState {
 }
 
 impl Writer {
-    /// Spawns the log writer thread. The thread calls `wake` when [`Writer::take`] has new results,
+    /// Spawns the log writer thread. The thread calls `wake_event_loop` when [`Writer::take_results`] has new results,
     /// at most once between two calls of that method, and also when it exits.
     ///
     /// # Panics
     /// If the OS cannot spawn a thread.
-    pub fn start<D, W>(wal: Wal<D>, wake: W) -> Writer
+    pub fn start<D, W>(wal: Wal<D>, wake_event_loop: W) -> Writer
     where
         D: Disk + 'static,
         W: Fn() + Send + 'static,
     {
         let shared = Arc::new(WriterState::default());
         let group_commit = GroupCommit::new(wal);
-        let side = Side { shared: Arc::clone(&shared), wake };
+        let side = WriterThread { shared: Arc::clone(&shared), wake_event_loop };
         let thread = std::thread::Builder::new()
             .name("writer".to_owned())
             .spawn(move || side.run(group_commit))
@@ -150,116 +153,116 @@ impl Writer {
         let was_asleep = mem::take(&mut queues.asleep);
         drop(queues); // otherwise the writer would wake up and wait for the lock
         if was_asleep {
-            self.shared.work.notify_one();
+            self.shared.work_available.notify_one();
         }
     }
 
     /// Returns the number of the writer thread's current loop iteration, or `None` if the thread is
     /// idle or has exited. A number that stays the same for long means that disk I/O is hanging.
-    pub fn round(&self) -> Option<u64> {
+    pub fn busy_iteration(&self) -> Option<u64> {
         let queues = self.shared.lock();
-        (!queues.asleep && !queues.ended).then_some(queues.round)
+        (!queues.asleep && !queues.has_exited).then_some(queues.iteration)
     }
 
     /// Returns how long the writes since the last call took to become durable.
-    pub(crate) fn take_syncs(&self) -> Histogram {
-        mem::take(&mut self.shared.lock().syncs)
+    pub(crate) fn take_sync_latencies(&self) -> Histogram {
+        mem::take(&mut self.shared.lock().sync_latencies)
     }
 
     /// Returns the results of the jobs completed since the last call. An error is fatal: the log
     /// must not be used again.
-    pub fn take(&self) -> Result<Done, WalError> {
+    pub fn take_results(&self) -> Result<WriterResults, WalError> {
         let mut queues = self.shared.lock();
-        queues.told = false;
-        if let Some(error) = &queues.failed {
+        queues.is_wakeup_pending = false;
+        if let Some(error) = &queues.fatal_error {
             return Err(error.clone());
         }
-        Ok(mem::take(&mut queues.done))
+        Ok(mem::take(&mut queues.results))
     }
 
     /// Finishes all queued jobs, records the end of the log, and ends the thread. Returns the
     /// results that were not taken yet.
-    pub fn stop(mut self) -> Result<Done, WalError> {
-        self.close();
+    pub fn stop(mut self) -> Result<WriterResults, WalError> {
+        self.close_and_join();
         let mut queues = self.shared.lock();
-        match queues.failed.take() {
+        match queues.fatal_error.take() {
             Some(error) => Err(error),
-            None => Ok(mem::take(&mut queues.done)),
+            None => Ok(mem::take(&mut queues.results)),
         }
     }
 
     /// Asks the writer thread to exit after the queued jobs, and waits until it has.
-    fn close(&mut self) {
+    fn close_and_join(&mut self) {
         let Some(thread) = self.thread.take() else { return };
         let mut queues = self.shared.lock();
         queues.closing = true;
         queues.asleep = false;
         drop(queues);
-        self.shared.work.notify_one();
-        drop(thread.join()); // a panic is reported through `Queues::failed`
+        self.shared.work_available.notify_one();
+        drop(thread.join()); // a panic is reported through `Queues::fatal_error`
     }
 }
 
 impl Drop for Writer {
     fn drop(&mut self) {
-        self.close();
+        self.close_and_join();
     }
 }
 
 /// The state that the log writer thread owns. Dropping it tells the event loop that the thread has
 /// exited.
-struct Side<W: Fn()> {
+struct WriterThread<W: Fn()> {
     shared: Arc<WriterState>,
-    wake: W,
+    wake_event_loop: W,
 }
 
 /// The writer thread's next action.
-enum Next {
+enum NextAction {
     /// Write and sync the submitted jobs.
-    Work,
+    ProcessJobs,
     /// Append an empty batch which records that the last batch is durable.
-    Mark,
+    WriteSyncMarker,
     /// Check for free disk space, and retry any jobs that are waiting for it.
-    Look,
+    CheckDiskSpace,
     /// Close the log and exit the thread.
-    End,
+    Exit,
 }
 
 /// The reasons for the writer thread to wake up other than a new job.
 #[derive(Clone, Copy)]
-struct Waits {
+struct WakeConditions {
     /// When to append the empty batch that records the last batch as durable. `None` if it was
     /// already written, or if jobs are waiting for disk space.
-    mark_at: Option<Time>,
+    sync_marker_at: Option<Time>,
     /// Whether the log is short of disk space, so that the thread must poll for it.
-    room: bool,
+    needs_disk_space: bool,
 }
 
-impl<W: Fn()> Side<W> {
+impl<W: Fn()> WriterThread<W> {
     /// Runs the writer thread, and stores any error or panic for the event loop to collect.
     fn run<D: Disk>(self, mut group_commit: GroupCommit<D>) {
-        if let Err(error) = try_catch(|| self.work(&mut group_commit)) {
-            self.shared.lock().failed = Some(error);
+        if let Err(error) = try_catch(|| self.write_loop(&mut group_commit)) {
+            self.shared.lock().fatal_error = Some(error);
         }
     }
 
     /// Writes and syncs jobs in groups until the writer is closed or an error occurs.
-    fn work<D: Disk>(&self, group_commit: &mut GroupCommit<D>) -> Result<(), WalError> {
+    fn write_loop<D: Disk>(&self, group_commit: &mut GroupCommit<D>) -> Result<(), WalError> {
         let mut jobs = Vec::new();
         let mut queued = VecDeque::new();
-        let mut mark_at = Some(now() + IDLE.into());
+        let mut mark_at = Some(now() + SYNC_MARKER_DELAY.into());
         loop {
-            let waits = Waits {
-                mark_at: mark_at.filter(|_| queued.is_empty()),
-                room: group_commit.awaits_room(),
+            let waits = WakeConditions {
+                sync_marker_at: mark_at.filter(|_| queued.is_empty()),
+                needs_disk_space: group_commit.is_waiting_for_disk_space(),
             };
-            match self.next(&mut jobs, waits) {
-                Next::Work | Next::Look => {
+            match self.wait_for_next_action(&mut jobs, waits) {
+                NextAction::ProcessJobs | NextAction::CheckDiskSpace => {
                     let begun = now();
                     queued.extend(jobs.drain(..));
                     while let Some(job) = queued.pop_front() {
                         if job.write.is_some() {
-                            mark_at = Some(begun + IDLE.into());
+                            mark_at = Some(begun + SYNC_MARKER_DELAY.into());
                         }
                         if let Some(job) = group_commit.stage(job)? {
                             queued.push_front(job);
@@ -268,33 +271,37 @@ impl<W: Fn()> Side<W> {
                     }
                     group_commit.write()?;
                     let done = group_commit.sync()?;
-                    self.tell(done, now() - begun);
+                    self.publish_results(done, now() - begun);
                 }
-                Next::Mark => {
-                    group_commit.mark()?;
+                NextAction::WriteSyncMarker => {
+                    group_commit.write_sync_marker()?;
                     mark_at = None;
                 }
-                Next::End => return group_commit.close(),
+                NextAction::Exit => return group_commit.close(),
             }
         }
     }
 
     /// Blocks until the writer thread has something to do. Moves all submitted jobs into `jobs`.
-    fn next(&self, jobs: &mut Vec<Job>, waits: Waits) -> Next {
+    fn wait_for_next_action(&self, jobs: &mut Vec<Job>, waits: WakeConditions) -> NextAction {
         let mut queues = self.shared.lock();
-        queues.round += 1;
+        queues.iteration += 1;
         let mut waited = false;
         loop {
             if !queues.jobs.is_empty() {
                 mem::swap(&mut queues.jobs, jobs);
-                return Next::Work;
+                return NextAction::ProcessJobs;
             }
             if queues.closing {
-                return Next::End;
+                return NextAction::Exit;
             }
             if waited {
-                let is_due = waits.mark_at.is_some_and(|at| at <= now());
-                return if is_due { Next::Mark } else { Next::Look };
+                let is_due = waits.sync_marker_at.is_some_and(|at| at <= now());
+                return if is_due {
+                    NextAction::WriteSyncMarker
+                } else {
+                    NextAction::CheckDiskSpace
+                };
             }
             queues.asleep = true;
             (queues, waited) = self.wait(queues, waits);
@@ -302,16 +309,19 @@ impl<W: Fn()> Side<W> {
         }
     }
 
-    /// Sleeps until notified, until the sync marker is due, or for [`POLL_INTERVAL`] if the disk is
+    /// Sleeps until notified, until the sync marker is due, or for [`DISK_SPACE_POLL_INTERVAL`] if the disk is
     /// full, whichever comes first. Returns the lock guard, and whether the wait timed out.
     fn wait<'a>(
         &self,
         queues: MutexGuard<'a, Queues>,
-        waits: Waits,
+        waits: WakeConditions,
     ) -> (MutexGuard<'a, Queues>, bool) {
-        let work = &self.shared.work;
-        let until_mark = waits.mark_at.map(|at| Duration::from_micros((at - now()).0));
-        let Some(most) = until_mark.into_iter().chain(waits.room.then_some(POLL_INTERVAL)).min()
+        let work = &self.shared.work_available;
+        let until_mark = waits.sync_marker_at.map(|at| Duration::from_micros((at - now()).0));
+        let Some(most) = until_mark
+            .into_iter()
+            .chain(waits.needs_disk_space.then_some(DISK_SPACE_POLL_INTERVAL))
+            .min()
         else {
             return (work.wait(queues).unwrap_or_else(PoisonError::into_inner), false);
         };
@@ -322,25 +332,25 @@ impl<W: Fn()> Side<W> {
 
     /// Hands results to the event loop, and records `took` as the sync latency if they include a
     /// write. Wakes the event loop, unless an earlier wakeup is still pending.
-    fn tell(&self, done: Done, took: Micros) {
+    fn publish_results(&self, done: WriterResults, took: Micros) {
         if done.is_empty() {
             return;
         }
         let mut queues = self.shared.lock();
-        if done.written.is_some() {
-            queues.syncs.note(took);
+        if done.last_durable_write.is_some() {
+            queues.sync_latencies.note(took);
         }
-        queues.done.add(done);
-        if !mem::replace(&mut queues.told, true) {
+        queues.results.merge(done);
+        if !mem::replace(&mut queues.is_wakeup_pending, true) {
             drop(queues);
-            (self.wake)();
+            (self.wake_event_loop)();
         }
     }
 }
 
-impl<W: Fn()> Drop for Side<W> {
+impl<W: Fn()> Drop for WriterThread<W> {
     fn drop(&mut self) {
-        self.shared.lock().ended = true;
-        (self.wake)();
+        self.shared.lock().has_exited = true;
+        (self.wake_event_loop)();
     }
 }

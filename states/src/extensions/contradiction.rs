@@ -7,7 +7,7 @@
 //! - If the leader has committed the conflicting entry, the node halts, and persists that it has.
 //! - Otherwise the node only rejects the leader for the rest of the term. That leader may simply be
 //!   stale, because a node can know that an entry is committed without knowing the term in which
-//!   that happened ([`Replica::begin_committed`]).
+//!   that happened ([`Replica::init_commit_index`]).
 
 use messages::{Level, LogIndex, LogPosition, Message, NodeId, TermStart};
 
@@ -24,7 +24,7 @@ impl Replica {
     /// committed entries, and rejects the leader if there is one. Returns true if the message must
     /// be dropped because its sender is rejected, now or since earlier in the term. Returns false
     /// for all other message types.
-    pub(crate) fn rejects_message(&mut self, from: NodeId, message: &Message) -> bool {
+    pub(crate) fn detect_conflict_in_message(&mut self, from: NodeId, message: &Message) -> bool {
         if let Message::AppendEntries(append) = message {
             let entries = append.entries.iter().map(|entry| entry.position);
             let overlap = entries.take_while(|position| position.index <= self.commit_index);
@@ -32,13 +32,14 @@ impl Replica {
             // The first feature level is also the protocol for implementations in other languages.
             // It refuses only the conflicting append, and does not reject the leader.
             if self.log.level() > Level::FIRST
-                && let Some(first) = positions.find(|position| self.contradicts(*position))
+                && let Some(first) =
+                    positions.find(|position| self.conflicts_with_committed(*position))
             {
                 self.reject_leader(first.index <= append.commit);
             }
         } else if let Message::Heartbeat(heartbeat) = message {
-            if self.contradicts_start(heartbeat.start) {
-                self.reject_leader(heartbeat.start.is_committed);
+            if self.term_start_conflicts_with_committed(heartbeat.term_start) {
+                self.reject_leader(heartbeat.term_start.is_committed);
             }
         } else {
             return false;
@@ -49,11 +50,15 @@ impl Replica {
     /// Checks the last position of a snapshot from the current leader for a conflict with this
     /// node's committed entries, and halts the node if there is one. Returns true if the snapshot
     /// must be dropped because the leader is rejected, now or since earlier in the term.
-    pub(crate) fn rejects_snapshot(&mut self, from: NodeId, position: LogPosition) -> bool {
+    pub(crate) fn detect_conflict_in_snapshot(
+        &mut self,
+        from: NodeId,
+        position: LogPosition,
+    ) -> bool {
         // The first feature level is also the protocol for implementations in other languages. It
         // skips a snapshot that ends at or before the commit index without checking it.
         let is_skipped = self.log.level() == Level::FIRST && position.index <= self.commit_index;
-        if !is_skipped && self.contradicts(position) {
+        if !is_skipped && self.conflicts_with_committed(position) {
             self.reject_leader(true);
         }
         self.report_if_leader_rejected(from)
@@ -69,14 +74,14 @@ impl Replica {
     /// Reports a split brain if this node rejects the current leader. Returns whether it does.
     fn report_if_leader_rejected(&mut self, leader: NodeId) -> bool {
         if self.rejects_leader {
-            self.decide(Decision::Impossible(leader, Decision::TWO_PASTS));
+            self.record_decision(Decision::Impossible(leader, Decision::TWO_PASTS));
         }
         self.rejects_leader
     }
 
     /// Returns whether an entry at `position` conflicts with this node's committed entries, meaning
     /// that no valid log could contain both.
-    fn contradicts(&self, position: LogPosition) -> bool {
+    fn conflicts_with_committed(&self, position: LogPosition) -> bool {
         if position.term > self.term() {
             return false; // in no leader's log: the message is malformed
         }
@@ -90,15 +95,18 @@ impl Replica {
     /// Returns whether the first entry of the leader's term, as described in its heartbeats,
     /// conflicts with this node's committed entries. Timestamps are compared as well, because a
     /// cluster that was bootstrapped again reuses the same terms and indexes.
-    fn contradicts_start(&self, TermStart { index, time, .. }: TermStart) -> bool {
+    fn term_start_conflicts_with_committed(
+        &self,
+        TermStart { index, time, .. }: TermStart,
+    ) -> bool {
         if index == LogIndex(0) {
             return false;
         }
         if index > self.commit_index {
             return self.log.term_at(self.commit_index) == Some(self.term());
         }
-        self.contradicts(LogPosition { term: self.term(), index })
+        self.conflicts_with_committed(LogPosition { term: self.term(), index })
             || self.log.time_at(index).is_some_and(|own| own != time)
-            || self.log.latest_time_at(self.commit_index).is_some_and(|own| own < time)
+            || self.log.time_upper_bound_at(self.commit_index).is_some_and(|own| own < time)
     }
 }

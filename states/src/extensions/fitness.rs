@@ -8,26 +8,26 @@ use crate::{Micros, Replica, Space, Time};
 
 /// The conditions that make this node a poor leader, and so delay or disable its elections.
 #[derive(Clone, Debug, Default, PartialEq, Eq, Hash)]
-pub(crate) struct Fitness {
+pub(crate) struct LeadershipFitness {
     /// Whether the disk has enough space for the log, or is full.
-    pub space: Space,
+    pub disk_space: Space,
     /// Whether this node's disk is slower than the disks of a majority of the voters.
     pub slow_disk: bool,
     /// The time until which the node delays its elections, after it stepped down because it could
     /// not serve writes as leader.
-    pub yields_until: Time,
+    pub election_backoff_until: Time,
     /// The extra delay before the node starts an election, in election timeouts. Applies until
-    /// [`Self::yields_until`].
-    pub yield_delay: u64,
+    /// [`Self::election_backoff_until`].
+    pub backoff_election_timeouts: u64,
     /// Whether the server has forbidden this node to start elections, for example because its data
     /// is suspected to be corrupt.
-    pub stands_back: bool,
+    pub campaigning_disabled: bool,
 }
 
 impl Replica {
     /// Returns whether the disk has enough space for the log, or is full.
-    pub fn space(&self) -> Space {
-        self.fitness.space
+    pub fn disk_space(&self) -> Space {
+        self.fitness.disk_space
     }
 
     /// Returns whether this node's disk is slower than the disks of a majority of the voters.
@@ -37,27 +37,27 @@ impl Replica {
 
     /// Returns whether this node delays its elections because it recently stepped down as a leader
     /// that could not serve writes.
-    pub fn yields(&self, now: Time) -> bool {
-        now < self.fitness.yields_until
+    pub fn is_in_election_backoff(&self, now: Time) -> bool {
+        now < self.fitness.election_backoff_until
     }
 
     /// Forbids (`true`) or allows (`false`) this node to start elections. The node still votes and
     /// stores entries. If it is the leader, it gives up leadership when another node could take
     /// over.
-    pub fn stand_back(&mut self, disabled: bool) {
-        self.fitness.stands_back = disabled;
+    pub fn set_campaigning_disabled(&mut self, disabled: bool) {
+        self.fitness.campaigning_disabled = disabled;
     }
 
     /// Returns whether the disk has space for an entry with this payload.
     pub(crate) fn has_room_for(&self, payload: &Payload) -> bool {
         match payload {
             Payload::NoOp
-            | Payload::Level(_)
-            | Payload::Clock(_)
+            | Payload::RaiseLevel(_)
+            | Payload::WallClock(_)
             | Payload::Members(_)
             | Payload::Roles(_)
-            | Payload::Fence { .. } => self.fitness.space <= Space::Full,
-            Payload::Batch(_) => self.fitness.space == Space::Enough,
+            | Payload::Fence { .. } => self.fitness.disk_space <= Space::Full,
+            Payload::Batch(_) => self.fitness.disk_space == Space::Enough,
         }
     }
 
@@ -68,9 +68,12 @@ impl Replica {
     /// would win every election that it starts in time. Both do campaign eventually, because the
     /// other nodes may be no better.
     pub(crate) fn extra_election_delay(&self) -> Micros {
-        let is_unfit = self.fitness.space != Space::Enough || self.fitness.slow_disk;
-        let timeouts =
-            if self.yields(self.now) { self.fitness.yield_delay } else { 2 * u64::from(is_unfit) };
+        let is_unfit = self.fitness.disk_space != Space::Enough || self.fitness.slow_disk;
+        let timeouts = if self.is_in_election_backoff(self.now) {
+            self.fitness.backoff_election_timeouts
+        } else {
+            2 * u64::from(is_unfit)
+        };
         Micros(timeouts * self.config.election.0)
     }
 }

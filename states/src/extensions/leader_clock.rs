@@ -12,9 +12,9 @@ use crate::{Replica, Time};
 pub(crate) struct LeaderClock {
     /// The latest log time (the cluster's replicated clock) learned from a leader, and the local
     /// monotonic time at which it was learned. `None` if there was none since startup.
-    pub heard_time: Option<(LogTime, Time)>,
-    /// The term of the leader that provided [`Self::heard_time`].
-    pub heard_term: Term,
+    pub last_log_time_sample: Option<(LogTime, Time)>,
+    /// The term of the leader that provided [`Self::last_log_time_sample`].
+    pub sample_term: Term,
     /// The nodes whose wall clocks are far from the cluster's median, according to the leader.
     pub wrong_clocks: Vec<WrongClock>,
 }
@@ -23,8 +23,10 @@ impl Replica {
     /// Estimates the current log time (the cluster's replicated clock) as the last value learned
     /// from a leader plus the time elapsed since. Returns `None` if this node has learned none
     /// since it started.
-    pub fn heard_log_time(&self, now: Time) -> Option<LogTime> {
-        self.leader_clock.heard_time.map(|(time, at)| LogTime(time.0.saturating_add((now - at).0)))
+    pub fn estimate_log_time(&self, now: Time) -> Option<LogTime> {
+        self.leader_clock
+            .last_log_time_sample
+            .map(|(time, at)| LogTime(time.0.saturating_add((now - at).0)))
     }
 
     /// Returns the nodes whose wall clocks are far from the cluster's median, according to the

@@ -43,56 +43,59 @@ use messages::{
     AppendEntries, AppendOutcome, Entry, LentEntries, Level, LogIndex, LogPosition, Message, NodeId,
 };
 
-use crate::follower::splice;
-use crate::log::fitting;
+use crate::follower::merge_entries_into_log;
+use crate::log::take_within_bytes;
 use crate::{Decision, Fetch, Log, Replica, Time};
 
 /// The state of the one batch of entries that this node is sending to a lagging peer while there is
 /// no leader.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Hash)]
-pub(crate) enum Loan {
+pub(crate) enum CatchUpBatch {
     /// The batch is being read from disk. The peer needs the entries after this position.
-    Reading(LogPosition),
+    ReadingFromDisk(LogPosition),
     /// The batch was sent to the peer.
-    Sent(PieceInFlight),
+    Sent(InFlightBatch),
 }
 
 /// A batch of entries that was sent to a lagging peer, and that the peer has not acknowledged yet.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Hash)]
-pub(crate) struct PieceInFlight {
+pub(crate) struct InFlightBatch {
     /// The position that precedes the batch's first entry, if the peer's log may not match there.
     /// `None` if the peer is known to have that entry.
-    unconfirmed_previous: Option<LogPosition>,
+    unconfirmed_prev_position: Option<LogPosition>,
     /// The position of the batch's last entry.
-    last: LogPosition,
+    last_position: LogPosition,
     /// Whether the batch reached the end of the sender's log, in which case the peer will not
     /// request another one.
-    is_final: bool,
+    is_last_batch: bool,
     /// Whether an empty message was sent after the batch, to find out whether the batch was lost.
-    is_polled: bool,
+    probe_sent: bool,
     /// When a pre-vote from the peer first showed that the batch had arrived.
-    arrived_at: Option<Time>,
+    arrival_seen_at: Option<Time>,
 }
 
-impl PieceInFlight {
+impl InFlightBatch {
     /// Returns whether a peer whose log contains the position `held` must have the whole batch.
     fn has_arrived(&self, log: &Log, held: LogPosition) -> bool {
-        held >= self.last && log.holds(held)
+        held >= self.last_position && log.contains_position(held)
     }
 
     /// Returns whether the peer's request for the entries after `after` shows that this batch is no
     /// longer in flight: the batch arrived, did not match the peer's log, or was lost and the peer
     /// is answering a probe. Also true if this node's own log no longer contains the batch.
-    fn is_settled_by(&self, log: &Log, after: LogPosition) -> bool {
-        let is_refused = self.unconfirmed_previous > Some(log.last_not_above(after));
-        self.has_arrived(log, after) || is_refused || self.is_polled || !log.holds(self.last)
+    fn is_no_longer_in_flight(&self, log: &Log, after: LogPosition) -> bool {
+        let is_refused = self.unconfirmed_prev_position > Some(log.last_possible_match(after));
+        self.has_arrived(log, after)
+            || is_refused
+            || self.probe_sent
+            || !log.contains_position(self.last_position)
     }
 }
 
 /// Asks a peer for any entries beyond the end of this node's log. Does nothing below feature level
 /// 9, or if this node may not start elections.
-pub(crate) fn ask(replica: &mut Replica, node: NodeId) {
-    if replica.log.level() >= Level::NINTH && replica.may_stand() {
+pub(crate) fn request_missing_entries(replica: &mut Replica, node: NodeId) {
+    if replica.log.level() >= Level::NINTH && replica.may_campaign() {
         replica.send(node, Message::AskForEntries(replica.log.last()));
     }
 }
@@ -102,58 +105,61 @@ pub(crate) fn ask(replica: &mut Replica, node: NodeId) {
 /// flight was lost, and only triggers an empty probe.
 pub(crate) fn on_pre_vote_refused(replica: &mut Replica, to: NodeId, last: LogPosition) {
     let (now, election, log) = (replica.now, replica.config.election, &replica.log);
-    match replica.loans.get_mut(&to) {
-        Some(Loan::Reading(_)) => {}
-        Some(Loan::Sent(batch)) if log.holds(batch.last) && !batch.has_arrived(log, last) => {
-            batch.is_polled = true;
+    match replica.peer_catch_ups.get_mut(&to) {
+        Some(CatchUpBatch::ReadingFromDisk(_)) => {}
+        Some(CatchUpBatch::Sent(batch))
+            if log.contains_position(batch.last_position) && !batch.has_arrived(log, last) =>
+        {
+            batch.probe_sent = true;
             // If the borrower's log has diverged, it may already have the batch. It must answer
             // anyway, so probe at the end of this log.
-            let previous = if log.holds(last) { batch.last } else { log.last() };
-            send(replica, to, previous, Vec::new());
+            let previous =
+                if log.contains_position(last) { batch.last_position } else { log.last() };
+            send_entries_message(replica, to, previous, Vec::new());
         }
         // The borrower requests the next batch once this one is durable. That request may be lost,
         // or never sent if another lender was faster, so continue after an election timeout.
-        Some(Loan::Sent(batch)) if last == batch.last && !batch.is_final => {
-            if now >= *batch.arrived_at.get_or_insert(now) + election {
-                lend(replica, to, last);
+        Some(CatchUpBatch::Sent(batch)) if last == batch.last_position && !batch.is_last_batch => {
+            if now >= *batch.arrival_seen_at.get_or_insert(now) + election {
+                send_next_batch(replica, to, last);
             }
         }
-        Some(Loan::Sent(_)) | None => lend(replica, to, last),
+        Some(CatchUpBatch::Sent(_)) | None => send_next_batch(replica, to, last),
     }
 }
 
 /// Handles a peer's request for the entries that follow `after`: sends the next batch, unless one
 /// is still in flight. If the peer's log is more up to date, requests its entries instead.
-pub(crate) fn on_ask_for_entries(replica: &mut Replica, to: NodeId, after: LogPosition) {
+pub(crate) fn on_entries_request(replica: &mut Replica, to: NodeId, after: LogPosition) {
     if after > replica.log.last() && !replica.is_witness() {
         // The peer has more entries. A witness does not request them, and only reports where its
         // own log ends.
-        return ask(replica, to);
+        return request_missing_entries(replica, to);
     }
-    let is_in_flight = match replica.loans.get(&to) {
-        Some(Loan::Reading(_)) => true,
-        Some(Loan::Sent(batch)) => {
-            after < replica.log.last() && !batch.is_settled_by(&replica.log, after)
+    let is_in_flight = match replica.peer_catch_ups.get(&to) {
+        Some(CatchUpBatch::ReadingFromDisk(_)) => true,
+        Some(CatchUpBatch::Sent(batch)) => {
+            after < replica.log.last() && !batch.is_no_longer_in_flight(&replica.log, after)
         }
         None => false,
     };
     if !is_in_flight {
-        lend(replica, to, after);
+        send_next_batch(replica, to, after);
     }
 }
 
 /// Forgets the batch of entries in flight to a lagging peer, so that the peer's next request is
 /// answered with a new batch.
-pub(crate) fn cancel(replica: &mut Replica, borrower: NodeId) {
-    replica.loans.remove(&borrower);
+pub(crate) fn forget_batch_in_flight(replica: &mut Replica, borrower: NodeId) {
+    replica.peer_catch_ups.remove(&borrower);
 }
 
 /// Sends a lagging member the next batch of entries, or starts reading it from disk. The batch
 /// follows `after`, or the latest earlier position at which the two logs may match. If those
 /// entries were compacted into a snapshot, nothing is sent and the member has to wait for a leader.
-fn lend(replica: &mut Replica, to: NodeId, after: LogPosition) {
-    cancel(replica, to);
-    let previous = replica.log.last_not_above(after);
+fn send_next_batch(replica: &mut Replica, to: NodeId, after: LogPosition) {
+    forget_batch_in_flight(replica, to);
+    let previous = replica.log.last_possible_match(after);
     if replica.log.level() < Level::NINTH
         || !replica.membership().is_member(to)
         || previous.index > after.index
@@ -162,78 +168,96 @@ fn lend(replica: &mut Replica, to: NodeId, after: LogPosition) {
     }
     let first = previous.index.next();
     if previous < replica.log.last_evicted() {
-        replica.loans.insert(to, Loan::Reading(after));
-        return replica.effects.fetches.push(Fetch::of(&replica.log, to, first));
+        replica.peer_catch_ups.insert(to, CatchUpBatch::ReadingFromDisk(after));
+        return replica.effects.entries_to_fetch.push(Fetch::starting_at(&replica.log, to, first));
     }
     let entries = replica.log.slice(first, replica.config.append_bytes).cloned().collect();
-    send_piece(replica, to, after, previous, entries);
+    send_and_track_batch(replica, to, after, previous, entries);
 }
 
 /// Sends a lagging peer the entries that were read from disk for it, if it still waits for them.
-pub(crate) fn on_fetched(replica: &mut Replica, Fetch { to, first, .. }: Fetch, read: Vec<Entry>) {
-    let Some(Loan::Reading(after)) = replica.loans.get(&to).copied() else { return };
-    cancel(replica, to);
-    let (index, read) = (LogIndex(first.index.0 - 1), replica.log.own_among(first.index, read));
+pub(crate) fn on_entries_read_from_disk(
+    replica: &mut Replica,
+    Fetch { to, first, .. }: Fetch,
+    read: Vec<Entry>,
+) {
+    let Some(CatchUpBatch::ReadingFromDisk(after)) = replica.peer_catch_ups.get(&to).copied()
+    else {
+        return;
+    };
+    forget_batch_in_flight(replica, to);
+    let (index, read) =
+        (LogIndex(first.index.0 - 1), replica.log.keep_matching_prefix(first.index, read));
     if let Some(term) = replica.log.term_at(index).filter(|_| !read.is_empty()) {
-        let entries = fitting(read.iter(), replica.config.append_bytes).cloned().collect();
-        send_piece(replica, to, after, LogPosition { term, index }, entries);
+        let entries =
+            take_within_bytes(read.iter(), replica.config.append_bytes).cloned().collect();
+        send_and_track_batch(replica, to, after, LogPosition { term, index }, entries);
     }
 }
 
 /// Sends `entries`, which follow `previous`, to a peer that needs the entries after `after`, and
 /// records them as in flight.
-fn send_piece(
+fn send_and_track_batch(
     replica: &mut Replica,
     to: NodeId,
     after: LogPosition,
     previous: LogPosition,
     entries: Vec<Entry>,
 ) {
-    if let Some(last) = entries.last().map(|entry| entry.position) {
-        let batch = PieceInFlight {
-            unconfirmed_previous: (previous != after).then_some(previous),
-            last,
-            is_final: last == replica.log.last(),
-            is_polled: false,
-            arrived_at: None,
+    if let Some(last_position) = entries.last().map(|entry| entry.position) {
+        let batch = InFlightBatch {
+            unconfirmed_prev_position: (previous != after).then_some(previous),
+            last_position,
+            is_last_batch: last_position == replica.log.last(),
+            probe_sent: false,
+            arrival_seen_at: None,
         };
-        replica.loans.insert(to, Loan::Sent(batch));
+        replica.peer_catch_ups.insert(to, CatchUpBatch::Sent(batch));
     }
-    send(replica, to, previous, entries);
+    send_entries_message(replica, to, previous, entries);
 }
 
 /// Sends a [`LentEntries`] message, which also carries this node's last position and commit index.
-fn send(replica: &mut Replica, to: NodeId, previous: LogPosition, entries: Vec<Entry>) {
+fn send_entries_message(
+    replica: &mut Replica,
+    to: NodeId,
+    previous: LogPosition,
+    entries: Vec<Entry>,
+) {
     let (last, commit) = (replica.log.last(), replica.commit_index);
     replica.send(to, Message::LentEntries(LentEntries { last, previous, entries, commit }));
 }
 
 /// Appends entries from a peer that is not the leader, if that peer's log is more up to date, and
 /// requests more if needed. Returns true if these entries made the log catch up with the peer's.
-pub(crate) fn accept_lent_entries(replica: &mut Replica, from: NodeId, lent: LentEntries) -> bool {
+pub(crate) fn append_entries_from_peer(
+    replica: &mut Replica,
+    from: NodeId,
+    lent: LentEntries,
+) -> bool {
     let LentEntries { last, previous, entries, commit } = lent;
     let before = replica.log.last();
     if last <= before {
         return false;
     }
-    let acknowledged = replica.log.term_at(replica.matched);
+    let acknowledged = replica.log.term_at(replica.match_index);
     let mut request = AppendEntries { previous, entries, commit };
-    let Some(outcome) = splice(replica, from, &mut request) else { return false };
-    if replica.log.term_at(replica.matched) != acknowledged {
+    let Some(outcome) = merge_entries_into_log(replica, from, &mut request) else { return false };
+    if replica.log.term_at(replica.match_index) != acknowledged {
         replica.adopt_term(replica.term().next());
     }
     if let AppendOutcome::Matched(matched) = outcome {
-        replica.commit(commit.min(matched));
+        replica.commit_up_to(commit.min(matched));
     }
     match outcome {
         AppendOutcome::Matched(_) if replica.log.last() == last => {
-            replica.decide(Decision::Completed(from));
+            replica.record_decision(Decision::Completed(from));
             return true;
         }
         // Another peer has already sent the same entries.
         AppendOutcome::Matched(_) if replica.log.last() == before => {}
         AppendOutcome::Matched(_) => {
-            replica.promise(from, Message::AskForEntries(replica.log.last()));
+            replica.send_when_durable(from, Message::AskForEntries(replica.log.last()));
         }
         AppendOutcome::Mismatched { try_at, .. } => {
             replica.send(from, Message::AskForEntries(try_at));

@@ -30,8 +30,8 @@
 //! whose round number identifies its current incarnation.
 
 use messages::{
-    AppendEntriesReply, AppendOutcome, LogIndex, LogPosition, Message, NodeId, Recovering, Round,
-    Term, Trust,
+    AppendEntriesReply, AppendOutcome, LogIndex, LogPosition, Message, NodeId, RecoveringReply,
+    Round, Term, Trust,
 };
 use rand::RngExt;
 
@@ -45,16 +45,16 @@ use crate::{Decision, HardState, Log, Replica};
 pub(crate) struct Recovery {
     /// A random id for the current recovery. It changes with each restart and each new recovery, so
     /// that a readmission meant for an earlier one is ignored.
-    run: u64,
+    recovery_id: u64,
     /// Whether the node started recovering with an empty log. Cleared when the recovery ends.
-    was_empty: bool,
+    started_with_empty_log: bool,
 }
 
 impl Recovery {
     /// Creates the state of a node that has just started with this hard state and log.
     pub fn new(seed: u64, hard_state: HardState, log: &Log) -> Recovery {
-        let was_empty = hard_state.recovering && log.last() == LogPosition::ZERO;
-        Recovery { run: SplitMix64::new(!seed).random(), was_empty }
+        let started_with_empty_log = hard_state.recovering && log.last() == LogPosition::ZERO;
+        Recovery { recovery_id: SplitMix64::new(!seed).random(), started_with_empty_log }
     }
 }
 
@@ -68,33 +68,35 @@ impl Replica {
     /// Returns whether this node may start an election. It must be a voter of a kind that can lead,
     /// and not be halted, recovering from data loss (except in a new cluster), or forbidden by its
     /// server to campaign.
-    pub(crate) fn may_stand(&self) -> bool {
+    pub(crate) fn may_campaign(&self) -> bool {
         self.is_voter()
-            && self.kind().can_lead()
-            && !self.fitness.stands_back
-            && !self.must_follow()
+            && self.node_kind().can_lead()
+            && !self.fitness.campaigning_disabled
+            && !self.must_remain_follower()
     }
 
     /// Returns whether this node may only be a follower, because it has halted or is recovering
     /// from data loss. A recovering node that may belong to a new cluster is exempt, because it can
     /// only win the votes of other empty nodes.
-    pub(crate) fn must_follow(&self) -> bool {
-        self.is_halted() || (self.is_recovering() && !self.is_blank())
+    pub(crate) fn must_remain_follower(&self) -> bool {
+        self.is_halted() || (self.is_recovering() && !self.may_be_in_new_cluster())
     }
 
     /// Returns whether this node may start an election before its election timeout, either because
     /// it suspects that the leader is down or because leadership is being transferred to it. A node
     /// that may have lost data may not.
-    pub(crate) fn may_stand_early(&self) -> bool {
-        self.may_stand() && !self.is_recovering() && !self.may_have_promised_more(self.log.last())
+    pub(crate) fn may_campaign_before_timeout(&self) -> bool {
+        self.may_campaign()
+            && !self.is_recovering()
+            && !self.is_vote_unsafe_after_data_loss(self.log.last())
     }
 
     /// Returns the round number for pre-votes that are sent after an election timeout. It is 0,
     /// unless the node is recovering. Then it is derived from the recovery id, so that replies to
     /// an earlier incarnation do not match. That value is never 0, and fits the signed integers of
     /// other languages.
-    pub(crate) fn usual_round(&self) -> Round {
-        Round(if self.is_recovering() { (self.recovery.run >> 1) | 1 } else { 0 })
+    pub(crate) fn regular_pre_vote_round(&self) -> Round {
+        Round(if self.is_recovering() { (self.recovery.recovery_id >> 1) | 1 } else { 0 })
     }
 
     /// Returns whether this node must refuse its vote to a candidate whose log ends at `last`,
@@ -103,65 +105,66 @@ impl Replica {
     /// A candidate with an empty log is refused unless the cluster may be new. Any other candidate
     /// is refused while this node is recovering. Both are also refused while they may lack entries
     /// that this node truncated at startup.
-    pub(crate) fn may_have_promised_more(&self, last: LogPosition) -> bool {
+    pub(crate) fn is_vote_unsafe_after_data_loss(&self, last: LogPosition) -> bool {
         let is_excluded = match last {
-            LogPosition::ZERO => !self.is_blank(),
+            LogPosition::ZERO => !self.may_be_in_new_cluster(),
             _ => self.is_recovering(),
         };
-        is_excluded || self.may_lack_cut_tail(last)
+        is_excluded || self.may_lack_truncated_entries(last)
     }
 
     /// Returns whether this node is *blank*: its log is empty, and it has no evidence that the
     /// cluster existed before.
-    fn is_blank(&self) -> bool {
-        self.log.last() == LogPosition::ZERO && !self.hard_state.established
+    fn may_be_in_new_cluster(&self) -> bool {
+        self.log.last() == LogPosition::ZERO && !self.hard_state.cluster_established
     }
 
     /// Marks this node as recovering at startup, because it may have lost votes or entries.
     /// `may_be_new` is true if nothing outside the log shows that the cluster existed before. Must
     /// be called before the node handles any input.
-    pub fn begin_recovering(&mut self, may_be_new: bool) {
+    pub fn init_as_recovering(&mut self, may_be_new: bool) {
         self.hard_state.recovering = true;
-        self.hard_state.established |= !may_be_new;
-        self.recovery.was_empty = self.log.last() == LogPosition::ZERO;
+        self.hard_state.cluster_established |= !may_be_new;
+        self.recovery.started_with_empty_log = self.log.last() == LogPosition::ZERO;
     }
 
     /// Records that the cluster has committed an entry, and so is not new. The flag is only set if
     /// this node is recovering or its log is empty, since it matters only then.
-    pub(crate) fn note_established(&mut self) {
-        self.hard_state.established |= self.is_recovering() || self.log.last() == LogPosition::ZERO;
+    pub(crate) fn mark_cluster_not_new(&mut self) {
+        self.hard_state.cluster_established |=
+            self.is_recovering() || self.log.last() == LogPosition::ZERO;
     }
 
     /// Raises the commit index to `position` at startup, if the log contains that entry. The node
     /// then keeps the entry even if a node restored from an older copy helps to elect a leader that
     /// lacks it. Must be called before the node handles any input.
-    pub fn begin_committed(&mut self, position: LogPosition) {
-        if self.log.holds(position) {
+    pub fn init_commit_index(&mut self, position: LogPosition) {
+        if self.log.contains_position(position) {
             self.commit_index = self.commit_index.max(position.index);
         }
     }
 
     /// Checks the leader's claim that this node has acknowledged the log up to `promised`. If the
     /// log lacks that entry, the disk holds an older copy, and the node enters recovery.
-    pub(crate) fn on_reminded(&mut self, promised: LogPosition) {
+    pub(crate) fn start_recovery_if_entry_lost(&mut self, promised: LogPosition) {
         let is_there = match self.log.term_at(promised.index) {
             Some(term) => promised.term == Term(0) || term == promised.term,
             None => promised.index <= self.log.base().index,
         };
         if !is_there {
-            self.forget();
+            self.start_recovery();
         }
     }
 
     /// Puts this node into recovery because it may have lost persisted votes or entries. It counts
     /// towards no quorum until a leader readmits it.
-    pub(crate) fn forget(&mut self) {
-        self.hard_state.established = true;
+    pub(crate) fn start_recovery(&mut self) {
+        self.hard_state.cluster_established = true;
         if !self.is_recovering() {
             self.hard_state.recovering = true;
             // A new id voids any delayed `Trust` message for an earlier recovery.
-            self.recovery.run = self.recovery.run.wrapping_add(1);
-            self.decide(Decision::Forgetful);
+            self.recovery.recovery_id = self.recovery.recovery_id.wrapping_add(1);
+            self.record_decision(Decision::Forgetful);
         }
     }
 
@@ -171,17 +174,23 @@ impl Replica {
     ///
     /// A node that is no longer recovering acknowledges again, because its first acknowledgement
     /// may have been lost, and the leader does not count the node until it gets one.
-    pub(crate) fn on_trust(&mut self, leader: NodeId, Trust { run, generation }: Trust) {
+    pub(crate) fn accept_readmission(
+        &mut self,
+        leader: NodeId,
+        Trust { recovery_id: run, generation }: Trust,
+    ) {
         if self.is_recovering() {
-            if run != self.recovery.run || generation != self.log.fence(self.id) {
+            if run != self.recovery.recovery_id
+                || generation != self.log.latest_fence_index(self.id)
+            {
                 return;
             }
             if self.log.last().index > LogIndex(1) {
                 // Readmission is not worth reporting in a new cluster.
-                self.decide(Decision::Trusted);
+                self.record_decision(Decision::Trusted);
             }
             self.hard_state.generation = generation;
-            self.remember();
+            self.finish_recovery();
             // The node may have voted in this term and lost the record. If that vote was for
             // another candidate, that candidate has lost, and one more vote could not have made it
             // win. Recording a vote for the leader keeps the node from voting again, which rules
@@ -190,39 +199,40 @@ impl Replica {
                 self.vote_for(leader);
             }
         }
-        let outcome = AppendOutcome::Matched(self.matched);
-        self.promise(leader, Message::AppendEntriesReply(AppendEntriesReply { outcome }));
+        let outcome = AppendOutcome::Matched(self.match_index);
+        self.send_when_durable(leader, Message::AppendEntriesReply(AppendEntriesReply { outcome }));
     }
 
     /// Ends this node's recovery from data loss, so that it votes and counts towards quorums again.
-    pub(crate) fn remember(&mut self) {
+    pub(crate) fn finish_recovery(&mut self) {
         self.hard_state.recovering = false;
-        self.recovery.was_empty = false;
+        self.recovery.started_with_empty_log = false;
     }
 
     /// Prepares an outgoing message so that the receiver can tell whether to count it.
     ///
-    /// If this node is recovering, a reply to the leader is wrapped in [`Message::Recovering`],
+    /// If this node is recovering, a reply to the leader is wrapped in [`Message::RecoveringReply`],
     /// which counts towards no quorum. Older releases cannot decode the wrapper, so they do not
-    /// count it either. All other messages go through [`Self::stamped`].
-    pub(crate) fn marked(&self, message: Message) -> Message {
-        if !(self.is_recovering() && fencing::is_for_leader(&message)) {
-            return self.stamped(message);
+    /// count it either. All other messages go through [`Self::tag_with_generation`].
+    pub(crate) fn tag_with_recovery_state(&self, message: Message) -> Message {
+        if !(self.is_recovering() && fencing::is_reply_to_leader(&message)) {
+            return self.tag_with_generation(message);
         }
-        let (established, was_empty) = (self.hard_state.established, self.recovery.was_empty);
-        Message::Recovering(Recovering {
-            run: self.recovery.run,
+        let (knows_cluster_is_not_new, started_with_empty_log) =
+            (self.hard_state.cluster_established, self.recovery.started_with_empty_log);
+        Message::RecoveringReply(RecoveringReply {
+            recovery_id: self.recovery.recovery_id,
             reply: message.into(),
-            established,
-            was_empty,
+            knows_cluster_is_not_new,
+            started_with_empty_log,
         })
     }
 }
 
 /// Returns whether a message, of any term, proves that the cluster has committed at least one
 /// entry.
-pub(crate) fn shows_commit(message: &Message) -> bool {
+pub(crate) fn proves_cluster_has_committed(message: &Message) -> bool {
     matches!(message, Message::AppendEntries(append) if append.commit > LogIndex(0))
         || matches!(message, Message::LentEntries(lent) if lent.commit > LogIndex(0))
-        || matches!(message, Message::Heartbeat(it) if it.commit > LogIndex(0) || it.start.is_committed)
+        || matches!(message, Message::Heartbeat(it) if it.commit > LogIndex(0) || it.term_start.is_committed)
 }

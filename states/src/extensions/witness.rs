@@ -9,7 +9,7 @@
 //! a data node fetches them from it (see `lending`). The leader's side is in
 //! `leader/extensions/witnesses.rs`.
 
-use messages::{Budget, LogIndex, NodeId, NodeKind};
+use messages::{LogIndex, NodeId, NodeKind, WitnessDiskBudget};
 
 use crate::{Micros, Replica};
 
@@ -19,25 +19,25 @@ use crate::{Micros, Replica};
 pub(crate) struct WitnessState {
     /// The index up to which a witness may discard its entries, because enough data nodes have
     /// stored them. Computed by the leader.
-    pub released: LogIndex,
+    pub release_index: LogIndex,
     /// The lagging data nodes that must catch up before the leader accepts writes again, because
     /// the witness's storage budget is used up. Computed by the leader.
-    pub awaited: Vec<NodeId>,
+    pub data_nodes_blocking_writes: Vec<NodeId>,
     /// Whether this node's data directory belongs to a data node or a witness. Never `Standby`,
     /// because only the log records which nodes are standbys.
     pub directory_kind: NodeKind,
     /// The witness's limit and current usage of log storage, which it reports in heartbeat replies.
     /// All zero on a data node.
-    pub budget: Budget,
+    pub storage_budget: WitnessDiskBudget,
 }
 
 impl Default for WitnessState {
     fn default() -> WitnessState {
         WitnessState {
-            released: LogIndex(0),
-            awaited: Vec::new(),
+            release_index: LogIndex(0),
+            data_nodes_blocking_writes: Vec::new(),
             directory_kind: NodeKind::Data,
-            budget: Budget::default(),
+            storage_budget: WitnessDiskBudget::default(),
         }
     }
 }
@@ -47,14 +47,15 @@ impl Replica {
     /// bytes of log. Once the budget is used up, the leader may stop waiting for a data node that
     /// has made no progress for `abandon_after`; `None` means never. Must be called before the node
     /// handles any input.
-    pub fn begin_as_witness(&mut self, limit: u64, abandon_after: Option<Micros>) {
+    pub fn init_as_witness(&mut self, limit: u64, abandon_after: Option<Micros>) {
         let abandon_after = abandon_after.map_or(0, |time| time.0.max(1));
         self.witness.directory_kind = NodeKind::Witness;
-        self.witness.budget = Budget { used: 0, limit: limit.max(1), abandon_after };
+        self.witness.storage_budget =
+            WitnessDiskBudget { used: 0, limit: limit.max(1), abandon_after };
     }
 
     /// Returns whether this node is a data node, a witness or a standby.
-    pub fn kind(&self) -> NodeKind {
+    pub fn node_kind(&self) -> NodeKind {
         match self.witness.directory_kind {
             NodeKind::Witness => NodeKind::Witness,
             NodeKind::Data | NodeKind::Standby if self.is_standby(self.id) => NodeKind::Standby,
@@ -75,42 +76,43 @@ impl Replica {
 
     /// Returns this witness's limit and current usage of log storage, or `None` if this node is not
     /// a witness.
-    pub fn budget(&self) -> Option<Budget> {
-        self.is_witness().then_some(self.witness.budget)
+    pub fn witness_budget(&self) -> Option<WitnessDiskBudget> {
+        self.is_witness().then_some(self.witness.storage_budget)
     }
 
     /// Sets how many bytes of log this witness holds that it may not discard yet. Does nothing on
     /// other nodes.
-    pub fn use_budget(&mut self, used: u64) {
+    pub fn set_witness_bytes_used(&mut self, used: u64) {
         if self.is_witness() {
-            self.witness.budget.used = used;
+            self.witness.storage_budget.used = used;
         }
     }
 
     /// Sets how many bytes of log this witness may retain before the leader rejects writes. Does
     /// nothing on other nodes.
-    pub fn limit_budget(&mut self, limit: u64) {
+    pub fn set_witness_byte_limit(&mut self, limit: u64) {
         if self.is_witness() {
-            self.witness.budget.limit = limit.max(1);
+            self.witness.storage_budget.limit = limit.max(1);
         }
     }
 
     /// Returns the index up to which a witness may discard its entries because enough data nodes
     /// have stored them, as far as this node knows.
-    pub fn released(&self) -> LogIndex {
-        self.witness.released
+    pub fn witness_release_index(&self) -> LogIndex {
+        self.witness.release_index
     }
 
     /// Returns the lagging data nodes that must catch up before the leader accepts writes again.
     /// Empty unless a witness's storage budget is used up.
-    pub fn awaited(&self) -> &[NodeId] {
-        &self.witness.awaited
+    pub fn data_nodes_blocking_writes(&self) -> &[NodeId] {
+        &self.witness.data_nodes_blocking_writes
     }
 
     /// Advances the index up to which a witness may discard entries to the leader's value
-    /// `released`. It is capped at this node's commit index, because later entries may differ from
+    /// `witness_release_index`. It is capped at this node's commit index, because later entries may differ from
     /// the leader's.
-    pub(crate) fn on_released(&mut self, released: LogIndex) {
-        self.witness.released = self.witness.released.max(released.min(self.commit_index));
+    pub(crate) fn advance_witness_release_index(&mut self, released: LogIndex) {
+        self.witness.release_index =
+            self.witness.release_index.max(released.min(self.commit_index));
     }
 }

@@ -16,36 +16,36 @@ impl Leader {
         if !self.extensions.may_commit(replica.now) {
             return;
         }
-        let reached = quorum::reached(replica.membership(), |voter| {
+        let reached = quorum::highest_reached_by_quorum(replica.membership(), |voter| {
             if voter == replica.id {
-                replica.log.durable()
+                replica.log.durable_index()
             } else {
-                self.progress.get(&voter).map_or(LogIndex(0), Progress::acknowledged)
+                self.progress.get(&voter).map_or(LogIndex(0), Progress::quorum_match_index)
             }
         });
         if reached <= replica.commit_index || replica.log.term_at(reached) != Some(replica.term()) {
             return;
         }
-        replica.commit(reached);
+        replica.commit_up_to(reached);
     }
 
     /// Subtracts the entries that have become both committed and durable on this node from the size
     /// that limits new proposals. A committed entry that only other nodes have persisted still
     /// counts, because this node has to keep it in memory.
-    pub(super) fn settle_entries(&mut self, replica: &Replica) {
-        let settled = settled(replica);
-        for index in self.settled.0 + 1..=settled.0 {
+    pub(super) fn release_uncommitted_bytes(&mut self, replica: &Replica) {
+        let settled = committed_durable_index(replica);
+        for index in self.committed_durable_index.0 + 1..=settled.0 {
             let entry = replica.log.entry(LogIndex(index)).expect("an entry up to last");
-            self.unsettled_bytes -= entry.size();
+            self.uncommitted_or_unsynced_bytes -= entry.size();
         }
-        self.settled = settled;
+        self.committed_durable_index = settled;
     }
 }
 
 /// Returns the index up to which entries are both committed and durable on this node, or the index
 /// of the last entry evicted from memory if that is higher.
-pub(super) fn settled(replica: &Replica) -> LogIndex {
-    replica.commit_index.min(replica.log.durable()).max(replica.log.last_evicted().index)
+pub(super) fn committed_durable_index(replica: &Replica) -> LogIndex {
+    replica.commit_index.min(replica.log.durable_index()).max(replica.log.last_evicted().index)
 }
 
 /// Returns the total size in bytes of the entries after `index`, which must all be in memory.

@@ -4,8 +4,8 @@
 use messages::{AppendOutcome, Entry, LogIndex, LogPosition, Message, NodeId};
 
 use super::Leader;
-use super::extensions::fetched::Fetched;
-use super::progress::Next;
+use super::extensions::fetched::DiskReadBuffer;
+use super::progress::ReplicationAction;
 use crate::{Decision, Fetch, Replica};
 
 impl Leader {
@@ -21,22 +21,30 @@ impl Leader {
         let last = replica.log.last().index;
         match outcome {
             AppendOutcome::Matched(index) if index > last => {
-                replica.decide(Decision::Impossible(from, "a match beyond the leader's log"));
+                replica
+                    .record_decision(Decision::Impossible(from, "a match beyond the leader's log"));
             }
             AppendOutcome::Mismatched { rejected, .. } if rejected > last => {
-                replica.decide(Decision::Impossible(from, "a refusal beyond the leader's log"));
+                replica.record_decision(Decision::Impossible(
+                    from,
+                    "a refusal beyond the leader's log",
+                ));
             }
-            AppendOutcome::Matched(index) => progress.on_matched(index, last, replica.now),
+            AppendOutcome::Matched(index) => progress.on_append_accepted(index, last, replica.now),
             AppendOutcome::Mismatched { rejected, try_at } => {
-                if progress.has_forgotten(rejected, try_at) {
-                    replica.decide(Decision::Forgot(from, try_at));
-                    self.remind(replica, from);
+                if progress.has_lost_acked_entries(rejected, try_at) {
+                    replica.record_decision(Decision::Forgot(from, try_at));
+                    self.send_acknowledgement_reminder(replica, from);
                 }
                 let Some(progress) = self.progress.get_mut(&from) else { return };
                 // To compute the hint `try_at`, the follower skipped its entries with terms above
                 // the probe's. The leader in turn skips its own entries with terms above the
                 // hint's.
-                progress.on_mismatched(rejected, replica.log.last_not_above(try_at), replica.now);
+                progress.on_append_rejected(
+                    rejected,
+                    replica.log.last_possible_match(try_at),
+                    replica.now,
+                );
             }
         }
         self.progress.entry(from).and_modify(|progress| progress.restart_stalled_probe(replica));
@@ -46,22 +54,26 @@ impl Leader {
     /// server to read evicted entries from disk or to send a snapshot.
     pub(super) fn replicate(&mut self, replica: &mut Replica) {
         for (peer, progress) in &mut self.progress {
-            let end = last_for(replica, *peer);
+            let end = last_sendable_index(replica, *peer);
             match progress.next_action(replica, end) {
-                Next::Nothing => {}
-                Next::Append(request) => {
+                ReplicationAction::Nothing => {}
+                ReplicationAction::Append(request) => {
                     replica.send(*peer, Message::AppendEntries(request));
                 }
-                Next::Poll(request) => {
-                    replica.decide(Decision::Probing(*peer));
+                ReplicationAction::EmptyAppend(request) => {
+                    replica.record_decision(Decision::Probing(*peer));
                     replica.send(*peer, Message::AppendEntries(request));
                 }
-                Next::Fetch(index) => {
-                    replica.effects.fetches.push(Fetch::of(&replica.log, *peer, index));
+                ReplicationAction::FetchFromDisk(index) => {
+                    replica.effects.entries_to_fetch.push(Fetch::starting_at(
+                        &replica.log,
+                        *peer,
+                        index,
+                    ));
                 }
-                Next::Snapshot => {
-                    replica.decide(Decision::NeedsSnapshot(*peer));
-                    replica.effects.snapshots.push(*peer);
+                ReplicationAction::Snapshot => {
+                    replica.record_decision(Decision::NeedsSnapshot(*peer));
+                    replica.effects.send_snapshot_to.push(*peer);
                 }
             }
         }
@@ -69,9 +81,15 @@ impl Leader {
 
     /// Handles entries that the server has read from disk for a lagging follower. They are buffered
     /// until they can be sent.
-    pub(crate) fn on_fetched(&mut self, replica: &Replica, fetch: Fetch, entries: Vec<Entry>) {
+    pub(crate) fn on_entries_fetched(
+        &mut self,
+        replica: &Replica,
+        fetch: Fetch,
+        entries: Vec<Entry>,
+    ) {
         if let Some(progress) = self.progress.get_mut(&fetch.to) {
-            progress.fetched = Fetched::of(&replica.log, fetch.first.index, entries);
+            progress.fetched_entries =
+                DiskReadBuffer::from_read_result(&replica.log, fetch.first.index, entries);
         }
     }
 
@@ -79,7 +97,7 @@ impl Leader {
     /// usually by installing that snapshot: "Although servers normally take snapshots
     /// independently, the leader must occasionally send snapshots to followers that lag behind"
     /// (paper, section 7).
-    pub(super) fn on_snapshotted(
+    pub(super) fn on_snapshot_reply(
         &mut self,
         replica: &mut Replica,
         from: NodeId,
@@ -89,11 +107,12 @@ impl Leader {
         // Check against the last index rather than the commit index, because a new leader may not
         // know yet that the position is committed.
         if position.index > replica.log.last().index {
-            replica.decide(Decision::Impossible(from, "a snapshot beyond the leader's log"));
+            replica
+                .record_decision(Decision::Impossible(from, "a snapshot beyond the leader's log"));
             return;
         }
-        replica.decide(Decision::Snapshotted(from, position));
-        progress.on_snapshotted(position.index, replica.now);
+        replica.record_decision(Decision::Snapshotted(from, position));
+        progress.on_snapshot_reply(position.index, replica.now);
     }
 
     /// Handles a snapshot that could not be sent to this follower.
@@ -101,19 +120,24 @@ impl Leader {
         if let Some(progress) = self.progress.get_mut(&peer)
             && progress.on_snapshot_failed(replica.now)
         {
-            replica.decide(Decision::SnapshotFailed(peer));
+            replica.record_decision(Decision::SnapshotFailed(peer));
         }
     }
 
     /// Discards log entries that a snapshot covers. Entries that a follower still needs are
     /// retained while it makes progress, unless the log exceeds its size limit.
-    pub(super) fn compact(&self, replica: &mut Replica) {
+    pub(super) fn compact_log(&self, replica: &mut Replica) {
         let before = replica.log.base().index;
-        replica.compact(self.progress.values().filter_map(|it| it.needs(replica)).min());
+        replica.compact_log(
+            self.progress.values().filter_map(|it| it.retain_entries_after(replica)).min(),
+        );
         let base = replica.log.base().index;
         for (peer, progress) in &self.progress {
-            if progress.needs(replica).is_some_and(|needs| (before..base).contains(&needs)) {
-                replica.decide(Decision::Unpinned(*peer));
+            if progress
+                .retain_entries_after(replica)
+                .is_some_and(|needs| (before..base).contains(&needs))
+            {
+                replica.record_decision(Decision::Unpinned(*peer));
             }
         }
     }
@@ -124,7 +148,7 @@ impl Leader {
 /// An uncommitted membership entry is withheld from nodes that are not voters in it. Otherwise, if
 /// this leader lost the entry in a crash, it could need the vote of a node that the entry removed.
 /// That node would refuse because its log is longer, yet would not campaign itself.
-fn last_for(replica: &Replica, follower: NodeId) -> LogIndex {
+fn last_sendable_index(replica: &Replica, follower: NodeId) -> LogIndex {
     let membership_index = replica.log.membership_index();
     if membership_index <= replica.commit_index || replica.membership().is_voter(follower) {
         return replica.log.last().index;

@@ -16,16 +16,16 @@ use crate::{Answer, Decision, Replica, Time};
 
 /// A leadership transfer in progress.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Hash)]
-pub(super) struct Transfer {
+pub(super) struct LeadershipTransfer {
     /// The successor: the voter that is to become leader.
     to: NodeId,
     /// Whether the request explicitly named the successor. If not, the leader chose it, and may try
     /// another voter if the transfer fails.
-    is_named: bool,
+    is_explicit_target: bool,
     /// When TimeoutNow was last sent to the successor; `None` if it has not been sent yet.
-    asked: Option<Time>,
+    timeout_now_sent_at: Option<Time>,
     /// When this node aborts the transfer and continues as leader.
-    until: Time,
+    deadline: Time,
 }
 
 impl Leader {
@@ -36,32 +36,42 @@ impl Leader {
 
     /// Returns whether the leadership transfer in progress has sent TimeoutNow. From then on no
     /// entries may be appended, because the successor must have the whole log.
-    pub(super) fn has_asked_successor(&self) -> bool {
-        self.transfer.as_ref().is_some_and(|transfer| transfer.asked.is_some())
+    pub(super) fn has_sent_timeout_now(&self) -> bool {
+        self.transfer.as_ref().is_some_and(|transfer| transfer.timeout_now_sent_at.is_some())
     }
 
     /// Starts a leadership transfer to `to`, or to the best successor if `to` is `None`. Returns
     /// the chosen successor, or the reason why no transfer is possible.
-    pub(crate) fn on_transfer(&mut self, replica: &mut Replica, to: Option<NodeId>) -> Answer {
-        if let Some(refusal) = self.ignorant_voter(replica) {
+    pub(crate) fn on_transfer_request(
+        &mut self,
+        replica: &mut Replica,
+        to: Option<NodeId>,
+    ) -> Answer {
+        if let Some(refusal) = self.reject_transfer_if_unsupported(replica) {
             return refusal;
         }
         let successor = match to {
-            Some(to) => {
-                replica.peers().into_iter().find(|it| *it == to && self.could_lead(replica, to))
-            }
+            Some(to) => replica
+                .other_voters()
+                .into_iter()
+                .find(|it| *it == to && self.is_eligible_successor(replica, to)),
             None => self.best_successor(replica),
         };
-        let Some(successor) = successor else { return Answer::NoSuccessor };
+        let Some(successor) = successor else { return Answer::NoTransferTarget };
         self.begin_transfer(replica, successor, to.is_some());
-        Answer::Transferring(successor)
+        Answer::TransferringLeadership(successor)
     }
 
-    /// Records a leadership transfer to `to`, with a deadline of one election timeout. `is_named`
+    /// Records a leadership transfer to `to`, with a deadline of one election timeout. `is_explicit_target`
     /// is true if the request explicitly named that node.
-    fn begin_transfer(&mut self, replica: &Replica, to: NodeId, is_named: bool) {
-        let until = replica.now + replica.config.election;
-        self.transfer = Some(Box::new(Transfer { to, is_named, asked: None, until }));
+    fn begin_transfer(&mut self, replica: &Replica, to: NodeId, is_explicit_target: bool) {
+        let deadline = replica.now + replica.config.election;
+        self.transfer = Some(Box::new(LeadershipTransfer {
+            to,
+            is_explicit_target,
+            timeout_now_sent_at: None,
+            deadline,
+        }));
     }
 
     /// Chooses the target of a leadership transfer: the eligible voter with the highest match
@@ -69,38 +79,41 @@ impl Leader {
     /// of, so they come last, with the least recent failure first.
     fn best_successor(&self, replica: &Replica) -> Option<NodeId> {
         let failure = |peer: &NodeId| self.failed_successors.iter().position(|it| it == peer);
-        let able = replica.peers().into_iter().filter(|peer| self.could_lead(replica, *peer));
-        able.max_by_key(|peer| (Reverse(failure(peer)), self.matched(*peer)))
+        let able = replica
+            .other_voters()
+            .into_iter()
+            .filter(|peer| self.is_eligible_successor(replica, *peer));
+        able.max_by_key(|peer| (Reverse(failure(peer)), self.match_index(*peer)))
     }
 
     /// Returns whether a voter is able to campaign, as far as this leader knows: it is a kind of
     /// node that can lead, and the server has not reported it as unable to.
-    pub(super) fn stands_for_election(&self, replica: &Replica, voter: NodeId) -> bool {
+    pub(super) fn can_campaign(&self, replica: &Replica, voter: NodeId) -> bool {
         self.kind_of(replica, voter).can_lead()
-            && !self.extensions.give_way.observations.cannot_lead.contains(&voter)
+            && !self.extensions.stall_detector.observations.cannot_lead.contains(&voter)
     }
 
     /// Returns an answer that rejects a leadership transfer if some voter's software does not
     /// support transfers, or its version is unknown. The answer names that voter. Once the log has
     /// reached feature level 9, all participating nodes support them.
-    fn ignorant_voter(&self, replica: &Replica) -> Option<Answer> {
+    fn reject_transfer_if_unsupported(&self, replica: &Replica) -> Option<Answer> {
         if replica.log.level() >= Level::NINTH {
             return None;
         }
-        replica.peers().into_iter().find_map(|peer| match self.level_of(peer) {
-            Some(level) => (level < Level::NINTH).then_some(Answer::Outdated(peer, level)),
-            None => Some(Answer::Unheard(peer)),
+        replica.other_voters().into_iter().find_map(|peer| match self.max_supported_level(peer) {
+            Some(level) => (level < Level::NINTH).then_some(Answer::LevelTooLow(peer, level)),
+            None => Some(Answer::MemberUnresponsive(peer)),
         })
     }
 
     /// Returns whether a peer is eligible as the target of a leadership transfer: it can campaign,
     /// was heard from recently, has disk space, is not recovering from data loss, and remains a
     /// voter after any membership change in progress.
-    pub(super) fn could_lead(&self, replica: &Replica, peer: NodeId) -> bool {
-        let stays = self.remaining_voters(replica.membership()).contains(&peer);
-        let counts = self.progress.get(&peer).is_some_and(Progress::counts);
-        let is_able = counts && !self.is_full(peer) && self.stands_for_election(replica, peer);
-        stays && is_able && self.hears(replica, peer)
+    pub(super) fn is_eligible_successor(&self, replica: &Replica, peer: NodeId) -> bool {
+        let stays = self.voters_after_change(replica.membership()).contains(&peer);
+        let counts = self.progress.get(&peer).is_some_and(Progress::counts_towards_quorum);
+        let is_able = counts && !self.is_disk_full(peer) && self.can_campaign(replica, peer);
+        stays && is_able && self.is_recently_heard(replica, peer)
     }
 
     /// Aborts the leadership transfer if its deadline has passed.
@@ -109,13 +122,14 @@ impl Leader {
     /// eligible, a transfer to the next best untried voter begins. There is no retry if the
     /// successor was merely too slow to catch up: it had the most entries, so no other would be
     /// faster.
-    fn end_overdue_transfer(&mut self, replica: &mut Replica) {
-        let Some(failed) = self.transfer.take_if(|it| replica.now >= it.until) else { return };
-        replica.decide(Decision::LeadsOn(failed.to));
+    fn abort_transfer_if_timed_out(&mut self, replica: &mut Replica) {
+        let Some(failed) = self.transfer.take_if(|it| replica.now >= it.deadline) else { return };
+        replica.record_decision(Decision::LeadsOn(failed.to));
         self.failed_successors.retain(|voter| *voter != failed.to);
         self.failed_successors.push(failed.to);
-        if !failed.is_named
-            && (failed.asked.is_some() || !self.could_lead(replica, failed.to))
+        if !failed.is_explicit_target
+            && (failed.timeout_now_sent_at.is_some()
+                || !self.is_eligible_successor(replica, failed.to))
             && let Some(next) = self.best_successor(replica)
             && !self.failed_successors.contains(&next)
         {
@@ -126,19 +140,19 @@ impl Leader {
     /// Drives the leadership transfer in progress: aborts it if it has timed out, and otherwise
     /// sends TimeoutNow once the successor has the whole log, again after each heartbeat interval.
     pub(super) fn advance_transfer(&mut self, replica: &mut Replica) {
-        self.end_overdue_transfer(replica);
-        if self.may_still_roll_back(replica) {
+        self.abort_transfer_if_timed_out(replica);
+        if self.may_still_roll_back_joint_config(replica) {
             return;
         }
         let Some(transfer) = &mut self.transfer else { return };
-        let (to, asked) = (transfer.to, transfer.asked);
-        let matched = self.progress.get(&to).map(Progress::matched);
+        let (to, asked) = (transfer.to, transfer.timeout_now_sent_at);
+        let matched = self.progress.get(&to).map(Progress::match_index);
         let has_all =
-            matched == Some(replica.log.last().index) && replica.commit_index >= self.no_op;
+            matched == Some(replica.log.last().index) && replica.commit_index >= self.no_op_index;
         if has_all && asked.is_none_or(|asked| replica.now >= asked + replica.config.heartbeat) {
-            transfer.asked = Some(replica.now);
-            self.extensions.leases.end();
-            replica.decide(Decision::HandsOver(to));
+            transfer.timeout_now_sent_at = Some(replica.now);
+            self.extensions.leases.relinquish();
+            replica.record_decision(Decision::HandsOver(to));
             replica.send(to, Message::TimeoutNow);
         }
     }

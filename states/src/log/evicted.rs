@@ -7,48 +7,48 @@ use std::collections::VecDeque;
 use messages::{Entry, LogIndex, LogPosition, LogTime, Payload, Term};
 
 /// A run of evicted entries that has reached this size in bytes is closed, and a new one begins.
-const RUN: usize = 256 << 10;
+const MAX_RUN_BYTES: usize = 256 << 10;
 
 /// Summary of consecutive evicted entries of the same term. Compaction discards a run as a whole.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Hash)]
-pub(super) struct Run {
+pub(super) struct EvictedRun {
     /// Index of the run's first entry.
     first: LogIndex,
     /// Index and term of the run's last entry. All entries of the run have this term.
     pub last: LogPosition,
     /// Log time of the run's last entry; `None` if the run was truncated.
-    pub time: Option<LogTime>,
+    pub last_entry_time: Option<LogTime>,
     /// Total size of the run's entries in bytes. Only an upper bound if some have been removed.
     bytes: usize,
 }
 
 /// A range of evicted entries to read from disk in one operation. All have the same term.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
-pub struct Piece {
+pub struct DiskReadRange {
     /// Position of the first entry to read.
     pub first: LogPosition,
     /// Index of the last entry that may be read. The size limit may end the read earlier.
     pub last: LogIndex,
     /// Soft size limit in bytes: once the entries read exceed it, no further batch is read.
-    pub bytes: usize,
+    pub max_bytes: usize,
 }
 
-impl Piece {
+impl DiskReadRange {
     /// The default size limit for one read of evicted entries, in bytes.
-    pub const BYTES: usize = 2 << 20;
+    pub const DEFAULT_MAX_BYTES: usize = 2 << 20;
 }
 
 /// An in-memory summary of the log entries that are only on disk: their indexes, terms and sizes.
 #[derive(Clone, Debug, Default, PartialEq, Eq, Hash)]
 pub struct EvictedEntries {
     /// The evicted entries, summarized in runs of consecutive entries of one term, oldest first.
-    runs: VecDeque<Run>,
+    runs: VecDeque<EvictedRun>,
     /// Total size of all runs, in bytes.
     bytes: usize,
     /// Full copies of the evicted entries that change the membership, roles, feature level, clock
     /// offset or fences. Collected during recovery, and consumed when the [`Log`](super::Log) is
     /// created.
-    pub(super) facts: Vec<Entry>,
+    pub(super) metadata_entries: Vec<Entry>,
 }
 
 impl EvictedEntries {
@@ -58,7 +58,7 @@ impl EvictedEntries {
     }
 
     /// Returns the run that ends with the last evicted entry, if there is any.
-    pub(super) fn newest(&self) -> Option<&Run> {
+    pub(super) fn last_run(&self) -> Option<&EvictedRun> {
         self.runs.back()
     }
 
@@ -69,7 +69,7 @@ impl EvictedEntries {
 
     /// Returns the position of the last evicted entry, if there is any.
     pub fn last(&self) -> Option<LogPosition> {
-        self.newest().map(|run| run.last)
+        self.last_run().map(|run| run.last)
     }
 
     /// Returns the number of evicted entries.
@@ -79,20 +79,24 @@ impl EvictedEntries {
 
     /// Returns the entries collected during recovery that change the membership, roles, feature
     /// level, clock offset or fences.
-    pub fn facts(&self) -> &[Entry] {
-        &self.facts
+    pub fn metadata_entries(&self) -> &[Entry] {
+        &self.metadata_entries
     }
 
     /// Returns the term of the entry at `index`, or `None` if it is not among the evicted entries.
     pub fn term_at(&self, index: LogIndex) -> Option<Term> {
-        self.run_of(index).filter(|run| run.first <= index).map(|run| run.last.term)
+        self.run_at_or_after(index).filter(|run| run.first <= index).map(|run| run.last.term)
     }
 
     /// Returns the range to read from disk to get the evicted entries from `index` to the end of
     /// that entry's term, with the default size limit. Returns `None` if that entry is not evicted.
-    pub fn piece_from(&self, index: LogIndex) -> Option<Piece> {
+    pub fn read_range_from(&self, index: LogIndex) -> Option<DiskReadRange> {
         let first = LogPosition { term: self.term_at(index)?, index };
-        Some(Piece { first, last: self.end_of_term(first)?, bytes: Piece::BYTES })
+        Some(DiskReadRange {
+            first,
+            last: self.last_index_up_to_term(first)?,
+            max_bytes: DiskReadRange::DEFAULT_MAX_BYTES,
+        })
     }
 
     /// Records the next entry found during recovery as being on disk only. The entry itself is kept
@@ -100,7 +104,7 @@ impl EvictedEntries {
     pub fn add_recovered(&mut self, entry: Entry) {
         self.add(&entry, entry.size());
         if !matches!(entry.payload, Payload::NoOp | Payload::Batch(_)) {
-            self.facts.push(entry);
+            self.metadata_entries.push(entry);
         }
     }
 
@@ -108,47 +112,49 @@ impl EvictedEntries {
     /// entry.
     pub(super) fn add(&mut self, entry: &Entry, size: usize) {
         let last = entry.position;
-        let run = self.runs.pop_back_if(|run| run.last.term == last.term && run.bytes < RUN);
+        let run =
+            self.runs.pop_back_if(|run| run.last.term == last.term && run.bytes < MAX_RUN_BYTES);
         let (first, bytes) = run.map_or((last.index, size), |run| (run.first, run.bytes + size));
-        self.runs.push_back(Run { first, last, time: Some(entry.time), bytes });
+        self.runs.push_back(EvictedRun { first, last, last_entry_time: Some(entry.time), bytes });
         self.bytes += size;
     }
 
     /// Removes the entries after `index` from this summary, for when the log is truncated.
-    pub fn forget_after(&mut self, index: LogIndex) {
+    pub fn remove_after(&mut self, index: LogIndex) {
         while let Some(run) = self.runs.pop_back_if(|run| run.first > index) {
             self.bytes -= run.bytes;
         }
         if let Some(run) = self.runs.back_mut().filter(|run| run.last.index > index) {
-            (run.last.index, run.time) = (index, None);
+            (run.last.index, run.last_entry_time) = (index, None);
         }
-        self.facts.truncate(self.facts.partition_point(|entry| entry.position.index <= index));
+        self.metadata_entries
+            .truncate(self.metadata_entries.partition_point(|entry| entry.position.index <= index));
     }
 
     /// Removes the entries up to and including `index` from this summary.
-    pub fn forget_up_to(&mut self, index: LogIndex) {
-        while self.take_oldest(index).is_some() {}
+    pub fn remove_up_to(&mut self, index: LogIndex) {
+        while self.pop_oldest_run_up_to(index).is_some() {}
         if let Some(run) = self.runs.front_mut() {
             run.first = run.first.max(index.next());
         }
-        self.facts.retain(|entry| entry.position.index > index);
+        self.metadata_entries.retain(|entry| entry.position.index > index);
     }
 
     /// Returns the first run that ends at or after `index`. That is the run containing `index`, if
     /// that entry is evicted.
-    pub(super) fn run_of(&self, index: LogIndex) -> Option<&Run> {
+    pub(super) fn run_at_or_after(&self, index: LogIndex) -> Option<&EvictedRun> {
         self.runs.get(self.runs.partition_point(|run| run.last.index < index))
     }
 
     /// Returns the index of the last evicted entry whose term is at most `at.term`, if there is
     /// one.
-    pub(super) fn end_of_term(&self, at: LogPosition) -> Option<LogIndex> {
+    pub(super) fn last_index_up_to_term(&self, at: LogPosition) -> Option<LogIndex> {
         let count = self.runs.partition_point(|run| run.last.term <= at.term);
         Some(self.runs[count.checked_sub(1)?].last.index)
     }
 
     /// Removes and returns the oldest run, if it ends at or before `index`.
-    pub(super) fn take_oldest(&mut self, index: LogIndex) -> Option<Run> {
+    pub(super) fn pop_oldest_run_up_to(&mut self, index: LogIndex) -> Option<EvictedRun> {
         let run = self.runs.pop_front_if(|run| run.last.index <= index)?;
         self.bytes -= run.bytes;
         Some(run)

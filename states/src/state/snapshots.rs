@@ -2,7 +2,7 @@
 
 use messages::{NodeId, SnapshotMeta, Term};
 
-use super::terms::is_unreachable;
+use super::terms::is_implausible_term;
 use crate::{Decision, Follower, Replica, State};
 
 impl State {
@@ -17,25 +17,28 @@ impl State {
         complete: bool,
     ) -> State {
         if from == replica.id {
-            replica.decide(Decision::Impossible(from, "a message in this node's own name"));
+            replica
+                .record_decision(Decision::Impossible(from, "a message in this node's own name"));
             return self;
         }
-        if is_unreachable(replica, from, term) {
+        if is_implausible_term(replica, from, term) {
             return self;
         }
-        let state = self.adopt(replica, term);
+        let state = self.step_down_if_higher_term(replica, term);
         if term < replica.term() {
             return state; // the stale leader learns the new term from heartbeat replies
         }
-        if state.may_follow(replica, from) && replica.rejects_snapshot(from, meta.position) {
-            return state.without_leader();
+        if state.could_be_leader(replica, from)
+            && replica.detect_conflict_in_snapshot(from, meta.position)
+        {
+            return state.forget_leader();
         }
         let mut follower = match state {
             State::Follower(follower) => follower,
             State::PreCandidate(candidate) => candidate.into_follower(replica),
             State::Candidate(_) => Follower::new(replica),
             State::Leader(_) => {
-                replica.decide(Decision::Impossible(from, "two leaders in one term"));
+                replica.record_decision(Decision::Impossible(from, "two leaders in one term"));
                 return state;
             }
         };
@@ -57,10 +60,10 @@ impl State {
             // The snapshot may show that a voter's data directory was replaced, which invalidates a
             // vote that this candidate has already counted. Abandon the election.
             State::Candidate(_) if !meta.fences.is_empty() => {
-                replica.on_restored(meta);
+                replica.on_snapshot_restored(meta);
                 return self.into_follower(replica);
             }
-            State::PreCandidate(_) | State::Candidate(_) => replica.on_restored(meta),
+            State::PreCandidate(_) | State::Candidate(_) => replica.on_snapshot_restored(meta),
         }
         self
     }

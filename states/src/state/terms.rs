@@ -10,12 +10,12 @@ use crate::{Decision, Refusal, Replica, voting};
 
 /// How far a message's term may be ahead of this node's term before the message is ignored as
 /// invalid. Each election increments the term by one, so no correct node gets further ahead.
-const LARGEST_TERM_JUMP: u64 = 1 << 40;
+const MAX_TERM_JUMP: u64 = 1 << 40;
 
 /// Returns whether `message` is a vote or pre-vote request that must be refused while a leader is
 /// active. A vote request that is part of a leadership transfer is exempt, because the leader asked
 /// for that election.
-pub(super) fn protects_leader(message: &Message) -> bool {
+pub(super) fn is_disruptive_vote_request(message: &Message) -> bool {
     match message {
         Message::PreVote(_) => true,
         Message::RequestVote(request) => !request.is_transfer,
@@ -30,8 +30,8 @@ pub(super) fn protects_leader(message: &Message) -> bool {
         | Message::AppendEntriesReply(_)
         | Message::HeartbeatReply(_)
         | Message::SnapshotReply(_)
-        | Message::Stamped(_)
-        | Message::Recovering(_)
+        | Message::ReplyWithGeneration(_)
+        | Message::RecoveringReply(_)
         | Message::AskForEntries(_)
         | Message::LentEntries(_) => false,
     }
@@ -39,10 +39,10 @@ pub(super) fn protects_leader(message: &Message) -> bool {
 
 /// Returns whether `term` is so far above this node's term that no correct node can have reached
 /// it. If so, also records a protocol violation by `from`.
-pub(super) fn is_unreachable(replica: &mut Replica, from: NodeId, term: Term) -> bool {
-    let is_unreachable = term.0.saturating_sub(replica.term().0) > LARGEST_TERM_JUMP;
+pub(super) fn is_implausible_term(replica: &mut Replica, from: NodeId, term: Term) -> bool {
+    let is_unreachable = term.0.saturating_sub(replica.term().0) > MAX_TERM_JUMP;
     if is_unreachable {
-        replica.decide(Decision::Impossible(from, "a term far beyond this node's"));
+        replica.record_decision(Decision::Impossible(from, "a term far beyond this node's"));
     }
     is_unreachable
 }
@@ -54,16 +54,21 @@ pub(super) fn is_unreachable(replica: &mut Replica, from: NodeId, term: Term) ->
 /// not mistake it for the reply to one of its new requests. So a heartbeat reply carries round
 /// zero, which precedes every real round, and an AppendEntries reply rejects index zero, where all
 /// logs match.
-pub(super) fn answer_older_term(replica: &mut Replica, from: NodeId, term: Term, message: Message) {
+pub(super) fn reject_stale_request(
+    replica: &mut Replica,
+    from: NodeId,
+    term: Term,
+    message: Message,
+) {
     match message {
         Message::PreVote(_) | Message::RequestVote(_) => {
-            voting::refuse(replica, from, term, &message, Refusal::OldTerm);
+            voting::refuse_vote(replica, from, term, &message, Refusal::OldTerm);
         }
         Message::AppendEntries(_) => {
             let outcome =
                 AppendOutcome::Mismatched { rejected: LogIndex(0), try_at: LogPosition::ZERO };
             let reply = AppendEntriesReply { outcome };
-            replica.promise(from, Message::AppendEntriesReply(reply));
+            replica.send_when_durable(from, Message::AppendEntriesReply(reply));
         }
         Message::Heartbeat(_) => {
             let reply = HeartbeatReply::new(Round(0), false);
@@ -78,8 +83,8 @@ pub(super) fn answer_older_term(replica: &mut Replica, from: NodeId, term: Term,
         | Message::AppendEntriesReply(_)
         | Message::HeartbeatReply(_)
         | Message::SnapshotReply(_)
-        | Message::Stamped(_)
-        | Message::Recovering(_)
+        | Message::ReplyWithGeneration(_)
+        | Message::RecoveringReply(_)
         | Message::AskForEntries(_)
         | Message::LentEntries(_) => {}
     }

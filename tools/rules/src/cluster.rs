@@ -162,8 +162,8 @@ impl Cluster {
         let waits = was_writing || effects.write.is_some();
         let term = self.node(id).term();
         self.trace.push_str(&notation::turn(NodeId(id), Term(term), &effects, waits));
-        self.post(id, effects.sends.clone());
-        if !waits && !effects.promises.is_empty() {
+        self.post(id, effects.immediate_messages.clone());
+        if !waits && !effects.messages_after_write.is_empty() {
             let (_, promises) = self.node_mut(id).write_one().expect("a job");
             self.post(id, promises);
         }
@@ -204,13 +204,13 @@ impl Cluster {
     /// Proposes a no-op entry.
     pub fn no_op(&mut self, id: u64) -> Effects {
         let request = self.next_request();
-        self.input(id, Input::NoOp(request))
+        self.input(id, Input::ProposeNoOp(request))
     }
 
     /// Asks the node to raise the log's level.
     pub fn raise(&mut self, id: u64, level: Level) -> Effects {
         let request = self.next_request();
-        self.input(id, Input::Raise(request, level))
+        self.input(id, Input::RaiseLevel(request, level))
     }
 
     /// Creates one more node with an empty disk, which is no member.
@@ -226,19 +226,19 @@ impl Cluster {
     /// Asks the node to transfer its leadership.
     pub fn transfer_leadership(&mut self, id: u64, to: Option<u64>) -> Effects {
         let request = self.next_request();
-        self.input(id, Input::Transfer(request, to.map(NodeId)))
+        self.input(id, Input::TransferLeadership(request, to.map(NodeId)))
     }
 
     /// Asks the node to change the members.
     pub fn change(&mut self, id: u64, wanted: Membership) -> Effects {
         let request = self.next_request();
-        self.input(id, Input::Change(request, Arc::new(wanted)))
+        self.input(id, Input::ChangeMembership(request, Arc::new(wanted)))
     }
 
     /// Asks the node for a linearizable read.
     pub fn read(&mut self, id: u64) -> Effects {
         let request = self.next_request();
-        self.input(id, Input::Read(request))
+        self.input(id, Input::ReadIndex(request))
     }
 
     /// Puts a snapshot up to `index`, by default the commit index, in place on the node's disk.
@@ -255,10 +255,18 @@ impl Cluster {
         let sender = self.node(from);
         let meta = sender.snapshot(index).expect("a snapshot in place").clone();
         let term = sender.term();
-        if self.input(to, inputs::part(from, term, meta.clone(), false)).receive.is_empty() {
+        if self
+            .input(to, inputs::part(from, term, meta.clone(), false))
+            .snapshots_to_receive
+            .is_empty()
+        {
             return;
         }
-        if self.input(to, inputs::part(from, term, meta.clone(), true)).restore.is_some() {
+        if self
+            .input(to, inputs::part(from, term, meta.clone(), true))
+            .snapshot_to_restore
+            .is_some()
+        {
             self.input(to, Input::SnapshotRestored(meta));
         }
     }
@@ -278,7 +286,7 @@ impl Cluster {
             let _ = writeln!(self.trace, "n{id}@{term} → {to} {}", notation::message(message));
         }
         self.post(id, promises);
-        write.map_or_else(Effects::default, |write| self.input(id, Input::Written(write)))
+        write.map_or_else(Effects::default, |write| self.input(id, Input::WriteDurable(write)))
     }
 
     /// The disk finishes all jobs, including those that arise meanwhile.

@@ -87,9 +87,9 @@ pub fn vote_reply_at(from: u64, term: u64, answers: u64, granted: bool, level: L
     let reply = RequestVoteReply {
         request_term: Term(answers),
         granted,
-        wall: 0,
-        level,
-        request_last: LogPosition::ZERO,
+        wall_clock: 0,
+        max_feature_level: level,
+        candidate_last_position: LogPosition::ZERO,
     };
     message(from, term, Message::RequestVoteReply(reply))
 }
@@ -150,6 +150,7 @@ pub fn echo(from: u64, term: u64, round: u64) -> Input {
 
 /// Like [`echo`], from a program whose newest level is `level`.
 pub fn echo_at(from: u64, term: u64, round: u64, level: Level) -> Input {
-    let reply = HeartbeatReply { level, ..HeartbeatReply::new(Round(round), false) };
+    let reply =
+        HeartbeatReply { max_feature_level: level, ..HeartbeatReply::new(Round(round), false) };
     message(from, term, Message::HeartbeatReply(reply))
 }

@@ -56,7 +56,7 @@ struct Job {
 impl Disk {
     fn write(&mut self, write: Write) {
         self.hard_state = write.hard_state;
-        if let Some(base) = write.reset {
+        if let Some(base) = write.reset_log_to {
             (self.base, self.entries) = (base, Vec::new());
         }
         if let Some(first) = write.entries.first() {
@@ -75,7 +75,7 @@ impl Disk {
         let leads_up = self.base == meta.position
             || self.entries.iter().any(|entry| entry.position == meta.position);
         let entries = self.entries.iter().filter(behind).filter(|_| leads_up).cloned().collect();
-        Log::recovered_after(meta, entries)
+        Log::recovered_after_snapshot(meta, entries)
     }
 }
 
@@ -118,13 +118,20 @@ impl Node {
     ) -> (Node, Effects) {
         let seed = id.0 * 1000 + incarnations;
         let (hard_state, snapshot, log) = (disk.hard_state, disk.snapshot.clone(), disk.log());
-        let mut replica =
-            Replica::recovered(id, initial_members, config, seed, hard_state, snapshot, log);
+        let mut replica = Replica::from_persisted_state(
+            id,
+            initial_members,
+            config,
+            seed,
+            hard_state,
+            snapshot,
+            log,
+        );
         if let Some((budget, abandon_after)) = disk.witness {
-            replica.begin_as_witness(budget, abandon_after);
+            replica.init_as_witness(budget, abandon_after);
         }
         let mut raft = Raft::new(replica, now, wall(now));
-        let effects = raft.finish();
+        let effects = raft.finish_turn();
         let (jobs, taken, fetches) = Default::default();
         (Node { raft, disk, jobs, incarnations, taken, fetches }, effects)
     }
@@ -139,15 +146,15 @@ impl Node {
     /// Executes one turn: feeds all inputs, then finishes the state. Promises wait in the node
     /// until [`Node::write_one`].
     pub fn turn(&mut self, now: Time, inputs: impl IntoIterator<Item = Input>) -> Effects {
-        self.raft.begin(now, wall(now));
+        self.raft.begin_turn(now, wall(now));
         for input in inputs {
             self.raft.step(input);
         }
-        let effects = self.raft.finish();
-        self.fetches.extend(&effects.fetches);
-        if effects.write.is_some() || !effects.promises.is_empty() {
-            let (write, promises) = (effects.write.clone(), effects.promises.clone());
-            self.jobs.push_back(Job { keep: effects.install.clone(), write, promises });
+        let effects = self.raft.finish_turn();
+        self.fetches.extend(&effects.entries_to_fetch);
+        if effects.write.is_some() || !effects.messages_after_write.is_empty() {
+            let (write, promises) = (effects.write.clone(), effects.messages_after_write.clone());
+            self.jobs.push_back(Job { keep: effects.snapshot_to_install.clone(), write, promises });
         }
         effects
     }
@@ -157,7 +164,7 @@ impl Node {
         let read = |fetch: Fetch| {
             let wanted = fetch.first.index..=fetch.last;
             let entries = self.disk.entries.iter().filter(|it| wanted.contains(&it.position.index));
-            Input::Fetched(fetch, entries.cloned().collect())
+            Input::EntriesFetched(fetch, entries.cloned().collect())
         };
         self.fetches.drain(..).map(read).collect()
     }
@@ -243,8 +250,8 @@ pub fn snapshot_of(log: &Log, index: LogIndex) -> SnapshotMeta {
         time,
         membership: Arc::clone(log.membership_at(index)),
         level: log.level(),
-        wall: log.wall_at(index, time),
-        fences: log.fences_at(index),
+        wall: log.wall_clock_time_at(index, time),
+        fences: log.fences_for_snapshot(index),
         roles: Arc::clone(log.roles_at(index)),
     }
 }

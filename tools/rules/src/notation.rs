@@ -6,7 +6,7 @@
 use std::fmt::Write as _;
 
 use messages::{
-    AppendOutcome, Entry, LogPosition, Membership, Message, NodeId, Roles, Round, Term,
+    AppendOutcome, Entry, LogPosition, MemberRoles, Membership, Message, NodeId, Round, Term,
 };
 use states::{Answer, Decision, Effects, Input, Replica, Space};
 
@@ -61,9 +61,11 @@ pub fn message(message: &Message) -> String {
         }
         Message::SnapshotReply(m) => format!("SnapshotReply {}", m.position),
         Message::TimeoutNow => "TimeoutNow".to_owned(),
-        Message::Recovering(m) => format!("{} recovering", self::message(&m.reply)),
+        Message::RecoveringReply(m) => format!("{} recovering", self::message(&m.reply)),
         Message::Remind(m) => format!("Remind {m}"),
-        Message::Stamped(m) => format!("{} generation={}", self::message(&m.reply), m.generation),
+        Message::ReplyWithGeneration(m) => {
+            format!("{} generation={}", self::message(&m.reply), m.generation)
+        }
         Message::Fenced(fence) => format!("Fenced below {fence}"),
         Message::Trust(m) if m.generation.0 > 0 => format!("Trust generation={}", m.generation),
         Message::Trust(_) => "Trust".to_owned(),
@@ -91,9 +93,9 @@ fn names<'a>(nodes: impl IntoIterator<Item = &'a NodeId>) -> String {
 
 /// Formats what a node knows about witnesses: `witnesses=[n3] abandoned=[] awaited=[n2] released=4`.
 pub fn roles(replica: &Replica) -> String {
-    let Roles { witnesses, abandoned, .. } = &**replica.log().roles();
-    let lists = [names(witnesses), names(abandoned), names(replica.awaited())];
-    let ([witnesses, abandoned, awaited], released) = (lists, replica.released());
+    let MemberRoles { witnesses, abandoned, .. } = &**replica.log().roles();
+    let lists = [names(witnesses), names(abandoned), names(replica.data_nodes_blocking_writes())];
+    let ([witnesses, abandoned, awaited], released) = (lists, replica.witness_release_index());
     format!(
         "witnesses=[{witnesses}] abandoned=[{abandoned}] awaited=[{awaited}] released={released}"
     )
@@ -119,33 +121,39 @@ pub fn input(input: &Input) -> String {
             format!("{}@{term} {}", node(*from), message(body))
         }
         Input::Timeout => "timeout".to_owned(),
-        Input::Written(id) => format!("written w{}", id.0),
+        Input::WriteDurable(id) => format!("written w{}", id.0),
         Input::Propose { id, leader_term: None, .. } => format!("propose #{}", id.0),
         Input::Propose { id, leader_term: Some(term), .. } => {
             format!("propose #{} only in term {term}", id.0)
         }
-        Input::NoOp(id) => format!("no-op #{}", id.0),
-        Input::Raise(id, level) => format!("raise the level to {level} #{}", id.0),
-        Input::Read(id) | Input::ReadFor(id, ..) => format!("read #{}", id.0),
-        Input::Transfer(_, Some(to)) => format!("transfer leadership to {}", node(*to)),
-        Input::Transfer(_, None) => "transfer leadership".to_owned(),
-        Input::Change(_, wanted) => format!("change the members to {}", members(wanted)),
+        Input::ProposeNoOp(id) => format!("no-op #{}", id.0),
+        Input::RaiseLevel(id, level) => format!("raise the level to {level} #{}", id.0),
+        Input::ReadIndex(id) | Input::ReadIndexForFollower(id, ..) => format!("read #{}", id.0),
+        Input::TransferLeadership(_, Some(to)) => format!("transfer leadership to {}", node(*to)),
+        Input::TransferLeadership(_, None) => "transfer leadership".to_owned(),
+        Input::ChangeMembership(_, wanted) => format!("change the members to {}", members(wanted)),
         Input::SlowDisk(is_slow) => format!("slow disk: {is_slow}"),
-        Input::Space(Space::Enough) => "space".to_owned(),
-        Input::Space(Space::Full) => "disk full".to_owned(),
-        Input::Space(Space::Exhausted) => "disk exhausted".to_owned(),
-        Input::Established => "told of a commit".to_owned(),
-        Input::Recognized { is_older: true, .. } => "known by a later start".to_owned(),
-        Input::Recognized { kept, .. } => format!("known to have kept {kept}"),
-        Input::PeerLost(peer) => format!("lost {}", node(*peer)),
+        Input::DiskSpaceChanged(Space::Enough) => "space".to_owned(),
+        Input::DiskSpaceChanged(Space::Full) => "disk full".to_owned(),
+        Input::DiskSpaceChanged(Space::Exhausted) => "disk exhausted".to_owned(),
+        Input::ClusterEstablished => "told of a commit".to_owned(),
+        Input::RememberedByPeer { is_disk_outdated: true, .. } => {
+            "known by a later start".to_owned()
+        }
+        Input::RememberedByPeer { known_committed: kept, .. } => {
+            format!("known to have kept {kept}")
+        }
+        Input::PeerDisconnected(peer) => format!("lost {}", node(*peer)),
         Input::SnapshotTaken(meta) => format!("snapshot {} in place", meta.position),
         Input::SnapshotPart { from, term, meta, complete } => {
             let what = if *complete { "all" } else { "part" };
             format!("{}@{term} {what} of snapshot {}", node(*from), meta.position)
         }
         Input::SnapshotRestored(meta) => format!("snapshot {} restored", meta.position),
-        Input::Fetched(fetch, all) => format!("{} fetched for {}", all.len(), node(fetch.to)),
-        Input::SnapshotAccepted { by, position, bytes } => {
+        Input::EntriesFetched(fetch, all) => {
+            format!("{} fetched for {}", all.len(), node(fetch.to))
+        }
+        Input::SnapshotPartAcknowledged { follower: by, position, received_bytes: bytes } => {
             format!("{} has {bytes} bytes of snapshot {position}", node(*by))
         }
         Input::SnapshotFailed(peer) => format!("snapshot to {} failed", node(*peer)),
@@ -159,15 +167,15 @@ pub fn answer(answer: &Answer) -> String {
         Answer::ReadAt(index) => format!("read at {index}"),
         Answer::NotLeader => "not leader".to_owned(),
         Answer::Busy => "busy".to_owned(),
-        Answer::Full => "full".to_owned(),
-        Answer::Unheard(peer) => format!("{} is not heard", node(*peer)),
-        Answer::Outdated(peer, known) => format!("{} knows level {known} at most", node(*peer)),
-        Answer::Transferring(to) => format!("transfers leadership to {}", node(*to)),
-        Answer::NoSuccessor => "no successor".to_owned(),
-        Answer::Changing => "another change is under way".to_owned(),
-        Answer::OtherVersion(version) => format!("the members have version {version}"),
-        Answer::Lags(voter) => format!("{} lags", node(*voter)),
-        Answer::InvalidMembers => "invalid members".to_owned(),
+        Answer::DiskFull => "full".to_owned(),
+        Answer::MemberUnresponsive(peer) => format!("{} is not heard", node(*peer)),
+        Answer::LevelTooLow(peer, known) => format!("{} knows level {known} at most", node(*peer)),
+        Answer::TransferringLeadership(to) => format!("transfers leadership to {}", node(*to)),
+        Answer::NoTransferTarget => "no successor".to_owned(),
+        Answer::MembershipChangeInProgress => "another change is under way".to_owned(),
+        Answer::MembershipVersionMismatch(version) => format!("the members have version {version}"),
+        Answer::NewVoterLagging(voter) => format!("{} lags", node(*voter)),
+        Answer::InvalidMembership => "invalid members".to_owned(),
     }
 }
 
@@ -232,12 +240,12 @@ pub fn node_id(text: &str) -> Result<NodeId, String> {
 
 /// Formats the messages that leave at once, like `@3 → n2 Heartbeat round=1 commit=0`.
 pub fn sends(effects: &Effects) -> Vec<String> {
-    effects.sends.iter().map(outgoing).collect()
+    effects.immediate_messages.iter().map(outgoing).collect()
 }
 
 /// Formats the messages that leave when everything handed to the disk is durable.
 pub fn promises(effects: &Effects) -> Vec<String> {
-    effects.promises.iter().map(outgoing).collect()
+    effects.messages_after_write.iter().map(outgoing).collect()
 }
 
 fn outgoing((to, term, body): &(NodeId, Term, Message)) -> String {
@@ -249,7 +257,8 @@ fn outgoing((to, term, body): &(NodeId, Term, Message)) -> String {
 pub fn write(effects: &Effects) -> String {
     effects.write.as_ref().map_or(String::new(), |write| {
         let vote = write.hard_state.voted_for.map_or("none".to_owned(), node);
-        let reset = write.reset.map_or(String::new(), |position| format!("reset={position} "));
+        let reset =
+            write.reset_log_to.map_or(String::new(), |position| format!("reset={position} "));
         format!("term={} vote={vote} {reset}{}", write.hard_state.term, entries(&write.entries))
     })
 }
@@ -274,10 +283,10 @@ pub fn turn(id: NodeId, term: Term, effects: &Effects, promises_wait: bool) -> S
     for (request, given) in &effects.answers {
         let _ = writeln!(lines, "n{id}@{term} answers #{}: {}", request.0, answer(given));
     }
-    if let Some(commit) = effects.commit {
+    if let Some(commit) = effects.commit_index {
         let _ = writeln!(lines, "n{id}@{term} commits {commit}");
     }
-    for fetch in &effects.fetches {
+    for fetch in &effects.entries_to_fetch {
         let _ =
             writeln!(lines, "n{id}@{term} reads from {} on for {}", fetch.first, node(fetch.to));
     }
@@ -288,16 +297,16 @@ pub fn turn(id: NodeId, term: Term, effects: &Effects, promises_wait: bool) -> S
 /// Formats the effects of a turn that concern snapshots, one a line.
 fn snapshots(id: NodeId, term: Term, effects: &Effects) -> String {
     let mut lines = String::new();
-    for follower in &effects.snapshots {
+    for follower in &effects.send_snapshot_to {
         let _ = writeln!(lines, "n{id}@{term} sends {} its snapshot", node(*follower));
     }
-    for (from, position) in &effects.receive {
+    for (from, position) in &effects.snapshots_to_receive {
         let _ = writeln!(lines, "n{id}@{term} takes snapshot {position} of {}", node(*from));
     }
-    if let Some(meta) = &effects.restore {
+    if let Some(meta) = &effects.snapshot_to_restore {
         let _ = writeln!(lines, "n{id}@{term} restores snapshot {}", meta.position);
     }
-    if let Some(meta) = &effects.install {
+    if let Some(meta) = &effects.snapshot_to_install {
         let _ = writeln!(lines, "n{id}@{term} installs snapshot {}", meta.position);
     }
     lines

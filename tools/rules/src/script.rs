@@ -186,11 +186,11 @@ impl Runner {
             }
             "used" => {
                 let bytes = number(arguments, "bytes")?.ok_or("how many bytes?")?;
-                cluster.node_mut(node).raft.replica.use_budget(bytes);
+                cluster.node_mut(node).raft.replica.set_witness_bytes_used(bytes);
             }
             "evict" => {
                 let replica = &mut cluster.node_mut(node).raft.replica;
-                replica.evict(replica.commit_index(), 0);
+                replica.evict_applied_entries(replica.commit_index(), 0);
             }
             "fetch" => {
                 let inputs = cluster.node_mut(node).fetch();
@@ -204,7 +204,7 @@ impl Runner {
             }
             "lost" => {
                 let lost = peer(arguments, "peer")?.ok_or("whose connection?")?;
-                cluster.input(node, Input::PeerLost(NodeId(lost)));
+                cluster.input(node, Input::PeerDisconnected(NodeId(lost)));
             }
             "disk" => {
                 let space = arguments.next_pos().ok_or("full, exhausted or free?")?;
@@ -214,7 +214,7 @@ impl Runner {
                     "free" => Space::Enough,
                     other => return Err(format!("no disk is {other:?}").into()),
                 };
-                cluster.input(node, Input::Space(space));
+                cluster.input(node, Input::DiskSpaceChanged(space));
             }
             "snapshot" => cluster.take_snapshot(node, number(arguments, "at")?),
             "restored" => {
@@ -233,7 +233,14 @@ impl Runner {
                 let by = NodeId(peer(arguments, "peer")?.ok_or("by whom?")?);
                 let position = position(arguments, "snapshot")?;
                 let bytes = number(arguments, "bytes")?.ok_or("how many bytes?")?;
-                cluster.input(node, Input::SnapshotAccepted { by, position, bytes });
+                cluster.input(
+                    node,
+                    Input::SnapshotPartAcknowledged {
+                        follower: by,
+                        position,
+                        received_bytes: bytes,
+                    },
+                );
             }
             "write" => match number(arguments, "jobs")? {
                 Some(jobs) => (0..jobs).for_each(|_| drop(cluster.write_one(node))),
@@ -343,7 +350,7 @@ impl Runner {
             node.role(),
             node.term(),
             log.join(" "),
-            node.raft.replica.log().durable(),
+            node.raft.replica.log().durable_index(),
             node.commit(),
         )
     }

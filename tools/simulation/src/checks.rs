@@ -26,84 +26,84 @@ pub type Violation = String;
 /// The safety checker of a simulated cluster. The simulator reports each election, log write,
 /// commit, applied state and client reply to an `on_*` method. These compare the event with
 /// everything recorded so far, and return a [`Violation`] if it breaks an invariant.
-pub struct Checks<M> {
+pub struct SafetyChecker<M> {
     /// The leader of each term: its id, and the incarnation (counting restarts) in which it led.
     leaders: BTreeMap<Term, (NodeId, u32)>,
     /// For each log index, starting at 1, all entries that any node has ever written there.
-    written: Vec<Vec<Written>>,
+    written_entries: Vec<Vec<WrittenEntry>>,
     /// The term and payload hash of each committed entry, starting at index 1.
     committed: Vec<(Term, u64)>,
     /// The expected state after each committed entry: the number of commands executed so far, and
     /// the digest of the state machine.
-    after: Vec<(u64, u64)>,
+    state_after_entry: Vec<(u64, u64)>,
     /// For each committed entry, the term of the leader that committed it.
-    committed_in: Vec<Term>,
+    commit_terms: Vec<Term>,
     /// Maps the unique number of each executed command to its position in the command history,
     /// starting at 1.
-    applied: BTreeMap<u64, u64>,
+    command_positions: BTreeMap<u64, u64>,
     /// The length and hash of the command history after each executed command.
-    seen: Vec<Seen>,
+    history_prefixes: Vec<Seen>,
     /// Commands committed since the last call of `take_fresh`.
-    fresh: Vec<Bytes>,
+    newly_committed_commands: Vec<Bytes>,
     /// The reference state machine with which the nodes are compared. It executes each committed
     /// command once, in log order.
     pub(crate) reference: Reference<M>,
     /// Whether the reference state machine has changed since the last command without executing
     /// one, for example because time has passed.
-    aged: bool,
+    changed_since_last_command: bool,
     /// The numbers of the commands whose clients were told that they will never take effect.
-    refused: BTreeSet<u64>,
+    refused_commands: BTreeSet<u64>,
     /// An independent model of sessions and deduplication, which decides which committed commands
     /// take effect.
-    once: Once,
+    session_model: Once,
     /// The digest of the session table at each applied index, as reported by the first node to get
     /// there. All other nodes must match it.
-    tables: BTreeMap<LogIndex, u64>,
+    session_digests: BTreeMap<LogIndex, u64>,
 }
 
 /// A log entry that at least one node has written, and where it is durable.
 #[derive(Debug)]
-struct Written {
+struct WrittenEntry {
     entry: Entry,
     /// Hash of this entry and all entries before it in the log.
-    chain: u64,
+    prefix_hash: u64,
     /// Bit mask of the nodes that have this entry durably on disk.
-    holders: u32,
+    durable_on_mask: u32,
 }
 
-/// The state of one node's state machine, as passed to [`Checks::on_applied`].
+/// The state of one node's state machine, as passed to [`SafetyChecker::on_applied`].
 #[derive(Clone, Copy, Debug)]
-pub struct Progress {
+pub struct AppliedState {
     /// Index of the last entry that is completely applied.
     pub applied: LogIndex,
     /// The length and hash of the history of commands that the node has executed. It may include
     /// some commands of the entry after `applied`.
-    pub seen: Seen,
+    pub command_history: Seen,
     /// Digest of the state machine. `None` while an entry is partly applied, because that entry's
     /// time may already have changed the state.
     pub digest: Option<u64>,
     /// Digest of the session table. `None` while an entry is partly applied.
-    pub sessions: Option<u64>,
+    pub sessions_digest: Option<u64>,
 }
 
-impl<M: StateMachine> Checks<M> {
+impl<M: StateMachine> SafetyChecker<M> {
     /// Creates a checker for a cluster with an empty log. `machine` becomes the reference state
     /// machine, and must be in its initial state. `limits` are the nodes' session limits.
-    pub fn new(machine: M, limits: Limits) -> Checks<M> {
-        Checks {
+    pub fn new(machine: M, limits: Limits) -> SafetyChecker<M> {
+        SafetyChecker {
             leaders: BTreeMap::new(),
-            written: Vec::new(),
+            written_entries: Vec::new(),
             committed: Vec::new(),
-            after: Vec::new(),
-            committed_in: Vec::new(),
-            applied: BTreeMap::new(),
-            seen: Vec::new(),
-            fresh: Vec::new(),
+            state_after_entry: Vec::new(),
+            commit_terms: Vec::new(),
+            command_positions: BTreeMap::new(),
+            history_prefixes: Vec::new(),
+            newly_committed_commands: Vec::new(),
             reference: Reference::new(machine),
-            aged: false,
-            refused: BTreeSet::new(),
-            once: Once::new(limits),
-            tables: BTreeMap::new(),
+            changed_since_last_command: false,
+            refused_commands: BTreeSet::new(),
+            session_model: Once::new(limits),
+            session_digests: BTreeMap::new(),
         }
     }
 
@@ -136,7 +136,7 @@ impl<M: StateMachine> Checks<M> {
         }
         // Leader Completeness: "if a log entry is committed in a given term, then that entry will
         // be present in the logs of the leaders for all higher-numbered terms" (Figure 3).
-        let earlier = self.committed_in.partition_point(|committed_in| *committed_in < term);
+        let earlier = self.commit_terms.partition_point(|committed_in| *committed_in < term);
         for (place, (entry_term, _)) in self.committed[..earlier].iter().enumerate() {
             let index = LogIndex(place as u64 + 1);
             if index >= log.base().index && log.term_at(index) != Some(*entry_term) {
@@ -156,15 +156,15 @@ impl<M: StateMachine> Checks<M> {
         let Some(first) = entries.first() else { return Ok(()) };
         let before = LogIndex(first.position.index.0 - 1);
         let before = LogPosition { index: before, term: log.term_at(before).unwrap_or_default() };
-        let mut hash = match self.find(before) {
+        let mut hash = match self.find_written_entry(before) {
             _ if before.index == LogIndex(0) => 0,
-            Some(written) => written.chain,
+            Some(written) => written.prefix_hash,
             None => return Err(format!("log matching: {before} was never written")),
         };
         for entry in entries {
             let LogPosition { term, index } = entry.position;
             hash = chain(hash ^ payload_hash(entry), &term.0.to_le_bytes());
-            match self.find(entry.position).map(|known| known.chain) {
+            match self.find_written_entry(entry.position).map(|known| known.prefix_hash) {
                 Some(known) if known == hash => {}
                 Some(_) => {
                     return Err(format!(
@@ -174,13 +174,13 @@ impl<M: StateMachine> Checks<M> {
                 }
                 None => {
                     let place = index.0 as usize - 1;
-                    if self.written.len() <= place {
-                        self.written.resize_with(place + 1, Vec::new);
+                    if self.written_entries.len() <= place {
+                        self.written_entries.resize_with(place + 1, Vec::new);
                     }
-                    self.written[place].push(Written {
+                    self.written_entries[place].push(WrittenEntry {
                         entry: entry.clone(),
-                        chain: hash,
-                        holders: 0,
+                        prefix_hash: hash,
+                        durable_on_mask: 0,
                     });
                 }
             }
@@ -189,24 +189,27 @@ impl<M: StateMachine> Checks<M> {
     }
 
     /// Returns the record of the entry with this index and term, if any node has written it.
-    fn find(&mut self, position: LogPosition) -> Option<&mut Written> {
+    fn find_written_entry(&mut self, position: LogPosition) -> Option<&mut WrittenEntry> {
         let place = position.index.0.checked_sub(1)? as usize;
-        self.written.get_mut(place)?.iter_mut().find(|written| written.entry.position == position)
+        self.written_entries
+            .get_mut(place)?
+            .iter_mut()
+            .find(|written| written.entry.position == position)
     }
 
     /// Returns the entry at `index` in a node's log. If the node has evicted it from memory,
     /// returns the checker's own copy.
     pub fn entry(&mut self, log: &Log, index: LogIndex) -> Option<Entry> {
         let position = LogPosition { term: log.term_at(index)?, index };
-        log.entry(index).cloned().or_else(|| Some(self.find(position)?.entry.clone()))
+        log.entry(index).cloned().or_else(|| Some(self.find_written_entry(position)?.entry.clone()))
     }
 
     /// Records that the entries `added` have become durable on the disk of the node with the
     /// zero-based index `node`.
     pub fn on_durable(&mut self, node: usize, added: &[LogPosition]) {
         for position in added {
-            if let Some(written) = self.find(*position) {
-                written.holders |= 1 << node;
+            if let Some(written) = self.find_written_entry(*position) {
+                written.durable_on_mask |= 1 << node;
             }
         }
     }
@@ -222,18 +225,18 @@ impl<M: StateMachine> Checks<M> {
     ) -> Vec<LogPosition> {
         let mut on_majority = Vec::new();
         for position in replaced {
-            let Some(written) = self.find(*position) else { continue };
-            if 2 * written.holders.count_ones() as usize > node_count {
+            let Some(written) = self.find_written_entry(*position) else { continue };
+            if 2 * written.durable_on_mask.count_ones() as usize > node_count {
                 on_majority.push(*position);
             }
-            written.holders &= !(1 << node);
+            written.durable_on_mask &= !(1 << node);
         }
         on_majority
     }
 
     /// Returns a bit mask of the nodes that have the entry at `position` durably on disk.
-    pub fn holders(&mut self, position: LogPosition) -> u32 {
-        self.find(position).map_or(0, |written| written.holders)
+    pub fn durable_on_mask(&mut self, position: LogPosition) -> u32 {
+        self.find_written_entry(position).map_or(0, |written| written.durable_on_mask)
     }
 
     /// Checks Raft's two commit rules when `leader`, in `term`, advances its commit index to `to`:
@@ -252,7 +255,7 @@ impl<M: StateMachine> Checks<M> {
         if found != term {
             return Err(format!("commit: {leader} in term {term} commits up to {to}@{found}"));
         }
-        let holders = self.holders(LogPosition { term, index: to });
+        let holders = self.durable_on_mask(LogPosition { term, index: to });
         if !is_quorum(holders) {
             return Err(format!(
                 "commit: {leader} commits {to}@{term}, durable on the disks {holders:b} only"
@@ -273,7 +276,7 @@ impl<M: StateMachine> Checks<M> {
 
     /// Checks Leader Completeness for an entry that was committed only after `leader` had been
     /// elected in a later term: that leader's log must contain the committed entry at index `to`.
-    pub fn on_later_leader(
+    pub fn check_later_leader_has_entry(
         &self,
         leader: NodeId,
         log: &Log,
@@ -317,12 +320,12 @@ impl<M: StateMachine> Checks<M> {
                     // A deposed leader may be the first to report a commit, in its old term. But an
                     // entry is never committed before its predecessors, so keep the terms
                     // ascending.
-                    let before = self.committed_in.last().copied().unwrap_or_default();
-                    self.committed_in.push(term.max(before));
-                    self.note_commands(entry)?;
+                    let before = self.commit_terms.last().copied().unwrap_or_default();
+                    self.commit_terms.push(term.max(before));
+                    self.apply_to_reference(entry)?;
                     self.reference.end_entry(entry)?;
                     let digest = self.reference.machine().digest();
-                    self.after.push((self.seen.len() as u64, digest));
+                    self.state_after_entry.push((self.history_prefixes.len() as u64, digest));
                 }
             }
         }
@@ -349,12 +352,12 @@ impl<M: StateMachine> Checks<M> {
     }
 
     /// Returns the highest term in which a leader was elected, or 0 if there is none.
-    pub fn newest_leader(&self) -> Term {
+    pub fn latest_leader_term(&self) -> Term {
         self.leaders.last_key_value().map(|(term, _)| *term).unwrap_or_default()
     }
 
     /// Number of terms that had a leader.
-    pub fn elections(&self) -> usize {
+    pub fn election_count(&self) -> usize {
         self.leaders.len()
     }
 }

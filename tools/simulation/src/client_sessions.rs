@@ -10,7 +10,7 @@ use servers::group::apply::sessions::SessionAnswer;
 use servers::machine::StateMachine;
 use states::random::SplitMix64;
 
-use crate::checks::{Checks, Violation};
+use crate::checks::{SafetyChecker, Violation};
 use crate::recording_machine::{Shown, number_of};
 
 /// One client's session.
@@ -118,7 +118,7 @@ impl Numbered {
         &mut self,
         asked: &Operation,
         outcome: &Outcome,
-        checks: &mut Checks<M>,
+        checks: &mut SafetyChecker<M>,
     ) -> Result<Option<Known>, Violation> {
         match outcome {
             Outcome::Done { replies, .. } => {
@@ -147,8 +147,8 @@ impl Numbered {
 
     /// Whether the session has ended, by the committed log. If so, forgets it, so that another is
     /// opened.
-    fn has_ended<M: StateMachine>(&mut self, checks: &Checks<M>) -> bool {
-        let ended = self.id.is_some_and(|id| !checks.is_open(id));
+    fn has_ended<M: StateMachine>(&mut self, checks: &SafetyChecker<M>) -> bool {
+        let ended = self.id.is_some_and(|id| !checks.is_session_open(id));
         if ended {
             self.id = None;
         }
@@ -160,7 +160,7 @@ impl Numbered {
         asked: &Operation,
         reply: &Bytes,
         answer: SessionAnswer,
-        checks: &mut Checks<M>,
+        checks: &mut SafetyChecker<M>,
     ) -> Result<Option<Known>, Violation> {
         if let Operation::OpenSession = asked {
             let SessionAnswer::Opened(id) = answer else {
@@ -176,8 +176,7 @@ impl Numbered {
             return is_over.then_some(Some(Known::Unknown)).ok_or_else(wrong);
         }
         let (Some(command), Some(pending)) = (self.command(), &self.pending) else {
-            let has_ended =
-                matches!(asked, Operation::Session { session, .. } if !checks.is_open(*session));
+            let has_ended = matches!(asked, Operation::Session { session, .. } if !checks.is_session_open(*session));
             self.has_ended(checks);
             return match answer {
                 SessionAnswer::Closed => Ok(None),
@@ -189,7 +188,7 @@ impl Numbered {
             SessionAnswer::Reply(own) => {
                 let own = reply.slice_ref(own);
                 let shown = Shown::decode(&own).ok_or("session: a reply that no machine gave")?;
-                checks.on_answer(&command, &shown, pending.floor)?;
+                checks.on_client_reply(&command, &shown, pending.floor)?;
                 Ok(Some(Known::Done(shown.own, shown.seen.length)))
             }
             SessionAnswer::NotKept => Ok(Some(Known::Unknown)),

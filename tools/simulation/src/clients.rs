@@ -4,11 +4,11 @@
 use bytes::Bytes;
 use messages::Operation;
 use rand::RngExt;
-use servers::group::api::{ANY_AGE, Outcome};
+use servers::group::api::{ANY_STALENESS, Outcome};
 use states::Micros;
 use states::random::SplitMix64;
 
-use crate::checks::{Checks, Violation};
+use crate::checks::{SafetyChecker, Violation};
 use crate::client_sessions::{Known, Numbered, Pending, is_of_session};
 use crate::random::Chance;
 use crate::recording_machine::{Shown, number_of, numbered, own_part};
@@ -99,7 +99,7 @@ impl<W: Workload> Clients<W> {
             return (vec![self.ask_in_session(client, random, floor)], None);
         }
         let stale = random.random_range(0..10_000) < conditions.stale;
-        let age = stale.then(|| if random.random_bool(0.5) { AGE } else { ANY_AGE });
+        let age = stale.then(|| if random.random_bool(0.5) { AGE } else { ANY_STALENESS });
         let floor = match age {
             None => floor.all,
             Some(AGE) => floor.node.max(floor.aged),
@@ -204,7 +204,7 @@ impl<W: Workload> Clients<W> {
         client: usize,
         asked: &Asked,
         outcome: &Outcome,
-        checks: &mut Checks<W::Machine>,
+        checks: &mut SafetyChecker<W::Machine>,
     ) -> Result<(), Violation> {
         match outcome {
             Outcome::Done { .. } => self.outcomes.done += 1,
@@ -243,7 +243,7 @@ impl<W: Workload> Clients<W> {
         &mut self,
         client: usize,
         outcome: Outcome,
-        checks: &mut Checks<W::Machine>,
+        checks: &mut SafetyChecker<W::Machine>,
     ) -> Result<(), Violation> {
         let asked = self.asked[client].take().ok_or("an outcome for a batch nobody waits for")?;
         if is_of_session(&asked.operations) {
@@ -298,7 +298,7 @@ impl<W: Workload> Clients<W> {
 pub fn check_outcome<M: servers::machine::StateMachine>(
     asked: &Asked,
     outcome: &Outcome,
-    checks: &mut Checks<M>,
+    checks: &mut SafetyChecker<M>,
 ) -> Result<(), Violation> {
     match outcome {
         Outcome::Done { replies, .. } => check_replies(asked, replies, checks),
@@ -322,7 +322,7 @@ fn numbers(asked: &Asked) -> impl Iterator<Item = u64> {
 fn check_replies<M: servers::machine::StateMachine>(
     asked: &Asked,
     replies: &[Bytes],
-    checks: &mut Checks<M>,
+    checks: &mut SafetyChecker<M>,
 ) -> Result<(), Violation> {
     let (given, wanted) = (replies.len(), asked.operations.len());
     if given != wanted {
@@ -331,7 +331,7 @@ fn check_replies<M: servers::machine::StateMachine>(
     let mut last = None;
     for (operation, reply) in asked.operations.iter().zip(replies) {
         let shown = Shown::decode(reply).ok_or("outcome: a reply that no machine gave")?;
-        checks.on_answer(operation, &shown, asked.floor)?;
+        checks.on_client_reply(operation, &shown, asked.floor)?;
         let seen = shown.seen;
         let commands = u64::from(operation.command().is_some());
         if let Some(last) = last

@@ -1,7 +1,7 @@
 //! Connections between simulated nodes. A frame needs an address and a connection. A process that
 //! ends closes its own, and a connection may be lost for a moment with nothing else wrong.
 
-use messages::{LONGEST_LEASE, NodeId};
+use messages::{MAX_LEASE_MICROS, NodeId};
 use rand::RngExt;
 use servers::transport::{Change, Lane};
 
@@ -126,7 +126,7 @@ impl<W: Workload> World<W> {
             self.tell(ends, peer, Change::Found(id));
         }
         for client in (0..self.conditions.clients).cycle().take(ASKS) {
-            let at = self.now + self.operator.random_range(0..LONGEST_LEASE);
+            let at = self.now + self.operator.random_range(0..MAX_LEASE_MICROS);
             self.schedule(at, Event::Ask { client });
         }
     }

@@ -161,8 +161,8 @@ impl<W: Workload> World<W> {
     fn is_undisputed(&self, host: usize) -> bool {
         let own = &self.nodes[host];
         let accepts = |peer: &Node<_>| {
-            let fence = peer.replica().map(|it| it.log().fence(own.id));
-            !peer.rejects(own) && fence <= own.replica().map(|it| it.generation())
+            let fence = peer.replica().map(|it| it.log().latest_fence_index(own.id));
+            !peer.rejects(own) && fence <= own.replica().map(|it| it.directory_generation())
         };
         own.is_awake() && own.is_intact() && self.nodes[..self.conditions.nodes].iter().all(accepts)
     }
@@ -171,7 +171,7 @@ impl<W: Workload> World<W> {
     fn is_fenced(&self, host: usize) -> bool {
         let own = &self.nodes[host];
         let durable = own.promises().durable().generation();
-        let generation = own.replica().map_or(durable, |it| it.generation());
+        let generation = own.replica().map_or(durable, |it| it.directory_generation());
         self.observed.fences.iter().any(|(at, fence)| {
             (fence.node, Some(at.term)) == (own.id, self.checks.committed_term(at.index))
                 && at.index > generation
@@ -211,7 +211,7 @@ impl<W: Workload> World<W> {
     /// Notes what the old host has promised in the name of the new one.
     fn outlive(&mut self, member: usize, old: usize) {
         let others = self.nodes[..old].iter().filter_map(|node| node.replica());
-        let fenced = others.map(|it| it.log().fence(self.nodes[old].id)).max();
+        let fenced = others.map(|it| it.log().latest_fence_index(self.nodes[old].id)).max();
         let promises = self.nodes[old].promises().clone();
         self.nodes[member].outlive(promises, fenced.unwrap_or(LogIndex(0)));
     }

@@ -124,7 +124,7 @@ impl Promises {
     pub fn on_staged(&mut self, write: &Write) {
         self.staged.push_back(Batch {
             hard_state: write.hard_state,
-            reset: write.reset,
+            reset: write.reset_log_to,
             first: write.entries.first().map(|entry| entry.position.index),
             entries: write.entries.iter().map(fact).collect(),
         });
@@ -267,16 +267,16 @@ impl Promises {
             Content::Raft { term, message } => (term, self.keeps(from, to, *term, message)),
             // Only a leader sends this, like an append.
             Content::SnapshotPart(part) => (&part.term, self.keeps_vote(part.term, from)),
-            Content::Kept(kept) => {
+            Content::DurableCommitPosition(kept) => {
                 (&kept.term, self.covers(kept.index) || self.term_at(kept.index) == Some(kept.term))
             }
             Content::SnapshotPartReply(_)
-            | Content::Offer(_)
-            | Content::AskHeld
-            | Content::Held(_)
-            | Content::Health(_)
-            | Content::Introduction(_)
-            | Content::Recognition(_)
+            | Content::LeadershipOffer(_)
+            | Content::DurableIndexesRequest
+            | Content::DurableIndexesReply(_)
+            | Content::HealthReport(_)
+            | Content::HandshakeRequest(_)
+            | Content::HandshakeReply(_)
             | Content::Forward(_)
             | Content::ForwardReply(_)
             | Content::ForwardReplyPart(_)
@@ -307,8 +307,8 @@ impl Promises {
             | Message::Remind(_)
             | Message::Fenced(_)
             | Message::Trust(_) => self.keeps_vote(term, from),
-            Message::Stamped(stamped) => self.keeps(from, to, term, &stamped.reply),
-            Message::Recovering(recovering) => self.keeps(from, to, term, &recovering.reply),
+            Message::ReplyWithGeneration(stamped) => self.keeps(from, to, term, &stamped.reply),
+            Message::RecoveringReply(recovering) => self.keeps(from, to, term, &recovering.reply),
             Message::RequestVoteReply(_)
             | Message::AppendEntriesReply(_)
             | Message::HeartbeatReply(_)

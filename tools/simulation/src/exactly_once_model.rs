@@ -75,10 +75,10 @@ impl Once {
             *known = Batches { incarnation: origin.incarnation, ..Batches::default() };
         }
         if origin.incarnation == known.incarnation {
-            known.floor = known.floor.max(origin.floor);
+            known.floor = known.floor.max(origin.lowest_pending_batch);
         }
-        let is_old = origin.incarnation < known.incarnation || origin.number < known.floor;
-        let is_repeated = !is_old && !known.seen.insert(origin.number);
+        let is_old = origin.incarnation < known.incarnation || origin.batch_number < known.floor;
+        let is_repeated = !is_old && !known.seen.insert(origin.batch_number);
         self.note(is_repeated, Mark::HandedOn);
         is_old || is_repeated
     }
@@ -87,7 +87,7 @@ impl Once {
     pub fn executes(&mut self, place: usize, item: &Item) -> bool {
         match item {
             _ if self.is_void => false,
-            Item::Origin(_) | Item::Version(_) => false,
+            Item::Origin(_) | Item::RaiseApplicationVersion(_) => false,
             Item::Command(_) => true,
             Item::OpenSession => {
                 let id = self.last.0.index.0 * 1024 + place as u64;
@@ -95,8 +95,8 @@ impl Once {
                 self.keep_count();
                 false
             }
-            Item::Session { session, number, .. } => self.see(session.0, number.0, true),
-            Item::Outcome { session, number } => {
+            Item::SessionCommand { session, number, .. } => self.see(session.0, number.0, true),
+            Item::QueryOutcome { session, number } => {
                 self.see(session.0, number.0, false);
                 false
             }

@@ -315,7 +315,7 @@ impl<W: Workload> World<W> {
         let is_open = (turn.run, replica.term()) == (change.run, change.joint_entry.term)
             && log.membership_index() == change.joint_entry.index
             && replica.commit_index() < change.joint_entry.index
-            && replica.space() != Space::Exhausted;
+            && replica.disk_space() != Space::Exhausted;
         let is_overdue = clock > change.began + LONGEST_CHANGE * self.conditions.election;
         if !is_open {
             self.open_change = None;

@@ -54,7 +54,7 @@ impl<W: Workload> World<W> {
         self.network.heal(alone);
         let Some(old) = self.old_tail(first) else { return Ok(()) };
         if !self.until(|world| {
-            2 * world.checks.holders(old).count_ones() as usize > world.nodes.len()
+            2 * world.checks.durable_on_mask(old).count_ones() as usize > world.nodes.len()
         })? {
             return Ok(());
         }
@@ -90,7 +90,7 @@ impl<W: Workload> World<W> {
         let log = self.nodes[node].replica()?.log();
         let entry = self.checks.entry(log, LogIndex(self.checks.committed() + 1))?;
         let (position, size) = (entry.position, entry.size());
-        let alone = self.checks.holders(position) == 1 << node;
+        let alone = self.checks.durable_on_mask(position) == 1 << node;
         (alone && size > PADDING).then_some(position)
     }
 
@@ -110,6 +110,6 @@ impl<W: Workload> World<W> {
             return false;
         };
         let leader: Option<NodeId> = self.checks.leader_of(last.term);
-        leader == Some(self.nodes[node].id) && self.checks.holders(last) == 1 << node
+        leader == Some(self.nodes[node].id) && self.checks.durable_on_mask(last) == 1 << node
     }
 }

@@ -6,7 +6,7 @@ use std::collections::BTreeMap;
 use messages::{Entry, LogIndex};
 use rand::RngExt;
 use servers::group::server::Server;
-use servers::group::status::Load;
+use servers::group::status::QueueLengths;
 use servers::machine::StateMachine;
 
 use crate::checks::Violation;
@@ -350,8 +350,8 @@ impl<W: Workload> World<W> {
         // still come.
         let rests = World::is_at_rest;
         if !self.happen_until(SETTLE, rests)? {
-            let loads: Vec<Load> =
-                self.nodes.iter().filter_map(Node::server).map(Server::load).collect();
+            let loads: Vec<QueueLengths> =
+                self.nodes.iter().filter_map(Node::server).map(Server::queue_lengths).collect();
             return Err(format!("bounds: nobody asks, and there wait {loads:?}"));
         }
         let is_tidy = |world: &World<W>| !world.nodes.iter().any(Node::has_received_file);
@@ -482,5 +482,5 @@ impl<W: Workload> World<W> {
 }
 
 fn is_idle<M: StateMachine>(node: &Node<M>) -> bool {
-    node.server().is_some_and(|server| server.load() == Load::default())
+    node.server().is_some_and(|server| server.queue_lengths() == QueueLengths::default())
 }

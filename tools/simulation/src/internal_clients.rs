@@ -33,7 +33,11 @@ impl<W: Workload> World<W> {
             let asked = Asked {
                 operations: batch.operations.clone(),
                 stale: batch.stale.is_some(),
-                floor: if batch.stale.is_some() { 0 } else { self.checks.length() },
+                floor: if batch.stale.is_some() {
+                    0
+                } else {
+                    self.checks.committed_command_count()
+                },
                 moment: 0,
             };
             self.own_batches.insert(client, asked);

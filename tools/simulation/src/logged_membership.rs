@@ -4,7 +4,7 @@
 use std::collections::{BTreeMap, BTreeSet};
 use std::sync::Arc;
 
-use messages::{Entry, LogIndex, Membership, NodeId, Payload, Roles, SnapshotMeta, Term};
+use messages::{Entry, LogIndex, MemberRoles, Membership, NodeId, Payload, SnapshotMeta, Term};
 use states::Log;
 
 use crate::checks::Violation;
@@ -23,7 +23,7 @@ pub struct Stated {
     places: BTreeMap<NodeId, usize>,
     initial_members: Membership,
     entries: BTreeMap<(LogIndex, Term), Arc<Membership>>,
-    roles: BTreeMap<(LogIndex, Term), Arc<Roles>>,
+    roles: BTreeMap<(LogIndex, Term), Arc<MemberRoles>>,
 }
 
 impl Voters {
@@ -80,7 +80,10 @@ impl Stated {
     }
 
     /// Returns the roles that were committed last.
-    pub fn committed_roles(&self, committed: impl Fn(LogIndex) -> Option<Term>) -> Option<&Roles> {
+    pub fn committed_roles(
+        &self,
+        committed: impl Fn(LogIndex) -> Option<Term>,
+    ) -> Option<&MemberRoles> {
         last_committed(&self.roles, committed)
     }
 

@@ -68,17 +68,18 @@ impl<W: Workload> World<W> {
         // Commands from the time with faults prove nothing.
         self.happen_until(self.under_way_for(), |_| false)?;
         self.ask_members(excluded);
-        let wanted = self.checks.length() + COMMANDS;
+        let wanted = self.checks.committed_command_count() + COMMANDS;
         let has_served = |world: &World<W>| {
-            world.checks.length() >= wanted || world.must_refuse_writes(excluded)
+            world.checks.committed_command_count() >= wanted || world.must_refuse_writes(excluded)
         };
         let served = loop {
-            let before = self.checks.length();
+            let before = self.checks.committed_command_count();
             let served = self.await_progress(has_served)?
                 || (self.ask_members(excluded) && self.await_progress(has_served)?);
             // "The leader is slow, but makes progress" in `docs/guarantees.md`: each command then gets
             // the whole time.
-            if served || self.checks.length() == before || !self.has_slow_leader() {
+            if served || self.checks.committed_command_count() == before || !self.has_slow_leader()
+            {
                 break served;
             }
         };

@@ -4,7 +4,8 @@
 use std::collections::{BTreeMap, VecDeque};
 
 use messages::{
-    AppendEntries, AppendOutcome, Boot, LogIndex, LogPosition, Message, Recovering, Round, Term,
+    AppendEntries, AppendOutcome, Boot, LogIndex, LogPosition, Message, RecoveringReply, Round,
+    Term,
 };
 
 use crate::checks::Violation;
@@ -117,17 +118,17 @@ impl Lines {
         };
         // The leader may begin anew with a recovering node, and when its old directory returns.
         let follower = &mut office.followers[from];
-        let is_recovering = matches!(message, Message::Recovering(_));
+        let is_recovering = matches!(message, Message::RecoveringReply(_));
         if std::mem::replace(&mut follower.is_recovering, is_recovering) || is_recovering {
             (follower.matched, follower.news) = (LogIndex(0), true);
         }
         let message = match message {
             // Its echo of a heartbeat confirms nothing.
-            Message::Recovering(Recovering { reply, .. }) => match &**reply {
+            Message::RecoveringReply(RecoveringReply { reply, .. }) => match &**reply {
                 Message::HeartbeatReply(_) => return,
                 reply => reply,
             },
-            message => message.unstamped(),
+            message => message.without_generation(),
         };
         match message {
             Message::HeartbeatReply(reply) => {
@@ -150,8 +151,8 @@ impl Lines {
             | Message::AppendEntries(_)
             | Message::Heartbeat(_)
             | Message::TimeoutNow
-            | Message::Stamped(_)
-            | Message::Recovering(_)
+            | Message::ReplyWithGeneration(_)
+            | Message::RecoveringReply(_)
             | Message::Remind(_)
             | Message::Fenced(_)
             | Message::Trust(_)
@@ -417,8 +418,8 @@ impl Said {
             | Message::RequestVoteReply(_)
             | Message::AppendEntriesReply(_)
             | Message::HeartbeatReply(_) => self.replies += 1,
-            Message::Stamped(stamped) => self.add(&stamped.reply),
-            Message::Recovering(recovering) => self.add(&recovering.reply),
+            Message::ReplyWithGeneration(stamped) => self.add(&stamped.reply),
+            Message::RecoveringReply(recovering) => self.add(&recovering.reply),
             // These answer replies, or go with a heartbeat.
             Message::Remind(_)
             | Message::Fenced(_)

@@ -437,7 +437,7 @@ impl<M: StateMachine> Node<M> {
     /// Reports to its server that these envelopes were certainly not sent.
     pub fn not_sent(&mut self, to: NodeId, envelopes: &[Envelope]) {
         if let Some(up) = &mut self.up {
-            up.server.not_sent(to, envelopes);
+            up.server.on_send_failed(to, envelopes);
         }
     }
 
@@ -461,7 +461,7 @@ impl<M: StateMachine> Node<M> {
         let server = self.server()?;
         let log = server.replica().log();
         let facts = (log.last().index, server.replica().term().0, server.applied());
-        (log.durable() == facts.0 && facts.2 == facts.0).then_some(facts)
+        (log.durable_index() == facts.0 && facts.2 == facts.0).then_some(facts)
     }
 
     /// One line about the node, for failure reports.

@@ -4,7 +4,7 @@
 use std::collections::VecDeque;
 
 use messages::{Entry, LogIndex, LogPosition, NodeId, Payload, Term};
-use servers::group::status::Load;
+use servers::group::status::QueueLengths;
 use states::{Config, Log, Role};
 
 use crate::checks::Violation;
@@ -94,7 +94,7 @@ impl Seat {
             self.office = None;
             return Ok(());
         }
-        let settled = view.commit.min(view.log.durable()).max(view.log.last_evicted().index);
+        let settled = view.commit.min(view.log.durable_index()).max(view.log.last_evicted().index);
         if !self.has_led(view) {
             let unsettled: VecDeque<_> =
                 view.log.slice(settled.next(), usize::MAX).map(sized).collect();
@@ -143,15 +143,18 @@ fn sized(entry: &Entry) -> (LogIndex, usize) {
 /// Checks that what waits in a node is limited, and belongs to a request that waits.
 pub fn check_load(
     id: NodeId,
-    load: &Load,
+    load: &QueueLengths,
     limit: usize,
     (clients, present): (usize, usize),
 ) -> Result<(), Violation> {
-    if load.request_bytes > limit && load.requests > 1 + load.questions {
+    if load.request_bytes > limit && load.requests > 1 + load.read_index_requests {
         let (bytes, requests) = (load.request_bytes, load.requests);
         return Err(format!("bounds: {bytes} bytes of {requests} requests wait at {id}"));
     }
-    if load.proposals + load.reads + load.held + load.copies > load.requests || clients > present {
+    if load.proposals + load.reads + load.reads_awaiting_no_op + load.forwarded_batches
+        > load.requests
+        || clients > present
+    {
         return Err(format!("bounds: at {id} something waits for nobody: {load:?}, {clients}"));
     }
     Ok(())

@@ -13,7 +13,7 @@ use messages::{
     Boot, Content, Entry, ForwardOutcome, Item, LogIndex, LogPosition, NodeId, Operation, Payload,
     Term, split_origin,
 };
-use servers::group::api::{ANY_AGE, Batch};
+use servers::group::api::{ANY_STALENESS, Batch};
 use servers::group::background::BackgroundEvent;
 use servers::group::server::{Event, Server};
 use servers::machine::StateMachine;
@@ -21,7 +21,7 @@ use states::{Log, Role};
 
 use self::log_time::Leads;
 use self::recoveries::{Fence, Received};
-use crate::checks::{Progress, Violation};
+use crate::checks::{AppliedState, Violation};
 use crate::coverage::{LENT_FROM_DISK, Mark};
 use crate::leader_stickiness::{Hearing, shows_leader};
 use crate::logged_membership::Voters;
@@ -149,7 +149,8 @@ impl<W: Workload> World<W> {
         if let Some(replica) = self.nodes[node].replica() {
             seen.hearing.begin(replica.term(), clock, replica.config.election.0);
         }
-        let listens = |from| self.nodes[node].server().is_some_and(|it| it.listens_to(from));
+        let listens =
+            |from| self.nodes[node].server().is_some_and(|it| it.accepts_messages_from(from));
         let is_flooded = self.nodes[node].server().is_some_and(Server::is_flooded);
         let mut questions = Vec::new();
         let mut recognized = BTreeSet::new();
@@ -167,9 +168,9 @@ impl<W: Workload> World<W> {
                         match &envelope.content {
                             Content::Raft { .. } | Content::SnapshotPart(_)
                                 if !listens(*from) && !recognized.contains(from) => {}
-                            Content::Recognition(answer) => {
+                            Content::HandshakeReply(answer) => {
                                 seen.lines.taken.replies += 1;
-                                if answer.missing == Boot(0)
+                                if answer.missing_incarnation == Boot(0)
                                     && answer.incarnation == self.nodes[node].incarnation()
                                 {
                                     recognized.insert(*from);
@@ -184,18 +185,23 @@ impl<W: Workload> World<W> {
                             Content::Forward(forward) => {
                                 let reads = !forward.operations.iter().any(Operation::is_command);
                                 seen.lines.taken.reads += u64::from(reads);
-                                let fence =
-                                    self.nodes[node].replica().map(|it| it.log().fence(*from));
+                                let fence = self.nodes[node]
+                                    .replica()
+                                    .map(|it| it.log().latest_fence_index(*from));
                                 if forward.operations.is_empty()
-                                    && fence <= Some(forward.generation)
+                                    && fence <= Some(forward.directory_generation)
                                 {
-                                    questions.push((place, forward.leader_term, forward.number));
+                                    questions.push((
+                                        place,
+                                        forward.leader_term,
+                                        forward.request_id,
+                                    ));
                                 }
                                 let newest = seen.copies.entry((*from, *incarnation)).or_default();
-                                if forward.number == *newest {
+                                if forward.request_id == *newest {
                                     self.report.coverage.add(Mark::CopyTwice);
                                 }
-                                *newest = forward.number.max(*newest);
+                                *newest = forward.request_id.max(*newest);
                             }
                             Content::SnapshotPart(part) => {
                                 seen.lines.on_snapshot(part.meta.position.index);
@@ -203,25 +209,26 @@ impl<W: Workload> World<W> {
                             }
                             // The last part completes the reply.
                             Content::ForwardReplyPart(part) => {
-                                let is_last = part.offset + part.bytes.len() as u64 >= part.size;
+                                let is_last =
+                                    part.offset + part.bytes.len() as u64 >= part.total_size;
                                 seen.lines.taken.copies_done += u64::from(is_last);
                                 if is_last {
-                                    seen.lines.on_index(part.number);
+                                    seen.lines.on_index(part.request_id);
                                 }
                             }
                             Content::SnapshotPartReply(_)
                             | Content::ForwardReplyAck(_)
-                            | Content::Introduction(_)
-                            | Content::Offer(_)
-                            | Content::AskHeld
-                            | Content::Held(_)
-                            | Content::Kept(_)
-                            | Content::Health(_) => {}
+                            | Content::HandshakeRequest(_)
+                            | Content::LeadershipOffer(_)
+                            | Content::DurableIndexesRequest
+                            | Content::DurableIndexesReply(_)
+                            | Content::DurableCommitPosition(_)
+                            | Content::HealthReport(_) => {}
                             Content::ForwardReply(reply) => {
                                 let done = matches!(reply.outcome, ForwardOutcome::Done(_));
                                 seen.lines.taken.copies_done += u64::from(done);
-                                if let ForwardOutcome::ReadAt(..) = reply.outcome {
-                                    seen.lines.on_index(reply.number);
+                                if let ForwardOutcome::ReadIndex(..) = reply.outcome {
+                                    seen.lines.on_index(reply.request_id);
                                 }
                             }
                         }
@@ -231,7 +238,10 @@ impl<W: Workload> World<W> {
                     self.report.coverage.add(Mark::SnapshotTaken);
                     let flies = |server: &Server<_>| {
                         let state = server.state();
-                        let flight = self.cluster.ids().filter_map(|peer| state.in_flight(peer));
+                        let flight = self
+                            .cluster
+                            .ids()
+                            .filter_map(|peer| state.in_flight_appends_and_bytes(peer));
                         flight.into_iter().any(|(appends, _)| appends > 0)
                     };
                     if self.nodes[node].server().is_some_and(flies) {
@@ -326,7 +336,7 @@ impl<W: Workload> World<W> {
                     voters.decide(nodes) || is_new && before.decide(nodes)
                 };
                 self.checks.on_leader_commit((view.id, term), log, to, decide)?;
-                if view.log.durable() < to {
+                if view.log.durable_index() < to {
                     coverage.add(Mark::CommittedBeforeOwnDisk);
                 }
                 if to.0 > known && log.term_at(LogIndex(known.max(from.0) + 1)) != Some(term) {
@@ -337,20 +347,20 @@ impl<W: Workload> World<W> {
                 seen.lines.on_follower_commit(from, to)?;
             }
             self.checks.on_commit(term, log, from, to)?;
-            if self.checks.is_aged() {
+            if self.checks.has_changed_since_last_command() {
                 coverage.add(Mark::Aged);
             }
-            for mark in self.checks.take_marks() {
+            for mark in self.checks.take_coverage_marks() {
                 coverage.add(mark);
             }
-            for command in self.checks.take_fresh() {
+            for command in self.checks.take_newly_committed_commands() {
                 self.clients.workload.on_commit(command);
             }
             if to.0 > known {
                 for other in &self.nodes {
                     let Some(leader) = other.replica().filter(|_| other.leads()) else { continue };
                     if leader.term() > term {
-                        self.checks.on_later_leader(leader.id, leader.log(), to)?;
+                        self.checks.check_later_leader_has_entry(leader.id, leader.log(), to)?;
                     }
                 }
             }
@@ -360,21 +370,26 @@ impl<W: Workload> World<W> {
         let list = server.machine().seen();
         if seen.progress != (view.applied, list.length) && !server.is_unloaded() && has_state {
             seen.progress = (view.applied, list.length);
-            let between = !server.is_within_entry();
+            let between = !server.is_mid_entry();
             let digest = between.then(|| server.machine().machine().digest());
             let sessions = between.then(|| server.sessions().digest());
-            let progress = Progress { applied: view.applied, seen: list, digest, sessions };
+            let progress = AppliedState {
+                applied: view.applied,
+                command_history: list,
+                digest,
+                sessions_digest: sessions,
+            };
             self.checks.on_applied(view.id, progress)?;
-            if self.checks.is_within(progress) {
+            if self.checks.is_mid_entry(progress) {
                 coverage.add(Mark::InParts);
             }
         }
         let limit = self.conditions.waiting_bytes;
         let waiting =
             (self.nodes[node].waiting(), self.conditions.clients + self.own_batches.len());
-        let load = server.load();
+        let load = server.queue_lengths();
         check_load(view.id, &load, limit, waiting)?;
-        if load.held > 0 {
+        if load.reads_awaiting_no_op > 0 {
             coverage.add(Mark::ReadHeld);
         }
         self.check_witness(node, turn)?;
@@ -402,7 +417,7 @@ fn states_members(entry: &Entry) -> bool {
 }
 
 fn is_read(batch: &Batch) -> bool {
-    batch.stale != Some(ANY_AGE) && !batch.operations.iter().any(Operation::is_command)
+    batch.stale != Some(ANY_STALENESS) && !batch.operations.iter().any(Operation::is_command)
 }
 
 /// Notes where the entry's first command is written. If that was written before, in an earlier

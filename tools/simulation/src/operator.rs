@@ -4,7 +4,7 @@
 use std::collections::BTreeSet;
 use std::sync::Arc;
 
-use messages::{LONGEST_LEASE, Learner, Membership, NodeId};
+use messages::{Learner, MAX_LEASE_MICROS, Membership, NodeId};
 use rand::RngExt;
 use servers::group::admin::requests::Order;
 
@@ -22,7 +22,7 @@ const LONGEST_RETURN: u64 = 60_000_000;
 const NEXT_TURN: u64 = 1_000;
 
 /// The leases that people set, microseconds.
-const LEASES: [u64; 4] = [0, 25_000, LONGEST_LEASE, LONGEST_LEASE];
+const LEASES: [u64; 4] = [0, 25_000, MAX_LEASE_MICROS, MAX_LEASE_MICROS];
 
 impl<W: Workload> World<W> {
     pub(crate) fn schedule_admin_request(&mut self) {

@@ -257,7 +257,7 @@ impl<W: Workload> World<W> {
     fn shut_down(&mut self, node: usize) {
         let run = self.nodes[node].run();
         let Some(server) = self.nodes[node].server_mut() else { return };
-        server.retire();
+        server.prepare_for_shutdown();
         self.wake(node);
         let deadline = self.now + SHUTDOWN_TIMEOUT;
         self.schedule(self.now + SHUTDOWN_POLL, Event::Shutdown { node, run, deadline });
@@ -275,9 +275,9 @@ impl<W: Workload> World<W> {
         let Some(server) = own.server_mut().filter(|_| is_same) else { return Ok(()) };
         server.stop();
         if self.now >= deadline {
-            server.abandon();
+            server.time_out_all_clients();
         }
-        if (server.is_idle() || self.now >= deadline) && own.waiting() == 0 && own.is_at_rest() {
+        if (server.is_drained() || self.now >= deadline) && own.waiting() == 0 && own.is_at_rest() {
             own.close()?;
             return self.kill(node);
         }

@@ -28,14 +28,14 @@ impl<W: Workload> World<W> {
             self.report.coverage.add_extra(TAKEN_OVER);
         }
         let learner = |node| match second.contains(&node) {
-            true => Learner::standby(node),
+            true => Learner::standby_request(node),
             false => Learner { node, joins: false, replaces: BTreeSet::new() },
         };
         let wanted = if members.learners.is_empty() {
             let learners = members.voters.difference(&first).copied().map(learner).collect();
             Membership { voters: first, learners, ..Membership::clone(members) }
         } else {
-            log.roles().swapped(members)
+            log.roles().swap_voters_and_standbys(members)
         };
         self.administer(Order::Change(wanted.into()));
     }

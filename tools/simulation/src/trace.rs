@@ -81,13 +81,13 @@ fn sent(to: NodeId, envelope: &Envelope) -> String {
         | Content::ForwardReplyAck(_)
         | Content::SnapshotPart(_)
         | Content::SnapshotPartReply(_)
-        | Content::Introduction(_)
-        | Content::Recognition(_)
-        | Content::Offer(_)
-        | Content::AskHeld
-        | Content::Held(_)
-        | Content::Kept(_)
-        | Content::Health(_) => format!(" → n{to}{}", content(envelope)),
+        | Content::HandshakeRequest(_)
+        | Content::HandshakeReply(_)
+        | Content::LeadershipOffer(_)
+        | Content::DurableIndexesRequest
+        | Content::DurableIndexesReply(_)
+        | Content::DurableCommitPosition(_)
+        | Content::HealthReport(_) => format!(" → n{to}{}", content(envelope)),
     }
 }
 
@@ -111,40 +111,40 @@ fn content(envelope: &Envelope) -> String {
             let operations = describe_operations(&forward.operations);
             format!(
                 " Forward f{} only in term {}: {operations}",
-                forward.number, forward.leader_term
+                forward.request_id, forward.leader_term
             )
         }
         Content::ForwardReply(reply) => {
             let outcome = match &reply.outcome {
                 ForwardOutcome::Done(replies) => format!("{} replies", replies.len()),
-                ForwardOutcome::ReadAt(index, _) => format!("read at {index}"),
+                ForwardOutcome::ReadIndex(index, _) => format!("read at {index}"),
                 ForwardOutcome::NotAppended(why) => format!("not appended: {why:?}"),
             };
-            format!(" ForwardReply f{} {outcome}", reply.number)
+            format!(" ForwardReply f{} {outcome}", reply.request_id)
         }
         Content::ForwardReplyPart(part) => {
             let (from, to) = (part.offset, part.offset + part.bytes.len() as u64);
-            format!(" ForwardReplyPart f{} {from}..{to} of {}", part.number, part.size)
+            format!(" ForwardReplyPart f{} {from}..{to} of {}", part.request_id, part.total_size)
         }
         Content::ForwardReplyAck(reply) => {
-            format!(" ForwardReplyAck f{} {}", reply.number, reply.taken)
+            format!(" ForwardReplyAck f{} {}", reply.request_id, reply.received_bytes)
         }
         Content::SnapshotPart(part) => {
             let (from, to) = (part.offset, part.offset + part.bytes.len() as u64);
             format!(
                 "@{} SnapshotPart {} {from}..{to} of {}",
-                part.term, part.meta.position, part.size
+                part.term, part.meta.position, part.file_size
             )
         }
         Content::SnapshotPartReply(reply) => {
-            format!(" SnapshotPartReply {} wanted={}", reply.position, reply.wanted)
+            format!(" SnapshotPartReply {} wanted={}", reply.position, reply.next_offset)
         }
-        Content::Introduction(introduction) => format!(" {introduction:?}"),
-        Content::Offer(priority) => format!(" Offer {priority}"),
-        Content::AskHeld => " AskHeld".to_owned(),
-        Content::Held(held) => format!(" Held {held:?}"),
-        Content::Health(report) => format!(" {report:?}"),
-        Content::Kept(position) => format!(" Kept {position}"),
-        Content::Recognition(answer) => format!(" {answer:?}"),
+        Content::HandshakeRequest(introduction) => format!(" {introduction:?}"),
+        Content::LeadershipOffer(priority) => format!(" Offer {priority}"),
+        Content::DurableIndexesRequest => " AskHeld".to_owned(),
+        Content::DurableIndexesReply(held) => format!(" Held {held:?}"),
+        Content::HealthReport(report) => format!(" {report:?}"),
+        Content::DurableCommitPosition(position) => format!(" Kept {position}"),
+        Content::HandshakeReply(answer) => format!(" {answer:?}"),
     }
 }

@@ -109,7 +109,7 @@ impl<W: Workload> World<W> {
     /// Whether the log of the witness is as large as its budget.
     fn is_at_budget(&self) -> bool {
         let budget = self.conditions.scenario.witness.map(|it| it.budget);
-        self.witness().is_some_and(|it| Some(it.log().all_bytes() as u64) >= budget)
+        self.witness().is_some_and(|it| Some(it.log().total_bytes() as u64) >= budget)
     }
 
     /// Whether the budget is used up, and only absent or lost data nodes could change that.
@@ -134,7 +134,8 @@ impl<W: Workload> World<W> {
         let first = self.longest_log();
         let is_over = |world: &World<W>| {
             world.witness().is_some_and(|it| {
-                it.budget().is_some_and(|budget| budget.is_used_up()) || dropped_by(it).0 > first
+                it.witness_budget().is_some_and(|budget| budget.is_used_up())
+                    || dropped_by(it).0 > first
             })
         };
         self.await_leader()?;
@@ -176,12 +177,13 @@ impl<W: Workload> World<W> {
             );
         }
         self.happen_until(WATCHED, |_| false)?;
-        let (commands, answers) = (self.checks.length(), self.clients.outcomes.done);
+        let (commands, answers) =
+            (self.checks.committed_command_count(), self.clients.outcomes.done);
         self.happen_until(WATCHED, |_| false)?;
         if !self.happen_until(OUTAGE, |world| world.clients.outcomes.done > answers)? {
             return Err("liveness: no read is answered at the witness's budget".to_owned());
         }
-        if self.checks.length() > commands {
+        if self.checks.committed_command_count() > commands {
             return Err("bounds: writes continue beyond the witness's budget".to_owned());
         }
         self.report.coverage.add_extra(BUDGET_HELD);
@@ -193,7 +195,7 @@ impl<W: Workload> World<W> {
         let has_dropped = |world: &World<W>| {
             world.witness().is_some_and(|it| {
                 it.snapshot().is_some_and(|meta| meta.position.index.0 > last)
-                    && it.budget().is_some_and(|it| it.used < budget)
+                    && it.witness_budget().is_some_and(|it| it.used < budget)
             })
         };
         if !self.happen_until(SETTLE, has_dropped)? {
@@ -225,5 +227,7 @@ impl<W: Workload> World<W> {
 
 /// The index up to which a witness has dropped its log, or may do so at any moment.
 fn dropped_by(witness: &Replica) -> LogIndex {
-    witness.released().max(witness.snapshot().map_or(LogIndex(0), |meta| meta.position.index))
+    witness
+        .witness_release_index()
+        .max(witness.snapshot().map_or(LogIndex(0), |meta| meta.position.index))
 }

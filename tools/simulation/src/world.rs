@@ -14,7 +14,7 @@ use states::random::SplitMix64;
 
 use crate::Plan;
 use crate::bandwidth::Traffic;
-use crate::checks::{Checks, Violation};
+use crate::checks::{SafetyChecker, Violation};
 use crate::clients::{AGE, Asked, Clients, Floor, Outcomes};
 use crate::counters::Tally;
 use crate::coverage::{Coverage, STARVED, STRANDED, least_commits};
@@ -172,7 +172,7 @@ pub struct World<W: Workload> {
     /// The batches under way that nodes have submitted themselves, and how many have ended.
     pub(crate) own_batches: BTreeMap<usize, Asked>,
     pub(crate) own_outcomes: u64,
-    pub(crate) checks: Checks<W::Machine>,
+    pub(crate) checks: SafetyChecker<W::Machine>,
     pub(crate) stated: Stated,
     pub(crate) observed: Observed,
     /// Nodes that clients send requests to.
@@ -224,7 +224,7 @@ impl<W: Workload> World<W> {
             .collect();
         let network = Network::new(conditions.nodes, conditions.uneven, &mut random);
         let clients = Clients::new(conditions.clients, workload);
-        let checks = Checks::new(clients.workload.machine(), conditions.session_limits);
+        let checks = SafetyChecker::new(clients.workload.machine(), conditions.session_limits);
         let stated = Stated::new(cluster.ids().collect());
         let observed = Observed::new(conditions.nodes, conditions.clients);
         let mut world = World {
@@ -337,7 +337,7 @@ impl<W: Workload> World<W> {
             }
         }
         self.report.commits = self.checks.committed();
-        self.report.elections = self.checks.elections() as u64;
+        self.report.elections = self.checks.election_count() as u64;
         self.report.outcomes = self.clients.outcomes;
         self.clients.give_up()?;
         self.report.judged = self.clients.workload.finish()?;
@@ -464,13 +464,13 @@ impl<W: Workload> World<W> {
                     | Content::SnapshotPartReply(_)
                     | Content::ForwardReplyPart(_)
                     | Content::ForwardReplyAck(_)
-                    | Content::Introduction(_)
-                    | Content::Recognition(_)
-                    | Content::Offer(_)
-                    | Content::AskHeld
-                    | Content::Held(_)
-                    | Content::Kept(_)
-                    | Content::Health(_)
+                    | Content::HandshakeRequest(_)
+                    | Content::HandshakeReply(_)
+                    | Content::LeadershipOffer(_)
+                    | Content::DurableIndexesRequest
+                    | Content::DurableIndexesReply(_)
+                    | Content::DurableCommitPosition(_)
+                    | Content::HealthReport(_)
             )
         };
         self.report.frames += u64::from(!envelopes.iter().all(parts));
@@ -544,7 +544,7 @@ impl<W: Workload> World<W> {
             return self.schedule(at, Event::Ask { client });
         };
         let applied = self.nodes[node].server().map_or(0, |server| server.machine().seen().length);
-        let all = self.checks.length();
+        let all = self.checks.committed_command_count();
         self.lengths.push_back((self.now, all));
         let aged = self.length_at(self.nodes[node].time_before(self.now, AGE));
         let floor = Floor { all, node: applied, aged };

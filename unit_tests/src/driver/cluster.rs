@@ -4,7 +4,7 @@
 use std::collections::{BTreeMap, BTreeSet};
 
 use messages::{Boot, Content, Level, NodeId, NodeKind, Operation};
-use servers::group::api::{ANY_AGE, Batch, Outcome, Token};
+use servers::group::api::{ANY_STALENESS, Batch, Outcome, Token};
 use servers::group::outbox::Parcel;
 use servers::group::server::{Event, Server, ServerSettings};
 use servers::machine::StateMachine;
@@ -216,7 +216,7 @@ impl<M: StateMachine + Default> Cluster<M> {
 
     /// Queues a batch that may read local data of any age.
     pub fn submit_stale(&mut self, at: u64, operations: Vec<Operation>) -> Token {
-        self.submit_aged(at, ANY_AGE, operations)
+        self.submit_aged(at, ANY_STALENESS, operations)
     }
 
     /// Queues a batch that may read local data of this age.

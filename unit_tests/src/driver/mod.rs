@@ -142,7 +142,7 @@ impl<M: StateMachine + Default> Driver<M> {
         if settings.incarnation != Boot(0) {
             opened.incarnation = settings.incarnation;
         }
-        opened.kind = settings.kind.of_directory();
+        opened.kind = settings.kind.data_directory_kind();
         opened.known_incarnations = settings.known_incarnations.clone();
         if opened.known_incarnations.introduction().is_some() {
             opened.known_incarnations.add(opened.incarnation);
@@ -199,7 +199,7 @@ impl<M: StateMachine + Default> Driver<M> {
         self.turn_with(&|_| false, &|_| {})
     }
 
-    /// Like [`Driver::turn`], with a transport that refuses the frames for some peers, and with
+    /// Like [`Driver::run_turn`], with a transport that refuses the frames for some peers, and with
     /// something that happens before entries are applied.
     pub fn turn_with(
         &mut self,
@@ -219,7 +219,7 @@ impl<M: StateMachine + Default> Driver<M> {
     fn empty_outbox(&mut self, is_refused: &dyn Fn(NodeId) -> bool, output: &mut Output) {
         let sends = self.server.outbox().sends.take();
         for (to, _, envelopes) in sends.iter().filter(|(to, ..)| is_refused(*to)) {
-            self.server.not_sent(*to, envelopes);
+            self.server.on_send_failed(*to, envelopes);
         }
         let outbox = self.server.outbox();
         self.tasks.append(&mut outbox.tasks);
@@ -243,9 +243,13 @@ impl<M: StateMachine + Default> Driver<M> {
     pub fn sync(&mut self) -> Vec<Parcel> {
         self.write();
         let done = self.writer.sync().expect("a healthy disk");
-        self.inbox.extend(done.written.map(Event::Written));
-        self.inbox
-            .extend(done.kept.into_iter().map(BackgroundEvent::InPlace).map(Event::Background));
+        self.inbox.extend(done.last_durable_write.map(Event::Written));
+        self.inbox.extend(
+            done.installed_snapshots
+                .into_iter()
+                .map(BackgroundEvent::InPlace)
+                .map(Event::Background),
+        );
         done.promises
     }
 

@@ -21,9 +21,9 @@ pub fn consent(term: Term, request: &Message, wall: WallTime) -> Option<Content>
         Message::RequestVote(_) => Message::RequestVoteReply(RequestVoteReply {
             request_term: term,
             granted,
-            wall: wall.0,
-            level,
-            request_last: LogPosition::ZERO,
+            wall_clock: wall.0,
+            max_feature_level: level,
+            candidate_last_position: LogPosition::ZERO,
         }),
         Message::AppendEntries(append) => {
             let last = LogIndex(append.previous.index.0 + append.entries.len() as u64);
@@ -34,8 +34,8 @@ pub fn consent(term: Term, request: &Message, wall: WallTime) -> Option<Content>
         &Message::Heartbeat(Heartbeat { round, .. }) => Message::HeartbeatReply(HeartbeatReply {
             round,
             full: false,
-            level,
-            wall: 0,
+            max_feature_level: level,
+            wall_clock: 0,
             budget: Default::default(),
         }),
         _ => return None,

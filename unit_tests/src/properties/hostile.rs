@@ -5,13 +5,13 @@ use std::sync::Arc;
 
 use bytes::Bytes;
 use messages::{
-    AppendEntries, AppendEntriesReply, AppendOutcome, Boot, Budget, CommandNumber, Content, Entry,
-    Envelope, Forward, ForwardOutcome, ForwardReply, ForwardReplyAck, ForwardReplyPart, GroupId,
-    Heartbeat, HeartbeatReply, Introduction, Item, LentEntries, Level, LogIndex, LogPosition,
-    LogTime, Membership, Message, NodeId, NotAppended, Operation, Origin, Payload, PreVote,
-    PreVoteReply, Recognition, Recovering, RequestVote, RequestVoteReply, Round, SessionId,
-    SnapshotMeta, SnapshotPart, SnapshotPartReply, SnapshotReply, Stamped, Term, TermStart, Trust,
-    WrongClock, wire,
+    AppendEntries, AppendEntriesReply, AppendOutcome, BatchOrigin, Boot, CommandNumber, Content,
+    Entry, Envelope, Forward, ForwardOutcome, ForwardReply, ForwardReplyAck, ForwardReplyPart,
+    GroupId, HandshakeReply, HandshakeRequest, Heartbeat, HeartbeatReply, Item, LentEntries, Level,
+    LogIndex, LogPosition, LogTime, Membership, Message, NodeId, NotAppended, Operation, Payload,
+    PreVote, PreVoteReply, RecoveringReply, ReplyWithGeneration, RequestVote, RequestVoteReply,
+    Round, SessionId, SnapshotMeta, SnapshotPart, SnapshotPartReply, SnapshotReply, Term,
+    TermStart, Trust, WitnessDiskBudget, WrongClock, wire,
 };
 
 use super::Choices;
@@ -62,24 +62,24 @@ pub fn envelope(choices: &mut Choices, near: &Near) -> Envelope {
         8 => Content::SnapshotPart(snapshot_part(choices, near)),
         9 => Content::SnapshotPartReply(SnapshotPartReply {
             position: position(choices, near.last),
-            wanted: number(choices, near.wanted),
+            next_offset: number(choices, near.wanted),
         }),
-        10 => Content::Introduction(Introduction {
-            starts: vec![Boot(number(choices, 1 << 32))],
-            forgotten: Boot(number(choices, 0)),
-            generation: position(choices, near.last).index,
+        10 => Content::HandshakeRequest(HandshakeRequest {
+            recent_incarnations: vec![Boot(number(choices, 1 << 32))],
+            forgotten_before: Boot(number(choices, 0)),
+            directory_generation: position(choices, near.last).index,
             addresses: vec!["host:1".repeat(number(choices, 1) as usize % 64); 3],
             members_version: number(choices, 0),
-            misses_receiver: choices.one_in(2),
+            receiver_is_silent: choices.one_in(2),
         }),
-        11 if choices.one_in(2) => Content::Kept(position(choices, near.last)),
-        11 => Content::Recognition(Recognition {
+        11 if choices.one_in(2) => Content::DurableCommitPosition(position(choices, near.last)),
+        11 => Content::HandshakeReply(HandshakeReply {
             incarnation: Boot(number(choices, 0)),
-            missing: Boot(number(choices, 0)),
-            is_harmless: number(choices, 0) == 1,
-            fence: LogIndex(number(choices, 0)),
-            generation: position(choices, near.last).index,
-            kept: position(choices, near.last),
+            missing_incarnation: Boot(number(choices, 0)),
+            missing_never_counted: number(choices, 0) == 1,
+            min_generation_to_supersede: LogIndex(number(choices, 0)),
+            known_directory_generation: position(choices, near.last).index,
+            known_durable_commit: position(choices, near.last),
         }),
         _ => {
             let term = if choices.one_in(3) { number(choices, near.term) } else { near.term };
@@ -117,9 +117,9 @@ pub fn message(choices: &mut Choices, near: &Near, term: Term) -> Message {
             Message::Heartbeat(Heartbeat {
                 round,
                 commit: LogIndex(commit),
-                time,
+                log_time: time,
                 wrong_clocks,
-                start,
+                term_start: start,
                 released: LogIndex(if commit % 16 == 9 { round.0 } else { 0 }),
                 awaited: Vec::from_iter((commit % 16 == 11).then_some(NodeId(2))),
             })
@@ -130,11 +130,15 @@ pub fn message(choices: &mut Choices, near: &Near, term: Term) -> Message {
             Message::HeartbeatReply(HeartbeatReply {
                 round,
                 full: round.0 % 4 == 1,
-                level: level(round.0),
-                wall: if round.0.is_multiple_of(3) { near.time } else { round.0 },
+                max_feature_level: level(round.0),
+                wall_clock: if round.0.is_multiple_of(3) { near.time } else { round.0 },
                 budget: match round.0 % 16 {
-                    7 => Budget { used: near.time % 3, limit: 1, abandon_after: near.term % 2 },
-                    _ => Budget::default(),
+                    7 => WitnessDiskBudget {
+                        used: near.time % 3,
+                        limit: 1,
+                        abandon_after: near.term % 2,
+                    },
+                    _ => WitnessDiskBudget::default(),
                 },
             })
         }
@@ -156,11 +160,16 @@ pub fn message(choices: &mut Choices, near: &Near, term: Term) -> Message {
         10 => Message::Remind(position(choices, near.last)),
         11 => {
             let run = choices.below(2) as u64;
-            Message::Trust(Trust { run, generation: LogIndex(run) })
+            Message::Trust(Trust { recovery_id: run, generation: LogIndex(run) })
         }
         12 => {
             let (run, reply) = (choices.below(3) as u64, message(choices, near, term).into());
-            Message::Recovering(Recovering { run, reply, established: run > 0, was_empty: run > 1 })
+            Message::RecoveringReply(RecoveringReply {
+                recovery_id: run,
+                reply,
+                knows_cluster_is_not_new: run > 0,
+                started_with_empty_log: run > 1,
+            })
         }
         13 => Message::AskForEntries(position(choices, near.last)),
         14 => {
@@ -170,7 +179,10 @@ pub fn message(choices: &mut Choices, near: &Near, term: Term) -> Message {
         }
         15 => {
             let generation = position(choices, near.last).index;
-            Message::Stamped(Stamped { generation, reply: message(choices, near, term).into() })
+            Message::ReplyWithGeneration(ReplyWithGeneration {
+                generation,
+                reply: message(choices, near, term).into(),
+            })
         }
         16 => Message::Fenced(position(choices, near.last).index),
         8 => Message::SnapshotReply(SnapshotReply { position: position(choices, near.last) }),
@@ -181,9 +193,9 @@ pub fn message(choices: &mut Choices, near: &Near, term: Term) -> Message {
             Message::RequestVoteReply(RequestVoteReply {
                 request_term,
                 granted,
-                wall,
-                level,
-                request_last: LogPosition::ZERO,
+                wall_clock: wall,
+                max_feature_level: level,
+                candidate_last_position: LogPosition::ZERO,
             })
         }
     }
@@ -213,7 +225,13 @@ fn snapshot_part(choices: &mut Choices, near: &Near) -> SnapshotPart {
     };
     let (term, size) = (Term(number(choices, near.term)), number(choices, 20));
     let offset = number(choices, near.wanted);
-    SnapshotPart { term, meta, size, offset, bytes: Bytes::copy_from_slice(choices.bytes(20)) }
+    SnapshotPart {
+        term,
+        meta,
+        file_size: size,
+        offset,
+        bytes: Bytes::copy_from_slice(choices.bytes(20)),
+    }
 }
 
 fn outcome(choices: &mut Choices, near: &Near) -> AppendOutcome {
@@ -253,9 +271,9 @@ fn payload(choices: &mut Choices) -> Payload {
         items.insert(0, Item::Origin(origin(command.len() as u64)));
     }
     match &items[..] {
-        [Item::CloseSession(session)] => Payload::Clock(session.0),
-        [Item::Outcome { session, number }] => {
-            Payload::Fence { node: NodeId(session.0 % 8), emptied: number.0 > 1 }
+        [Item::CloseSession(session)] => Payload::WallClock(session.0),
+        [Item::QueryOutcome { session, number }] => {
+            Payload::Fence { node: NodeId(session.0 % 8), directory_was_empty: number.0 > 1 }
         }
         [Item::OpenSession] => Payload::Members(Arc::new(members(choices))),
         _ => Payload::Batch(items.into()),
@@ -270,21 +288,24 @@ fn members(choices: &mut Choices) -> Membership {
 }
 
 /// Where a batch comes from: one of the first nodes, and near numbers, so that some come twice.
-fn origin(length: u64) -> Origin {
+fn origin(length: u64) -> BatchOrigin {
     let (node, incarnation) = (NodeId(1 + length % 3), Boot(1 + length % 2));
-    Origin { node, incarnation, number: length % 8, floor: length % 4 }
+    BatchOrigin { node, incarnation, batch_number: length % 8, lowest_pending_batch: length % 4 }
 }
 
 /// An item of an entry, rarely one of a session.
 fn item(choices: &mut Choices) -> Item {
     match choices.below(8) {
         0 => Item::OpenSession,
-        1 => Item::Session {
+        1 => Item::SessionCommand {
             session: session(choices),
             number: CommandNumber(number(choices, 1)),
             command: request(choices),
         },
-        2 => Item::Outcome { session: session(choices), number: CommandNumber(number(choices, 1)) },
+        2 => Item::QueryOutcome {
+            session: session(choices),
+            number: CommandNumber(number(choices, 1)),
+        },
         3 if choices.one_in(2) => Item::CloseSession(session(choices)),
         _ => Item::Command(request(choices)),
     }
@@ -315,13 +336,15 @@ pub fn operations(choices: &mut Choices) -> Vec<Operation> {
     let operation = |choices: &mut Choices| match item(choices) {
         _ if choices.one_in(2) => Operation::Query(request(choices)),
         Item::Command(command) => Operation::Command(command),
-        Item::Session { session, number, command } => {
+        Item::SessionCommand { session, number, command } => {
             Operation::Session { session, number, command }
         }
         Item::OpenSession => Operation::OpenSession,
-        Item::Outcome { session, number } => Operation::Outcome { session, number },
+        Item::QueryOutcome { session, number } => Operation::Outcome { session, number },
         Item::CloseSession(session) => Operation::CloseSession(session),
-        Item::Origin(_) | Item::Version(_) => unreachable!("only whole batches have one"),
+        Item::Origin(_) | Item::RaiseApplicationVersion(_) => {
+            unreachable!("only whole batches have one")
+        }
     };
     (0..choices.below(4)).map(|_| operation(choices)).collect()
 }
@@ -332,33 +355,38 @@ fn forward(choices: &mut Choices, near: &Near) -> Forward {
     let takes_parts = number_ % 2 == 0;
     let (operations, batch, floor) = (operations(choices), number_ / 2, number_ / 4);
     Forward {
-        number: number_,
+        request_id: number_,
         leader_term,
         operations,
-        first,
-        takes_parts,
-        batch,
-        floor,
-        generation: LogIndex(0),
+        first_request_id: first,
+        accepts_reply_in_parts: takes_parts,
+        batch_number: batch,
+        lowest_pending_batch: floor,
+        directory_generation: LogIndex(0),
     }
 }
 
 /// A reply to a forwarded batch, sometimes sent in parts: complete, without its beginning, or
 /// longer than expected.
 fn answer_to_forward(reply: ForwardReply) -> Content {
-    let number = reply.number;
+    let number = reply.request_id;
     let mut bytes = Vec::new();
     wire::encode(&reply.outcome, &mut bytes);
     let size = bytes.len() as u64;
     let part = |offset: u64, size: u64, bytes: Vec<u8>| {
-        Content::ForwardReplyPart(ForwardReplyPart { number, size, offset, bytes: bytes.into() })
+        Content::ForwardReplyPart(ForwardReplyPart {
+            request_id: number,
+            total_size: size,
+            offset,
+            bytes: bytes.into(),
+        })
     };
     match number % 16 {
         5 => part(0, size, bytes),
         6 => part(1, size, bytes.split_off(1)),
         7 => part(0, size + 1, bytes),
         8 => part(u64::MAX, 0, bytes),
-        9 => Content::ForwardReplyAck(ForwardReplyAck { number, taken: size }),
+        9 => Content::ForwardReplyAck(ForwardReplyAck { request_id: number, received_bytes: size }),
         _ => Content::ForwardReply(reply),
     }
 }
@@ -367,12 +395,12 @@ fn forward_reply(choices: &mut Choices, near: &Near) -> ForwardReply {
     let number = number(choices, near.copy);
     let outcome = match choices.below(4) {
         0 => ForwardOutcome::NotAppended(NotAppended::NotLeader),
-        1 if number % 2 == 1 => ForwardOutcome::NotAppended(NotAppended::Full),
+        1 if number % 2 == 1 => ForwardOutcome::NotAppended(NotAppended::DiskFull),
         1 => ForwardOutcome::NotAppended(NotAppended::Busy),
-        3 if number % 4 == 1 => ForwardOutcome::ReadAt(LogIndex(number), LogTime(number)),
+        3 if number % 4 == 1 => ForwardOutcome::ReadIndex(LogIndex(number), LogTime(number)),
         _ => ForwardOutcome::Done((0..choices.below(4)).map(|_| request(choices)).collect()),
     };
-    ForwardReply { number, outcome }
+    ForwardReply { request_id: number, outcome }
 }
 
 /// Returns the level of an older, the same or a newer program.

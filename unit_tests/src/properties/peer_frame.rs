@@ -2,7 +2,7 @@
 //! proportion to the input. A decoded value survives encoding and decoding. The decoder accepts
 //! what `docs/internals/wire.md` allows, in every form and with unknown fields.
 
-use messages::frame::{self, HEADER, Header};
+use messages::frame::{self, HEADER_SIZE, Header};
 use messages::wire::{self, Decode, Encode};
 use messages::{Boot, ClusterId, Content, DecodeError, Entry, Envelope, LogPosition, NodeId};
 
@@ -68,7 +68,7 @@ fn decoded<T: Decode + Encode + PartialEq + std::fmt::Debug>(
 
 fn any_frame(bytes: &[u8], marks: &mut Marks) {
     let opened = within(allowed(bytes.len()), || frame::decode(bytes));
-    if frame::header(bytes).is_err() {
+    if frame::decode_header(bytes).is_err() {
         assert!(opened.is_err(), "a frame with a bad header");
     }
     marks.insert("a frame of any bytes");
@@ -83,7 +83,7 @@ fn any_body(body: &[u8], marks: &mut Marks) {
     marks.insert(match read {
         Ok(_) => "a body of any bytes is read",
         Err(DecodeError::UnknownKind(_)) => "an unknown kind",
-        Err(DecodeError::Trailing) => "something trails",
+        Err(DecodeError::TrailingBytes) => "something trails",
         Err(_) => "a body of any bytes is refused",
     });
 }
@@ -114,7 +114,7 @@ fn header() -> Header {
 /// A frame around a body, by the table of `docs/internals/wire.md`.
 fn framed(body: &[u8]) -> Vec<u8> {
     let mut frame = frame::encode(&header(), &[]);
-    frame.truncate(HEADER);
+    frame.truncate(HEADER_SIZE);
     frame.extend_from_slice(body);
     frame[40..44].copy_from_slice(&(body.len() as u32).to_le_bytes());
     let checksum = crc32c::crc32c_append(crc32c::crc32c(&frame[..44]), body);
@@ -211,10 +211,10 @@ fn changed(choices: &mut Choices, marks: &mut Marks) {
             _ => frame.insert(at, choices.byte()),
         }
     }
-    let right = choices.one_in(2).then(|| framed(frame.get(HEADER..).unwrap_or(&[])));
+    let right = choices.one_in(2).then(|| framed(frame.get(HEADER_SIZE..).unwrap_or(&[])));
     if let Some(right) = right {
         drop(within(allowed(right.len()), || frame::decode(&right)));
-        any_body(&right[HEADER..], marks);
+        any_body(&right[HEADER_SIZE..], marks);
     } else if frame != before {
         let read = within(allowed(frame.len()), || frame::decode(&frame));
         // One change is always detected; several may cancel each other, once in 2^32 times.
@@ -226,18 +226,18 @@ fn changed(choices: &mut Choices, marks: &mut Marks) {
 /// A frame whose header names another length than the frame has. It is refused although its
 /// checksum is valid.
 fn wrong_length(choices: &mut Choices, mut frame: Vec<u8>, marks: &mut Marks) {
-    let length = (frame.len() - HEADER) as u32;
+    let length = (frame.len() - HEADER_SIZE) as u32;
     let claimed = hostile::number(choices, u64::from(length) + 1) as u32;
     if choices.one_in(2) {
         frame.extend_from_slice(choices.bytes(20));
     }
     frame[40..44].copy_from_slice(&claimed.to_le_bytes());
-    let checksum = crc32c::crc32c_append(crc32c::crc32c(&frame[..44]), &frame[HEADER..]);
+    let checksum = crc32c::crc32c_append(crc32c::crc32c(&frame[..44]), &frame[HEADER_SIZE..]);
     frame[44..48].copy_from_slice(&checksum.to_le_bytes());
-    let actual = frame.len() - HEADER;
+    let actual = frame.len() - HEADER_SIZE;
     if claimed as usize != actual {
         let refused = within(allowed(frame.len()), || frame::decode(&frame));
-        assert_eq!(refused, Err(DecodeError::Length { claimed, actual }));
+        assert_eq!(refused, Err(DecodeError::LengthMismatch { claimed, actual }));
         marks.insert("a wrong length is refused");
     }
 }

@@ -52,13 +52,13 @@ impl Turned {
                         | Content::ForwardReplyPart(_)
                         | Content::ForwardReplyAck(_)
                         | Content::SnapshotPartReply(_)
-                        | Content::Introduction(_)
-                        | Content::Recognition(_)
-                        | Content::Offer(_)
-                        | Content::AskHeld
-                        | Content::Held(_)
-                        | Content::Kept(_)
-                        | Content::Health(_) => false,
+                        | Content::HandshakeRequest(_)
+                        | Content::HandshakeReply(_)
+                        | Content::LeadershipOffer(_)
+                        | Content::DurableIndexesRequest
+                        | Content::DurableIndexesReply(_)
+                        | Content::DurableCommitPosition(_)
+                        | Content::HealthReport(_) => false,
                     };
                     let requests = envelopes.iter().filter(is_request).count();
                     *turned.requests.entry(*from).or_default() += requests;
@@ -88,13 +88,13 @@ impl Turned {
             | Content::ForwardReplyAck(_)
             | Content::SnapshotPart(_)
             | Content::SnapshotPartReply(_)
-            | Content::Introduction(_)
-            | Content::Recognition(_)
-            | Content::Offer(_)
-            | Content::AskHeld
-            | Content::Held(_)
-            | Content::Kept(_)
-            | Content::Health(_) => false,
+            | Content::HandshakeRequest(_)
+            | Content::HandshakeReply(_)
+            | Content::LeadershipOffer(_)
+            | Content::DurableIndexesRequest
+            | Content::DurableIndexesReply(_)
+            | Content::DurableCommitPosition(_)
+            | Content::HealthReport(_) => false,
         };
         self.sends.iter().chain(&self.promises).any(asks)
     }
@@ -117,13 +117,13 @@ fn told(content: &Content) -> u64 {
         | Content::ForwardReplyPart(_)
         | Content::ForwardReplyAck(_)
         | Content::SnapshotPartReply(_)
-        | Content::Introduction(_)
-        | Content::Recognition(_)
-        | Content::Offer(_)
-        | Content::AskHeld
-        | Content::Held(_)
-        | Content::Kept(_)
-        | Content::Health(_) => 0,
+        | Content::HandshakeRequest(_)
+        | Content::HandshakeReply(_)
+        | Content::LeadershipOffer(_)
+        | Content::DurableIndexesRequest
+        | Content::DurableIndexesReply(_)
+        | Content::DurableCommitPosition(_)
+        | Content::HealthReport(_) => 0,
     }
 }
 
@@ -256,8 +256,13 @@ impl Checks {
                 | Message::Remind(_)
                 | Message::Fenced(_)
                 | Message::Trust(_) => {
-                    let (established, voted_for) = (durable.established, Some(OWN));
-                    let voted = HardState { term: *term, voted_for, established, ..HardState::NEW };
+                    let (established, voted_for) = (durable.cluster_established, Some(OWN));
+                    let voted = HardState {
+                        term: *term,
+                        voted_for,
+                        cluster_established: established,
+                        ..HardState::NEW
+                    };
                     assert_eq!(durable, voted, "it leads in a term that is not durable");
                 }
                 Message::RequestVote(_)
@@ -267,8 +272,8 @@ impl Checks {
                 Message::PreVote(_)
                 | Message::PreVoteReply(_)
                 | Message::HeartbeatReply(_)
-                | Message::Stamped(_)
-                | Message::Recovering(_)
+                | Message::ReplyWithGeneration(_)
+                | Message::RecoveringReply(_)
                 | Message::AskForEntries(_)
                 | Message::LentEntries(_) => {}
             }
@@ -372,10 +377,10 @@ fn commands(entries: &[Entry]) -> Vec<Vec<u8>> {
             match item {
                 Item::Command(command) => executed.push(command.to_vec()),
                 Item::OpenSession => sessions.open(SessionId(at.revision()), out),
-                Item::Outcome { session, number } => sessions.outcome(*session, *number, out),
+                Item::QueryOutcome { session, number } => sessions.outcome(*session, *number, out),
                 Item::CloseSession(session) => sessions.close(*session, out),
-                Item::Origin(_) | Item::Version(_) => {}
-                Item::Session { session, number, command } => {
+                Item::Origin(_) | Item::RaiseApplicationVersion(_) => {}
+                Item::SessionCommand { session, number, command } => {
                     sessions.execute(*session, *number, out, |_| executed.push(command.to_vec()));
                 }
             }

@@ -7,7 +7,7 @@ use messages::{
     AppendEntries, Boot, ClusterId, Content as Said, Entry, Envelope, ForwardOutcome, ForwardReply,
     LogIndex, LogPosition, LogTime, Message, NodeId, NotAppended, Payload, Term,
 };
-use servers::group::api::{ANY_AGE, Token};
+use servers::group::api::{ANY_STALENESS, Token};
 use servers::group::background::{BackgroundEvent, BackgroundTask};
 use servers::group::outbox::Parcel;
 use servers::group::server::{Event, Server, ServerSettings};
@@ -260,7 +260,7 @@ impl Node {
     pub fn ask(&mut self, choices: &mut Choices) {
         let operations = hostile::operations(choices);
         let stale = choices.one_in(4) && !operations.iter().any(|each| each.is_command());
-        self.driver.submit(Token(self.next_token), operations, stale.then_some(ANY_AGE));
+        self.driver.submit(Token(self.next_token), operations, stale.then_some(ANY_STALENESS));
         self.next_token += 1;
     }
 
@@ -333,8 +333,8 @@ impl Node {
         for (_, envelope) in &sends {
             match &envelope.content {
                 Said::Raft { message: Message::Heartbeat(beat), .. } => self.round = beat.round.0,
-                Said::Forward(forward) => self.copy = forward.number,
-                Said::SnapshotPartReply(reply) => self.wanted = reply.wanted,
+                Said::Forward(forward) => self.copy = forward.request_id,
+                Said::SnapshotPartReply(reply) => self.wanted = reply.next_offset,
                 _ => {}
             }
         }
@@ -368,7 +368,7 @@ fn answer(request: &Said, wall: WallTime, choices: &mut Choices) -> Option<Said>
                 let reply = |_| Bytes::from_static(b"+OK\r\n");
                 ForwardOutcome::Done(forward.operations.iter().map(reply).collect())
             };
-            Some(Said::ForwardReply(ForwardReply { number: forward.number, outcome }))
+            Some(Said::ForwardReply(ForwardReply { request_id: forward.request_id, outcome }))
         }
         _ => None,
     }

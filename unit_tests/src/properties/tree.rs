@@ -1,11 +1,11 @@
 //! Encodes envelopes in MessagePack by `docs/internals/wire.md` alone. This second encoder shares no code
 //! with `messages::wire`, and can use every form that a reader must accept, not only the shortest.
 
-use messages::health::{Check, Health};
+use messages::health::{ConsistencyCheck, HealthReport};
 use messages::{
-    AppendOutcome, Contact, Content, Entry, Envelope, Fence, ForwardOutcome, Introduction, Item,
-    Learner, LogPosition, Membership, Message, NodeId, NotAppended, Operation, Origin, Payload,
-    Recognition, Roles, SnapshotMeta, TermStart, WrongClock,
+    AppendOutcome, BatchOrigin, Contact, Content, Entry, Envelope, FenceRecord, ForwardOutcome,
+    HandshakeReply, HandshakeRequest, Item, Learner, LogPosition, MemberRoles, Membership, Message,
+    NodeId, NotAppended, Operation, Payload, SnapshotMeta, TermStart, WrongClock,
 };
 
 /// A value of MessagePack.
@@ -139,9 +139,10 @@ fn snapshot_meta(meta: &SnapshotMeta) -> Tree {
     let (time, level) = (Number(meta.time.0), Number(meta.level.0));
     let members = membership(&meta.membership);
     let short = Fields(vec![position(meta.position), time, members, level, Number(meta.wall)]);
-    let fence = |it: &Fence| Fields([it.node.0, it.index.0, it.emptied_at.0].map(Number).into());
+    let fence =
+        |it: &FenceRecord| Fields([it.node.0, it.index.0, it.emptied_at.0].map(Number).into());
     let fences = List(meta.fences.iter().map(fence).collect());
-    let has_roles = *meta.roles != Roles::default();
+    let has_roles = *meta.roles != MemberRoles::default();
     let fenced = extended(short, !meta.fences.is_empty() || has_roles, [fences]);
     extended(fenced, has_roles, [roles(&meta.roles)])
 }
@@ -150,7 +151,7 @@ fn nodes<'a>(nodes: impl IntoIterator<Item = &'a NodeId>) -> Tree {
     List(nodes.into_iter().map(|node| Number(node.0)).collect())
 }
 
-fn roles(roles: &Roles) -> Tree {
+fn roles(roles: &MemberRoles) -> Tree {
     let short = Fields(vec![nodes(&roles.witnesses), nodes(&roles.abandoned)]);
     let superseded = List(roles.superseded.iter().map(|cluster| Number(cluster.0)).collect());
     let is_long = !roles.standbys.is_empty() || !roles.superseded.is_empty();
@@ -183,10 +184,12 @@ fn membership(members: &Membership) -> Tree {
 fn entry(entry: &Entry) -> Tree {
     let payload = match &entry.payload {
         Payload::NoOp => kind(1, []),
-        Payload::Level(level) => kind(3, [Number(level.0)]),
-        Payload::Clock(wall) => kind(4, [Number(*wall)]),
+        Payload::RaiseLevel(level) => kind(3, [Number(level.0)]),
+        Payload::WallClock(wall) => kind(4, [Number(*wall)]),
         Payload::Members(members) => kind(5, [membership(members)]),
-        Payload::Fence { node, emptied } => kind(6, [Number(node.0), Bool(*emptied)]),
+        Payload::Fence { node, directory_was_empty: emptied } => {
+            kind(6, [Number(node.0), Bool(*emptied)])
+        }
         Payload::Roles(stated) => kind(7, [roles(stated)]),
         Payload::Batch(items) => kind(2, [List(items.iter().map(item).collect())]),
     };
@@ -196,16 +199,19 @@ fn entry(entry: &Entry) -> Tree {
 fn item(item: &Item) -> Tree {
     match item {
         Item::Command(command) => kind(1, [bytes(command)]),
-        Item::Session { session, number, command } => {
+        Item::SessionCommand { session, number, command } => {
             kind(2, [Number(session.0), Number(number.0), bytes(command)])
         }
         Item::OpenSession => kind(3, []),
-        Item::Outcome { session, number } => kind(4, [Number(session.0), Number(number.0)]),
+        Item::QueryOutcome { session, number } => kind(4, [Number(session.0), Number(number.0)]),
         Item::CloseSession(session) => kind(5, [Number(session.0)]),
-        Item::Version(version) => kind(7, [Number((*version).into())]),
-        Item::Origin(Origin { node, incarnation, number, floor }) => {
-            kind(6, [Number(node.0), Number(incarnation.0), Number(*number), Number(*floor)])
-        }
+        Item::RaiseApplicationVersion(version) => kind(7, [Number((*version).into())]),
+        Item::Origin(BatchOrigin {
+            node,
+            incarnation,
+            batch_number: number,
+            lowest_pending_batch: floor,
+        }) => kind(6, [Number(node.0), Number(incarnation.0), Number(*number), Number(*floor)]),
     }
 }
 
@@ -227,44 +233,54 @@ fn envelope(envelope: &Envelope) -> Tree {
         Content::Raft { term, message: said } => kind(1, [Number(term.0), message(said)]),
         Content::Forward(forward) => {
             let operations = List(forward.operations.iter().map(operation).collect());
-            let (number, leader_term) = (Number(forward.number), Number(forward.leader_term.0));
-            let (first, takes_parts) = (Number(forward.first), Bool(forward.takes_parts));
-            let (batch, floor) = (Number(forward.batch), Number(forward.floor));
+            let (number, leader_term) = (Number(forward.request_id), Number(forward.leader_term.0));
+            let (first, takes_parts) =
+                (Number(forward.first_request_id), Bool(forward.accepts_reply_in_parts));
+            let (batch, floor) =
+                (Number(forward.batch_number), Number(forward.lowest_pending_batch));
             let short =
                 kind(2, [number, leader_term, operations, first, takes_parts, batch, floor]);
-            extended(short, forward.generation.0 > 0, [Number(forward.generation.0)])
+            extended(
+                short,
+                forward.directory_generation.0 > 0,
+                [Number(forward.directory_generation.0)],
+            )
         }
         Content::ForwardReply(reply) => {
             let outcome = match &reply.outcome {
                 ForwardOutcome::Done(replies) => {
                     kind(1, [List(replies.iter().map(|reply| bytes(reply)).collect())])
                 }
-                ForwardOutcome::ReadAt(index, time) => kind(3, [Number(index.0), Number(time.0)]),
+                ForwardOutcome::ReadIndex(index, time) => {
+                    kind(3, [Number(index.0), Number(time.0)])
+                }
                 ForwardOutcome::NotAppended(NotAppended::NotLeader) => kind(2, [kind(1, [])]),
                 ForwardOutcome::NotAppended(NotAppended::Busy) => kind(2, [kind(2, [])]),
-                ForwardOutcome::NotAppended(NotAppended::Full) => kind(2, [kind(3, [])]),
+                ForwardOutcome::NotAppended(NotAppended::DiskFull) => kind(2, [kind(3, [])]),
             };
-            kind(3, [Number(reply.number), outcome])
+            kind(3, [Number(reply.request_id), outcome])
         }
         Content::SnapshotPart(part) => {
-            let place = [Number(part.size), Number(part.offset), bytes(&part.bytes)];
+            let place = [Number(part.file_size), Number(part.offset), bytes(&part.bytes)];
             kind(4, [Number(part.term.0), snapshot_meta(&part.meta)].into_iter().chain(place))
         }
         Content::SnapshotPartReply(reply) => {
-            kind(5, [position(reply.position), Number(reply.wanted)])
+            kind(5, [position(reply.position), Number(reply.next_offset)])
         }
         Content::ForwardReplyPart(part) => {
-            let place = [Number(part.size), Number(part.offset), bytes(&part.bytes)];
-            kind(6, [Number(part.number)].into_iter().chain(place))
+            let place = [Number(part.total_size), Number(part.offset), bytes(&part.bytes)];
+            kind(6, [Number(part.request_id)].into_iter().chain(place))
         }
-        Content::ForwardReplyAck(reply) => kind(7, [Number(reply.number), Number(reply.taken)]),
-        Content::Introduction(Introduction {
-            starts,
-            forgotten,
-            generation,
+        Content::ForwardReplyAck(reply) => {
+            kind(7, [Number(reply.request_id), Number(reply.received_bytes)])
+        }
+        Content::HandshakeRequest(HandshakeRequest {
+            recent_incarnations: starts,
+            forgotten_before: forgotten,
+            directory_generation: generation,
             addresses,
             members_version,
-            misses_receiver,
+            receiver_is_silent: misses_receiver,
         }) => {
             let starts = starts.iter().map(|incarnation| Number(incarnation.0)).collect();
             let short = kind(8, [List(starts), Number(forgotten.0)]);
@@ -277,18 +293,20 @@ fn envelope(envelope: &Envelope) -> Tree {
                 [Number(generation.0), addresses, Number(*members_version), Bool(*misses_receiver)];
             extended(short, is_set, later)
         }
-        Content::Health(report) => health(report),
-        Content::Kept(kept) => kind(10, [position(*kept)]),
-        Content::Offer(priority) => kind(11, [Number(*priority)]),
-        Content::AskHeld => kind(13, []),
-        Content::Held(held) => kind(14, [List(held.iter().map(|index| Number(index.0)).collect())]),
-        Content::Recognition(Recognition {
+        Content::HealthReport(report) => health(report),
+        Content::DurableCommitPosition(kept) => kind(10, [position(*kept)]),
+        Content::LeadershipOffer(priority) => kind(11, [Number(*priority)]),
+        Content::DurableIndexesRequest => kind(13, []),
+        Content::DurableIndexesReply(held) => {
+            kind(14, [List(held.iter().map(|index| Number(index.0)).collect())])
+        }
+        Content::HandshakeReply(HandshakeReply {
             incarnation,
-            missing,
-            kept,
-            generation,
-            fence,
-            is_harmless,
+            missing_incarnation: missing,
+            known_durable_commit: kept,
+            known_directory_generation: generation,
+            min_generation_to_supersede: fence,
+            missing_never_counted: is_harmless,
         }) => {
             let short = kind(9, [Number(incarnation.0), Number(missing.0), position(*kept)]);
             extended(
@@ -309,9 +327,13 @@ fn message(message: &Message) -> Tree {
         }
         Message::RequestVote(m) => kind(if m.is_transfer { 11 } else { 3 }, [position(m.last)]),
         Message::RequestVoteReply(m) => {
-            let (answers, level) = (Number(m.request_term.0), Number(m.level.0));
-            let short = kind(4, [answers, Bool(m.granted), Number(m.wall), level]);
-            extended(short, m.request_last != LogPosition::ZERO, [position(m.request_last)])
+            let (answers, level) = (Number(m.request_term.0), Number(m.max_feature_level.0));
+            let short = kind(4, [answers, Bool(m.granted), Number(m.wall_clock), level]);
+            extended(
+                short,
+                m.candidate_last_position != LogPosition::ZERO,
+                [position(m.candidate_last_position)],
+            )
         }
         Message::AppendEntries(m) => {
             let entries = List(m.entries.iter().map(entry).collect());
@@ -331,31 +353,49 @@ fn message(message: &Message) -> Tree {
                 Fields(vec![Number(wrong.node.0), Bool(wrong.ahead), Number(wrong.by)])
             };
             let wrong_clocks = List(m.wrong_clocks.iter().map(wrong).collect());
-            let short =
-                kind(7, [Number(m.round.0), Number(m.commit.0), Number(m.time.0), wrong_clocks]);
-            let TermStart { index, time, is_committed } = m.start;
+            let short = kind(
+                7,
+                [Number(m.round.0), Number(m.commit.0), Number(m.log_time.0), wrong_clocks],
+            );
+            let TermStart { index, time, is_committed } = m.term_start;
             let start = Fields(vec![Number(index.0), Number(time.0), Bool(is_committed)]);
             let releases = m.released.0 > 0 || !m.awaited.is_empty();
-            let started = extended(short, m.start != TermStart::default() || releases, [start]);
+            let started =
+                extended(short, m.term_start != TermStart::default() || releases, [start]);
             extended(started, releases, [Number(m.released.0), nodes(&m.awaited)])
         }
         Message::HeartbeatReply(m) => {
-            let short =
-                kind(8, [Number(m.round.0), Bool(m.full), Number(m.level.0), Number(m.wall)]);
+            let short = kind(
+                8,
+                [
+                    Number(m.round.0),
+                    Bool(m.full),
+                    Number(m.max_feature_level.0),
+                    Number(m.wall_clock),
+                ],
+            );
             let budget = [m.budget.used, m.budget.limit, m.budget.abandon_after];
             extended(short, budget != [0; 3], [Fields(budget.map(Number).into())])
         }
         Message::SnapshotReply(m) => kind(9, [position(m.position)]),
         Message::TimeoutNow => kind(10, []),
-        Message::Recovering(m) => {
-            let short = kind(12, [Number(m.run), self::message(&m.reply)]);
-            extended(short, m.established || m.was_empty, [Bool(m.established), Bool(m.was_empty)])
+        Message::RecoveringReply(m) => {
+            let short = kind(12, [Number(m.recovery_id), self::message(&m.reply)]);
+            extended(
+                short,
+                m.knows_cluster_is_not_new || m.started_with_empty_log,
+                [Bool(m.knows_cluster_is_not_new), Bool(m.started_with_empty_log)],
+            )
         }
         Message::Remind(m) => kind(13, [position(*m)]),
-        Message::Trust(m) => {
-            extended(kind(14, [Number(m.run)]), m.generation.0 > 0, [Number(m.generation.0)])
+        Message::Trust(m) => extended(
+            kind(14, [Number(m.recovery_id)]),
+            m.generation.0 > 0,
+            [Number(m.generation.0)],
+        ),
+        Message::ReplyWithGeneration(m) => {
+            kind(17, [Number(m.generation.0), self::message(&m.reply)])
         }
-        Message::Stamped(m) => kind(17, [Number(m.generation.0), self::message(&m.reply)]),
         Message::Fenced(fence) => kind(18, [Number(fence.0)]),
         Message::AskForEntries(after) => kind(15, [position(*after)]),
         Message::LentEntries(m) => {
@@ -366,19 +406,19 @@ fn message(message: &Message) -> Tree {
     }
 }
 
-fn health(report: &Health) -> Tree {
-    let check = |check: &Check| {
+fn health(report: &HealthReport) -> Tree {
+    let check = |check: &ConsistencyCheck| {
         Fields(vec![Number(check.number), Number(check.index.0), kind(check.depth as u64 + 1, [])])
     };
     let digests = report.digests.iter().map(|it| Fields(vec![check(&it.check), Number(it.value)]));
     let fields = [
         List(report.checks.iter().map(check).collect()),
         List(digests.collect()),
-        Bool(report.is_confirmed),
+        Bool(report.is_data_confirmed),
         kind(report.condition as u64 + 1, []),
-        Bool(report.wants_check),
+        Bool(report.wants_deep_check),
         Bool(report.is_checking),
-        bytes(report.sentinel.as_bytes()),
+        bytes(report.sentinel_address.as_bytes()),
     ];
     kind(12, fields)
 }

@@ -102,7 +102,7 @@ fn note_opened(
     is_damaged: bool,
     marks: &mut Marks,
 ) {
-    let cut = opened.recovered.cut.as_ref();
+    let cut = opened.recovered.truncated_tail.as_ref();
     let is_newest = content(opened) == *log.last();
     marks.insert(match (is_damaged, cut.is_some(), is_newest) {
         (false, true, _) => "a crash cut something",
@@ -137,14 +137,14 @@ fn open_twice(disk: &SimulatedDisk) -> Result<storage::Opened<SimulatedDisk>, Op
         }
     };
     let verdict = inspection.expect("what opens can be inspected").verdict;
-    match &opened.recovered.cut {
+    match &opened.recovered.truncated_tail {
         None => assert_eq!(verdict, Verdict::Whole),
         Some(cut) => assert_eq!(verdict, Verdict::Cut(cut.clone())),
     }
     // The rules accept the recovered log without a panic.
     let (state, entries) = (opened.recovered.hard_state, opened.recovered.entries.clone());
     let own = identity(1);
-    Replica::recovered(
+    Replica::from_persisted_state(
         own.node,
         own.membership(),
         Config::default(),
@@ -160,7 +160,7 @@ fn open_twice(disk: &SimulatedDisk) -> Result<storage::Opened<SimulatedDisk>, Op
         }
         let again = written_log::open(&copy, 1003).expect("what was opened opens again");
         assert_eq!(content(&again), content(&opened), "opened again, power lost: {power_fails}");
-        assert_eq!(again.recovered.cut, None, "what was cut is gone");
+        assert_eq!(again.recovered.truncated_tail, None, "what was cut is gone");
         assert!(again.incarnation > opened.incarnation, "boots rise");
     }
     Ok(opened)

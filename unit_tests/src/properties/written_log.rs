@@ -201,8 +201,8 @@ impl WrittenLog {
         let (hard_state, id) = (next.hard_state, WriteId(self.line.len() as u64));
         let wal = self.wal.as_mut().expect("an open log");
         let before = self.disk.contents();
-        wal.stage(&Write { id, hard_state, reset: None, entries }).expect("there is room");
-        wal.write().expect("a healthy disk");
+        wal.stage(&Write { id, hard_state, reset_log_to: None, entries }).expect("there is room");
+        wal.write_staged().expect("a healthy disk");
         self.line.push(next);
         self.find_witnesses(before, self.promised);
     }
@@ -214,7 +214,7 @@ impl WrittenLog {
 
     fn mark(&mut self) {
         let before = self.disk.contents();
-        self.wal.as_mut().expect("an open log").mark().expect("a healthy disk");
+        self.wal.as_mut().expect("an open log").write_sync_marker().expect("a healthy disk");
         self.promised = self.line.len() - 1;
         self.find_witnesses(before, self.promised);
     }

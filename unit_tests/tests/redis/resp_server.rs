@@ -90,7 +90,7 @@ impl Backend for Fake {
             commands,
             queries: batch.operations.len() - commands,
             bytes: batch.operations.iter().map(Operation::size).sum(),
-            repeatable: messages::is_repeatable(&batch.operations),
+            repeatable: messages::is_safe_to_retry(&batch.operations),
         });
         if batch.operations.iter().any(names_hold) {
             self.script.hold.acquire().await.expect("open").forget();

@@ -1,10 +1,15 @@
 //! The table that lets each forwarded batch take effect once.
 
-use messages::{Boot, NodeId, Origin};
+use messages::{BatchOrigin, Boot, NodeId};
 use servers::group::apply::sessions::applied_batches::AppliedBatches;
 
-fn origin(incarnation: u64, number: u64, floor: u64) -> Origin {
-    Origin { node: NodeId(7), incarnation: Boot(incarnation), number, floor }
+fn origin(incarnation: u64, number: u64, floor: u64) -> BatchOrigin {
+    BatchOrigin {
+        node: NodeId(7),
+        incarnation: Boot(incarnation),
+        batch_number: number,
+        lowest_pending_batch: floor,
+    }
 }
 
 #[test]
@@ -28,7 +33,7 @@ fn a_snapshot_holds_the_table() {
     for number in [70, 90, 1_000] {
         origins.admit(&origin(1, number, number - 5));
     }
-    origins.admit(&Origin { node: NodeId(9), ..origin(2, 3, 3) });
+    origins.admit(&BatchOrigin { node: NodeId(9), ..origin(2, 3, 3) });
     let mut chunk = Vec::new();
     origins.write(&mut chunk);
     assert_eq!(AppliedBatches::read(&chunk), Ok(origins));

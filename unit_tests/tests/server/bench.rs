@@ -99,19 +99,19 @@ pub fn query(text: &str) -> Operation {
 /// A batch as a node of an older version forwards it, which takes no reply in parts.
 pub fn forward(number: u64, leader_term: Term, operations: Vec<Operation>) -> Content {
     Content::Forward(Forward {
-        number,
+        request_id: number,
         leader_term,
         operations,
-        first: number,
-        takes_parts: false,
-        batch: number,
-        floor: 0,
-        generation: LogIndex(0),
+        first_request_id: number,
+        accepts_reply_in_parts: false,
+        batch_number: number,
+        lowest_pending_batch: 0,
+        directory_generation: LogIndex(0),
     })
 }
 
 pub fn reply(number: u64, outcome: ForwardOutcome) -> Content {
-    Content::ForwardReply(ForwardReply { number, outcome })
+    Content::ForwardReply(ForwardReply { request_id: number, outcome })
 }
 
 pub fn every_forward(content: &Content) -> bool {
@@ -138,7 +138,7 @@ pub fn last_forward(bench: &Bench) -> Forward {
 /// Number and outcome of each reply to a forwarded batch.
 pub fn forward_replies(bench: &Bench) -> Vec<(u64, ForwardOutcome)> {
     let reply = |content: &Content| match content {
-        Content::ForwardReply(reply) => Some((reply.number, reply.outcome.clone())),
+        Content::ForwardReply(reply) => Some((reply.request_id, reply.outcome.clone())),
         _ => None,
     };
     bench.sent().iter().filter_map(reply).collect()

@@ -1,6 +1,6 @@
 //! Which node is outvoted, and how soon.
 
-use messages::health::{Digest, Health};
+use messages::health::{HealthReport, StateDigest};
 use messages::{LogIndex, Membership, NodeId, Term};
 use servers::group::health::digests::{Digests, TICK};
 use servers::group::health::local_state::OwnHealth;
@@ -55,7 +55,7 @@ impl<const N: usize> Nodes<N> {
             for &place in &there {
                 let (node, (quick, deep)) = (&mut self.nodes[place], self.states[place]);
                 while let Some(check) = node.take(last, false, now) {
-                    node.on_digest(Digest {
+                    node.on_digest(StateDigest {
                         check,
                         value: if check.is_deep() { deep } else { quick },
                     });
@@ -184,13 +184,13 @@ fn without_quick_digests_the_cost_of_a_check_limits_its_rate() {
             let last = LogIndex(if grows { now } else { 1 });
             leader.on_report(
                 id(1),
-                Health { wants_check, ..Health::default() },
+                HealthReport { wants_deep_check: wants_check, ..HealthReport::default() },
                 Term(1),
                 Time(now),
             );
             leader.ask(Time(now), Term(1), Some(last), false);
             let check = leader.take(last, false, Time(now));
-            check.inspect(|&check| leader.on_digest(Digest { check, value: 0 }));
+            check.inspect(|&check| leader.on_digest(StateDigest { check, value: 0 }));
             checks += u64::from(check.is_some());
             now += check.map_or(TICK.0, |_| took);
         }

@@ -1,7 +1,7 @@
 //! A follower drops its state to load a large snapshot ("Snapshots" in docs/internals/design.md).
 
 use messages::{Boot, Content, NodeId};
-use servers::group::api::{ANY_AGE, Outcome, Token};
+use servers::group::api::{ANY_STALENESS, Outcome, Token};
 use servers::group::background::BackgroundEvent;
 use servers::group::server::{Event, ServerSettings};
 use unit_tests::counter::Counter;
@@ -15,7 +15,7 @@ const LEADER: NodeId = NodeId(2);
 /// Executes a turn. Returns whether a read that takes data of any age is answered in the next one.
 fn answers_after_turn(node: &mut Driver<Counter>) -> bool {
     node.turn();
-    node.submit(Token(1), vec![query("x")], Some(ANY_AGE));
+    node.submit(Token(1), vec![query("x")], Some(ANY_STALENESS));
     node.turn().replies.iter().any(|(_, outcome)| matches!(outcome, Outcome::Done { .. }))
 }
 

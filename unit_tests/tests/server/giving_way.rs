@@ -1,6 +1,6 @@
 //! A leader that cannot serve writes gives way if the other voters could serve them, and only then.
 
-use messages::health::{Condition, Health};
+use messages::health::{DataCondition, HealthReport};
 use messages::{Content, Message, NodeId, Term};
 use servers::group::admin::requests::{Done, NotDone, Order};
 use servers::group::api::Outcome;
@@ -144,8 +144,8 @@ fn a_leader_is_elected_although_votes_take_longer_than_the_election_timeout() {
 fn leadership_is_not_offered_to_a_node_with_wrong_data() {
     let mut bench = Bench::newest(3);
     bench.run_for(100);
-    let report = Health { condition: Condition::WrongData, ..Health::default() };
-    bench.deliver(3, 1, vec![Content::Health(report)]);
+    let report = HealthReport { condition: DataCondition::WrongData, ..HealthReport::default() };
+    bench.deliver(3, 1, vec![Content::HealthReport(report)]);
     bench.turn(1);
     let named = bench.server_mut(1).administer(Order::HandOver(Some(NodeId(3))));
     let any = bench.server_mut(1).administer(Order::HandOver(None));

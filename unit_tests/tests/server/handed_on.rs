@@ -129,7 +129,11 @@ fn the_refusal_of_a_poll_is_none_of_its_batch() {
     bench.run_for(500);
     let poll = last_forward(&bench);
     assert_eq!(poll.operations, []);
-    bench.deliver(1, 2, vec![reply(poll.number, ForwardOutcome::NotAppended(NotAppended::Busy))]);
+    bench.deliver(
+        1,
+        2,
+        vec![reply(poll.request_id, ForwardOutcome::NotAppended(NotAppended::Busy))],
+    );
     bench.run_for(1);
     bench.slow_disks(&[]);
     bench.run_for(100);

@@ -1,8 +1,8 @@
 //! What nodes conclude from the incarnations of others.
 
 use messages::{
-    AppendEntries, Boot, Content, Entry, Envelope, Introduction, LogPosition, Membership, Message,
-    NodeId, Payload, PreVote, PreVoteReply, Round, Term,
+    AppendEntries, Boot, Content, Entry, Envelope, HandshakeRequest, LogPosition, Membership,
+    Message, NodeId, Payload, PreVote, PreVoteReply, Round, Term,
 };
 use unit_tests::driver::{Output, envelope};
 
@@ -13,12 +13,15 @@ use crate::single_server::Alone;
 #[test]
 fn a_start_is_on_the_disk_before_another_node_relies_on_that() {
     let mut bench = Bench::newest(3);
-    let introduction = Introduction { starts: vec![Boot(5 << 32)], ..Introduction::default() };
-    let content = Content::Introduction(introduction);
+    let introduction = HandshakeRequest {
+        recent_incarnations: vec![Boot(5 << 32)],
+        ..HandshakeRequest::default()
+    };
+    let content = Content::HandshakeRequest(introduction);
     bench.deliver(2, 1, vec![content]);
     let Output { sends, jobs, .. } = bench.turn(1);
     let answers = |envelopes: &[Envelope]| {
-        envelopes.iter().any(|envelope| matches!(envelope.content, Content::Recognition(_)))
+        envelopes.iter().any(|envelope| matches!(envelope.content, Content::HandshakeReply(_)))
     };
     assert!(!sends.iter().any(|(_, _, envelopes)| answers(envelopes)));
     let is_answer = |job: &&servers::group::outbox::Job| {

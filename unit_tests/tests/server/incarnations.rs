@@ -1,8 +1,8 @@
 //! A node that starts with a number which an earlier incarnation has used or exceeded.
 
 use messages::{
-    Boot, Content, ForwardOutcome, Introduction, LogIndex, Message, NodeId, PreVote, Recognition,
-    Round, Term,
+    Boot, Content, ForwardOutcome, HandshakeReply, HandshakeRequest, LogIndex, Message, NodeId,
+    PreVote, Round, Term,
 };
 use rules::inputs::at;
 use servers::group::api::Outcome;
@@ -21,7 +21,7 @@ fn a_reply_to_an_earlier_incarnation_reaches_no_client() {
         bench.run_for(200);
         let token = bench.submit(2, vec![command("a")]);
         bench.run_for(1);
-        (token, last_forward(&bench).number)
+        (token, last_forward(&bench).request_id)
     });
     for (number, replies) in [(earlier, 0), (own, 1)] {
         bench.deliver(1, 2, vec![reply(number, ForwardOutcome::Done(vec!["ok".into()]))]);
@@ -65,13 +65,14 @@ fn introduce(
 ) -> Boot {
     let (forgotten, generation) =
         (if recovers { incarnation } else { Boot(0) }, LogIndex(generation));
-    let told = Content::Introduction(Introduction {
-        starts: vec![incarnation],
-        forgotten,
-        generation,
+    let told = Content::HandshakeRequest(HandshakeRequest {
+        recent_incarnations: vec![incarnation],
+        forgotten_before: forgotten,
+        directory_generation: generation,
         ..Default::default()
     });
-    let missing = |it| if let Content::Recognition(it) = it { Some(it.missing) } else { None };
+    let missing =
+        |it| if let Content::HandshakeReply(it) = it { Some(it.missing_incarnation) } else { None };
     answers(bench, to, incarnation, told).into_iter().find_map(missing).unwrap()
 }
 
@@ -92,7 +93,7 @@ fn a_start_on_an_unmounted_volume_does_not_disqualify_the_real_directory() {
     introduce(&mut bench, 1, real, 0, false);
     bench.stop(2);
     introduce(&mut bench, 1, AHEAD, 0, true);
-    answers(&mut bench, 1, AHEAD, Content::Kept(at(9, 1)));
+    answers(&mut bench, 1, AHEAD, Content::DurableCommitPosition(at(9, 1)));
     assert_eq!(bench.server(1).self_check().counted_incarnations, [(NodeId(2), real)].into());
     bench.run_for(3_000);
     bench.restart(2);
@@ -106,7 +107,7 @@ fn a_running_replaced_host_yields_to_its_replacement() {
     for (has_leader, is_introduced) in [(true, true), (true, false), (false, true), (false, false)]
     {
         let (mut bench, replaced) = (with_handshake(), Boot(2 * AHEAD.0));
-        bench.server_mut(2).retire();
+        bench.server_mut(2).prepare_for_shutdown();
         bench.run_for(500);
         readmit(&mut bench);
         let leader = bench.leader_among(&[1, 3]).unwrap();
@@ -138,7 +139,7 @@ fn a_write_of_a_lost_disk_in_the_log_causes_no_second_recovery() {
     bench.run_for(3_000);
     let server = bench.server(2);
     assert!(server.incarnation() > AHEAD);
-    assert_eq!(server.replica().log().fence(NodeId(2)), LogIndex(0));
+    assert_eq!(server.replica().log().latest_fence_index(NodeId(2)), LogIndex(0));
 }
 
 #[test]
@@ -162,7 +163,7 @@ fn with_handshake() -> Bench {
 #[test]
 fn a_readmitted_start_is_remembered_as_one_that_counts() {
     let mut bench = with_handshake();
-    bench.server_mut(2).retire();
+    bench.server_mut(2).prepare_for_shutdown();
     bench.run_for(500);
     readmit(&mut bench);
     let leader = bench.leader_among(&[1, 3]).unwrap();
@@ -177,8 +178,7 @@ fn a_recovering_node_says_so_in_its_first_introduction() {
     bench.restart(2);
     bench.deliver(1, 2, vec![]);
     let incarnation = bench.server(2).incarnation();
-    let says_so =
-        |it: &Content| matches!(it, Content::Introduction(it) if it.forgotten == incarnation);
+    let says_so = |it: &Content| matches!(it, Content::HandshakeRequest(it) if it.forgotten_before == incarnation);
     assert!(promises(&mut bench, 2).iter().any(says_so));
 }
 
@@ -190,7 +190,10 @@ fn an_empty_candidate_is_told_of_a_commit_each_time() {
     let (incarnation, term) = (bench.server(2).incarnation(), Term(0));
     let message = Message::PreVote(PreVote { proposed: Term(1), last: at(0, 0), round: Round(1) });
     let told = answers(&mut bench, 3, incarnation, Content::Raft { term, message });
-    assert!(told.iter().any(|it| matches!(it, Content::Kept(kept) if *kept != at(0, 0))));
+    assert!(
+        told.iter()
+            .any(|it| matches!(it, Content::DurableCommitPosition(kept) if *kept != at(0, 0)))
+    );
 }
 
 #[test]
@@ -214,19 +217,19 @@ fn a_directory_without_entries_listens_only_to_nodes_that_have_recognized_it() {
     bench.remember_starts();
     bench.erase(2);
     bench.restart(2);
-    assert!(!bench.server(2).listens_to(NodeId(3)));
+    assert!(!bench.server(2).accepts_messages_from(NodeId(3)));
 }
 
 /// Tells node 2 that it has missed an incarnation of this generation.
 fn tell_of(bench: &mut Bench, missing: Boot, generation: LogIndex) {
     let (incarnation, kept, fence) = (bench.server(2).incarnation(), at(0, 0), LogIndex(0));
-    let content = Content::Recognition(Recognition {
+    let content = Content::HandshakeReply(HandshakeReply {
         incarnation,
-        missing,
-        kept,
-        generation,
-        fence,
-        is_harmless: false,
+        missing_incarnation: missing,
+        known_durable_commit: kept,
+        known_directory_generation: generation,
+        min_generation_to_supersede: fence,
+        missing_never_counted: false,
     });
     bench.deliver(1, 2, vec![content]);
     bench.run_for(1);
@@ -237,7 +240,7 @@ fn readmit(bench: &mut Bench) -> LogIndex {
     tell_of(bench, AHEAD, LogIndex(0));
     bench.run_for(2_000);
     assert!(!bench.server(2).status().forgetful);
-    bench.server(2).replica().generation()
+    bench.server(2).replica().directory_generation()
 }
 
 #[test]
@@ -281,7 +284,7 @@ fn empty_nodes_that_are_told_of_a_commit_elect_nobody() {
     for (kept, elects) in [(at(0, 0), true), (at(5, 1), false)] {
         let mut bench = Bench::new(3);
         bench.stop(3);
-        bench.deliver(3, 2, vec![Content::Kept(kept)]);
+        bench.deliver(3, 2, vec![Content::DurableCommitPosition(kept)]);
         bench.run_for(3_000);
         assert_eq!(bench.server(1).leadership().leader.is_some(), elects);
     }

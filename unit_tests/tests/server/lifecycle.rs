@@ -274,7 +274,8 @@ fn a_diverged_directory_is_kept_even_without_its_superblock() {
         directory::create(&mut disk, &new, &options, 1).unwrap();
         let mut wal = storage::open(disk.clone(), &identity().expected(), &options, 2).unwrap().wal;
         let hard_state = HardState { term: Term(1), halted, ..HardState::NEW };
-        wal.stage(&Write { id: WriteId(1), hard_state, reset: None, entries: vec![] }).unwrap();
+        wal.stage(&Write { id: WriteId(1), hard_state, reset_log_to: None, entries: vec![] })
+            .unwrap();
         wal.sync().unwrap();
         disk.remove("superblock").unwrap();
         let mut scene = Scene::created();

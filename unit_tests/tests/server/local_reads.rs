@@ -1,7 +1,7 @@
 //! Reads that run where their client is, though another node leads: they see what was answered to
 //! anybody before, or are no older than their client allows.
 
-use servers::group::api::{Outcome, WHILE_LED};
+use servers::group::api::{ANY_STALENESS_WITH_LEADER, Outcome};
 use states::Micros;
 
 use crate::bench::{Bench, command, every_forward, forwards, query};
@@ -169,9 +169,9 @@ fn a_node_that_is_cut_off_refuses_a_peek() {
     for node in [1, 2] {
         let mut bench = Bench::newest(3);
         bench.isolate(node);
-        let early = bench.submit_aged(node, WHILE_LED, vec![query("x")]);
+        let early = bench.submit_aged(node, ANY_STALENESS_WITH_LEADER, vec![query("x")]);
         bench.run_for(300);
-        let late = bench.submit_aged(node, WHILE_LED, vec![query("x")]);
+        let late = bench.submit_aged(node, ANY_STALENESS_WITH_LEADER, vec![query("x")]);
         bench.run_for(1);
         assert_eq!(done(bench.outcome(early)), ["x=0"]);
         assert!(matches!(bench.outcome(late), Some(Outcome::NoLeader { .. })));

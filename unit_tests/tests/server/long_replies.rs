@@ -77,7 +77,7 @@ fn a_part_that_was_lost_comes_again() {
     bench.run_for(150);
     assert_eq!(replies(&bench, token), [format!("{text}#1")]);
     assert_eq!(bench.machine(2).commands, [text]);
-    assert_eq!(bench.server(1).load().answers, 0, "kept until it was taken");
+    assert_eq!(bench.server(1).queue_lengths().multipart_replies, 0, "kept until it was taken");
 }
 
 /// Parts that arrive twice are used once.
@@ -119,11 +119,11 @@ fn an_answer_that_nobody_takes_is_given_up() {
     bench.lose(parts_after(3));
     let token = bench.submit(2, vec![command(&long("a", 1_000))]);
     bench.run_for(10);
-    assert_eq!(bench.server(1).load().answers, 1);
+    assert_eq!(bench.server(1).queue_lengths().multipart_replies, 1);
     bench.run_for(2_600);
     assert_eq!(bench.outcome(token), Some(&Outcome::Uncertain { position: None }));
     bench.run_for(5_000);
-    assert_eq!(bench.server(1).load().answers, 0);
+    assert_eq!(bench.server(1).queue_lengths().multipart_replies, 0);
 }
 
 /// Many long answers in one turn can exceed the transport's queue.

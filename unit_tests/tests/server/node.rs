@@ -17,8 +17,8 @@ use servers::group::api::{Batch, NoSnapshot, Outcome};
 use servers::group::apply::sessions::Sessions;
 use servers::group::server::{Server, ServerSettings};
 use servers::lifecycle::creation::{NewNode, create, create_cluster};
-use servers::node::driver::{Driver, Parts};
-use servers::node::keep_alive::{KeepAlive, Pulse, SharedTransport};
+use servers::node::driver::{Driver, DriverParts};
+use servers::node::keep_alive::{EventLoopActivity, KeepAlive, SharedTransport};
 use servers::node::mailbox::Mailbox;
 use servers::node::start::{NodeSettings, RunningNode, StartError};
 use servers::os::clock::{now, wall};
@@ -436,12 +436,12 @@ struct Asking {
 
 impl Transport for Asking {
     fn send(&mut self, _to: NodeId, _lane: Lane, frame: Vec<u8>) -> Sent {
-        frame::open(&frame).unwrap();
-        for envelope in frame::envelopes(&frame.into()).unwrap() {
+        frame::verify_and_split(&frame).unwrap();
+        for envelope in frame::decode_envelopes(&frame.into()).unwrap() {
             if let Content::Raft { message: Message::RequestVoteReply(reply), .. } =
                 envelope.content
             {
-                *self.answered.lock().unwrap() = Some((WallTime(reply.wall), self.read));
+                *self.answered.lock().unwrap() = Some((WallTime(reply.wall_clock), self.read));
                 self.mailbox.stop();
             }
         }
@@ -485,7 +485,7 @@ fn the_clock_is_read_after_what_waits_was_gathered() {
     let mut disk = SimulatedDisk::new();
     create(&mut disk, &identity, &options, 1).unwrap();
     let opened = storage::open(disk, &identity.expected(), &options, 2).unwrap();
-    let replica = Replica::recovered(
+    let replica = Replica::from_persisted_state(
         own,
         identity.membership(),
         Config { election: Micros(60_000_000), ..Config::default() },
@@ -520,14 +520,19 @@ fn the_clock_is_read_after_what_waits_was_gathered() {
     }));
     block_on(async {
         let (config, overtime) = (&server.replica().config, server.overtime());
-        let keep_alive =
-            KeepAlive::start(transport.clone(), Pulse::default(), config, Micros(0), overtime)
-                .unwrap();
-        let driver = Driver::new(Parts {
+        let keep_alive = KeepAlive::start(
+            transport.clone(),
+            EventLoopActivity::default(),
+            config,
+            Micros(0),
+            overtime,
+        )
+        .unwrap();
+        let driver = Driver::new(DriverParts {
             server,
             transport,
             keep_alive,
-            gate: Gate::new(cluster, own),
+            frame_gate: Gate::new(cluster, own),
             writer: Writer::start(opened.wal, move || waker.wake()),
             worker,
             mailbox,

@@ -160,7 +160,7 @@ fn a_read_of_a_deposed_leader_is_passed_on_in_the_next_turn() {
     assert_eq!(bench.server(1).deadline(), Some(states::Time(0)), "at once");
     bench.turn(1);
     assert_eq!(forwards(&bench).len(), 1);
-    assert!(!bench.server(1).has_more());
+    assert!(!bench.server(1).has_immediate_work());
 }
 
 /// After a refusal the next leader gets a copy.
@@ -190,7 +190,7 @@ fn a_copy_refused_as_busy_ends_as_busy() {
     bench.stop(1);
     let token = bench.submit(2, vec![command("a")]);
     bench.run_for(1);
-    let number = last_forward(&bench).number;
+    let number = last_forward(&bench).request_id;
     bench.deliver(1, 2, vec![reply(number, ForwardOutcome::NotAppended(NotAppended::Busy))]);
     bench.run_for(1);
     assert_eq!(bench.outcome(token), Some(&Outcome::Busy));
@@ -249,7 +249,7 @@ fn a_refusal_by_a_later_incarnation_proves_nothing() {
     let copy = last_forward(&bench);
     bench.restart(1);
     bench.heal();
-    bench.deliver(2, 1, vec![forward(copy.number, copy.leader_term, copy.operations)]);
+    bench.deliver(2, 1, vec![forward(copy.request_id, copy.leader_term, copy.operations)]);
     bench.run_for(2_600);
     assert_eq!(bench.outcome(token), Some(&Outcome::Uncertain { position: None }));
     let leader = bench.leader_among(&[1, 2, 3]).unwrap();
@@ -264,14 +264,14 @@ fn an_answer_meant_for_an_earlier_incarnation_is_ignored() {
     bench.cut(1, 2);
     bench.submit(2, vec![command("a")]);
     bench.run_for(5);
-    let first = last_forward(&bench).number;
+    let first = last_forward(&bench).request_id;
     bench.heal();
     bench.restart(2);
     bench.run_for(200);
     bench.cut(1, 2);
     let token = bench.submit(2, vec![command("b")]);
     bench.run_for(5);
-    let second = last_forward(&bench).number;
+    let second = last_forward(&bench).request_id;
     assert!(second > first);
     bench.deliver(1, 2, vec![reply(first, ForwardOutcome::Done(vec![Bytes::from_static(b"a#1")]))]);
     bench.run_for(1);
@@ -284,7 +284,7 @@ fn an_answer_of_the_wrong_length_or_sender_is_ignored() {
     bench.stop(1);
     let token = bench.submit(2, vec![command("a")]);
     bench.run_for(1);
-    let number = last_forward(&bench).number;
+    let number = last_forward(&bench).request_id;
     bench.deliver(1, 2, vec![reply(number, ForwardOutcome::Done(vec![]))]);
     bench.deliver(3, 2, vec![reply(number, ForwardOutcome::Done(vec![Bytes::new()]))]);
     bench.deliver(3, 2, vec![reply(number, ForwardOutcome::NotAppended(NotAppended::Busy))]);
@@ -393,7 +393,7 @@ fn an_entry_that_survives_its_leaders_fall_is_answered_with_its_own_result() {
     let token = bench.submit(1, vec![command("a")]);
     bench.run_for(5);
     let position = bench.server(1).replica().log().last();
-    assert!(bench.server(2).replica().log().holds(position));
+    assert!(bench.server(2).replica().log().contains_position(position));
     bench.isolate(1);
     bench.run_for(1_200);
     assert_eq!(bench.leader_among(&[2, 3]), Some(2), "only node 2's log is complete");
@@ -456,7 +456,7 @@ fn a_long_entry_is_applied_over_several_turns_and_nothing_looks_in_between() {
     bench.complete_writes(1);
     bench.turn(1); // commits it and applies four commands
     assert_eq!(bench.machine(1).commands.len(), 4);
-    assert!(bench.server(1).has_more());
+    assert!(bench.server(1).has_immediate_work());
     assert_eq!(bench.server(1).deadline(), Some(states::Time(0)), "at once");
     let read = bench.submit_stale(1, vec![query("x")]);
     bench.turn(1);
@@ -466,7 +466,7 @@ fn a_long_entry_is_applied_over_several_turns_and_nothing_looks_in_between() {
     bench.turn(1);
     assert_eq!(done(bench.outcome(write))[9], "c9#10");
     assert_eq!(done(bench.outcome(read)), ["x=10"]);
-    assert!(!bench.server(1).has_more());
+    assert!(!bench.server(1).has_immediate_work());
 }
 
 /// An entry is applied to its end even if its client no longer waits for it.
@@ -571,22 +571,22 @@ fn a_stopping_server_finishes_what_is_under_way_and_takes_nothing_new() {
     let late = bench.submit(1, vec![command("b")]);
     bench.turn(1);
     assert_eq!(bench.outcome(late), Some(&Outcome::Stopped));
-    assert!(!bench.server(1).is_idle());
+    assert!(!bench.server(1).is_drained());
     bench.run_for(10);
     assert_eq!(done(bench.outcome(under_way)), ["a#1"]);
-    assert!(bench.server(1).is_idle());
+    assert!(bench.server(1).is_drained());
 }
 
 #[test]
 fn a_leader_that_will_stop_transfers_leadership_and_serves_on() {
     let mut bench = Bench::newest(3);
     let leader = bench.leader_among(&[1, 2, 3]).expect("elected");
-    bench.server_mut(leader).retire();
+    bench.server_mut(leader).prepare_for_shutdown();
     let late = bench.submit(leader, vec![command("a")]);
     bench.run_for(100);
     assert!(bench.leader_among(&[1, 2, 3]).is_some_and(|next| next != leader));
     assert_eq!(done(bench.outcome(late)), ["a#1"]);
-    assert!(bench.server(leader).is_idle());
+    assert!(bench.server(leader).is_drained());
 }
 
 /// A server ignores envelopes of other groups.
@@ -595,14 +595,14 @@ fn envelopes_of_another_group_are_ignored() {
     let mut bench = Bench::elected(1);
     let term = bench.server(1).replica().term();
     let forward = Forward {
-        number: 1,
+        request_id: 1,
         leader_term: term,
         operations: vec![command("a")],
-        first: 1,
-        takes_parts: false,
-        batch: 1,
-        floor: 1,
-        generation: LogIndex(0),
+        first_request_id: 1,
+        accepts_reply_in_parts: false,
+        batch_number: 1,
+        lowest_pending_batch: 1,
+        directory_generation: LogIndex(0),
     };
     let envelope = Envelope { group: GroupId(7), content: Content::Forward(forward) };
     let (from, incarnation) = (NodeId(1), bench.server(1).incarnation());

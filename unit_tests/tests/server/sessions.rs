@@ -207,7 +207,7 @@ fn nothing_of_a_batch_takes_effect_after_its_answer() {
     for copy in forwards(&bench) {
         for node in [1, 3] {
             let operations = copy.operations.clone();
-            bench.deliver(2, node, vec![forward(copy.number, copy.leader_term, operations)]);
+            bench.deliver(2, node, vec![forward(copy.request_id, copy.leader_term, operations)]);
         }
     }
     bench.run_for(1_000);
@@ -304,7 +304,7 @@ fn a_refusal_is_not_passed_on_when_an_earlier_copy_is_out() {
         let token = bench.submit(2, vec![once(session, 1, "a")]);
         bench.run_for(450);
         assert_eq!(forwards(&bench).len(), 2);
-        let number = last_forward(&bench).number;
+        let number = last_forward(&bench).request_id;
         bench.deliver(1, 2, vec![reply(number, ForwardOutcome::NotAppended(busy))]);
         bench.run_for(2_050);
         assert_eq!(bench.outcome(token), Some(&Outcome::Uncertain { position: None }), "{busy:?}");

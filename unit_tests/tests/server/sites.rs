@@ -14,7 +14,7 @@ const STANDBY: NodeId = NodeId(4);
 /// Returns the voters 1 to 3, and the standby 4.
 fn with_a_standby() -> Bench {
     let mut bench = Bench::newest(4);
-    let learners = [Learner::standby(STANDBY)].into();
+    let learners = [Learner::standby_request(STANDBY)].into();
     let wanted = Membership { learners, ..Membership::of([1, 2, 3].map(NodeId)) };
     bench.server_mut(1).administer(Order::Change(wanted.into()));
     bench.run_for(500);
@@ -36,7 +36,7 @@ fn there_is_no_standby_below_level_12() {
     bench.run_for(2_000);
     let leader = bench.leader_among(&[1, 2, 3, 4]).unwrap();
     let mut wanted = Membership::clone(&bench.server(leader).status().membership);
-    wanted.learners.insert(Learner::standby(NodeId(5)));
+    wanted.learners.insert(Learner::standby_request(NodeId(5)));
     let number = bench.server_mut(leader).administer(Order::Change(wanted.into()));
     bench.run_for(100);
     let refusal = NotDone::Outdated(NodeId(leader), Level::ELEVENTH);
@@ -65,7 +65,7 @@ fn a_detached_standby_keeps_its_log_and_the_leader_tells_its_lag() {
 fn a_standby_counts_as_a_holder_only_with_an_entry_of_the_leaders_term() {
     let mut bench = with_a_standby();
     let written = bench.server(4).status().last.index;
-    assert_eq!(bench.server_mut(1).count_holders(written), 4);
+    assert_eq!(bench.server_mut(1).count_durable_replicas(written), 4);
     bench.isolate(4);
     bench.server_mut(1).administer(Order::HandOver(Some(NodeId(2))));
     bench.run_for(100);
@@ -76,6 +76,6 @@ fn a_standby_counts_as_a_holder_only_with_an_entry_of_the_leaders_term() {
     );
     bench.deliver(4, 2, vec![Content::Raft { term, message }]);
     bench.run_for(1);
-    assert_eq!(bench.server(2).state().matched(STANDBY), Some(written));
-    assert_eq!(bench.server_mut(2).count_holders(written), 3);
+    assert_eq!(bench.server(2).state().match_index(STANDBY), Some(written));
+    assert_eq!(bench.server_mut(2).count_durable_replicas(written), 3);
 }

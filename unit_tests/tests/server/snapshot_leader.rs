@@ -130,7 +130,10 @@ impl Leading {
     /// The node `NEEDY` reports how many bytes it has.
     pub fn has_taken(&mut self, wanted: u64) {
         let position = Leading::snapshot();
-        self.hear(NEEDY, Content::SnapshotPartReply(SnapshotPartReply { position, wanted }));
+        self.hear(
+            NEEDY,
+            Content::SnapshotPartReply(SnapshotPartReply { position, next_offset: wanted }),
+        );
         self.turn();
     }
 

@@ -4,7 +4,7 @@
 use std::fs::{self, File};
 use std::sync::Arc;
 
-use messages::{ClusterId, Fence, Level, LogIndex, LogTime, NodeId, SnapshotMeta};
+use messages::{ClusterId, FenceRecord, Level, LogIndex, LogTime, NodeId, SnapshotMeta};
 use servers::lifecycle::creation::{NewNode, Origin, create_cluster_from};
 use servers::machine::{Chunks, one_chunk};
 use servers::storage::backup::{self, LooseFile};
@@ -21,7 +21,7 @@ fn a_snapshot_that_is_read_stays_until_its_reader_has_gone() {
     files.hold(at(2, 1), &holder);
     for index in [2, 4, 6, 8] {
         let whole = take(&mut files, &meta(at(index, 1)), vec![vec![1]]);
-        let obsolete = directory.wal.keep(whole).expect("a healthy disk").obsolete;
+        let obsolete = directory.wal.install_snapshot(whole).expect("a healthy disk").obsolete;
         assert_eq!(obsolete.contains(&name(at(2, 1))), index > 4, "two are kept in any case");
         files.remove_obsolete(&obsolete).expect("a healthy disk");
         let read = files.read(at(2, 1), 0, 9).expect("a healthy disk");
@@ -30,7 +30,7 @@ fn a_snapshot_that_is_read_stays_until_its_reader_has_gone() {
     assert_eq!(files.read(at(4, 1), 0, 9).expect("a healthy disk"), None, "nobody holds it");
     drop(holder);
     let whole = take(&mut files, &meta(at(9, 1)), vec![vec![1]]);
-    let obsolete = directory.wal.keep(whole).expect("a healthy disk").obsolete;
+    let obsolete = directory.wal.install_snapshot(whole).expect("a healthy disk").obsolete;
     files.remove_obsolete(&obsolete).expect("a healthy disk");
     assert_eq!(files.read(at(2, 1), 0, 9).expect("a healthy disk"), None);
 }
@@ -102,7 +102,8 @@ fn a_cluster_that_begins_with_a_state_has_ids_and_positions_of_its_own() {
             name: name.to_owned(),
             directory: directory.path().join(restored).join(name),
         });
-        let fences = vec![Fence { node: NodeId(2), index: LogIndex(3), emptied_at: LogTime(9) }];
+        let fences =
+            vec![FenceRecord { node: NodeId(2), index: LogIndex(3), emptied_at: LogTime(9) }];
         let meta = SnapshotMeta { level: Level::NINTH, fences, ..meta(at(5, 3)) };
         let mut chunks = || one_chunk(b"state".to_vec());
         let origin = Origin {
@@ -117,11 +118,18 @@ fn a_cluster_that_begins_with_a_state_has_ids_and_positions_of_its_own() {
             let disk = DirectoryDisk::open(&initial_member.directory).expect("a folder");
             let opened = storage::open(disk, &identity.expected(), &options, 5).expect("whole");
             assert_eq!(opened.first_level, Level::NINTH);
-            let Recovered { hard_state, snapshot, entries, lost, cut, .. } = opened.recovered;
+            let Recovered {
+                hard_state,
+                snapshot,
+                entries,
+                damaged_snapshots: lost,
+                truncated_tail: cut,
+                ..
+            } = opened.recovered;
             assert_eq!((entries, lost, cut), (vec![], vec![], None));
             assert_eq!(hard_state, HardState { term: at(5, 1_000_000_003).term, ..HardState::NEW });
             let snapshot = snapshot.expect("it begins with one");
-            let mut reader = opened.wal.snapshot(snapshot.position).expect("whole");
+            let mut reader = opened.wal.open_snapshot(snapshot.position).expect("whole");
             assert_eq!(reader.next_chunk().expect("whole"), Some(b"state".to_vec()));
             // Sessions of the old cluster opened after the backup have ids below these positions.
             assert!(snapshot.position.index.0 > 1 << 32, "{snapshot:?}");

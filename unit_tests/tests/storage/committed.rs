@@ -28,7 +28,10 @@ fn no_entry_is_returned_that_a_leader_or_a_snapshot_has_replaced() {
                 (commit, installed) = (log.len(), log.len());
             }
             let hard_state = HardState { term: Term(term), ..HardState::NEW };
-            fixture.wal().stage(&Write { id: WriteId(id), hard_state, reset, entries }).unwrap();
+            fixture
+                .wal()
+                .stage(&Write { id: WriteId(id), hard_state, reset_log_to: reset, entries })
+                .unwrap();
             fixture.wal().sync().unwrap();
             commit = (commit + 1).min(log.len());
             let (after, last) = (random.below(commit), log[commit - 1].position);
@@ -64,7 +67,8 @@ fn an_excerpt_that_is_truncated_or_has_any_bit_changed_is_refused() {
 
 #[test]
 fn entries_of_a_newer_level_are_not_decoded() {
-    let raise = Entry { payload: Payload::Level(Level(Level::NEWEST.0 + 1)), ..entry(1, 1, 0) };
+    let raise =
+        Entry { payload: Payload::RaiseLevel(Level(Level::NEWEST.0 + 1)), ..entry(1, 1, 0) };
     let mut bytes = Excerpt::encode(OWNER.cluster, LogPosition::ZERO, &[raise]).into();
     assert_eq!(Excerpt::take(&mut bytes).unwrap().entries(), None);
 }

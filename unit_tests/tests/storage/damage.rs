@@ -18,7 +18,7 @@ fn proven_log() -> Fixture {
             fixture.sync().expect("a healthy disk");
         }
     }
-    fixture.wal().mark().expect("a healthy disk");
+    fixture.wal().write_sync_marker().expect("a healthy disk");
     fixture.promised = fixture.contents.len() - 1;
     assert_eq!(fixture.disk.contents().len(), 3);
     fixture
@@ -45,7 +45,7 @@ fn expect_damage(fixture: &mut Fixture, what: &str) -> Damage {
             damage
         }
         Err(error) => panic!("{what}: {error}"),
-        Ok(recovered) => panic!("{what}: opened with {:?}", recovered.cut),
+        Ok(recovered) => panic!("{what}: opened with {:?}", recovered.truncated_tail),
     }
 }
 
@@ -167,7 +167,7 @@ fn a_flip_in_the_last_flight_is_cut() {
     for offset in proven..proven + 72 + 8 + 50 {
         let mut flipped = fixture.fork();
         flipped.disk.corrupt(&file, offset, |bytes| bytes[0] ^= 2);
-        let cut = flipped.reopen().cut.expect("a cut");
+        let cut = flipped.reopen().truncated_tail.expect("a cut");
         assert_eq!((cut.file, cut.offset), (file.clone(), proven as u64));
     }
 }

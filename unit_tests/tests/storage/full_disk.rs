@@ -6,7 +6,7 @@ use messages::{
     AppendEntriesReply, AppendOutcome, Content, Envelope, GroupId, LogIndex, Message, NodeId, Term,
 };
 use servers::storage::snapshot_files::Taken;
-use servers::storage::{Disk, Done, GroupCommit, Job, Wal};
+use servers::storage::{Disk, GroupCommit, Job, Wal, WriterResults};
 use servers::transport::Lane;
 use simulation::{Fate, Room, SimulatedDisk};
 use states::{HardState, Space, Write, WriteId};
@@ -22,7 +22,7 @@ fn job(id: u64, entries: Write) -> Job {
     let content = Content::Raft { term: Term(1), message };
     let promise = Envelope { group: GroupId(0), content };
     Job {
-        keep: None,
+        snapshot_to_install: None,
         known_incarnations: None,
         write: Some(Write { id: WriteId(id), ..entries }),
         promises: vec![(NodeId(2), Lane::Log, vec![promise])],
@@ -45,7 +45,7 @@ fn staged(rounds: &mut GroupCommit<SimulatedDisk>, job: Job) -> Option<Job> {
     rounds.stage(job).expect("no room is no failure")
 }
 
-fn sync(rounds: &mut GroupCommit<SimulatedDisk>) -> Done {
+fn sync(rounds: &mut GroupCommit<SimulatedDisk>) -> WriterResults {
     rounds.sync().expect("no room is no failure")
 }
 
@@ -65,9 +65,9 @@ fn a_full_disk_is_told_while_half_a_segment_is_left() {
     assert_eq!(sync(&mut rounds).space, None, "most of the segment is left");
     assert_eq!(staged(&mut rounds, job(2, entries(2, 1, 2))), None);
     let done = sync(&mut rounds);
-    assert_eq!((done.space, done.written), (Some(Space::Full), Some(WriteId(2))));
+    assert_eq!((done.space, done.last_durable_write), (Some(Space::Full), Some(WriteId(2))));
     assert_eq!(sync(&mut rounds).space, None, "told once");
-    assert!(rounds.awaits_room());
+    assert!(rounds.is_waiting_for_disk_space());
 }
 
 /// The rest of the segment is kept for votes, and has room for many elections.
@@ -79,7 +79,7 @@ fn votes_are_written_though_the_disk_is_full() {
     for id in 2..8 {
         assert_eq!(staged(&mut rounds, vote(id, id)), None);
         let done = sync(&mut rounds);
-        assert_eq!((done.written, done.promises.len()), (Some(WriteId(id)), 1));
+        assert_eq!((done.last_durable_write, done.promises.len()), (Some(WriteId(id)), 1));
     }
     assert_eq!(recovered(&disk), (3, Term(7)));
 }
@@ -92,7 +92,7 @@ fn what_finds_no_room_waits_in_order() {
     staged(&mut rounds, job(1, entries(1, 1, 3)));
     let back = staged(&mut rounds, job(2, entries(4, 1, 8))).expect("2 KiB do not hold 11 entries");
     let done = sync(&mut rounds);
-    assert_eq!((done.written, done.promises.len()), (Some(WriteId(1)), 1));
+    assert_eq!((done.last_durable_write, done.promises.len()), (Some(WriteId(1)), 1));
     assert_eq!(done.space, Some(Space::Exhausted), "something waits");
     let back = staged(&mut rounds, back).expect("there is no room yet");
     assert_eq!(recovered(&disk.fork()), (3, Term(1)));
@@ -101,9 +101,9 @@ fn what_finds_no_room_waits_in_order() {
     assert_eq!(staged(&mut rounds, back), None);
     assert_eq!(staged(&mut rounds, job(3, entries(12, 1, 1))), None);
     let done = sync(&mut rounds);
-    assert_eq!((done.written, done.promises.len()), (Some(WriteId(3)), 2));
+    assert_eq!((done.last_durable_write, done.promises.len()), (Some(WriteId(3)), 2));
     assert_eq!(done.space, Some(Space::Enough));
-    assert!(!rounds.awaits_room());
+    assert!(!rounds.is_waiting_for_disk_space());
     assert_eq!(recovered(&disk), (12, Term(1)));
 }
 
@@ -127,7 +127,7 @@ fn the_last_batch_goes_unproven_where_there_is_no_room() {
         id += 1;
     }
     sync(&mut rounds);
-    rounds.mark().expect("no room is no failure");
+    rounds.write_sync_marker().expect("no room is no failure");
     assert_eq!(recovered(&disk), (0, Term(id - 1)));
 }
 

@@ -97,9 +97,9 @@ impl Fixture {
         // A failed write may still have reached the disk.
         self.contents.push(after);
         let id = WriteId(self.contents.len() as u64);
-        let write = Write { id, hard_state, reset: None, entries };
+        let write = Write { id, hard_state, reset_log_to: None, entries };
         self.wal().stage(&write)?;
-        self.wal().write()
+        self.wal().write_staged()
     }
 
     /// Appends an entry of this many bytes, without a sync.
@@ -155,7 +155,8 @@ fn used_segment(options: &Options) -> Vec<u8> {
     for index in 1.. {
         let hard_state = HardState { term: Term(1), ..HardState::NEW };
         let entries = vec![entry(index, 1, 100)];
-        wal.stage(&Write { id: WriteId(index), hard_state, reset: None, entries }).expect("room");
+        wal.stage(&Write { id: WriteId(index), hard_state, reset_log_to: None, entries })
+            .expect("room");
         wal.sync().expect("a healthy disk");
         if let Some(full) =
             disk.contents().into_values().nth(1).filter(|_| disk.contents().len() > 2)

@@ -20,8 +20,8 @@ use proptest::prelude::*;
 use servers::lifecycle::creation::{create, demonstration};
 use servers::storage::files::disk::Blank;
 use servers::storage::{
-    self, DirectoryDisk, Disk, Done, Expected, GroupCommit, Job, OpenError, Options, Owner,
-    Verdict, Wal, Writer,
+    self, DirectoryDisk, Disk, Expected, GroupCommit, Job, OpenError, Options, Owner, Verdict, Wal,
+    Writer, WriterResults,
 };
 use servers::transport::Lane;
 use simulation::{Fate, SimulatedDisk};
@@ -41,7 +41,7 @@ fn entry(index: u64, term: u64, bytes: usize) -> Entry {
 
 fn write(id: u64, term: u64, vote: Option<u64>, entries: Vec<Entry>) -> Write {
     let hard_state = HardState { term: Term(term), voted_for: vote.map(NodeId), ..HardState::NEW };
-    Write { id: WriteId(id), hard_state, reset: None, entries }
+    Write { id: WriteId(id), hard_state, reset_log_to: None, entries }
 }
 
 fn new_wal<D: Disk>(mut disk: D, options: &Options) -> Wal<D> {
@@ -49,7 +49,7 @@ fn new_wal<D: Disk>(mut disk: D, options: &Options) -> Wal<D> {
     let (wal, recovered) = Wal::open(disk, OWNER, options, 12).expect("an empty log");
     assert_eq!(recovered.entries, []);
     assert_eq!(recovered.hard_state, HardState::default());
-    assert_eq!(recovered.cut, None);
+    assert_eq!(recovered.truncated_tail, None);
     wal
 }
 
@@ -71,7 +71,7 @@ fn what_was_synced_is_read_back() {
         recovered.hard_state,
         HardState { term: Term(1), voted_for: Some(NodeId(2)), ..HardState::NEW }
     );
-    assert_eq!(recovered.cut, None);
+    assert_eq!(recovered.truncated_tail, None);
 }
 
 #[test]
@@ -81,11 +81,11 @@ fn generation_and_flags_survive_in_batches_and_segment_heads() {
     for index in 1..=12 {
         let mut write = write(1, 1, None, vec![entry(index, 1, 1500)]);
         write.hard_state.generation = LogIndex(index / 3);
-        (write.hard_state.established, write.hard_state.halted) = (index > 4, index > 8);
+        (write.hard_state.cluster_established, write.hard_state.halted) = (index > 4, index > 8);
         wal.stage(&write).unwrap();
         wal.sync().unwrap();
         let (reopened, recovered) = Wal::open(disk.clone(), OWNER, &SMALL, 20 + index).unwrap();
-        assert_eq!((recovered.hard_state, recovered.cut), (write.hard_state, None));
+        assert_eq!((recovered.hard_state, recovered.truncated_tail), (write.hard_state, None));
         assert_eq!(recovered.entries.last(), write.entries.last());
         wal = reopened;
     }
@@ -128,7 +128,7 @@ fn a_log_goes_on_over_many_segments_and_starts() {
         disk.crash(|| Fate::Lost);
         let (opened, recovered) = Wal::open(disk.clone(), OWNER, &SMALL, 100 + start).unwrap();
         assert_eq!(recovered.entries, expected);
-        assert_eq!(recovered.cut, None);
+        assert_eq!(recovered.truncated_tail, None);
         wal = opened;
     }
     assert!(disk.list().unwrap().len() > 10);
@@ -173,9 +173,9 @@ fn after_a_failure_the_log_refuses_everything() {
         disk.heal();
         let operations = disk.operations();
         assert!(wal.stage(&write(3, 1, None, vec![])).is_err());
-        assert!(wal.write().is_err());
+        assert!(wal.write_staged().is_err());
         assert!(wal.sync().is_err());
-        assert!(wal.mark().is_err());
+        assert!(wal.write_sync_marker().is_err());
         assert_eq!(disk.operations(), operations, "the disk was not touched again");
     }
 }
@@ -227,7 +227,7 @@ fn promises_wait_for_the_sync_of_their_write_and_of_all_earlier_ones() {
     let done = rounds.sync().unwrap();
     assert_eq!(durable_entries(&disk), 2);
     assert_eq!(done.promises, [promise(1), promise(100), promise(2)]);
-    assert_eq!(done.written, Some(WriteId(2)));
+    assert_eq!(done.last_durable_write, Some(WriteId(2)));
     assert!(rounds.sync().unwrap().is_empty());
     rounds.stage(job(3)).unwrap();
     disk.fail_after(0, io::ErrorKind::Other);
@@ -245,19 +245,19 @@ fn the_thread_releases_promises_in_order_and_only_when_durable() {
     for id in 1..=200 {
         writer.submit(job(id));
     }
-    let mut taken = Done::default();
-    while taken.written != Some(WriteId(200)) {
+    let mut taken = WriterResults::default();
+    while taken.last_durable_write != Some(WriteId(200)) {
         woken.recv_timeout(Duration::from_secs(60)).expect("a wake-up");
-        let done = writer.take().unwrap();
+        let done = writer.take_results().unwrap();
         taken.promises.extend(done.promises);
-        taken.written = done.written.or(taken.written);
-        assert_eq!(taken.written, Some(WriteId(taken.promises.len() as u64)));
+        taken.last_durable_write = done.last_durable_write.or(taken.last_durable_write);
+        assert_eq!(taken.last_durable_write, Some(WriteId(taken.promises.len() as u64)));
         assert!(durable_entries(&disk) >= taken.promises.len());
     }
     assert_eq!(taken.promises, (1..=200).map(promise).collect::<Vec<_>>());
     writer.submit(Job { promises: vec![promise(1)], ..Job::default() });
     let rest = writer.stop().unwrap();
-    assert_eq!(rest, Done { promises: vec![promise(1)], ..Done::default() });
+    assert_eq!(rest, WriterResults { promises: vec![promise(1)], ..WriterResults::default() });
     assert_eq!(durable_entries(&disk), 200);
 }
 
@@ -292,9 +292,9 @@ fn a_failed_sync_reaches_the_node_and_releases_nothing() {
     let writer = Writer::start(wal, move || wake.send(()).unwrap_or(()));
     writer.submit(job(1));
     woken.recv_timeout(Duration::from_secs(60)).expect("a wake-up");
-    let error = writer.take().expect_err("a failed sync");
+    let error = writer.take_results().expect_err("a failed sync");
     assert!(error.to_string().starts_with("cannot sync 0000000001-"), "{error}");
-    assert!(writer.take().is_err());
+    assert!(writer.take_results().is_err());
     assert!(writer.stop().is_err());
 }
 
@@ -315,7 +315,7 @@ fn real_files_hold_what_was_synced() {
     assert!(disk.list().unwrap().len() > 4);
     let (_, recovered) = Wal::open(disk, OWNER, &SMALL, 13).unwrap();
     assert_eq!(recovered.entries, entries);
-    assert_eq!(recovered.cut, None);
+    assert_eq!(recovered.truncated_tail, None);
 }
 
 proptest! {

@@ -75,7 +75,9 @@ fn an_unreadable_sector_is_damage_at_a_start_as_for_the_scrubber() {
         let Found { snapshots, log, .. } = wal.snapshot_files().scrubber(|| true).read(None);
         match open(disk.fork()) {
             Err(OpenError::Damaged(damage)) => assert_eq!(Some(damage), log),
-            Ok(opened) => assert_eq!(opened.recovered.lost, [snapshots[0].1.to_string()]),
+            Ok(opened) => {
+                assert_eq!(opened.recovered.damaged_snapshots, [snapshots[0].1.to_string()])
+            }
             Err(error) => panic!("{file}: {error}"),
         }
     }
@@ -159,7 +161,7 @@ fn found_after(prefix: &str, harm: fn(&Path)) -> [Found; 2] {
     let last = names.filter(|name| name.to_string_lossy().starts_with(prefix)).max().unwrap();
     harm(&directory.path().join(last));
     let mut writer = GroupCommit::new(wal);
-    writer.mark().unwrap();
+    writer.write_sync_marker().unwrap();
     writer.stage(Job { known_incarnations: Some(known_incarnations), ..Job::default() }).unwrap();
     writer.sync().unwrap();
     [files.scrubber(|| true).probe(), files.scrubber(|| true).read(None)]

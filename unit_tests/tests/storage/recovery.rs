@@ -29,7 +29,7 @@ fn any_subset_of_the_last_flights_sectors_is_cut_and_never_damage() {
             crashed.reopen();
             recovered[crashed.promised - fixture.promised] += 1;
             crashed.disk.crash(|| Fate::Lost);
-            assert_eq!(crashed.reopen().cut, None, "what was cut is gone");
+            assert_eq!(crashed.reopen().truncated_tail, None, "what was cut is gone");
             crashed.check_usable();
         }
         assert_eq!(recovered.iter().sum::<u32>(), 1 << things);
@@ -194,7 +194,7 @@ fn what_follows_a_cut_is_zeroed_on_the_disk() {
     }
     // The first sector of the first batch is lost.
     fixture.crash(|number| if number == 0 { Fate::Lost } else { Fate::Kept });
-    let cut = fixture.reopen().cut.expect("a cut");
+    let cut = fixture.reopen().truncated_tail.expect("a cut");
     assert!(cut.bytes > 0);
     assert_eq!(cut.removed.len(), 1, "the segment begun in the flight");
     fixture.disk.crash(|| Fate::Lost);
@@ -216,7 +216,7 @@ fn what_an_older_segment_left_in_a_file_is_no_tail_of_the_log() {
     let contents = fixture.disk.contents();
     let (_, newest) = contents.last_key_value().expect("two segments");
     assert!(newest[8192..].iter().any(|byte| *byte != 0), "leftovers");
-    assert_eq!(fixture.reopen().cut, None);
+    assert_eq!(fixture.reopen().truncated_tail, None);
     assert_eq!(fixture.disk.contents(), contents, "and none of them had to go");
     fixture.check_usable();
 }
@@ -234,14 +234,14 @@ fn a_batch_without_its_header_is_noticed_among_leftovers() {
         fixture.reopen();
         fixture.append(bytes);
         fixture.sync().expect("a healthy disk");
-        assert_eq!(fixture.fork().reopen().cut, None, "after {bytes} bytes");
+        assert_eq!(fixture.fork().reopen().truncated_tail, None, "after {bytes} bytes");
         let newest = servers::storage::inspect(&fixture.disk).unwrap().segments.pop().unwrap();
         fixture.append(100);
-        fixture.wal().write().expect("a healthy disk");
+        fixture.wal().write_staged().expect("a healthy disk");
         fixture.disk.corrupt(&newest.file, newest.used as usize, |rest| rest[..512].fill(0xAA));
-        let cut = fixture.reopen().cut.map(|cut| cut.offset);
+        let cut = fixture.reopen().truncated_tail.map(|cut| cut.offset);
         assert_eq!(cut, Some(newest.used), "after {bytes} bytes");
-        assert_eq!(fixture.reopen().cut, None, "what was cut is gone");
+        assert_eq!(fixture.reopen().truncated_tail, None, "what was cut is gone");
     }
 }
 
@@ -319,7 +319,7 @@ fn act(fixture: &mut Fixture, random: &mut Random) -> Result<(), WalError> {
         }
         6..=8 => fixture.sync(),
         _ => {
-            fixture.wal().mark()?;
+            fixture.wal().write_sync_marker()?;
             fixture.promised = fixture.contents.len() - 1;
             Ok(())
         }

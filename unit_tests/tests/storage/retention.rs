@@ -34,7 +34,7 @@ impl Node {
     }
 
     fn keep(&mut self, whole: Whole) {
-        self.files.retire(&self.directory.wal.keep(whole).unwrap().obsolete).unwrap();
+        self.files.retire(&self.directory.wal.install_snapshot(whole).unwrap().obsolete).unwrap();
     }
 
     /// Appends five entries and takes a snapshot of this size, so many times.

@@ -128,7 +128,7 @@ impl Witness {
                     after.log.extend(write.entries.iter().map(|entry| entry.position));
                     self.line.push(after); // a failed write may still have reached the disk
                     wal.stage(&write)?;
-                    wal.write()?;
+                    wal.write_staged()?;
                 }
                 Step::Vote(term, vote) => {
                     after.hard_state = HardState {
@@ -139,7 +139,7 @@ impl Witness {
                     let write = write(after.hard_state, None, Vec::new());
                     self.line.push(after);
                     wal.stage(&write)?;
-                    wal.write()?;
+                    wal.write_staged()?;
                 }
                 Step::Sync => {
                     wal.sync()?;
@@ -175,7 +175,7 @@ impl Witness {
                     let write = write(after.hard_state, Some(*position), Vec::new());
                     self.line.push(after);
                     wal.stage(&write)?;
-                    wal.write()?;
+                    wal.write_staged()?;
                 }
             }
         }
@@ -184,7 +184,7 @@ impl Witness {
 
     fn keep(&mut self, wal: &mut Wal<SimulatedDisk>, whole: Option<Whole>) -> Result<(), WalError> {
         let whole = whole.expect("all of it");
-        let kept = wal.keep(whole.clone())?;
+        let kept = wal.install_snapshot(whole.clone())?;
         wal.snapshot_files().remove_obsolete(&kept.obsolete)?;
         self.kept = whole.meta.position;
         self.promised = self.line.len() - 1;
@@ -196,8 +196,8 @@ impl Witness {
         let covered = recovered.snapshot.as_ref().map_or(LogPosition::ZERO, |meta| meta.position);
         let found: Vec<LogPosition> =
             recovered.entries.iter().map(|entry| entry.position).collect();
-        if !recovered.lost.is_empty() {
-            return Err(format!("a crash damaged a snapshot: {:?}", recovered.lost));
+        if !recovered.damaged_snapshots.is_empty() {
+            return Err(format!("a crash damaged a snapshot: {:?}", recovered.damaged_snapshots));
         }
         if covered.index < self.kept.index {
             return Err(format!("{covered} is found, {} was in place", self.kept));

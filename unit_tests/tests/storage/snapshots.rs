@@ -31,8 +31,12 @@ fn reopened(disk: &SimulatedDisk) -> Result<Recovered, OpenError> {
     open(&disk.fork(), 99).map(|(_, recovered)| recovered)
 }
 
-fn piece(first: LogPosition, last: u64) -> states::Piece {
-    states::Piece { first, last: LogIndex(last), bytes: states::Piece::BYTES }
+fn piece(first: LogPosition, last: u64) -> states::DiskReadRange {
+    states::DiskReadRange {
+        first,
+        last: LogIndex(last),
+        max_bytes: states::DiskReadRange::DEFAULT_MAX_BYTES,
+    }
 }
 
 fn positions(recovered: &Recovered) -> Vec<LogPosition> {
@@ -57,7 +61,7 @@ fn what_was_taken_is_read_back_chunk_by_chunk() {
             (1..).zip(sizes).map(|(filling, size)| vec![filling; *size]).collect();
         let whole = take(&mut directory.wal.snapshot_files(), &meta(at(3, 1)), chunks.clone());
         keep(&mut directory.wal, whole.clone());
-        let mut reader = directory.wal.snapshot(at(3, 1)).expect("a snapshot");
+        let mut reader = directory.wal.open_snapshot(at(3, 1)).expect("a snapshot");
         assert_eq!(*reader.meta(), meta(at(3, 1)));
         let mut read = Vec::new();
         while let Some(chunk) = reader.next_chunk().expect("as it was written") {
@@ -146,8 +150,12 @@ fn assert_refused(directory: &Directory, name: &str, bytes: Vec<u8>, what: &str)
     files.insert(name.to_owned(), bytes);
     let recovered = reopened(&disk_of(&files)).unwrap_or_else(|error| panic!("{what}: {error}"));
     assert_eq!(recovered.snapshot, None, "{what}");
-    assert_eq!(recovered.lost.len(), 1, "{what}");
-    assert!(recovered.lost[0].contains(name), "{what}: {:?} names the file", recovered.lost);
+    assert_eq!(recovered.damaged_snapshots.len(), 1, "{what}");
+    assert!(
+        recovered.damaged_snapshots[0].contains(name),
+        "{what}: {:?} names the file",
+        recovered.damaged_snapshots
+    );
     assert_eq!(positions(&recovered), log(1..=8, 1), "the log alone has all");
 }
 
@@ -187,7 +195,7 @@ fn another_clusters_and_a_renamed_file_are_nobodys() {
         files.insert(name(at(3, 1)), foreign.clone());
         let disk = disk_of(&files);
         let (wal, _) = open(&disk, 5).expect("a log");
-        wal.snapshot(at(3, 1)).map(drop).expect_err("another cluster's").to_string()
+        wal.open_snapshot(at(3, 1)).map(drop).expect_err("another cluster's").to_string()
     };
     assert!(error.contains("belongs to another cluster"), "{error}");
     assert_refused(&directory, &name(at(3, 1)), foreign, "another cluster's");
@@ -219,7 +227,7 @@ fn the_suffix_of_a_log_that_leads_up_to_the_snapshot_is_kept() {
     for (snapshots, covered) in [(&[3][..], 3), (&[3, 5], 5), (&[8], 8), (&[1, 2, 3], 3)] {
         let recovered = reopened(&directory(snapshots).disk).expect("a healthy folder");
         assert_eq!(found(&recovered), (covered, log(covered + 1..=8, 1)), "{snapshots:?}");
-        assert_eq!(recovered.lost, [""; 0]);
+        assert_eq!(recovered.damaged_snapshots, [""; 0]);
     }
 }
 
@@ -328,7 +336,11 @@ fn the_older_snapshot_stands_in_for_a_damaged_one() {
     directory.snapshot(at(35, 1));
     let recovered = reopened(&damaged(&directory, &[at(35, 1)])).expect("the older one stands in");
     assert_eq!(found(&recovered), (30, log(31..=40, 1)), "and the log still leads on from it");
-    assert!(recovered.lost[0].contains(&name(at(35, 1))), "{:?}", recovered.lost);
+    assert!(
+        recovered.damaged_snapshots[0].contains(&name(at(35, 1))),
+        "{:?}",
+        recovered.damaged_snapshots
+    );
 
     let error =
         reopened(&damaged(&directory, &[at(30, 1), at(35, 1)])).expect_err("nothing is left");
@@ -342,7 +354,7 @@ fn the_older_snapshot_stands_in_for_a_damaged_one() {
 fn without_any_snapshot_a_log_needs_its_first_segment() {
     let damaged_both = damaged(&directory(&[3, 5]), &[at(3, 1), at(5, 1)]);
     let recovered = reopened(&damaged_both).expect("the log has all");
-    assert_eq!((found(&recovered), recovered.lost.len()), ((0, log(1..=8, 1)), 2));
+    assert_eq!((found(&recovered), recovered.damaged_snapshots.len()), ((0, log(1..=8, 1)), 2));
 
     let mut directory = Directory::default();
     (1..=40).for_each(|index| directory.append(index, 1, 1));
@@ -474,14 +486,14 @@ fn what_is_not_what_it_says_is_thrown_away() {
     let foreign = snapshot_of(ClusterId(8), at(20, 3), vec![b"theirs".to_vec()]);
     let longer = [&ours[..], b"?"].concat();
     let mut shorter = whole(&ours[..600], at(20, 3));
-    shorter.size = 600;
+    shorter.file_size = 600;
     for (part, why) in [
         (whole(&changed, at(20, 3)), "a chunk of the snapshot is corrupt"),
         (whole(&foreign, at(20, 3)), "another cluster"),
         (whole(&ours, at(21, 3)), "not the snapshot that was announced"),
         (whole(&longer, at(20, 3)), "the end of the snapshot is corrupt"),
         (shorter, "truncated"),
-        (SnapshotPart { size: 0, ..whole(b"", at(20, 3)) }, "header is corrupt"),
+        (SnapshotPart { file_size: 0, ..whole(b"", at(20, 3)) }, "header is corrupt"),
     ] {
         let mut arriving = Arriving::new();
         let done = arriving.snapshot_files.store(OTHER, &part).expect("a healthy disk");

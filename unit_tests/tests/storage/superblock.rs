@@ -360,7 +360,7 @@ fn a_log_without_its_superblock_is_not_overwritten() {
     Wal::create(&mut disk, owner, &SMALL, 1).unwrap();
     let (mut wal, _) = Wal::open(disk.clone(), owner, &SMALL, 2).unwrap();
     let hard_state = HardState { term: Term(1), ..HardState::NEW };
-    let write = Write { id: WriteId(1), hard_state, reset: None, entries: vec![] };
+    let write = Write { id: WriteId(1), hard_state, reset_log_to: None, entries: vec![] };
     wal.stage(&write).unwrap();
     wal.sync().unwrap();
     let error = create(&mut disk, &identity(), &SMALL, 3).expect_err("a log is there");
@@ -411,7 +411,11 @@ fn only_a_start_of_the_same_or_a_later_generation_can_be_missing() {
     witness.remember(NodeId(2), Boot(9), LogIndex(5));
     for (generation, missing) in [(4, Some(Boot(9))), (5, Some(Boot(9))), (6, None)] {
         let (starts, generation) = (vec![Boot(7)], LogIndex(generation));
-        let told = messages::Introduction { starts, generation, ..Default::default() };
+        let told = messages::HandshakeRequest {
+            recent_incarnations: starts,
+            directory_generation: generation,
+            ..Default::default()
+        };
         assert_eq!(witness.missing(NodeId(2), &told), missing);
     }
 }

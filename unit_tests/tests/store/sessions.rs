@@ -3,7 +3,7 @@
 
 use std::collections::BTreeMap;
 
-use messages::{Boot, CommandNumber, LogPosition, LogTime, NodeId, Origin, SessionId};
+use messages::{BatchOrigin, Boot, CommandNumber, LogPosition, LogTime, NodeId, SessionId};
 use proptest::prelude::*;
 use servers::group::apply::sessions::{LONGEST_ANSWER, Limits, SessionAnswer, Sessions, WINDOW};
 use states::Micros;
@@ -623,11 +623,11 @@ const _: () = assert!(WINDOW == 64, "the texts above say 64");
 fn a_late_copy_of_an_earlier_start_has_no_effect() {
     let mut sessions = Sessions::new(Limits::default());
     let mut admit = |incarnation, number| {
-        sessions.admit(&Origin {
+        sessions.admit(&BatchOrigin {
             node: NodeId(7),
             incarnation: Boot(incarnation),
-            number,
-            floor: 1,
+            batch_number: number,
+            lowest_pending_batch: 1,
         })
     };
     assert!(admit(7, 5));

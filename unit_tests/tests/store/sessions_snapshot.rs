@@ -33,24 +33,24 @@ fn words(line: &str) -> Bytes {
 }
 
 fn numbered(number: u64, line: &str) -> Item {
-    Item::Session { session: SESSION, number: CommandNumber(number), command: words(line) }
+    Item::SessionCommand { session: SESSION, number: CommandNumber(number), command: words(line) }
 }
 
 fn outcome(number: u64) -> Item {
-    Item::Outcome { session: SESSION, number: CommandNumber(number) }
+    Item::QueryOutcome { session: SESSION, number: CommandNumber(number) }
 }
 
 /// The operation that a client sends to get this item into the log.
 fn asked(item: &Item) -> Operation {
     match item.clone() {
         Item::Command(command) => Operation::Command(command),
-        Item::Session { session, number, command } => {
+        Item::SessionCommand { session, number, command } => {
             Operation::Session { session, number, command }
         }
         Item::OpenSession => Operation::OpenSession,
-        Item::Outcome { session, number } => Operation::Outcome { session, number },
+        Item::QueryOutcome { session, number } => Operation::Outcome { session, number },
         Item::CloseSession(session) => Operation::CloseSession(session),
-        Item::Origin(_) | Item::Version(_) => unreachable!("no client sends one"),
+        Item::Origin(_) | Item::RaiseApplicationVersion(_) => unreachable!("no client sends one"),
     }
 }
 
@@ -111,7 +111,7 @@ impl Replica {
         let mut applier = Applier::new(empty(), None);
         let waited = applier.install(restored.expect("its own snapshot"), &meta);
         assert_eq!(waited, []);
-        Replica { log: Log::recovered_after(&meta, Vec::new()), applier }
+        Replica { log: Log::recovered_after_snapshot(&meta, Vec::new()), applier }
     }
 }
 

@@ -302,14 +302,23 @@ fn a_log_remembers_what_it_said_of_clocks() {
         time: LogTime(index * 1_000),
         payload,
     };
-    let mut log = Log::recovered_after(&meta(1_700), vec![entry(6, Payload::NoOp)]);
-    assert_eq!((log.wall_ahead(), log.wall_at(LogIndex(6), LogTime(6_000))), (700, 6_700));
-    log.append(entry(7, Payload::Clock(6_000)));
-    log.append(entry(8, Payload::Clock(8_001)));
-    assert_eq!((log.wall_ahead(), log.wall_at(LogIndex(7), LogTime(7_000))), (1, 6_000));
+    let mut log = Log::recovered_after_snapshot(&meta(1_700), vec![entry(6, Payload::NoOp)]);
+    assert_eq!(
+        (log.wall_clock_offset(), log.wall_clock_time_at(LogIndex(6), LogTime(6_000))),
+        (700, 6_700)
+    );
+    log.append(entry(7, Payload::WallClock(6_000)));
+    log.append(entry(8, Payload::WallClock(8_001)));
+    assert_eq!(
+        (log.wall_clock_offset(), log.wall_clock_time_at(LogIndex(7), LogTime(7_000))),
+        (1, 6_000)
+    );
     log.truncate(LogIndex(8));
-    assert_eq!(log.wall_ahead(), -1_000);
-    assert_eq!(log.wall_at(LogIndex(6), LogTime(6_000)), 6_700);
+    assert_eq!(log.wall_clock_offset(), -1_000);
+    assert_eq!(log.wall_clock_time_at(LogIndex(6), LogTime(6_000)), 6_700);
     log.reset(&meta(0));
-    assert_eq!((log.wall_ahead(), log.wall_at(LogIndex(5), LogTime(5_000))), (0, 0));
+    assert_eq!(
+        (log.wall_clock_offset(), log.wall_clock_time_at(LogIndex(5), LogTime(5_000))),
+        (0, 0)
+    );
 }

@@ -26,7 +26,8 @@ fn receiver() -> Gate {
 fn envelopes() -> Vec<Envelope> {
     let wrong = WrongClock { node: NodeId(3), ahead: true, by: 2_000_000 };
     let (time, wrong_clocks) = (LogTime(1_700_000_000_000_000), vec![wrong]);
-    let heartbeat = Heartbeat { time, wrong_clocks, ..Heartbeat::new(Round(99), LogIndex(70_000)) };
+    let heartbeat =
+        Heartbeat { log_time: time, wrong_clocks, ..Heartbeat::new(Round(99), LogIndex(70_000)) };
     let content = Content::Raft { term: Term(7), message: Message::Heartbeat(heartbeat) };
     vec![Envelope { group: GroupId(0), content }]
 }
@@ -61,7 +62,7 @@ fn seals_as_frozen_on_both_lanes() {
     let incarnation = 5 << 32 | 0xdead_beef;
     assert_eq!(sealed(incarnation), frozen["frame/control"]);
     let log = sender().seal(Boot(incarnation), RECEIVER, Lane::Log, &envelopes());
-    assert_eq!(frame::header(&log).map(|header| header.lane), Ok(1));
+    assert_eq!(frame::decode_header(&log).map(|header| header.lane), Ok(1));
 }
 
 #[test]
@@ -132,7 +133,7 @@ fn the_header_decides_before_the_checksum_and_that_before_the_body() {
     drops(&mut gate, &damaged, |refused| &mut refused.other_cluster);
     // If this byte were decoded, it would be the start of an incomplete list.
     let mut damaged = sealed(1);
-    damaged[frame::HEADER] = 0x9f;
+    damaged[frame::HEADER_SIZE] = 0x9f;
     drops(&mut gate, &damaged, |refused| &mut refused.garbage);
 }
 

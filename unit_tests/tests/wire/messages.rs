@@ -42,7 +42,7 @@ fn frames_are_encoded_and_read_as_frozen() {
     assert_eq!(frames().len(), frozen.len(), "each frozen frame is tested");
     for (name, header, envelopes) in frames() {
         assert_eq!(frame::encode(&header, &envelopes), frozen[name], "encoding {name}");
-        assert_eq!(frame::header(&frozen[name]), Ok(header), "the header of {name}");
+        assert_eq!(frame::decode_header(&frozen[name]), Ok(header), "the header of {name}");
         assert_eq!(frame::decode(&frozen[name]), Ok((header, envelopes)), "reading {name}");
     }
 }
@@ -130,7 +130,7 @@ fn optional_fields_of_yesterday_are_defaulted_and_others_missed() {
 
     fn missed<T: Decode + Debug>(bytes: &[u8], what: &str) {
         let error = wire::decode::<T>(bytes).unwrap_err();
-        assert_eq!(error, DecodeError::Body(what.into()));
+        assert_eq!(error, DecodeError::InvalidBody(what.into()));
     }
     missed::<LogPosition>(b"\x91\x03", "LogPosition without index");
     missed::<LogPosition>(b"\x90", "LogPosition without term");
@@ -168,19 +168,19 @@ fn unknown_kinds_are_told_from_other_errors() {
     assert_eq!(wire::decode_entry(b"\x93\x92\x01\x01\x00\x91\x64"), Err(payload()));
     // The words "unknown kind" inside a text do not make an unknown kind.
     let text = b"\x93\x92\x01\x01\x00\xacunknown kind";
-    assert!(matches!(wire::decode_entry(text), Err(DecodeError::Body(_))));
+    assert!(matches!(wire::decode_entry(text), Err(DecodeError::InvalidBody(_))));
 }
 
 #[test]
 fn frames_with_a_wrong_body_are_refused_for_the_right_reason() {
     let refused = crate::frozen::read(include_str!("../frozen/refused.txt"));
     for (name, bytes) in refused {
-        frame::open(&bytes).expect("header and checksum are right");
+        frame::verify_and_split(&bytes).expect("header and checksum are right");
         let error = frame::decode(&bytes).unwrap_err();
         let expected = match name {
-            "trailing" => error == DecodeError::Trailing,
+            "trailing" => error == DecodeError::TrailingBytes,
             name if name.starts_with("unknown") => matches!(error, DecodeError::UnknownKind(_)),
-            _ => matches!(error, DecodeError::Body(_)),
+            _ => matches!(error, DecodeError::InvalidBody(_)),
         };
         assert!(expected, "{name}: {error:?}");
     }
@@ -209,11 +209,11 @@ fn commands_are_parts_of_their_frame_unless_that_is_much_larger() {
     };
     for (reply, shared) in [(0, true), (5_000, true), (50_000, false)] {
         let outcome = ForwardOutcome::Done(vec![Bytes::from(vec![b'y'; reply])]);
-        let reply = Content::ForwardReply(ForwardReply { number: 1, outcome });
+        let reply = Content::ForwardReply(ForwardReply { request_id: 1, outcome });
         let envelopes =
             [content.clone(), reply].map(|content| Envelope { group: GroupId(0), content });
         let frame = Bytes::from(frame::encode(&header, &envelopes));
-        let read = frame::envelopes(&frame).unwrap();
+        let read = frame::decode_envelopes(&frame).unwrap();
         assert_eq!(read, envelopes);
         let Content::Raft { message: Message::AppendEntries(append), .. } = &read[0].content else {
             panic!("{read:?}")
@@ -230,16 +230,20 @@ fn every_truncation_is_an_error() {
     for case in cases() {
         for length in 0..case.encoded.len() {
             let error = (case.reads)(&case.encoded[..length]).expect_err(case.name);
-            assert!(matches!(error, DecodeError::Body(_)), "{} of {length}: {error:?}", case.name);
+            assert!(
+                matches!(error, DecodeError::InvalidBody(_)),
+                "{} of {length}: {error:?}",
+                case.name
+            );
         }
     }
     for (name, header, envelopes) in frames() {
         let bytes = frame::encode(&header, &envelopes);
         for length in 0..bytes.len() {
             let error = frame::decode(&bytes[..length]).expect_err(name);
-            let short = matches!(error, DecodeError::Short { .. });
-            assert_eq!(short, length < frame::HEADER, "{name} of {length}: {error:?}");
-            assert!(short || matches!(error, DecodeError::Length { .. }), "{error:?}");
+            let short = matches!(error, DecodeError::FrameTooShort { .. });
+            assert_eq!(short, length < frame::HEADER_SIZE, "{name} of {length}: {error:?}");
+            assert!(short || matches!(error, DecodeError::LengthMismatch { .. }), "{error:?}");
         }
     }
 }
@@ -250,12 +254,15 @@ fn trailing_bytes_are_an_error() {
     for trailing in [&b"\x00"[..], b"\xc1", b"\x90", b"\x91", b"\xc0", b"\xcc", b"\xdf", b"abc"] {
         for case in cases() {
             let bytes = [&case.encoded[..], trailing].concat();
-            assert_eq!((case.reads)(&bytes), Err(DecodeError::Trailing), "{}", case.name);
+            assert_eq!((case.reads)(&bytes), Err(DecodeError::TrailingBytes), "{}", case.name);
         }
         for (name, header, envelopes) in frames() {
             let bytes = [&frame::encode(&header, &envelopes)[..], trailing].concat();
             let refused = frame::decode(&bytes);
-            assert!(matches!(refused, Err(DecodeError::Length { .. })), "{name}: {refused:?}");
+            assert!(
+                matches!(refused, Err(DecodeError::LengthMismatch { .. })),
+                "{name}: {refused:?}"
+            );
         }
     }
 }
@@ -269,10 +276,10 @@ fn every_single_bit_flip_in_a_frame_is_refused() {
             flipped[bit / 8] ^= 1 << (bit % 8);
             let error = frame::decode(&flipped).expect_err(name);
             let expected = match bit / 8 {
-                0..4 => error == DecodeError::Magic,
-                4 => matches!(error, DecodeError::Version(_)),
-                40..44 => matches!(error, DecodeError::Length { .. }),
-                _ => error == DecodeError::Checksum,
+                0..4 => error == DecodeError::BadMagic,
+                4 => matches!(error, DecodeError::UnsupportedVersion(_)),
+                40..44 => matches!(error, DecodeError::LengthMismatch { .. }),
+                _ => error == DecodeError::ChecksumMismatch,
             };
             assert!(expected, "bit {bit} of {name}: {error:?}");
         }
@@ -291,7 +298,7 @@ fn a_longer_frame_than_allowed_is_refused() {
     assert_eq!(longest.len(), 20 * 1024 * 1024);
     frame::decode(&longest).expect("as long as allowed");
     let length = frame::MAX_FRAME + 1;
-    assert_eq!(frame::decode(&frame_of(length)), Err(DecodeError::Long { length }));
+    assert_eq!(frame::decode(&frame_of(length)), Err(DecodeError::FrameTooLong { length }));
 }
 
 fn forward_of(bytes: usize) -> Envelope {
@@ -299,14 +306,14 @@ fn forward_of(bytes: usize) -> Envelope {
     envelope(
         0,
         Content::Forward(Forward {
-            number: 1,
+            request_id: 1,
             leader_term: Term(1),
             operations,
-            first: 1,
-            takes_parts: true,
-            batch: 1,
-            floor: 1,
-            generation: LogIndex(0),
+            first_request_id: 1,
+            accepts_reply_in_parts: true,
+            batch_number: 1,
+            lowest_pending_batch: 1,
+            directory_generation: LogIndex(0),
         }),
     )
 }
@@ -315,7 +322,7 @@ fn forward_of(bytes: usize) -> Envelope {
 fn other_types_than_ours_are_errors() {
     fn wrong<T: Decode + Debug>(bytes: &[u8]) {
         let read = wire::decode::<T>(bytes);
-        assert!(matches!(read, Err(DecodeError::Body(_))), "{bytes:x?}: {read:?}");
+        assert!(matches!(read, Err(DecodeError::InvalidBody(_))), "{bytes:x?}: {read:?}");
     }
     for no_number in [&b"\xff"[..], b"\xc0", b"\xc2", b"\xa15", b"\xc4\x015", b"\x91\x05", b"\x80"]
     {
@@ -366,7 +373,7 @@ fn a_claimed_length_allocates_nothing_much() {
     fn claims<T: Decode + Debug>(before: &[u8], claim: &[u8]) {
         let bytes = [before, claim, b"\x91\x01"].concat();
         let read = wire::decode::<T>(&bytes);
-        assert!(matches!(read, Err(DecodeError::Body(_))), "{bytes:x?}: {read:?}");
+        assert!(matches!(read, Err(DecodeError::InvalidBody(_))), "{bytes:x?}: {read:?}");
     }
     let (array, bin) = (b"\xdd\xff\xff\xff\xff", b"\xc6\xff\xff\xff\xff");
     claims::<Vec<Envelope>>(b"", array);
@@ -390,7 +397,7 @@ fn nesting_has_an_end() {
     fn too_deep<T: Decode + Debug>(before: &[u8], marker: u8, depth: usize) {
         let bytes = [before, &vec![marker; depth], b"\xc0"].concat();
         let read = wire::decode::<T>(&bytes);
-        assert!(matches!(read, Err(DecodeError::Body(_))), "{marker:x} {depth}: {read:?}");
+        assert!(matches!(read, Err(DecodeError::InvalidBody(_))), "{marker:x} {depth}: {read:?}");
     }
     for marker in [0x91, 0x81] {
         too_deep::<Vec<Envelope>>(b"", marker, 200_000);

@@ -7,16 +7,17 @@ use std::sync::Arc;
 
 use bytes::Bytes;
 use messages::frame::Header;
-use messages::health::{Check, Condition, Depth, Digest, Health};
+use messages::health::{CheckDepth, ConsistencyCheck, DataCondition, HealthReport, StateDigest};
 use messages::wire::{self, Decode, Encode};
 use messages::{
-    AppendEntries, AppendEntriesReply, AppendOutcome, Boot, Budget, ClusterId, CommandNumber,
-    Contact, Content, DecodeError, Entry, Envelope, Fence, Forward, ForwardOutcome, ForwardReply,
-    ForwardReplyAck, ForwardReplyPart, GroupId, Heartbeat, HeartbeatReply, Introduction, Item,
-    Learner, LentEntries, Level, LogIndex, LogPosition, LogTime, Membership, Message, NodeId,
-    NotAppended, Operation, Origin, Payload, PreVote, PreVoteReply, Recognition, Recovering,
-    RequestVote, RequestVoteReply, Roles, Round, SessionId, SnapshotMeta, SnapshotPart,
-    SnapshotPartReply, SnapshotReply, Stamped, Term, TermStart, Trust, WrongClock,
+    AppendEntries, AppendEntriesReply, AppendOutcome, BatchOrigin, Boot, ClusterId, CommandNumber,
+    Contact, Content, DecodeError, Entry, Envelope, FenceRecord, Forward, ForwardOutcome,
+    ForwardReply, ForwardReplyAck, ForwardReplyPart, GroupId, HandshakeReply, HandshakeRequest,
+    Heartbeat, HeartbeatReply, Item, Learner, LentEntries, Level, LogIndex, LogPosition, LogTime,
+    MemberRoles, Membership, Message, NodeId, NotAppended, Operation, Payload, PreVote,
+    PreVoteReply, RecoveringReply, ReplyWithGeneration, RequestVote, RequestVoteReply, Round,
+    SessionId, SnapshotMeta, SnapshotPart, SnapshotPartReply, SnapshotReply, Term, TermStart,
+    Trust, WitnessDiskBudget, WrongClock,
 };
 
 /// A value with a frozen encoding, its type forgotten.
@@ -85,9 +86,9 @@ fn request_vote_reply(level: Level) -> Message {
     let refused = RequestVoteReply {
         request_term: Term(8),
         granted: false,
-        wall,
-        level,
-        request_last: LogPosition::ZERO,
+        wall_clock: wall,
+        max_feature_level: level,
+        candidate_last_position: LogPosition::ZERO,
     };
     Message::RequestVoteReply(refused)
 }
@@ -99,9 +100,9 @@ fn heartbeat() -> Message {
     Message::Heartbeat(Heartbeat {
         round: Round(99),
         commit,
-        time,
+        log_time: time,
         wrong_clocks,
-        start: TermStart::default(),
+        term_start: TermStart::default(),
         awaited: Default::default(),
         released: Default::default(),
     })
@@ -116,14 +117,14 @@ fn forward(first: u64, takes_parts: bool) -> Content {
     let (batch, floor) = if takes_parts { (9, 300) } else { (0, 0) };
     let (number, leader_term) = (12, Term(7));
     Content::Forward(Forward {
-        number,
+        request_id: number,
         leader_term,
         operations,
-        first,
-        takes_parts,
-        batch,
-        floor,
-        generation: LogIndex(0),
+        first_request_id: first,
+        accepts_reply_in_parts: takes_parts,
+        batch_number: batch,
+        lowest_pending_batch: floor,
+        directory_generation: LogIndex(0),
     })
 }
 
@@ -166,12 +167,12 @@ fn snapshot_meta(level: Level, wall: u64) -> SnapshotMeta {
 
 fn snapshot_part(offset: u64, bytes: Vec<u8>) -> Content {
     let (term, meta, bytes) = (Term(7), snapshot_meta(Level(2), WALL), bytes.into());
-    Content::SnapshotPart(SnapshotPart { term, meta, size: 1 << 32, offset, bytes })
+    Content::SnapshotPart(SnapshotPart { term, meta, file_size: 1 << 32, offset, bytes })
 }
 
 fn snapshot_part_reply() -> Content {
     let position = LogPosition::new(70_000, 300);
-    Content::SnapshotPartReply(SnapshotPartReply { position, wanted: 131_072 })
+    Content::SnapshotPartReply(SnapshotPartReply { position, next_offset: 131_072 })
 }
 
 /// 300 bytes: more than the shortest form of bytes holds.
@@ -227,8 +228,8 @@ fn entry_cases() -> Vec<Case> {
         case("membership/leased", Membership { lease: 25_000, ..changing() }),
         case("snapshot_meta", snapshot_meta(Level(2), WALL)),
         case("payload/blank", Payload::NoOp),
-        case("payload/level", Payload::Level(Level(2))),
-        case("payload/clock", Payload::Clock(1_700_000_000_000_000)),
+        case("payload/level", Payload::RaiseLevel(Level(2))),
+        case("payload/clock", Payload::WallClock(1_700_000_000_000_000)),
         case("payload/members", Payload::Members(changing().into())),
         case("payload/command", Payload::Batch([plain("SET a 1"), plain("")].into())),
         case("payload/command/empty", Payload::Batch([].into())),
@@ -237,22 +238,25 @@ fn entry_cases() -> Vec<Case> {
         case("item/plain/300", plain(blob())),
         case(
             "item/session",
-            Item::Session {
+            Item::SessionCommand {
                 session: SessionId(70_000 * 1024 + 3),
                 number: CommandNumber(12),
                 command: "SET a 1".into(),
             },
         ),
         case("item/open_session", Item::OpenSession),
-        case("item/outcome", Item::Outcome { session: SessionId(1024), number: CommandNumber(1) }),
+        case(
+            "item/outcome",
+            Item::QueryOutcome { session: SessionId(1024), number: CommandNumber(1) },
+        ),
         case("item/close_session", Item::CloseSession(SessionId(70_000 * 1024 + 3))),
         case(
             "item/origin",
-            Item::Origin(Origin {
+            Item::Origin(BatchOrigin {
                 node: NodeId(300),
                 incarnation: Boot(70_000),
-                number: 9,
-                floor: 8,
+                batch_number: 9,
+                lowest_pending_batch: 8,
             }),
         ),
         case("entry/blank", entry_no_op()),
@@ -281,15 +285,20 @@ fn message_cases() -> Vec<Case> {
             let reply = HeartbeatReply {
                 round: Round(5),
                 full: false,
-                level: Level(3),
-                wall: 0,
+                max_feature_level: Level(3),
+                wall_clock: 0,
                 budget: Default::default(),
             };
             let reply = Message::HeartbeatReply(reply).into();
-            Message::Recovering(Recovering { run: 99, reply, established: false, was_empty: false })
+            Message::RecoveringReply(RecoveringReply {
+                recovery_id: 99,
+                reply,
+                knows_cluster_is_not_new: false,
+                started_with_empty_log: false,
+            })
         }),
         case("message/remind", Message::Remind(LogPosition::new(5, 3))),
-        case("message/trust", Message::Trust(Trust { run: 99, generation: LogIndex(0) })),
+        case("message/trust", Message::Trust(Trust { recovery_id: 99, generation: LogIndex(0) })),
         case("message/ask_for_entries", Message::AskForEntries(last)),
         case("message/lent_entries", {
             let (previous, entries) = (LogPosition::new(4, 2), vec![entry_no_op()]);
@@ -318,7 +327,7 @@ fn message_cases() -> Vec<Case> {
 }
 
 fn server_cases() -> Vec<Case> {
-    let reply = |outcome| Content::ForwardReply(ForwardReply { number: 12, outcome });
+    let reply = |outcome| Content::ForwardReply(ForwardReply { request_id: 12, outcome });
     let done = |replies: [&'static str; 2]| {
         ForwardOutcome::Done(replies.map(|reply| Bytes::from_static(reply.as_bytes())).into())
     };
@@ -341,9 +350,9 @@ fn server_cases() -> Vec<Case> {
         case("operation/close_session", Operation::CloseSession(SessionId(1024))),
         case("not_appended/not_leader", NotAppended::NotLeader),
         case("not_appended/busy", NotAppended::Busy),
-        case("not_appended/full", NotAppended::Full),
+        case("not_appended/full", NotAppended::DiskFull),
         case("outcome/done", done(["+OK\r\n", ":2\r\n"])),
-        case("outcome/read_at", ForwardOutcome::ReadAt(LogIndex(70_000), LogTime(9))),
+        case("outcome/read_at", ForwardOutcome::ReadIndex(LogIndex(70_000), LogTime(9))),
         case("outcome/not_appended", ForwardOutcome::NotAppended(NotAppended::NotLeader)),
         case("content/raft", raft(pre_vote(99))),
         case("content/forward", forward(11, true)),
@@ -357,18 +366,25 @@ fn server_cases() -> Vec<Case> {
         case("content/recognition", recognition(0, 0)),
         case(
             "content/kept",
-            Content::Kept(LogPosition { term: Term(300), index: LogIndex(70_000) }),
+            Content::DurableCommitPosition(LogPosition {
+                term: Term(300),
+                index: LogIndex(70_000),
+            }),
         ),
-        case("content/offer", Content::Offer(300)),
+        case("content/offer", Content::LeadershipOffer(300)),
         case("content/health", health("a.example:26379")),
-        case("content/health/well", checking(Condition::Well)),
-        case("content/health/damaged_log", checking(Condition::DamagedLog)),
+        case("content/health/well", checking(DataCondition::Healthy)),
+        case("content/health/damaged_log", checking(DataCondition::DamagedLog)),
         case("content/health/heard", {
             let heard = vec![NodeId(2), NodeId(300)];
-            Content::Health(Health { heard, version: 300, ..Health::default() })
+            Content::HealthReport(HealthReport {
+                recently_heard_voters: heard,
+                application_version: 300,
+                ..HealthReport::default()
+            })
         }),
-        case("content/ask_held", Content::AskHeld),
-        case("content/held", Content::Held(vec![LogIndex(70_000), LogIndex(300)])),
+        case("content/ask_held", Content::DurableIndexesRequest),
+        case("content/held", Content::DurableIndexesReply(vec![LogIndex(70_000), LogIndex(300)])),
         case("envelope/raft", envelope(0, raft(pre_vote(99)))),
         case("envelope/forward", envelope(0, forward(11, true))),
         case("envelope/snapshot_part", envelope(0, snapshot_part(65_536, blob()))),
@@ -383,25 +399,36 @@ fn server_cases() -> Vec<Case> {
 fn fencing_cases() -> Vec<Case> {
     let (index, time) = (LogIndex(300), LogTime(70_000));
     let reply = || Message::AppendEntriesReply(AppendEntriesReply { outcome: matched() }).into();
-    let fences = vec![Fence { node: NodeId(2), index, emptied_at: time }];
+    let fences = vec![FenceRecord { node: NodeId(2), index, emptied_at: time }];
     let meta = SnapshotMeta { fences, ..snapshot_meta(Level(2), 1_700_000_000_500_000) };
-    let marked = Recovering { run: 99, reply: reply(), established: true, was_empty: false };
+    let marked = RecoveringReply {
+        recovery_id: 99,
+        reply: reply(),
+        knows_cluster_is_not_new: true,
+        started_with_empty_log: false,
+    };
     let (request_term, request_last, level) = (Term(8), LogPosition::new(5, 3), Level::ELEVENTH);
-    let vote = RequestVoteReply { request_term, granted: true, wall: 0, level, request_last };
+    let vote = RequestVoteReply {
+        request_term,
+        granted: true,
+        wall_clock: 0,
+        max_feature_level: level,
+        candidate_last_position: request_last,
+    };
     let start = TermStart { index, time, is_committed: true };
-    let heartbeat = Heartbeat { start, ..Heartbeat::new(Round(99), LogIndex(0)) };
-    let roles = Arc::new(Roles {
+    let heartbeat = Heartbeat { term_start: start, ..Heartbeat::new(Round(99), LogIndex(0)) };
+    let roles = Arc::new(MemberRoles {
         witnesses: [NodeId(300)].into(),
         abandoned: [NodeId(2)].into(),
-        ..Roles::default()
+        ..MemberRoles::default()
     });
     let Content::Forward(plain) = forward(11, true) else { unreachable!() };
     vec![
-        case("payload/fence", Payload::Fence { node: NodeId(300), emptied: true }),
+        case("payload/fence", Payload::Fence { node: NodeId(300), directory_was_empty: true }),
         case("payload/roles", Payload::Roles(Arc::clone(&roles))),
         case("payload/roles/standbys", {
             let (standbys, superseded) = ([NodeId(300)].into(), [ClusterId(7)].into());
-            Payload::Roles(Arc::new(Roles { standbys, superseded, ..Roles::default() }))
+            Payload::Roles(Arc::new(MemberRoles { standbys, superseded, ..MemberRoles::default() }))
         }),
         case("snapshot_meta/roles", SnapshotMeta { roles, ..snapshot_meta(Level::TWELFTH, 0) }),
         case("message/heartbeat/released", {
@@ -409,29 +436,41 @@ fn fencing_cases() -> Vec<Case> {
             Message::Heartbeat(Heartbeat { released, awaited, ..Heartbeat::new(Round(99), index) })
         }),
         case("message/heartbeat_reply/budget", {
-            let budget = Budget { used: 300, limit: 1 << 30, abandon_after: 60_000_000 };
+            let budget = WitnessDiskBudget { used: 300, limit: 1 << 30, abandon_after: 60_000_000 };
             let (round, level) = (Round(99), Level::TWELFTH);
-            Message::HeartbeatReply(HeartbeatReply { round, full: false, level, wall: 0, budget })
+            Message::HeartbeatReply(HeartbeatReply {
+                round,
+                full: false,
+                max_feature_level: level,
+                wall_clock: 0,
+                budget,
+            })
         }),
         case("message/lent_entries/commit", {
             let (last, previous) = (request_last, LogPosition::new(4, 2));
             let (entries, commit) = (vec![entry_no_op()], LogIndex(5));
             Message::LentEntries(LentEntries { last, previous, entries, commit })
         }),
-        case("item/version", Item::Version(300)),
+        case("item/version", Item::RaiseApplicationVersion(300)),
         case("snapshot_meta/fenced", meta),
-        case("message/stamped", Message::Stamped(Stamped { generation: index, reply: reply() })),
+        case(
+            "message/stamped",
+            Message::ReplyWithGeneration(ReplyWithGeneration { generation: index, reply: reply() }),
+        ),
         case("message/fenced", Message::Fenced(index)),
         case("content/introduction/generation", introduction(300, &[], 0)),
         case("content/introduction/addresses", introduction(0, &["a:17001", "b:17001"], 5)),
         case("content/recognition/generation", recognition(5, 300)),
-        case("message/trust/generation", Message::Trust(Trust { run: 99, generation: index })),
-        case("message/forgetful/established", Message::Recovering(marked)),
+        case(
+            "message/trust/generation",
+            Message::Trust(Trust { recovery_id: 99, generation: index }),
+        ),
+        case("message/forgetful/established", Message::RecoveringReply(marked)),
         case("message/request_vote_reply/last", Message::RequestVoteReply(vote)),
         case("message/heartbeat/start", Message::Heartbeat(heartbeat)),
         case(
             "content/forward/generation",
-            Content::Forward(Forward { generation: index, ..plain }),
+            Content::Forward(Forward { directory_generation: index, ..plain }),
         ),
     ]
 }
@@ -457,53 +496,61 @@ pub fn older_cases() -> Vec<Case> {
 
 fn forward_reply_part() -> Content {
     let (number, size, offset) = (12, 1 << 32, 65_536);
-    Content::ForwardReplyPart(ForwardReplyPart { number, size, offset, bytes: blob().into() })
+    Content::ForwardReplyPart(ForwardReplyPart {
+        request_id: number,
+        total_size: size,
+        offset,
+        bytes: blob().into(),
+    })
 }
 
 fn introduction(generation: u64, addresses: &[&str], members_version: u64) -> Content {
-    Content::Introduction(Introduction {
-        starts: vec![Boot(300), Boot(70_000)],
-        forgotten: Boot(9),
-        generation: LogIndex(generation),
+    Content::HandshakeRequest(HandshakeRequest {
+        recent_incarnations: vec![Boot(300), Boot(70_000)],
+        forgotten_before: Boot(9),
+        directory_generation: LogIndex(generation),
         addresses: addresses.iter().map(|it| it.to_string()).collect(),
         members_version,
-        misses_receiver: !addresses.is_empty(),
+        receiver_is_silent: !addresses.is_empty(),
     })
 }
 
 fn health(sentinel: &str) -> Content {
-    let check = |number, index, depth| Check { number, index: LogIndex(index), depth };
-    Content::Health(Health {
-        checks: vec![check(300, 70_000, Depth::Quick), check(9, 300, Depth::Files)],
-        digests: vec![Digest { check: check(9, 300, Depth::Deep), value: u64::MAX }],
-        is_confirmed: true,
-        condition: Condition::WrongData,
-        wants_check: true,
+    let check = |number, index, depth| ConsistencyCheck { number, index: LogIndex(index), depth };
+    Content::HealthReport(HealthReport {
+        checks: vec![
+            check(300, 70_000, CheckDepth::Quick),
+            check(9, 300, CheckDepth::DeepAndScrubFiles),
+        ],
+        digests: vec![StateDigest { check: check(9, 300, CheckDepth::Deep), value: u64::MAX }],
+        is_data_confirmed: true,
+        condition: DataCondition::WrongData,
+        wants_deep_check: true,
         is_checking: false,
-        heard: Vec::new(),
-        version: 0,
-        sentinel: sentinel.to_owned(),
+        recently_heard_voters: Vec::new(),
+        application_version: 0,
+        sentinel_address: sentinel.to_owned(),
     })
 }
 
-fn checking(condition: Condition) -> Content {
-    Content::Health(Health { condition, is_checking: true, ..Health::default() })
+fn checking(condition: DataCondition) -> Content {
+    Content::HealthReport(HealthReport { condition, is_checking: true, ..HealthReport::default() })
 }
 
 fn recognition(generation: u64, fence: u64) -> Content {
     let kept = LogPosition { term: Term(300), index: LogIndex(70_000) };
-    Content::Recognition(Recognition {
+    Content::HandshakeReply(HandshakeReply {
         incarnation: Boot(70_000),
-        missing: Boot(300),
-        is_harmless: fence > 0,
-        kept,
-        generation: LogIndex(generation),
-        fence: LogIndex(fence),
+        missing_incarnation: Boot(300),
+        missing_never_counted: fence > 0,
+        known_durable_commit: kept,
+        known_directory_generation: LogIndex(generation),
+        min_generation_to_supersede: LogIndex(fence),
     })
 }
 
 fn forward_reply_taken() -> Content {
-    Content::ForwardReplyAck(ForwardReplyAck { number: 12, taken: 131_072 })
+    Content::ForwardReplyAck(ForwardReplyAck { request_id: 12, received_bytes: 131_072 })
 }
 
 fn heartbeat_reply(full: bool) -> Message {
@@ -514,8 +561,8 @@ fn heartbeat_reply_at(level: Level, wall: u64, full: bool) -> Message {
     Message::HeartbeatReply(HeartbeatReply {
         round: Round(99),
         full,
-        level,
-        wall,
+        max_feature_level: level,
+        wall_clock: wall,
         budget: Default::default(),
     })
 }

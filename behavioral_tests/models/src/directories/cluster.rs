@@ -4,7 +4,8 @@ use std::collections::BTreeMap;
 use std::sync::Arc;
 
 use messages::{
-    Level, LogIndex, LogPosition, Membership, Message, NodeId, PreVote, PreVoteReply, Stamped, Term,
+    Level, LogIndex, LogPosition, Membership, Message, NodeId, PreVote, PreVoteReply,
+    ReplyWithGeneration, Term,
 };
 use states::{Input, RequestId, Role, Time};
 
@@ -186,11 +187,11 @@ impl Cluster {
             Action::Campaign(place) => self.campaign(place),
             Action::Write(place) => {
                 self.writes -= 1;
-                self.step(place, Input::NoOp(RequestId(0)));
+                self.step(place, Input::ProposeNoOp(RequestId(0)));
             }
             Action::Change(place) => {
                 let wanted = Membership::of(scenario.next_voters.iter().copied().map(NodeId));
-                self.step(place, Input::Change(RequestId(0), wanted.into()));
+                self.step(place, Input::ChangeMembership(RequestId(0), wanted.into()));
             }
             Action::RollBack(place) => {
                 self.process(place).clock = Time(0) + GIVES_UP;
@@ -260,8 +261,12 @@ impl Cluster {
         for (from, term, request) in process.turn(Input::Timeout) {
             let Message::PreVote(PreVote { proposed, round, .. }) = request else { continue };
             let reply = Message::PreVoteReply(PreVoteReply { proposed, granted: true, round });
-            let stamped = Stamped { generation: LogIndex(u64::MAX), reply: reply.into() };
-            self.step(place, Input::Message { from, term, message: Message::Stamped(stamped) });
+            let stamped =
+                ReplyWithGeneration { generation: LogIndex(u64::MAX), reply: reply.into() };
+            self.step(
+                place,
+                Input::Message { from, term, message: Message::ReplyWithGeneration(stamped) },
+            );
         }
     }
 
@@ -323,7 +328,11 @@ impl Cluster {
             if *self.leaders.entry(term).or_insert(place) != place {
                 return Err("two leaders in one term");
             }
-            if self.committed.iter().any(|(entry, since)| *since < term && !log.holds(*entry)) {
+            if self
+                .committed
+                .iter()
+                .any(|(entry, since)| *since < term && !log.contains_position(*entry))
+            {
                 return Err("a leader lacks a committed entry");
             }
         }

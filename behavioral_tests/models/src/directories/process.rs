@@ -33,7 +33,7 @@ impl Process {
             Config { heartbeat, election, first_level: scenario.level, ..Config::default() };
         let (initial_members, seed) =
             (Membership::of((1..=scenario.voters).map(NodeId)), (place as u64) << 8);
-        let mut replica = Replica::recovered(
+        let mut replica = Replica::from_persisted_state(
             NodeId(id),
             initial_members,
             config,
@@ -43,7 +43,7 @@ impl Process {
             Log::default(),
         );
         if scenario.is_replacement(place) {
-            replica.begin_recovering(scenario.hashed_ids);
+            replica.init_as_recovering(scenario.hashed_ids);
         }
         Process::launch(replica, seed)
     }
@@ -52,8 +52,15 @@ impl Process {
         let (old, seed) = (self.replica(), self.seed + 1);
         let initial_members = Membership::clone(old.log().membership_at(LogIndex(0)));
         let (config, log) = (old.config.clone(), Log::recovered(self.entries().cloned().collect()));
-        let replica =
-            Replica::recovered(old.id, initial_members, config, seed, old.hard_state(), None, log);
+        let replica = Replica::from_persisted_state(
+            old.id,
+            initial_members,
+            config,
+            seed,
+            old.hard_state(),
+            None,
+            log,
+        );
         Process::launch(replica, seed)
     }
 
@@ -77,40 +84,40 @@ impl Process {
     /// Handles an input and the writes that follow. Returns all messages but heartbeats.
     pub fn turn(&mut self, input: Input) -> Vec<Outgoing> {
         // A change needs members that were heard within the timeout.
-        let is_change = matches!(input, Input::Change(..));
+        let is_change = matches!(input, Input::ChangeMembership(..));
         self.raft.replica.config.election = if is_change { TIMEOUT } else { Micros(0) };
-        self.raft.begin(self.clock, WallTime(0));
+        self.raft.begin_turn(self.clock, WallTime(0));
         self.raft.step(input);
-        let effects = self.raft.finish();
+        let effects = self.raft.finish_turn();
         for decision in effects.decisions {
             self.recoveries += u8::from(decision == Decision::Forgetful);
             self.is_contradicted |=
                 matches!(decision, Decision::Impossible(_, Decision::TWO_PASTS));
         }
-        let mut sent = effects.sends;
+        let mut sent = effects.immediate_messages;
         for (_, _, heartbeat) in sent.extract_if(.., |it| matches!(it.2, Message::Heartbeat(_))) {
             self.heartbeat = Some(heartbeat);
         }
         if self.role() != Role::Leader {
             self.heartbeat = None;
         }
-        sent.extend(effects.promises);
+        sent.extend(effects.messages_after_write);
         if let Some(write) = effects.write {
-            sent.extend(self.turn(Input::Written(write.id)));
+            sent.extend(self.turn(Input::WriteDurable(write.id)));
         }
         sent
     }
 
     /// Takes a turn in which nothing arrives.
     pub fn idle(&mut self) -> Vec<Outgoing> {
-        self.turn(Input::Space(self.replica().space()))
+        self.turn(Input::DiskSpaceChanged(self.replica().disk_space()))
     }
 
     /// Computes the digest after the turns of an action.
     pub fn seal(&mut self) {
         let (mut hasher, replica) = (hasher(), self.replica());
         (self.raft.state(), replica.hard_state(), replica.log()).hash(&mut hasher);
-        (replica.commit_index(), replica.matched()).hash(&mut hasher);
+        (replica.commit_index(), replica.match_index()).hash(&mut hasher);
         (self.clock, self.seed, self.recoveries).hash(&mut hasher);
         self.digest = hasher.finish();
     }

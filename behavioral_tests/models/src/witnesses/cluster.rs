@@ -4,7 +4,9 @@ use std::collections::BTreeMap;
 use std::sync::Arc;
 
 use bytes::Bytes;
-use messages::{Item, Learner, LogIndex, LogPosition, Membership, Message, NodeId, Roles, Term};
+use messages::{
+    Item, Learner, LogIndex, LogPosition, MemberRoles, Membership, Message, NodeId, Term,
+};
 use states::{Input, Replica, RequestId, Role};
 
 use super::Scenario;
@@ -37,7 +39,7 @@ pub(super) struct Cluster {
     pub committed: Vec<(LogPosition, Term)>,
     /// The members and their roles after the last committed entry.
     pub members: Arc<Membership>,
-    pub roles: Arc<Roles>,
+    pub roles: Arc<MemberRoles>,
     pub broken: Option<String>,
 }
 
@@ -61,7 +63,7 @@ impl Cluster {
             let learner = |id| Learner { node: NodeId(id), joins: false, replaces: [].into() };
             let learners = ids.skip(scenario.voters as usize).map(learner).collect();
             let wanted = Membership { learners, ..Membership::clone(&cluster.members) };
-            cluster.step(scenario, 1, Input::Change(RequestId(0), wanted.into()));
+            cluster.step(scenario, 1, Input::ChangeMembership(RequestId(0), wanted.into()));
             cluster.settle(scenario, &everyone);
         }
         scenario.prelude.iter().for_each(|action| cluster.perform(scenario, *action));
@@ -111,7 +113,7 @@ impl Cluster {
             Action::Sync(id) => self.act(id, |node, sent| node.sync(scenario, sent)),
             Action::Wait(id) => {
                 self.node_mut(id).clock = self.node(id).clock + TIMEOUT;
-                self.step(scenario, id, Input::Space(self.replica(id).space())); // no news
+                self.step(scenario, id, Input::DiskSpaceChanged(self.replica(id).disk_space())); // no news
             }
             Action::Compact(id) => {
                 let index = self.replica(id).commit_index();
@@ -121,7 +123,7 @@ impl Cluster {
                 let voters = scenario.next_voters.iter().copied().map(NodeId).collect();
                 let wanted =
                     Membership { voters, ..Membership::clone(self.replica(id).membership()) };
-                self.step(scenario, id, Input::Change(RequestId(0), wanted.into()));
+                self.step(scenario, id, Input::ChangeMembership(RequestId(0), wanted.into()));
             }
             Action::Restart(id) => *self.node_mut(id) = self.node(id).restarted(scenario),
             Action::Empty(id) => *self.node_mut(id) = self.node(id).emptied(scenario),
@@ -230,7 +232,8 @@ impl Cluster {
         if replica.is_witness() && node.role() != Role::Follower {
             return Err("a witness stands for election");
         }
-        let holds = |entry: LogPosition| entry.index < log.base().index || log.holds(entry);
+        let holds =
+            |entry: LogPosition| entry.index < log.base().index || log.contains_position(entry);
         let mut known = self.committed.iter();
         if known.clone().any(|(entry, _)| entry.index <= replica.commit_index() && !holds(*entry)) {
             return Err("two commits disagree");

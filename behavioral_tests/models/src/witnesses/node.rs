@@ -38,7 +38,8 @@ impl Node {
     /// Starts a node with an empty disk.
     pub fn new(scenario: &Scenario, id: NodeId, lost_disks: u64) -> Node {
         let is_lost = lost_disks > 0;
-        let hard_state = HardState { recovering: is_lost, established: is_lost, ..HardState::NEW };
+        let hard_state =
+            HardState { recovering: is_lost, cluster_established: is_lost, ..HardState::NEW };
         Node::launch(scenario, id, lost_disks, (hard_state, None, Vec::new()))
     }
 
@@ -68,16 +69,17 @@ impl Node {
             first_level: scenario.level,
             ..Config::default()
         };
-        let log = Log::recovered_with(snapshot.as_ref(), Default::default(), entries);
+        let log = Log::recovered_with_evicted(snapshot.as_ref(), Default::default(), entries);
         let members = Membership::of((1..=scenario.voters).map(NodeId));
-        let mut replica =
-            Replica::recovered(id, members, config, lost_disks, hard_state, snapshot, log);
+        let mut replica = Replica::from_persisted_state(
+            id, members, config, lost_disks, hard_state, snapshot, log,
+        );
         if scenario.witnesses.contains(&id.0) {
-            replica.begin_as_witness(scenario.budget, scenario.abandons.then_some(TIMEOUT));
+            replica.init_as_witness(scenario.budget, scenario.abandons.then_some(TIMEOUT));
         }
         let clock = Time(0);
         let mut raft = Raft::new(replica, clock, WallTime(0));
-        raft.finish();
+        raft.finish_turn();
         Node { raft, clock, unsynced: None, impossible: None, lost_disks, digest: 0 }
     }
 
@@ -112,20 +114,20 @@ impl Node {
     ) {
         if self.replica().is_witness() {
             let commands = self.durable().filter(|it| matches!(it.payload, Payload::Batch(_)));
-            self.raft.replica.use_budget(commands.count() as u64);
+            self.raft.replica.set_witness_bytes_used(commands.count() as u64);
         }
         self.raft.replica.config.election = if hears { TIMEOUT } else { Micros(0) };
-        self.raft.begin(self.clock, WallTime(0));
+        self.raft.begin_turn(self.clock, WallTime(0));
         self.raft.step(input);
-        let effects = self.raft.finish();
+        let effects = self.raft.finish_turn();
         for decision in effects.decisions {
             if let Decision::Impossible(_, why) = decision {
                 self.impossible = Some(why);
             }
         }
-        let messages = effects.sends.into_iter().chain(effects.promises);
+        let messages = effects.immediate_messages.into_iter().chain(effects.messages_after_write);
         sent.extend(messages.map(|(to, term, message)| (to, Sent::Message(term, message))));
-        for to in effects.snapshots {
+        for to in effects.send_snapshot_to {
             let meta = self.replica().snapshot().expect("the rules ask only for one that exists");
             sent.push((to, Sent::Snapshot(self.replica().term(), meta.clone())));
         }
@@ -133,17 +135,17 @@ impl Node {
         if !(scenario.disks_lag && self.leads()) {
             self.sync(scenario, sent);
         }
-        if let Some(meta) = effects.restore {
+        if let Some(meta) = effects.snapshot_to_restore {
             self.turn(scenario, Input::SnapshotRestored(meta), sent);
         }
         if self.replica().is_witness() {
-            self.compact(scenario, self.replica().released(), sent);
+            self.compact(scenario, self.replica().witness_release_index(), sent);
         }
     }
 
     pub fn sync(&mut self, scenario: &Scenario, sent: &mut Vec<(NodeId, Sent)>) {
         if let Some(write) = self.unsynced.take() {
-            self.turn(scenario, Input::Written(write), sent);
+            self.turn(scenario, Input::WriteDurable(write), sent);
         }
     }
 
@@ -155,7 +157,7 @@ impl Node {
         sent: &mut Vec<(NodeId, Sent)>,
     ) {
         let log = self.replica().log();
-        let index = index.min(log.durable());
+        let index = index.min(log.durable_index());
         if index > log.base().index {
             self.turn(scenario, Input::SnapshotTaken(rules::node::snapshot_of(log, index)), sent);
         }
@@ -165,8 +167,10 @@ impl Node {
     pub fn seal(&mut self) {
         let (mut hasher, replica) = (hasher(), self.replica());
         (self.raft.state(), replica.hard_state(), replica.log()).hash(&mut hasher);
-        (replica.commit_index(), replica.matched(), replica.released()).hash(&mut hasher);
-        (self.leads().then(|| replica.awaited()), self.clock, self.lost_disks).hash(&mut hasher);
+        (replica.commit_index(), replica.match_index(), replica.witness_release_index())
+            .hash(&mut hasher);
+        (self.leads().then(|| replica.data_nodes_blocking_writes()), self.clock, self.lost_disks)
+            .hash(&mut hasher);
         self.digest = hasher.finish();
     }
 
@@ -180,7 +184,7 @@ impl Node {
     fn durable(&self) -> impl Iterator<Item = &Entry> {
         let log = self.replica().log();
         let entries = log.slice(log.base().index.next(), usize::MAX);
-        entries.take_while(|entry| entry.position.index <= log.durable())
+        entries.take_while(|entry| entry.position.index <= log.durable_index())
     }
 
     pub fn replica(&self) -> &Replica {

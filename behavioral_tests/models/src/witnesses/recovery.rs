@@ -106,5 +106,5 @@ fn is_repaired(cluster: &Cluster, leader: u64) -> bool {
         && !members.is_joint()
         && leader.commit_index() == last.index
         && leader.log().roles().abandoned.is_empty()
-        && leader.awaited().is_empty()
+        && leader.data_nodes_blocking_writes().is_empty()
 }

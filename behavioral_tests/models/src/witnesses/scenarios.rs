@@ -105,7 +105,9 @@ pub static SCENARIOS: &[Scenario] = &[
         about: "2+1: the budget is used up, and the leader drops its log",
         budget: 1,
         bounds: Bounds { writes: 3, snapshots: 1, restarts: 1, ..ONCE },
-        goal: |cluster| cluster.nodes.iter().any(|it| !it.replica().awaited().is_empty()),
+        goal: |cluster| {
+            cluster.nodes.iter().any(|it| !it.replica().data_nodes_blocking_writes().is_empty())
+        },
         ..BASE
     },
     Scenario {
@@ -247,7 +249,7 @@ fn has_left_behind(cluster: &Cluster) -> bool {
 }
 
 fn has_readmitted(cluster: &Cluster) -> bool {
-    cluster.nodes.iter().any(|it| it.replica().generation().0 > 0)
+    cluster.nodes.iter().any(|it| it.replica().directory_generation().0 > 0)
 }
 
 fn has_changed(cluster: &Cluster) -> bool {

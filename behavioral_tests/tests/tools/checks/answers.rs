@@ -41,7 +41,7 @@ fn what_was_refused_never_happens() {
 #[test]
 fn an_answer_shows_what_was_there_before_it_was_asked() {
     let mut checks = committed(&[entry(1, 1, 10), entry(2, 1, 20)]);
-    assert_eq!(checks.length(), 2, "whether or not a client knows");
+    assert_eq!(checks.committed_command_count(), 2, "whether or not a client knows");
     let seen = answers(&[10, 20]);
     assert_eq!(check_outcome(&asked(vec![read()], 0), &done(&seen[..1]), &mut checks), Ok(()));
     assert_eq!(check_outcome(&asked(vec![write(20)], 1), &done(&seen[1..]), &mut checks), Ok(()));

@@ -43,10 +43,10 @@ fn grow(entries: u64) -> Grown {
         let write = Write {
             id: WriteId(index),
             hard_state: STATE,
-            reset: None,
+            reset_log_to: None,
             entries: vec![long(index)],
         };
-        wal.stage(&write).and_then(|()| wal.write()).expect("a healthy disk");
+        wal.stage(&write).and_then(|()| wal.write_staged()).expect("a healthy disk");
         let place = disk.take_writes();
         places.push(place.clone());
         ledger.on_written(&[write], &place);
@@ -88,7 +88,8 @@ fn a_batch_is_proven_by_a_later_one_that_is_whole() {
 #[test]
 fn what_no_sync_covers_proves_nothing() {
     let mut grown = grow(3);
-    let write = Write { id: WriteId(9), hard_state: STATE, reset: None, entries: vec![long(4)] };
+    let write =
+        Write { id: WriteId(9), hard_state: STATE, reset_log_to: None, entries: vec![long(4)] };
     grown.ledger.on_written(&[write], &[]);
     assert_eq!(grown.ledger.proven(&[]), 2);
     grown.ledger.on_synced();
@@ -101,8 +102,12 @@ fn what_no_sync_covers_proves_nothing() {
 fn a_start_forgets_what_it_did_not_find() {
     let entries: Vec<Entry> = (1..=4).map(long).collect();
     let mut grown = grow(3);
-    let write =
-        Write { id: WriteId(9), hard_state: STATE, reset: None, entries: entries[3..].to_vec() };
+    let write = Write {
+        id: WriteId(9),
+        hard_state: STATE,
+        reset_log_to: None,
+        entries: entries[3..].to_vec(),
+    };
     grown.ledger.on_written(&[write], &[]);
     assert_eq!(grown.ledger.batches_of(STATE, &entries), Some(4));
     grown.ledger.on_recovered(STATE, &entries[..3]);
@@ -140,8 +145,12 @@ fn a_start_with_less_than_is_proven_is_found() {
     let mut grown = grow(6);
     // As if two more batches had been durable that the disk does not hold.
     for index in 7..9 {
-        let write =
-            Write { id: WriteId(9), hard_state: STATE, reset: None, entries: vec![long(index)] };
+        let write = Write {
+            id: WriteId(9),
+            hard_state: STATE,
+            reset_log_to: None,
+            entries: vec![long(index)],
+        };
         grown.ledger.on_written(&[write], &[]);
         grown.ledger.on_synced();
     }

@@ -11,7 +11,7 @@ use simulation::durable_state::{Change, Promises};
 
 fn batch(term: u64, vote: Option<NodeId>, entries: &[Entry]) -> Write {
     let hard_state = HardState { term: Term(term), voted_for: vote, ..HardState::NEW };
-    Write { id: WriteId(1), hard_state, reset: None, entries: entries.to_vec() }
+    Write { id: WriteId(1), hard_state, reset_log_to: None, entries: entries.to_vec() }
 }
 
 /// What a restart finds, without a snapshot.
@@ -21,8 +21,8 @@ fn found(hard_state: HardState, entries: &[Entry]) -> Recovered {
         snapshot: None,
         evicted: states::EvictedEntries::default(),
         entries: entries.to_vec(),
-        lost: Vec::new(),
-        cut: None,
+        damaged_snapshots: Vec::new(),
+        truncated_tail: None,
     }
 }
 
@@ -31,9 +31,9 @@ fn vote(term: u64) -> Content {
     let reply = RequestVoteReply {
         request_term,
         granted: true,
-        wall: 0,
-        level,
-        request_last: LogPosition::ZERO,
+        wall_clock: 0,
+        max_feature_level: level,
+        candidate_last_position: LogPosition::ZERO,
     };
     Content::Raft { term: Term(term), message: Message::RequestVoteReply(reply) }
 }

@@ -1,7 +1,7 @@
 //! Leases rest on clocks. The checks must notice when these are worse than leases allow for.
 
 use bytes::Bytes;
-use messages::{LONGEST_LEASE, Level, Membership};
+use messages::{Level, MAX_LEASE_MICROS, Membership};
 use servers::group::admin::requests::Order;
 
 use super::{Count, refuses};
@@ -57,7 +57,7 @@ fn cut_off(drift: u32) -> Result<(), Violation> {
     }
     pass(&mut world, 1_000_000)?;
     let members = Membership::clone(&world.members().expect("a leader"));
-    world.administer(Order::Change(Membership { lease: LONGEST_LEASE, ..members }.into()));
+    world.administer(Order::Change(Membership { lease: MAX_LEASE_MICROS, ..members }.into()));
     for _ in 0..30 {
         world.administer(Order::HandOver(Some(world.nodes[0].id)));
         pass(&mut world, 50_000)?;

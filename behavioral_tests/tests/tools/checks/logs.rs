@@ -1,7 +1,7 @@
 //! Tests of the checks on what nodes write, commit and apply.
 
 use super::*;
-use simulation::checks::Progress;
+use simulation::checks::AppliedState;
 use simulation::logged_membership::Voters;
 
 #[test]
@@ -90,7 +90,7 @@ fn an_entry_follows_one_that_was_written() {
 }
 
 /// Checks that saw these entries written, and durable on the first `disks` disks.
-fn durable(entries: &[Entry], disks: usize) -> Checks<Count> {
+fn durable(entries: &[Entry], disks: usize) -> SafetyChecker<Count> {
     let mut checks = nothing_yet();
     checks.on_written(&log(entries), entries).expect("a good history");
     let positions: Vec<LogPosition> = entries.iter().map(|entry| entry.position).collect();
@@ -136,25 +136,28 @@ fn a_follower_commits_what_a_leader_has() {
 #[test]
 fn a_later_leader_holds_what_is_found_out_late() {
     let checks = committed(&[entry(1, 1, 10)]);
-    assert_eq!(checks.on_later_leader(B, &log(&[entry(1, 1, 10)]), LogIndex(1)), Ok(()));
-    refuses(checks.on_later_leader(B, &log(&[]), LogIndex(1)), "leader completeness");
+    assert_eq!(
+        checks.check_later_leader_has_entry(B, &log(&[entry(1, 1, 10)]), LogIndex(1)),
+        Ok(())
+    );
+    refuses(checks.check_later_leader_has_entry(B, &log(&[]), LogIndex(1)), "leader completeness");
     refuses(
-        checks.on_later_leader(B, &log(&[entry(1, 2, 11)]), LogIndex(1)),
+        checks.check_later_leader_has_entry(B, &log(&[entry(1, 2, 11)]), LogIndex(1)),
         "leader completeness",
     );
 }
 
 /// The progress of a state machine that has applied this many entries and executed these commands.
-fn machine(applied: u64, numbers: &[u64]) -> Progress {
+fn machine(applied: u64, numbers: &[u64]) -> AppliedState {
     let mut machine = Recorder::new(Count::default());
     let at = Applied { index: LogIndex(1), place: 0, time: LogTime(0) };
     numbers.iter().for_each(|number| machine.apply(at, &command(*number), &mut Vec::new()));
     let digest = machine.machine().digest();
-    Progress {
+    AppliedState {
         applied: LogIndex(applied),
-        seen: machine.seen(),
+        command_history: machine.seen(),
         digest: Some(digest),
-        sessions: None,
+        sessions_digest: None,
     }
 }
 
@@ -167,14 +170,14 @@ fn machines_are_alike_at_each_index() {
     refuses(checks.on_applied(B, machine(1, &[])), "not 1 to 2");
     refuses(checks.on_applied(B, machine(1, &[11])), "state-machine safety");
     refuses(checks.on_applied(B, machine(3, &[10, 20])), "early");
-    let other = Progress { digest: Some(7), ..machine(1, &[10]) };
+    let other = AppliedState { digest: Some(7), ..machine(1, &[10]) };
     refuses(checks.on_applied(B, other), "machine differs");
 }
 
 #[test]
 fn sessions_are_alike_at_each_index() {
     let mut checks = committed(&[entry(1, 1, 10)]);
-    let with = |sessions| Progress { sessions, ..machine(1, &[10]) };
+    let with = |sessions| AppliedState { sessions_digest: sessions, ..machine(1, &[10]) };
     assert_eq!(checks.on_applied(A, with(Some(5))), Ok(()));
     assert_eq!(checks.on_applied(B, with(Some(5))), Ok(()));
     assert_eq!(checks.on_applied(B, with(None)), Ok(()), "within an entry nobody can tell");
@@ -188,7 +191,7 @@ fn a_machine_may_stand_within_an_entry() {
     let mut checks = committed(&[entry(1, 1, 10), two]);
     let within = machine(1, &[10, 20]);
     assert_eq!(checks.on_applied(A, within), Ok(()));
-    assert!(checks.is_within(within) && !checks.is_within(machine(1, &[10])));
+    assert!(checks.is_mid_entry(within) && !checks.is_mid_entry(machine(1, &[10])));
     refuses(checks.on_applied(A, machine(2, &[10, 20])), "not 3 to 3");
     refuses(checks.on_applied(A, machine(0, &[10, 20])), "not 0 to 1");
 }

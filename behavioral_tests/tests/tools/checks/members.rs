@@ -2,7 +2,7 @@
 
 use std::sync::Arc;
 
-use messages::{Level, Membership, Roles, SnapshotMeta};
+use messages::{Level, MemberRoles, Membership, SnapshotMeta};
 
 use super::*;
 use simulation::logged_membership::{Stated, Voters};
@@ -69,7 +69,11 @@ fn a_snapshot_has_the_members_at_its_position() {
 fn a_witness_drops_only_what_a_majority_holds_or_is_excused_from() {
     let [c, witness] = [NodeId(3), NodeId(4)];
     let joint = Membership::of([A, B, witness]).towards([A, c, witness].into());
-    let roles = Roles { witnesses: [witness].into(), abandoned: [B].into(), ..Roles::default() };
+    let roles = MemberRoles {
+        witnesses: [witness].into(),
+        abandoned: [B].into(),
+        ..MemberRoles::default()
+    };
     let abandons = Entry { payload: Payload::Roles(Arc::new(roles)), ..entry(2, 1, 0) };
     let mut stated = Stated::new(vec![A, B, witness]);
     stated.on_written(&[states(1, 1, &joint), abandons]);

@@ -1,6 +1,6 @@
 //! Tests of the checks on a node from turn to turn.
 
-use servers::group::status::Load;
+use servers::group::status::QueueLengths;
 use states::{Config, Role};
 
 use super::*;
@@ -71,21 +71,21 @@ fn a_leader_takes_no_more_than_may_be_uncommitted() {
 
 #[test]
 fn what_waits_has_limits() {
-    let load = Load {
+    let load = QueueLengths {
         requests: 2,
         request_bytes: 100,
         proposals: 1,
         reads: 0,
-        questions: 0,
-        held: 0,
-        copies: 1,
-        answers: 0,
+        read_index_requests: 0,
+        reads_awaiting_no_op: 0,
+        forwarded_batches: 1,
+        multipart_replies: 0,
     };
     assert_eq!(check_load(A, &load, 100, (2, 3)), Ok(()));
     refuses(check_load(A, &load, 99, (2, 3)), "bounds");
-    let one = Load { requests: 1, copies: 0, ..load };
+    let one = QueueLengths { requests: 1, forwarded_batches: 0, ..load };
     assert_eq!(check_load(A, &one, 99, (1, 3)), Ok(()), "one goes whatever its size");
-    refuses(check_load(A, &Load { reads: 1, ..load }, 100, (2, 3)), "waits for nobody");
+    refuses(check_load(A, &QueueLengths { reads: 1, ..load }, 100, (2, 3)), "waits for nobody");
     refuses(check_load(A, &load, 100, (4, 3)), "waits for nobody");
 }
 

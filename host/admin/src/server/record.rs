@@ -5,7 +5,7 @@ mod client_latency;
 mod host;
 mod ring;
 
-use messages::{NodeId, NodeKind, Roles};
+use messages::{MemberRoles, NodeId, NodeKind};
 use serde_json::{Map, Value, json};
 use servers::group::api::Status;
 use servers::monitoring::observer::{Observer, Stages, Stand, Step};
@@ -45,7 +45,7 @@ pub(crate) struct Sight<'a> {
     /// The earliest moment that its retained history can recover.
     pub recoverable_from: Option<WallTime>,
     /// The members' roles in its log.
-    pub roles: &'a Roles,
+    pub roles: &'a MemberRoles,
     /// Its cluster's standbys.
     pub standbys: Lags,
     /// What it has seen of the protocol.

@@ -1,8 +1,8 @@
 //! The witness in a node's status, metrics and error messages.
 
 use config::limits::Limit;
-use messages::{Budget, NodeId, NodeKind};
-use servers::group::api::{AT_WITNESS, Outcome};
+use messages::{NodeId, NodeKind, WitnessDiskBudget};
+use servers::group::api::{Outcome, REFUSED_BY_WITNESS};
 use servers::group::health::member_health::SelfCheck;
 use servers::monitoring::warnings::witness::REMEDIES;
 
@@ -24,7 +24,7 @@ pub(crate) fn complete(status: &mut ClusterStatus, check: &SelfCheck) {
             row.role = Some(role.to_owned());
         }
     }
-    status.limits.extend(check.budget.map(|Budget { used, limit, abandon_after }| {
+    status.limits.extend(check.budget.map(|WitnessDiskBudget { used, limit, abandon_after }| {
         Limit {
             name: "log_of_the_witness".to_owned(),
             used: Some(used),
@@ -54,7 +54,7 @@ impl Admin {
     pub fn explain(&self, outcome: &Outcome) -> Option<String> {
         let (status, check) = self.mailbox.published().checked_status();
         let find = |node| self.settings.names.find(&status, node);
-        if *outcome == AT_WITNESS {
+        if *outcome == REFUSED_BY_WITNESS {
             let others = status.membership.others(status.id).filter_map(find);
             let place =
                 |it: Name| if it.has_address() { it.client } else { format!("node {}", it.name) };
@@ -73,7 +73,7 @@ impl Admin {
     /// Returns the error for a request for the data, if this node is a witness.
     pub(crate) fn refusal_of_witness(&self) -> Option<String> {
         (!self.settings.kind.holds_data())
-            .then(|| format!("ERR {}", self.explain(&AT_WITNESS).unwrap_or_default()))
+            .then(|| format!("ERR {}", self.explain(&REFUSED_BY_WITNESS).unwrap_or_default()))
     }
 
     /// Returns the metrics of the witness's budget, if this node knows it.

@@ -6,7 +6,7 @@ use std::time::Duration;
 
 use bytes::Bytes;
 use messages::{Level, Operation};
-use servers::group::api::{ANY_AGE, Batch, Outcome, Status};
+use servers::group::api::{ANY_STALENESS, Batch, Outcome, Status};
 use servers::os::lazy_timer;
 use states::{Micros, Role};
 use store::arguments;
@@ -47,7 +47,7 @@ pub async fn ask(
 
 /// Looks how full the store is, as far as this node has applied the log.
 pub async fn look(server: &RedisServer, backend: &impl Backend) {
-    let reply = ask(memory_commands::GAUGE, Some(ANY_AGE), server, backend).await;
+    let reply = ask(memory_commands::GAUGE, Some(ANY_STALENESS), server, backend).await;
     if let Some(gauge) = reply.and_then(|reply| Gauge::decode(&reply)) {
         server.link.note(&gauge, (server.settings.clock)(), (server.settings.wall)());
         server.memory.note(gauge, (server.settings.clock)());
@@ -103,7 +103,9 @@ pub async fn keep_memory_limit<B: Backend>(server: Rc<RedisServer>, backend: Rc<
                 pressure(server, &status, &capacity).into_iter().chain(news).map(Bytes::from),
             );
             if follows_reads {
-                commands.extend(ask(memory_commands::READS, Some(ANY_AGE), server, backend).await);
+                commands.extend(
+                    ask(memory_commands::READS, Some(ANY_STALENESS), server, backend).await,
+                );
             }
             // What fails is told again, or read again.
             for command in commands.into_iter().filter(|command| !command.is_empty()) {

@@ -11,7 +11,7 @@ use servers::group::api::{Batch, Outcome};
 use store::arguments::Arguments;
 
 use super::requests::Pipeline;
-use super::{Connection, MAX_AHEAD_UNREAD};
+use super::{Connection, MAX_READ_AHEAD_WHILE_STALLED};
 use crate::backend::Backend;
 use crate::commands::{Command, Kind};
 use crate::replies;
@@ -36,7 +36,7 @@ impl<B: Backend> Connection<B> {
     }
 
     async fn ask_hub_once(&mut self) -> io::Result<Outcome> {
-        let (server, inbox) = (Rc::clone(&self.place.server), Rc::clone(&self.state.client.inbox));
+        let (server, inbox) = (Rc::clone(&self.permit.server), Rc::clone(&self.state.client.inbox));
         let (Some(listeners), Some((slot, scope, request))) =
             (&server.listeners, self.requests.for_the_hub())
         else {
@@ -49,14 +49,14 @@ impl<B: Backend> Connection<B> {
                 let changes =
                     self.requests.slots().filter(|(slot, _)| slot.changes_subscriptions());
                 let all = Vec::from_iter(changes.map(|(_, request)| Arguments::again(request)));
-                self.price_names(&all, adds).inspect(|_| {
+                self.check_subscription_memory(&all, adds).inspect(|_| {
                     let names = all.into_iter().flat_map(|request| request.skip(1)).collect();
                     let wish = Wish { audience, adds, names };
                     listeners.tell(|hub| hub.listen(&inbox, wish, now));
                 })
             }
             _ => {
-                let priced = self.price_wait(scope, request).filter(|_| !self.ended);
+                let priced = self.price_wait(scope, request).filter(|_| !self.has_read_eof);
                 priced.ok_or(io::ErrorKind::UnexpectedEof)?.map(|(wait, bytes)| {
                     listeners.tell(|hub| hub.wait(Rc::clone(&inbox), wait, now));
                     bytes
@@ -64,7 +64,7 @@ impl<B: Backend> Connection<B> {
             }
         };
         match charged {
-            Ok(bytes) => self.kept += bytes,
+            Ok(bytes) => self.kept_bytes += bytes,
             Err(why) => {
                 return Ok(Outcome::Done {
                     replies: vec![format!("-{why}\r\n").into()],
@@ -72,7 +72,7 @@ impl<B: Backend> Connection<B> {
                 });
             }
         }
-        self.show();
+        self.publish_client_info();
         loop {
             let outcome = poll_fn(|cx| {
                 inbox.on_mail(cx.waker());
@@ -81,9 +81,9 @@ impl<B: Backend> Connection<B> {
                     return Poll::Ready(io::Result::Ok(outcome));
                 }
                 // A client that has sent more than this would hide its end behind it.
-                while !self.ended && self.ahead.bytes < MAX_AHEAD_UNREAD {
+                while !self.has_read_eof && self.read_ahead.bytes < MAX_READ_AHEAD_WHILE_STALLED {
                     std::task::ready!(self.poll_read(cx, true))?;
-                    self.show();
+                    self.publish_client_info();
                 }
                 Poll::Ready(Err(io::ErrorKind::UnexpectedEof.into()))
             });
@@ -91,8 +91,8 @@ impl<B: Backend> Connection<B> {
             self.send_messages().await?;
             if let Some(outcome) = outcome {
                 // The wait is no work of the node, so it is neither slow nor a spike.
-                self.held_back_until = (server.settings.clock)();
-                self.state.client.active.set(self.held_back_until);
+                self.earliest_timeout_start = (server.settings.clock)();
+                self.state.client.active.set(self.earliest_timeout_start);
                 self.state.written = None;
                 return Ok(outcome);
             }
@@ -103,8 +103,9 @@ impl<B: Backend> Connection<B> {
     pub(super) async fn send_messages(&mut self) -> io::Result<()> {
         let inbox = Rc::clone(&self.state.client.inbox);
         for _ in 0..inbox.bytes().div_ceil(PUSHED) {
-            inbox
-                .take_pushes(PUSHED, |push| replies::put(push, self.state.protocol, &mut self.out));
+            inbox.take_pushes(PUSHED, |push| {
+                replies::put(push, self.state.protocol, &mut self.reply_buffer)
+            });
             self.write().await?;
         }
         Ok(())
@@ -112,7 +113,7 @@ impl<B: Backend> Connection<B> {
 
     /// Returns whether a batch only reads, while a client of this node waits.
     pub(super) fn reads_beside_waiters(&self, batch: &Batch) -> bool {
-        self.place.server.listeners.as_ref().is_some_and(|it| it.hub.borrow().has_waiters())
+        self.permit.server.listeners.as_ref().is_some_and(|it| it.hub.borrow().has_waiters())
             && batch.stale.is_none()
             && !batch.operations.iter().any(Operation::is_command)
     }
@@ -121,7 +122,7 @@ impl<B: Backend> Connection<B> {
     /// served right after the push, and no client sees the element between the two. A follower may
     /// learn of the push only by the read, which then runs again.
     pub(super) async fn read_behind_waiters(&mut self, mut batch: Batch) -> io::Result<Outcome> {
-        let server = Rc::clone(&self.place.server);
+        let server = Rc::clone(&self.permit.server);
         let Some(listeners) = &server.listeners else { return self.submit(batch).await };
         let (operations, clock, mut left) =
             (batch.operations.clone(), server.settings.clock, MOST_AWAITED);

@@ -37,7 +37,7 @@ impl<B: Backend> Connection<B> {
         &mut self,
         outcome: &mut Option<Outcome>,
     ) -> io::Result<()> {
-        let (server, backend) = (Rc::clone(&self.place.server), Rc::clone(&self.backend));
+        let (server, backend) = (Rc::clone(&self.permit.server), Rc::clone(&self.backend));
         self.expect_change(None);
         let _turn = self.read_ahead_until(server.memory.eviction_turn.lock()).await?;
         let mut estimate = self.requests.size();
@@ -52,7 +52,7 @@ impl<B: Backend> Connection<B> {
 
     async fn read_ahead_until<T>(&mut self, awaited: impl Future<Output = T>) -> io::Result<T> {
         let mut awaited = pin!(awaited);
-        poll_fn(|cx| self.poll_reading(cx, awaited.as_mut())).await
+        poll_fn(|cx| self.poll_while_reading_ahead(cx, awaited.as_mut())).await
     }
 }
 

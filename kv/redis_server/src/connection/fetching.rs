@@ -30,7 +30,7 @@ impl<B: Backend> Connection<B> {
             true => Some(self.await_holders().await?),
             false => None,
         };
-        let (server, backend) = (&self.place.server, &*self.backend);
+        let (server, backend) = (&self.permit.server, &*self.backend);
         if self.requests.changes_users() {
             // The leader may have replied before this node has applied the change.
             user_sync::ask_if_led(&server.guard, backend, (server.settings.clock)()).await;

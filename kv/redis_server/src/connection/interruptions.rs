@@ -33,12 +33,12 @@ impl<B: Backend> Connection<B> {
     pub(super) async fn handle_interruption(&mut self) -> io::Result<Resume> {
         if self.state.client.inbox.bytes() > 0 {
             Box::pin(self.send_messages()).await?;
-            if self.requests.is_empty() && !self.requests.is_full() && !self.ended {
+            if self.requests.is_empty() && !self.requests.is_full() && !self.has_read_eof {
                 return Ok(Resume::Collect);
             }
         }
         if let Some((ask, arrived)) = self.requests.take_parked() {
-            if self.ahead.bytes > 0 {
+            if self.read_ahead.bytes > 0 {
                 self.expect_change(Some(arrived)); // a subscription may follow the login
             }
             let told = match ask {
@@ -54,7 +54,7 @@ impl<B: Backend> Connection<B> {
 
     /// Asks the cluster for its users, as far as a request needs that.
     async fn ask_for_users(&mut self, ask: Ask, arrived: Time) -> io::Result<Told> {
-        let guard = Rc::clone(&self.place.server.guard);
+        let guard = Rc::clone(&self.permit.server.guard);
         if !guard.needs_answer(ask, &self.backend.status()) {
             let is_told =
                 ask == Ask::IfLed && user_sync::ask_if_led(&guard, &*self.backend, arrived).await;
@@ -64,7 +64,7 @@ impl<B: Backend> Connection<B> {
             return Ok(Told::Users);
         };
         let mut error = Vec::new();
-        let mut replies = Replies::of(Some(&outcome), &self.place.server);
+        let mut replies = Replies::of(Some(&outcome), &self.permit.server);
         replies.next(Asked { name: "acl", writes: false }, &mut error);
         Ok(Told::Failure(error))
     }

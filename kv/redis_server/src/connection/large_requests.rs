@@ -56,12 +56,13 @@ impl<B: Backend> Connection<B> {
         batch: Batch,
         large: (usize, Bytes),
     ) -> io::Result<Outcome> {
-        let (server, backend) = (Rc::clone(&self.place.server), Rc::clone(&self.backend));
+        let (server, backend) = (Rc::clone(&self.permit.server), Rc::clone(&self.backend));
         let (changes_users, (client, mut outcome)) =
             (self.requests.changes_users(), oneshot::channel());
         let transfer = Transfer { server, backend, changes_users, client, reserved: None };
         tokio::task::spawn_local(transfer.run(batch.operations, large));
-        let outcome = poll_fn(|cx| self.poll_reading(cx, Pin::new(&mut outcome))).await?;
+        let outcome =
+            poll_fn(|cx| self.poll_while_reading_ahead(cx, Pin::new(&mut outcome))).await?;
         Ok(outcome.unwrap_or(UNKNOWN))
     }
 }

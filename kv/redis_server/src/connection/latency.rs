@@ -30,13 +30,14 @@ impl Unseen {
 impl<B> Connection<B> {
     /// Returns when the batch arrived, or when the node could begin with it.
     pub(super) fn waiting_since(&self) -> Time {
-        self.state.client.active.get().max(self.held_back_until)
+        self.state.client.active.get().max(self.earliest_timeout_start)
     }
 
     /// Counts a batch of this many requests, whose replies are composed `now`.
     #[inline]
     pub(super) fn count_latency(&mut self, now: Time, count: usize, outcome: Option<&Outcome>) {
-        let unseen = std::mem::replace(&mut self.unseen, Unseen { time: Micros(0), answered: now });
+        let unseen =
+            std::mem::replace(&mut self.hidden_latency, Unseen { time: Micros(0), answered: now });
         // Of the commands that the server answers itself, only this one is used to measure latency.
         if outcome.is_none() && self.state.client.command.get() != "ping" {
             return;
@@ -44,6 +45,6 @@ impl<B> Connection<B> {
         let took = Micros((now - self.waiting_since()).0 + unseen.time.0);
         let writes = self.requests.writes();
         let is_done = matches!(outcome, None | Some(Outcome::Done { .. }));
-        self.place.server.client_latency.borrow_mut().note(count, writes, took, is_done);
+        self.permit.server.client_latency.borrow_mut().note(count, writes, took, is_done);
     }
 }

@@ -1,7 +1,7 @@
 //! Decides whether a connection that has asked for local reads gets them.
 
 use config::extended::ClientMode;
-use servers::group::api::ANY_AGE;
+use servers::group::api::ANY_STALENESS;
 use states::{Micros, Role};
 
 use super::Connection;
@@ -12,8 +12,8 @@ impl<B: Backend> Connection<B> {
     #[inline]
     pub(super) fn staleness(&mut self) -> Option<Micros> {
         let age = self.state.reads_stale?;
-        let (server, status) = (&self.place.server, || self.backend.status());
-        if age == ANY_AGE && server.mode == ClientMode::Cluster {
+        let (server, status) = (&self.permit.server, || self.backend.status());
+        if age == ANY_STALENESS && server.mode == ClientMode::Cluster {
             // A master of Redis Cluster ignores `READONLY`, so some clients send it to every node.
             // No `MOVED` tells them here that their master has become a replica.
             self.state.expects_master = self.state.expects_master || status().role == Role::Leader;
@@ -27,8 +27,8 @@ impl<B: Backend> Connection<B> {
     /// Returns whether the next reads are local, whatever happens until then.
     #[inline]
     pub(super) fn surely_reads_locally(&self) -> bool {
-        let server = &self.place.server;
-        self.state.reads_stale == Some(ANY_AGE)
+        let server = &self.permit.server;
+        self.state.reads_stale == Some(ANY_STALENESS)
             && server.mode != ClientMode::Cluster
             && server.has_data(|| self.backend.status())
     }

@@ -26,8 +26,9 @@ impl<B: Backend> Connection<B> {
     /// it must be `None` whenever the connection waits for its client.
     #[inline]
     pub(super) fn expect_change(&mut self, arrived: Option<Time>) {
-        if (std::mem::replace(&mut self.is_changing, arrived.is_some()) || self.is_changing)
-            && let Some(listeners) = &self.place.server.listeners
+        if (std::mem::replace(&mut self.has_pending_subscription_change, arrived.is_some())
+            || self.has_pending_subscription_change)
+            && let Some(listeners) = &self.permit.server.listeners
         {
             listeners.tell(|hub| hub.expect_change(self.state.client.id, arrived));
         }
@@ -36,7 +37,7 @@ impl<B: Backend> Connection<B> {
     /// Returns the barrier at which the batch must wait, and may shorten the batch.
     #[inline]
     pub(super) fn find_barrier(&mut self) -> Option<Box<Barrier>> {
-        let listeners = self.place.server.listeners.as_ref().filter(|it| {
+        let listeners = self.permit.server.listeners.as_ref().filter(|it| {
             let hub = it.hub.borrow();
             (hub.has_waiters() || hub.is_changing()) && self.requests.for_the_hub().is_none()
         })?;
@@ -93,7 +94,7 @@ impl<B: Backend> Connection<B> {
     }
 
     pub(super) async fn wait_at(&mut self, barrier: Box<Barrier>) -> io::Result<()> {
-        let server = Rc::clone(&self.place.server);
+        let server = Rc::clone(&self.permit.server);
         let Some(listeners) = &server.listeners else { return Ok(()) };
         let holds = || listeners.hub.borrow().holds(&barrier);
         let mut passed = pin!(tokio::time::timeout(barrier.timeout, async {
@@ -101,6 +102,6 @@ impl<B: Backend> Connection<B> {
                 listeners.stepped.notified().await;
             }
         }));
-        poll_fn(|cx| self.poll_reading(cx, passed.as_mut())).await.map(drop)
+        poll_fn(|cx| self.poll_while_reading_ahead(cx, passed.as_mut())).await.map(drop)
     }
 }

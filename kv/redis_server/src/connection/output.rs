@@ -9,7 +9,7 @@ use std::time::Duration;
 
 use tokio::io::{AsyncRead, AsyncWrite, AsyncWriteExt, ReadBuf};
 
-use super::{Connection, Counted, MAX_AHEAD_UNREAD};
+use super::{Connection, CounterGuard, MAX_READ_AHEAD_WHILE_STALLED};
 use crate::backend::Backend;
 
 /// Capacity of the reply buffer that is kept for the next batch, in bytes.
@@ -24,11 +24,11 @@ const LINGER_BYTES: usize = 64 << 20;
 const AFTER_OVERSIZED: u8 = 8;
 
 impl<B: Backend> Connection<B> {
-    /// Sends `out` to the client, and reads ahead meanwhile. Returns whether it had to wait.
+    /// Sends `reply_buffer` to the client, and reads ahead meanwhile. Returns whether it had to wait.
     pub(super) async fn write(&mut self) -> io::Result<bool> {
-        let server = Rc::clone(&self.place.server);
+        let server = Rc::clone(&self.permit.server);
         let stall = server.settings.write_stall;
-        let _counted = Counted::new(&server.unsent, self.out.len());
+        let _counted = CounterGuard::new(&server.unsent, self.reply_buffer.len());
         let (mut written, mut has_waited) = (0, false);
         loop {
             // Most steps need no timer.
@@ -37,7 +37,7 @@ impl<B: Backend> Connection<B> {
                 Poll::Pending => {
                     has_waited = true;
                     self.expect_change(None);
-                    self.show();
+                    self.publish_client_info();
                     let step = poll_fn(|cx| self.poll_write(cx, written));
                     Box::pin(tokio::time::timeout(stall, step)).await??
                 }
@@ -49,27 +49,27 @@ impl<B: Backend> Connection<B> {
             server.statistics.borrow_mut().sent_bytes += wrote as u64;
             self.state.client.traffic.borrow_mut().sent += wrote as u64;
         }
-        self.out.clear();
-        self.out.shrink_to(KEPT);
-        self.show();
+        self.reply_buffer.clear();
+        self.reply_buffer.shrink_to(KEPT);
+        self.publish_client_info();
         Ok(has_waited)
     }
 
-    /// Sends more of `out`. Returns the number of bytes, or 0 when all have left.
+    /// Sends more of `reply_buffer`. Returns the number of bytes, or 0 when all have left.
     fn poll_write(&mut self, cx: &mut Context, written: usize) -> Poll<io::Result<usize>> {
         let stream = Pin::new(&mut self.stream);
-        let wrote = match &self.out[written..] {
+        let wrote = match &self.reply_buffer[written..] {
             [] => stream.poll_flush(cx).map_ok(|()| 0),
             rest => stream.poll_write(cx, rest),
         };
         if wrote.is_ready() {
             return wrote;
         }
-        let most = MAX_AHEAD_UNREAD.max(self.requests.admission.limit.bytes);
+        let most = MAX_READ_AHEAD_WHILE_STALLED.max(self.requests.admission.limit.bytes);
         let most = if self.state.login.is_stranger() { 0 } else { most };
-        while !self.ended && self.ahead.bytes < most {
+        while !self.has_read_eof && self.read_ahead.bytes < most {
             ready!(self.poll_read(cx, true))?;
-            self.show();
+            self.publish_client_info();
         }
         Poll::Pending
     }
@@ -78,13 +78,13 @@ impl<B: Backend> Connection<B> {
     /// reply.
     pub(super) async fn linger(&mut self) -> io::Result<()> {
         self.state.client.inbox.end();
-        self.place.server.leave_hub(self.state.client.id);
+        self.permit.server.leave_hub(self.state.client.id);
         tokio::time::timeout(LINGER, self.stream.shutdown()).await??;
         let factor = if self.requests.parser.is_oversized() { AFTER_OVERSIZED } else { 1 };
         let mut discarded = 0;
         let drain = poll_fn(|cx| {
             while discarded < LINGER_BYTES * usize::from(factor) {
-                let mut buffer = self.place.server.buffer.borrow_mut();
+                let mut buffer = self.permit.server.buffer.borrow_mut();
                 let mut buffer = ReadBuf::new(&mut buffer);
                 ready!(Pin::new(&mut self.stream).poll_read(cx, &mut buffer))?;
                 match buffer.filled().len() {

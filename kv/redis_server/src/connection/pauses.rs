@@ -13,7 +13,7 @@ use states::Micros;
 use store::arguments::Arguments;
 
 use super::transactions::Transaction;
-use super::{Connection, MAX_AHEAD_UNREAD};
+use super::{Connection, MAX_READ_AHEAD_WHILE_STALLED};
 use crate::backend::Backend;
 use crate::fetch::backup::acknowledged;
 use crate::handlers::durability::Wanted;
@@ -27,7 +27,7 @@ const LONGEST_NAP: Micros = Micros(50_000);
 impl<B: Backend> Connection<B> {
     /// Waits until no pause holds the batch up.
     pub(super) async fn sit_out_pause(&mut self) -> io::Result<()> {
-        let server = Rc::clone(&self.place.server);
+        let server = Rc::clone(&self.permit.server);
         while let Some(pause) = server.pause.get().filter(|pause| self.is_paused_by(*pause)) {
             let now = (server.settings.clock)();
             if now >= pause.until || server.stopping.get() {
@@ -57,7 +57,7 @@ impl<B: Backend> Connection<B> {
     /// Returns the number of data nodes that hold the connection's last write, when they are as many as
     /// the batch's `WAIT` asks for, or its time is over. One in a transaction does not wait.
     pub(super) async fn await_holders(&mut self) -> io::Result<Result<usize, Outcome>> {
-        let (server, backend) = (Rc::clone(&self.place.server), Rc::clone(&self.backend));
+        let (server, backend) = (Rc::clone(&self.permit.server), Rc::clone(&self.backend));
         let (client, clock) = (Rc::clone(&self.state.client), server.settings.clock);
         let begin = clock();
         let asked = self.requests.last_own().filter(|(command, _)| command.awaits_holders());
@@ -97,7 +97,7 @@ impl<B: Backend> Connection<B> {
     /// Waits at most so long, while messages are sent and requests are read ahead. Fails if the
     /// client has gone.
     async fn nap(&mut self, span: Micros) -> io::Result<()> {
-        let (server, inbox) = (Rc::clone(&self.place.server), Rc::clone(&self.state.client.inbox));
+        let (server, inbox) = (Rc::clone(&self.permit.server), Rc::clone(&self.state.client.inbox));
         self.expect_change(None);
         let since = self.waiting_since();
         let span = Duration::from_micros(span.0);
@@ -107,11 +107,11 @@ impl<B: Backend> Connection<B> {
             if woken.as_mut().poll(cx).is_ready() || inbox.bytes() > 0 || server.stopping.get() {
                 return Poll::Ready(io::Result::Ok(()));
             }
-            while !self.ended && self.ahead.bytes < MAX_AHEAD_UNREAD {
+            while !self.has_read_eof && self.read_ahead.bytes < MAX_READ_AHEAD_WHILE_STALLED {
                 ready!(self.poll_read(cx, true))?;
-                self.show();
+                self.publish_client_info();
             }
-            if self.ended {
+            if self.has_read_eof {
                 Poll::Ready(Err(io::ErrorKind::UnexpectedEof.into()))
             } else {
                 Poll::Pending
@@ -120,10 +120,10 @@ impl<B: Backend> Connection<B> {
         napping.await?;
         self.send_messages().await?;
         // The wait is no work of the node, so it is neither slow nor a spike.
-        self.held_back_until = (server.settings.clock)();
-        self.state.client.active.set(self.held_back_until);
+        self.earliest_timeout_start = (server.settings.clock)();
+        self.state.client.active.set(self.earliest_timeout_start);
         if matches!(self.state.client.held_up.get(), HeldUp::No | HeldUp::ByPause) {
-            self.unseen.add(self.held_back_until - since); // the client has not asked for it
+            self.hidden_latency.add(self.earliest_timeout_start - since); // the client has not asked for it
         }
         Ok(())
     }

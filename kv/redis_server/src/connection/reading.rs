@@ -12,14 +12,14 @@ use crate::backend::Backend;
 
 /// Limit of the read-ahead buffer while a batch is in flight, in bytes. Reading from the socket
 /// pauses at this size.
-const MAX_AHEAD: usize = 256 << 10;
+const MAX_READ_AHEAD_BYTES: usize = 256 << 10;
 
 /// A read of fewer bytes than this is assumed to have drained the socket, so the batch is submitted
 /// without another read.
-const SHORT_READ: usize = 4 << 10;
+const SOCKET_DRAINED_THRESHOLD: usize = 4 << 10;
 
 /// Maximum size of one socket read while the client has not authenticated, in bytes.
-const STRANGERS_READ: usize = 1 << 10;
+const MAX_UNAUTHENTICATED_READ: usize = 1 << 10;
 
 impl<B: Backend> Connection<B> {
     /// Collects the next batch: reads until there is a complete request, and then on until the
@@ -29,29 +29,31 @@ impl<B: Backend> Connection<B> {
     ///
     /// `has_slept` is true on every poll but the first. Other tasks have run in between, so the
     /// connection's data is prefetched into the CPU cache again.
-    pub(super) fn poll_collect(
+    pub(super) fn poll_collect_batch(
         &mut self,
         cx: &mut Context,
         has_slept: bool,
     ) -> Poll<io::Result<()>> {
         if has_slept {
-            self.prefetch();
+            self.prefetch_cpu_cache();
         }
-        while !self.place.server.stopping.get() && !self.requests.is_full() && !self.ended {
+        while !self.permit.server.stopping.get() && !self.requests.is_full() && !self.has_read_eof {
             match self.poll_read(cx, false)? {
                 Poll::Pending if self.requests.is_empty() => {
                     self.expect_change(None);
                     if self.requests.size() == 0 {
-                        self.borrows |= buffer_pool::put_back(&mut self.requests, &mut self.out);
+                        self.uses_buffer_pool |=
+                            buffer_pool::put_back(&mut self.requests, &mut self.reply_buffer);
                     }
                     if self.requests.size() + self.requests.parser.buffered() > 0 {
-                        self.show();
+                        self.publish_client_info();
                     }
                     let inbox = &self.state.client.inbox;
                     inbox.on_mail(cx.waker());
                     return if inbox.bytes() > 0 { Poll::Ready(Ok(())) } else { Poll::Pending };
                 }
-                Poll::Ready(count) if self.requests.is_empty() || count >= SHORT_READ => {}
+                Poll::Ready(count)
+                    if self.requests.is_empty() || count >= SOCKET_DRAINED_THRESHOLD => {}
                 Poll::Ready(_) | Poll::Pending => break,
             }
         }
@@ -66,33 +68,34 @@ impl<B: Backend> Connection<B> {
         cx: &mut Context,
         in_flight: bool,
     ) -> Poll<io::Result<usize>> {
-        let server = &self.place.server;
+        let server = &self.permit.server;
         let mut buffer = server.buffer.borrow_mut();
-        let limit = if self.state.login.is_stranger() { STRANGERS_READ } else { buffer.len() };
+        let limit =
+            if self.state.login.is_stranger() { MAX_UNAUTHENTICATED_READ } else { buffer.len() };
         let mut buffer = ReadBuf::new(&mut buffer[..limit]);
         ready!(Pin::new(&mut self.stream).poll_read(cx, &mut buffer))?;
         let mut bytes = buffer.filled();
-        self.ended = bytes.is_empty();
+        self.has_read_eof = bytes.is_empty();
         server.statistics.borrow_mut().received_bytes += bytes.len() as u64;
         self.state.client.traffic.borrow_mut().received += bytes.len() as u64;
         let now = (server.settings.clock)();
         self.state.client.idle_since.set(now);
         if !in_flight {
-            if std::mem::take(&mut self.borrows) && self.requests.size() == 0 {
-                buffer_pool::borrow(&mut self.requests, &mut self.out);
+            if std::mem::take(&mut self.uses_buffer_pool) && self.requests.size() == 0 {
+                buffer_pool::borrow(&mut self.requests, &mut self.reply_buffer);
             }
-            self.unseen.note_read(now, server.poll_due.get());
+            self.hidden_latency.note_read(now, server.poll_due.get());
             self.requests.read(&mut bytes, now);
         }
         if !bytes.is_empty() {
-            self.ahead.push(now, bytes);
+            self.read_ahead.push(now, bytes);
         }
         Poll::Ready(Ok(buffer.filled().len()))
     }
 
     /// Polls `awaited`. While it is pending, reads from the socket into the read-ahead buffer, up
-    /// to `MAX_AHEAD` bytes. Nothing is read ahead for a client that has not authenticated.
-    pub(super) fn poll_reading<F: Future>(
+    /// to `MAX_READ_AHEAD_BYTES` bytes. Nothing is read ahead for a client that has not authenticated.
+    pub(super) fn poll_while_reading_ahead<F: Future>(
         &mut self,
         cx: &mut Context,
         awaited: Pin<&mut F>,
@@ -100,9 +103,12 @@ impl<B: Backend> Connection<B> {
         if let Poll::Ready(output) = awaited.poll(cx) {
             return Poll::Ready(Ok(output));
         }
-        while !self.ended && self.ahead.bytes < MAX_AHEAD && !self.state.login.is_stranger() {
+        while !self.has_read_eof
+            && self.read_ahead.bytes < MAX_READ_AHEAD_BYTES
+            && !self.state.login.is_stranger()
+        {
             ready!(self.poll_read(cx, true))?;
-            self.show();
+            self.publish_client_info();
         }
         Poll::Pending
     }

@@ -48,7 +48,7 @@ const MAX_REQUEST: usize = 1 << 10;
 impl<B: Backend> Connection<B> {
     /// Serves the replica until either side ends the link.
     pub(super) async fn serve_replica(&mut self, handshake: Box<Handshake>) -> io::Result<()> {
-        let (server, client) = (Rc::clone(&self.place.server), Rc::clone(&self.state.client));
+        let (server, client) = (Rc::clone(&self.permit.server), Rc::clone(&self.state.client));
         let begun = match server.kind().holds_data() {
             true => self.begin_link(&handshake).await,
             false => Err(admin::protocol::witness::HAS_NO_DATA.into()),
@@ -57,7 +57,7 @@ impl<B: Backend> Connection<B> {
             Ok(begun) => begun,
             Err(why) => {
                 server.replicas.note_problem(&client.address, &why);
-                reply::error(&mut self.out, &format!("ERR no copy: {why}"));
+                reply::error(&mut self.reply_buffer, &format!("ERR no copy: {why}"));
                 self.write().await?;
                 return self.linger().await;
             }
@@ -69,7 +69,7 @@ impl<B: Backend> Connection<B> {
             client.address
         );
         if handshake.command == Some("psync") {
-            reply::status(&mut self.out, &format!("FULLRESYNC {} 0", replica.id));
+            reply::status(&mut self.reply_buffer, &format!("FULLRESYNC {} 0", replica.id));
             self.write().await?;
         }
         if handshake.wants_only_copy {
@@ -108,7 +108,7 @@ impl<B: Backend> Connection<B> {
         &mut self,
         handshake: &Handshake,
     ) -> Result<(Rc<Replica>, mpsc::Receiver<Vec<u8>>), String> {
-        let server = Rc::clone(&self.place.server);
+        let server = Rc::clone(&self.permit.server);
         let listeners =
             server.listeners.as_ref().ok_or("this server gets no events of its store")?;
         if server.replicas.all().len() >= MOST_REPLICAS {
@@ -154,7 +154,7 @@ impl<B: Backend> Connection<B> {
 
     /// Has the copy made while the log cannot grow. Returns whether that was done.
     async fn copy_without_entry(&self, ticket: u64) -> bool {
-        catch_up(&*self.backend, &self.place.server).await.is_ok()
+        catch_up(&*self.backend, &self.permit.server).await.is_ok()
             && self.backend.status().level >= Level::TENTH
             && self.backend.act_locally(export::copy(ticket)).await
     }

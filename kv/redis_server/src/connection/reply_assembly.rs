@@ -17,9 +17,9 @@ use crate::route_target::{self, Slot};
 use crate::server::traffic::LARGE;
 
 impl<B: Backend> Connection<B> {
-    /// Appends the replies to all requests of the batch to `out`, in order.
+    /// Appends the replies to all requests of the batch to `reply_buffer`, in order.
     pub(super) fn compose(&mut self, outcome: Option<&Outcome>, fetched: &Fetched) {
-        let server = &self.place.server;
+        let server = &self.permit.server;
         let status = || self.backend.status();
         let describe = |files| self.backend.describe(server, files);
         let history = || self.backend.history();
@@ -42,72 +42,85 @@ impl<B: Backend> Connection<B> {
         let mut executed = self.requests.executed();
         let (mut watched, mut unselected) = (None, None);
         for (slot, request) in self.requests.slots() {
-            let begin = self.out.len();
+            let begin = self.reply_buffer.len();
             match slot {
                 Slot::Store(command) => {
                     let asked = Asked { name: command.name, writes: command.is_write() };
-                    if let Some(reply) = replies.next(asked, &mut self.out) {
+                    if let Some(reply) = replies.next(asked, &mut self.reply_buffer) {
                         let share =
                             || share_of_subscribers(command.name, reply, &self.state, &node);
                         let share = command.stated.meets(PUBSUB).then(share).flatten();
                         replies::put(
                             share.as_deref().unwrap_or(reply),
                             self.state.protocol,
-                            &mut self.out,
+                            &mut self.reply_buffer,
                         );
                     }
                 }
                 Slot::Own(command) if matches!(command.kind, Kind::Listen(..)) => {
                     let asked = Asked { name: command.name, writes: true };
-                    replies
-                        .next(asked, &mut self.out)
-                        .inspect(|it| replies::put(it, self.state.protocol, &mut self.out));
+                    replies.next(asked, &mut self.reply_buffer).inspect(|it| {
+                        replies::put(it, self.state.protocol, &mut self.reply_buffer)
+                    });
                 }
                 Slot::Own(command) => {
-                    execute::run(command, &mut self.state, &node, request, &mut self.out);
+                    execute::run(command, &mut self.state, &node, request, &mut self.reply_buffer);
                 }
-                Slot::Invalid => route_target::refuse(request, &mut self.out),
+                Slot::Invalid => route_target::refuse(request, &mut self.reply_buffer),
                 Slot::Denied { ends, .. } => {
-                    self.out.extend_from_slice(request);
+                    self.reply_buffer.extend_from_slice(request);
                     self.state.ends |= ends;
                 }
-                Slot::Said(reply) => self.out.extend_from_slice(reply),
+                Slot::Said(reply) => self.reply_buffer.extend_from_slice(reply),
                 Slot::Watch => {
                     let asked = Asked { name: "watch", writes: false };
-                    let versions = replies.next(asked, &mut self.out);
+                    let versions = replies.next(asked, &mut self.reply_buffer);
                     match versions.map(|reply| &reply[..]) {
                         Some(error @ [b'-', ..]) => {
-                            replies::put(error, self.state.protocol, &mut self.out)
+                            replies::put(error, self.state.protocol, &mut self.reply_buffer)
                         }
-                        Some(_) => reply::ok(&mut self.out),
+                        Some(_) => reply::ok(&mut self.reply_buffer),
                         None => {}
                     }
                     watched = Some((request.to_vec(), versions));
                 }
                 Slot::Select => {
-                    match replies.next(Asked { name: "select", writes: false }, &mut self.out) {
-                        Some(reply) if scope::is_unknown(reply) => self.out.extend(NO_DATABASE),
-                        Some(_) => reply::ok(&mut self.out),
+                    match replies
+                        .next(Asked { name: "select", writes: false }, &mut self.reply_buffer)
+                    {
+                        Some(reply) if scope::is_unknown(reply) => {
+                            self.reply_buffer.extend(NO_DATABASE)
+                        }
+                        Some(_) => reply::ok(&mut self.reply_buffer),
                         None => {}
                     }
                 }
                 Slot::Exec => {
                     let transaction = executed.next().expect("one for each EXEC");
-                    let failed =
-                        transaction.answer(&mut replies, &mut self.state, &node, &mut self.out);
+                    let failed = transaction.answer(
+                        &mut replies,
+                        &mut self.state,
+                        &node,
+                        &mut self.reply_buffer,
+                    );
                     unselected = (failed && transaction.ends_batch).then_some(transaction.before);
                 }
                 Slot::Once(once) => {
                     let user = self.state.login.stated();
-                    once.answer(&mut replies, user, self.state.protocol, &mut self.out);
+                    once.answer(&mut replies, user, self.state.protocol, &mut self.reply_buffer);
                 }
             }
-            execute::count(&node, slot, request, &self.out[begin..]);
-            if request.len().max(self.out.len() - begin) >= LARGE {
-                server.note_large(&self.state.client, slot, request, self.out.len() - begin);
+            execute::count(&node, slot, request, &self.reply_buffer[begin..]);
+            if request.len().max(self.reply_buffer.len() - begin) >= LARGE {
+                server.note_large(
+                    &self.state.client,
+                    slot,
+                    request,
+                    self.reply_buffer.len() - begin,
+                );
             }
             if !self.state.replying.advance() {
-                self.out.truncate(begin);
+                self.reply_buffer.truncate(begin);
             }
         }
         drop(executed);

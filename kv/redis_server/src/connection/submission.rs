@@ -44,7 +44,7 @@ impl<B: Backend> Connection<B> {
     /// their traces.
     #[inline]
     pub(super) fn plan_submission(&mut self) -> Submission {
-        let (server, is_traced) = (&self.place.server, self.needs_traces());
+        let (server, is_traced) = (&self.permit.server, self.needs_traces());
         if !is_traced && monitors::exist(server) {
             monitors::show(server, &self.state.client, &self.requests, &monitors::Traces::new());
         }
@@ -55,9 +55,9 @@ impl<B: Backend> Connection<B> {
     /// replies would all be held at once.
     #[inline]
     pub(super) fn may_share(&self) -> bool {
-        self.replied <= SMALL_REPLY
+        self.last_reply_bytes <= SMALL_REPLY
             && self.requests.is_one_plain_command()
-            && self.place.server.guard.mirror.limits_batches()
+            && self.permit.server.guard.mirror.limits_batches()
     }
 
     /// Returns whether the node may answer only the first requests, and leave the rest to the next
@@ -65,7 +65,7 @@ impl<B: Backend> Connection<B> {
     /// been shown the whole batch.
     #[inline]
     pub(super) fn may_divide(&self) -> bool {
-        self.requests.are_several_reads() && !monitors::exist(&self.place.server)
+        self.requests.are_several_reads() && !monitors::exist(&self.permit.server)
     }
 
     /// Returns whether a request of a shared batch had no effect because the others have used up the
@@ -79,7 +79,7 @@ impl<B: Backend> Connection<B> {
     pub(super) async fn submit_again(&mut self) -> io::Result<Option<Outcome>> {
         let since = self.waiting_since();
         self.restart_timeouts();
-        self.unseen.add(self.held_back_until - since);
+        self.hidden_latency.add(self.earliest_timeout_start - since);
         match self.plan_again(self.needs_traces()) {
             Submission::Ordinary(batch) => self.submit(batch).await.map(Some),
             Submission::Special(special) => self.submit_special(special).await,

@@ -24,16 +24,16 @@ fn memory_of_names(count: usize, bytes: usize) -> usize {
 impl<B: Backend> Connection<B> {
     /// Returns the memory that subscribing to `names` (if `adds`) or unsubscribing from them needs,
     /// in bytes, or an error reply if the server cannot spare it.
-    pub(super) fn price_names(
+    pub(super) fn check_subscription_memory(
         &self,
         names: &[Arguments],
         adds: bool,
     ) -> Result<usize, &'static str> {
         let bytes = names.iter().map(|it| memory_of_names(it.len(), it.size())).sum();
         if adds {
-            self.afford(self.kept, bytes)
+            self.afford(self.kept_bytes, bytes)
         } else {
-            self.afford(0, bytes.saturating_sub(self.kept))
+            self.afford(0, bytes.saturating_sub(self.kept_bytes))
         }
     }
 
@@ -44,7 +44,7 @@ impl<B: Backend> Connection<B> {
         request: Arguments,
     ) -> Option<Result<(Wait, usize), &'static str>> {
         // With more lines than this, the part that is read is too much already.
-        let most = self.place.server.memory.for_clients() / OF_NAME + 1;
+        let most = self.permit.server.memory.for_clients() / OF_NAME + 1;
         let wait = Wait::within(most, scope, request.clone())?;
         let look = wait.lines.iter().map(size_in_look).sum();
         if LONGEST_LOOK < look {
@@ -55,15 +55,15 @@ impl<B: Backend> Connection<B> {
     }
 
     fn afford(&self, has: usize, bytes: usize) -> Result<usize, &'static str> {
-        self.place.server.has_room_for(has, bytes).then_some(bytes).ok_or(NO_MEMORY)
+        self.permit.server.has_room_for(has, bytes).then_some(bytes).ok_or(NO_MEMORY)
     }
 
     /// Follows what a request may have changed: the user, and what the node keeps for the client.
     pub(super) fn follow_state(&mut self) {
-        let (server, client) = (&self.place.server, &self.state.client);
+        let (server, client) = (&self.permit.server, &self.state.client);
         let inbox = &client.inbox;
         let names = client.library.iter().chain([&client.name]).map(|name| name.borrow().len());
-        self.kept = memory_of_names(inbox.subscriptions().iter().sum(), inbox.named())
+        self.kept_bytes = memory_of_names(inbox.subscriptions().iter().sum(), inbox.named())
             + client.tracking.borrow().as_deref().map_or(0, Tracking::memory)
             + names.sum::<usize>();
         if let Some(listeners) =

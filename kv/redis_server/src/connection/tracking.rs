@@ -112,14 +112,14 @@ impl<B: Backend> Connection<B> {
         }
         if is_traced {
             let traces = self.take_traces(&mut outcome);
-            monitors::show(&self.place.server, &self.state.client, &self.requests, &traces);
+            monitors::show(&self.permit.server, &self.state.client, &self.requests, &traces);
             self.track_scripts(&traces);
         }
         Ok(outcome)
     }
 
     fn track_scripts(&self, traces: &Traces) {
-        let (server, client) = (&self.place.server, &self.state.client);
+        let (server, client) = (&self.permit.server, &self.state.client);
         let tracking = client.tracking.borrow();
         let tracking = tracking.as_deref().filter(|it| !it.is_broadcast());
         let (Some(listeners), Some(tracking)) = (&server.listeners, tracking) else { return };
@@ -135,7 +135,7 @@ impl<B: Backend> Connection<B> {
     /// the place at which to ask the store for its revision, so that a follower does not tell of
     /// changes that the reads have seen.
     fn prepare_tracked(&self, operations: &mut [Operation], is_traced: bool) -> Option<usize> {
-        let (server, client) = (&self.place.server, &self.state.client);
+        let (server, client) = (&self.permit.server, &self.state.client);
         let (listeners, tracking) = (server.listeners.as_ref()?, client.tracking.borrow());
         let tracking = tracking.as_deref()?;
         if tracking.interest.ignores_own
@@ -166,7 +166,7 @@ impl<B: Backend> Connection<B> {
 
     /// Lets the invalidations go that have waited for the batch's replies.
     pub(super) fn end_tracked(&self) {
-        let (server, client) = (&self.place.server, &self.state.client);
+        let (server, client) = (&self.permit.server, &self.state.client);
         if let (Some(tracking), Some(listeners)) =
             (&mut *client.tracking.borrow_mut(), &server.listeners)
         {

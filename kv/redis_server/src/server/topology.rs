@@ -5,7 +5,7 @@ use std::time::Duration;
 
 use config::create::SENTINEL_PORT_OFFSET;
 use config::extended::ClientMode;
-use messages::{LogIndex, NodeId, NodeKind, Roster};
+use messages::{LogIndex, MembersByKind, NodeId, NodeKind};
 use servers::group::api::Status;
 use servers::monitoring::failure_detector::Presence;
 use states::quorum;
@@ -75,8 +75,8 @@ impl RedisServer {
     pub(crate) fn members<'a>(
         &'a self,
         status: &'a Status,
-    ) -> Roster<'a, impl Fn(NodeId) -> NodeKind + Copy> {
-        Roster::new(&status.membership, |node| self.kind_of(node))
+    ) -> MembersByKind<'a, impl Fn(NodeId) -> NodeKind + Copy> {
+        MembersByKind::new(&status.membership, |node| self.kind_of(node))
     }
 }
 
@@ -147,7 +147,7 @@ impl Topology {
             own_kind,
             leader: status.leader,
             mode,
-            has_majority: quorum::agrees(&status.membership, |id| !is_down(id)),
+            has_majority: quorum::is_quorum(&status.membership, |id| !is_down(id)),
         }
     }
 
@@ -182,7 +182,7 @@ impl Topology {
 
     /// Returns the members to which clients may be sent, but one.
     pub fn data_nodes(&self, but: Option<NodeId>) -> impl Iterator<Item = &TopologyMember> + Clone {
-        self.others(but).filter(|host| host.kind.serves_clients_of(self.own_kind))
+        self.others(but).filter(|host| host.kind.accepts_redirects_from(self.own_kind))
     }
 
     /// Returns all members but one.

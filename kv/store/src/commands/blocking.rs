@@ -40,7 +40,7 @@ pub const ROWS: &[Row] = &[
 ];
 
 /// The parsed arguments of a blocking command that pops from a list or a sorted set.
-pub struct Pops<'a> {
+pub struct BlockingPopArgs<'a> {
     pub kind: Kind,
     pub keys: Arguments<'a>,
     end: End,
@@ -49,8 +49,8 @@ pub struct Pops<'a> {
     pub timeout: Duration,
 }
 
-impl<'a> Pops<'a> {
-    pub fn parse(row: &Row, mut rest: Arguments<'a>) -> Result<Pops<'a>> {
+impl<'a> BlockingPopArgs<'a> {
+    pub fn parse(row: &Row, mut rest: Arguments<'a>) -> Result<BlockingPopArgs<'a>> {
         let kind = if row.stated.meets(LIST) { List } else { SortedSet };
         let (mut keys, mut count, mut target) = (row.keys.within(rest.clone()), 1, None);
         let mut timeout = rest.clone().last().unwrap_or_default();
@@ -68,22 +68,30 @@ impl<'a> Pops<'a> {
             }
             (keys, target) = (keys.first(1), Some((name, to)));
         }
-        Ok(Pops { kind, keys, end, count, target, timeout: timeout_in_seconds(timeout)? })
+        Ok(BlockingPopArgs {
+            kind,
+            keys,
+            end,
+            count,
+            target,
+            timeout: timeout_in_seconds(timeout)?,
+        })
     }
 }
 
 fn pop_several(store: &mut Store, call: &mut Call) -> Result {
-    let Pops { kind, .. } = Pops::parse(call.row, call.arguments.clone())?;
+    let BlockingPopArgs { kind, .. } = BlockingPopArgs::parse(call.row, call.arguments.clone())?;
     call.shift();
     collection_helpers::pop_from_first(store, call, kind)
 }
 
 fn pop(store: &mut Store, call: &mut Call) -> Result {
-    let Pops { kind, keys, end, target, .. } = Pops::parse(call.row, call.arguments.clone())?;
+    let BlockingPopArgs { kind, keys, end, target, .. } =
+        BlockingPopArgs::parse(call.row, call.arguments.clone())?;
     match (first_filled(store, keys, kind), target) {
         (None, None) => reply::null_array(call.reply),
         (None, Some(_)) => reply::null(call.reply),
-        (Some(key), Some(target)) => lists::move_one(store, (key, end), target, call.reply)?,
+        (Some(key), Some(target)) => lists::move_element(store, (key, end), target, call.reply)?,
         (Some(key), None) => {
             reply::array(call.reply, if kind == List { 2 } else { 3 });
             reply::bulk(call.reply, key);

@@ -28,9 +28,9 @@ pub const ROWS: &[Row] = &[
     row("rpush", -3, NINTH, &[LIST, FAST], key(INSERTS), PerArgument, "l N N N")
         .grows(|store, call| push(store, call, Back)),
     row("lpushx", -3, NINTH, &[LIST, FAST], key(INSERTS), PerArgument, "l N")
-        .grows(|store, call| push_if_there(store, call, Front)),
+        .grows(|store, call| push_if_exists(store, call, Front)),
     row("rpushx", -3, NINTH, &[LIST, FAST], key(INSERTS), PerArgument, "l N")
-        .grows(|store, call| push_if_there(store, call, Back)),
+        .grows(|store, call| push_if_exists(store, call, Back)),
     row("lpop", -2, NINTH, &[LIST, FAST], key(TAKES), PerArgument, "l")
         .writes(|store, call| pop(store, call, Front)),
     row("rpop", -2, NINTH, &[LIST, FAST], key(TAKES), PerArgument, "l")
@@ -83,7 +83,7 @@ fn push_all<'a>(
 }
 
 /// Handles `LPUSHX` and `RPUSHX`: pushes only if the key exists, and replies 0 otherwise.
-fn push_if_there(store: &mut Store, call: &mut Call, end: End) -> Result {
+fn push_if_exists(store: &mut Store, call: &mut Call, end: End) -> Result {
     if store.contains(call.arguments.clone().shift()) {
         return push(store, call, end);
     }
@@ -111,14 +111,14 @@ fn pop(store: &mut Store, call: &mut Call, end: End) -> Result {
 fn pop_one(store: &mut Store, key: &[u8], end: End, reply: &mut Vec<u8>) -> Result {
     store.name_changes(collection_helpers::name_of_pop(List, end));
     let popped = store.edit(key, List, |list| {
-        reply::optional_bulk(reply, outermost(list, end));
+        reply::optional_bulk(reply, element_at_end(list, end));
         list.remove(end.part(0..list.len(), 0, 1))
     });
     popped.map(drop)
 }
 
 /// Returns the first or last element of the list, or `None` if the list is empty.
-fn outermost(list: &Collection, end: End) -> Option<&[u8]> {
+fn element_at_end(list: &Collection, end: End) -> Option<&[u8]> {
     end.part(0..list.len(), 0, 1).next().map(|at| list.get(at).member)
 }
 
@@ -129,12 +129,12 @@ fn lmove(store: &mut Store, call: &mut Call) -> Result {
     let mut end = |default| {
         call.arguments.next().map_or(Ok(default), |word| collection_helpers::end(word, List))
     };
-    move_one(store, (source, end(Back)?), (target, end(Front)?), call.reply)
+    move_element(store, (source, end(Back)?), (target, end(Front)?), call.reply)
 }
 
 /// Moves one element from the given end of the list `source` to the given end of the list `target`,
 /// which may be the same. Writes the element to `reply`, or null if `source` is empty.
-pub fn move_one(
+pub fn move_element(
     store: &mut Store,
     (source, from): (&[u8], End),
     (target, to): (&[u8], End),
@@ -142,7 +142,8 @@ pub fn move_one(
 ) -> Result {
     // Push before popping. The push may fail, and must then leave the source unchanged. Also,
     // popping first would delete a one-element list that is rotated, and lose its TTL.
-    if let Some(member) = outermost(store.collection(source, List)?, from).map(<[u8]>::to_vec) {
+    if let Some(member) = element_at_end(store.collection(source, List)?, from).map(<[u8]>::to_vec)
+    {
         push_all(store, target, to, [&member[..]])?;
     }
     pop_one(store, source, from, reply)
@@ -151,7 +152,7 @@ pub fn move_one(
 /// Iterates over the indexes at which `member` occurs in the list. Scans at most `max_scanned`
 /// elements, starting at the end `from`, and charges the scan to the command's work budget. The
 /// indexes always count from the front.
-fn places_of<'a>(
+fn indexes_of<'a>(
     view: View<'a>,
     list: &'a Collection,
     member: &'a [u8],
@@ -179,7 +180,7 @@ fn linsert(store: &mut Store, call: &mut Call) -> Result {
         _ => return Err(SYNTAX_ERROR.into()),
     };
     let list = store.collection(key, List)?;
-    let Some(pivot) = places_of(store.view(), list, call.shift(), Front, usize::MAX).next() else {
+    let Some(pivot) = indexes_of(store.view(), list, call.shift(), Front, usize::MAX).next() else {
         reply::integer(call.reply, if list.is_empty() { 0 } else { -1 });
         return Ok(());
     };
@@ -192,7 +193,7 @@ fn linsert(store: &mut Store, call: &mut Call) -> Result {
 
 /// Parses an index argument, which counts from the back if it is negative. Returns the index from
 /// the front, or `None` if it is out of range.
-fn place(list: &Collection, index: &[u8]) -> Result<Option<usize>> {
+fn resolve_index(list: &Collection, index: &[u8]) -> Result<Option<usize>> {
     Ok(Span::parse(index, index)?.among(list.len()).next())
 }
 
@@ -200,7 +201,8 @@ fn place(list: &Collection, index: &[u8]) -> Result<Option<usize>> {
 fn lset(store: &mut Store, call: &mut Call) -> Result {
     let key = call.shift();
     store.pair(key).ok_or("ERR no such key")?;
-    let at = place(store.collection(key, List)?, call.shift())?.ok_or("ERR index out of range")?;
+    let at = resolve_index(store.collection(key, List)?, call.shift())?
+        .ok_or("ERR index out of range")?;
     let replaced = store.edit(key, List, |list| {
         list.insert(at + 1, call.shift());
         list.remove(at..at + 1)
@@ -210,21 +212,21 @@ fn lset(store: &mut Store, call: &mut Call) -> Result {
 
 /// Splits a signed argument (`LREM`'s count, `LPOS`'s rank) into the end to scan from, which is the
 /// back if it is negative, and its absolute value.
-fn directed(number: i64) -> (End, usize) {
+fn split_direction_and_count(number: i64) -> (End, usize) {
     (if number < 0 { Back } else { Front }, number.unsigned_abs() as usize)
 }
 
 /// Maps a count of 0, which means "no limit" in Redis, to `usize::MAX`.
-fn zero_is_all(count: usize) -> usize {
+fn zero_as_unlimited(count: usize) -> usize {
     if count == 0 { usize::MAX } else { count }
 }
 
 /// Handles `LREM`: removes occurrences of an element, and replies with the number removed.
 fn lrem(store: &mut Store, call: &mut Call) -> Result {
-    let (key, (from, count)) = (call.shift(), directed(integer(call.shift())?));
+    let (key, (from, count)) = (call.shift(), split_direction_and_count(integer(call.shift())?));
     let found =
-        places_of(store.view(), store.collection(key, List)?, call.shift(), from, usize::MAX);
-    let indexes = Vec::from_iter(found.take(zero_is_all(count)));
+        indexes_of(store.view(), store.collection(key, List)?, call.shift(), from, usize::MAX);
+    let indexes = Vec::from_iter(found.take(zero_as_unlimited(count)));
     store.check_old_values(key, indexes.len())?;
     store
         .edit(key, List, |list| list.remove_each(indexes))
@@ -245,7 +247,7 @@ fn ltrim(store: &mut Store, call: &mut Call) -> Result {
 /// Handles `LINDEX`: replies with the element at an index, or null.
 fn lindex(view: View, call: &mut Call) -> Result {
     let list = view.collection(call.shift(), List)?;
-    let at = if list.is_empty() { None } else { place(list, call.shift())? };
+    let at = if list.is_empty() { None } else { resolve_index(list, call.shift())? };
     reply::optional_bulk(call.reply, at.map(|at| list.get(at).member));
     Ok(())
 }
@@ -275,14 +277,16 @@ fn lpos(view: View, call: &mut Call) -> Result {
         let value = call.arguments.next().ok_or(SYNTAX_ERROR)?;
         match &option.to_ascii_uppercase()[..] {
             b"RANK" if integer(value)? == 0 => return Err(ZERO_RANK.into()),
-            b"RANK" => (from, rank) = directed(integer(value)?),
+            b"RANK" => (from, rank) = split_direction_and_count(integer(value)?),
             b"COUNT" => count = Some(at_least(0, value, "ERR COUNT can't be negative")?),
             b"MAXLEN" => max_len = at_least(0, value, "ERR MAXLEN can't be negative")?,
             _ => return Err(SYNTAX_ERROR.into()),
         }
     }
-    let found = places_of(view, view.collection(key, List)?, member, from, zero_is_all(max_len));
-    let indexes: Vec<usize> = found.skip(rank - 1).take(count.map_or(1, zero_is_all)).collect();
+    let found =
+        indexes_of(view, view.collection(key, List)?, member, from, zero_as_unlimited(max_len));
+    let indexes: Vec<usize> =
+        found.skip(rank - 1).take(count.map_or(1, zero_as_unlimited)).collect();
     if count.is_some() {
         reply::array(call.reply, indexes.len());
     } else if indexes.is_empty() {

@@ -166,7 +166,7 @@ impl Store {
 
     /// Notes that a consumer has asked for entries and got none. Consumers do that all the time, so
     /// only a new one counts as a change of the stream.
-    pub(crate) fn see_consumer(&mut self, key: &[u8], group: Group, name: &[u8]) {
+    pub(crate) fn mark_consumer_seen(&mut self, key: &[u8], group: Group, name: &[u8]) {
         let now = self.state.now.millis(Scale::Log);
         let stream = self.view().stream(key).ok().flatten();
         match stream.and_then(|stream| stream.consumer(group, name)) {

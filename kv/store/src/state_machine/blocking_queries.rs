@@ -6,7 +6,7 @@ use std::time::Duration;
 
 use messages::{Level, NodeId};
 
-use crate::commands::blocking::Pops;
+use crate::commands::blocking::BlockingPopArgs;
 use crate::commands::row::Call;
 use crate::commands::streams::claiming;
 use crate::commands::streams::reading::{LAST, Reading};
@@ -81,7 +81,7 @@ impl Wait {
             );
             (timeout, after, share, target) = (reading.timeout?, ids, reading.count, None);
         } else {
-            let pops = Pops::parse(row, arguments).ok()?;
+            let pops = BlockingPopArgs::parse(row, arguments).ok()?;
             let want = if pops.kind == Kind::List { Want::Element } else { Want::Member };
             lines = Vec::from_iter(pops.keys.take(most).map(|name| (key(name), want.clone())));
             (timeout, after, share) = (pops.timeout, Vec::new(), pops.count);

@@ -29,7 +29,9 @@ pub fn of(disk: &DirectoryDisk, found: &Inspection) -> Application {
         _ => &[],
     });
     let mut commands = items.filter_map(|item| match item {
-        Item::Command(command) | Item::Session { command, .. } => Some(Arguments::decode(command)),
+        Item::Command(command) | Item::SessionCommand { command, .. } => {
+            Some(Arguments::decode(command))
+        }
         _ => None,
     });
     let is_store = match application::of(disk).unwrap_or_default() {

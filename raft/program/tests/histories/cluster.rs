@@ -108,7 +108,7 @@ impl Cluster {
     pub fn set_clocks(&mut self, ahead: i64) {
         self.ahead = ahead;
         let wall = (self.now + 1).strict_add_signed(ahead);
-        self.append(Payload::Clock(wall), self.last().value.clone());
+        self.append(Payload::WallClock(wall), self.last().value.clone());
     }
 
     /// Continues from an earlier entry in the term of that entry, as a single node does whose

@@ -83,9 +83,10 @@ impl Preference {
     /// Notes an offer. Returns whether this node is to transfer leadership to its sender now.
     pub fn accepts(&mut self, from: NodeId, priority: u64, now: Time, raft: &Raft) -> bool {
         let (state, replica) = (raft.state(), &raft.replica);
-        let Some(matched) = state.matched(from) else { return false };
+        let Some(matched) = state.match_index(from) else { return false };
         let members = replica.membership();
-        if priority <= self.priority || !members.is_voter(from) || state.is_full(from) {
+        if priority <= self.priority || !members.is_voter(from) || state.is_follower_disk_full(from)
+        {
             return false;
         }
         self.offers.retain(|_, offer| now < offer.came + OFFER_EVERY + replica.config.election);
@@ -95,7 +96,7 @@ impl Preference {
         self.offers.insert(from, Offer { priority, came: now, commit, since });
         let is_better = |other: &Offer| other.priority > priority && other.since < other.came;
         let waits = self.tried.is_some_and(|(term, at)| term == replica.term() && now < at + RETRY);
-        let is_busy = members.is_joint() || state.successor().is_some();
+        let is_busy = members.is_joint() || state.transfer_target().is_some();
         if now < since + STEADY || self.offers.values().any(is_better) || waits || is_busy {
             return false;
         }

@@ -167,9 +167,9 @@ impl AdminRequests {
         let open = self.open.iter_mut().find(is_new)?;
         open.stage = AdminStage::Asked;
         Some(match &open.order {
-            Order::HandOver(to) => Input::Transfer(ADMIN_REQUEST, *to),
-            Order::Change(wanted) => Input::Change(ADMIN_REQUEST, Arc::clone(wanted)),
-            Order::RaiseLevel => Input::Raise(ADMIN_REQUEST, open.level),
+            Order::HandOver(to) => Input::TransferLeadership(ADMIN_REQUEST, *to),
+            Order::Change(wanted) => Input::ChangeMembership(ADMIN_REQUEST, Arc::clone(wanted)),
+            Order::RaiseLevel => Input::RaiseLevel(ADMIN_REQUEST, open.level),
         })
     }
 
@@ -179,17 +179,17 @@ impl AdminRequests {
         let Some(open) = asked else { return };
         let refusal = match answer {
             Answer::Appended(position) => return open.stage = AdminStage::Appended(position),
-            Answer::Transferring(to) => return open.stage = AdminStage::Transferring(to),
+            Answer::TransferringLeadership(to) => return open.stage = AdminStage::Transferring(to),
             Answer::NotLeader | Answer::ReadAt(_) => NotDone::NotLeader,
             Answer::Busy => NotDone::Busy,
-            Answer::Full => NotDone::Full,
-            Answer::Unheard(peer) => NotDone::Unheard(peer),
-            Answer::Outdated(peer, known) => NotDone::Outdated(peer, known),
-            Answer::NoSuccessor => NotDone::NoSuccessor,
-            Answer::Changing => NotDone::Changing,
-            Answer::OtherVersion(version) => NotDone::OtherVersion(version),
-            Answer::Lags(voter) => NotDone::Lags(voter),
-            Answer::InvalidMembers => NotDone::InvalidMembers,
+            Answer::DiskFull => NotDone::Full,
+            Answer::MemberUnresponsive(peer) => NotDone::Unheard(peer),
+            Answer::LevelTooLow(peer, known) => NotDone::Outdated(peer, known),
+            Answer::NoTransferTarget => NotDone::NoSuccessor,
+            Answer::MembershipChangeInProgress => NotDone::Changing,
+            Answer::MembershipVersionMismatch(version) => NotDone::OtherVersion(version),
+            Answer::NewVoterLagging(voter) => NotDone::Lags(voter),
+            Answer::InvalidMembership => NotDone::InvalidMembers,
         };
         let number = open.number;
         self.open.retain(|open| open.number != number);
@@ -238,7 +238,7 @@ impl Open {
             }
             AdminStage::Transferring(to) => match state.leader(replica)? {
                 leader if leader != replica.id => Some(Ok(Done::LedBy(leader))),
-                _ => state.successor().is_none().then_some(Err(NotDone::LeadsOn(to))),
+                _ => state.transfer_target().is_none().then_some(Err(NotDone::LeadsOn(to))),
             },
             AdminStage::Wanted | AdminStage::Asked | AdminStage::Appended(_) => None,
         }

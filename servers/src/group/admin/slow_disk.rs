@@ -35,7 +35,7 @@ pub struct SlowDisk {
 impl SlowDisk {
     /// Returns what the rules are to be told if this node's disk has begun or ceased to lag.
     pub fn input(&mut self, now: Time, replica: &Replica) -> Option<Input> {
-        self.look(now, replica.commit_index(), replica.log().durable());
+        self.look(now, replica.commit_index(), replica.log().durable_index());
         (self.lags() != replica.has_slow_disk()).then(|| Input::SlowDisk(self.lags()))
     }
 

@@ -374,7 +374,7 @@ impl<M: StateMachine> Applier<M> {
     /// of the copy that the request waits for.
     fn own_request(&self, entry: &Entry, requests: &Requests) -> Option<RequestId> {
         let origin = origin_of(entry)?;
-        let id = RequestId(origin.number);
+        let id = RequestId(origin.batch_number);
         let is_own = self.own == Some((origin.node, origin.incarnation));
         (is_own && requests.get(id).is_some_and(Request::is_clients_write)).then_some(id)
     }
@@ -392,7 +392,7 @@ impl<M: StateMachine> Applier<M> {
     ) -> Option<bool> {
         let mut at = Applied { index: entry.position.index, place: 0, time: entry.time };
         if self.progress.is_none() {
-            if let Payload::Level(level) = entry.payload
+            if let Payload::RaiseLevel(level) = entry.payload
                 && level > self.level
             {
                 self.level = level;
@@ -404,7 +404,7 @@ impl<M: StateMachine> Applier<M> {
             }
             self.sessions.advance(entry.position, entry.time);
             self.machine.advance(at);
-            if let Payload::Clock(wall) = entry.payload {
+            if let Payload::WallClock(wall) = entry.payload {
                 self.machine.on_wall_time(at, wall);
             }
             let origin = origin_of(entry);

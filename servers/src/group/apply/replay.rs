@@ -2,7 +2,7 @@
 //! more than two pieces: one is applied while the next is read.
 
 use messages::{Entry, LogIndex, LogPosition};
-use states::{Log, Piece};
+use states::{DiskReadRange, Log};
 
 use crate::group::apply::applier::Applier;
 use crate::group::background::BackgroundTask;
@@ -21,7 +21,7 @@ pub(crate) struct Replay {
 
 impl Replay {
     pub fn new(resident_bytes: usize) -> Replay {
-        let bytes = Piece::BYTES.min(resident_bytes / 2);
+        let bytes = DiskReadRange::DEFAULT_MAX_BYTES.min(resident_bytes / 2);
         Replay { bytes, is_reading: false, newest: LogIndex(0), unreadable: None }
     }
 
@@ -36,12 +36,12 @@ impl Replay {
         }
         let piece = applier.next_piece(log, commit)?;
         self.is_reading = true;
-        Some(BackgroundTask::Load(Piece { bytes: self.bytes, ..piece }))
+        Some(BackgroundTask::Load(DiskReadRange { max_bytes: self.bytes, ..piece }))
     }
 
     pub fn on_loaded(
         &mut self,
-        Piece { first, .. }: Piece,
+        DiskReadRange { first, .. }: DiskReadRange,
         entries: Vec<Entry>,
         applier: &mut Applier<impl StateMachine>,
     ) {

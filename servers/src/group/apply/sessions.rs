@@ -31,7 +31,7 @@ mod slots;
 use std::collections::{BTreeSet, VecDeque};
 use std::sync::Arc;
 
-use messages::{Boot, CommandNumber, LogPosition, LogTime, NodeId, Origin, SessionId, Term};
+use messages::{BatchOrigin, Boot, CommandNumber, LogPosition, LogTime, NodeId, SessionId, Term};
 use states::Micros;
 
 pub use self::answer::SessionAnswer;
@@ -157,7 +157,7 @@ impl Sessions {
     }
 
     /// Returns whether a batch takes effect. It does not if another copy of it has done so before.
-    pub fn admit(&mut self, origin: &Origin) -> bool {
+    pub fn admit(&mut self, origin: &BatchOrigin) -> bool {
         self.origins.admit(origin)
     }
 

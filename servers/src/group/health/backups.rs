@@ -4,7 +4,7 @@
 
 use std::collections::BTreeMap;
 
-use messages::health::Health;
+use messages::health::HealthReport;
 use messages::{LogIndex, NodeId};
 use states::{Micros, Time};
 
@@ -43,7 +43,7 @@ impl CheckResults {
         self.by_index.entry(index).or_default().0 = now;
     }
 
-    pub fn on_report(&mut self, from: NodeId, report: &Health, now: Time) {
+    pub fn on_report(&mut self, from: NodeId, report: &HealthReport, now: Time) {
         self.reports.retain(|_, (heard, _)| now < *heard + TIMEOUT);
         self.reports.insert(from, (now, report.is_checking));
         if let Some(deep) = report.digests.iter().find(|digest| digest.check.is_deep()) {

@@ -9,7 +9,7 @@
 
 use std::collections::{BTreeMap, BTreeSet, VecDeque};
 
-use messages::health::{Check, Condition, Depth, Digest, Health};
+use messages::health::{CheckDepth, ConsistencyCheck, DataCondition, HealthReport, StateDigest};
 use messages::{LogIndex, Membership, NodeId, Term};
 use states::{Micros, Time, quorum};
 
@@ -57,7 +57,7 @@ pub struct Verified {
     /// The entry after which the digests were taken.
     pub index: LogIndex,
     /// The digest and the condition of each member that has answered.
-    pub answers: BTreeMap<NodeId, (u64, Condition)>,
+    pub answers: BTreeMap<NodeId, (u64, DataCondition)>,
 }
 
 /// Reason why the nodes were not compared.
@@ -74,7 +74,7 @@ pub enum NotVerified {
 /// The last report of another node.
 #[derive(Debug)]
 struct Peer {
-    report: Health,
+    report: HealthReport,
     heard: Time,
 }
 
@@ -85,9 +85,9 @@ pub struct Digests {
     /// Interval of deep checks.
     interval: Micros,
     /// What this node tells the others.
-    own: Health,
+    own: HealthReport,
     /// What this node told the others last.
-    told: Option<Health>,
+    told: Option<HealthReport>,
     next_tick: Time,
     peers: BTreeMap<NodeId, Peer>,
     /// The nodes that have no data. Their digests only show that they have made a check.
@@ -97,11 +97,11 @@ pub struct Digests {
     /// The term in which the checks below were heard.
     term: Term,
     /// The newest checks that were heard, so that none is taken twice.
-    heard: VecDeque<Check>,
+    heard: VecDeque<ConsistencyCheck>,
     /// The checks whose entries are not applied yet.
-    awaited: Vec<Check>,
+    awaited: Vec<ConsistencyCheck>,
     /// The deep check whose digest is being computed.
-    computing: Option<Check>,
+    computing: Option<ConsistencyCheck>,
     /// Whether the last deep check was taken, or is awaited.
     is_up_to_date: bool,
     /// When a deep check was last taken.
@@ -111,11 +111,11 @@ pub struct Digests {
     /// Why the last deep check gave no digest.
     failure: Option<String>,
     /// The newest quick digests.
-    quick: VecDeque<Digest>,
+    quick: VecDeque<StateDigest>,
     /// The nodes whose last quick digest differed.
     suspects: BTreeSet<NodeId>,
     /// The deep check that this node is to ask for if it leads.
-    wanted: Option<Depth>,
+    wanted: Option<CheckDepth>,
     /// The nodes whose last deep digest differed, with its index.
     differing: BTreeMap<NodeId, LogIndex>,
 }
@@ -139,7 +139,7 @@ impl Digests {
     }
 
     /// Returns what the others have reported of themselves lately.
-    pub fn conditions(&self, now: Time) -> impl Iterator<Item = (NodeId, Condition)> {
+    pub fn conditions(&self, now: Time) -> impl Iterator<Item = (NodeId, DataCondition)> {
         let heard = self.peers.iter().filter(move |(_, peer)| now < peer.heard + TIMEOUT);
         heard.map(|(node, peer)| (*node, peer.report.condition))
     }
@@ -155,7 +155,7 @@ impl Digests {
     }
 
     /// Handles a report. `term` is this node's.
-    pub fn on_report(&mut self, from: NodeId, report: Health, term: Term, now: Time) {
+    pub fn on_report(&mut self, from: NodeId, report: HealthReport, term: Term, now: Time) {
         self.follow(term);
         report.checks.iter().take(2).for_each(|check| self.hear(*check));
         self.peers.insert(from, Peer { report, heard: now });
@@ -171,7 +171,7 @@ impl Digests {
         }
     }
 
-    fn hear(&mut self, check: Check) {
+    fn hear(&mut self, check: ConsistencyCheck) {
         let is_taken = self.computing == Some(check) || answer(&self.own, check).is_some();
         if is_taken || self.heard.contains(&check) {
             return;
@@ -188,7 +188,7 @@ impl Digests {
 
     /// Lets a person ask for a deep check.
     pub fn verify(&mut self) {
-        self.wanted = Some(Depth::Files);
+        self.wanted = Some(CheckDepth::DeepAndScrubFiles);
     }
 
     /// Asks the leader for a deep check, unless one is about to be taken.
@@ -198,7 +198,7 @@ impl Digests {
 
     /// Returns whether a person's check is still to be asked for.
     pub fn has_more(&self) -> bool {
-        self.wanted == Some(Depth::Files)
+        self.wanted == Some(CheckDepth::DeepAndScrubFiles)
     }
 
     /// Asks for the checks that are due. `last` is the end of the log if this node leads: no node
@@ -210,18 +210,21 @@ impl Digests {
         }
         let Some(index) = last else { return self.wanted = None };
         let is_tick = now >= self.next_tick;
-        let mut depth = self.wanted.take_if(|depth| is_tick || *depth == Depth::Files);
+        let mut depth =
+            self.wanted.take_if(|depth| is_tick || *depth == CheckDepth::DeepAndScrubFiles);
         if is_tick && depth.is_none() {
             let mut heard = self.peers.values().filter(|peer| now < peer.heard + TICK + TICK);
-            let is_wanted = !self.is_up_to_date || heard.any(|peer| peer.report.wants_check);
+            let is_wanted = !self.is_up_to_date || heard.any(|peer| peer.report.wants_deep_check);
             let is_early = if is_quick { is_wanted } else { self.is_worth(is_wanted, index, now) };
             let is_due = is_early || now >= self.last_deep + self.interval;
             let is_busy = self.computing.is_some() || self.awaited.iter().any(|it| it.is_deep());
             let is_new = is_quick && self.own.checks.iter().all(|check| check.index != index);
-            depth = (is_due && !is_busy).then_some(Depth::Deep).or(is_new.then_some(Depth::Quick));
+            depth = (is_due && !is_busy)
+                .then_some(CheckDepth::Deep)
+                .or(is_new.then_some(CheckDepth::Quick));
         }
         let Some(depth) = depth else { return };
-        let check = Check { number: now.0, index, depth };
+        let check = ConsistencyCheck { number: now.0, index, depth };
         self.own.checks.retain(|other| other.is_deep() != check.is_deep());
         self.own.checks.push(check);
         self.hear(check);
@@ -241,7 +244,12 @@ impl Digests {
     }
 
     /// Returns a check whose digest is to be taken now, and passes over those that were missed.
-    pub fn take(&mut self, applied: LogIndex, is_within_entry: bool, now: Time) -> Option<Check> {
+    pub fn take(
+        &mut self,
+        applied: LogIndex,
+        is_within_entry: bool,
+        now: Time,
+    ) -> Option<ConsistencyCheck> {
         while let Some(place) = self.awaited.iter().position(|check| check.index <= applied) {
             let check = self.awaited.remove(place);
             if check.index < applied || is_within_entry {
@@ -257,7 +265,7 @@ impl Digests {
     }
 
     /// Handles a digest of this node.
-    pub fn on_digest(&mut self, digest: Digest) {
+    pub fn on_digest(&mut self, digest: StateDigest) {
         if !digest.check.is_deep() {
             push_bounded(&mut self.quick, digest);
         } else if self.computing.take_if(|check| *check == digest.check).is_none() {
@@ -271,7 +279,7 @@ impl Digests {
     }
 
     /// Handles a deep check for which this node has no digest.
-    pub fn on_failure(&mut self, check: Check, why: String) {
+    pub fn on_failure(&mut self, check: ConsistencyCheck, why: String) {
         if self.computing.take_if(|computing| *computing == check).is_some() {
             self.own.digests.retain(|older| !older.check.is_deep());
             self.failure = Some(why);
@@ -282,7 +290,7 @@ impl Digests {
         self.failure.as_deref()
     }
 
-    fn deep(&self) -> Option<Digest> {
+    fn deep(&self) -> Option<StateDigest> {
         self.own.digests.iter().copied().find(|digest| digest.check.is_deep())
     }
 
@@ -290,11 +298,11 @@ impl Digests {
         let deep = self.deep();
         let data_nodes = self.peers.iter().filter(|(node, _)| !self.witnesses.contains(node));
         for (node, Peer { report, .. }) in data_nodes {
-            let is_equal = |own: &Digest| Some(answer(report, own.check)? == own.value);
+            let is_equal = |own: &StateDigest| Some(answer(report, own.check)? == own.value);
             match self.quick.iter().find_map(is_equal) {
                 Some(true) => drop(self.suspects.remove(node)),
                 Some(false) if self.suspects.insert(*node) => {
-                    self.wanted = self.wanted.max(Some(Depth::Deep));
+                    self.wanted = self.wanted.max(Some(CheckDepth::Deep));
                 }
                 Some(false) | None => {}
             }
@@ -316,7 +324,7 @@ impl Digests {
             (answer(report, own.check)? == own.value).then_some(report)
         };
         let others = || members.followers(id).filter(|it| !self.witnesses.contains(it));
-        others().filter_map(equal).filter(|report| report.is_confirmed).count() >= 2
+        others().filter_map(equal).filter(|report| report.is_data_confirmed).count() >= 2
             || others().all(|node| self.standbys.contains(&node) || equal(node).is_some())
     }
 
@@ -327,14 +335,14 @@ impl Digests {
         }
         let own = self.deep()?;
         let value = |node| answer(&self.peers.get(&node)?.report, own.check);
-        quorum::agrees(members, |node| node == id || value(node) == Some(own.value))
+        quorum::is_quorum(members, |node| node == id || value(node) == Some(own.value))
             .then_some(Finding::Agreed)
     }
 
     /// Returns the index at which a majority has shown this node to be wrong, if it has. A sole
     /// voter is no more likely to be right than its learner.
     pub fn outvoted(&self, members: &Membership) -> Option<LogIndex> {
-        let index = self.contradicted(members, |report| report.is_confirmed);
+        let index = self.contradicted(members, |report| report.is_data_confirmed);
         index.filter(|_| members.voters.len() > 1)
     }
 
@@ -342,15 +350,16 @@ impl Digests {
     fn contradicted(
         &self,
         members: &Membership,
-        is_credible: fn(&Health) -> bool,
+        is_credible: fn(&HealthReport) -> bool,
     ) -> Option<LogIndex> {
         let own = self.deep().filter(|_| !self.differing.is_empty())?;
         let testimony = |node: NodeId| {
             let report = &self.peers.get(&node)?.report;
-            let counts = is_credible(report) && report.condition != Condition::WrongData;
+            let counts = is_credible(report) && report.condition != DataCondition::WrongData;
             answer(report, own.check).filter(|value| counts && *value != own.value)
         };
-        let has_majority = |value| quorum::agrees(members, |node| testimony(node) == Some(value));
+        let has_majority =
+            |value| quorum::is_quorum(members, |node| testimony(node) == Some(value));
         self.peers
             .keys()
             .filter_map(|node| testimony(*node))
@@ -363,13 +372,13 @@ impl Digests {
         &mut self,
         id: NodeId,
         members: &Membership,
-        condition: Condition,
+        condition: DataCondition,
         scrubs: bool,
         now: Time,
-    ) -> Option<Health> {
-        self.own.is_confirmed = self.own.is_confirmed || self.is_confirmed(id, members);
+    ) -> Option<HealthReport> {
+        self.own.is_data_confirmed = self.own.is_data_confirmed || self.is_confirmed(id, members);
         self.own.condition = condition;
-        self.own.wants_check = !self.is_up_to_date && self.interval > Micros(0);
+        self.own.wants_deep_check = !self.is_up_to_date && self.interval > Micros(0);
         self.own.is_checking = scrubs || self.computing.is_some();
         if now >= self.next_tick {
             self.next_tick = now + TICK;
@@ -414,7 +423,7 @@ impl Digests {
     }
 }
 
-fn answer(report: &Health, check: Check) -> Option<u64> {
+fn answer(report: &HealthReport, check: ConsistencyCheck) -> Option<u64> {
     report.digests.iter().find(|digest| digest.check == check).map(|digest| digest.value)
 }
 

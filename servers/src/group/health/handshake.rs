@@ -9,7 +9,9 @@
 
 use std::collections::BTreeMap;
 
-use messages::{Boot, Content, Introduction, Level, LogIndex, LogPosition, NodeId, Recognition};
+use messages::{
+    Boot, Content, HandshakeReply, HandshakeRequest, Level, LogIndex, LogPosition, NodeId,
+};
 use states::{Config, Input, Micros, Raft, Replica, Time};
 
 use crate::group::peers::Peers;
@@ -178,7 +180,9 @@ impl Handshake {
 
     /// Introduces this incarnation to a node that was heard, until that node remembers it.
     pub fn introduce(&mut self, to: NodeId, its_incarnation: Boot, now: Time, replica: &Replica) {
-        if std::mem::replace(&mut self.generation, replica.generation()) != self.generation {
+        if std::mem::replace(&mut self.generation, replica.directory_generation())
+            != self.generation
+        {
             // All nodes are told again.
             self.known_to.values_mut().for_each(|incarnation| *incarnation = Boot(0));
         }
@@ -187,7 +191,7 @@ impl Handshake {
             && let Some(introduction) = self.introduction(replica)
         {
             self.asked.insert(to, now);
-            self.promises.push((to, Content::Introduction(introduction)));
+            self.promises.push((to, Content::HandshakeRequest(introduction)));
         }
     }
 
@@ -206,13 +210,13 @@ impl Handshake {
             if peers.heard(node).is_none_or(is_silent)
                 && let Some(own) = self.introduction(replica)
             {
-                let call = Introduction { misses_receiver: true, ..own };
-                self.promises.push((node, Content::Introduction(call)));
+                let call = HandshakeRequest { receiver_is_silent: true, ..own };
+                self.promises.push((node, Content::HandshakeRequest(call)));
             }
         }
     }
 
-    fn introduction(&self, replica: &Replica) -> Option<Introduction> {
+    fn introduction(&self, replica: &Replica) -> Option<HandshakeRequest> {
         let starts = self.known_incarnations.introduction();
         let starts = starts.filter(|_| self.is_strict || are_understood(replica))?;
         let members = replica.membership();
@@ -222,8 +226,8 @@ impl Handshake {
             addresses.push(self.address.clone());
         }
         let members_version = stated.map_or(0, |_| members.version);
-        let generation = replica.generation();
-        Some(Introduction { generation, addresses, members_version, ..starts })
+        let directory_generation = replica.directory_generation();
+        Some(HandshakeRequest { directory_generation, addresses, members_version, ..starts })
     }
 
     /// Returns when an introduction may be due, or the ends of logs are to be written down.
@@ -249,29 +253,38 @@ impl Handshake {
         }
     }
 
-    /// Remembers the incarnation of another node, unless its directory is an older copy. `fence` is
-    /// that of the [`Recognition`].
+    /// Remembers the incarnation of another node, unless its directory is an older copy. `min_generation_to_supersede` is
+    /// that of the [`HandshakeReply`].
     pub fn on_introduction(
         &mut self,
         from: NodeId,
         incarnation: Boot,
-        told: &Introduction,
-        fence: LogIndex,
+        told: &HandshakeRequest,
+        min_generation_to_supersede: LogIndex,
     ) {
-        if told.misses_receiver {
+        if told.receiver_is_silent {
             // Another introduction shows whether this node's frames still reach that process.
             self.known_to.entry(from).and_modify(|known| *known = Boot(0));
         }
-        let missing = self.known_incarnations.missing(from, told);
+        let missing_incarnation = self.known_incarnations.missing(from, told);
         self.introduced.insert(from, incarnation);
-        if missing.is_none() && self.known_incarnations.may_count(from, incarnation, told) {
-            self.is_changed |= self.known_incarnations.remember(from, incarnation, told.generation);
+        if missing_incarnation.is_none()
+            && self.known_incarnations.may_count(from, incarnation, told)
+        {
+            self.is_changed |=
+                self.known_incarnations.remember(from, incarnation, told.directory_generation);
         }
         let LastIncarnation { generation, kept, .. } = self.known_incarnations.of(from);
-        let missing = missing.unwrap_or_default();
-        let recognition =
-            Recognition { incarnation, missing, kept, generation, fence, is_harmless: false };
-        self.promises.push((from, Content::Recognition(recognition)));
+        let missing_incarnation = missing_incarnation.unwrap_or_default();
+        let recognition = HandshakeReply {
+            incarnation,
+            missing_incarnation,
+            known_durable_commit: kept,
+            known_directory_generation: generation,
+            min_generation_to_supersede,
+            missing_never_counted: false,
+        };
+        self.promises.push((from, Content::HandshakeReply(recognition)));
     }
 
     /// Learns what another node remembers of this node. This node is recovering if its directory
@@ -280,20 +293,25 @@ impl Handshake {
         &mut self,
         from: NodeId,
         its: Boot,
-        told: Recognition,
-        is_older: bool,
+        told: HandshakeReply,
+        is_disk_outdated: bool,
     ) -> Option<Input> {
-        let Recognition { incarnation, missing, kept, .. } = told;
+        let HandshakeReply {
+            incarnation,
+            missing_incarnation,
+            known_durable_commit: known_committed,
+            ..
+        } = told;
         if incarnation != self.incarnation {
             return None;
         }
-        if missing == Boot(0) {
+        if missing_incarnation == Boot(0) {
             self.known_to.insert(from, its);
             self.repeat_kept(from); // the other node may have been down
         }
         // A node that was recovering in this incarnation has told that, or will.
         let is_news = !self.known_incarnations.is_recovering();
-        is_news.then_some(Input::Recognized { by: from, is_older, kept })
+        is_news.then_some(Input::RememberedByPeer { peer: from, is_disk_outdated, known_committed })
     }
 
     /// Tells a node again how far this log reaches. A node with an empty log must learn of commits
@@ -330,14 +348,14 @@ impl Handshake {
                 continue;
             }
             // A leader knows how far a follower's log reaches sooner than the follower itself.
-            let matched = raft.state().matched(node);
+            let matched = raft.state().match_index(node);
             if let Some(kept) = matched.and_then(|matched| position(matched.min(commit))) {
                 self.on_kept(node, kept);
             }
             if let Some(own) = position(commit)
                 && self.told.insert(node, own) != Some(own)
             {
-                self.promises.push((node, Content::Kept(own)));
+                self.promises.push((node, Content::DurableCommitPosition(own)));
             }
         }
     }

@@ -16,7 +16,7 @@
 //! reports `RemovedDamage`. It is intact again only when the lifecycle has seen that.
 
 use messages::LogIndex;
-use messages::health::Condition;
+use messages::health::DataCondition;
 
 use super::member_health::{Integrity, Unhealthy, Vitals};
 use crate::storage::Damage;
@@ -66,7 +66,7 @@ pub enum Reaction {
 /// What a running node has found out about itself.
 #[derive(Debug, Default)]
 pub struct OwnHealth {
-    condition: Condition,
+    condition: DataCondition,
     damage: Option<DamagedPart>,
     is_suspect: bool,
     is_disputed: bool,
@@ -89,7 +89,7 @@ enum DamagedPart {
 impl OwnHealth {
     /// Creates the state of a node whose directory has these marks.
     pub fn new(is_wrong: bool, is_suspect: bool, is_disputed: bool) -> OwnHealth {
-        let condition = if is_wrong { Condition::WrongData } else { Condition::Well };
+        let condition = if is_wrong { DataCondition::WrongData } else { DataCondition::Healthy };
         OwnHealth { condition, is_suspect, is_disputed, ..OwnHealth::default() }
     }
 
@@ -107,9 +107,9 @@ impl OwnHealth {
             Finding::Agreed => self.is_suspect = self.is_diverged,
             Finding::Contradicted => self.is_suspect = true,
             Finding::Outvoted(index)
-                if self.condition != Condition::WrongData && !self.is_diverged =>
+                if self.condition != DataCondition::WrongData && !self.is_diverged =>
             {
-                (self.condition, self.is_suspect) = (Condition::WrongData, true);
+                (self.condition, self.is_suspect) = (DataCondition::WrongData, true);
                 reactions.push(Reaction::MarkWrong);
                 reactions.push(Reaction::Log(format!(
                     "a majority holds different data after entry {index}: this node has stopped \
@@ -119,8 +119,8 @@ impl OwnHealth {
             Finding::Damaged(damage) => {
                 let part = damage.segment().map_or(DamagedPart::Other, DamagedPart::Segment);
                 self.damage = self.damage.max(Some(part));
-                if self.condition == Condition::Well {
-                    self.condition = Condition::DamagedLog;
+                if self.condition == DataCondition::Healthy {
+                    self.condition = DataCondition::DamagedLog;
                     let line = format!("{damage}: this node would fail to restart");
                     reactions.push(Reaction::Log(line));
                 }
@@ -131,7 +131,7 @@ impl OwnHealth {
                 }
             }
             Finding::QuarantineCalledOff if self.has_removed_damage() => {
-                (self.condition, self.damage) = (Condition::Well, None);
+                (self.condition, self.damage) = (DataCondition::Healthy, None);
                 reactions.push(Reaction::ScrubAgain);
             }
             Finding::Outvoted(_) | Finding::Disputed | Finding::QuarantineCalledOff => {}
@@ -148,18 +148,18 @@ impl OwnHealth {
     }
 
     fn has_removed_damage(&self) -> bool {
-        self.condition == Condition::DamagedLog && self.damage == Some(DamagedPart::Removed)
+        self.condition == DataCondition::DamagedLog && self.damage == Some(DamagedPart::Removed)
     }
 
     pub fn integrity(&self) -> Integrity {
         match self.condition {
             _ if self.is_diverged => Integrity::Diverged,
-            Condition::WrongData => Integrity::WrongData,
+            DataCondition::WrongData => Integrity::WrongData,
             // Before `DamagedLog`: a suspect node may have the only correct data, so it keeps its log.
             _ if self.is_suspect => Integrity::Suspect,
             _ if self.has_removed_damage() => Integrity::RemovedDamage,
-            Condition::DamagedLog => Integrity::DamagedLog,
-            Condition::Well => Integrity::Intact,
+            DataCondition::DamagedLog => Integrity::DamagedLog,
+            DataCondition::Healthy => Integrity::Intact,
         }
     }
 
@@ -170,13 +170,13 @@ impl OwnHealth {
     }
 
     /// Returns the condition that others are told. Released programs know no finer conditions.
-    pub fn condition(&self) -> Condition {
-        if self.is_suspect { Condition::WrongData } else { self.condition }
+    pub fn condition(&self) -> DataCondition {
+        if self.is_suspect { DataCondition::WrongData } else { self.condition }
     }
 
     /// Returns whether the node's data must reach no client and no other node.
     pub fn withholds_data(&self) -> bool {
-        self.condition() == Condition::WrongData
+        self.condition() == DataCondition::WrongData
     }
 
     /// Returns whether [`Finding::CaughtUp`] or [`Finding::Connected`] is still missing.

@@ -5,7 +5,7 @@ use std::collections::{BTreeMap, BTreeSet};
 use std::fmt;
 use std::sync::Arc;
 
-use messages::{Boot, Budget, LogIndex, NodeId, NodeKind, Roles, Term};
+use messages::{Boot, LogIndex, MemberRoles, NodeId, NodeKind, Term, WitnessDiskBudget};
 use states::{Micros, Replica, Time, WallTime};
 
 /// Time that a member has at least to store an entry after others have committed it.
@@ -112,9 +112,9 @@ pub struct SelfCheck {
     /// The kind of this node.
     pub kind: NodeKind,
     /// The members' roles, as this node's log states them last.
-    pub roles: Arc<Roles>,
+    pub roles: Arc<MemberRoles>,
     /// From a witness and its leader, the witness's budget.
-    pub budget: Option<Budget>,
+    pub budget: Option<WitnessDiskBudget>,
     /// The data nodes for which writes wait, since that budget is used up.
     pub awaited: Vec<NodeId>,
     /// From a leader, the age of the oldest entry that each standby lacks.

@@ -180,7 +180,7 @@ impl Situation {
     pub fn verdict(&self) -> Verdict {
         let members = &*self.membership;
         let (obstacle, survives) = (self.obstacle(), self.survives());
-        let hears_quorum = |leader| quorum::agrees(members, |it| self.are_connected(leader, it));
+        let hears_quorum = |leader| quorum::is_quorum(members, |it| self.are_connected(leader, it));
         let is_relied_on = |node: &NodeId| survives > 0 && self.is_reliable_voter(*node);
         Verdict {
             obstacle,
@@ -212,10 +212,10 @@ impl Situation {
     fn obstacle(&self) -> Option<Obstacle> {
         let Some(leader) = self.leader else { return Some(Obstacle::NoLeader) };
         let has_space = |node| !self.evidence.full.contains(&node);
-        if !has_space(leader) || !quorum::agrees(&self.membership, has_space) {
+        if !has_space(leader) || !quorum::is_quorum(&self.membership, has_space) {
             return Some(Obstacle::FullDisks);
         }
-        let has_quorum = quorum::agrees(&self.membership, |voter| self.stores(voter));
+        let has_quorum = quorum::is_quorum(&self.membership, |voter| self.stores(voter));
         match self.evidence.obstacle {
             // The missing data nodes are the cause of both, and this one says more.
             Some(Obstacle::FullWitness) => Some(Obstacle::FullWitness),
@@ -226,13 +226,15 @@ impl Situation {
 
     fn is_dispensable(&self, node: NodeId) -> bool {
         let contributes = self.leader == Some(node) || self.stores(node);
-        let others_store = || quorum::agrees(&self.membership, |voter| self.stores(voter));
+        let others_store = || quorum::is_quorum(&self.membership, |voter| self.stores(voter));
         (!contributes && others_store()) || self.can_commit_without(&[node])
     }
 
     fn survives(&self) -> i64 {
-        let storing = quorum::spare(&self.membership, |voter| self.stores(voter));
-        let spare = quorum::spare(&self.membership, |voter| self.is_reliable(voter));
+        let storing =
+            quorum::remaining_fault_tolerance(&self.membership, |voter| self.stores(voter));
+        let spare =
+            quorum::remaining_fault_tolerance(&self.membership, |voter| self.is_reliable(voter));
         if spare < 0 {
             return storing.min(0);
         }
@@ -276,7 +278,7 @@ impl Situation {
             counts(*node) && members.is_voter(*node) && !self.evidence.witnesses.contains(node)
         };
         let commits =
-            |leader| quorum::agrees(members, |it| counts(it) && self.are_connected(leader, it));
+            |leader| quorum::is_quorum(members, |it| counts(it) && self.are_connected(leader, it));
         if self.leader.filter(may_lead).is_some_and(commits) {
             return true;
         }
@@ -284,8 +286,8 @@ impl Situation {
         // others are a quorum without it.
         let blocks = |leader| {
             !commits(leader)
-                && quorum::agrees(members, |it| runs(it) && self.are_connected(leader, it))
-                && !quorum::agrees(members, |it| it != leader && counts(it))
+                && quorum::is_quorum(members, |it| runs(it) && self.are_connected(leader, it))
+                && !quorum::is_quorum(members, |it| it != leader && counts(it))
         };
         let candidates = || members.all().filter(may_lead);
         candidates().any(commits) && !candidates().any(blocks)
@@ -294,7 +296,7 @@ impl Situation {
     fn copies(&self) -> usize {
         let Evidence { witnesses, has_abandoned_node, .. } = &self.evidence;
         let holds_data = |node| self.stores(node) && !witnesses.contains(&node);
-        let witness_keeps = !has_abandoned_node && !quorum::agrees(&self.membership, holds_data);
+        let witness_keeps = !has_abandoned_node && !quorum::is_quorum(&self.membership, holds_data);
         let keeps = |node: &NodeId| holds_data(*node) || (witness_keeps && self.stores(*node));
         self.membership.all().filter(keeps).count()
     }

@@ -31,8 +31,8 @@ pub(crate) fn held(raft: &Raft, peers: &Peers, now: Time) -> Option<Vec<LogIndex
     let counts = |node, matched| {
         !replica.is_standby(node) || replica.log().term_at(matched) == Some(replica.term())
     };
-    let held = |node| state.matched(node).filter(|matched| counts(node, *matched));
-    let all = followers.filter_map(held).chain([replica.log().durable()]);
+    let held = |node| state.match_index(node).filter(|matched| counts(node, *matched));
+    let all = followers.filter_map(held).chain([replica.log().durable_index()]);
     let committed = all.map(|index| index.min(replica.commit_index()));
     (state.role() == Role::Leader).then(|| committed.collect())
 }

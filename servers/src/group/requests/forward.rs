@@ -108,7 +108,7 @@ impl Copies {
         id: RequestId,
         (to, term, incarnation): (NodeId, Term, Option<Boot>),
         applied: Level,
-        generation: LogIndex,
+        directory_generation: LogIndex,
         now: Time,
     ) -> Option<Forward> {
         if let RequestStage::Unplaced { avoid: Some(avoid) } = requests[id].stage
@@ -127,15 +127,15 @@ impl Copies {
         requests.hand_out(id);
         let repeat = self.overdue_at(&requests[id], now);
         Some(Forward {
-            number,
+            request_id: number,
             leader_term: term,
             operations: requests[id].operations.clone(),
-            first: requests
+            first_request_id: requests
                 .set_forwarded(id, ForwardedCopy { number, to, term, incarnation, repeat }),
-            takes_parts: true,
-            batch: id.0,
-            floor: requests.floor(),
-            generation,
+            accepts_reply_in_parts: true,
+            batch_number: id.0,
+            lowest_pending_batch: requests.floor(),
+            directory_generation,
         })
     }
 
@@ -146,7 +146,7 @@ impl Copies {
         &mut self,
         requests: &mut Requests,
         id: RequestId,
-        generation: LogIndex,
+        directory_generation: LogIndex,
         now: Time,
     ) -> Option<(NodeId, Forward)> {
         let Request { stage: RequestStage::Forwarded(copy), requester, .. } = requests[id] else {
@@ -157,14 +157,14 @@ impl Copies {
         let repeat = self.overdue_at(&requests[id], now);
         let first = requests.set_forwarded(id, ForwardedCopy { repeat, ..copy });
         let poll = Forward {
-            number,
+            request_id: number,
             leader_term: copy.term,
             operations: Vec::new(),
-            first: if requester == Requester::Reads { number } else { first },
-            takes_parts: true,
-            batch: id.0,
-            floor: requests.floor(),
-            generation,
+            first_request_id: if requester == Requester::Reads { number } else { first },
+            accepts_reply_in_parts: true,
+            batch_number: id.0,
+            lowest_pending_batch: requests.floor(),
+            directory_generation,
         };
         Some((copy.to, poll))
     }
@@ -190,23 +190,23 @@ impl Copies {
         reply: ForwardReply,
         now: Time,
     ) -> Option<(RequestId, Replied)> {
-        let (id, copy) = self.awaited(requests, reply.number, from)?;
+        let (id, copy) = self.awaited(requests, reply.request_id, from)?;
         let request = &requests[id];
         let outcome = match reply.outcome {
             ForwardOutcome::Done(replies) if replies.len() == request.operations.len() => {
                 Outcome::Done { replies, position: None }
             }
-            ForwardOutcome::ReadAt(index, time) if request.requester == Requester::Reads => {
+            ForwardOutcome::ReadIndex(index, time) if request.requester == Requester::Reads => {
                 return Some((id, Replied::ReadAt(index, time)));
             }
             // A refusal may be that of the poll itself, and so says nothing of the batch.
-            ForwardOutcome::ReadAt(..) | ForwardOutcome::NotAppended(_)
-                if reply.number != copy.number =>
+            ForwardOutcome::ReadIndex(..) | ForwardOutcome::NotAppended(_)
+                if reply.request_id != copy.number =>
             {
                 return Some((id, Replied::Missing));
             }
             // No correct peer sends that.
-            ForwardOutcome::Done(_) | ForwardOutcome::ReadAt(..) => return None,
+            ForwardOutcome::Done(_) | ForwardOutcome::ReadIndex(..) => return None,
             // Only the incarnation that the copy was meant for knows whether it was appended.
             ForwardOutcome::NotAppended(_)
                 if request.writes && copy.incarnation != Some(incarnation) =>
@@ -214,7 +214,7 @@ impl Copies {
                 return None;
             }
             ForwardOutcome::NotAppended(NotAppended::Busy) => refused(request, Outcome::Busy),
-            ForwardOutcome::NotAppended(NotAppended::Full) => refused(request, Outcome::Full),
+            ForwardOutcome::NotAppended(NotAppended::DiskFull) => refused(request, Outcome::Full),
             ForwardOutcome::NotAppended(NotAppended::NotLeader) => {
                 self.withdraw(requests, copy.number, from, now);
                 return None;
@@ -232,21 +232,22 @@ impl Copies {
         part: ForwardReplyPart,
         now: Time,
     ) -> (ForwardReplyAck, Option<ForwardReply>) {
-        let ForwardReplyPart { number, size, offset, bytes } = part;
-        let Some(out) = self.awaited(requests, number, from).and(self.out.get_mut(&number)) else {
-            return (ForwardReplyAck { number, taken: size }, None);
+        let ForwardReplyPart { request_id, total_size, offset, bytes } = part;
+        let Some(out) = self.awaited(requests, request_id, from).and(self.out.get_mut(&request_id))
+        else {
+            return (ForwardReplyAck { request_id, received_bytes: total_size }, None);
         };
         if offset == out.answer.len() as u64 {
             out.answer.extend_from_slice(&bytes);
         }
-        let ack = ForwardReplyAck { number, taken: out.answer.len() as u64 };
-        if ack.taken < size {
+        let ack = ForwardReplyAck { request_id, received_bytes: out.answer.len() as u64 };
+        if ack.received_bytes < total_size {
             let silence = Micros(SILENT_HEARTBEATS * self.heartbeat.0);
             requests.prolong(out.request, now + silence, now + self.client_timeout);
             return (ack, None);
         }
-        let outcome = wire::decode_parts(&Bytes::from(std::mem::take(&mut out.answer)), 0);
-        (ack, outcome.ok().map(|outcome| ForwardReply { number, outcome }))
+        let outcome = wire::decode_zero_copy(&Bytes::from(std::mem::take(&mut out.answer)), 0);
+        (ack, outcome.ok().map(|outcome| ForwardReply { request_id, outcome }))
     }
 
     /// Returns the request that waits for a reply to this copy or poll from this node.

@@ -85,7 +85,7 @@ impl Answers {
         let outcome = match outcome {
             Outcome::Done { replies, .. } => ForwardOutcome::Done(replies),
             Outcome::Busy => ForwardOutcome::NotAppended(NotAppended::Busy),
-            Outcome::Full => ForwardOutcome::NotAppended(NotAppended::Full),
+            Outcome::Full => ForwardOutcome::NotAppended(NotAppended::DiskFull),
             Outcome::NoLeader { .. } | Outcome::Stopped => {
                 ForwardOutcome::NotAppended(NotAppended::NotLeader)
             }
@@ -141,11 +141,11 @@ impl Answers {
     pub fn on_taken(&mut self, from: NodeId, reply: ForwardReplyAck, now: Time) {
         let Some(node) = self.nodes.get_mut(&from) else { return };
         let is_it = |first: &&u64| {
-            node.answers.get(first).is_some_and(|answer| answer.number == reply.number)
+            node.answers.get(first).is_some_and(|answer| answer.number == reply.request_id)
         };
         let Some(first) = node.under_way.keys().find(is_it).copied() else { return };
         let Some(answer) = node.answers.get_mut(&first) else { return };
-        let taken = usize::try_from(reply.taken).unwrap_or(usize::MAX);
+        let taken = usize::try_from(reply.received_bytes).unwrap_or(usize::MAX);
         if taken <= answer.taken {
             return;
         }
@@ -231,7 +231,7 @@ impl OutgoingReply {
     fn part(&self, part: usize) -> ForwardReplyPart {
         let end = self.bytes.len().min(self.taken + part.max(1));
         let bytes = self.bytes.slice(self.taken..end);
-        let (size, offset) = (self.bytes.len() as u64, self.taken as u64);
-        ForwardReplyPart { number: self.number, size, offset, bytes }
+        let (total_size, offset) = (self.bytes.len() as u64, self.taken as u64);
+        ForwardReplyPart { request_id: self.number, total_size, offset, bytes }
     }
 }

@@ -35,7 +35,7 @@ impl NoOps {
             return None;
         }
         self.last = now;
-        Some(Input::NoOp(NO_OP))
+        Some(Input::ProposeNoOp(NO_OP))
     }
 
     /// Returns when the leader should propose a no-op entry if nothing else happens. Returns `None`

@@ -4,7 +4,9 @@
 use std::collections::{BTreeMap, BTreeSet, VecDeque};
 use std::ops::Index;
 
-use messages::{Boot, LogIndex, LogPosition, NodeId, Operation, Origin, Term, is_repeatable};
+use messages::{
+    BatchOrigin, Boot, LogIndex, LogPosition, NodeId, Operation, Term, is_safe_to_retry,
+};
 use states::{RequestId, Time};
 
 use crate::group::api::Token;
@@ -92,7 +94,7 @@ pub enum Requester {
         /// The term of the leader that the copy is meant for.
         leader_term: Term,
         /// Where the batch comes from, if that node says so.
-        origin: Option<Origin>,
+        origin: Option<BatchOrigin>,
         /// The generation of that node's data directory.
         generation: LogIndex,
     },
@@ -189,7 +191,7 @@ impl Request {
     ) -> Request {
         let bytes = operations.iter().map(|each| OPERATION_BYTES + each.size()).sum();
         let writes = operations.iter().any(Operation::is_command);
-        let repeatable = is_repeatable(&operations);
+        let repeatable = is_safe_to_retry(&operations);
         Request {
             requester,
             operations,

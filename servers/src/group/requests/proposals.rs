@@ -1,7 +1,7 @@
 //! What a waiting request asks of the rules, and what its client is told if nothing comes of it.
 //! Must never tell a client more than the stage of its request makes certain.
 
-use messages::{Boot, Item, Level, Operation, Origin};
+use messages::{BatchOrigin, Boot, Item, Level, Operation};
 use states::{Input, Replica, RequestId, Time};
 
 use crate::group::api::Outcome;
@@ -15,13 +15,18 @@ pub fn ask(requests: &mut Requests, id: RequestId, replica: &Replica, incarnatio
     let request = &requests[id];
     let (leader_term, origin) = match request.requester {
         Requester::Peer { copy, leader_term, generation, .. } if request.operations.is_empty() => {
-            return Input::ReadFor(id, copy.node, leader_term, generation);
+            return Input::ReadIndexForFollower(id, copy.node, leader_term, generation);
         }
-        _ if !request.writes => return Input::Read(id),
+        _ if !request.writes => return Input::ReadIndex(id),
         Requester::Peer { leader_term, origin, .. } => (Some(leader_term), origin),
         Requester::Client(_) | Requester::Reads => (
             None,
-            Some(Origin { node: replica.id, incarnation, number: id.0, floor: requests.floor() }),
+            Some(BatchOrigin {
+                node: replica.id,
+                incarnation,
+                batch_number: id.0,
+                lowest_pending_batch: requests.floor(),
+            }),
         ),
     };
     // With its origin in the log, the batch takes effect once, however many leaders get it.
@@ -66,11 +71,11 @@ fn as_item(operation: &Operation) -> Option<Item> {
         Operation::Query(_) => None,
         Operation::Session { session, number, command } => {
             let (session, number) = (*session, *number);
-            Some(Item::Session { session, number, command: command.clone() })
+            Some(Item::SessionCommand { session, number, command: command.clone() })
         }
         Operation::OpenSession => Some(Item::OpenSession),
         Operation::Outcome { session, number } => {
-            Some(Item::Outcome { session: *session, number: *number })
+            Some(Item::QueryOutcome { session: *session, number: *number })
         }
         Operation::CloseSession(session) => Some(Item::CloseSession(*session)),
     }

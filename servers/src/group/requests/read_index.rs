@@ -8,7 +8,7 @@ use messages::{Level, LogIndex};
 use states::extensions::pacing;
 use states::{Micros, Replica, RequestId, Time};
 
-use crate::group::api::{ANY_AGE, WHILE_LED};
+use crate::group::api::{ANY_STALENESS, ANY_STALENESS_WITH_LEADER};
 use crate::group::requests::pending::{Placement, Request, RequestStage, Requester, Requests};
 
 /// Number of heartbeat intervals after which the leader runs a read itself, if this node has not
@@ -40,7 +40,8 @@ impl Questions {
         if reads.is_empty() {
             return None;
         }
-        let next_at = pacing::next_at(self.open.keys().map(|id| requests[*id].arrived));
+        let next_at =
+            pacing::next_confirmation_at(self.open.keys().map(|id| requests[*id].arrived));
         if next_at.is_none_or(|at| now < at) {
             self.deadline = next_at;
             return None;
@@ -88,7 +89,7 @@ impl Questions {
     /// Returns whether this node's state is at most so old. Its age counts from when a leader was
     /// asked, not from when the answer came.
     pub fn is_fresh(&self, age: Micros, now: Time, applied: LogIndex) -> bool {
-        matches!(age, ANY_AGE | WHILE_LED)
+        matches!(age, ANY_STALENESS | ANY_STALENESS_WITH_LEADER)
             || self.answered.is_some_and(|(asked, index)| now - asked <= age && index <= applied)
     }
 }

@@ -50,10 +50,10 @@ impl<M: StateMachine> Server<M> {
         let is_fit = !self.admin.is_retiring
             && !self.replica().is_witness()
             && self.integrity() == Integrity::Intact
-            && !self.replica().yields(self.now)
+            && !self.replica().is_in_election_backoff(self.now)
             && !self.admin.slow_disk.is_in_doubt();
         if let Some(leader) = self.admin.preference.offer(self.now, &self.raft, is_fit) {
-            self.send(leader, Content::Offer(self.settings.priority));
+            self.send(leader, Content::LeadershipOffer(self.settings.priority));
         }
     }
 
@@ -84,13 +84,15 @@ impl<M: StateMachine> Server<M> {
 
     /// Returns whether snapshots have failed for so long that this node refuses writes as a leader.
     pub(super) fn lacks_snapshots(&self) -> bool {
-        self.snapshots.own.failure().is_some()
-            && self.snapshots.own.is_overdue(self.applier.logged())
+        self.snapshots.local.machine_failure().is_some()
+            && self.snapshots.local.is_overdue(self.applier.logged())
     }
 
     /// Tells the rules whether this node is unfit to lead.
     pub(super) fn update_standing_back(&mut self) {
-        self.raft.replica.stand_back(self.admin.must_step_down || self.health.own.withholds_data());
+        self.raft.replica.set_campaigning_disabled(
+            self.admin.must_step_down || self.health.own.withholds_data(),
+        );
     }
 
     /// Returns whether no transfer can succeed, but a data voter is running that this leader does not
@@ -135,7 +137,7 @@ impl<M: StateMachine> Server<M> {
     /// raise the level further.
     fn raise_level_for_witness(&mut self) {
         if self.replica().log().level() < Level::TWELFTH
-            && self.state().budget(self.replica()).is_some()
+            && self.state().witness_disk_budget(self.replica()).is_some()
         {
             let until = self.now + self.settings.client_timeout;
             self.admin.requests.add_for_level(Order::RaiseLevel, Level::TWELFTH, until);
@@ -149,7 +151,7 @@ impl<M: StateMachine> Server<M> {
         let replica = self.replica();
         let members = replica.membership();
         if members.version == 0
-            && members.all().any(|node| replica.log().fence(node) > LogIndex(0))
+            && members.all().any(|node| replica.log().latest_fence_index(node) > LogIndex(0))
             && self.settings.initial_voters.as_ref() == Some(&members.voters)
             && self.has_committed_as_leader()
             && self.now >= self.admin.logs_members_at
@@ -172,7 +174,7 @@ impl<M: StateMachine> Server<M> {
         let Some(leader) = self.leadership().leader else { return };
         if leader != self.replica().id {
             if self.replica().log().level() >= Level::TENTH {
-                self.send(leader, Content::Offer(ASKED_FOR));
+                self.send(leader, Content::LeadershipOffer(ASKED_FOR));
             }
         } else if !self.admin.requests.has_transfer() {
             self.administer(Order::HandOver(None));

@@ -12,11 +12,13 @@ impl<M: StateMachine> Server<M> {
         match event {
             BackgroundEvent::Taken(taken) => match &mut self.snapshots.exports {
                 Some(exports) => exports.on_taken(taken, self.now),
-                None => self.outbox.jobs.extend(self.snapshots.own.on_taken(taken, self.now)),
+                None => {
+                    self.outbox.jobs.extend(self.snapshots.local.on_write_finished(taken, self.now))
+                }
             },
             BackgroundEvent::Checkpointed(taken, size) => {
                 self.snapshots.exports.iter_mut().for_each(|exports| exports.database_size = size);
-                self.outbox.jobs.extend(self.snapshots.own.on_taken(taken, self.now));
+                self.outbox.jobs.extend(self.snapshots.local.on_write_finished(taken, self.now));
             }
             BackgroundEvent::InPlace(in_place) => self.on_in_place(in_place),
             BackgroundEvent::Stored { from, term, meta, stored } => {
@@ -27,7 +29,7 @@ impl<M: StateMachine> Server<M> {
                     Some(Ok(part)) => self.send(to, Content::SnapshotPart(part)),
                     Some(Err(failed)) => {
                         if self.snapshot().is_some_and(|newest| newest.position == position) {
-                            self.snapshots.own.doubt();
+                            self.snapshots.local.request_scrub();
                         }
                         self.discard_export(position);
                         self.step(failed);
@@ -53,14 +55,14 @@ impl<M: StateMachine> Server<M> {
     /// Passes entries from the disk to the rules. No entries mean that the log could not be read.
     fn on_fetched(&mut self, fetch: Fetch, entries: Vec<Entry>) {
         let covered = self.snapshot().map(|newest| newest.position.index);
-        let is_unapplied =
-            fetch.first.index > self.applied() && self.replica().log().holds(fetch.first);
+        let is_unapplied = fetch.first.index > self.applied()
+            && self.replica().log().contains_position(fetch.first);
         if entries.is_empty() && is_unapplied {
             self.replay.unreadable = Some(fetch.first);
         } else if entries.is_empty() && covered < Some(fetch.first.index) {
             self.health.scrub.want();
             self.want_snapshot();
         }
-        self.step(Input::Fetched(fetch, entries));
+        self.step(Input::EntriesFetched(fetch, entries));
     }
 }

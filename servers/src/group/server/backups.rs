@@ -45,7 +45,7 @@ impl<M: StateMachine> Server<M> {
             || (self.is_between_entries()
                 && self.check_result(Some(self.applied())).is_some_and(is_complete));
         // The next snapshot would begin after the one that is being taken, and so at a later entry.
-        let is_taking = self.snapshots.own.is_taking();
+        let is_taking = self.snapshots.local.is_in_progress();
         let is_leader_busy = (self.state().leader(self.replica()))
             .is_some_and(|leader| self.health.results.is_checking(leader, self.now));
         if (is_checked && !is_taking)

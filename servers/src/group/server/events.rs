@@ -57,14 +57,14 @@ impl<M: StateMachine> Server<M> {
     pub(super) fn on_event(&mut self, event: Event) {
         match event {
             Event::Batch { token, batch, placement, grouping } => {
-                self.on_batch(token, batch, placement, grouping);
+                self.on_client_batch(token, batch, placement, grouping);
             }
             Event::Envelopes { .. } if self.settings.is_detached => {}
             Event::Envelopes { from, incarnation, envelopes } => {
                 // Also of a node that is no member yet: it may lead, and have an entry that makes
                 // it one.
                 if self.peers.note(from, incarnation, self.now) {
-                    self.step(Input::PeerLost(from)); // its former process is gone
+                    self.step(Input::PeerDisconnected(from)); // its former process is gone
                 }
                 self.health.handshake.introduce(from, incarnation, self.now, &self.raft.replica);
                 for envelope in envelopes {
@@ -73,8 +73,8 @@ impl<M: StateMachine> Server<M> {
             }
             Event::Written(id) => self.on_written(id),
             Event::Outdated(from, incarnation) => self.on_outdated(from, incarnation),
-            Event::Space(space) => self.step(Input::Space(space)),
-            Event::Lost(peer) => self.step(Input::PeerLost(peer)),
+            Event::Space(space) => self.step(Input::DiskSpaceChanged(space)),
+            Event::Lost(peer) => self.step(Input::PeerDisconnected(peer)),
             Event::Background(event) => self.on_background_event(event),
         }
     }
@@ -84,12 +84,15 @@ impl<M: StateMachine> Server<M> {
             return;
         }
         if let Content::Raft { message, .. } = &envelope.content
-            && matches!(message.unstamped(), Message::HeartbeatReply(_) | Message::Recovering(_))
+            && matches!(
+                message.without_generation(),
+                Message::HeartbeatReply(_) | Message::RecoveringReply(_)
+            )
         {
             self.peers.note_answer(from, self.now);
         }
         match envelope.content {
-            Content::Introduction(told) => {
+            Content::HandshakeRequest(told) => {
                 self.peers.note_addresses(from, &told);
                 self.health.handshake.on_introduction(
                     from,
@@ -99,15 +102,16 @@ impl<M: StateMachine> Server<M> {
                 );
                 self.health.handshake.introduce(from, incarnation, self.now, &self.raft.replica);
             }
-            Content::Recognition(told) => self.on_recognition(from, incarnation, told),
-            Content::Kept(kept) => {
+            Content::HandshakeReply(told) => self.on_recognition(from, incarnation, told),
+            Content::DurableCommitPosition(kept) => {
                 self.health.handshake.on_kept(from, kept);
                 let is_news =
                     kept != LogPosition::ZERO && self.replica().log().last() == LogPosition::ZERO;
-                self.step(is_news.then_some(Input::Established));
+                self.step(is_news.then_some(Input::ClusterEstablished));
             }
-            Content::Health(report) => self.on_report(from, report),
-            Content::Raft { .. } | Content::SnapshotPart(_) if !self.listens_to(from) => {}
+            Content::HealthReport(report) => self.on_report(from, report),
+            Content::Raft { .. } | Content::SnapshotPart(_)
+                if !self.accepts_messages_from(from) => {}
             Content::Raft {
                 message: Message::AppendEntries(_) | Message::LentEntries(_), ..
             } if self.is_flooded() => {}
@@ -115,7 +119,7 @@ impl<M: StateMachine> Server<M> {
                 if let Message::AppendEntries(append) = &message {
                     self.requests.leader_commit = self.requests.leader_commit.max(append.commit);
                 }
-                if message.is_sign_of_life() && term == self.replica().term() {
+                if message.is_keep_alive() && term == self.replica().term() {
                     self.on_busy(from);
                 }
                 if matches!(&message, Message::PreVote(asked) if asked.last == LogPosition::ZERO)
@@ -125,13 +129,13 @@ impl<M: StateMachine> Server<M> {
                 }
                 self.step(Input::Message { from, term, message });
             }
-            Content::Offer(priority) => self.on_offer(from, priority),
-            Content::AskHeld => {
+            Content::LeadershipOffer(priority) => self.on_offer(from, priority),
+            Content::DurableIndexesRequest => {
                 if let Some(held) = durable_copies::held(&self.raft, &self.peers, self.now) {
-                    self.send(from, Content::Held(held));
+                    self.send(from, Content::DurableIndexesReply(held));
                 }
             }
-            Content::Held(held) => self.requests.holders.on_held(held, self.now),
+            Content::DurableIndexesReply(held) => self.requests.holders.on_held(held, self.now),
             Content::Forward(forward) => self.on_forward(from, incarnation, forward),
             Content::ForwardReply(reply) => self.on_forward_reply(from, incarnation, reply),
             Content::ForwardReplyPart(part) => {
@@ -156,7 +160,7 @@ impl<M: StateMachine> Server<M> {
             }
             Content::SnapshotPartReply(reply) => {
                 if self.snapshots.sending.is_thrown_away(from, reply) {
-                    self.snapshots.own.doubt();
+                    self.snapshots.local.request_scrub();
                     self.discard_export(reply.position);
                 }
                 let accepted = self.snapshots.sending.on_reply(from, reply, self.now);

@@ -4,7 +4,7 @@
 use std::collections::BTreeMap;
 use std::panic::{AssertUnwindSafe, catch_unwind, resume_unwind};
 
-use messages::health::{Check, Condition, Depth, Digest, Health};
+use messages::health::{CheckDepth, ConsistencyCheck, DataCondition, HealthReport, StateDigest};
 use messages::{Content, Level, LogIndex, LogPosition, NodeId};
 use states::{Input, Micros, Role, Time, WriteId};
 
@@ -20,7 +20,7 @@ use crate::storage::scrub::Found;
 
 impl<M: StateMachine> Server<M> {
     /// Returns what this node and those that it hears have found out about themselves.
-    pub fn conditions(&self) -> BTreeMap<NodeId, Condition> {
+    pub fn conditions(&self) -> BTreeMap<NodeId, DataCondition> {
         self.health
             .digests
             .conditions(self.now)
@@ -30,7 +30,7 @@ impl<M: StateMachine> Server<M> {
 
     /// Returns the condition that a node has last reported, and where it answers as a sentinel. A
     /// node that has reported does so once a second.
-    pub(crate) fn report_of(&self, node: NodeId) -> Option<(Condition, &str)> {
+    pub(crate) fn report_of(&self, node: NodeId) -> Option<(DataCondition, &str)> {
         if node == self.replica().id {
             return Some((
                 self.health.own.condition(),
@@ -40,7 +40,7 @@ impl<M: StateMachine> Server<M> {
         self.peers.report(node).filter(|_| self.sends_reports())
     }
 
-    pub(super) fn on_report(&mut self, from: NodeId, mut report: Health) {
+    pub(super) fn on_report(&mut self, from: NodeId, mut report: HealthReport) {
         if !self.replica().membership().is_member(from) {
             return; // it is repeated
         }
@@ -64,12 +64,13 @@ impl<M: StateMachine> Server<M> {
         MachineWarnings {
             snapshot: self
                 .snapshots
-                .own
-                .failure()
+                .local
+                .machine_failure()
                 .or_else(|| self.snapshots.exports.as_ref()?.failure.as_deref())
                 .map(str::to_owned),
             digest: self.health.digests.failure().map(str::to_owned),
-            cannot_restore: self.snapshots.unrestored_at == Some(self.replica().commit_index()),
+            cannot_restore: self.snapshots.commit_at_restore_failure
+                == Some(self.replica().commit_index()),
             has_unstable_digest: self.health.comparison.is_some_and(|it| !it.is_stable),
         }
     }
@@ -165,7 +166,7 @@ impl<M: StateMachine> Server<M> {
             self.report();
         }
         self.outbox.tasks.extend(self.health.scrub.task(self.now));
-        self.outbox.tasks.extend(self.snapshots.own.scrub_if_doubted());
+        self.outbox.tasks.extend(self.snapshots.local.start_requested_scrub());
     }
 
     fn compare(&mut self, Comparison { is_quick, is_stable }: Comparison) {
@@ -174,7 +175,7 @@ impl<M: StateMachine> Server<M> {
         self.health.digests.exclude(&replica.log().roles().witnesses);
         self.health.digests.standbys = replica.log().roles().standbys_among(replica.membership());
         self.health.digests.ask(self.now, replica.term(), last, is_quick);
-        let has_no_state = self.is_within_entry() || self.is_unloaded();
+        let has_no_state = self.is_mid_entry() || self.is_unloaded();
         let mut is_deep = false;
         while let Some(check) = self.health.digests.take(self.applied(), has_no_state, self.now) {
             is_deep |= check.is_deep();
@@ -195,7 +196,7 @@ impl<M: StateMachine> Server<M> {
         let (differing, roster) = (self.differing(), self.roster());
         !differing.is_empty()
             && roster.data_voters().any(|voter| differing.contains_key(&voter))
-            && roster.cannot_be_outvoted(self.replica().id)
+            && roster.is_needed_for_data_majority(self.replica().id)
     }
 
     /// Returns whether this node's data is [disputed](crate::storage::DISPUTED_DATA).
@@ -211,23 +212,26 @@ impl<M: StateMachine> Server<M> {
             return;
         };
         self.health.results.on_report(id, &report, self.now);
-        let report = Health {
-            heard: members.others(id).filter(|voter| self.hears(*voter, REPORT_GAP)).collect(),
-            sentinel: self.settings.sentinel.clone().unwrap_or_default(),
-            version: self.settings.version,
+        let report = HealthReport {
+            recently_heard_voters: members
+                .others(id)
+                .filter(|voter| self.hears(*voter, REPORT_GAP))
+                .collect(),
+            sentinel_address: self.settings.sentinel.clone().unwrap_or_default(),
+            application_version: self.settings.version,
             ..report
         };
         let leads = self.state().role() == Role::Leader;
         // An older program would drop the heartbeat in the same frame.
         let understands =
-            |peer: &NodeId| !leads || self.state().level_of(*peer) >= Some(Level::TENTH);
+            |peer: &NodeId| !leads || self.state().max_supported_level(*peer) >= Some(Level::TENTH);
         for peer in Vec::from_iter(members.followers(id).filter(understands)) {
-            self.send(peer, Content::Health(report.clone()));
+            self.send(peer, Content::HealthReport(report.clone()));
         }
     }
 
-    fn take_digest(&mut self, check: Check) {
-        if check.depth == Depth::Files {
+    fn take_digest(&mut self, check: ConsistencyCheck) {
+        if check.depth == CheckDepth::DeepAndScrubFiles {
             self.health.scrub.want();
         }
         if check.is_deep() {
@@ -238,17 +242,17 @@ impl<M: StateMachine> Server<M> {
                 .unwrap_or_else(|panic| Box::new(std::iter::once_with(|| resume_unwind(panic))));
             self.outbox.tasks.push(BackgroundTask::Digest { check, steps });
         } else if let Some(value) = self.machine().quick_digest() {
-            self.health.digests.on_digest(Digest { check, value });
+            self.health.digests.on_digest(StateDigest { check, value });
         }
     }
 
     pub(super) fn on_written(&mut self, id: WriteId) {
         self.health.handshake.on_written();
-        self.step(Input::Written(id));
+        self.step(Input::WriteDurable(id));
     }
 
     pub(super) fn on_scrub(&mut self, only: Option<LogPosition>, found: Found) {
-        self.outbox.tasks.extend(self.snapshots.own.on_scrub(only, found.snapshots));
+        self.outbox.tasks.extend(self.snapshots.local.on_scrub_finished(only, found.snapshots));
         if let Some(damage) = found.log {
             self.find(Finding::Damaged(damage));
         }

@@ -20,8 +20,8 @@ impl<M: StateMachine> Server<M> {
         }
         let members = replica.membership();
         let is_full = |node: &NodeId| match *node == replica.id {
-            true => replica.space() != Space::Enough,
-            false => state.is_full(*node),
+            true => replica.disk_space() != Space::Enough,
+            false => state.is_follower_disk_full(*node),
         };
         let is_unsound = |node: &NodeId| {
             let stores = |vitals| Vitals { is_intact: true, ..vitals }.health().is_ok();
@@ -48,7 +48,7 @@ impl<M: StateMachine> Server<M> {
     fn obstacle(&self) -> Option<Obstacle> {
         if self.health.own.withholds_data() {
             Some(Obstacle::WrongData)
-        } else if !self.replica().awaited().is_empty() {
+        } else if !self.replica().data_nodes_blocking_writes().is_empty() {
             Some(Obstacle::FullWitness)
         } else {
             self.lacks_snapshots().then_some(Obstacle::FailingSnapshots)
@@ -58,9 +58,9 @@ impl<M: StateMachine> Server<M> {
     /// Returns the voters that a running member hears, if its version reports them.
     fn voters_heard_by(&self, node: NodeId) -> Option<&[NodeId]> {
         let is_current = self.hears(node, REPORT_GAP);
-        let lists_voters = self.state().level_of(node) >= Some(Level::ELEVENTH);
+        let lists_voters = self.state().max_supported_level(node) >= Some(Level::ELEVENTH);
         let report = self.peers.present_report(node).filter(|_| is_current && lists_voters);
-        report.map(|report| &report.heard[..])
+        report.map(|report| &report.recently_heard_voters[..])
     }
 
     /// Returns whether this leader knows that messages from one member do not reach another.

@@ -2,7 +2,7 @@
 //! rolled back. Peers drop its frames, and the log ignores its writes, so it counts on from there.
 //! Must never displace an incarnation that peers still hear, unless that one does not count.
 
-use messages::{Boot, Content, Level, LogIndex, LogPosition, NodeId, Recognition};
+use messages::{Boot, Content, HandshakeReply, Level, LogIndex, LogPosition, NodeId};
 use states::{Input, Micros, Role};
 
 use super::Server;
@@ -56,18 +56,21 @@ impl<M: StateMachine> Server<M> {
     pub(super) fn on_outdated(&mut self, from: NodeId, incarnation: Boot) {
         let replica = &self.raft.replica;
         if handshake::are_understood(replica)
-            && let Some(missing) = self.peers.remind(from, self.now, replica.config.heartbeat)
+            && let Some(missing_incarnation) =
+                self.peers.remind(from, self.now, replica.config.heartbeat)
         {
             let counted = self.health.handshake.last_counted(from);
-            let told = Recognition {
+            let told = HandshakeReply {
                 incarnation,
-                missing,
-                kept: LogPosition::ZERO,
-                generation: counted.map_or(NO_GENERATION, |last| last.generation),
-                fence: self.displacing_generation(from).max(self.outranking(from, missing)),
-                is_harmless: counted.is_some_and(|last| last.incarnation <= incarnation),
+                missing_incarnation,
+                known_durable_commit: LogPosition::ZERO,
+                known_directory_generation: counted.map_or(NO_GENERATION, |last| last.generation),
+                min_generation_to_supersede: self
+                    .displacing_generation(from)
+                    .max(self.outranking(from, missing_incarnation)),
+                missing_never_counted: counted.is_some_and(|last| last.incarnation <= incarnation),
             };
-            self.send(from, Content::Recognition(told));
+            self.send(from, Content::HandshakeReply(told));
         }
     }
 
@@ -79,7 +82,9 @@ impl<M: StateMachine> Server<M> {
         match handshake.last_counted(node) {
             _ if !self.hears(node, REPORT_GAP) => LogIndex(0),
             None => NO_GENERATION,
-            Some(last) if last.generation < self.replica().log().fence(node) => LogIndex(0),
+            Some(last) if last.generation < self.replica().log().latest_fence_index(node) => {
+                LogIndex(0)
+            }
             Some(last) if last.incarnation == newest => last.generation.next(),
             Some(_) if handshake.is_introduced(node, newest) => LogIndex(0),
             Some(last) => last.generation, // that directory may just have restarted
@@ -93,19 +98,23 @@ impl<M: StateMachine> Server<M> {
         if self.state().role() == Role::Leader {
             LogIndex(0)
         } else {
-            self.replica().log().fence(node)
+            self.replica().log().latest_fence_index(node)
         }
     }
 
-    pub(super) fn on_recognition(&mut self, from: NodeId, its: Boot, told: Recognition) {
-        let is_older = told.missing != Boot(0)
-            && !told.is_harmless
-            && told.generation >= self.replica().generation();
+    pub(super) fn on_recognition(&mut self, from: NodeId, its: Boot, told: HandshakeReply) {
+        let is_older = told.missing_incarnation != Boot(0)
+            && !told.missing_never_counted
+            && told.known_directory_generation >= self.replica().directory_generation();
         let input = self.health.handshake.on_recognition(from, its, told, is_older);
         self.step(input);
         if told.incarnation == self.incarnation() {
             self.health.digests.repeat_report();
-            self.exceed(told.missing, told.fence, is_older.then_some(from));
+            self.exceed(
+                told.missing_incarnation,
+                told.min_generation_to_supersede,
+                is_older.then_some(from),
+            );
         }
     }
 
@@ -120,7 +129,7 @@ impl<M: StateMachine> Server<M> {
             .filter(|incarnation| *incarnation > self.incarnation());
         if let Some((logged, leader)) = logged.zip(self.state().leader(replica)) {
             let witness = (replica.log().level() < Level::ELEVENTH).then_some(leader);
-            self.exceed(logged, replica.log().fence(replica.id), witness);
+            self.exceed(logged, replica.log().latest_fence_index(replica.id), witness);
         }
     }
 
@@ -128,23 +137,23 @@ impl<M: StateMachine> Server<M> {
     /// witness says that the other may have made promises, this node has to recover. Open writes carry
     /// the old number, and end as uncertain.
     fn exceed(&mut self, known: Boot, fence: LogIndex, witness: Option<NodeId>) {
-        if known <= self.incarnation() || self.replica().generation() < fence {
+        if known <= self.incarnation() || self.replica().directory_generation() < fence {
             return;
         }
         warn!(
             "the cluster has seen a later incarnation of this node: continuing with a higher \
              incarnation number"
         );
-        self.abandon();
+        self.time_out_all_clients();
         // The lowest bit marks a directory that was empty lately.
         let own = self.incarnation().0;
         let incarnation = known.next((mix(own) & !1 | own & 1) as u32);
         self.settings.incarnation = incarnation;
         self.applier.set_node(self.raft.replica.id, incarnation);
-        self.step(witness.map(|by| Input::Recognized {
-            by,
-            is_older: true,
-            kept: LogPosition::ZERO,
+        self.step(witness.map(|peer| Input::RememberedByPeer {
+            peer,
+            is_disk_outdated: true,
+            known_committed: LogPosition::ZERO,
         }));
         self.health.handshake.restart(incarnation, &self.raft.replica);
     }

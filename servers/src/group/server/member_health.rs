@@ -2,7 +2,7 @@
 
 use std::sync::Arc;
 
-use messages::health::Condition;
+use messages::health::DataCondition;
 use messages::{Level, Membership, NodeId};
 use states::{Micros, Role, Time, WallTime, quorum};
 
@@ -18,7 +18,14 @@ impl<M: StateMachine> Server<M> {
     pub fn self_check(&self) -> SelfCheck {
         let (replica, log) = (self.replica(), self.replica().log());
         let emptied_ago = replica.membership().all().filter_map(|node| {
-            Some((node, Micros(self.log_time?.0.saturating_sub(replica.log().emptied_at(node)?.0))))
+            Some((
+                node,
+                Micros(
+                    self.log_time?
+                        .0
+                        .saturating_sub(replica.log().data_directory_emptied_at(node)?.0),
+                ),
+            ))
         });
         let counted_incarnations = replica.membership().followers(replica.id).filter_map(|node| {
             let counted = self.health.handshake.last_counted(node)?.incarnation;
@@ -35,10 +42,12 @@ impl<M: StateMachine> Server<M> {
             kind: self.kind(),
             roles: Arc::clone(replica.log().roles()),
             budget: self.budget(),
-            awaited: replica.awaited().to_vec(),
+            awaited: replica.data_nodes_blocking_writes().to_vec(),
             standby_lags: self.standby_lags(),
             is_detached: self.settings.is_detached,
-            last_written: WallTime(log.last_time().0.saturating_add_signed(log.wall_ahead())),
+            last_written: WallTime(
+                log.last_time().0.saturating_add_signed(log.wall_clock_offset()),
+            ),
         }
     }
 
@@ -67,15 +76,16 @@ impl<M: StateMachine> Server<M> {
     pub(super) fn vitals_of(&self, node: NodeId) -> Option<Vitals> {
         let (state, replica) = (self.state(), self.replica());
         Some(if node == replica.id && state.role() == Role::Leader {
-            let is_current = self.health.watermark.is_reached_by(replica.log().durable());
+            let is_current = self.health.watermark.is_reached_by(replica.log().durable_index());
             Vitals { is_current, ..self.own_vitals() }
         } else {
             let condition = self.peers.present_report(node).map(|report| report.condition);
             Vitals {
-                counts: state.counts(node)?,
-                is_intact: condition.map_or(!self.exchanges_reports(), |it| it == Condition::Well),
+                counts: state.counts_towards_quorum(node)?,
+                is_intact: condition
+                    .map_or(!self.exchanges_reports(), |it| it == DataCondition::Healthy),
                 is_led: self.answers(node),
-                is_current: self.health.watermark.is_reached_by(state.matched(node)?)
+                is_current: self.health.watermark.is_reached_by(state.match_index(node)?)
                     && !replica.log().roles().abandoned.contains(&node),
             }
         })
@@ -172,7 +182,8 @@ impl<M: StateMachine> Server<M> {
             return self.own_vitals().is_current;
         }
         self.peers.present_report(leader).is_some_and(|report| {
-            let mut others = report.heard.iter().filter(|voter| **voter != replica.id);
+            let mut others =
+                report.recently_heard_voters.iter().filter(|voter| **voter != replica.id);
             others.all(|voter| self.health.handshake.is_known_to(*voter))
         })
     }

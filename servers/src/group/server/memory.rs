@@ -38,7 +38,7 @@ impl<M: StateMachine> Server<M> {
     /// Returns how many bytes of its snapshot a leader should have written so as to refuse no writes.
     pub(crate) fn due_of_leader(&self) -> u64 {
         let leads = self.state().role() == Role::Leader;
-        if leads { self.snapshots.own.due(self.applier.logged()) } else { 0 }
+        if leads { self.snapshots.local.min_bytes_written(self.applier.logged()) } else { 0 }
     }
 
     /// Returns the index up to which entries may be applied now.
@@ -46,8 +46,11 @@ impl<M: StateMachine> Server<M> {
         let waits = self.snapshots.has_backpressure || self.is_unloaded();
         let commit = self.applier.at_hand(self.replica().log(), self.replica().commit_index());
         // A database must not get ahead of the log, from which a start rebuilds the sessions.
-        let durable =
-            if self.snapshots.exports.is_some() { self.replica().log().durable() } else { commit };
+        let durable = if self.snapshots.exports.is_some() {
+            self.replica().log().durable_index()
+        } else {
+            commit
+        };
         if waits { self.applied() } else { commit.min(durable) }
     }
 
@@ -77,7 +80,8 @@ impl<M: StateMachine> Server<M> {
     /// Fills an unloaded server with the restored state if the rules do not install its snapshot,
     /// since the log has come as far meanwhile. They must know by then that it is committed.
     pub(super) fn install_if_unloaded(&mut self) {
-        let is_left = |_: &_| self.is_unloaded() && self.raft.effects().install.is_none();
+        let is_left =
+            |_: &_| self.is_unloaded() && self.raft.effects().snapshot_to_install.is_none();
         let restored = self
             .snapshots
             .receiving

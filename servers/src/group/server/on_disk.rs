@@ -4,16 +4,16 @@
 use std::path::Path;
 use std::sync::Arc;
 
-use messages::health::Digest;
+use messages::health::StateDigest;
 use messages::{Entry, LogIndex, LogPosition, NodeId};
-use states::{Input, Micros, Piece};
+use states::{DiskReadRange, Input, Micros};
 
 use super::Server;
 use crate::group::api::{Snapshot, SnapshotError};
 use crate::group::apply::disk_machine::OnDisk;
 use crate::group::background::BackgroundTask;
 use crate::group::health::local_state::Finding;
-use crate::group::snapshots::meta_at;
+use crate::group::snapshots::meta_at_applied_index;
 use crate::machine::StateMachine;
 use crate::storage::WalError;
 
@@ -24,7 +24,7 @@ impl<M: StateMachine> Server<M> {
     /// Brings the sessions to where a database is. Must be called before the first turn.
     pub(crate) fn replay_sessions(
         &mut self,
-        read: impl FnMut(Piece) -> Result<Vec<Entry>, WalError>,
+        read: impl FnMut(DiskReadRange) -> Result<Vec<Entry>, WalError>,
     ) -> Result<(), WalError> {
         self.applier.replay(self.raft.replica.log(), read)
     }
@@ -77,17 +77,17 @@ impl<M: StateMachine> Server<M> {
     /// Sets how much log is kept for followers, by the size of what they would get instead. It is
     /// more from the beginning of an export, whose size is not known yet, until they have caught up.
     pub(super) fn limit_log(&mut self) {
-        let (replica, least) = (&mut self.raft.replica, self.snapshots.own.log_limit());
+        let (replica, least) = (&mut self.raft.replica, self.snapshots.local.retention_limit());
         let Some(exports) = &mut self.snapshots.exports else {
             return replica.config.pinned_bytes = least;
         };
         let usual = least.max(usize::try_from(exports.database_size / 2).unwrap_or(usize::MAX));
-        if exports.newest().is_none() && replica.log().all_bytes() <= usual {
+        if exports.newest().is_none() && replica.log().total_bytes() <= usual {
             exports.size = 0;
         }
         replica.config.pinned_bytes = match exports.is_taking() {
             true => usize::MAX,
-            false => usual.max(self.snapshots.own.log_limit_for(exports.size)),
+            false => usual.max(self.snapshots.local.retention_limit_for(exports.size)),
         };
     }
 
@@ -102,7 +102,7 @@ impl<M: StateMachine> Server<M> {
     }
 
     /// A digest reads the whole database, so it also scrubs that.
-    pub(super) fn on_digested(&mut self, digest: Digest) {
+    pub(super) fn on_digested(&mut self, digest: StateDigest) {
         let disk = OnDisk::of(&mut self.applier.machine);
         let failed = disk.and_then(|disk| Some((disk.digest_error()?.to_string(), disk.damage())));
         let Some((why, damage)) = failed else { return self.health.digests.on_digest(digest) };
@@ -145,8 +145,8 @@ impl<M: StateMachine> Server<M> {
         self.outbox.tasks.extend(exports.expire(now, is_sent));
         let silent = exports.take_silent(now, is_heard);
         if exports.is_due(now, self.applier.applied(), is_heard)
-            && self.raft.effects().install.is_none()
-            && let Some(meta) = meta_at(self.raft.replica.log(), &self.applier)
+            && self.raft.effects().snapshot_to_install.is_none()
+            && let Some(meta) = meta_at_applied_index(self.raft.replica.log(), &self.applier)
             && !meta.membership.voters.is_empty()
         {
             exports.on_begun(now);

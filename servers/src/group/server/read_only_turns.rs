@@ -26,7 +26,7 @@ impl Routine {
     pub fn note(&mut self, event: &Event) {
         let is_heartbeat = |content: &Content| {
             matches!(content, Content::Raft { message, .. }
-                if matches!(message.unstamped(), Message::Heartbeat(_) | Message::HeartbeatReply(_)))
+                if matches!(message.without_generation(), Message::Heartbeat(_) | Message::HeartbeatReply(_)))
         };
         match event {
             Event::Batch { .. } => {}
@@ -48,21 +48,21 @@ impl<M: StateMachine> Server<M> {
         let indexes =
             [self.replica().log().last().index, self.replica().commit_index(), self.applied()];
         let state = Some((self.leadership(), indexes));
-        let is_due = state != self.routine.state
-            || self.now >= self.routine.done_at + INTERVAL
+        let is_due = state != self.bookkeeping.state
+            || self.now >= self.bookkeeping.done_at + INTERVAL
             || self.health.digests.has_more();
-        let done_at = if is_due { self.now } else { self.routine.done_at };
-        self.routine = Routine { done_at, state, is_skipped: !is_due };
+        let done_at = if is_due { self.now } else { self.bookkeeping.done_at };
+        self.bookkeeping = Routine { done_at, state, is_skipped: !is_due };
         is_due
     }
 
     /// Makes the present turn do all its bookkeeping, because of something that is no [`Event`].
     pub(crate) fn interrupt_routine(&mut self) {
-        self.routine.interrupt();
+        self.bookkeeping.interrupt();
     }
 
     /// Returns whether the last turn has changed nothing that the status must show at once.
     pub(crate) fn was_routine_turn(&self) -> bool {
-        self.routine.is_skipped
+        self.bookkeeping.is_skipped
     }
 }

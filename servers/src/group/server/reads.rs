@@ -16,9 +16,9 @@ impl<M: StateMachine> Server<M> {
     /// Returns the log time by which reads judge expiry. Until this node has heard a leader, it is
     /// estimated from the wall clock, or keys that expired before a restart would return.
     pub(super) fn time_for_reads(&self) -> LogTime {
-        self.present_log_time().unwrap_or_else(|| {
-            let behind_wall = self.replica().log().wall_ahead().saturating_neg();
-            LogTime(self.wall.0.saturating_add_signed(behind_wall))
+        self.current_log_time().unwrap_or_else(|| {
+            let behind_wall = self.replica().log().wall_clock_offset().saturating_neg();
+            LogTime(self.wall_time.0.saturating_add_signed(behind_wall))
         })
     }
 
@@ -54,14 +54,14 @@ impl<M: StateMachine> Server<M> {
 
     /// Lets the leader run a read that cannot run here soon.
     pub(super) fn leave_to_leader(&mut self, read: RequestId) {
-        self.leave_stage(read);
+        self.unregister_from_stage(read);
         self.requests.pending.set_for_leader(read);
-        self.not_appended(read);
+        self.on_not_appended(read);
     }
 
     /// Hands a shared batch back to the driver. Queries beyond the end of `replies` have not run.
     pub(super) fn split(&mut self, id: RequestId, mut replies: Vec<Option<Bytes>>) {
-        let Some(request) = self.release(id) else { return };
+        let Some(request) = self.remove_request(id) else { return };
         let Request { requester, operations, arrived, placement, .. } = *request;
         let Requester::Client(token) = requester else { return };
         replies.resize(operations.len(), None);

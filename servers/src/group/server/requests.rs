@@ -9,14 +9,15 @@
 mod completion;
 
 use messages::{
-    Boot, Content, Envelope, Forward, ForwardOutcome, ForwardReply, LogIndex, Message, NodeId,
-    NotAppended, Origin, Term,
+    BatchOrigin, Boot, Content, Envelope, Forward, ForwardOutcome, ForwardReply, LogIndex, Message,
+    NodeId, NotAppended, Term,
 };
 use states::{Answer, RequestId, Role, Time};
 
 use super::Server;
 use crate::group::api::{
-    AT_WITNESS, BEHIND, Batch, DEPOSED, NO_MEMBER, Outcome, Token, WHILE_LED, WRONG_DATA,
+    ANY_STALENESS_WITH_LEADER, BEHIND, Batch, DEPOSED, NOT_A_MEMBER, Outcome, REFUSED_BY_WITNESS,
+    Token, WRONG_DATA,
 };
 use crate::group::apply::applier::{AsOf, Finished};
 use crate::group::requests::forward::Replied;
@@ -31,7 +32,7 @@ impl<M: StateMachine> Server<M> {
     /// Handles a new batch of operations from a client of this node. Rejects it if this node cannot
     /// serve it, and answers it immediately if it is a read under the leader's lease. Otherwise
     /// adds it to the pending requests. `token` identifies the client's reply channel.
-    pub(super) fn on_batch(
+    pub(super) fn on_client_batch(
         &mut self,
         token: Token,
         batch: Batch,
@@ -43,12 +44,12 @@ impl<M: StateMachine> Server<M> {
             return self.outbox.replies.push((token, Outcome::Stopped));
         }
         if self.replica().is_witness() && (placement != Placement::Leader || stale.is_some()) {
-            return self.outbox.replies.push((token, AT_WITNESS));
+            return self.outbox.replies.push((token, REFUSED_BY_WITNESS));
         }
         if self.health.own.withholds_data() {
             return self.outbox.replies.push((token, WRONG_DATA));
         }
-        if self.is_deposed(placement) {
+        if self.has_lost_required_leadership(placement) {
             return self.outbox.replies.push((token, DEPOSED));
         }
         if stale.is_none()
@@ -59,9 +60,11 @@ impl<M: StateMachine> Server<M> {
         // A removed node no longer receives entries, so it must not answer from its own state.
         let replica = self.replica();
         if !replica.membership().is_member(replica.id) && (stale.is_some() || !self.may_forward()) {
-            return self.outbox.replies.push((token, NO_MEMBER));
+            return self.outbox.replies.push((token, NOT_A_MEMBER));
         }
-        if stale == Some(WHILE_LED) && (!self.state().hears_leader(replica) || self.is_unloaded()) {
+        if stale == Some(ANY_STALENESS_WITH_LEADER)
+            && (!self.state().has_active_leader(replica) || self.is_unloaded())
+        {
             return self.outbox.replies.push((token, BEHIND));
         }
         let expires = arrived + self.settings.client_timeout;
@@ -84,22 +87,22 @@ impl<M: StateMachine> Server<M> {
         // While a joining node catches up, it replays older memberships that do not include it.
         let is_behind = replica.log().last().index < self.requests.leader_commit;
         (is_behind || replica.membership().is_member(replica.id))
-            && self.state().hears_leader(replica)
+            && self.state().has_active_leader(replica)
     }
 
     /// Returns whether `placement` requires this node to be the leader of a specific term, and it
     /// is not.
-    fn is_deposed(&self, placement: Placement) -> bool {
+    fn has_lost_required_leadership(&self, placement: Placement) -> bool {
         let Placement::InTerm(term) = placement else { return false };
         term != self.replica().term() || self.state().role() != Role::Leader
     }
 
     /// Returns how many nodes are known to have persisted the committed entry at `index`. A
     /// follower also requests an update from the leader, so a later call may return a higher count.
-    pub fn count_holders(&mut self, index: LogIndex) -> usize {
+    pub fn count_durable_replicas(&mut self, index: LogIndex) -> usize {
         if let Some(leader) = self.requests.holders.ask(&self.raft, self.applier.level(), self.now)
         {
-            self.send(leader, Content::AskHeld);
+            self.send(leader, Content::DurableIndexesRequest);
         }
         self.requests.holders.count(index, &self.raft, &self.peers, self.now)
     }
@@ -113,11 +116,23 @@ impl<M: StateMachine> Server<M> {
         {
             return;
         }
-        let Forward { number, leader_term, operations, first, batch, floor, generation, .. } =
-            forward;
+        let Forward {
+            request_id: number,
+            leader_term,
+            operations,
+            first_request_id: first,
+            batch_number,
+            lowest_pending_batch,
+            directory_generation: generation,
+            ..
+        } = forward;
         let first = if first == 0 { number } else { first };
-        let origin =
-            (batch > 0).then_some(Origin { node: from, incarnation, number: batch, floor });
+        let origin = (batch_number > 0).then_some(BatchOrigin {
+            node: from,
+            incarnation,
+            batch_number,
+            lowest_pending_batch,
+        });
         let copy = PeerCopy { node: from, number, first };
         if first != number
             && (self.requests.pending.hand_to(copy)
@@ -135,8 +150,8 @@ impl<M: StateMachine> Server<M> {
 
     /// Handles expired request deadlines, and then dispatches new and requeued requests.
     pub(super) fn advance_requests(&mut self) {
-        self.wake_requests();
-        self.place_requests();
+        self.handle_request_deadlines();
+        self.dispatch_requests();
     }
 
     /// Refreshes `log_time`, the leader's reading of the replicated clock. Proposes a no-op entry
@@ -156,14 +171,14 @@ impl<M: StateMachine> Server<M> {
     /// Dispatches the requests that are not in progress anywhere. The leader passes them to Raft. A
     /// follower forwards them to the leader, or requests a read index for reads that it can serve
     /// itself. Requests keep waiting while there is no leader or leadership is being transferred.
-    fn place_requests(&mut self) {
+    fn dispatch_requests(&mut self) {
         self.requests.place_again = false;
         self.requests.questions.clear_deadline();
-        if self.state().successor().is_some() {
+        if self.state().transfer_target().is_some() {
             return; // leadership is being transferred; the new leader gets them in milliseconds
         }
         for id in self.requests.pending.take_new_of_peers() {
-            self.pass_to_rules(id);
+            self.submit_to_raft(id);
         }
         let led_by = self.state().leader(self.replica()).zip(Some(self.replica().term()));
         if std::mem::replace(&mut self.requests.led_by, led_by) != led_by {
@@ -180,11 +195,11 @@ impl<M: StateMachine> Server<M> {
         for id in self.requests.pending.unplaced() {
             let (request, replica) = (&self.requests.pending[id], &self.raft.replica);
             if request.requester == Requester::Reads && (leads || replica.is_recovering()) {
-                self.release(id);
-            } else if self.is_deposed(request.placement) {
+                self.remove_request(id);
+            } else if self.has_lost_required_leadership(request.placement) {
                 self.reply(id, refused(request, DEPOSED));
             } else if leads {
-                self.pass_to_rules(id);
+                self.submit_to_raft(id);
             } else if may_run_here(request, replica, self.applier.level()) && !self.is_unloaded() {
                 reads.push(id);
             } else if request.placement == Placement::Here {
@@ -194,23 +209,23 @@ impl<M: StateMachine> Server<M> {
                 // all at once.
                 self.split(id, Vec::new());
             } else {
-                self.forward(id, leader, term);
+                self.forward_to_leader(id, leader, term);
             }
         }
         let expires = self.now + self.settings.client_timeout;
         if let Some(question) =
             self.requests.questions.ask(&mut self.requests.pending, reads, self.now, expires)
         {
-            self.forward(question, leader, term);
+            self.forward_to_leader(question, leader, term);
         }
     }
 
     /// Passes a request to the local Raft state, as a proposal or a read. Rejects it instead if
     /// this node's data is suspect, or if it is a write and the leader is applying backpressure.
-    fn pass_to_rules(&mut self, id: RequestId) {
+    fn submit_to_raft(&mut self, id: RequestId) {
         if self.health.own.withholds_data() {
             return match self.requests.pending[id].requester {
-                Requester::Peer { .. } => self.not_appended(id),
+                Requester::Peer { .. } => self.on_not_appended(id),
                 _ => self.reply(id, refused(&self.requests.pending[id], WRONG_DATA)),
             };
         }
@@ -218,9 +233,9 @@ impl<M: StateMachine> Server<M> {
         if request.writes
             && self.state().role() == Role::Leader
             && (self.outruns_replay()
-                || !self.snapshots.own.admits(&request.operations, logged, self.now))
+                || !self.snapshots.local.admit_write(&request.operations, logged, self.now))
         {
-            return self.on_answer(id, Answer::Busy);
+            return self.on_raft_answer(id, Answer::Busy);
         }
         let input =
             ask(&mut self.requests.pending, id, &self.raft.replica, self.settings.incarnation);
@@ -229,9 +244,9 @@ impl<M: StateMachine> Server<M> {
 
     /// Sends a request to the leader of `term`, unless the request is being held back or is backing
     /// off from that leader.
-    fn forward(&mut self, id: RequestId, leader: NodeId, term: Term) {
+    fn forward_to_leader(&mut self, id: RequestId, leader: NodeId, term: Term) {
         let (to, level) = ((leader, term, self.peers.incarnation(leader)), self.applier.level());
-        let generation = self.replica().generation();
+        let generation = self.replica().directory_generation();
         if let Some(copy) = self.requests.forwarded.hand_out(
             &mut self.requests.pending,
             id,
@@ -246,7 +261,7 @@ impl<M: StateMachine> Server<M> {
 
     /// Handles Raft's answer to a submitted request: the write was appended, the read may run at a
     /// given index, or the request was rejected.
-    pub(super) fn on_answer(&mut self, id: RequestId, answer: Answer) {
+    pub(super) fn on_raft_answer(&mut self, id: RequestId, answer: Answer) {
         // A read may have timed out in the meantime.
         let Some(request) = self.requests.pending.get(id) else { return };
         match answer {
@@ -256,37 +271,37 @@ impl<M: StateMachine> Server<M> {
             }
             Answer::ReadAt(index) => match request.requester {
                 Requester::Peer { copy, .. } if request.operations.is_empty() => {
-                    self.release(id);
+                    self.remove_request(id);
                     let time = self.log_time.unwrap_or_default();
-                    self.reply_to_peer(copy, ForwardOutcome::ReadAt(index, time));
+                    self.reply_to_peer(copy, ForwardOutcome::ReadIndex(index, time));
                 }
                 _ => self.read_at(id, index, AsOf::Now, NEVER),
             },
-            Answer::NotLeader => self.not_appended(id),
+            Answer::NotLeader => self.on_not_appended(id),
             Answer::Busy => self.reply(id, refused(request, Outcome::Busy)),
-            Answer::Full => self.reply(id, refused(request, Outcome::Full)),
+            Answer::DiskFull => self.reply(id, refused(request, Outcome::Full)),
             // Raft gives these answers only to admin requests.
-            Answer::Unheard(_)
-            | Answer::Outdated(..)
-            | Answer::Transferring(_)
-            | Answer::NoSuccessor
-            | Answer::Changing
-            | Answer::OtherVersion(_)
-            | Answer::Lags(_)
-            | Answer::InvalidMembers => {}
+            Answer::MemberUnresponsive(_)
+            | Answer::LevelTooLow(..)
+            | Answer::TransferringLeadership(_)
+            | Answer::NoTransferTarget
+            | Answer::MembershipChangeInProgress
+            | Answer::MembershipVersionMismatch(_)
+            | Answer::NewVoterLagging(_)
+            | Answer::InvalidMembership => {}
         }
     }
 
     /// Handles Raft's answer to a proposed no-op entry. If the entry was appended, the reads that
     /// were waiting for it are scheduled at its index. Otherwise they are rejected or dispatched
     /// again.
-    pub(super) fn on_no_op(&mut self, answer: Answer) {
+    pub(super) fn on_no_op_answer(&mut self, answer: Answer) {
         for id in self.requests.no_ops.take_held() {
             match answer {
                 Answer::Appended(entry) => self.read_at(id, entry.index, AsOf::Applied, NEVER),
                 Answer::Busy => self.reply(id, Outcome::Busy),
-                Answer::Full => self.reply(id, Outcome::Full),
-                _ => self.not_appended(id),
+                Answer::DiskFull => self.reply(id, Outcome::Full),
+                _ => self.on_not_appended(id),
             }
         }
     }
@@ -313,7 +328,7 @@ impl<M: StateMachine> Server<M> {
                     let stays = self.requests.pending[read].placement == Placement::Here;
                     self.read_at(read, index, AsOf::Then(time), if stays { NEVER } else { until });
                 }
-                self.release(question);
+                self.remove_request(question);
             }
             Some((id, Replied::Missing)) => self.requeue(id),
             None => {}
@@ -323,7 +338,7 @@ impl<M: StateMachine> Server<M> {
     /// Handles the applier's result for a request that was waiting for an entry to be applied.
     /// Usually replies to it, but may dispatch it again, for example if another entry replaced its
     /// own.
-    pub(super) fn on_finished(&mut self, finished: Finished) {
+    pub(super) fn on_apply_result(&mut self, finished: Finished) {
         match finished {
             Finished::Applied { id, position, replies } => {
                 self.reply(id, Outcome::Done { replies, position: Some(position) });
@@ -332,7 +347,7 @@ impl<M: StateMachine> Server<M> {
                 self.reply(id, Outcome::Done { replies, position: None });
             }
             Finished::Split { id, replies } => self.split(id, replies),
-            Finished::Replaced { id } => self.not_appended(id),
+            Finished::Replaced { id } => self.on_not_appended(id),
             // The entry is a duplicate, and the original's result is lost if a snapshot covered it
             // on this node. A forwarding peer is not told so: it gets the result from its own log.
             Finished::Repeated { id, position } => {
@@ -349,7 +364,7 @@ impl<M: StateMachine> Server<M> {
     /// Handles the requests whose timer has fired: times out expired ones that were not dispatched,
     /// ends the backoff of others, and follows up on overdue forwarded requests and slow local
     /// reads.
-    fn wake_requests(&mut self) {
+    fn handle_request_deadlines(&mut self) {
         for id in self.requests.pending.due(self.now) {
             self.extend_timeout(id);
             let expired = self.requests.pending[id].expires <= self.now;
@@ -360,7 +375,7 @@ impl<M: StateMachine> Server<M> {
                     self.requests.pending.set(id, RequestStage::Unplaced { avoid: None })
                 }
                 RequestStage::Forwarded(_) if self.requests.pending[id].may_repeat() => {
-                    self.on_overdue(id)
+                    self.on_forward_overdue(id)
                 }
                 RequestStage::ReadAt(index, until) if until <= self.now => {
                     self.on_late_read(id, index)
@@ -377,19 +392,20 @@ impl<M: StateMachine> Server<M> {
     /// Handles messages to `to` that the transport refused, and that were therefore definitely not
     /// sent. Forwarded requests are dispatched again, and replies are resent in smaller parts. If
     /// even an empty `AppendEntries` was refused, Raft is told that replication to `to` is blocked.
-    pub fn not_sent(&mut self, to: NodeId, envelopes: &[Envelope]) {
+    pub fn on_send_failed(&mut self, to: NodeId, envelopes: &[Envelope]) {
         for envelope in envelopes {
             match &envelope.content {
                 Content::Forward(forward) => {
                     self.requests.forwarded.withdraw(
                         &mut self.requests.pending,
-                        forward.number,
+                        forward.request_id,
                         to,
                         self.now,
                     );
                 }
                 Content::ForwardReply(reply) if self.peers.takes_parts(to) => {
-                    let copy = PeerCopy { node: to, number: reply.number, first: reply.number };
+                    let copy =
+                        PeerCopy { node: to, number: reply.request_id, first: reply.request_id };
                     self.requests.long_replies.add(copy, &reply.outcome, self.now);
                 }
                 // Only an empty append shows that the link is blocked. One with entries may just
@@ -397,7 +413,7 @@ impl<M: StateMachine> Server<M> {
                 Content::Raft { message: Message::AppendEntries(append), .. }
                     if append.entries.is_empty() =>
                 {
-                    self.raft.on_poll_not_sent(to, self.now);
+                    self.raft.on_empty_append_not_sent(to, self.now);
                 }
                 _ => {}
             }
@@ -406,7 +422,7 @@ impl<M: StateMachine> Server<M> {
 
     /// Handles a forwarded request whose reply is overdue. Polls the leader for the request's
     /// status if possible, and otherwise requeues the request so that it is sent again.
-    fn on_overdue(&mut self, id: RequestId) {
+    fn on_forward_overdue(&mut self, id: RequestId) {
         let replica = &self.raft.replica;
         let is_of_term = |copy: ForwardedCopy| copy.term == replica.term();
         if may_ask(replica, self.applier.level())
@@ -414,7 +430,7 @@ impl<M: StateMachine> Server<M> {
             && let Some((leader, poll)) = self.requests.forwarded.poll(
                 &mut self.requests.pending,
                 id,
-                replica.generation(),
+                replica.directory_generation(),
                 self.now,
             )
         {
@@ -425,7 +441,7 @@ impl<M: StateMachine> Server<M> {
 
     /// Stops waiting for the current attempt of a request, and queues it to be dispatched again.
     fn requeue(&mut self, id: RequestId) {
-        self.leave_stage(id);
+        self.unregister_from_stage(id);
         self.requests.pending.requeue(id);
     }
 }

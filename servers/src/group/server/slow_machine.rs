@@ -43,7 +43,8 @@ impl<M: StateMachine> Server<M> {
 
     /// Returns what the driver may send for this node while it is too busy for a turn.
     pub fn sign_of_life(&self) -> Option<Envelope> {
-        let (term, message) = (self.replica().term(), self.state().sign_of_life(self.replica())?);
+        let (term, message) =
+            (self.replica().term(), self.state().keep_alive_message(self.replica())?);
         Some(Envelope { group: self.settings.group, content: Content::Raft { term, message } })
     }
 

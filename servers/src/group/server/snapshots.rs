@@ -7,7 +7,7 @@ use super::Server;
 use crate::group::api::{Snapshot, SnapshotError};
 use crate::group::apply::disk_machine::OnDisk;
 use crate::group::background::BackgroundTask;
-use crate::group::snapshots::{Replicated, meta_at};
+use crate::group::snapshots::{Replicated, meta_at_applied_index};
 use crate::machine::{Chunks, StateMachine};
 use crate::storage::format::snapshot;
 use crate::storage::snapshot_files::{InPlace, Stored, Whole};
@@ -37,19 +37,18 @@ impl<M: StateMachine> Server<M> {
         if self.replica().is_witness() {
             return None;
         }
-        self.snapshots.own.want(self.applier.applied())
+        self.snapshots.local.request_snapshot(self.applier.applied())
     }
 
     /// Repeats a snapshot that lacked space, which ends the warning about it.
     pub(crate) fn on_enough_space(&mut self) {
-        if self.snapshots.own.lacked_space_at().is_some_and(|at| self.now >= at + RETRY_WITH_SPACE)
-        {
+        if self.snapshots.local.disk_full_at().is_some_and(|at| self.now >= at + RETRY_WITH_SPACE) {
             self.want_snapshot();
         }
     }
 
     pub(crate) fn next_snapshot_size(&self) -> u64 {
-        self.snapshots.own.next_size(self.applier.logged())
+        self.snapshots.local.estimate_next_size(self.applier.logged())
     }
 
     /// Returns whether the state machine holds exactly the entries that count as applied.
@@ -59,26 +58,26 @@ impl<M: StateMachine> Server<M> {
 
     /// Returns two equal copies of the state, which must be between entries.
     pub(crate) fn state_copies(&mut self) -> Option<(SnapshotMeta, [Box<dyn Chunks>; 2])> {
-        let meta = meta_at(self.raft.replica.log(), &self.applier);
+        let meta = meta_at_applied_index(self.raft.replica.log(), &self.applier);
         let meta = meta.filter(|_| !self.replica().is_witness())?;
         Some((meta, [self.applier.export(), self.applier.export()]))
     }
 
     /// Returns the newest snapshot in place, unless its file is in doubt.
     pub fn sound_snapshot(&self) -> Option<Snapshot> {
-        self.snapshot().filter(|_| self.snapshots.own.is_sound())
+        self.snapshot().filter(|_| self.snapshots.local.is_file_intact())
     }
 
     /// Returns why a snapshot has failed since the last call, if one has.
     pub fn take_snapshot_error(&mut self) -> Option<SnapshotError> {
-        self.snapshots.own.take_error()
+        self.snapshots.local.take_error()
     }
 
     /// Handles a snapshot that the writer has put in place: the log may now be compacted.
     pub(super) fn on_in_place(&mut self, InPlace { whole, obsolete }: InPlace) {
-        self.snapshots.obsolete.add(obsolete);
+        self.snapshots.obsolete_files.add(obsolete);
         self.release_notes(whole.meta.position.index);
-        if let Some(damaged) = self.snapshots.own.on_in_place(&whole) {
+        if let Some(damaged) = self.snapshots.local.on_installed(&whole) {
             let aborted = self.snapshots.sending.abort();
             self.step(aborted);
             if damaged != whole.meta.position {
@@ -90,10 +89,11 @@ impl<M: StateMachine> Server<M> {
     }
 
     pub(super) fn remove_obsolete(&mut self) {
-        let is_pinned = self.replica().pins_evicted() && self.replica().space() == Space::Enough;
-        self.outbox
-            .tasks
-            .extend(self.snapshots.obsolete.release(is_pinned, self.snapshots.sending.position()));
+        let is_pinned = self.replica().retains_evicted_entries()
+            && self.replica().disk_space() == Space::Enough;
+        self.outbox.tasks.extend(
+            self.snapshots.obsolete_files.release(is_pinned, self.snapshots.sending.position()),
+        );
         self.outbox
             .tasks
             .extend(self.snapshots.receiving.abandon(self.raft.replica.commit_index()));
@@ -101,7 +101,7 @@ impl<M: StateMachine> Server<M> {
 
     /// Returns whether the log has grown so much that a follower must get its snapshot soon.
     fn hurries(&self) -> bool {
-        self.replica().log().all_bytes() as u64 / 2 >= self.snapshots.own.due_after()
+        self.replica().log().total_bytes() as u64 / 2 >= self.snapshots.local.threshold_bytes()
     }
 
     /// Returns whether this node has no data, or no majority takes entries, until a transfer ends.
@@ -115,7 +115,8 @@ impl<M: StateMachine> Server<M> {
                 || (self.hears(node, Micros(0)) && !self.state().needs_snapshot(node))
         };
         self.snapshots.sending.position().is_some()
-            && states::quorum::spare(self.replica().membership(), takes_entries) < 0
+            && states::quorum::remaining_fault_tolerance(self.replica().membership(), takes_entries)
+                < 0
     }
 
     /// Returns how many bytes of the snapshot that is being taken should be written by now; all if
@@ -135,7 +136,7 @@ impl<M: StateMachine> Server<M> {
         {
             u64::MAX
         } else {
-            self.snapshots.own.owed(self.applier.logged())
+            self.snapshots.local.target_bytes_written(self.applier.logged())
         }
     }
 
@@ -157,7 +158,7 @@ impl<M: StateMachine> Server<M> {
         let (term, hurries) = (self.replica().term(), self.hurries());
         let newest = match &self.snapshots.exports {
             Some(exports) => exports.newest().map(|whole| (&whole.meta, whole.size)),
-            None => self.snapshots.own.newest().map(|(meta, size)| (meta, *size)),
+            None => self.snapshots.local.newest().map(|(meta, size)| (meta, *size)),
         };
         if let Some((to, part)) = self.snapshots.sending.ask_how_far(self.now, term, newest) {
             self.send(to, Content::SnapshotPart(part));
@@ -173,7 +174,8 @@ impl<M: StateMachine> Server<M> {
         let parts = self.snapshots.receiving.take_parts().into_iter();
         for (from, part) in parts.filter(|(from, it)| wanted.contains(&(*from, it.meta.position))) {
             if self.snapshots.receiving.file(&part.meta).is_some() {
-                let reply = SnapshotPartReply { position: part.meta.position, wanted: part.size };
+                let reply =
+                    SnapshotPartReply { position: part.meta.position, next_offset: part.file_size };
                 self.send(from, Content::SnapshotPartReply(reply));
             } else if !self.is_unloaded() {
                 let part = self.part_to_store(part);
@@ -192,8 +194,9 @@ impl<M: StateMachine> Server<M> {
     ) {
         self.snapshots.receiving.on_stored(meta, &stored);
         // A part that has waited behind the last one must not make the leader begin again.
-        let wanted = self.snapshots.receiving.file(meta).map_or(stored.wanted, |whole| whole.size);
-        let reply = SnapshotPartReply { position: meta.position, wanted };
+        let next_offset =
+            self.snapshots.receiving.file(meta).map_or(stored.wanted, |whole| whole.size);
+        let reply = SnapshotPartReply { position: meta.position, next_offset };
         self.send(from, Content::SnapshotPartReply(reply));
         if let Some(whole) = stored.whole {
             self.on_received(from, term, whole);
@@ -203,7 +206,8 @@ impl<M: StateMachine> Server<M> {
     /// Asks the rules whether a snapshot that was received completely is to be restored.
     fn on_received(&mut self, from: NodeId, term: Term, whole: Whole) {
         let meta = whole.meta.clone();
-        let needs_the_last = self.is_unloaded() || self.raft.effects().install.is_some();
+        let needs_the_last =
+            self.is_unloaded() || self.raft.effects().snapshot_to_install.is_some();
         if needs_the_last || self.snapshots.receiving.file(&meta).is_some() {
             return self.outbox.tasks.push(BackgroundTask::Discard(whole));
         }
@@ -213,7 +217,7 @@ impl<M: StateMachine> Server<M> {
             return self.on_restored();
         }
         self.step(Input::SnapshotPart { from, term, meta, complete: true });
-        if self.raft.effects().restore.is_none() {
+        if self.raft.effects().snapshot_to_restore.is_none() {
             self.outbox.tasks.extend(self.snapshots.receiving.keep_file(None)); // it came too late
         }
     }
@@ -237,10 +241,11 @@ impl<M: StateMachine> Server<M> {
             // Another snapshot was received meanwhile and is being restored.
             return self.outbox.tasks.extend(self.snapshots.receiving.keep_restored(None));
         }
-        self.snapshots.unrestored_at = restored.is_none().then(|| self.raft.replica.commit_index());
+        self.snapshots.commit_at_restore_failure =
+            restored.is_none().then(|| self.raft.replica.commit_index());
         let is_needed = restored.is_some() && self.is_unloaded();
         self.step(restored.cloned().map(Input::SnapshotRestored));
-        if self.raft.effects().install.is_none() && !is_needed {
+        if self.raft.effects().snapshot_to_install.is_none() && !is_needed {
             self.outbox.tasks.extend(self.snapshots.receiving.keep_restored(None));
             self.outbox.tasks.extend(self.snapshots.receiving.keep_file(None));
         }

@@ -23,7 +23,7 @@ impl<M: StateMachine> Server<M> {
         let Some(now) = self.log_time else { return lacks_since.clear() };
         lacks_since.retain(|node, _| replica.is_standby(*node));
         for node in replica.log().roles().standbys.iter().filter(|it| replica.is_standby(**it)) {
-            let lacked = state.matched(*node).unwrap_or_default().next();
+            let lacked = state.match_index(*node).unwrap_or_default().next();
             let is_complete = lacked > replica.log().last().index;
             let time = if is_complete { Some(now) } else { replica.log().time_at(lacked) };
             let since = lacks_since.entry(*node).or_insert(now);

@@ -23,29 +23,29 @@ pub struct Leadership {
     pub leader: Option<NodeId>,
 }
 
-/// The lengths of a server's internal queues, recounted on each call of `Server::load`. Used to
+/// The lengths of a server's internal queues, recounted on each call of `Server::queue_lengths`. Used to
 /// check that a server stays within its limits, and that its queues drain when clients are idle.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
-pub struct Load {
+pub struct QueueLengths {
     /// Number of request batches, from clients or forwarded by other nodes, that await a reply.
     pub requests: usize,
     /// Total size of the batches that await a reply, in bytes, as counted towards their limit.
     pub request_bytes: usize,
     /// Number of outstanding requests to the leader for a read index. They are included in
     /// `requests`.
-    pub questions: usize,
+    pub read_index_requests: usize,
     /// Number of batches that were appended to the log but are not applied yet.
     pub proposals: usize,
     /// Number of read batches that wait for the log to be applied up to their read index.
     pub reads: usize,
     /// Number of read batches that wait for a no-op entry to advance the log's clock.
-    pub held: usize,
+    pub reads_awaiting_no_op: usize,
     /// Number of copies of batches that were forwarded to a leader and may still be answered. A
     /// batch can have several, since it is forwarded again after a change of leader.
-    pub copies: usize,
+    pub forwarded_batches: usize,
     /// Number of replies that are being sent to other nodes in parts, because they did not fit into
     /// one frame or into the transport's queue.
-    pub answers: usize,
+    pub multipart_replies: usize,
 }
 
 impl<M: StateMachine> Server<M> {
@@ -57,8 +57,8 @@ impl<M: StateMachine> Server<M> {
     /// Returns the current log time (the replicated clock): this node's own on the leader,
     /// otherwise an estimate from what a leader last sent. `None` if no leader has sent any since
     /// this node started.
-    pub(crate) fn present_log_time(&self) -> Option<LogTime> {
-        self.log_time.or_else(|| self.raft.replica.heard_log_time(self.now))
+    pub(crate) fn current_log_time(&self) -> Option<LogTime> {
+        self.log_time.or_else(|| self.raft.replica.estimate_log_time(self.now))
     }
 
     /// Returns the Raft state that is common to all roles: term, vote and log.
@@ -74,7 +74,7 @@ impl<M: StateMachine> Server<M> {
 
     /// Returns whether the entry after `applied` is partly applied, even if it has only advanced
     /// the state machine's clock so far.
-    pub fn is_within_entry(&self) -> bool {
+    pub fn is_mid_entry(&self) -> bool {
         self.applier.is_within_entry()
     }
 
@@ -96,13 +96,13 @@ impl<M: StateMachine> Server<M> {
     }
 
     /// Returns the number of request batches that await a reply.
-    pub fn waiting(&self) -> usize {
+    pub fn pending_request_count(&self) -> usize {
         self.requests.pending.count()
     }
 
     /// Returns whether messages from `node` are passed to the Raft core, which the handshake
     /// between the two nodes decides.
-    pub fn listens_to(&self, node: NodeId) -> bool {
+    pub fn accepts_messages_from(&self, node: NodeId) -> bool {
         self.health.handshake.admits(node)
     }
 
@@ -120,13 +120,13 @@ impl<M: StateMachine> Server<M> {
         let log = replica.log();
         let peer_status = |id: NodeId| PeerStatus {
             id,
-            matched: state.matched(id),
+            matched: state.match_index(id),
             heard_ago: self.peers.heard(id).map(|heard| (self.now - heard).0),
-            level: state.level_of(id),
+            level: state.max_supported_level(id),
             boot: self.peers.incarnation(id).max(self.health.handshake.remembered(id)),
             frames: self.peers.frames(id),
             replicates: self.is_healthy(id),
-            clock_ahead: state.clock_ahead(id),
+            clock_ahead: state.wall_clock_offset_micros(id),
             snapshot: self.snapshots.sending.progress(id),
         };
         let members = replica.membership();
@@ -139,10 +139,10 @@ impl<M: StateMachine> Server<M> {
             commit_index: replica.commit_index(),
             applied_index: self.applied(),
             last: log.last(),
-            durable: log.durable(),
+            durable: log.durable_index(),
             log_base: log.base(),
             log_bytes: log.bytes(),
-            space: replica.space(),
+            space: replica.disk_space(),
             snapshot: self.snapshot(),
             replicates: self.is_healthy(replica.id),
             survives: None,
@@ -161,13 +161,14 @@ impl<M: StateMachine> Server<M> {
         let filled = |used: usize, limit: usize| Filled { used: used as u64, limit: limit as u64 };
         let (replica, sessions) = (self.replica(), self.sessions());
         let (rules, log, limits) = (&replica.config, replica.log(), self.settings.sessions);
-        let in_flight = |peer| self.state().in_flight(peer).map(|(_, bytes)| bytes);
+        let in_flight =
+            |peer| self.state().in_flight_appends_and_bytes(peer).map(|(_, bytes)| bytes);
         let in_flight = replica.membership().followers(replica.id).filter_map(in_flight).max();
-        let uncommitted = self.state().unsettled_bytes().unwrap_or(0);
+        let uncommitted = self.state().uncommitted_or_unsynced_bytes().unwrap_or(0);
         Usage {
             since_snapshot: Filled {
                 used: self.applier.logged(),
-                limit: self.snapshots.own.due_after(),
+                limit: self.snapshots.local.threshold_bytes(),
             },
             log: filled(
                 log.bytes(),
@@ -184,17 +185,27 @@ impl<M: StateMachine> Server<M> {
 
     /// Returns the latest complete snapshot on this node's disk.
     pub fn snapshot(&self) -> Option<Snapshot> {
-        let (meta, bytes) = self.snapshots.own.newest()?;
+        let (meta, bytes) = self.snapshots.local.newest()?;
         Some(Snapshot { position: meta.position, bytes: *bytes })
     }
 
     /// Counts the requests, forwarded batches and replies that are queued in the server.
-    pub fn load(&self) -> Load {
+    pub fn queue_lengths(&self) -> QueueLengths {
         let (requests, request_bytes) = self.requests.pending.load();
         let (proposals, reads) = self.applier.waiting();
-        let (held, copies) = (self.requests.no_ops.held().len(), self.requests.forwarded.count());
-        let (answers, questions) =
+        let (reads_awaiting_no_op, forwarded_batches) =
+            (self.requests.no_ops.held().len(), self.requests.forwarded.count());
+        let (multipart_replies, read_index_requests) =
             (self.requests.long_replies.count(), self.requests.questions.count());
-        Load { requests, request_bytes, questions, proposals, reads, held, copies, answers }
+        QueueLengths {
+            requests,
+            request_bytes,
+            read_index_requests,
+            proposals,
+            reads,
+            reads_awaiting_no_op,
+            forwarded_batches,
+            multipart_replies,
+        }
     }
 }

@@ -45,7 +45,7 @@ impl<M: StateMachine> Server<M> {
             return Some(self.settings.version);
         }
         let report = self.peers.present_report(node)?;
-        self.hears(node, REPORT_GAP).then_some(report.version)
+        self.hears(node, REPORT_GAP).then_some(report.application_version)
     }
 
     /// Lets a leader raise the log's version to the highest that all data nodes have.
@@ -61,7 +61,7 @@ impl<M: StateMachine> Server<M> {
         let versions = self.roster().data_holders().map(|node| self.version_of(node));
         if let Some(common) = versions.min().flatten().filter(|common| *common > applied) {
             self.admin.raises_version_at = self.now + self.replica().config.election;
-            let items = vec![Item::Version(common)];
+            let items = vec![Item::RaiseApplicationVersion(common)];
             self.step(Input::Propose { id: NO_OP, leader_term: None, items });
         }
     }

@@ -2,8 +2,8 @@
 //! and which are running although they do not answer the leader.
 
 use messages::NodeId;
-use messages::health::Condition;
-use states::{Micros, Observations, Role, Time};
+use messages::health::DataCondition;
+use states::{Micros, PeerObservations, Role, Time};
 
 use super::Server;
 use super::incarnation::REPORT_GAP;
@@ -18,18 +18,18 @@ impl<M: StateMachine> Server<M> {
         } else if self.now >= self.health.next_observation {
             let replica = self.replica();
             let voters = || replica.membership().others(replica.id);
-            let observations = Observations {
+            let observations = PeerObservations {
                 cannot_lead: voters().filter(|voter| self.reports_wrong_data(*voter)).collect(),
-                cut_off: voters().filter(|voter| self.is_cut_off(*voter)).collect(),
+                running_but_unreachable: voters().filter(|voter| self.is_cut_off(*voter)).collect(),
                 receiving_snapshot: self.snapshots.sending.advancing(),
             };
             self.health.next_observation = self.now + replica.config.heartbeat;
-            self.raft.observe(observations);
+            self.raft.update_voter_observations(observations);
         }
     }
 
     fn reports_wrong_data(&self, voter: NodeId) -> bool {
-        self.peers.present_report(voter).is_some_and(|it| it.condition == Condition::WrongData)
+        self.peers.present_report(voter).is_some_and(|it| it.condition == DataCondition::WrongData)
     }
 
     /// Returns whether a voter has stopped answering this leader, and has been heard since then,
@@ -48,7 +48,10 @@ impl<M: StateMachine> Server<M> {
         let is_conclusive = |at: Time| at > silent_from + memory && self.now < at + memory;
         replica.membership().others(replica.id).any(|reporter| {
             self.peers.reported_at(reporter).is_some_and(is_conclusive)
-                && self.peers.present_report(reporter).is_some_and(|it| it.heard.contains(&voter))
+                && self
+                    .peers
+                    .present_report(reporter)
+                    .is_some_and(|it| it.recently_heard_voters.contains(&voter))
         })
     }
 }

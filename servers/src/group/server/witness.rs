@@ -2,7 +2,7 @@
 //! leader of one.
 
 use bytes::Bytes;
-use messages::{Budget, Content, NodeId, NodeKind, Roster, SnapshotPart};
+use messages::{Content, MembersByKind, NodeId, NodeKind, SnapshotPart, WitnessDiskBudget};
 use states::Input;
 
 use super::Server;
@@ -33,39 +33,39 @@ impl<M: StateMachine> Server<M> {
     }
 
     /// Returns the members with their kinds.
-    pub(crate) fn roster(&self) -> Roster<'_, impl Fn(NodeId) -> NodeKind + Copy> {
-        Roster::new(self.replica().membership(), |node| self.kind_of(node))
+    pub(crate) fn roster(&self) -> MembersByKind<'_, impl Fn(NodeId) -> NodeKind + Copy> {
+        MembersByKind::new(self.replica().membership(), |node| self.kind_of(node))
     }
 
     /// Returns the budget of the witness, if this node is that or hears it as its leader.
-    pub(crate) fn budget(&self) -> Option<Budget> {
-        self.replica().budget().or_else(|| self.state().budget(self.replica()))
+    pub(crate) fn budget(&self) -> Option<WitnessDiskBudget> {
+        self.replica().witness_budget().or_else(|| self.state().witness_disk_budget(self.replica()))
     }
 
     /// Lowers a witness's budget to what its disk can hold, or raises it again, given the free space in
     /// bytes. A full disk would stop writes without the leader ever applying `witness.abandon_after`.
     pub fn fit_budget_to_disk(&mut self, available: u64) {
-        let Some(budget) = self.replica().budget() else { return };
+        let Some(budget) = self.replica().witness_budget() else { return };
         let room = available.saturating_add(budget.used);
         let fitting = (room - DISK_HEADROOM.min(room / 2)).max(SMALLEST_BUDGET);
-        self.raft.replica.limit_budget(self.settings.witness_log.min(fitting));
+        self.raft.replica.set_witness_byte_limit(self.settings.witness_log.min(fitting));
     }
 
     /// Returns the configured budget of a witness, if its disk is too small for that.
     pub(crate) fn unattainable_budget(&self) -> Option<u64> {
         let configured = self.settings.witness_log;
-        (self.replica().budget()?.limit < configured).then_some(configured)
+        (self.replica().witness_budget()?.limit < configured).then_some(configured)
     }
 
     /// Takes the snapshot that is due, if there is one, and updates a witness's budget.
     pub(super) fn take_snapshot_if_due(&mut self) {
-        let (own, replica) = (&mut self.snapshots.own, &mut self.raft.replica);
-        self.outbox.tasks.extend(match &mut self.snapshots.passed {
+        let (own, replica) = (&mut self.snapshots.local, &mut self.raft.replica);
+        self.outbox.tasks.extend(match &mut self.snapshots.witness_snapshot_points {
             None => own.take_if_due(self.now, replica.log(), &mut self.applier),
             Some(passed) => {
                 passed.advance(replica, &mut self.applier);
-                replica.use_budget(passed.unreleased(replica, &self.applier));
-                own.take_without_state(self.now, passed.next(replica))
+                replica.set_witness_bytes_used(passed.unreleased(replica, &self.applier));
+                own.take_witness_snapshot(self.now, passed.next(replica))
             }
         });
     }
@@ -75,14 +75,17 @@ impl<M: StateMachine> Server<M> {
     pub(super) fn skip_witness_ahead(&mut self, witness: NodeId) {
         let Some(meta) = self.replica().snapshot().cloned() else { return };
         let (term, bytes) = (self.replica().term(), Bytes::new());
-        let part = SnapshotPart { term, meta, size: u64::MAX, offset: 0, bytes };
+        let part = SnapshotPart { term, meta, file_size: u64::MAX, offset: 0, bytes };
         self.send(witness, Content::SnapshotPart(part));
-        self.snapshots.skipping.insert(witness, self.now + self.replica().config.election);
+        self.snapshots
+            .witness_ack_deadlines
+            .insert(witness, self.now + self.replica().config.election);
     }
 
     /// Has the rules ask again if a witness has not acknowledged that in time.
     pub(super) fn give_up_skipping(&mut self) {
-        let late = self.snapshots.skipping.extract_if(.., |_, until| *until <= self.now);
+        let late =
+            self.snapshots.witness_ack_deadlines.extract_if(.., |_, until| *until <= self.now);
         for (witness, _) in Vec::from_iter(late) {
             self.step(Input::SnapshotFailed(witness));
         }
@@ -95,6 +98,6 @@ impl<M: StateMachine> Server<M> {
             return part;
         }
         let bytes = Bytes::from(witness_file(self.settings.cluster, &part.meta));
-        SnapshotPart { size: bytes.len() as u64, offset: 0, bytes, ..part }
+        SnapshotPart { file_size: bytes.len() as u64, offset: 0, bytes, ..part }
     }
 }

@@ -7,7 +7,7 @@ use std::sync::Weak;
 use messages::{LogIndex, LogPosition, NodeId};
 use states::{Micros, Time};
 
-use super::{LONGEST_RETRY, RETRY};
+use super::{MAX_RETRY_DELAY, RETRY_DELAY};
 use crate::group::api::{NoSnapshot, SnapshotError};
 use crate::group::background::BackgroundTask;
 use crate::os::log::{info, warn};
@@ -121,10 +121,10 @@ impl Exports {
             }
             Taken::Failed { why } => {
                 warn!("discarded an export, since the state machine has failed: {why}");
-                SnapshotError::Machine(self.failure.insert(why).clone())
+                SnapshotError::StateMachineFailed(self.failure.insert(why).clone())
             }
         };
-        let pause = Micros(took.0 * PAUSE_FACTOR).clamp(RETRY, LONGEST_RETRY);
+        let pause = Micros(took.0 * PAUSE_FACTOR).clamp(RETRY_DELAY, MAX_RETRY_DELAY);
         (self.error, self.wanted, self.retry) = (Some(error), None, now + pause);
     }
 

@@ -187,7 +187,7 @@ impl Sending {
     /// Returns whether a reply says that the follower has dropped what it had got.
     pub fn is_thrown_away(&mut self, from: NodeId, reply: SnapshotPartReply) -> bool {
         let transfer = self.transfer_to(from, reply.position);
-        transfer.is_some_and(|transfer| reply.wanted == 0 && transfer.sent == transfer.size)
+        transfer.is_some_and(|transfer| reply.next_offset == 0 && transfer.sent == transfer.size)
     }
 
     /// Ends the present transfer. Returns what the rules are to be told.
@@ -199,9 +199,12 @@ impl Sending {
     /// told if that is more than before.
     pub fn on_reply(&mut self, from: NodeId, reply: SnapshotPartReply, now: Time) -> Option<Input> {
         let transfer = self.transfer_to(from, reply.position)?;
-        let wanted = reply.wanted.min(transfer.size);
-        let accepted =
-            Input::SnapshotAccepted { by: from, position: reply.position, bytes: wanted };
+        let wanted = reply.next_offset.min(transfer.size);
+        let accepted = Input::SnapshotPartAcknowledged {
+            follower: from,
+            position: reply.position,
+            received_bytes: wanted,
+        };
         let accepted = (wanted > transfer.taken).then_some(accepted);
         if wanted > transfer.taken || wanted == transfer.size {
             transfer.progress = now;
@@ -244,7 +247,7 @@ impl Transfer {
     }
 
     fn part(&self, term: Term, offset: u64, bytes: Bytes) -> SnapshotPart {
-        SnapshotPart { term, meta: self.meta.clone(), size: self.size, offset, bytes }
+        SnapshotPart { term, meta: self.meta.clone(), file_size: self.size, offset, bytes }
     }
 
     /// Returns whether another part may be sent before the next reply.

@@ -6,7 +6,7 @@ use std::collections::VecDeque;
 use messages::{LogIndex, SnapshotMeta};
 use states::Replica;
 
-use super::meta_at;
+use super::meta_at_applied_index;
 use crate::group::apply::applier::Applier;
 use crate::group::settings::ServerSettings;
 use crate::machine::StateMachine;
@@ -32,9 +32,9 @@ impl Passed {
     pub fn advance(&mut self, replica: &Replica, applier: &mut Applier<impl StateMachine>) {
         let covered = replica.snapshot().map_or(LogIndex(0), |meta| meta.position.index);
         while self.places.pop_front_if(|(meta, _)| meta.position.index <= covered).is_some() {}
-        let budget = replica.budget().map_or(u64::MAX, |budget| budget.limit);
+        let budget = replica.witness_budget().map_or(u64::MAX, |budget| budget.limit);
         if applier.logged() >= self.longest_step.min(budget / STEPS).max(1)
-            && let Some(meta) = meta_at(replica.log(), applier)
+            && let Some(meta) = meta_at_applied_index(replica.log(), applier)
         {
             self.places.push_back((meta, applier.take_logged()));
         }
@@ -44,7 +44,7 @@ impl Passed {
     /// log's own size is only an upper bound, for the time in which a start replays it.
     pub fn unreleased(&self, replica: &Replica, applier: &Applier<impl StateMachine>) -> u64 {
         if applier.applied() < replica.log().last_evicted().index {
-            return replica.log().all_bytes() as u64;
+            return replica.log().total_bytes() as u64;
         }
         let kept = self.places.iter().skip(self.released(replica).count());
         kept.map(|(_, bytes)| bytes).sum::<u64>() + applier.logged()
@@ -58,6 +58,8 @@ impl Passed {
     }
 
     fn released(&self, replica: &Replica) -> impl Iterator<Item = &(SnapshotMeta, u64)> {
-        self.places.iter().take_while(|(meta, _)| meta.position.index <= replica.released())
+        self.places
+            .iter()
+            .take_while(|(meta, _)| meta.position.index <= replica.witness_release_index())
     }
 }

@@ -37,8 +37,8 @@ impl Trail {
             if self.synced.iter().any(|(known, _)| *known == node) {
                 continue;
             }
-            let own = (node == replica.id).then(|| replica.log().durable());
-            match own.or_else(|| server.state().matched(node)) >= Some(self.index) {
+            let own = (node == replica.id).then(|| replica.log().durable_index());
+            match own.or_else(|| server.state().match_index(node)) >= Some(self.index) {
                 true => self.synced.push((node, passed)),
                 false => is_everywhere = false,
             }

@@ -1,6 +1,6 @@
 //! The steps of the protocol that people are shown, by the names that `docs/page.md` lists.
 
-use messages::{AppendOutcome, Message, NodeId, Recovering, Term};
+use messages::{AppendOutcome, Message, NodeId, RecoveringReply, Term};
 use states::{Decision, Refusal, Time};
 
 use super::Stand;
@@ -80,8 +80,8 @@ pub(super) fn kind_of(message: &Message) -> Option<(&'static str, bool)> {
             let is_matched = matches!(reply.outcome, AppendOutcome::Matched(_));
             (verdict(is_matched, "append-yes", "append-no"), true)
         }
-        Message::Stamped(stamped) => return kind_of(&stamped.reply),
-        Message::Recovering(Recovering { reply, .. }) => return kind_of(reply),
+        Message::ReplyWithGeneration(stamped) => return kind_of(&stamped.reply),
+        Message::RecoveringReply(RecoveringReply { reply, .. }) => return kind_of(reply),
         _ => return None,
     })
 }

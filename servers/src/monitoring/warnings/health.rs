@@ -1,7 +1,7 @@
 //! The problems of nodes whose data is wrong, whose log is damaged, or whose state machine fails.
 
 use messages::NodeId;
-use messages::health::Condition;
+use messages::health::DataCondition;
 use states::Micros;
 
 use super::checks::View;
@@ -26,7 +26,7 @@ const UNDECIDED: Micros = Micros(2_000_000);
 
 /// Finds the nodes that know themselves to be unwell.
 pub(super) fn unwell(view: &View<'_>) -> Vec<Finding> {
-    let finding = |(node, condition): (&NodeId, &Condition)| {
+    let finding = |(node, condition): (&NodeId, &DataCondition)| {
         let about = Some(*node).filter(|node| *node != view.status.id);
         let who = about.map_or_else(|| "this node".to_owned(), |node| view.directory.node(node));
         let (kind, what, why) = match condition {
@@ -36,14 +36,14 @@ pub(super) fn unwell(view: &View<'_>) -> Vec<Finding> {
             _ if about.is_none() && view.facts.integrity == Integrity::Diverged => {
                 ("diverged", "committed entries that its leader lacks", DIVERGED)
             }
-            Condition::Well => return None,
-            Condition::DamagedLog => (
+            DataCondition::Healthy => return None,
+            DataCondition::DamagedLog => (
                 DAMAGED_LOG,
                 "a damaged log",
                 "it would fail to restart; check its server log to see whether it is healing \
                  automatically",
             ),
-            Condition::WrongData => (
+            DataCondition::WrongData => (
                 WRONG_DATA,
                 "wrong data",
                 "it is not serving clients; check its server log to see whether it is healing \
@@ -63,7 +63,7 @@ pub(super) fn unwell(view: &View<'_>) -> Vec<Finding> {
 /// Finds the nodes that differ from this node while neither is shown to be wrong.
 pub(super) fn undecided(view: &View<'_>) -> Vec<Finding> {
     let is_right =
-        |node| view.facts.conditions.get(node).is_some_and(|it| *it != Condition::WrongData);
+        |node| view.facts.conditions.get(node).is_some_and(|it| *it != DataCondition::WrongData);
     let doubt = if view.facts.machine.has_unstable_digest {
         "unless their versions compute digests differently, as during an upgrade; in that case \
          this warning clears when the upgrade is complete. Both keep serving"

@@ -37,7 +37,8 @@ impl Distances {
     /// Returns the round trip to the nearest majority, if it is too long for this election timeout.
     pub fn excess(&self, status: &Status, election: Micros) -> Option<Micros> {
         let to = |node| if node == status.id { Some(Micros(0)) } else { self.to(node) };
-        let Reverse(time) = quorum::reached(&status.membership, |node| to(node).map(Reverse))?;
+        let Reverse(time) =
+            quorum::highest_reached_by_quorum(&status.membership, |node| to(node).map(Reverse))?;
         (NEEDED * time.0 > election.0).then_some(time)
     }
 }

@@ -25,7 +25,7 @@ pub(super) struct SlowSyncs {
 impl SlowSyncs {
     /// Records the durations of the disk syncs since the previous sample. A slow mean starts or
     /// extends the current period of slow syncs. A fast mean, or no sync for `IDLE`, resets it.
-    pub fn look(&mut self, now: Time, new: &Histogram) {
+    pub fn record_sample(&mut self, now: Time, new: &Histogram) {
         match new.mean() {
             Some(mean) if mean >= SLOW.0 => {
                 if self.times.count() == 0 {

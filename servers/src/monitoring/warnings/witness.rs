@@ -4,7 +4,7 @@
 use std::collections::{BTreeSet, VecDeque};
 use std::sync::Arc;
 
-use messages::{Budget, NodeId, Roles};
+use messages::{MemberRoles, NodeId, WitnessDiskBudget};
 use states::{Micros, Time, quorum};
 
 use super::checks::{AT_ONCE, LATER, SOON, View};
@@ -25,9 +25,9 @@ const WINDOW: Micros = Micros(30_000_000);
 #[derive(Clone, Debug, Default)]
 pub struct WitnessFacts {
     /// The roles in this node's log.
-    pub roles: Arc<Roles>,
+    pub roles: Arc<MemberRoles>,
     /// The budget, if this node is the witness or hears it as its leader.
-    pub budget: Option<Budget>,
+    pub budget: Option<WitnessDiskBudget>,
     /// The configured budget, if this node is the witness and its disk is too small for that.
     pub unattainable_budget: Option<u64>,
     /// The data nodes for which writes wait.
@@ -39,14 +39,14 @@ pub struct WitnessFacts {
 pub(super) struct Consumption(VecDeque<(Time, u64)>);
 
 impl Consumption {
-    pub fn look(&mut self, now: Time, budget: Option<Budget>) {
+    pub fn look(&mut self, now: Time, budget: Option<WitnessDiskBudget>) {
         let used = budget.map(|budget| budget.used);
         self.0.retain(|(at, before)| now < *at + WINDOW && Some(*before) <= used);
         self.0.extend(used.map(|used| (now, used)));
     }
 
     /// Returns for how many seconds the budget lasts at the present rate, if it is being used.
-    fn seconds_left(&self, budget: Budget) -> Option<u64> {
+    fn seconds_left(&self, budget: WitnessDiskBudget) -> Option<u64> {
         let ((from, before), (to, used)) = self.0.front().zip(self.0.back())?;
         let work = u128::from(budget.limit.saturating_sub(*used)) * u128::from((*to - *from).0);
         u64::try_from(work.checked_div(u128::from(used - before))? / 1_000_000).ok()
@@ -86,7 +86,7 @@ pub(super) fn budget(view: &View<'_>) -> Vec<Finding> {
     let is_data_node = |node: &NodeId| !roles.witnesses.contains(node);
     let is_missing = |node: &NodeId| !view.status.is_healthy(*node);
     if !roles.abandoned.is_empty()
-        || quorum::agrees(members, |node| is_data_node(&node) && !is_missing(&node))
+        || quorum::is_quorum(members, |node| is_data_node(&node) && !is_missing(&node))
     {
         return Vec::new();
     }
@@ -133,8 +133,9 @@ pub(super) fn misplaced(view: &View<'_>) -> Vec<Finding> {
     let joining = members.learners.iter().filter(|it| it.joins && it.replaces.is_empty());
     let voters =
         BTreeSet::from_iter(joining.map(|it| it.node).chain(members.voters.iter().copied()));
-    let why =
-        quorum::why_unsuited(&voters, |node| view.facts.witness.roles.witnesses.contains(&node));
+    let why = quorum::witness_rule_violation(&voters, |node| {
+        view.facts.witness.roles.witnesses.contains(&node)
+    });
     let finding = why.filter(|_| view.office().is_some()).map(|why| Finding {
         office: view.office(),
         what: "the set of voters has been unsuitable for a witness".to_owned(),

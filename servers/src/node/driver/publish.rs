@@ -2,7 +2,7 @@
 
 use states::{Micros, Time};
 
-use super::{Driver, Parts};
+use super::{Driver, DriverParts};
 use crate::group::api::Status;
 use crate::group::status::Leadership;
 use crate::machine::StateMachine;
@@ -25,11 +25,14 @@ impl<M: StateMachine + 'static> Driver<M> {
         let leadership = self.parts.server.leadership();
         if leadership != self.leadership || !self.can_status_wait() {
             self.publish_status(leadership);
-            self.is_status_behind = false;
+            self.is_status_stale = false;
         } else {
-            self.is_status_behind |= !self.parts.server.was_routine_turn();
+            self.is_status_stale |= !self.parts.server.was_routine_turn();
         }
-        self.parts.mailbox.feed().publish(self.parts.server.changes().take().unwrap_or_default());
+        self.parts
+            .mailbox
+            .feed()
+            .publish(self.parts.server.recorded_changes_mut().take().unwrap_or_default());
         if leadership != self.leadership {
             (self.parts.on_leadership)(leadership);
             self.log_change(leadership);
@@ -40,12 +43,13 @@ impl<M: StateMachine + 'static> Driver<M> {
     /// Returns whether the turn has only served reads, or has passed requests on that a later one must
     /// finish. Whoever gets a reply to a write must find its effects in the status.
     fn can_status_wait(&mut self) -> bool {
-        let (server, (published_at, applied)) = (&mut self.parts.server, self.published);
+        let (server, (published_at, applied)) = (&mut self.parts.server, self.last_status_publish);
         let log = server.replica().log();
-        let is_unfinished = (server.waiting() > 0 || log.durable() < log.last().index)
+        let is_unfinished = (server.pending_request_count() > 0
+            || log.durable_index() < log.last().index)
             && server.outbox().replies.is_empty()
             && server.outbox().splits.is_empty();
-        (is_unfinished || (server.was_routine_turn() && !self.is_status_behind))
+        (is_unfinished || (server.was_routine_turn() && !self.is_status_stale))
             && server.applied() == applied
             && server.now() < self.warnings.deadline().min(published_at + FRESH)
             && self.admin_requests.is_empty()
@@ -55,25 +59,26 @@ impl<M: StateMachine + 'static> Driver<M> {
         let mut status = self.parts.server.status();
         let counts = self.parts.transport.lock().counts();
         let shapeless = counts.malformed + counts.unnamed; // dropped before the gate saw them
-        status.refused_frames = shapeless + self.parts.gate.refused().total();
+        status.refused_frames = shapeless + self.parts.frame_gate.refused().total();
         self.update_warnings(&mut status);
-        let Parts { server, gate, mailbox, .. } = &mut self.parts;
-        gate.directory.addresses.correct(&mut status.membership, status.id);
+        let DriverParts { server, frame_gate, mailbox, .. } = &mut self.parts;
+        frame_gate.directory.addresses.correct(&mut status.membership, status.id);
         if let Some(presence) = self.failure_detector.look(server, &status) {
             mailbox.published().set_presence(presence);
         }
-        self.published = (server.now(), status.applied_index);
+        self.last_status_publish = (server.now(), status.applied_index);
         mailbox.published().set_situation(self.warnings.situation());
         mailbox.published().set_status(status, server.self_check(), leadership);
     }
 
     /// Adds present warnings to the status, and logs those that begin or end.
     fn update_warnings(&mut self, status: &mut Status) {
-        let Parts { server, transport, gate, writer, worker, mailbox, .. } = &mut self.parts;
+        let DriverParts { server, transport, frame_gate, writer, worker, mailbox, .. } =
+            &mut self.parts;
         if server.now() < self.warnings.deadline() {
             return self.warnings.complete(status, server.evidence());
         }
-        let mut facts = Facts::gather(server, transport.lock().as_ref(), gate, writer);
+        let mut facts = Facts::gather(server, transport.lock().as_ref(), frame_gate, writer);
         let snapshot = server.next_snapshot_size().max(mailbox.data_size());
         facts.disk_usage = worker.survey(Outlook { now: server.now(), snapshot });
         mailbox.published().set_disk_usage(facts.disk_usage);
@@ -92,10 +97,10 @@ impl<M: StateMachine + 'static> Driver<M> {
                 None => LinkState::Up,
             }
         };
-        for (peer, address) in gate.directory.redial(server, link) {
+        for (peer, address) in frame_gate.directory.redial(server, link) {
             transport.lock().reconnect(peer, &address);
         }
-        for notice in self.warnings.look(server.now(), status, &facts, &gate.directory) {
+        for notice in self.warnings.look(server.now(), status, &facts, &frame_gate.directory) {
             match notice {
                 Notice::Wrong(text) => warn!("{text}"),
                 Notice::Over(text) => info!("{text}"),
@@ -122,7 +127,7 @@ impl<M: StateMachine + 'static> Driver<M> {
             log!(
                 level,
                 "following {} in term {}",
-                self.parts.gate.directory.node(leader),
+                self.parts.frame_gate.directory.node(leader),
                 new.term
             );
         }
@@ -130,16 +135,18 @@ impl<M: StateMachine + 'static> Driver<M> {
 
     /// Logs and remembers the decisions that the rules have taken.
     pub(super) fn log_decisions(&mut self) {
-        let Parts { server, gate, mailbox, .. } = &mut self.parts;
+        let DriverParts { server, frame_gate, mailbox, .. } = &mut self.parts;
         let decisions = std::mem::take(&mut server.outbox().decisions);
         let term = server.replica().term();
         for decision in decisions {
             debug!("decided {decision:?}");
             mailbox.published().remember(|history| history.note(wall(), term, &decision));
             self.warnings.note(&decision);
-            let directory = &gate.directory;
+            let directory = &frame_gate.directory;
             decision_warnings::tell(&decision, |id| directory.node(id));
-            if let Some(warning) = self.notices.warning(&decision, |id| directory.node(id)) {
+            if let Some(warning) =
+                self.replication_notices.warning(&decision, |id| directory.node(id))
+            {
                 warn!("{warning}");
             }
         }

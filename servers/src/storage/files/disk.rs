@@ -142,7 +142,7 @@ pub trait Source {
     fn read_part(&self, name: &str, offset: u64, length: usize) -> io::Result<Vec<u8>>;
 
     /// Returns the path of the file `name` as it is shown in error messages.
-    fn title(&self, name: &str) -> String;
+    fn display_path(&self, name: &str) -> String;
 
     /// Returns whether the node that reads this is stopping.
     fn is_interrupted(&self) -> bool {
@@ -155,7 +155,7 @@ impl<D: Disk> Source for D {
         self.read_at(name, offset, length)
     }
 
-    fn title(&self, name: &str) -> String {
+    fn display_path(&self, name: &str) -> String {
         self.describe(name)
     }
 

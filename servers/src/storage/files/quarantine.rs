@@ -53,7 +53,7 @@ pub fn quarantine_locked(data: &Path) -> Result<PathBuf, OpenError> {
 fn copy_application(from: &Path, to: &Path) -> io::Result<()> {
     for file in fs::read_dir(from)? {
         let name = file?.file_name();
-        if application::name_in(&name.to_string_lossy()).is_some() {
+        if application::application_from_file_name(&name.to_string_lossy()).is_some() {
             directory::private_file().create(true).open(to.join(name))?;
         }
     }

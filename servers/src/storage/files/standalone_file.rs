@@ -11,7 +11,7 @@ use crate::storage::files::disk::Source;
 #[derive(Debug)]
 pub struct LooseFile {
     file: File,
-    title: String,
+    display_path: String,
     growth: Option<Arc<Growth>>,
     /// Where offset 0 is in the file.
     start: u64,
@@ -45,14 +45,14 @@ impl Growth {
 
 impl LooseFile {
     /// Takes an open file.
-    pub fn new(file: File, title: String) -> LooseFile {
-        LooseFile { file, title, growth: None, start: 0 }
+    pub fn new(file: File, display_path: String) -> LooseFile {
+        LooseFile { file, display_path, growth: None, start: 0 }
     }
 
     /// Takes a file that is being written. Reads wait for their bytes.
     #[doc(hidden)]
-    pub fn growing(file: File, title: String, growth: Arc<Growth>) -> LooseFile {
-        LooseFile { file, title, growth: Some(growth), start: 0 }
+    pub fn growing(file: File, display_path: String, growth: Arc<Growth>) -> LooseFile {
+        LooseFile { file, display_path, growth: Some(growth), start: 0 }
     }
 
     pub(crate) fn skip(&mut self, bytes: u64) {
@@ -70,7 +70,7 @@ impl Source for LooseFile {
         read_part(&self.file, offset, length).map_err(|error| io::Error::new(error.kind(), error))
     }
 
-    fn title(&self, _: &str) -> String {
-        self.title.clone()
+    fn display_path(&self, _: &str) -> String {
+        self.display_path.clone()
     }
 }

@@ -10,7 +10,7 @@
 
 use bytes::Bytes;
 use crc32c::crc32c;
-use messages::wire::{decode_parts, encode};
+use messages::wire::{decode_zero_copy, encode};
 use messages::{ClusterId, Entry, Level, LogPosition, Payload};
 
 use crate::storage::format::record::{get_u32, get_u64, put_u32, put_u64};
@@ -63,8 +63,9 @@ impl Excerpt {
 
     /// Decodes the entries. Returns `None` if applying them needs a newer program.
     pub fn entries(&self) -> Option<Vec<Entry>> {
-        let entries: Vec<Entry> = decode_parts(&self.bytes, HEADER).ok()?;
-        let is_newer = |it: &Entry| matches!(it.payload, Payload::Level(to) if to > Level::NEWEST);
+        let entries: Vec<Entry> = decode_zero_copy(&self.bytes, HEADER).ok()?;
+        let is_newer =
+            |it: &Entry| matches!(it.payload, Payload::RaiseLevel(to) if to > Level::NEWEST);
         (!entries.iter().any(is_newer)).then_some(entries)
     }
 }

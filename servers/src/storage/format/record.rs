@@ -236,7 +236,7 @@ fn chain_after(header: &[u8; HEADER]) -> u64 {
 pub(crate) fn encode_vote(state: HardState) -> (u64, u32) {
     let (vote, has_vote) = state.voted_for.map_or((0, 0), |node| (node.0, HAS_VOTE));
     let flags = flag(state.recovering, IS_RECOVERING)
-        | flag(state.established, IS_ESTABLISHED)
+        | flag(state.cluster_established, IS_ESTABLISHED)
         | flag(state.halted, IS_HALTED);
     (vote, has_vote | flags)
 }
@@ -252,7 +252,7 @@ pub(crate) fn read_hard_state(term: Term, vote: u64, flags: u32) -> HardState {
         term,
         voted_for,
         recovering: flags & IS_RECOVERING != 0,
-        established: flags & IS_ESTABLISHED != 0,
+        cluster_established: flags & IS_ESTABLISHED != 0,
         generation: LogIndex(0),
         halted: flags & IS_HALTED != 0,
     }

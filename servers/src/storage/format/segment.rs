@@ -84,7 +84,8 @@ impl Head {
     /// Returns whether the head repeats this state. After a downgrade, it lacks the flags that
     /// programs before 0.3.0 do not know.
     pub(crate) fn repeats(&self, state: HardState) -> bool {
-        [state, HardState { established: false, halted: false, ..state }].contains(&self.hard_state)
+        [state, HardState { cluster_established: false, halted: false, ..state }]
+            .contains(&self.hard_state)
     }
 
     /// Encodes the head.

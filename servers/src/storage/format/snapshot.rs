@@ -168,7 +168,7 @@ impl<'a, D: Source> Reader<'a, D> {
         name: &str,
         cluster: Option<ClusterId>,
     ) -> Result<Reader<'a, D>, OpenError> {
-        let file = disk.title(name);
+        let file = disk.display_path(name);
         let damage = |what| Damage { file: file.clone(), offset: 0, what };
         let read = |length| {
             let bytes = disk.read_part(name, 0, length);
@@ -325,7 +325,7 @@ impl<'a, D: Source> Reader<'a, D> {
         match self.ahead.get(self.used..self.used + length) {
             Some(bytes) => Ok(bytes),
             None => Err(Damage {
-                file: self.disk.title(&self.name),
+                file: self.disk.display_path(&self.name),
                 offset: self.at,
                 what: "the snapshot is truncated",
             }
@@ -337,15 +337,17 @@ impl<'a, D: Source> Reader<'a, D> {
     /// file, to tell whether it is intact.
     pub(crate) fn unreadable(&mut self, wanted: &'static str) -> OpenError {
         let damage = std::iter::from_fn(|| self.next_chunk().transpose()).find_map(Result::err);
-        damage.unwrap_or_else(|| WalError::unreadable(self.disk.title(&self.name), wanted).into())
+        damage.unwrap_or_else(|| {
+            WalError::unreadable(self.disk.display_path(&self.name), wanted).into()
+        })
     }
 
     pub(crate) fn damage(&self, what: &'static str) -> OpenError {
-        Damage { file: self.disk.title(&self.name), offset: self.at, what }.into()
+        Damage { file: self.disk.display_path(&self.name), offset: self.at, what }.into()
     }
 
     fn error(&self, error: std::io::Error) -> WalError {
-        WalError::new(self.disk.title(&self.name), "read", error)
+        WalError::new(self.disk.display_path(&self.name), "read", error)
     }
 }
 

@@ -84,10 +84,10 @@ impl Examined {
     /// cannot read comes after that.
     fn check_level(&self, disk: &impl Disk) -> Result<(), OpenError> {
         let levels = self.entries.in_memory().filter_map(|entry| match entry.payload {
-            Payload::Level(level) => Some(level),
+            Payload::RaiseLevel(level) => Some(level),
             Payload::NoOp
             | Payload::Batch(_)
-            | Payload::Clock(_)
+            | Payload::WallClock(_)
             | Payload::Members(_)
             | Payload::Roles(_)
             | Payload::Fence { .. } => None,

@@ -22,10 +22,10 @@ impl Entries {
     }
 
     pub fn push(&mut self, entry: Entry) {
-        self.memory += Log::memory_of(&entry);
+        self.memory += Log::entry_memory_bytes(&entry);
         self.newest.push_back(entry);
         while let Some(oldest) = self.newest.pop_front_if(|_| self.memory > self.resident) {
-            self.memory -= Log::memory_of(&oldest);
+            self.memory -= Log::entry_memory_bytes(&oldest);
             self.evicted.add_recovered(oldest);
         }
     }
@@ -41,7 +41,7 @@ impl Entries {
 
     /// Returns the entries in memory, which include all but batches and no-ops.
     pub fn in_memory(&self) -> impl Iterator<Item = &Entry> {
-        self.evicted.facts().iter().chain(&self.newest)
+        self.evicted.metadata_entries().iter().chain(&self.newest)
     }
 
     pub fn clear(&mut self) {
@@ -50,16 +50,16 @@ impl Entries {
 
     pub fn forget_after(&mut self, index: LogIndex) {
         while let Some(entry) = self.newest.pop_back_if(|entry| entry.position.index > index) {
-            self.memory -= Log::memory_of(&entry);
+            self.memory -= Log::entry_memory_bytes(&entry);
         }
-        self.evicted.forget_after(index);
+        self.evicted.remove_after(index);
     }
 
     pub fn forget_up_to(&mut self, index: LogIndex) {
         while let Some(entry) = self.newest.pop_front_if(|entry| entry.position.index <= index) {
-            self.memory -= Log::memory_of(&entry);
+            self.memory -= Log::entry_memory_bytes(&entry);
         }
-        self.evicted.forget_up_to(index);
+        self.evicted.remove_up_to(index);
     }
 
     pub fn into_parts(self) -> (EvictedEntries, Vec<Entry>) {

@@ -9,18 +9,18 @@ impl<D: Disk> Wal<D> {
     /// recovery finds the same, or less of what no promise depends on.
     pub(super) fn settle(&mut self, examined: &Examined) -> Result<Option<Cut>, WalError> {
         for name in &examined.superfluous {
-            self.disk.remove(name).map_err(|error| self.error(name, "remove", error))?;
+            self.disk.remove(name).map_err(|error| self.wrap_io_error(name, "remove", error))?;
         }
-        let name = self.segment.id.name();
+        let name = self.active_segment.id.name();
         // If a sync of zeros has failed before, old bytes may still lie below the zeros that can be
         // read. Should they appear again, the chain does not lead to them, since it includes the
         // number of this opening.
-        let end = self.segment.end;
-        self.zero(&name, end, self.segment.padded(end + examined.trailing) - end)?;
+        let end = self.active_segment.end;
+        self.zero(&name, end, self.active_segment.padded(end + examined.trailing) - end)?;
         for segment in &examined.segments {
             self.write_again(segment)?;
         }
-        self.disk.sync_dir().map_err(|error| self.error("", "sync", error))?;
+        self.disk.sync_dir().map_err(|error| self.wrap_io_error("", "sync", error))?;
         self.note_synced(examined.end);
         Ok(examined.cut(&self.disk))
     }
@@ -31,7 +31,7 @@ impl<D: Disk> Wal<D> {
             let chunk = bytes.min(zeros.len() as u64);
             self.disk
                 .write_at(name, offset, &zeros[..chunk as usize])
-                .map_err(|error| self.error(name, "write", error))?;
+                .map_err(|error| self.wrap_io_error(name, "write", error))?;
             offset += chunk;
             bytes -= chunk;
         }
@@ -41,7 +41,7 @@ impl<D: Disk> Wal<D> {
     /// Writes and syncs again what no header proves. A sync of it may have failed or never have
     /// been called; the bytes may be readable only from the page cache.
     fn write_again(&mut self, segment: &Segment) -> Result<(), WalError> {
-        let current = segment.id == self.segment.id;
+        let current = segment.id == self.active_segment.id;
         if segment.base + segment.end <= self.synced && !current {
             return Ok(());
         }
@@ -49,11 +49,12 @@ impl<D: Disk> Wal<D> {
         let from = self.synced.saturating_sub(segment.base).min(segment.end);
         if from < segment.end {
             let past = segment.padded(segment.end);
-            let bytes = self.disk.read(&name).map_err(|error| self.error(&name, "read", error))?;
+            let bytes =
+                self.disk.read(&name).map_err(|error| self.wrap_io_error(&name, "read", error))?;
             self.disk
                 .write_at(&name, from, &bytes[from as usize..past as usize])
-                .map_err(|error| self.error(&name, "write", error))?;
+                .map_err(|error| self.wrap_io_error(&name, "write", error))?;
         }
-        self.disk.sync(&name).map_err(|error| self.error(&name, "sync", error))
+        self.disk.sync(&name).map_err(|error| self.wrap_io_error(&name, "sync", error))
     }
 }

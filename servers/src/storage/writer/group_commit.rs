@@ -4,7 +4,7 @@ use std::mem;
 
 use states::Space;
 
-use super::{Done, Job};
+use super::{Job, WriterResults};
 use crate::storage::{Disk, KnownIncarnations, Wal, WalError};
 
 /// The log writer's logic, without the thread. Buffers any number of jobs, and then makes all of
@@ -13,14 +13,14 @@ use crate::storage::{Disk, KnownIncarnations, Wal, WalError};
 pub struct GroupCommit<D: Disk> {
     wal: Wal<D>,
     /// Results of the staged jobs, which are held back until the next sync.
-    staged: Done,
+    results_awaiting_sync: WriterResults,
     /// The most recently staged incarnations, to be written to the superblock. Earlier staged
     /// values are skipped, because a slow disk would never catch up if each one were written.
     known_incarnations: Option<KnownIncarnations>,
     /// The disk space status that was last reported to the node.
-    space: Space,
+    reported_space: Space,
     /// Whether a job is waiting for disk space. No later job may be tried before it.
-    stalled: bool,
+    is_stalled_on_full_disk: bool,
 }
 
 impl<D: Disk> GroupCommit<D> {
@@ -28,30 +28,30 @@ impl<D: Disk> GroupCommit<D> {
     pub fn new(wal: Wal<D>) -> GroupCommit<D> {
         GroupCommit {
             wal,
-            staged: Done::default(),
+            results_awaiting_sync: WriterResults::default(),
             known_incarnations: None,
-            space: Space::Enough,
-            stalled: false,
+            reported_space: Space::Enough,
+            is_stalled_on_full_disk: false,
         }
     }
 
     /// Buffers a job's write, and holds back its messages until `sync`. If the disk is full,
     /// returns the job, which the caller must retry later, before any other job.
     pub fn stage(&mut self, mut job: Job) -> Result<Option<Job>, WalError> {
-        if let Some(whole) = job.keep.take() {
-            self.staged.kept.push(self.wal.keep(whole)?);
+        if let Some(whole) = job.snapshot_to_install.take() {
+            self.results_awaiting_sync.installed_snapshots.push(self.wal.install_snapshot(whole)?);
         }
         if let Some(write) = &job.write {
             let staged = self.wal.stage(write);
-            self.stalled = staged.is_err() && self.wal.is_usable();
-            if self.stalled {
+            self.is_stalled_on_full_disk = staged.is_err() && self.wal.is_usable();
+            if self.is_stalled_on_full_disk {
                 return Ok(Some(job));
             }
             staged?;
-            self.staged.written = Some(write.id);
+            self.results_awaiting_sync.last_durable_write = Some(write.id);
         }
         self.known_incarnations = job.known_incarnations.or(self.known_incarnations.take());
-        self.staged.promises.extend(job.promises);
+        self.results_awaiting_sync.promises.extend(job.promises);
         Ok(None)
     }
 
@@ -59,15 +59,18 @@ impl<D: Disk> GroupCommit<D> {
     /// updates the superblock.
     pub fn write(&mut self) -> Result<(), WalError> {
         let Some(known_incarnations) = self.known_incarnations.take() else {
-            return self.wal.write();
+            return self.wal.write_staged();
         };
-        self.record(Some(known_incarnations))
+        self.sync_and_update_superblock(Some(known_incarnations))
     }
 
     /// Syncs the log, and then records its synced offset, and any given incarnations, in the
     /// superblock. In the opposite order, a power failure could leave the log shorter than
     /// recorded, which would look like corruption.
-    fn record(&mut self, known_incarnations: Option<KnownIncarnations>) -> Result<(), WalError> {
+    fn sync_and_update_superblock(
+        &mut self,
+        known_incarnations: Option<KnownIncarnations>,
+    ) -> Result<(), WalError> {
         self.wal.sync()?;
         let Some(mut superblock) = self.wal.manifest.lock().superblock.clone() else {
             return Ok(());
@@ -81,27 +84,31 @@ impl<D: Disk> GroupCommit<D> {
     }
 
     /// Makes everything that was staged durable, and returns the results that have waited for it.
-    pub fn sync(&mut self) -> Result<Done, WalError> {
+    pub fn sync(&mut self) -> Result<WriterResults, WalError> {
         self.write()?;
         self.wal.sync()?;
-        let space = if self.stalled { Space::Exhausted } else { self.wal.space() };
-        if mem::replace(&mut self.space, space) != space {
-            self.staged.space = Some(space);
+        let space = if self.is_stalled_on_full_disk {
+            Space::Exhausted
+        } else {
+            self.wal.preallocate_and_check_space()
+        };
+        if mem::replace(&mut self.reported_space, space) != space {
+            self.results_awaiting_sync.space = Some(space);
         }
-        Ok(mem::take(&mut self.staged))
+        Ok(mem::take(&mut self.results_awaiting_sync))
     }
 
     /// Returns whether the log waits for disk space. `sync` must then be called from time to time,
     /// even without jobs.
-    pub fn awaits_room(&self) -> bool {
-        self.space != Space::Enough
+    pub fn is_waiting_for_disk_space(&self) -> bool {
+        self.reported_space != Space::Enough
     }
 
     /// Syncs the log, and appends an empty marker batch which records that the last batch is
     /// durable. Skips the marker if the disk is full. Call this after [`IDLE`](super::IDLE)
     /// without writes.
-    pub fn mark(&mut self) -> Result<(), WalError> {
-        match self.wal.mark() {
+    pub fn write_sync_marker(&mut self) -> Result<(), WalError> {
+        match self.wal.write_sync_marker() {
             Err(_) if self.wal.is_usable() => Ok(()),
             marked => marked.map(|_| ()),
         }
@@ -110,7 +117,7 @@ impl<D: Disk> GroupCommit<D> {
     /// Records the end of the log at a clean shutdown. From then on, recovery treats any missing
     /// data as corruption instead of a torn write.
     pub fn close(&mut self) -> Result<(), WalError> {
-        self.mark()?;
-        self.record(None)
+        self.write_sync_marker()?;
+        self.sync_and_update_superblock(None)
     }
 }

@@ -13,7 +13,7 @@ use std::collections::BTreeMap;
 
 use messages::{Level, LogTime, NodeId};
 
-use super::wall_clocks::is_provisional;
+use super::wall_clocks::is_provisional_offset;
 use crate::{Replica, Time, WallTime, quorum};
 
 /// The leader's clock for timestamping log entries. It continues from the previous leader's time,
@@ -21,14 +21,14 @@ use crate::{Replica, Time, WallTime, quorum};
 #[derive(Clone, Debug, PartialEq, Eq, Hash)]
 pub(in crate::leader) struct LogClock {
     /// The log time that the clock showed when it was last read.
-    reading: LogTime,
+    last_reading: LogTime,
     /// The local monotonic time at which the clock was last read.
-    read_at: Time,
+    last_read_at: Time,
     /// Elapsed microseconds that are carried over to the next correction towards the wall clock.
     /// Always less than 100, since every 100 µs allow a correction of 1 µs.
-    unslewed: u64,
+    slew_remainder_micros: u64,
     /// The log's feature level. Below level 9, the clock is slewed towards the wall clock.
-    level: Level,
+    feature_level: Level,
 }
 
 impl LogClock {
@@ -37,47 +37,55 @@ impl LogClock {
     /// of all voters has reached is used, because wrong clocks may be a majority of the replies,
     /// but are assumed never to be a quorum.
     pub fn start(replica: &Replica, walls: &BTreeMap<NodeId, WallTime>) -> LogClock {
-        let (log, level, now) = (&replica.log, replica.log.level(), replica.now);
+        let (log, feature_level, now) = (&replica.log, replica.log.level(), replica.now);
         let wall_of = |voter| walls.get(&voter).copied().unwrap_or_default();
-        let by_wall = match log.wall_ahead() {
-            ahead if is_provisional(ahead) => LogTime(0),
+        let by_wall = match log.wall_clock_offset() {
+            ahead if is_provisional_offset(ahead) => LogTime(0),
             ahead => {
-                let wall = quorum::reached(replica.membership(), wall_of);
+                let wall = quorum::highest_reached_by_quorum(replica.membership(), wall_of);
                 LogTime(wall.0.saturating_add_signed(-ahead))
             }
         };
-        let time = match replica.heard_log_time(now).filter(|_| level >= Level::NINTH) {
+        let time = match replica.estimate_log_time(now).filter(|_| feature_level >= Level::NINTH) {
             // The last entry is from a later leader than the time that this node heard, and that
             // leader may have started from a lower time than its predecessor's.
-            Some(heard) if replica.leader_clock.heard_term < log.last().term => heard.min(by_wall),
+            Some(heard) if replica.leader_clock.sample_term < log.last().term => heard.min(by_wall),
             Some(heard) => heard,
             None => by_wall,
         };
-        LogClock { reading: log.last_time().max(time), read_at: now, unslewed: 0, level }
+        LogClock {
+            last_reading: log.last_time().max(time),
+            last_read_at: now,
+            slew_remainder_micros: 0,
+            feature_level,
+        }
     }
 
     /// Records that the log has reached a new feature level, which decides whether the clock is
     /// slewed.
-    pub fn on_level(&mut self, level: Level) {
-        self.level = level;
+    pub fn set_feature_level(&mut self, level: Level) {
+        self.feature_level = level;
     }
 
     /// Returns the log time for an entry that is appended now.
     pub fn read(&mut self, now: Time, wall: WallTime) -> LogTime {
-        let elapsed = (now - self.read_at).0;
-        let due = self.reading.0.saturating_add(elapsed);
-        self.read_at = now;
-        self.reading =
-            if self.level < Level::NINTH { self.slew(due, elapsed, wall) } else { LogTime(due) };
-        self.reading
+        let elapsed = (now - self.last_read_at).0;
+        let due = self.last_reading.0.saturating_add(elapsed);
+        self.last_read_at = now;
+        self.last_reading = if self.feature_level < Level::NINTH {
+            self.slew_towards_wall_clock(due, elapsed, wall)
+        } else {
+            LogTime(due)
+        };
+        self.last_reading
     }
 
     /// Returns the uncorrected log time `due`, moved towards the wall clock by at most 1 % of
     /// `elapsed`. Both are in microseconds.
-    fn slew(&mut self, due: u64, elapsed: u64, wall: WallTime) -> LogTime {
-        let unslewed = self.unslewed.saturating_add(elapsed);
+    fn slew_towards_wall_clock(&mut self, due: u64, elapsed: u64, wall: WallTime) -> LogTime {
+        let unslewed = self.slew_remainder_micros.saturating_add(elapsed);
         let slew = unslewed / 100;
-        self.unslewed = unslewed % 100;
+        self.slew_remainder_micros = unslewed % 100;
         LogTime(wall.0.clamp(due - slew.min(due), due.saturating_add(slew)))
     }
 }

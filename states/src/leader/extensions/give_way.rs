@@ -22,27 +22,27 @@ use crate::{Answer, Decision, Micros, Replica, Space, State, Time, quorum};
 
 /// How long a stalled leader waits for progress before it gives up leadership, in election
 /// timeouts.
-const PATIENCE: u64 = 4;
+const STALL_LIMIT_ELECTION_TIMEOUTS: u64 = 4;
 /// For how long a leader that stepped down after a stall keeps delaying its elections, in election
 /// timeouts. The period is long because several nodes may have the same fault, and each needs
 /// seconds as leader to find that out.
-const YIELD: u64 = 200;
+const BACKOFF_PERIOD_ELECTION_TIMEOUTS: u64 = 200;
 /// The extra election delay of a leader that stepped down after a stall, in election timeouts. It
 /// doubles with each further stall during the backoff period, because the other nodes may have
 /// stalled once too, and may have slower clocks.
-const FIRST_DELAY: u64 = 4;
+const INITIAL_DELAY_ELECTION_TIMEOUTS: u64 = 4;
 /// The maximum extra election delay of a leader that stepped down after repeated stalls, in
 /// election timeouts.
-const LONGEST_DELAY: u64 = 32;
+const MAX_DELAY_ELECTION_TIMEOUTS: u64 = 32;
 
 /// Information about the other voters that the leader's server gathers from traffic outside the
 /// Raft state machine. The leader uses it to decide whether to give up leadership.
 #[derive(Clone, Debug, Default, PartialEq, Eq, Hash)]
-pub struct Observations {
+pub struct PeerObservations {
     /// The voters that will not start elections, because their data is corrupt or suspected to be.
     pub cannot_lead: Vec<NodeId>,
     /// The voters that are known to be running, but do not answer this leader's heartbeats.
-    pub cut_off: Vec<NodeId>,
+    pub running_but_unreachable: Vec<NodeId>,
     /// The follower, if any, to which a snapshot transfer is making progress.
     pub receiving_snapshot: Option<NodeId>,
 }
@@ -50,9 +50,9 @@ pub struct Observations {
 /// The state with which a leader detects that it cannot serve writes while other voters could, and
 /// should therefore give up leadership.
 #[derive(Clone, Debug, Default, PartialEq, Eq, Hash)]
-pub(in crate::leader) struct GiveWay {
+pub(in crate::leader) struct StallDetector {
     /// The server's latest information about the other voters.
-    pub observations: Observations,
+    pub observations: PeerObservations,
     /// The index of an entry that a follower persisted before the leader did, and how long the
     /// follower took. Used to extend the stall timeout when all disks are slow.
     follower_latency: Option<(LogIndex, Micros)>,
@@ -64,32 +64,32 @@ pub(in crate::leader) struct GiveWay {
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Hash)]
 struct Stall {
     /// The index of the entry that the leader is trying to persist and commit.
-    entry: LogIndex,
+    pending_index: LogIndex,
     /// When the stall was first detected.
-    since: Time,
+    started_at: Time,
     /// When the leader last checked whether it is still stalled.
-    checked_at: Time,
+    last_checked_at: Time,
     /// When the leader steps down if no leadership transfer has succeeded by then. `None` until it
     /// has decided to give up leadership.
-    steps_down_at: Option<Time>,
+    step_down_deadline: Option<Time>,
 }
 
 /// The reason why a leader cannot serve writes at the moment.
 #[derive(Clone, Copy, PartialEq, Eq)]
-enum Obstacle {
+enum StallCause {
     /// The server has declared this node unfit to lead, for example because its data is corrupt.
-    StandsBack,
+    CampaigningDisabled,
     /// The leader's own disk is full.
     FullDisk,
     /// An entry is not committed yet, or not yet on this node's disk. That is normal for a while.
     PendingEntry,
     /// A witness has used up its log storage budget, so writes wait for a lagging data node.
-    WitnessBudget,
+    WitnessBudgetExhausted,
 }
 
 /// How much evidence the leader requires to conclude that the link to a follower drops entries.
 #[derive(Clone, Copy)]
-enum Evidence {
+enum RequiredLossEvidence {
     /// A single lost message, which is enough to start timing a stall.
     OneLoss,
     /// Losses that have recurred for several election timeouts, which is required to give up
@@ -99,73 +99,104 @@ enum Evidence {
 
 impl Leader {
     /// Stores the server's latest information about the other voters.
-    pub(crate) fn observe(&mut self, observations: Observations) {
-        self.extensions.give_way.observations = observations;
+    pub(crate) fn set_peer_observations(&mut self, observations: PeerObservations) {
+        self.extensions.stall_detector.observations = observations;
     }
 
     /// Gives up leadership if this leader has been unable to serve writes for too long and the
     /// other voters could serve them. Tries a leadership transfer first, and otherwise steps down.
     /// Called once per heartbeat interval, and only while the leader is in contact with a quorum.
-    pub(in crate::leader) fn give_way_if_stalled(mut self, replica: &mut Replica) -> State {
-        let entry = replica.commit_index.next().max(self.no_op).min(replica.log.last().index);
-        self.excuse_losses(replica);
-        self.measure_follower_latency(replica, entry);
-        let is_avoidable =
-            |it: &Obstacle| self.others_could_serve(replica, *it, entry, Evidence::OneLoss);
-        let Some(obstacle) = self.obstacle(replica, entry).filter(is_avoidable) else {
-            self.extensions.give_way.stall = None;
+    pub(in crate::leader) fn resign_if_stalled(mut self, replica: &mut Replica) -> State {
+        let pending_index =
+            replica.commit_index.next().max(self.no_op_index).min(replica.log.last().index);
+        self.clear_losses_of_unavailable_followers(replica);
+        self.measure_follower_latency(replica, pending_index);
+        let is_avoidable = |it: &StallCause| {
+            self.another_leader_could_serve_writes(
+                replica,
+                *it,
+                pending_index,
+                RequiredLossEvidence::OneLoss,
+            )
+        };
+        let Some(obstacle) = self.stall_cause(replica, pending_index).filter(is_avoidable) else {
+            self.extensions.stall_detector.stall = None;
             return State::Leader(self);
         };
-        let new = Stall { entry, since: replica.now, checked_at: replica.now, steps_down_at: None };
-        let mut stall =
-            self.extensions.give_way.stall.filter(|stall| stall.entry == entry).unwrap_or(new);
-        if stall.steps_down_at.is_none()
-            && replica.now >= stall.since + self.patience(replica, obstacle)
-            && self.others_could_serve(replica, obstacle, entry, Evidence::PersistentLosses)
-            && !self.may_still_roll_back(replica)
+        let new = Stall {
+            pending_index,
+            started_at: replica.now,
+            last_checked_at: replica.now,
+            step_down_deadline: None,
+        };
+        let mut stall = self
+            .extensions
+            .stall_detector
+            .stall
+            .filter(|stall| stall.pending_index == pending_index)
+            .unwrap_or(new);
+        if stall.step_down_deadline.is_none()
+            && replica.now >= stall.started_at + self.stall_timeout(replica, obstacle)
+            && self.another_leader_could_serve_writes(
+                replica,
+                obstacle,
+                pending_index,
+                RequiredLossEvidence::PersistentLosses,
+            )
+            && !self.may_still_roll_back_joint_config(replica)
         {
-            if obstacle == Obstacle::FullDisk {
-                replica.decide(Decision::NoSpace);
+            if obstacle == StallCause::FullDisk {
+                replica.record_decision(Decision::NoSpace);
             }
-            let is_transferring =
-                replica.peers().into_iter().any(|peer| self.can_take_over(replica, peer, entry))
-                    && matches!(self.on_transfer(replica, None), Answer::Transferring(_));
+            let is_transferring = replica
+                .other_voters()
+                .into_iter()
+                .any(|peer| self.can_take_over(replica, peer, pending_index))
+                && matches!(
+                    self.on_transfer_request(replica, None),
+                    Answer::TransferringLeadership(_)
+                );
             let wait = if is_transferring { replica.config.election } else { Micros(0) };
-            stall.steps_down_at = Some(replica.now + wait);
+            stall.step_down_deadline = Some(replica.now + wait);
         }
-        if stall.steps_down_at.is_some_and(|at| replica.now >= at) {
+        if stall.step_down_deadline.is_some_and(|at| replica.now >= at) {
             // Roll back a membership change that has just become overdue.
-            self.roll_back(replica);
-            return self.yield_to_others(replica);
+            self.roll_back_joint_config(replica);
+            return self.step_down_with_election_backoff(replica);
         }
-        self.extensions.give_way.stall = Some(Stall { checked_at: replica.now, ..stall });
+        self.extensions.stall_detector.stall =
+            Some(Stall { last_checked_at: replica.now, ..stall });
         State::Leader(self)
     }
 
     /// Returns why the leader cannot serve writes at the moment, or `None` if it can. `entry` is
     /// the index that it is trying to commit.
-    fn obstacle(&self, replica: &Replica, entry: LogIndex) -> Option<Obstacle> {
+    fn stall_cause(&self, replica: &Replica, entry: LogIndex) -> Option<StallCause> {
         // Check the acknowledgements as well as the commit index, which advances only after the
         // current inputs are handled, or once a previous leader's lease has expired.
         let has_stored = |voter| match self.progress.get(&voter) {
             // Do not count a snapshot transfer as a stall. A new leader would restart the transfer,
             // and might also give up before it completes.
-            Some(_) if self.extensions.give_way.observations.receiving_snapshot == Some(voter) => {
+            Some(_)
+                if self.extensions.stall_detector.observations.receiving_snapshot
+                    == Some(voter) =>
+            {
                 true
             }
-            Some(progress) => progress.acknowledged() >= entry,
+            Some(progress) => progress.quorum_match_index() >= entry,
             None => voter == replica.id,
         };
         let is_stored =
-            replica.commit_index >= entry || quorum::agrees(replica.membership(), has_stored);
-        if replica.fitness.stands_back {
-            Some(Obstacle::StandsBack)
-        } else if replica.fitness.space != Space::Enough {
-            Some(Obstacle::FullDisk)
-        } else if !is_stored || replica.log.durable() < entry {
-            Some(Obstacle::PendingEntry)
+            replica.commit_index >= entry || quorum::is_quorum(replica.membership(), has_stored);
+        if replica.fitness.campaigning_disabled {
+            Some(StallCause::CampaigningDisabled)
+        } else if replica.fitness.disk_space != Space::Enough {
+            Some(StallCause::FullDisk)
+        } else if !is_stored || replica.log.durable_index() < entry {
+            Some(StallCause::PendingEntry)
         } else {
-            (!replica.witness.awaited.is_empty()).then_some(Obstacle::WitnessBudget)
+            (!replica.witness.data_nodes_blocking_writes.is_empty())
+                .then_some(StallCause::WitnessBudgetExhausted)
         }
     }
 
@@ -173,13 +204,16 @@ impl Leader {
     /// timeout includes twice a follower's write latency: if all disks are equally slow, the
     /// leader's write may take twice as long as a follower's, because it had to wait for an earlier
     /// sync.
-    fn patience(&self, replica: &Replica, obstacle: Obstacle) -> Micros {
+    fn stall_timeout(&self, replica: &Replica, obstacle: StallCause) -> Micros {
         match obstacle {
-            Obstacle::StandsBack | Obstacle::FullDisk => Micros(0),
-            Obstacle::PendingEntry | Obstacle::WitnessBudget => {
-                let latency =
-                    self.extensions.give_way.follower_latency.map_or(0, |(_, latency)| latency.0);
-                Micros(PATIENCE * replica.config.election.0 + 2 * latency)
+            StallCause::CampaigningDisabled | StallCause::FullDisk => Micros(0),
+            StallCause::PendingEntry | StallCause::WitnessBudgetExhausted => {
+                let latency = self
+                    .extensions
+                    .stall_detector
+                    .follower_latency
+                    .map_or(0, |(_, latency)| latency.0);
+                Micros(STALL_LIMIT_ELECTION_TIMEOUTS * replica.config.election.0 + 2 * latency)
             }
         }
     }
@@ -187,100 +221,117 @@ impl Leader {
     /// Records how long the first follower took to persist `entry`, if the leader has not persisted
     /// it yet.
     fn measure_follower_latency(&mut self, replica: &Replica, entry: LogIndex) {
-        self.extensions.give_way.follower_latency.take_if(|(measured, _)| *measured != entry);
+        self.extensions.stall_detector.follower_latency.take_if(|(measured, _)| *measured != entry);
         let has_stored = |(node, progress): (&NodeId, &Progress)| {
-            progress.acknowledged() >= entry && self.is_answering(replica, *node)
+            progress.quorum_match_index() >= entry && self.is_responsive(replica, *node)
         };
-        if replica.log.durable() < entry && self.progress.iter().any(has_stored) {
+        if replica.log.durable_index() < entry && self.progress.iter().any(has_stored) {
             let appended = replica.log.time_at(entry).unwrap_or_default();
             let age = Micros(self.log_time(replica).0.saturating_sub(appended.0));
-            self.extensions.give_way.follower_latency.get_or_insert((entry, age));
+            self.extensions.stall_detector.follower_latency.get_or_insert((entry, age));
         }
     }
 
     /// Returns whether the cluster could serve writes under another leader, given the cause of this
     /// leader's stall and the index `entry` that it is trying to commit.
-    fn others_could_serve(
+    fn another_leader_could_serve_writes(
         &self,
         replica: &Replica,
-        obstacle: Obstacle,
+        obstacle: StallCause,
         entry: LogIndex,
-        evidence: Evidence,
+        evidence: RequiredLossEvidence,
     ) -> bool {
-        let is_unfit = matches!(obstacle, Obstacle::StandsBack | Obstacle::FullDisk);
+        let is_unfit = matches!(obstacle, StallCause::CampaigningDisabled | StallCause::FullDisk);
         // Require a current heartbeat reply, since the peer's disk may have filled up at the same
         // time as the leader's.
         let is_fit = |peer| {
             self.can_take_over(replica, peer, replica.log.last().index)
-                && self.progress[&peer].echoed() >= self.rounds.confirmed()
+                && self.progress[&peer].acked_round() >= self.heartbeat_rounds.confirmed()
         };
-        if is_unfit && replica.peers().into_iter().any(is_fit) {
+        if is_unfit && replica.other_voters().into_iter().any(is_fit) {
             return true;
         }
         let helps = |voter| match obstacle {
             // A leader with corrupt data can still store entries as a follower.
-            Obstacle::StandsBack if voter == replica.id => true,
+            StallCause::CampaigningDisabled if voter == replica.id => true,
             // Only data nodes can free the witness's budget, by catching up.
-            Obstacle::WitnessBudget if self.is_witness(replica, voter) => false,
-            Obstacle::StandsBack
-            | Obstacle::FullDisk
-            | Obstacle::PendingEntry
-            | Obstacle::WitnessBudget => self.is_blameless(replica, voter, entry, evidence),
+            StallCause::WitnessBudgetExhausted if self.is_witness(replica, voter) => false,
+            StallCause::CampaigningDisabled
+            | StallCause::FullDisk
+            | StallCause::PendingEntry
+            | StallCause::WitnessBudgetExhausted => {
+                self.is_blameless_for_stall(replica, voter, entry, evidence)
+            }
         };
         // An abandoned data node may lack entries that the witness has discarded. Only committed
         // abandonments matter, because until then the witness keeps those entries.
         let abandoned = &replica.log.roles_at(replica.commit_index).abandoned;
         let could_win = |voter: NodeId| {
-            helps(voter) && self.stands_for_election(replica, voter) && !abandoned.contains(&voter)
+            helps(voter) && self.can_campaign(replica, voter) && !abandoned.contains(&voter)
         };
-        quorum::agrees(replica.membership(), helps) && replica.peers().into_iter().any(could_win)
+        quorum::is_quorum(replica.membership(), helps)
+            && replica.other_voters().into_iter().any(could_win)
     }
 
     /// Returns whether another voter is not to blame for this leader's stall. That is so if the
     /// voter has stored `entry`, or lacks it for a reason that may be the leader's fault: the
     /// leader cannot reach the running voter, its entries are lost in transit, or it must first
     /// read earlier entries from its own stalled disk.
-    fn is_blameless(
+    fn is_blameless_for_stall(
         &self,
         replica: &Replica,
         voter: NodeId,
         entry: LogIndex,
-        evidence: Evidence,
+        evidence: RequiredLossEvidence,
     ) -> bool {
-        let Some(progress) = self.progress.get(&voter).filter(|it| it.counts()) else {
+        let Some(progress) = self.progress.get(&voter).filter(|it| it.counts_towards_quorum())
+        else {
             return false;
         };
-        if !self.is_answering(replica, voter) {
-            return self.extensions.give_way.observations.cut_off.contains(&voter);
+        if !self.is_responsive(replica, voter) {
+            return self
+                .extensions
+                .stall_detector
+                .observations
+                .running_but_unreachable
+                .contains(&voter);
         }
         let loses_entries = match evidence {
-            Evidence::OneLoss => progress.losses.has_any(),
-            Evidence::PersistentLosses => {
-                let checked_at =
-                    self.extensions.give_way.stall.map_or(replica.now, |stall| stall.checked_at);
-                progress.losses.are_persistent(replica)
+            RequiredLossEvidence::OneLoss => progress.message_losses.has_any(),
+            RequiredLossEvidence::PersistentLosses => {
+                let checked_at = self
+                    .extensions
+                    .stall_detector
+                    .stall
+                    .map_or(replica.now, |stall| stall.last_checked_at);
+                progress.message_losses.are_persistent(replica)
                     && self.has_recent_persistent_loss(replica, checked_at)
             }
         };
-        let awaits_own_disk = progress.awaits_leaders_disk() && replica.log.durable() < entry;
-        !progress.is_full()
-            && (progress.acknowledged() >= entry || loses_entries || awaits_own_disk)
+        let awaits_own_disk =
+            progress.is_waiting_for_leader_disk_read() && replica.log.durable_index() < entry;
+        !progress.is_disk_full()
+            && (progress.quorum_match_index() >= entry || loses_entries || awaits_own_disk)
     }
 
     /// Returns whether a voter is eligible to become the leader, and has the log up to `index`.
     fn can_take_over(&self, replica: &Replica, voter: NodeId, index: LogIndex) -> bool {
-        self.could_lead(replica, voter) && self.matched(voter) >= Some(index)
+        self.is_eligible_successor(replica, voter) && self.match_index(voter) >= Some(index)
     }
 
     /// Steps down, and delays this node's next elections. Without the delay it could be re-elected
     /// at once: its log may be the longest, so it would win every election that it starts in time.
-    fn yield_to_others(self, replica: &mut Replica) -> State {
-        replica.decide(Decision::LostQuorum);
-        replica.fitness.yield_delay = match replica.yields(replica.now) {
-            true => (2 * replica.fitness.yield_delay).min(LONGEST_DELAY),
-            false => FIRST_DELAY,
-        };
-        replica.fitness.yields_until = replica.now + Micros(YIELD * replica.config.election.0);
+    fn step_down_with_election_backoff(self, replica: &mut Replica) -> State {
+        replica.record_decision(Decision::LostQuorum);
+        replica.fitness.backoff_election_timeouts =
+            match replica.is_in_election_backoff(replica.now) {
+                true => {
+                    (2 * replica.fitness.backoff_election_timeouts).min(MAX_DELAY_ELECTION_TIMEOUTS)
+                }
+                false => INITIAL_DELAY_ELECTION_TIMEOUTS,
+            };
+        replica.fitness.election_backoff_until =
+            replica.now + Micros(BACKOFF_PERIOD_ELECTION_TIMEOUTS * replica.config.election.0);
         State::Follower(self.into_follower(replica))
     }
 }

@@ -9,10 +9,10 @@ use messages::{
 };
 
 use super::clock::LogClock;
-use super::give_way::GiveWay;
-use super::leases::Leases;
+use super::give_way::StallDetector;
+use super::leases::ReadLeaseState;
 use super::wall_clocks::WallClocks;
-use super::witnesses::Witnesses;
+use super::witnesses::WitnessTracker;
 use crate::leader::Leader;
 use crate::leader::progress::Progress;
 use crate::{Answer, Replica, Time, WallTime, quorum};
@@ -21,15 +21,15 @@ use crate::{Answer, Replica, Time, WallTime, quorum};
 #[derive(Clone, Debug, PartialEq, Eq, Hash)]
 pub(in crate::leader) struct Extensions {
     /// The clock that timestamps new log entries.
-    pub clock: LogClock,
+    pub log_clock: LogClock,
     /// Readings of the members' wall clocks, which are compared to find wrong ones.
     pub wall_clocks: WallClocks,
     /// Whether this leader may hold a read lease, and whether an earlier leader still may.
-    pub leases: Leases,
+    pub leases: ReadLeaseState,
     /// Detects that this leader cannot serve writes, and should let another node lead.
-    pub give_way: Box<GiveWay>,
+    pub stall_detector: Box<StallDetector>,
     /// What this leader knows about witnesses, which are voters without a state machine.
-    pub witnesses: Witnesses,
+    pub witnesses: WitnessTracker,
 }
 
 impl Extensions {
@@ -41,13 +41,13 @@ impl Extensions {
         is_successor: bool,
     ) -> Extensions {
         // A recovering node can only win in a new cluster, where it had no data to lose.
-        replica.remember();
+        replica.finish_recovery();
         Extensions {
-            clock: LogClock::start(replica, walls),
-            leases: Leases::start(replica, is_successor),
+            log_clock: LogClock::start(replica, walls),
+            leases: ReadLeaseState::start(replica, is_successor),
             wall_clocks: WallClocks::start(replica, walls),
-            give_way: Box::default(),
-            witnesses: Witnesses::default(),
+            stall_detector: Box::default(),
+            witnesses: WitnessTracker::default(),
         }
     }
 
@@ -55,28 +55,28 @@ impl Extensions {
     ///
     /// With read leases, a new leader waits until the previous leader's lease has expired.
     pub fn may_commit(&mut self, now: Time) -> bool {
-        !self.leases.defer(now)
+        !self.leases.must_defer_commits(now)
     }
 
     /// Returns when an extension needs the leader to run again, which is when the previous leader's
     /// read lease expires. Plain Raft has no such timer.
     pub fn deadline(&self) -> Option<Time> {
-        self.leases.deferred_until()
+        self.leases.commits_deferred_until()
     }
 
     /// Handles a follower's heartbeat reply, of which plain Raft uses only the round number.
     ///
     /// The extensions record the follower's wall clock and, if it is a witness, its storage budget.
     pub fn on_heartbeat_reply(&mut self, replica: &Replica, from: NodeId, reply: &HeartbeatReply) {
-        self.wall_clocks.note(replica, from, WallTime(reply.wall), replica.now);
-        self.witnesses.note(from, reply.budget);
+        self.wall_clocks.record_sample(replica, from, WallTime(reply.wall_clock), replica.now);
+        self.witnesses.record_budget(from, reply.budget);
     }
 }
 
 impl Leader {
     /// Returns the timestamp (log time) that an entry would get if it were appended now.
     pub(crate) fn log_time(&self, replica: &Replica) -> LogTime {
-        self.extensions.clock.clone().read(replica.now, replica.wall)
+        self.extensions.log_clock.clone().read(replica.now, replica.wall_time)
     }
 
     /// Returns an extension's reason to reject a proposed entry. Plain Raft has none.
@@ -87,11 +87,11 @@ impl Leader {
         replica: &Replica,
         payload: &Payload,
     ) -> Option<Answer> {
-        if !self.can_be_appended(replica, payload) {
-            return Some(Answer::Full);
+        if !self.quorum_has_disk_space_for(replica, payload) {
+            return Some(Answer::DiskFull);
         }
-        let awaits_data_node =
-            matches!(payload, Payload::Batch(_)) && !replica.witness.awaited.is_empty();
+        let awaits_data_node = matches!(payload, Payload::Batch(_))
+            && !replica.witness.data_nodes_blocking_writes.is_empty();
         awaits_data_node.then_some(Answer::Busy)
     }
 
@@ -101,7 +101,7 @@ impl Leader {
     /// The leader compares the members' wall clocks, and may append an entry that records their
     /// median.
     pub(in crate::leader) fn before_commit(&mut self, replica: &mut Replica) {
-        self.compare_clocks(replica);
+        self.compare_wall_clocks(replica);
     }
 
     /// Runs each time after the leader has tried to advance the commit index. Plain Raft does
@@ -109,7 +109,7 @@ impl Leader {
     ///
     /// The leader decides which entries a witness may discard.
     pub(in crate::leader) fn after_commit(&mut self, replica: &mut Replica) {
-        self.serve_witnesses(replica);
+        self.update_witness_state(replica);
     }
 
     /// Runs each time after the leader has sent any heartbeats that were due. Plain Raft does
@@ -117,51 +117,55 @@ impl Leader {
     ///
     /// The leader readmits followers that had lost data and have caught up.
     pub(in crate::leader) fn after_heartbeats(&mut self, replica: &mut Replica) {
-        self.restore_trust(replica);
+        self.advance_readmissions(replica);
     }
 
     /// Answers pending reads without a round of heartbeats if the leader holds a read lease. Plain
     /// Raft never does that. Returns whether a round should be sent to renew the lease.
-    pub(in crate::leader) fn serve_reads_early(&mut self, replica: &mut Replica) -> bool {
-        self.read_by_lease(replica)
+    pub(in crate::leader) fn serve_reads_without_heartbeat_round(
+        &mut self,
+        replica: &mut Replica,
+    ) -> bool {
+        self.serve_reads_with_lease(replica)
     }
 
     /// Builds a heartbeat. In plain Raft, it consists of `round` and `commit`.
     ///
     /// The extensions add the leader's log time, a description of the first entry of its term, the
     /// nodes with wrong wall clocks, and the state of the witness's log retention.
-    pub(in crate::leader) fn heartbeat(
+    pub(in crate::leader) fn build_heartbeat(
         &self,
         replica: &Replica,
         round: Round,
         commit: LogIndex,
     ) -> Heartbeat {
-        let time = self.log_time(replica);
-        let is_committed = replica.commit_index >= self.no_op;
-        let start = TermStart { index: self.no_op, time: self.no_op_time, is_committed };
+        let log_time = self.log_time(replica);
+        let is_committed = replica.commit_index >= self.no_op_index;
+        let term_start = TermStart { index: self.no_op_index, time: self.no_op_time, is_committed };
         let wrong_clocks = replica.leader_clock.wrong_clocks.clone();
-        let (released, awaited) = (replica.witness.released, replica.witness.awaited.clone());
-        Heartbeat { round, commit, time, wrong_clocks, start, released, awaited }
+        let (released, awaited) =
+            (replica.witness.release_index, replica.witness.data_nodes_blocking_writes.clone());
+        Heartbeat { round, commit, log_time, wrong_clocks, term_start, released, awaited }
     }
 
     /// Called when the leader steps down. Plain Raft has nothing to save.
     ///
     /// The node remembers its log time, in order to continue from it if it leads again.
     pub(in crate::leader) fn on_step_down(&self, replica: &mut Replica) {
-        replica.leader_clock.heard_time = Some((self.log_time(replica), replica.now));
-        replica.leader_clock.heard_term = replica.log.last().term;
+        replica.leader_clock.last_log_time_sample = Some((self.log_time(replica), replica.now));
+        replica.leader_clock.sample_term = replica.log.last().term;
     }
 
     /// Returns the membership to append for a requested change. In plain Raft, that is `wanted`.
     ///
     /// If the change adds standbys (learners at another site), an entry that records their role is
     /// appended first.
-    pub(in crate::leader) fn prepare_change(
+    pub(in crate::leader) fn prepare_membership_change(
         &mut self,
         replica: &mut Replica,
         wanted: &Membership,
     ) -> Result<Membership, Answer> {
-        self.mark_standbys(replica, wanted)
+        self.append_standby_roles(replica, wanted)
     }
 
     /// Returns the reason to reject a membership change to these voters, or `None` if it may start.
@@ -175,14 +179,14 @@ impl Leader {
         has_log: impl Fn(NodeId) -> bool,
     ) -> Option<Answer> {
         let is_witness = |voter| self.is_witness(replica, voter);
-        if quorum::why_unsuited(voters, is_witness).is_some() {
-            return Some(Answer::InvalidMembers);
+        if quorum::witness_rule_violation(voters, is_witness).is_some() {
+            return Some(Answer::InvalidMembership);
         }
-        let is_ready = |voter| self.is_data_node(replica, voter) && has_log(voter);
+        let is_ready = |voter| self.is_known_data_node(replica, voter) && has_log(voter);
         if !quorum::is_majority(voters, is_ready) {
             let lags =
                 voters.iter().copied().find(|voter| !is_ready(*voter) && !is_witness(*voter));
-            return Some(lags.map_or(Answer::InvalidMembers, Answer::Lags));
+            return Some(lags.map_or(Answer::InvalidMembership, Answer::NewVoterLagging));
         }
         None
     }
@@ -192,9 +196,9 @@ impl Leader {
     ///
     /// A witness may have discarded entries that only the outgoing voters hold, so the change waits
     /// until a majority of the incoming voters has them, not counting the witness.
-    pub(in crate::leader) fn may_end_change(&self, replica: &Replica) -> bool {
+    pub(in crate::leader) fn may_leave_joint_consensus(&self, replica: &Replica) -> bool {
         let (next, begun) = (&replica.membership().next_voters, replica.log.membership_index());
-        self.data_nodes_hold(replica, next, begun)
+        self.data_node_majority_has_stored(replica, next, begun)
     }
 
     /// Filters `ready`, the learners that have caught up, down to those that become voters now. In
@@ -202,7 +206,11 @@ impl Leader {
     ///
     /// A witness is promoted last and on its own, so that a witness which the configuration cannot
     /// accept does not block the promotion of other learners.
-    pub(in crate::leader) fn limit_promotions(&self, replica: &Replica, ready: &mut Vec<&Learner>) {
+    pub(in crate::leader) fn select_learners_to_promote(
+        &self,
+        replica: &Replica,
+        ready: &mut Vec<&Learner>,
+    ) {
         let is_witness = |learner: &&Learner| self.is_witness(replica, learner.node);
         match ready.iter().all(is_witness) {
             true => ready.truncate(1),
@@ -216,10 +224,10 @@ impl Leader {
 ///
 /// A standby (a learner at a distant site) may lack one batch, because under write load some
 /// entries are always waiting for its next acknowledgement.
-pub(in crate::leader) fn tolerated_lag(
+pub(in crate::leader) fn tolerated_lag_entries(
     replica: &Replica,
     member: NodeId,
     progress: &Progress,
 ) -> u64 {
-    if replica.is_standby(member) { progress.next_batch(replica) } else { 0 }
+    if replica.is_standby(member) { progress.next_batch_len(replica) } else { 0 }
 }

@@ -13,10 +13,10 @@ use crate::{Answer, Decision, Replica, RequestId};
 /// Returns the payload of a new leader's first entry, which is normally a no-op. In an empty log,
 /// the entry instead sets the feature level with which the cluster was created, unless that is the
 /// default level 1.
-pub(in crate::leader) fn first_payload(replica: &Replica) -> Payload {
+pub(in crate::leader) fn first_entry_payload(replica: &Replica) -> Payload {
     let first_level = replica.config.first_level;
     if replica.log.last().index.0 == 0 && first_level > Level::FIRST {
-        Payload::Level(first_level)
+        Payload::RaiseLevel(first_level)
     } else {
         Payload::NoOp
     }
@@ -24,35 +24,40 @@ pub(in crate::leader) fn first_payload(replica: &Replica) -> Payload {
 
 impl Leader {
     /// Returns the highest feature level that this follower supports, if it has reported one.
-    pub(crate) fn level_of(&self, follower: NodeId) -> Option<Level> {
-        self.progress.get(&follower).and_then(Progress::level).map(|(level, _)| level)
+    pub(crate) fn max_supported_level(&self, follower: NodeId) -> Option<Level> {
+        self.progress.get(&follower).and_then(Progress::supported_level).map(|(level, _)| level)
     }
 
     /// Handles a request to raise the cluster's feature level. Appends an entry that does so if
     /// every member, except standbys, supports the new level, and refuses the request otherwise.
-    pub(crate) fn on_raise(&mut self, replica: &mut Replica, id: RequestId, level: Level) {
-        let payload = Payload::Level(level);
-        let blocker = self.blocker(replica, level);
-        let answer = match blocker.or_else(|| self.refusal(replica, &payload)) {
+    pub(crate) fn on_raise_level_request(
+        &mut self,
+        replica: &mut Replica,
+        id: RequestId,
+        level: Level,
+    ) {
+        let payload = Payload::RaiseLevel(level);
+        let blocker = self.check_members_support_level(replica, level);
+        let answer = match blocker.or_else(|| self.proposal_rejection(replica, &payload)) {
             Some(refusal) => refusal,
             None => {
-                replica.decide(Decision::Raises(level));
+                replica.record_decision(Decision::Raises(level));
                 Answer::Appended(self.append(replica, payload))
             }
         };
-        replica.answer(id, answer);
+        replica.answer_request(id, answer);
     }
 
-    /// Returns a refusal that names a member which does not support `level`, or which has not been
+    /// Returns a refusal that names a member which does not support `supported_level`, or which has not been
     /// heard from within an election timeout. Returns `None` if there is no such member. Standbys
     /// are not checked: one that runs an older release just stops receiving entries.
-    fn blocker(&self, replica: &Replica, level: Level) -> Option<Answer> {
+    fn check_members_support_level(&self, replica: &Replica, level: Level) -> Option<Answer> {
         let mut awaited = self.progress.iter().filter(|(peer, _)| !replica.is_standby(**peer));
-        awaited.find_map(|(peer, progress)| match progress.level() {
+        awaited.find_map(|(peer, progress)| match progress.supported_level() {
             Some((known, heard)) if replica.now < heard + replica.config.election => {
-                (known < level).then_some(Answer::Outdated(*peer, known))
+                (known < level).then_some(Answer::LevelTooLow(*peer, known))
             }
-            Some(_) | None => Some(Answer::Unheard(*peer)),
+            Some(_) | None => Some(Answer::MemberUnresponsive(*peer)),
         })
     }
 }

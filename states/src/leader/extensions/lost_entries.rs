@@ -11,15 +11,15 @@ use crate::{Micros, Replica, Time};
 
 /// How long messages to a follower must keep getting lost, without any progress in between, for the
 /// losses to count as persistent, in election timeouts.
-const TIMEOUT: u64 = 3;
+const PERSISTENT_LOSS_ELECTION_TIMEOUTS: u64 = 3;
 
 /// The times of the first and the latest confirmed loss of data sent to a follower, since that
 /// follower last made progress. `None` if there was no loss.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq, Hash)]
-pub(in crate::leader) struct Losses(Option<(Time, Time)>);
+pub(in crate::leader) struct ReplicationLosses(Option<(Time, Time)>);
 
-impl Losses {
-    pub fn add(&mut self, now: Time) {
+impl ReplicationLosses {
+    pub fn record_loss(&mut self, now: Time) {
         self.0.get_or_insert((now, now)).1 = now;
     }
 
@@ -31,10 +31,10 @@ impl Losses {
         self.0.is_some()
     }
 
-    /// Returns whether the first and the latest loss are more than `TIMEOUT` election timeouts
+    /// Returns whether the first and the latest loss are more than `PERSISTENT_LOSS_ELECTION_TIMEOUTS` election timeouts
     /// apart.
     pub fn are_persistent(self, replica: &Replica) -> bool {
-        let timeout = Micros(TIMEOUT * replica.config.election.0);
+        let timeout = Micros(PERSISTENT_LOSS_ELECTION_TIMEOUTS * replica.config.election.0);
         self.0.is_some_and(|(first, last)| last > first + timeout)
     }
 }
@@ -42,16 +42,20 @@ impl Losses {
 impl Leader {
     /// Records a loss because the send queue to this follower did not even accept an empty
     /// `AppendEntries`, which shows that the connection for entries is blocked.
-    pub(crate) fn on_poll_not_sent(&mut self, follower: NodeId, now: Time) {
-        self.progress.entry(follower).and_modify(|progress| progress.losses.add(now));
+    pub(crate) fn on_empty_append_dropped(&mut self, follower: NodeId, now: Time) {
+        self.progress
+            .entry(follower)
+            .and_modify(|progress| progress.message_losses.record_loss(now));
     }
 
     /// Clears the recorded message losses of followers that are unresponsive or have a full disk,
     /// since those losses are no evidence of a faulty link.
-    pub(in crate::leader) fn excuse_losses(&mut self, replica: &Replica) {
-        for follower in replica.followers() {
-            if !self.can_store(replica, follower) {
-                self.progress.entry(follower).and_modify(|progress| progress.losses.clear());
+    pub(in crate::leader) fn clear_losses_of_unavailable_followers(&mut self, replica: &Replica) {
+        for follower in replica.other_members() {
+            if !self.can_store_entries(replica, follower) {
+                self.progress
+                    .entry(follower)
+                    .and_modify(|progress| progress.message_losses.clear());
             }
         }
     }
@@ -68,12 +72,15 @@ impl Leader {
         let is_recent = |(_, last): (Time, Time)| {
             replica.now < last + replica.config.election || last >= checked_at
         };
-        let mut voters = replica.peers().into_iter().filter_map(|voter| self.progress.get(&voter));
-        voters.any(|it| it.losses.are_persistent(replica) && it.losses.0.is_some_and(is_recent))
+        let mut voters =
+            replica.other_voters().into_iter().filter_map(|voter| self.progress.get(&voter));
+        voters.any(|it| {
+            it.message_losses.are_persistent(replica) && it.message_losses.0.is_some_and(is_recent)
+        })
     }
 
     /// Returns whether a follower is responsive and has disk space.
-    fn can_store(&self, replica: &Replica, follower: NodeId) -> bool {
-        self.is_answering(replica, follower) && !self.is_full(follower)
+    fn can_store_entries(&self, replica: &Replica, follower: NodeId) -> bool {
+        self.is_responsive(replica, follower) && !self.is_disk_full(follower)
     }
 }

@@ -11,18 +11,18 @@ use crate::{Replica, Time};
 pub(in crate::leader) struct Readmission {
     /// The id of the follower's recovery, as sent in its replies. It changes when the follower
     /// restarts.
-    pub run: u64,
+    pub recovery_id: u64,
     /// Whether the follower lost its whole data directory, as opposed to having an older copy.
-    pub emptied: bool,
+    pub lost_data_directory: bool,
     /// The entry that the follower must store before it is readmitted.
-    barrier: Barrier,
+    barrier: ReadmissionBarrier,
     stage: ReadmissionStage,
 }
 
 /// The log entry that a recovering follower must store, and that a quorum without the follower must
 /// commit, before the follower counts towards quorums again.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Hash)]
-pub(in crate::leader) enum Barrier {
+pub(in crate::leader) enum ReadmissionBarrier {
     /// No entry is required, because the cluster is new.
     None,
     /// Whichever entry gets this index. From feature level 11 on, this is only a placeholder until
@@ -39,14 +39,23 @@ enum ReadmissionStage {
     CatchingUp,
     /// The follower has caught up, but has not acknowledged its readmission yet. The leader last
     /// sent it a [`Trust`] message at this time.
-    Told(Time),
+    Notified(Time),
     /// The follower has acknowledged its readmission, and counts towards quorums.
     Complete,
 }
 
 impl Readmission {
-    pub fn new(run: u64, emptied: bool, barrier: Barrier) -> Readmission {
-        Readmission { run, emptied, barrier, stage: ReadmissionStage::CatchingUp }
+    pub fn new(
+        recovery_id: u64,
+        lost_data_directory: bool,
+        barrier: ReadmissionBarrier,
+    ) -> Readmission {
+        Readmission {
+            recovery_id,
+            lost_data_directory,
+            barrier,
+            stage: ReadmissionStage::CatchingUp,
+        }
     }
 
     pub fn is_catching_up(&self) -> bool {
@@ -59,21 +68,24 @@ impl Readmission {
 
     /// Returns whether the leader still has to append a fence entry, which invalidates the
     /// follower's old data directory, before the readmission can proceed.
-    pub fn needs_fence(&self, replica: &Replica) -> bool {
-        matches!(self.barrier, Barrier::Entry(_)) && !self.is_complete() && uses_fences(replica)
+    pub fn needs_fence_entry(&self, replica: &Replica) -> bool {
+        matches!(self.barrier, ReadmissionBarrier::Entry(_))
+            && !self.is_complete()
+            && level_supports_fencing(replica)
     }
 
     /// Returns whether the entry that the follower must store does not exist yet, so that the
     /// leader has to append one, of any kind. Only applies below feature level 11.
-    pub fn needs_entry(&self, replica: &Replica) -> bool {
-        self.barrier == Barrier::Entry(replica.log.last().index.next()) && !uses_fences(replica)
+    pub fn needs_barrier_entry(&self, replica: &Replica) -> bool {
+        self.barrier == ReadmissionBarrier::Entry(replica.log.last().index.next())
+            && !level_supports_fencing(replica)
     }
 
     /// Completes the readmission of a notified follower when it sends an append or snapshot reply
     /// that is not tagged as recovering. Such replies are sent only after a sync, so only they
     /// prove that the follower will not be recovering again after a crash.
-    pub fn on_promise(&mut self) {
-        if let ReadmissionStage::Told(_) = self.stage {
+    pub fn on_durable_acknowledgement(&mut self) {
+        if let ReadmissionStage::Notified(_) = self.stage {
             self.stage = ReadmissionStage::Complete;
         }
     }
@@ -81,27 +93,27 @@ impl Readmission {
     /// Returns the [`Trust`] message that readmits the follower, if one should be sent now. It is
     /// first due when the barrier entry is committed and within the follower's `matched` index, and
     /// is repeated every heartbeat interval until the follower acknowledges it.
-    pub fn advance(&mut self, replica: &Replica, matched: LogIndex) -> Option<Trust> {
+    pub fn next_notification(&mut self, replica: &Replica, matched: LogIndex) -> Option<Trust> {
         let (index, generation) = match self.barrier {
-            Barrier::None => (LogIndex(0), LogIndex(0)),
-            Barrier::Entry(_) if uses_fences(replica) => return None,
-            Barrier::Entry(index) => (index, LogIndex(0)),
-            Barrier::Fence(index) => (index, index),
+            ReadmissionBarrier::None => (LogIndex(0), LogIndex(0)),
+            ReadmissionBarrier::Entry(_) if level_supports_fencing(replica) => return None,
+            ReadmissionBarrier::Entry(index) => (index, LogIndex(0)),
+            ReadmissionBarrier::Fence(index) => (index, index),
         };
         let is_due = match self.stage {
             ReadmissionStage::CatchingUp => index <= matched.min(replica.commit_index),
-            ReadmissionStage::Told(at) => replica.now >= at + replica.config.heartbeat,
+            ReadmissionStage::Notified(at) => replica.now >= at + replica.config.heartbeat,
             ReadmissionStage::Complete => false,
         };
         is_due.then(|| {
-            self.stage = ReadmissionStage::Told(replica.now);
-            Trust { run: self.run, generation }
+            self.stage = ReadmissionStage::Notified(replica.now);
+            Trust { recovery_id: self.recovery_id, generation }
         })
     }
 }
 
 /// Returns whether the log's feature level (11 or higher) supports fence entries, which invalidate
 /// a member's replaced data directory.
-pub(in crate::leader) fn uses_fences(replica: &Replica) -> bool {
+pub(in crate::leader) fn level_supports_fencing(replica: &Replica) -> bool {
     replica.log.level() >= Level::ELEVENTH
 }

@@ -8,37 +8,37 @@
 use std::collections::BTreeSet;
 use std::sync::Arc;
 
-use messages::{Learner, Level, Membership, NodeId, Payload, Roles};
+use messages::{Learner, Level, MemberRoles, Membership, NodeId, Payload};
 
 use crate::leader::Leader;
 use crate::{Answer, Replica};
 
 impl Leader {
     /// Prepares a requested membership change by appending a `Roles` entry that adds its
-    /// [new standbys](Learner::standby) and drops standbys that are no longer members. Appends
+    /// [new standbys](Learner::standby_request) and drops standbys that are no longer members. Appends
     /// nothing if the roles are unchanged. Returns `wanted` with the new standbys replaced by plain
     /// learners.
-    pub(in crate::leader) fn mark_standbys(
+    pub(in crate::leader) fn append_standby_roles(
         &mut self,
         replica: &mut Replica,
         wanted: &Membership,
     ) -> Result<Membership, Answer> {
         let (present, mut wanted) = (replica.membership(), wanted.clone());
-        let asked = wanted.learners.extract_if(.., |it| *it == Learner::standby(it.node));
+        let asked = wanted.learners.extract_if(.., |it| *it == Learner::standby_request(it.node));
         let new = BTreeSet::from_iter(asked.map(|learner| learner.node));
         if !new.is_empty() && replica.log.level() < Level::TWELFTH {
-            return Err(Answer::Outdated(replica.id, replica.log.level()));
+            return Err(Answer::LevelTooLow(replica.id, replica.log.level()));
         }
         // A witness has no state machine, so it cannot be a standby.
         if new.iter().any(|node| !self.kind_of(replica, *node).holds_data()) {
-            return Err(Answer::InvalidMembers);
+            return Err(Answer::InvalidMembership);
         }
-        let mut roles = Roles::clone(replica.log.roles());
+        let mut roles = MemberRoles::clone(replica.log.roles());
         roles.standbys.retain(|node| present.is_member(*node));
         roles.standbys.extend(&new);
         if roles != **replica.log.roles() {
             let payload = Payload::Roles(Arc::new(roles));
-            if let Some(refusal) = self.refusal(replica, &payload) {
+            if let Some(refusal) = self.proposal_rejection(replica, &payload) {
                 return Err(refusal);
             }
             self.append(replica, payload);

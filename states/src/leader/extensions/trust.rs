@@ -5,9 +5,9 @@
 //! entry that was appended after the leader learned of its recovery, and that a quorum without the
 //! follower has committed.
 
-use messages::{Level, LogIndex, LogPosition, Message, NodeId, Payload, Recovering, Round};
+use messages::{Level, LogIndex, LogPosition, Message, NodeId, Payload, RecoveringReply, Round};
 
-use super::readmission::{Barrier, Readmission, uses_fences};
+use super::readmission::{Readmission, ReadmissionBarrier, level_supports_fencing};
 use crate::leader::Leader;
 use crate::leader::progress::Progress;
 use crate::{Decision, Replica, quorum};
@@ -19,23 +19,26 @@ impl Leader {
     /// Returns false for a delayed reply from a recovery that has since completed, because its
     /// acknowledgement must not count. With fencing, also returns false while the leader still
     /// hears from another process with the same node id.
-    pub(in crate::leader) fn on_recovering(
+    pub(in crate::leader) fn screen_recovering_reply(
         &mut self,
         replica: &mut Replica,
         from: NodeId,
-        marked: &Recovering,
+        marked: &RecoveringReply,
     ) -> bool {
         let Some(progress) = self.progress.get(&from) else { return true };
-        if let Some(present) = progress.readmission.filter(|it| it.run == marked.run) {
+        if let Some(present) =
+            progress.readmission.filter(|it| it.recovery_id == marked.recovery_id)
+        {
             return !present.is_complete();
         }
         // Stay with the process that is already answering. Otherwise two processes with the same
         // node id would displace each other forever.
-        let has_answered = progress.readmission.is_some() || progress.echoed() > Round(0);
-        if uses_fences(replica) && has_answered && self.hears(replica, from) {
+        let has_answered = progress.readmission.is_some() || progress.acked_round() > Round(0);
+        if level_supports_fencing(replica) && has_answered && self.is_recently_heard(replica, from)
+        {
             return false;
         }
-        self.distrust(replica, from, marked);
+        self.start_readmission(replica, from, marked);
         true
     }
 
@@ -43,34 +46,38 @@ impl Leader {
     /// directory, and returns whether it should be processed. Returns false while the follower's
     /// readmission is incomplete. The reply itself may complete the readmission, or cancel one for
     /// which no fence entry has been appended yet.
-    pub(in crate::leader) fn believes(
+    pub(in crate::leader) fn screen_regular_reply(
         &mut self,
         replica: &Replica,
         from: NodeId,
         reply: &Message,
     ) -> bool {
         let Some(progress) = self.progress.get_mut(&from) else { return true };
-        if uses_fences(replica) {
-            progress.counted_at = Some(replica.now);
+        if level_supports_fencing(replica) {
+            progress.last_quorum_contact_at = Some(replica.now);
         }
         if let Some(readmission) = &mut progress.readmission {
             if !matches!(reply, Message::HeartbeatReply(_)) {
-                readmission.on_promise();
+                readmission.on_durable_acknowledgement();
             }
-            if readmission.needs_fence(replica) {
+            if readmission.needs_fence_entry(replica) {
                 // The original data directory is still in use, so cancel its replacement.
-                progress.restart(replica, None);
+                progress.reset_replication_state(replica, None);
             }
         }
-        progress.counts()
+        progress.counts_towards_quorum()
     }
 
     /// Tells a follower the last position that it acknowledged in this term, when it seems to have
     /// lost those entries. The cause may also be a delayed reply, so only the follower can
     /// determine whether it really lost data.
-    pub(in crate::leader) fn remind(&mut self, replica: &mut Replica, follower: NodeId) {
-        if self.level_of(follower).is_some_and(|level| level >= Level::NINTH) {
-            let index = self.matched(follower).unwrap_or_default();
+    pub(in crate::leader) fn send_acknowledgement_reminder(
+        &mut self,
+        replica: &mut Replica,
+        follower: NodeId,
+    ) {
+        if self.max_supported_level(follower).is_some_and(|level| level >= Level::NINTH) {
+            let index = self.match_index(follower).unwrap_or_default();
             let term = replica.log.term_at(index).unwrap_or_default();
             replica.send(follower, Message::Remind(LogPosition { term, index }));
         }
@@ -78,57 +85,74 @@ impl Leader {
 
     /// Stops counting a recovering follower towards quorums, resets its replication progress, and
     /// chooses the entry that it must store to be readmitted.
-    fn distrust(&mut self, replica: &mut Replica, follower: NodeId, marked: &Recovering) {
+    fn start_readmission(
+        &mut self,
+        replica: &mut Replica,
+        follower: NodeId,
+        marked: &RecoveringReply,
+    ) {
         let Some(progress) = self.progress.get_mut(&follower) else { return };
-        let is_first_leader =
-            self.no_op == LogIndex(1) && replica.log.fence(follower) == LogIndex(0);
+        let is_first_leader = self.no_op_index == LogIndex(1)
+            && replica.log.latest_fence_index(follower) == LogIndex(0);
         // In a new cluster, nothing has been acknowledged yet, so nothing can be lost. But this
         // leader may have been deposed without noticing, so the follower must agree that the
         // cluster is new.
-        let is_new_cluster =
-            is_first_leader && replica.commit_index == LogIndex(0) && !marked.established;
+        let is_new_cluster = is_first_leader
+            && replica.commit_index == LogIndex(0)
+            && !marked.knows_cluster_is_not_new;
         // The cluster's first leader has seen every acknowledgement. If there was none from this
         // follower, it may just be starting late for the first time.
-        let is_late_start = is_first_leader && progress.matched() == LogIndex(0);
-        let emptied = (marked.was_empty && !is_late_start)
-            || progress.readmission.is_some_and(|it| it.emptied && it.needs_fence(replica));
+        let is_late_start = is_first_leader && progress.match_index() == LogIndex(0);
+        let emptied = (marked.started_with_empty_log && !is_late_start)
+            || progress
+                .readmission
+                .is_some_and(|it| it.lost_data_directory && it.needs_fence_entry(replica));
         let next = replica.log.last().index.next();
-        let barrier = if is_new_cluster { Barrier::None } else { Barrier::Entry(next) };
-        progress.restart(replica, Some(Readmission::new(marked.run, emptied, barrier)));
+        let barrier =
+            if is_new_cluster { ReadmissionBarrier::None } else { ReadmissionBarrier::Entry(next) };
+        progress.reset_replication_state(
+            replica,
+            Some(Readmission::new(marked.recovery_id, emptied, barrier)),
+        );
         if !is_new_cluster && !is_late_start {
-            replica.decide(Decision::Distrusts(follower));
+            replica.record_decision(Decision::Distrusts(follower));
         }
     }
 
     /// Advances the readmission of all recovering followers. Notifies those that have caught up,
     /// repeatedly until they acknowledge it, and appends the no-op or fence entries that the others
     /// need as their barrier.
-    pub(in crate::leader) fn restore_trust(&mut self, replica: &mut Replica) {
+    pub(in crate::leader) fn advance_readmissions(&mut self, replica: &mut Replica) {
         let (mut needs_entry, mut unfenced) = (false, Vec::new());
         for (peer, progress) in &mut self.progress {
-            let matched = progress.matched();
+            let matched = progress.match_index();
             let Some(readmission) = &mut progress.readmission else { continue };
             let was_catching_up = readmission.is_catching_up();
-            if let Some(trust) = readmission.advance(replica, matched) {
-                progress.counted_at = Some(replica.now);
+            if let Some(trust) = readmission.next_notification(replica, matched) {
+                progress.last_quorum_contact_at = Some(replica.now);
                 replica.send(*peer, Message::Trust(trust));
                 if was_catching_up && replica.commit_index > LogIndex(1) {
-                    replica.decide(Decision::Trusts(*peer));
+                    replica.record_decision(Decision::Trusts(*peer));
                 }
             }
-            needs_entry |= readmission.needs_entry(replica) && matched == replica.log.last().index;
-            if readmission.needs_fence(replica) {
+            needs_entry |=
+                readmission.needs_barrier_entry(replica) && matched == replica.log.last().index;
+            if readmission.needs_fence_entry(replica) {
                 unfenced.push((*peer, *readmission));
             }
         }
-        if needs_entry && self.refusal(replica, &Payload::NoOp).is_none() {
+        if needs_entry && self.proposal_rejection(replica, &Payload::NoOp).is_none() {
             self.append(replica, Payload::NoOp);
         }
-        for (node, Readmission { run, emptied, .. }) in unfenced {
-            let fence = Payload::Fence { node, emptied };
-            if self.may_fence(replica, node) && self.refusal(replica, &fence).is_none() {
-                let barrier = Barrier::Fence(self.append(replica, fence).index);
-                let fenced = Some(Readmission::new(run, emptied, barrier));
+        for (node, Readmission { recovery_id, lost_data_directory: directory_was_empty, .. }) in
+            unfenced
+        {
+            let fence = Payload::Fence { node, directory_was_empty };
+            if self.may_append_fence_for(replica, node)
+                && self.proposal_rejection(replica, &fence).is_none()
+            {
+                let barrier = ReadmissionBarrier::Fence(self.append(replica, fence).index);
+                let fenced = Some(Readmission::new(recovery_id, directory_was_empty, barrier));
                 self.progress.entry(node).and_modify(|progress| progress.readmission = fenced);
             }
         }
@@ -140,24 +164,26 @@ impl Leader {
     ///
     /// A fence that cannot be committed would only lock out a directory that might still come back.
     /// Safety does not depend on this check.
-    fn may_fence(&self, replica: &Replica, node: NodeId) -> bool {
+    fn may_append_fence_for(&self, replica: &Replica, node: NodeId) -> bool {
         let answers = |peer| {
-            self.progress.get(&peer).and_then(Progress::level).is_some_and(|(level, at)| {
-                level >= replica.log.level() && replica.now <= at + replica.config.election
-            })
+            self.progress.get(&peer).and_then(Progress::supported_level).is_some_and(
+                |(level, at)| {
+                    level >= replica.log.level() && replica.now <= at + replica.config.election
+                },
+            )
         };
-        let counts = |peer| self.progress.get(&peer).is_some_and(Progress::counts);
-        let counted_at = self.progress[&node].counted_at;
+        let counts = |peer| self.progress.get(&peer).is_some_and(Progress::counts_towards_quorum);
+        let counted_at = self.progress[&node].last_quorum_contact_at;
         replica.membership().is_member(node)
             && counted_at.is_none_or(|at| replica.now >= at + replica.config.election)
             && answers(node)
-            && quorum::agrees(replica.membership(), |voter| {
+            && quorum::is_quorum(replica.membership(), |voter| {
                 voter == replica.id || (counts(voter) && answers(voter))
             })
     }
 
     /// Passes a follower's reply to an append, heartbeat or snapshot on to the matching handler.
-    pub(in crate::leader) fn on_reply(
+    pub(in crate::leader) fn dispatch_follower_reply(
         &mut self,
         replica: &mut Replica,
         from: NodeId,
@@ -168,7 +194,7 @@ impl Leader {
                 self.on_append_entries_reply(replica, from, reply.outcome.clone());
             }
             Message::HeartbeatReply(reply) => self.on_heartbeat_reply(replica, from, reply),
-            Message::SnapshotReply(reply) => self.on_snapshotted(replica, from, reply.position),
+            Message::SnapshotReply(reply) => self.on_snapshot_reply(replica, from, reply.position),
             Message::PreVote(_)
             | Message::PreVoteReply(_)
             | Message::RequestVote(_)
@@ -176,14 +202,17 @@ impl Leader {
             | Message::AppendEntries(_)
             | Message::Heartbeat(_)
             | Message::TimeoutNow
-            | Message::Stamped(_)
-            | Message::Recovering(_)
+            | Message::ReplyWithGeneration(_)
+            | Message::RecoveringReply(_)
             | Message::Remind(_)
             | Message::Fenced(_)
             | Message::Trust(_)
             | Message::AskForEntries(_)
             | Message::LentEntries(_) => {
-                replica.decide(Decision::Impossible(from, "another message where a reply belongs"));
+                replica.record_decision(Decision::Impossible(
+                    from,
+                    "another message where a reply belongs",
+                ));
             }
         }
     }

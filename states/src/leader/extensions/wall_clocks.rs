@@ -2,7 +2,7 @@
 //! are wrong.
 //!
 //! This module must never change log time, the clock that timestamps entries. Instead, a separate
-//! `Clock` entry records the wall time, and only times of day depend on that entry.
+//! `WallClock` entry records the wall time, and only times of day depend on that entry.
 //!
 //! The sampled clocks bound the true time. It is no earlier than the time that a majority of all
 //! voters has reached, and no later than the time that a majority has not passed. The recorded time
@@ -22,78 +22,89 @@ use crate::{Micros, Replica, Time, WallTime, quorum};
 
 /// A wall clock that differs from the median by more than this many microseconds is reported as
 /// wrong.
-const WRONG: u64 = 1_000_000;
+const MAX_CLOCK_SKEW_MICROS: u64 = 1_000_000;
 /// If the wall time recorded in the log differs from the median wall clock by more than this many
 /// microseconds, the leader appends an entry to correct it.
-const TOLERATED: u64 = 250_000;
+const MAX_RECORDED_DRIFT_MICROS: u64 = 250_000;
 /// If all of these low bits are set in the recorded offset of wall time from log time, the offset
 /// is provisional: the wall time may be far too early. The bits amount to only a millisecond, so
 /// snapshots, and releases that do not know the flag, can treat the value as an ordinary time.
-const PROVISIONAL: i64 = 0x3ff;
+const PROVISIONAL_OFFSET_MASK: i64 = 0x3ff;
 /// The minimum time between two log entries that record the wall time.
-const PACE: Micros = Micros(1_000_000);
+const MIN_CLOCK_ENTRY_INTERVAL: Micros = Micros(1_000_000);
 /// The length of a window in which samples of a node's wall clock are collected, in heartbeat
 /// intervals. Samples expire after two windows.
-const HEARTBEATS: u64 = 10;
+const SAMPLE_WINDOW_HEARTBEATS: u64 = 10;
 
 /// The leader's samples of the nodes' wall clocks, from which it computes their median. Each sample
 /// is stored as an offset from the leader's monotonic clock.
 #[derive(Clone, Debug, PartialEq, Eq, Hash)]
 pub(in crate::leader) struct WallClocks {
     /// The recent wall clock samples of each node.
-    heard: BTreeMap<NodeId, Heard>,
+    samples: BTreeMap<NodeId, ClockOffsetSamples>,
     /// How many microseconds each recently sampled wall clock is ahead of the median. Negative if
     /// it is behind.
-    off: BTreeMap<NodeId, i64>,
+    micros_ahead_of_median: BTreeMap<NodeId, i64>,
     /// When the leader next compares the wall clocks.
-    next: Time,
+    next_comparison_at: Time,
     /// When the leader last compared the wall clocks.
-    compared: Time,
+    last_comparison_at: Time,
     /// The earliest time at which the leader may append another entry that records the wall time.
-    may_tell: Time,
+    next_clock_entry_allowed_at: Time,
 }
 
 /// Samples of how many microseconds one node's wall clock is ahead of the leader's monotonic clock.
 /// Network delay makes each sample too low, so the estimate is the maximum over the current and the
 /// previous sampling window.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Hash)]
-struct Heard {
+struct ClockOffsetSamples {
     /// When the current sampling window started.
-    since: Time,
+    window_start: Time,
     /// The highest offset sampled in the current window, in microseconds.
-    highest: i64,
+    max_in_current_window: i64,
     /// The highest offset sampled in the previous window, in microseconds.
-    highest_before: i64,
+    max_in_previous_window: i64,
 }
 
 impl WallClocks {
     /// Creates the state of a new leader, using the wall clocks reported with the votes as the
     /// first samples.
     pub fn start(replica: &Replica, walls: &BTreeMap<NodeId, WallTime>) -> WallClocks {
-        let (heard, off, now) = (BTreeMap::new(), BTreeMap::new(), replica.now);
-        let mut clocks = WallClocks { heard, off, compared: now, next: now, may_tell: now };
-        walls.iter().for_each(|(voter, wall)| clocks.note(replica, *voter, *wall, now));
+        let (samples, micros_ahead_of_median, now) =
+            (BTreeMap::new(), BTreeMap::new(), replica.now);
+        let mut clocks = WallClocks {
+            samples,
+            micros_ahead_of_median,
+            last_comparison_at: now,
+            next_comparison_at: now,
+            next_clock_entry_allowed_at: now,
+        };
+        walls.iter().for_each(|(voter, wall)| clocks.record_sample(replica, *voter, *wall, now));
         clocks
     }
 
     /// Records a sample of a node's wall clock. Zero means that the node did not report its clock,
     /// and is ignored.
-    pub fn note(&mut self, replica: &Replica, node: NodeId, wall: WallTime, now: Time) {
+    pub fn record_sample(&mut self, replica: &Replica, node: NodeId, wall: WallTime, now: Time) {
         if wall == WallTime(0) {
             return;
         }
-        let (span, ahead) = (span(replica), ahead(wall.0, now));
-        let new_window = Heard { since: now, highest: ahead, highest_before: ahead };
-        let heard = self.heard.entry(node).or_insert_with(|| {
-            self.next = now; // compare now, because one more clock is known
+        let (span, ahead) = (sample_window(replica), micros_ahead_of_monotonic(wall.0, now));
+        let new_window = ClockOffsetSamples {
+            window_start: now,
+            max_in_current_window: ahead,
+            max_in_previous_window: ahead,
+        };
+        let heard = self.samples.entry(node).or_insert_with(|| {
+            self.next_comparison_at = now; // compare now, because one more clock is known
             new_window
         });
-        if now < heard.since + span {
-            heard.highest = heard.highest.max(ahead);
+        if now < heard.window_start + span {
+            heard.max_in_current_window = heard.max_in_current_window.max(ahead);
         } else {
-            let is_recent = now < heard.since + span + span;
-            *heard = Heard {
-                highest_before: if is_recent { heard.highest } else { ahead },
+            let is_recent = now < heard.window_start + span + span;
+            *heard = ClockOffsetSamples {
+                max_in_previous_window: if is_recent { heard.max_in_current_window } else { ahead },
                 ..new_window
             };
         }
@@ -102,47 +113,52 @@ impl WallClocks {
     /// Returns the lowest and the highest possible median of all voters' wall clocks, whatever the
     /// clocks without recent samples show. Both are offsets from the leader's monotonic clock, in
     /// microseconds. Returns `None` unless there are recent samples from a quorum.
-    fn bounds(&self, replica: &Replica, now: Time) -> Option<(i64, i64)> {
-        let recent: BTreeMap<NodeId, i64> = self.recent(replica, now).collect();
+    fn median_offset_bounds(&self, replica: &Replica, now: Time) -> Option<(i64, i64)> {
+        let recent: BTreeMap<NodeId, i64> = self.recent_offsets(replica, now).collect();
         let of = |voter| recent.get(&voter).copied();
-        let low = quorum::reached(replica.membership(), of)?;
-        let Reverse(high) = quorum::reached(replica.membership(), |voter| of(voter).map(Reverse))?;
+        let low = quorum::highest_reached_by_quorum(replica.membership(), of)?;
+        let Reverse(high) = quorum::highest_reached_by_quorum(replica.membership(), |voter| {
+            of(voter).map(Reverse)
+        })?;
         Some((low, high))
     }
 
     /// Returns each recently sampled node, with how many microseconds its wall clock is ahead of
     /// the leader's monotonic clock.
-    fn recent(&self, replica: &Replica, now: Time) -> impl Iterator<Item = (NodeId, i64)> {
-        let span = span(replica);
-        let recent = self.heard.iter().filter(move |(_, heard)| now < heard.since + span + span);
-        recent.map(|(node, heard)| (*node, heard.highest.max(heard.highest_before)))
+    fn recent_offsets(&self, replica: &Replica, now: Time) -> impl Iterator<Item = (NodeId, i64)> {
+        let span = sample_window(replica);
+        let recent =
+            self.samples.iter().filter(move |(_, heard)| now < heard.window_start + span + span);
+        recent.map(|(node, heard)| {
+            (*node, heard.max_in_current_window.max(heard.max_in_previous_window))
+        })
     }
 }
 
 /// Returns whether a recorded offset of wall time from log time is flagged as provisional.
 /// Such an offset may be far too low, so a new leader must not use it to estimate downtime.
-pub(super) fn is_provisional(offset: i64) -> bool {
-    offset & PROVISIONAL == PROVISIONAL
+pub(super) fn is_provisional_offset(offset: i64) -> bool {
+    offset & PROVISIONAL_OFFSET_MASK == PROVISIONAL_OFFSET_MASK
 }
 
 /// Builds the payload of an entry which records that the wall time is `wall` (in microseconds) at
 /// log time `time`. The `provisional` flag is encoded in the low bits of their difference.
-fn record(wall: u64, time: LogTime, provisional: bool) -> Payload {
+fn clock_entry_payload(wall: u64, time: LogTime, provisional: bool) -> Payload {
     let offset = match time.to_wall(wall) {
-        offset if provisional => offset | PROVISIONAL,
-        offset => offset - i64::from(is_provisional(offset)),
+        offset if provisional => offset | PROVISIONAL_OFFSET_MASK,
+        offset => offset - i64::from(is_provisional_offset(offset)),
     };
-    Payload::Clock(time.0.saturating_add_signed(offset))
+    Payload::WallClock(time.0.saturating_add_signed(offset))
 }
 
 /// Returns the length of a window in which wall clock samples are collected.
-fn span(replica: &Replica) -> Micros {
-    Micros(HEARTBEATS * replica.config.heartbeat.0)
+fn sample_window(replica: &Replica) -> Micros {
+    Micros(SAMPLE_WINDOW_HEARTBEATS * replica.config.heartbeat.0)
 }
 
 /// Returns by how many microseconds a clock that shows `wall` is ahead of the leader's monotonic
 /// clock.
-fn ahead(wall: u64, now: Time) -> i64 {
+fn micros_ahead_of_monotonic(wall: u64, now: Time) -> i64 {
     let signed = |clock: u64| i64::try_from(clock).unwrap_or(i64::MAX);
     signed(wall).saturating_sub(signed(now.0))
 }
@@ -150,8 +166,8 @@ fn ahead(wall: u64, now: Time) -> i64 {
 impl Leader {
     /// Returns how many microseconds a node's wall clock is ahead of the cluster's median (negative
     /// if behind), or `None` if there are not enough recent samples.
-    pub(crate) fn clock_ahead(&self, node: NodeId) -> Option<i64> {
-        self.extensions.wall_clocks.off.get(&node).copied()
+    pub(crate) fn wall_clock_skew_micros(&self, node: NodeId) -> Option<i64> {
+        self.extensions.wall_clocks.micros_ahead_of_median.get(&node).copied()
     }
 
     /// Compares the nodes' wall clocks, at most once per heartbeat interval unless a new node was
@@ -160,44 +176,59 @@ impl Leader {
     ///
     /// Any value within the possible bounds of the median is accepted. For example, if only two of
     /// three nodes respond and their clocks differ, neither clock is preferred.
-    pub(in crate::leader) fn compare_clocks(&mut self, replica: &mut Replica) {
+    pub(in crate::leader) fn compare_wall_clocks(&mut self, replica: &mut Replica) {
         let now = replica.now;
-        if now < self.extensions.wall_clocks.next {
+        if now < self.extensions.wall_clocks.next_comparison_at {
             return;
         }
         // Replies that were queued while the leader was busy make their senders' clocks look slow,
         // so discard the samples after a long pause.
-        let waited = now - std::mem::replace(&mut self.extensions.wall_clocks.compared, now);
-        if waited.0 > 2 * replica.config.heartbeat.0 + TOLERATED {
-            self.extensions.wall_clocks.heard.clear();
+        let waited =
+            now - std::mem::replace(&mut self.extensions.wall_clocks.last_comparison_at, now);
+        if waited.0 > 2 * replica.config.heartbeat.0 + MAX_RECORDED_DRIFT_MICROS {
+            self.extensions.wall_clocks.samples.clear();
         }
-        self.extensions.wall_clocks.next = now + replica.config.heartbeat;
-        self.extensions.wall_clocks.note(replica, replica.id, replica.wall, now);
-        let Some((low, high)) = self.extensions.wall_clocks.bounds(replica, now) else {
-            self.extensions.wall_clocks.off.clear();
+        self.extensions.wall_clocks.next_comparison_at = now + replica.config.heartbeat;
+        self.extensions.wall_clocks.record_sample(replica, replica.id, replica.wall_time, now);
+        let Some((low, high)) = self.extensions.wall_clocks.median_offset_bounds(replica, now)
+        else {
+            self.extensions.wall_clocks.micros_ahead_of_median.clear();
             return;
         };
         let time = self.log_time(replica);
-        let recorded = ahead(time.0.saturating_add_signed(replica.log.wall_ahead()), now);
+        let recorded = micros_ahead_of_monotonic(
+            time.0.saturating_add_signed(replica.log.wall_clock_offset()),
+            now,
+        );
         let median = recorded.clamp(low, high);
         let off = |(node, ahead): (NodeId, i64)| (node, ahead.saturating_sub(median));
-        self.extensions.wall_clocks.off =
-            self.extensions.wall_clocks.recent(replica, now).map(off).collect();
-        let wrong =
-            self.extensions.wall_clocks.off.iter().filter(|(_, off)| off.unsigned_abs() > WRONG);
+        self.extensions.wall_clocks.micros_ahead_of_median =
+            self.extensions.wall_clocks.recent_offsets(replica, now).map(off).collect();
+        let wrong = self
+            .extensions
+            .wall_clocks
+            .micros_ahead_of_median
+            .iter()
+            .filter(|(_, off)| off.unsigned_abs() > MAX_CLOCK_SKEW_MICROS);
         replica.leader_clock.wrong_clocks =
             wrong.map(|(node, off)| WrongClock::new(*node, *off)).collect();
-        let was_provisional = is_provisional(replica.log.wall_ahead());
+        let was_provisional = is_provisional_offset(replica.log.wall_clock_offset());
         // Hysteresis, so that a clock near the limit does not cause a stream of entries.
-        let limit = if was_provisional { WRONG - TOLERATED } else { WRONG };
+        let limit = if was_provisional {
+            MAX_CLOCK_SKEW_MICROS - MAX_RECORDED_DRIFT_MICROS
+        } else {
+            MAX_CLOCK_SKEW_MICROS
+        };
         let provisional = high.abs_diff(median) > limit;
-        let payload = record(now.0.saturating_add_signed(median), time, provisional);
+        let payload = clock_entry_payload(now.0.saturating_add_signed(median), time, provisional);
         if replica.log.level() >= Level::NINTH
-            && (median.abs_diff(recorded) > TOLERATED || provisional != was_provisional)
-            && now >= self.extensions.wall_clocks.may_tell
-            && self.refusal(replica, &payload).is_none()
+            && (median.abs_diff(recorded) > MAX_RECORDED_DRIFT_MICROS
+                || provisional != was_provisional)
+            && now >= self.extensions.wall_clocks.next_clock_entry_allowed_at
+            && self.proposal_rejection(replica, &payload).is_none()
         {
-            self.extensions.wall_clocks.may_tell = now + PACE;
+            self.extensions.wall_clocks.next_clock_entry_allowed_at =
+                now + MIN_CLOCK_ENTRY_INTERVAL;
             self.append(replica, payload);
         }
     }

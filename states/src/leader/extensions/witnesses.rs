@@ -14,7 +14,8 @@ use std::collections::{BTreeMap, BTreeSet};
 use std::sync::Arc;
 
 use messages::{
-    Budget, Level, LogIndex, LogPosition, NodeId, NodeKind, Payload, Roles, Roster, Round,
+    Level, LogIndex, LogPosition, MemberRoles, MembersByKind, NodeId, NodeKind, Payload, Round,
+    WitnessDiskBudget,
 };
 
 use crate::leader::Leader;
@@ -23,10 +24,10 @@ use crate::{Micros, Replica, Time, quorum};
 /// The leader's in-memory state for managing witnesses (voters without a state machine): their
 /// storage budgets, and when each follower last made progress.
 #[derive(Clone, Debug, Default, PartialEq, Eq, Hash)]
-pub(in crate::leader) struct Witnesses {
+pub(in crate::leader) struct WitnessTracker {
     /// The latest storage budget of each follower that has identified itself as a witness in this
     /// term.
-    budgets: BTreeMap<NodeId, Budget>,
+    budgets: BTreeMap<NodeId, WitnessDiskBudget>,
     /// When each follower last made progress.
     progress: BTreeMap<NodeId, LastProgress>,
 }
@@ -36,19 +37,19 @@ pub(in crate::leader) struct Witnesses {
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Hash)]
 struct LastProgress {
     /// The follower's match index when it was last checked.
-    matched: LogIndex,
+    match_index: LogIndex,
     /// The position of the newest snapshot of which the follower has received a part, and the
     /// highest number of bytes received of it. A transfer that fails and restarts does not count as
     /// progress until it gets further than before.
-    snapshot: (LogPosition, u64),
+    snapshot_progress: (LogPosition, u64),
     /// When the follower last made progress, or was last seen to be up to date.
-    at: Time,
+    last_advanced_at: Time,
 }
 
-impl Witnesses {
+impl WitnessTracker {
     /// Records the storage budget from a follower's heartbeat reply, if it shows that the follower
     /// is a witness.
-    pub fn note(&mut self, follower: NodeId, budget: Budget) {
+    pub fn record_budget(&mut self, follower: NodeId, budget: WitnessDiskBudget) {
         match budget.kind_of_sender() {
             NodeKind::Witness => drop(self.budgets.insert(follower, budget)),
             NodeKind::Data | NodeKind::Standby => {}
@@ -71,8 +72,9 @@ impl Leader {
 
     /// Returns the storage budget of the responsive witness with the least space left, or `None` if
     /// no witness has been heard from within an election timeout.
-    pub(crate) fn budget(&self, replica: &Replica) -> Option<Budget> {
-        let counts = |node| replica.membership().is_member(node) && self.hears(replica, node);
+    pub(crate) fn tightest_witness_budget(&self, replica: &Replica) -> Option<WitnessDiskBudget> {
+        let counts =
+            |node| replica.membership().is_member(node) && self.is_recently_heard(replica, node);
         let heard = self.extensions.witnesses.budgets.iter().filter(|(node, _)| counts(**node));
         heard.map(|(_, budget)| *budget).min_by_key(|it| it.limit.saturating_sub(it.used))
     }
@@ -80,61 +82,67 @@ impl Leader {
     /// Returns whether a member is known to have a state machine, and so is not a witness. For a
     /// follower, that requires a heartbeat reply: the log may not record its role yet, and votes
     /// and append replies do not reveal it.
-    pub(in crate::leader) fn is_data_node(&self, replica: &Replica, node: NodeId) -> bool {
-        let has_echoed = self.progress.get(&node).is_some_and(|it| it.echoed() > Round(0));
+    pub(in crate::leader) fn is_known_data_node(&self, replica: &Replica, node: NodeId) -> bool {
+        let has_echoed = self.progress.get(&node).is_some_and(|it| it.acked_round() > Round(0));
         let is_known = has_echoed || node == replica.id || replica.log.level() < Level::TWELFTH;
         is_known && self.kind_of(replica, node).holds_data()
     }
 
     /// Returns the index up to which a voter has persisted the log, or 0 if the voter is not known
     /// to be a data node (it may be a witness).
-    fn held_as_data(&self, replica: &Replica, voter: NodeId) -> LogIndex {
+    fn durable_index_on_data_node(&self, replica: &Replica, voter: NodeId) -> LogIndex {
         match self.progress.get(&voter) {
-            _ if voter == replica.id => replica.log.durable(),
-            Some(progress) if self.is_data_node(replica, voter) => progress.acknowledged(),
+            _ if voter == replica.id => replica.log.durable_index(),
+            Some(progress) if self.is_known_data_node(replica, voter) => {
+                progress.quorum_match_index()
+            }
             Some(_) | None => LogIndex(0),
         }
     }
 
     /// Returns whether a majority of `voters` has persisted the log up to `index`, not counting a
     /// witness's copy. Always true below feature level 12, which introduced witnesses.
-    pub(in crate::leader) fn data_nodes_hold(
+    pub(in crate::leader) fn data_node_majority_has_stored(
         &self,
         replica: &Replica,
         voters: &BTreeSet<NodeId>,
         index: LogIndex,
     ) -> bool {
         replica.log.level() < Level::TWELFTH
-            || quorum::is_majority(voters, |voter| self.held_as_data(replica, voter) >= index)
+            || quorum::is_majority(voters, |voter| {
+                self.durable_index_on_data_node(replica, voter) >= index
+            })
     }
 
     /// Advances the index up to which a witness may discard entries, determines which lagging data
     /// nodes block writes, and appends a `Roles` entry if the set of witnesses or abandoned data
     /// nodes has changed.
-    pub(in crate::leader) fn serve_witnesses(&mut self, replica: &mut Replica) {
-        let Roles { witnesses, abandoned, .. } = &**replica.log.roles();
+    pub(in crate::leader) fn update_witness_state(&mut self, replica: &mut Replica) {
+        let MemberRoles { witnesses, abandoned, .. } = &**replica.log.roles();
         if self.extensions.witnesses.budgets.is_empty()
             && witnesses.is_empty()
             && abandoned.is_empty()
         {
-            return replica.witness.awaited.clear();
+            return replica.witness.data_nodes_blocking_writes.clear();
         }
         // Keep a removed member's budget while it still receives the log, because its heartbeat
         // replies count again if it is added back in that time.
         self.extensions.witnesses.budgets.retain(|node, _| self.progress.contains_key(node));
-        self.note_progress(replica);
-        self.release(replica);
+        self.update_last_progress(replica);
+        self.advance_release_index(replica);
 
-        let is_stuck = replica.witness.released < replica.commit_index
-            && self.budget(replica).is_some_and(|budget| budget.is_used_up());
-        let lags =
-            |node: &NodeId| is_stuck && self.held_as_data(replica, *node) < replica.commit_index;
-        replica.witness.awaited = self.data_voters(replica).filter(lags).collect();
+        let is_stuck = replica.witness.release_index < replica.commit_index
+            && self.tightest_witness_budget(replica).is_some_and(|budget| budget.is_used_up());
+        let lags = |node: &NodeId| {
+            is_stuck && self.durable_index_on_data_node(replica, *node) < replica.commit_index
+        };
+        replica.witness.data_nodes_blocking_writes =
+            self.data_voters(replica).filter(lags).collect();
 
-        let roles = self.present_roles(replica);
+        let roles = self.desired_roles(replica);
         if roles != **replica.log.roles() && replica.log.level() >= Level::TWELFTH {
             let payload = Payload::Roles(Arc::new(roles));
-            if self.refusal(replica, &payload).is_none() {
+            if self.proposal_rejection(replica, &payload).is_none() {
                 self.append(replica, payload);
             }
         }
@@ -142,61 +150,76 @@ impl Leader {
 
     /// Returns the voters that have a state machine, which excludes witnesses.
     fn data_voters(&self, replica: &Replica) -> impl Iterator<Item = NodeId> {
-        Roster::new(replica.membership(), move |node| self.kind_of(replica, node)).data_voters()
+        MembersByKind::new(replica.membership(), move |node| self.kind_of(replica, node))
+            .data_voters()
     }
 
     /// Advances the index up to which a witness may discard entries. It is computed like the commit
     /// index, but without counting witnesses. As with commits, it must reach an entry of the
     /// current term, because an acknowledged entry of an earlier term may still be overwritten.
-    fn release(&self, replica: &mut Replica) {
+    fn advance_release_index(&self, replica: &mut Replica) {
         // Until the latest membership is committed, another leader may still continue with
         // different voters.
         if replica.log.membership_index() > replica.commit_index {
             return;
         }
-        let counted = self.data_voters(replica).filter(|node| !self.is_left_behind(replica, *node));
-        let min_of_remaining = counted.map(|node| self.held_as_data(replica, node)).min();
-        let reached = quorum::reached(replica.membership(), |voter| match min_of_remaining {
-            Some(index) if self.is_left_behind(replica, voter) => index,
-            Some(_) | None => self.held_as_data(replica, voter),
-        });
-        if reached.min(replica.commit_index) >= self.no_op {
-            replica.on_released(reached);
+        let counted =
+            self.data_voters(replica).filter(|node| !self.is_abandoned_and_lagging(replica, *node));
+        let min_of_remaining =
+            counted.map(|node| self.durable_index_on_data_node(replica, node)).min();
+        let reached =
+            quorum::highest_reached_by_quorum(
+                replica.membership(),
+                |voter| match min_of_remaining {
+                    Some(index) if self.is_abandoned_and_lagging(replica, voter) => index,
+                    Some(_) | None => self.durable_index_on_data_node(replica, voter),
+                },
+            );
+        if reached.min(replica.commit_index) >= self.no_op_index {
+            replica.advance_witness_release_index(reached);
         }
     }
 
     /// Returns whether a witness may discard entries without waiting for this lagging data node,
     /// because the leader has abandoned the node. The entry that records the abandonment must be
     /// committed, so that every later leader knows about it.
-    fn is_left_behind(&self, replica: &Replica, node: NodeId) -> bool {
-        let is_abandoned = |roles: &Roles| roles.abandoned.contains(&node);
+    fn is_abandoned_and_lagging(&self, replica: &Replica, node: NodeId) -> bool {
+        let is_abandoned = |roles: &MemberRoles| roles.abandoned.contains(&node);
         is_abandoned(replica.log.roles())
             && is_abandoned(replica.log.roles_at(replica.commit_index))
-            && self.budget(replica).is_some_and(|budget| budget.abandon_after > 0)
+            && self.tightest_witness_budget(replica).is_some_and(|budget| budget.abandon_after > 0)
             && node != replica.id
-            && !self.gets_all_up_to(replica, node, replica.commit_index)
+            && !self.is_caught_up_to(replica, node, replica.commit_index)
     }
 
     /// Updates the time of last progress for each follower that has stored more entries or is up to
     /// date. Answering heartbeats alone is not progress, since a node with a hung disk does that
     /// too.
-    fn note_progress(&mut self, replica: &Replica) {
+    fn update_last_progress(&mut self, replica: &Replica) {
         let now = replica.now;
         let updated = self.progress.iter().map(|(node, progress)| {
-            let matched = progress.matched();
-            let first = LastProgress { matched, snapshot: (LogPosition::ZERO, 0), at: now };
+            let match_index = progress.match_index();
+            let first = LastProgress {
+                match_index,
+                snapshot_progress: (LogPosition::ZERO, 0),
+                last_advanced_at: now,
+            };
             let before = self.extensions.witnesses.progress.get(node).copied().unwrap_or(first);
-            let is_up_to_date = progress.acknowledged() >= replica.commit_index
-                && !progress.is_full()
-                && self.hears(replica, *node);
-            let at = if matched > before.matched || is_up_to_date { now } else { before.at };
-            (*node, LastProgress { matched, at, ..before })
+            let is_up_to_date = progress.quorum_match_index() >= replica.commit_index
+                && !progress.is_disk_full()
+                && self.is_recently_heard(replica, *node);
+            let last_advanced_at = if match_index > before.match_index || is_up_to_date {
+                now
+            } else {
+                before.last_advanced_at
+            };
+            (*node, LastProgress { match_index, last_advanced_at, ..before })
         });
         self.extensions.witnesses.progress = updated.collect();
     }
 
     /// Notes that a follower has stored this many bytes of the snapshot that ends at `position`.
-    pub(crate) fn on_snapshot_accepted(
+    pub(crate) fn on_snapshot_progress(
         &mut self,
         replica: &Replica,
         follower: NodeId,
@@ -204,36 +227,45 @@ impl Leader {
         bytes: u64,
     ) {
         if let Some(progress) = self.extensions.witnesses.progress.get_mut(&follower)
-            && (position, bytes) > progress.snapshot
+            && (position, bytes) > progress.snapshot_progress
         {
-            (progress.snapshot, progress.at) = ((position, bytes), replica.now);
+            (progress.snapshot_progress, progress.last_advanced_at) =
+                ((position, bytes), replica.now);
         }
     }
 
     /// Returns the roles that the log should record now. Adds newly discovered witnesses, abandons
     /// data nodes that have blocked writes for too long without progress, and reinstates those that
     /// have caught up.
-    fn present_roles(&self, replica: &Replica) -> Roles {
-        let mut roles = Roles::clone(replica.log.roles());
+    fn desired_roles(&self, replica: &Replica) -> MemberRoles {
+        let mut roles = MemberRoles::clone(replica.log.roles());
         let is_member = |node: &NodeId| replica.membership().is_member(*node);
         roles.witnesses.extend(self.extensions.witnesses.budgets.keys().copied().filter(is_member));
 
-        let timeout = self.budget(replica).map_or(0, |budget| budget.abandon_after);
+        let timeout =
+            self.tightest_witness_budget(replica).map_or(0, |budget| budget.abandon_after);
         let has_stalled = |node: &&NodeId| {
-            let since = self.extensions.witnesses.progress.get(node).map(|progress| progress.at);
+            let since = self
+                .extensions
+                .witnesses
+                .progress
+                .get(node)
+                .map(|progress| progress.last_advanced_at);
             timeout > 0 && since.is_some_and(|since| replica.now >= since + Micros(timeout))
         };
-        roles.abandoned.extend(replica.witness.awaited.iter().filter(has_stalled));
+        roles
+            .abandoned
+            .extend(replica.witness.data_nodes_blocking_writes.iter().filter(has_stalled));
         // Earlier leaders cannot have let the witness discard anything beyond this term's first
         // entry.
-        let dropped = replica.witness.released.max(self.no_op);
+        let dropped = replica.witness.release_index.max(self.no_op_index);
         roles.abandoned.retain(|node| {
-            self.held_as_data(replica, *node) < dropped
-                || replica.witness.awaited.contains(node)
-                || self.is_left_behind(replica, *node)
+            self.durable_index_on_data_node(replica, *node) < dropped
+                || replica.witness.data_nodes_blocking_writes.contains(node)
+                || self.is_abandoned_and_lagging(replica, *node)
         });
 
-        if self.may_change(replica) {
+        if self.may_change_membership(replica) {
             roles.witnesses.retain(is_member);
             roles.abandoned.retain(is_member);
         }

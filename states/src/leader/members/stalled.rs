@@ -14,43 +14,50 @@ use std::collections::BTreeSet;
 
 use messages::{Learner, Level, Membership, NodeId};
 
-use super::{REST, TIMEOUT, after};
+use super::{
+    JOINT_CONFIG_ELECTION_TIMEOUTS, PROMOTION_BACKOFF_ELECTION_TIMEOUTS, after_election_timeouts,
+};
 use crate::leader::Leader;
 use crate::{Answer, Decision, Replica, Time};
 
 /// The state of a committed joint configuration that the leader cannot leave, because too few of
 /// the new voters that store the full data (non-witnesses) have caught up.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Hash)]
-pub(super) enum Stalled {
+pub(super) enum StalledJointConfig {
     /// The new voters have until this time to catch up. After that, the change may be reverted.
-    WaitsUntil(Time),
+    WaitingUntil(Time),
     /// This leader is not one of the old voters, so it is transferring leadership to one of them,
     /// which will revert the change.
-    HandsOver,
+    TransferringLeadership,
 }
 
 impl Leader {
     /// Reverts a committed joint configuration to the old voters, once it has been stalled for long
     /// enough and reverting is safe. The first call starts the timer. A leader that is not one of
     /// the old voters transfers leadership to one of them instead.
-    pub(super) fn revert_if_stalled(&mut self, replica: &mut Replica) {
-        let first = Stalled::WaitsUntil(after(replica, TIMEOUT));
-        let stalled = *self.changes.stalled.get_or_insert(first);
-        let waits = matches!(stalled, Stalled::WaitsUntil(until) if replica.now < until);
-        if waits || !self.may_revert(replica) {
+    pub(super) fn revert_joint_config_if_stalled(&mut self, replica: &mut Replica) {
+        let first = StalledJointConfig::WaitingUntil(after_election_timeouts(
+            replica,
+            JOINT_CONFIG_ELECTION_TIMEOUTS,
+        ));
+        let stalled = *self.membership_changes.stalled.get_or_insert(first);
+        let waits =
+            matches!(stalled, StalledJointConfig::WaitingUntil(until) if replica.now < until);
+        if waits || !self.may_revert_joint_config(replica) {
             return;
         }
         if !replica.membership().voters.contains(&replica.id) {
-            self.changes.stalled = Some(Stalled::HandsOver);
+            self.membership_changes.stalled = Some(StalledJointConfig::TransferringLeadership);
             if self.transfer.is_none() {
-                self.on_transfer(replica, None);
+                self.on_transfer_request(replica, None);
             }
             return;
         }
-        let members = reverted(replica.membership());
-        if let Answer::Appended(position) = self.append_members(replica, members) {
-            replica.decide(Decision::TakesChangeBack(position.index));
-            (self.changes.stalled, self.changes.rest) = (None, after(replica, REST));
+        let members = reverted_membership(replica.membership());
+        if let Answer::Appended(position) = self.append_membership(replica, members) {
+            replica.record_decision(Decision::TakesChangeBack(position.index));
+            (self.membership_changes.stalled, self.membership_changes.no_promotion_until) =
+                (None, after_election_timeouts(replica, PROMOTION_BACKOFF_ELECTION_TIMEOUTS));
         }
     }
 
@@ -62,23 +69,24 @@ impl Leader {
     /// feature level 13, a change inherited from an earlier leader needs an explicit check: that
     /// leader may have run version 0.4.0, which stops counting the old voters as soon as it has
     /// appended the final configuration.
-    fn may_revert(&self, replica: &Replica) -> bool {
+    fn may_revert_joint_config(&self, replica: &Replica) -> bool {
         let members = replica.membership();
-        let is_own_change = replica.log.membership_at(self.no_op).version < members.version;
+        let is_own_change = replica.log.membership_at(self.no_op_index).version < members.version;
         members.next_voters.iter().any(|voter| self.is_witness(replica, *voter))
             && (replica.log.level() >= Level::THIRTEENTH
                 || is_own_change
-                || self.data_nodes_hold(replica, &members.voters, self.no_op))
+                || self.data_node_majority_has_stored(replica, &members.voters, self.no_op_index))
     }
 
     /// Returns the nodes that will be voters once the membership change in progress is over: the
     /// new voters, or the old ones if leadership is being transferred to revert the change. Without
     /// a change in progress, returns the current voters.
-    pub(in crate::leader) fn remaining_voters<'a>(
+    pub(in crate::leader) fn voters_after_change<'a>(
         &self,
         members: &'a Membership,
     ) -> &'a BTreeSet<NodeId> {
-        let reverts = self.changes.stalled == Some(Stalled::HandsOver);
+        let reverts =
+            self.membership_changes.stalled == Some(StalledJointConfig::TransferringLeadership);
         if members.is_joint() && !reverts { &members.next_voters } else { &members.voters }
     }
 }
@@ -88,7 +96,7 @@ impl Leader {
 /// The added voters become learners again, and are promoted when they have caught up. If there are
 /// several and the change also removed voters, the log no longer says who replaces whom, so they
 /// stay learners until the operator acts.
-fn reverted(joint: &Membership) -> Membership {
+fn reverted_membership(joint: &Membership) -> Membership {
     let new = Vec::from_iter(joint.next_voters.difference(&joint.voters).copied());
     let leaving = &joint.voters - &joint.next_voters;
     let joins = new.len() == 1 || leaving.is_empty();

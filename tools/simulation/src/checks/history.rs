@@ -5,32 +5,36 @@ use bytes::Bytes;
 use messages::{Entry, NodeId, Operation, Payload, SessionId, split_origin};
 use servers::machine::{Applied, StateMachine};
 
-use super::{Checks, Progress, Violation};
+use super::{AppliedState, SafetyChecker, Violation};
 use crate::coverage::Mark;
 use crate::recording_machine::{OF_TIMER, Seen, Shown, number_of, own_part};
 
-impl<M: StateMachine> Checks<M> {
+impl<M: StateMachine> SafetyChecker<M> {
     /// Checks that a node's command history, state machine and sessions are those expected at its
     /// applied index. All nodes must have the same state at the same index, also after restarts.
-    pub fn on_applied(&mut self, node: NodeId, progress: Progress) -> Result<(), Violation> {
-        let Progress { applied, seen, digest, sessions } = progress;
+    pub fn on_applied(&mut self, node: NodeId, progress: AppliedState) -> Result<(), Violation> {
+        let AppliedState { applied, command_history: seen, digest, sessions_digest: sessions } =
+            progress;
         if let Some(sessions) = sessions
-            && *self.tables.entry(applied).or_insert(sessions) != sessions
+            && *self.session_digests.entry(applied).or_insert(sessions) != sessions
         {
             return Err(format!("state-machine safety: {node}'s sessions differ at {applied}"));
         }
         let place = applied.0 as usize;
         let (full, expected) = match place.checked_sub(1) {
             None => (0, None),
-            Some(place) => match self.after.get(place) {
+            Some(place) => match self.state_after_entry.get(place) {
                 Some((full, digest)) => (*full, Some(*digest)),
                 None => {
                     return Err(format!("state-machine safety: {node} applied {applied} early"));
                 }
             },
         };
-        let next = self.after.get(place).map_or(full, |(next, _)| *next);
-        if self.list_of(seen.length) != Some(seen) || seen.length < full || seen.length > next {
+        let next = self.state_after_entry.get(place).map_or(full, |(next, _)| *next);
+        if self.history_prefix(seen.length) != Some(seen)
+            || seen.length < full
+            || seen.length > next
+        {
             return Err(format!(
                 "state-machine safety: {node} at {applied} has a list of {}, not {full} to {next}",
                 seen.length
@@ -45,41 +49,43 @@ impl<M: StateMachine> Checks<M> {
 
     /// Returns whether the node has already executed some commands of the entry after
     /// `progress.applied`.
-    pub fn is_within(&self, progress: Progress) -> bool {
+    pub fn is_mid_entry(&self, progress: AppliedState) -> bool {
         let place = progress.applied.0 as usize;
-        let full = place.checked_sub(1).map_or(0, |place| self.after[place].0);
-        progress.seen.length > full
+        let full = place.checked_sub(1).map_or(0, |place| self.state_after_entry[place].0);
+        progress.command_history.length > full
     }
 
     /// Applies a newly committed entry to the reference state machine, and appends its commands to
     /// the history. Fails if a command takes effect twice, or after its client was told that it
     /// never would.
-    pub(super) fn note_commands(&mut self, entry: &Entry) -> Result<(), Violation> {
+    pub(super) fn apply_to_reference(&mut self, entry: &Entry) -> Result<(), Violation> {
         let mut at = Applied { index: entry.position.index, place: 0, time: entry.time };
         let before = self.reference.machine().digest();
-        if let Payload::Level(level) = entry.payload {
+        if let Payload::RaiseLevel(level) = entry.payload {
             self.reference.raise_level(level);
         }
         self.reference.advance(at);
-        if let Payload::Clock(wall) = entry.payload {
+        if let Payload::WallClock(wall) = entry.payload {
             self.reference.on_wall_time(at, wall);
         }
-        self.aged |= self.reference.machine().digest() != before;
-        self.once.begin(entry);
+        self.changed_since_last_command |= self.reference.machine().digest() != before;
+        self.session_model.begin(entry);
         let Payload::Batch(items) = &entry.payload else { return Ok(()) };
         for (place, item) in split_origin(items).1.iter().enumerate() {
-            let executes = self.once.executes(place, item);
+            let executes = self.session_model.executes(place, item);
             let Some(command) = item.command().filter(|_| executes) else { continue };
             at.place = place;
             let number = number_of(command);
             self.reference.apply(at, command, &mut Vec::new());
-            self.aged = false;
-            self.fresh.push(own_part(command));
-            self.seen.push(self.reference.seen());
-            if self.applied.insert(number, self.seen.len() as u64).is_some() && number != OF_TIMER {
+            self.changed_since_last_command = false;
+            self.newly_committed_commands.push(own_part(command));
+            self.history_prefixes.push(self.reference.seen());
+            if self.command_positions.insert(number, self.history_prefixes.len() as u64).is_some()
+                && number != OF_TIMER
+            {
                 return Err(format!("exactly once: command {number} takes effect twice"));
             }
-            if self.refused.contains(&number) {
+            if self.refused_commands.contains(&number) {
                 return Err(format!("outcome: {number} was refused, and committed afterwards"));
             }
         }
@@ -88,31 +94,31 @@ impl<M: StateMachine> Checks<M> {
 
     /// Returns whether the reference state machine has changed since the last command without
     /// executing one, for example because time has passed.
-    pub fn is_aged(&self) -> bool {
-        self.aged
+    pub fn has_changed_since_last_command(&self) -> bool {
+        self.changed_since_last_command
     }
 
     /// Returns the commands committed since the last call, in log order, as the workload generated
     /// them (without the simulator's header).
-    pub fn take_fresh(&mut self) -> Vec<Bytes> {
-        std::mem::take(&mut self.fresh)
+    pub fn take_newly_committed_commands(&mut self) -> Vec<Bytes> {
+        std::mem::take(&mut self.newly_committed_commands)
     }
 
     /// Returns the coverage marks that the model of sessions has reached since the last call.
-    pub fn take_marks(&mut self) -> Vec<Mark> {
-        std::mem::take(&mut self.once.marks)
+    pub fn take_coverage_marks(&mut self) -> Vec<Mark> {
+        std::mem::take(&mut self.session_model.marks)
     }
 
     /// Returns whether a client session is open after all committed entries are applied.
-    pub fn is_open(&self, session: SessionId) -> bool {
-        self.once.is_open(session.0)
+    pub fn is_session_open(&self, session: SessionId) -> bool {
+        self.session_model.is_open(session.0)
     }
 
     /// Records that a client was told that the command with this number will never take effect.
     /// Fails if it already has.
     pub fn on_refused(&mut self, number: u64) -> Result<(), Violation> {
-        self.refused.insert(number);
-        match self.applied.get(&number) {
+        self.refused_commands.insert(number);
+        match self.command_positions.get(&number) {
             Some(_) => Err(format!("outcome: {number} was committed, and refused afterwards")),
             None => Ok(()),
         }
@@ -121,8 +127,8 @@ impl<M: StateMachine> Checks<M> {
     /// Returns the number of committed commands, whether or not they were acknowledged. An
     /// operation that starts now must observe all of them, since no quorum follows a leader that
     /// lacks one.
-    pub fn length(&self) -> u64 {
-        self.seen.len() as u64
+    pub fn committed_command_count(&self) -> u64 {
+        self.history_prefixes.len() as u64
     }
 
     /// Checks the reply to an operation that started when `floor` commands were committed.
@@ -132,7 +138,7 @@ impl<M: StateMachine> Checks<M> {
     /// append-only history this is stricter than linearizability. The state machine's own reply
     /// must equal that of the reference state machine. For a query, this is checked only if the
     /// reference is still in the same state.
-    pub fn on_answer(
+    pub fn on_client_reply(
         &self,
         operation: &Operation,
         shown: &Shown,
@@ -140,22 +146,23 @@ impl<M: StateMachine> Checks<M> {
     ) -> Result<(), Violation> {
         let (seen, own) = (shown.seen, &shown.own[..]);
         let length = seen.length;
-        if self.list_of(length) != Some(seen) {
+        if self.history_prefix(length) != Some(seen) {
             return Err(format!("answer: it shows a list of {length} that never was"));
         }
         let commands = match operation {
             Operation::Command(command) | Operation::Session { command, .. } => {
                 let number = number_of(command);
-                if self.applied.get(&number) != Some(&length) {
+                if self.command_positions.get(&number) != Some(&length) {
                     return Err(format!("answer: command {number} got another's place"));
                 }
-                if self.list_of(length - 1).map(|list| list.then(command, own)) != Some(seen) {
+                if self.history_prefix(length - 1).map(|list| list.then(command, own)) != Some(seen)
+                {
                     return Err(format!("answer: command {number} got another's reply"));
                 }
                 1
             }
             Operation::Query(query) => {
-                let comparable = self.reference.seen() == seen && !self.aged;
+                let comparable = self.reference.seen() == seen && !self.changed_since_last_command;
                 if comparable && self.reference.ask(query, shown.now) != own {
                     return Err(format!("answer: a query at {length} got another's reply"));
                 }
@@ -171,12 +178,12 @@ impl<M: StateMachine> Checks<M> {
         Ok(())
     }
 
-    /// Returns the length and hash of the first `length` commands of the history, or `None` if
+    /// Returns the length and hash of the first `committed_command_count` commands of the history, or `None` if
     /// fewer are committed.
-    fn list_of(&self, length: u64) -> Option<Seen> {
+    fn history_prefix(&self, length: u64) -> Option<Seen> {
         match length {
             0 => Some(Seen::EMPTY),
-            length => self.seen.get(length as usize - 1).copied(),
+            length => self.history_prefixes.get(length as usize - 1).copied(),
         }
     }
 }

@@ -56,8 +56,8 @@ impl<M: StateMachine> Node<M> {
 
     /// Checks that the directory knows the start of a peer who is told so.
     pub fn check_recognition(&self, to: NodeId, content: &Content) -> Result<(), Violation> {
-        if let Content::Recognition(told) = content
-            && told.missing == Boot(0)
+        if let Content::HandshakeReply(told) = content
+            && told.missing_incarnation == Boot(0)
             && !self.flips.in_files
             && let Ok(superblock) = Superblock::read(&self.disk.fork())
             && superblock.known_incarnations.of(to).incarnation < told.incarnation
@@ -163,8 +163,8 @@ impl<M: StateMachine> Node<M> {
         };
         let opened = storage::open(disk.fork(), &self.expected(cluster), &OPTIONS, 1);
         // A database keeps its notes only back to the older checkpoint, however long the log is.
-        let lacks_checkpoints =
-            disk.databases() > 0 && opened.as_ref().is_ok_and(|it| it.recovered.lost.len() > 1);
+        let lacks_checkpoints = disk.databases() > 0
+            && opened.as_ref().is_ok_and(|it| it.recovered.damaged_snapshots.len() > 1);
         let verdict = match opened {
             Err(_) => Verdict::Refused,
             Ok(it) if self.promises.clone().on_recovered(self.id, &it.recovered).is_ok() => {

@@ -215,7 +215,7 @@ impl<M: StateMachine> Node<M> {
     /// for. Returns the run in which the sync must end, or `None` if there is nothing to sync.
     pub fn stage(&mut self, jobs: usize) -> Result<Option<u32>, Violation> {
         let Some(up) = self.up.as_mut().filter(|_| self.paused.is_none()) else { return Ok(None) };
-        let looks = up.rounds.awaits_room() && !self.disk.is_full();
+        let looks = up.rounds.is_waiting_for_disk_space() && !self.disk.is_full();
         if up.syncing || (up.queued.is_empty() && !looks) {
             return Ok(None);
         }
@@ -264,10 +264,12 @@ impl<M: StateMachine> Node<M> {
             ledger.on_synced();
         }
         up.syncing = false;
-        up.mailbox.extend(done.written.map(Event::Written));
+        up.mailbox.extend(done.last_durable_write.map(Event::Written));
         up.mailbox.extend(done.space.map(Event::Space));
         up.mailbox.extend(
-            done.kept.into_iter().map(|kept| Event::Background(BackgroundEvent::InPlace(kept))),
+            done.installed_snapshots
+                .into_iter()
+                .map(|kept| Event::Background(BackgroundEvent::InPlace(kept))),
         );
         Ok(Some(done.promises))
     }
@@ -287,7 +289,7 @@ impl<M: StateMachine> Node<M> {
     pub fn mark(&mut self) -> Result<(), Violation> {
         let up = self.up.as_mut().filter(|up| !up.syncing && self.paused.is_none());
         let Some(up) = up else { return Ok(()) };
-        up.rounds.mark().map_err(|error| error.to_string())?;
+        up.rounds.write_sync_marker().map_err(|error| error.to_string())?;
         let places = self.disk.take_writes();
         if let Some(ledger) = self.ledger.as_mut().filter(|_| !places.is_empty()) {
             ledger.on_marked(places);

@@ -243,10 +243,10 @@ impl<M: StateMachine> Node<M> {
         self.incarnation = opened.incarnation;
         self.promises.looks_stale |=
             self.incarnation < self.highest_incarnation && conditions.first_level < Level::ELEVENTH;
-        if !recovered.lost.is_empty() && !self.flips.in_files {
-            return Err(format!("storage: {} lost {:?}", self.id, recovered.lost));
+        if !recovered.damaged_snapshots.is_empty() && !self.flips.in_files {
+            return Err(format!("storage: {} lost {:?}", self.id, recovered.damaged_snapshots));
         }
-        let (cut, snapshot) = (recovered.cut.is_some(), recovered.snapshot.is_some());
+        let (cut, snapshot) = (recovered.truncated_tail.is_some(), recovered.snapshot.is_some());
         let keeps_log = conditions.scenario.has_long_logs && self.id.0 % 2 == 1;
         let witness = conditions.scenario.witness;
         let settings = ServerSettings {

@@ -29,7 +29,7 @@ impl<W: Workload> World<W> {
             self.nodes[from].check_recognition(self.nodes[to].id, content)?;
         }
         let Content::Raft { term, message } = content else { return Ok(()) };
-        let counts = match message.unstamped() {
+        let counts = match message.without_generation() {
             Message::RequestVoteReply(reply) => reply.granted,
             Message::AppendEntriesReply(reply) => {
                 matches!(reply.outcome, AppendOutcome::Matched(_))
@@ -42,7 +42,9 @@ impl<W: Workload> World<W> {
                 "promise: an older copy of {id} counts at an informant: {message:?}"
             ));
         }
-        let Message::AppendEntriesReply(reply) = message.unstamped() else { return Ok(()) };
+        let Message::AppendEntriesReply(reply) = message.without_generation() else {
+            return Ok(());
+        };
         let AppendOutcome::Matched(index) = reply.outcome else { return Ok(()) };
         let seen = &mut self.observed.nodes[from];
         if seen.mismatched == Some(*term) {
@@ -146,7 +148,7 @@ impl<W: Workload> World<W> {
             return;
         };
         self.note_durable(node);
-        let alone = self.checks.holders(last) == 1 << node && self.nodes.len() > 1;
+        let alone = self.checks.durable_on_mask(last) == 1 << node && self.nodes.len() > 1;
         if alone && self.checks.leader_of(last.term) == Some(self.nodes[node].id) {
             self.report.coverage.add(Mark::CameBackAlone);
         }
@@ -180,9 +182,11 @@ impl<W: Workload> World<W> {
                 if reads && is_quick && server.replica().membership().voters.len() > 1 {
                     coverage.add(Mark::ReadByLease);
                 }
-                if asked.stale && server.machine().seen().length < self.checks.length() {
+                if asked.stale
+                    && server.machine().seen().length < self.checks.committed_command_count()
+                {
                     coverage.add(Mark::StaleRead);
-                    let newest = self.checks.newest_leader();
+                    let newest = self.checks.latest_leader_term();
                     let led = self.nodes[node].leads() || self.observed.nodes[node].led_before;
                     if led && self.observed.nodes[node].led_in < newest {
                         coverage.add(Mark::StaleLeaderRead);

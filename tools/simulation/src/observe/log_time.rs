@@ -27,8 +27,10 @@ impl Leads {
         let least = before.copied().unwrap_or(i64::MAX);
         let is_command = matches!(entry.payload, Payload::Batch(_));
         self.0.insert(position, if is_command { least.min(lead) } else { least });
-        let early =
-            [("TTLs", lead.saturating_sub(least)), ("times of day", lead + log.wall_ahead())];
+        let early = [
+            ("TTLs", lead.saturating_sub(least)),
+            ("times of day", lead + log.wall_clock_offset()),
+        ];
         match early.into_iter().find(|(_, by)| *by > TOLERATED) {
             Some((what, by)) => Err(format!("time: at {position}, {what} end {by} µs early")),
             None => Ok(()),

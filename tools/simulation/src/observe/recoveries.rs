@@ -63,19 +63,19 @@ impl<W: Workload> World<W> {
             let Event::Envelopes { from, envelopes, .. } = event else { continue };
             seen.heard.insert(*from, own.clock(self.now));
             for envelope in envelopes {
-                if let Content::Recognition(_) = envelope.content {
+                if let Content::HandshakeReply(_) = envelope.content {
                     seen.is_answered = true;
                 }
                 let Content::Raft { term, message } = &envelope.content else { continue };
                 let generation = match message {
-                    Message::Stamped(stamped) => stamped.generation,
+                    Message::ReplyWithGeneration(stamped) => stamped.generation,
                     _ => LogIndex(0),
                 };
                 let counts = || generation >= self.fence_in(log, *from);
-                match message.unstamped() {
+                match message.without_generation() {
                     Message::AppendEntries(_) | Message::Heartbeat(_) => seen.cut_at = None,
                     Message::Trust(_)
-                        if server.listens_to(*from)
+                        if server.accepts_messages_from(*from)
                             && server.leadership().leader == Some(*from) =>
                     {
                         seen.trusted_in = Some(*term)
@@ -87,7 +87,7 @@ impl<W: Workload> World<W> {
                         seen.votes.insert((false, it.proposed, *from));
                     }
                     Message::RequestVoteReply(it)
-                        if it.granted && counts() && it.request_last <= log.last() =>
+                        if it.granted && counts() && it.candidate_last_position <= log.last() =>
                     {
                         seen.votes.insert((true, it.request_term, *from));
                     }
@@ -101,7 +101,7 @@ impl<W: Workload> World<W> {
     pub(super) fn check_recovery(&mut self, node: usize, turn: &TurnEnd) -> Result<(), Violation> {
         let Some(replica) = self.nodes[node].replica() else { return Ok(()) };
         for entry in turn.jobs.iter().flat_map(|job| &job.write).flat_map(|it| &it.entries) {
-            if let Payload::Fence { node, emptied } = entry.payload {
+            if let Payload::Fence { node, directory_was_empty: emptied } = entry.payload {
                 let fence = Fence { node, emptied, written: self.now };
                 self.observed.fences.entry(entry.position).or_insert(fence);
             }
@@ -118,10 +118,12 @@ impl<W: Workload> World<W> {
 
     fn check_fences(&self, replica: &Replica, turn: &TurnEnd) -> Result<(), &'static str> {
         let log = replica.log();
-        if self.cluster.ids().any(|id| log.fence(id) != self.fence_in(log, id)) {
+        if self.cluster.ids().any(|id| log.latest_fence_index(id) != self.fence_in(log, id)) {
             return Err("uses other fences than its log has");
         }
-        if replica.generation() < log.fence(replica.id) && !replica.is_recovering() {
+        if replica.directory_generation() < log.latest_fence_index(replica.id)
+            && !replica.is_recovering()
+        {
             return Err("counts although its own log fences it");
         }
         for (to, message) in messages(turn) {
@@ -151,7 +153,7 @@ impl<W: Workload> World<W> {
     ) -> Result<(), &'static str> {
         let knows_cluster = !self.conditions.scenario.has_hashed_ids
             || replica.commit_index() > turn.committed_before;
-        if replica.is_recovering() && knows_cluster && !replica.hard_state().established {
+        if replica.is_recovering() && knows_cluster && !replica.hard_state().cluster_established {
             return Err("has lost its data, and takes the cluster for new");
         }
         let timeout = CUT_TAIL_TIMEOUTS * self.conditions.election;
@@ -209,7 +211,7 @@ impl Received {
         let config = &replica.config;
         let is_heard =
             |peer| self.heard.get(&peer).is_some_and(|at| clock < at + config.election.0);
-        let handshake = contents(turn).filter(|(_, it)| matches!(it, Content::Introduction(_)));
+        let handshake = contents(turn).filter(|(_, it)| matches!(it, Content::HandshakeRequest(_)));
         self.introduced
             .extend(handshake.filter(|(to, _)| is_heard(*to)).map(|(to, _)| (to, clock)));
         // A readmitted node is a new incarnation, which repeats nothing of the one that recovered.
@@ -234,7 +236,7 @@ fn contents(turn: &TurnEnd) -> impl Iterator<Item = (NodeId, &Content)> {
 
 fn messages(turn: &TurnEnd) -> impl Iterator<Item = (NodeId, &Message)> {
     contents(turn).filter_map(|(to, content)| match content {
-        Content::Raft { message, .. } => Some((to, message.unstamped())),
+        Content::Raft { message, .. } => Some((to, message.without_generation())),
         _ => None,
     })
 }

@@ -1,6 +1,6 @@
 //! Checks the messages and replies that a turn sends. Must never change what happens.
 
-use messages::{Content, ForwardOutcome, LONGEST_LEASE, Message, Operation};
+use messages::{Content, ForwardOutcome, MAX_LEASE_MICROS, Message, Operation};
 use servers::group::api::Outcome;
 use states::Role;
 
@@ -26,7 +26,7 @@ impl<W: Workload> World<W> {
         let clock = self.nodes[node].clock(self.now);
         let leads = turn.role == Role::Leader;
         let seen = &mut self.observed.nodes[node];
-        let waiting = || server.load().requests as u64;
+        let waiting = || server.queue_lengths().requests as u64;
         seen.lines.on_office(leads.then_some(term), nodes, clock, waiting);
         if leads && seen.led_in != term {
             // A sole voter confirms itself, and may answer reads in the turn of its election.
@@ -39,7 +39,7 @@ impl<W: Workload> World<W> {
         }
         if leads {
             for (place, other) in self.nodes[..nodes].iter().enumerate() {
-                seen.lines.on_follower(place, server.state().matched(other.id).is_some());
+                seen.lines.on_follower(place, server.state().match_index(other.id).is_some());
             }
         }
         seen.said.clear();
@@ -50,7 +50,7 @@ impl<W: Workload> World<W> {
                 match &envelope.content {
                     Content::Raft { term: sent, message } => {
                         seen.said[place].add(message);
-                        match message.unstamped() {
+                        match message.without_generation() {
                             Message::PreVoteReply(reply) if reply.granted && !seen.led_before => {
                                 seen.hearing.on_pre_vote_granted(id, term)?;
                             }
@@ -96,8 +96,8 @@ impl<W: Workload> World<W> {
                             ));
                         }
                         // The poll for a write names that as its first copy.
-                        if reads && forward.first == forward.number {
-                            seen.lines.on_copy(forward.number, self.now);
+                        if reads && forward.first_request_id == forward.request_id {
+                            seen.lines.on_copy(forward.request_id, self.now);
                         } else if again && is_of_session(&forward.operations) {
                             self.report.coverage.add(Mark::SessionPlacedAgain);
                         } else if again {
@@ -105,7 +105,7 @@ impl<W: Workload> World<W> {
                         }
                     }
                     Content::SnapshotPart(part) => {
-                        if part.bytes.is_empty() && (1..part.size).contains(&part.offset) {
+                        if part.bytes.is_empty() && (1..part.file_size).contains(&part.offset) {
                             self.report.coverage.add(Mark::SnapshotResumed);
                         }
                     }
@@ -113,13 +113,13 @@ impl<W: Workload> World<W> {
                     | Content::ForwardReplyPart(_)
                     | Content::ForwardReplyAck(_)
                     | Content::SnapshotPartReply(_)
-                    | Content::Introduction(_)
-                    | Content::Recognition(_)
-                    | Content::Offer(_)
-                    | Content::AskHeld
-                    | Content::Held(_)
-                    | Content::Kept(_)
-                    | Content::Health(_) => {}
+                    | Content::HandshakeRequest(_)
+                    | Content::HandshakeReply(_)
+                    | Content::LeadershipOffer(_)
+                    | Content::DurableIndexesRequest
+                    | Content::DurableIndexesReply(_)
+                    | Content::DurableCommitPosition(_)
+                    | Content::HealthReport(_) => {}
                 }
             }
         }
@@ -136,7 +136,7 @@ impl<W: Workload> World<W> {
         check_turn(&seen.said, &seen.lines.taken, (turn.sends.len(), nodes - 1))?;
         if leads {
             for peer in self.cluster.ids() {
-                if let Some(flight) = server.state().in_flight(peer) {
+                if let Some(flight) = server.state().in_flight_appends_and_bytes(peer) {
                     check_in_flight(id, flight, self.observed.largest, &replica.config)?;
                 }
             }
@@ -146,7 +146,7 @@ impl<W: Workload> World<W> {
 
     /// Checks the reads that a turn answers.
     fn check_reads(&mut self, node: usize, turn: &TurnEnd) -> Result<(), Violation> {
-        let longest_lease = if self.conditions.leases { LONGEST_LEASE } else { 0 };
+        let longest_lease = if self.conditions.leases { MAX_LEASE_MICROS } else { 0 };
         for (to, _, envelopes) in &turn.sends {
             for envelope in envelopes {
                 let Content::ForwardReply(reply) = &envelope.content else { continue };
@@ -154,7 +154,7 @@ impl<W: Workload> World<W> {
                 if matches!(reply.outcome, ForwardOutcome::NotAppended(_)) {
                     continue;
                 }
-                if let Some(asked) = self.copied(origin, reply.number) {
+                if let Some(asked) = self.copied(origin, reply.request_id) {
                     self.observed.nodes[node].lines.on_read_answered(asked, longest_lease)?;
                 }
             }

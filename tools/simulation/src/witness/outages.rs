@@ -72,7 +72,7 @@ impl<W: Workload> World<W> {
         self.crash_for_long(present)?;
         self.crash_for_long(absent)?;
         self.hanging_disks.clear();
-        let bytes = self.witness().map_or(0, |witness| witness.log().all_bytes() as u64);
+        let bytes = self.witness().map_or(0, |witness| witness.log().total_bytes() as u64);
         self.conditions.scenario.bandwidth = Some(bytes.div_ceil(LENDING_SECONDS).max(1));
         absent.iter().try_for_each(|node| self.restart(*node))?;
         if !self.happen_until(SETTLE, |world| world.nodes.iter().any(Node::leads))? {

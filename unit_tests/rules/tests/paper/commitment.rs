@@ -85,7 +85,7 @@ mod figure_8 {
         assert_eq!((cluster.node(1).role(), cluster.node(1).term()), (Role::Leader, 4));
         assert_eq!(cluster.node(1).durable_log(), log(&[1, 2, 2, 4]));
         for _ in 0..10 {
-            if cluster.node(1).raft.state().matched(NodeId(3)) == Some(LogIndex(3)) {
+            if cluster.node(1).raft.state().match_index(NodeId(3)) == Some(LogIndex(3)) {
                 break;
             }
             cluster.deliver(Some(1), Some(3));
@@ -103,7 +103,7 @@ mod figure_8 {
         for id in 1..=3 {
             assert_eq!(cluster.node(id).log()[..3], log(&[1, 2, 2]), "S{id}");
         }
-        let voters_with_it = [2, 3].map(|id| cluster.node(1).raft.state().matched(NodeId(id)));
+        let voters_with_it = [2, 3].map(|id| cluster.node(1).raft.state().match_index(NodeId(id)));
         assert_eq!(voters_with_it, [Some(LogIndex(3)); 2], "with S1 that is three of five");
         assert_eq!(cluster.node(1).commit(), 0, "restarted, and nothing of term 4 on a majority");
     }
@@ -158,7 +158,11 @@ mod figure_8 {
 #[test]
 fn only_entries_of_the_current_term_are_committed_by_counting() {
     let mut cluster = roles::leader(4, &[1, 2, 2]);
-    assert_eq!(cluster.input(1, matched(2, 4, 3)).commit, None);
-    assert_eq!(cluster.input(1, matched(3, 4, 3)).commit, None, "3@2 is on all three");
-    assert_eq!(cluster.input(1, matched(2, 4, 4)).commit, Some(LogIndex(4)), "4@4, and all before");
+    assert_eq!(cluster.input(1, matched(2, 4, 3)).commit_index, None);
+    assert_eq!(cluster.input(1, matched(3, 4, 3)).commit_index, None, "3@2 is on all three");
+    assert_eq!(
+        cluster.input(1, matched(2, 4, 4)).commit_index,
+        Some(LogIndex(4)),
+        "4@4, and all before"
+    );
 }

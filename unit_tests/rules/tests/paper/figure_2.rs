@@ -117,11 +117,11 @@ fn commit_index_is_the_least_of_leader_commit_and_last_new_entry() {
     // they may still be replaced.
     let mut cluster = roles::follower(2, &[1, 1, 2, 2, 2], 0);
     let effects = cluster.input(1, append(3, 3, at(1, 1), &[1], 5));
-    assert_eq!(effects.commit, Some(LogIndex(2)));
+    assert_eq!(effects.commit_index, Some(LogIndex(2)));
     let effects = cluster.input(1, append(3, 3, at(2, 1), &[3, 3], 3));
-    assert_eq!(effects.commit, Some(LogIndex(3)));
+    assert_eq!(effects.commit_index, Some(LogIndex(3)));
     let effects = cluster.input(1, append(3, 3, at(1, 1), &[1], 1));
-    assert_eq!(effects.commit, None, "the commit index never falls");
+    assert_eq!(effects.commit_index, None, "the commit index never falls");
     assert_eq!(cluster.node(1).commit(), 3);
 }
 

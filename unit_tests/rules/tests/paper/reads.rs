@@ -33,7 +33,7 @@ fn a_read_waits_for_the_no_op_entry_and_for_a_majority_of_echoes() {
     let effects = cluster.input(1, echo(2, 4, 1));
     assert_eq!(effects.answers, [], "the no-op entry is not committed");
     let effects = cluster.input(1, matched(2, 4, 3));
-    assert_eq!(effects.commit, Some(LogIndex(3)));
+    assert_eq!(effects.commit_index, Some(LogIndex(3)));
     assert_eq!(effects.answers, [], "who knows whether it still leads?");
     let asked = starting("Heartbeat round=2", &sends(&effects)).len();
     assert_eq!(asked, 1, "with the leader a majority");

@@ -23,7 +23,7 @@ fn the_leader_appends_a_command_and_sends_it_to_all() {
     ];
     assert_eq!(sends(&effects), expected);
     assert_eq!(effects.answers, [(RequestId(1), Answer::Appended(at(2, 1)))]);
-    assert_eq!(effects.commit, None);
+    assert_eq!(effects.commit_index, None);
 }
 
 /// "A log entry is committed once the leader that created the entry has replicated it on a majority
@@ -33,9 +33,13 @@ fn an_entry_is_committed_once_a_majority_holds_it() {
     let mut cluster = Cluster::new(5);
     cluster.elect(1);
     cluster.propose(1, 10, None);
-    assert_eq!(cluster.input(1, matched(2, 1, 2)).commit, None, "one of five");
-    assert_eq!(cluster.input(1, matched(3, 1, 2)).commit, None, "two; its own is not written");
-    assert_eq!(cluster.write_one(1).commit, Some(LogIndex(2)), "three");
+    assert_eq!(cluster.input(1, matched(2, 1, 2)).commit_index, None, "one of five");
+    assert_eq!(
+        cluster.input(1, matched(3, 1, 2)).commit_index,
+        None,
+        "two; its own is not written"
+    );
+    assert_eq!(cluster.write_one(1).commit_index, Some(LogIndex(2)), "three");
 }
 
 /// "The leader keeps track of the highest index it knows to be committed, and it includes that
@@ -96,7 +100,7 @@ fn after_a_rejection_the_leader_goes_back_and_retries() {
     assert_eq!(sends(&effects), [third]);
     // "If successful: update nextIndex and matchIndex for follower" (Figure 2, leaders).
     cluster.input(1, matched(3, 5, 7));
-    assert_eq!(cluster.node(1).raft.state().matched(NodeId(3)), Some(LogIndex(7)));
+    assert_eq!(cluster.node(1).raft.state().match_index(NodeId(3)), Some(LogIndex(7)));
     let effects = cluster.propose(1, 1, None);
     let next = "@5 → n3 AppendEntries prev=7@5 [8@5] commit=0";
     assert_eq!(starting("n3 AppendEntries", &sends(&effects)), [next]);

@@ -122,7 +122,7 @@ fn a_node_that_was_just_removed_stands_for_no_election() {
     let removed = Entry { position: at(3, 4), time: LogTime(1), payload };
     cluster.input(1, inputs::append_entries(2, 4, at(2, 2), vec![removed], 0));
     cluster.write_all(1);
-    cluster.input(1, Input::PeerLost(NodeId(2)));
+    cluster.input(1, Input::PeerDisconnected(NodeId(2)));
     cluster.timeout(1);
     assert_eq!(cluster.node(1).role(), Role::Follower);
 }

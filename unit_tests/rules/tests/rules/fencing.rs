@@ -32,14 +32,15 @@ fn replaced() -> (Cluster, Node) {
 fn assert_counts_as(cluster: &Cluster, generation: u64) {
     let (leader, state) = (&cluster.node(1).raft, cluster.node(3).durable_hard_state());
     assert_eq!((state.recovering, state.generation), (false, LogIndex(generation)));
-    assert_eq!(leader.replica.log().fence(N3), LogIndex(generation));
-    assert_eq!(leader.state().counts(N3), Some(true));
+    assert_eq!(leader.replica.log().latest_fence_index(N3), LogIndex(generation));
+    assert_eq!(leader.state().counts_towards_quorum(N3), Some(true));
 }
 
 #[test]
 fn only_the_new_directory_confirms_reads() {
     let (mut cluster, _) = replaced();
-    let question = |generation| Input::ReadFor(RequestId(99), N3, Term(1), LogIndex(generation));
+    let question =
+        |generation| Input::ReadIndexForFollower(RequestId(99), N3, Term(1), LogIndex(generation));
     assert_eq!(read_answers(&cluster.input(1, question(3))).len(), 1);
     let asked = cluster.input(1, question(0));
     assert_eq!(read_answers(&asked), []);
@@ -52,8 +53,8 @@ fn only_signs_of_life_of_the_new_directory_keep_a_leader() {
     for is_new in [true, false] {
         let (mut cluster, old) = replaced();
         let raft = if is_new { &cluster.node(3).raft } else { &old.raft };
-        let sign = raft.state().sign_of_life(&raft.replica).expect("it follows");
-        assert!(sign.is_sign_of_life());
+        let sign = raft.state().keep_alive_message(&raft.replica).expect("it follows");
+        assert!(sign.is_keep_alive());
         for _ in 0..ROUNDS {
             cluster.input(1, inputs::message(3, 1, sign.clone()));
             cluster.timeout(1);
@@ -65,12 +66,12 @@ fn only_signs_of_life_of_the_new_directory_keep_a_leader() {
 #[test]
 fn an_old_directory_returns_through_a_fence_of_its_own() {
     let (mut cluster, old) = replaced();
-    let emptied_at = replica(&mut cluster, 1).log().emptied_at(N3);
+    let emptied_at = replica(&mut cluster, 1).log().data_directory_emptied_at(N3);
     assert!(emptied_at.is_some());
     cluster.nodes.insert(N3, old);
     beat(&mut cluster, 1, ROUNDS);
     assert_counts_as(&cluster, 4);
-    assert_eq!(replica(&mut cluster, 1).log().emptied_at(N3), emptied_at);
+    assert_eq!(replica(&mut cluster, 1).log().data_directory_emptied_at(N3), emptied_at);
 }
 
 #[test]
@@ -78,7 +79,7 @@ fn a_directory_that_answers_is_not_displaced() {
     let mut cluster = serving(3, Level::ELEVENTH);
     let mut other = replace(&mut cluster);
     for _ in 0..=2 * ROUNDS {
-        cluster.input(1, Input::PeerLost(N3));
+        cluster.input(1, Input::PeerDisconnected(N3));
         beat(&mut cluster, 1, 1);
         other = cluster.nodes.insert(N3, other).expect("a process");
     }
@@ -94,7 +95,7 @@ fn nobody_is_fenced_without_whom_there_is_no_quorum() {
     let old = replace(&mut cluster);
     cluster.heal();
     cluster.cut(2);
-    cluster.input(1, Input::PeerLost(NodeId(2)));
+    cluster.input(1, Input::PeerDisconnected(NodeId(2)));
     beat(&mut cluster, 1, 2);
     cluster.nodes.insert(N3, old);
     beat(&mut cluster, 1, ROUNDS);
@@ -119,7 +120,7 @@ fn a_late_first_start_is_no_emptied_directory() {
     cluster.heal();
     beat(&mut cluster, 1, 1);
     assert_counts_as(&cluster, 2);
-    assert_eq!(replica(&mut cluster, 1).log().emptied_at(N3), None);
+    assert_eq!(replica(&mut cluster, 1).log().data_directory_emptied_at(N3), None);
 }
 
 #[test]
@@ -146,15 +147,18 @@ fn a_snapshot_keeps_fences_even_of_removed_members() {
     assert!(replica(&mut cluster, 3).is_recovering());
     cluster.restart(1);
     let log = replica(&mut cluster, 1).log();
-    assert!(!log.membership().is_member(N3) && log.emptied_at(N3).is_some());
-    assert_eq!((log.base().index, log.fence(N3)), (LogIndex(5), LogIndex(3)));
+    assert!(!log.membership().is_member(N3) && log.data_directory_emptied_at(N3).is_some());
+    assert_eq!((log.base().index, log.latest_fence_index(N3)), (LogIndex(5), LogIndex(3)));
 }
 
 #[test]
 fn truncation_undoes_a_fence() {
     let (mut cluster, _) = replaced();
     let mut log = replica(&mut cluster, 2).log().clone();
-    assert_eq!(log.fences_at(LogIndex(2)), []);
+    assert_eq!(log.fences_for_snapshot(LogIndex(2)), []);
     log.truncate(LogIndex(3));
-    assert_eq!((log.fence(N3), log.emptied_at(N3)), (LogIndex(0), None));
+    assert_eq!(
+        (log.latest_fence_index(N3), log.data_directory_emptied_at(N3)),
+        (LogIndex(0), None)
+    );
 }

@@ -32,9 +32,9 @@ fn the_last_position_not_above_another() {
         (at(99, 9), at(6, 4)),
         (at(u64::MAX, u64::MAX), at(6, 4)),
     ] {
-        assert_eq!(log.last_not_above(above), expected, "not above {above}");
+        assert_eq!(log.last_possible_match(above), expected, "not above {above}");
     }
-    assert_eq!(a_log(&[]).last_not_above(at(3, 3)), LogPosition::ZERO);
+    assert_eq!(a_log(&[]).last_possible_match(at(3, 3)), LogPosition::ZERO);
 }
 
 #[test]
@@ -49,7 +49,7 @@ fn a_log_holds_its_positions_and_zero() {
         (at(0, 1), false),
         (at(u64::MAX, 2), false),
     ] {
-        assert_eq!(log.holds(position), holds, "{position}");
+        assert_eq!(log.contains_position(position), holds, "{position}");
     }
 }
 
@@ -123,10 +123,10 @@ fn only_what_stands_as_it_was_written_is_durable() {
         match step {
             Append(position) => log.append(entry(position)),
             Truncate(first) => log.truncate(LogIndex(first)),
-            HandOut(id, count) => assert_eq!(log.hand_out(WriteId(id)).len(), count),
-            Written(id) => log.written(WriteId(id)),
+            HandOut(id, count) => assert_eq!(log.submit_unwritten(WriteId(id)).len(), count),
+            Written(id) => log.on_write_completed(WriteId(id)),
         }
-        assert_eq!(log.durable(), LogIndex(durable), "after step {number}");
+        assert_eq!(log.durable_index(), LogIndex(durable), "after step {number}");
     }
 }
 
@@ -138,17 +138,23 @@ fn entries_that_have_left_the_memory_keep_their_terms() {
         plain.compact(LogIndex(base), usize::MAX);
         let mut log = plain.clone();
         log.evict(LogIndex(last_evicted), 0);
-        assert_eq!((log.last(), log.all_bytes()), (plain.last(), plain.bytes()));
+        assert_eq!((log.last(), log.total_bytes()), (plain.last(), plain.bytes()));
         for (index, term) in (0..8).flat_map(|index| (0..6).map(move |term| (index, term))) {
             assert_eq!(
                 log.entry(LogIndex(index)).is_some(),
                 (last_evicted + 1..=6).contains(&index)
             );
-            assert_eq!(log.holds(at(index, term)), plain.holds(at(index, term)));
-            assert_eq!(log.last_not_above(at(index, term)), plain.last_not_above(at(index, term)));
+            assert_eq!(
+                log.contains_position(at(index, term)),
+                plain.contains_position(at(index, term))
+            );
+            assert_eq!(
+                log.last_possible_match(at(index, term)),
+                plain.last_possible_match(at(index, term))
+            );
         }
         log.compact(LogIndex(6), usize::MAX);
-        assert_eq!((log.base(), log.all_bytes()), (at(6, 4), 0));
+        assert_eq!((log.base(), log.total_bytes()), (at(6, 4), 0));
     }
 }
 
@@ -161,12 +167,13 @@ fn entries_that_a_start_has_left_on_disk_can_be_replaced() {
     {
         let (mut evicted, mut entries) = (EvictedEntries::default(), all.clone());
         entries.drain(..last_evicted).for_each(|entry| evicted.add_recovered(entry));
-        let (mut log, mut plain) = (Log::recovered_with(None, evicted, entries), whole.clone());
+        let (mut log, mut plain) =
+            (Log::recovered_with_evicted(None, evicted, entries), whole.clone());
         for log in [&mut log, &mut plain] {
             log.truncate(LogIndex(first));
             log.append(timed((first, 5)));
         }
-        assert_eq!((log.last(), log.durable()), (plain.last(), plain.durable()));
+        assert_eq!((log.last(), log.durable_index()), (plain.last(), plain.durable_index()));
         for index in (0..8).map(LogIndex) {
             assert_eq!(log.term_at(index), plain.term_at(index));
             assert!([None, plain.time_at(index)].contains(&log.time_at(index)));

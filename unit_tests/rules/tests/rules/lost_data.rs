@@ -1,6 +1,8 @@
 //! Empty logs, cut tails, and leaders that contradict committed entries.
 
-use messages::{Fence, Heartbeat, Level, LogIndex, LogTime, Message, NodeId, Round, TermStart};
+use messages::{
+    FenceRecord, Heartbeat, Level, LogIndex, LogTime, Message, NodeId, Round, TermStart,
+};
 use rules::Cluster;
 use rules::inputs::{self, at};
 use states::{Input, Micros, Role};
@@ -50,7 +52,7 @@ fn after_cut() -> Cluster {
 fn restart_cut(cluster: &mut Cluster) {
     cluster.replace_disk(2, Some(2));
     let now = cluster.now;
-    replica(cluster, 2).begin_cut(now);
+    replica(cluster, 2).init_with_truncated_tail(now);
 }
 
 #[test]
@@ -83,7 +85,7 @@ fn a_node_with_a_cut_tail_waits_for_five_election_timeouts_at_most() {
 fn a_cut_tail_delays_no_failover_once_the_node_has_caught_up() {
     let mut cluster = serving(3, Level::ELEVENTH);
     restart_cut(&mut cluster);
-    cluster.input(1, Input::PeerLost(NodeId(2)));
+    cluster.input(1, Input::PeerDisconnected(NodeId(2)));
     beat(&mut cluster, 1, 1);
     cluster.crash(1);
     assert!(wins(&mut cluster, 3));
@@ -92,13 +94,15 @@ fn a_cut_tail_delays_no_failover_once_the_node_has_caught_up() {
 /// A heartbeat of n1, whose term begins with an entry of this index and time.
 fn heartbeat(term: u64, index: u64, time: u64, is_committed: bool) -> Input {
     let start = TermStart { index: LogIndex(index), time: LogTime(time), is_committed };
-    let heartbeat = Heartbeat { start, ..Heartbeat::new(Round(1), LogIndex(0)) };
+    let heartbeat = Heartbeat { term_start: start, ..Heartbeat::new(Round(1), LogIndex(0)) };
     inputs::message(1, term, Message::Heartbeat(heartbeat))
 }
 
 fn is_answered(cluster: &mut Cluster, input: Input) -> bool {
     let effects = cluster.input(2, input);
-    !(effects.sends.is_empty() && effects.promises.is_empty() && effects.receive.is_empty())
+    !(effects.immediate_messages.is_empty()
+        && effects.messages_after_write.is_empty()
+        && effects.snapshots_to_receive.is_empty())
 }
 
 #[test]
@@ -139,7 +143,7 @@ fn at_the_first_level_a_snapshot_of_a_committed_index_is_skipped() {
 #[test]
 fn a_late_heartbeat_halts_nobody() {
     let mut cluster = serving(3, Level::ELEVENTH);
-    let (_, _, late) = cluster.timeout(1).sends.remove(0);
+    let (_, _, late) = cluster.timeout(1).immediate_messages.remove(0);
     cluster.propose(1, 1, None);
     beat(&mut cluster, 1, 2);
     cluster.take_snapshot(2, None);
@@ -152,7 +156,7 @@ fn a_late_heartbeat_halts_nobody() {
 fn a_deposed_leader_halts_nobody() {
     let mut cluster = Cluster::new(3);
     cluster.input(2, inputs::append(3, 1, at(0, 0), &[1, 1], 0));
-    replica(&mut cluster, 2).begin_committed(at(2, 1));
+    replica(&mut cluster, 2).init_commit_index(at(2, 1));
     assert!(!is_answered(&mut cluster, heartbeat(2, 2, 0, false)));
     assert!(!is_answered(&mut cluster, inputs::append(1, 2, at(1, 1), &[2], 1)));
     assert!(is_answered(&mut cluster, inputs::append(3, 3, at(2, 1), &[3], 3)));
@@ -165,7 +169,7 @@ fn a_candidate_that_installs_a_fence_drops_its_votes() {
     cluster.input(1, inputs::pre_vote_reply(2, 0, 1, true));
     assert_eq!(cluster.node(1).role(), Role::Candidate);
     let mut meta = inputs::snapshot(at(5, 1), 0, 3);
-    meta.fences.push(Fence { node: NodeId(3), index: LogIndex(4), emptied_at: LogTime(0) });
+    meta.fences.push(FenceRecord { node: NodeId(3), index: LogIndex(4), emptied_at: LogTime(0) });
     cluster.input(1, Input::SnapshotRestored(meta));
     assert_eq!(cluster.node(1).role(), Role::Follower);
 }

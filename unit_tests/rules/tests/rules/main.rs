@@ -72,7 +72,7 @@ fn read_answers(effects: &Effects) -> Vec<(RequestId, Answer)> {
 /// The rounds of the heartbeats among these messages, one for each receiver.
 fn rounds_sent(effects: &Effects) -> Vec<u64> {
     effects
-        .sends
+        .immediate_messages
         .iter()
         .filter_map(|(_, _, message)| match message {
             Message::Heartbeat(heartbeat) => Some(heartbeat.round.0),
@@ -84,7 +84,7 @@ fn rounds_sent(effects: &Effects) -> Vec<u64> {
 fn appends_sent(effects: &Effects) -> usize {
     let is_append =
         |(_, _, message): &&(_, _, Message)| matches!(message, Message::AppendEntries(_));
-    effects.sends.iter().filter(is_append).count()
+    effects.immediate_messages.iter().filter(is_append).count()
 }
 
 /// Returns the path of a directory of scripts.
@@ -144,7 +144,7 @@ fn a_late_echo_of_a_recovering_node_confirms_no_read() {
         cluster.deliver(Some(1), Some(3));
         cluster.lose(None, Some(2));
         let echo = cluster.queue.pop().expect("an echo");
-        assert!(matches!(echo.message, Message::Recovering(_)), "{:?}", echo.message);
+        assert!(matches!(echo.message, Message::RecoveringReply(_)), "{:?}", echo.message);
         Input::Message { from: echo.from, term: echo.term, message: echo.message }
     };
     let early = echo_of_n3(&mut cluster);
@@ -192,7 +192,7 @@ fn a_heartbeat_in_the_turn_of_the_timeout_keeps_the_follower() {
     cluster.input(2, Input::Timeout);
     let effects = cluster.end_turn(2);
     assert_eq!(cluster.node(2).role(), Role::Follower, "it has just heard its leader");
-    assert_eq!(effects.sends.len(), 1, "the echo, and no PreVote");
+    assert_eq!(effects.immediate_messages.len(), 1, "the echo, and no PreVote");
 }
 
 /// At most two rounds for reads are under way. Reads that wait for a free round are sent in the
@@ -270,10 +270,10 @@ fn log_time_is_slewed_however_often_it_is_read() {
     let mut now = start;
     for id in 0..2000 {
         now = now + Micros(50);
-        node.raft.begin(now, states::WallTime(log_start.0 + 2_000_000 + now.0));
+        node.raft.begin_turn(now, states::WallTime(log_start.0 + 2_000_000 + now.0));
         let propose = Input::Propose { id: RequestId(id), leader_term: None, items: vec![] };
         node.raft.step(propose);
-        node.raft.finish();
+        node.raft.finish_turn();
     }
     let elapsed = node.raft.replica.log().last_time().0 - log_start.0;
     assert_eq!(elapsed, 101_000, "100 ms passed, and one percent of them");
@@ -291,8 +291,8 @@ fn a_message_in_the_nodes_own_name_is_dropped() {
         inputs::vote_reply(1, 1, 1, true),
     ] {
         let effects = cluster.input(1, input);
-        assert_eq!(effects.sends, []);
-        assert_eq!(effects.promises, []);
+        assert_eq!(effects.immediate_messages, []);
+        assert_eq!(effects.messages_after_write, []);
         assert_eq!(effects.write, None);
     }
     assert_eq!(
@@ -376,7 +376,11 @@ fn refusals_do_not_multiply_messages() {
         let to_n3 = |send: &&(NodeId, _, Message)| {
             send.0 == NodeId(3) && matches!(send.2, Message::AppendEntries(_))
         };
-        assert_eq!(heartbeat.sends.iter().filter(to_n3).count(), 1, "a probe a heartbeat");
+        assert_eq!(
+            heartbeat.immediate_messages.iter().filter(to_n3).count(),
+            1,
+            "a probe a heartbeat"
+        );
     }
 }
 
@@ -429,8 +433,8 @@ fn a_leader_counts_only_the_entries_of_writes_that_are_done() {
     }
     cluster.input(1, inputs::matched(2, 1, 4));
     assert_eq!(cluster.node(1).commit(), 1);
-    assert_eq!(cluster.write_one(1).commit, Some(LogIndex(2)));
-    assert_eq!(cluster.write_one(1).commit, Some(LogIndex(3)));
+    assert_eq!(cluster.write_one(1).commit_index, Some(LogIndex(2)));
+    assert_eq!(cluster.write_one(1).commit_index, Some(LogIndex(3)));
 }
 
 /// The runner of golden scripts generates the real trace, not the expected one, so a wrong trace

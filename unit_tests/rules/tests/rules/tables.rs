@@ -38,7 +38,7 @@ fn progress() {
         let effects = cluster.input(1, input);
         let sends: Vec<String> = sends(&effects).into_iter().filter(|s| s.contains("n3")).collect();
         assert_eq!(sends, expected, "step {number}");
-        let matched = cluster.node(1).raft.state().matched(NodeId(3));
+        let matched = cluster.node(1).raft.state().match_index(NodeId(3));
         assert_eq!(matched, Some(LogIndex(known)), "step {number}");
     }
 }
@@ -59,7 +59,7 @@ fn the_window_is_limited_in_messages_and_bytes() {
             let to_n3 = |send: &&(NodeId, Term, Message)| {
                 send.0 == NodeId(3) && matches!(send.2, Message::AppendEntries(_))
             };
-            effects.sends.iter().filter(to_n3).count()
+            effects.immediate_messages.iter().filter(to_n3).count()
         };
         (0..count).map(|_| appended(cluster.propose(1, 100, None))).sum::<usize>()
     };
@@ -81,9 +81,9 @@ fn log_time_of_the_no_op(last: u64, wall: u64, others: &[u64]) -> u64 {
 }
 
 fn turn(node: &mut Node, now: u64, wall: u64, input: Input) -> Effects {
-    node.raft.begin(Time(now), WallTime(wall));
+    node.raft.begin_turn(Time(now), WallTime(wall));
     node.raft.step(input);
-    node.raft.finish()
+    node.raft.finish_turn()
 }
 
 fn elected(count: u64, last: u64, wall: u64, others: &[u64]) -> (Node, u64) {
@@ -102,14 +102,14 @@ fn elect(mut node: Node, count: u64, wall: u64, others: &[u64]) -> (Node, u64) {
     for voter in 2..=count {
         turn(&mut node, now, wall, pre_vote_reply(voter, term - 1, term, true));
     }
-    turn(&mut node, now, wall, Input::Written(WriteId(2)));
+    turn(&mut node, now, wall, Input::WriteDurable(WriteId(2)));
     for (voter, theirs) in (2..).zip(others) {
         let reply = RequestVoteReply {
             request_term: Term(term),
             granted: true,
-            wall: *theirs,
-            level: Level::NEWEST,
-            request_last: LogPosition::ZERO,
+            wall_clock: *theirs,
+            max_feature_level: Level::NEWEST,
+            candidate_last_position: LogPosition::ZERO,
         };
         turn(&mut node, now, wall, inputs::message(voter, term, Message::RequestVoteReply(reply)));
     }
@@ -139,12 +139,13 @@ fn the_first_entry_of_a_term_steps_log_time_to_what_a_majority_has_reached() {
 #[test]
 fn log_time_of_an_earlier_leader_counts_only_as_far_as_wall_clocks_confirm() {
     let (mut node, _) = Node::start(1, 3, Config::default(), Time(0));
-    let heartbeat = Heartbeat { time: LogTime(9_000_000), ..Heartbeat::new(Round(1), LogIndex(0)) };
-    let first = Entry { payload: Payload::Level(Level::NEWEST), ..entry(at(1, 2), 1_000) };
-    node.raft.begin(Time(0), WallTime(5_000));
+    let heartbeat =
+        Heartbeat { log_time: LogTime(9_000_000), ..Heartbeat::new(Round(1), LogIndex(0)) };
+    let first = Entry { payload: Payload::RaiseLevel(Level::NEWEST), ..entry(at(1, 2), 1_000) };
+    node.raft.begin_turn(Time(0), WallTime(5_000));
     node.raft.step(inputs::message(2, 1, Message::Heartbeat(heartbeat)));
     node.raft.step(inputs::append_entries(3, 2, LogPosition::ZERO, vec![first], 0));
-    node.raft.finish();
+    node.raft.finish_turn();
     let (node, _) = elect(node, 3, 5_000, &[5_000]);
     assert_eq!(node.raft.replica.log().last_time(), LogTime(5_000));
 }

@@ -4,7 +4,7 @@
 
 use std::collections::BTreeSet;
 
-use messages::{Contact, LONGEST_LEASE, Learner, Membership, NodeId, NodeKind, Roles};
+use messages::{Contact, Learner, MAX_LEASE_MICROS, MemberRoles, Membership, NodeId, NodeKind};
 use servers::group::admin::requests::Order;
 
 use super::{View, not_caught_up};
@@ -16,7 +16,7 @@ fn parse<'a>(
     name: &str,
     arguments: impl Iterator<Item = &'a [u8]>,
     view: &View,
-    roles: &Roles,
+    roles: &MemberRoles,
 ) -> Result<Order, String> {
     let words: Result<Vec<_>, _> = arguments.map(str::from_utf8).collect();
     let words = words.map_err(|_| "ERR expected text".to_owned())?;
@@ -43,7 +43,7 @@ fn parse<'a>(
             wanted.contacts.insert(contact);
             wanted.learners.retain(|learner| learner.node != node);
             wanted.learners.insert(match *joins {
-                how if how == NodeKind::Standby.name() => Learner::standby(node),
+                how if how == NodeKind::Standby.name() => Learner::standby_request(node),
                 _ => Learner { node, joins: *joins == "votes", replaces },
             });
         }
@@ -51,7 +51,7 @@ fn parse<'a>(
             if wanted.learners.iter().any(|learner| learner.joins) {
                 return Err(format!("ERR {}", standby::HAS_JOINING));
             }
-            wanted = roles.swapped(&wanted);
+            wanted = roles.swap_voters_and_standbys(&wanted);
             if !roles.witnesses.is_empty() {
                 return Err(format!("ERR {}", standby::HAS_WITNESS));
             }
@@ -96,8 +96,8 @@ fn lease(words: &[&str]) -> Result<u64, String> {
         return Err(format!("ERR there is no setting '{setting}'; expected lease"));
     }
     let micros = value.parse().ok().and_then(|millis: u64| millis.checked_mul(1_000));
-    micros.filter(|micros| *micros <= LONGEST_LEASE).ok_or_else(|| {
-        let most = LONGEST_LEASE / 1_000;
+    micros.filter(|micros| *micros <= MAX_LEASE_MICROS).ok_or_else(|| {
+        let most = MAX_LEASE_MICROS / 1_000;
         format!("ERR '{value}' is not a valid lease; expected 0 to {most} milliseconds")
     })
 }
@@ -108,7 +108,7 @@ impl View {
         &self,
         name: &str,
         arguments: impl Iterator<Item = &'a [u8]>,
-        roles: &Roles,
+        roles: &MemberRoles,
     ) -> Result<Order, Reply> {
         parse(name, arguments, self, roles).map_err(|error| {
             Reply::Error(if self.has_data { error } else { not_caught_up(self.unavailable) })

@@ -3,7 +3,7 @@
 
 use std::sync::Arc;
 
-use messages::{Level, Roles};
+use messages::{Level, MemberRoles};
 use servers::group::admin::levels::NotRaised;
 use servers::group::admin::requests::{Done, NotDone, Order};
 use servers::group::api::{Snapshot, SnapshotError};
@@ -43,7 +43,7 @@ pub struct MembershipRestrictions {
     /// Why the members must not change at all yet.
     pub frozen: Option<String>,
     /// The members' roles. The rules refuse changes that do not suit a witness, but cannot say why.
-    pub roles: Arc<Roles>,
+    pub roles: Arc<MemberRoles>,
 }
 
 /// Executes `RAFT.SNAPSHOT`, `RAFT.VERIFY`, `RAFT.UPGRADE`, `RAFT.TRANSFER`, `RAFT.SET` or
@@ -95,7 +95,7 @@ fn admit<'a>(
         (Order::Change(_), Some(why)) => Err(Reply::Error(format!("TRYAGAIN {why}"))),
         (Order::Change(wanted), _)
             if name == "raft.member|remove"
-                && let Some(why) = quorum::why_unsuited(&wanted.voters, |node| {
+                && let Some(why) = quorum::witness_rule_violation(&wanted.voters, |node| {
                     roles.witnesses.contains(&node)
                 }) =>
         {

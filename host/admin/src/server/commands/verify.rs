@@ -3,7 +3,7 @@
 use std::collections::BTreeSet;
 
 use messages::NodeId;
-use messages::health::Condition;
+use messages::health::DataCondition;
 use servers::group::health::digests::{NotVerified, Verified};
 
 use super::{View, not_caught_up};
@@ -48,9 +48,9 @@ fn lines(
             return format!("node {name}: no answer");
         };
         let more = match condition {
-            Condition::Well => "",
-            Condition::DamagedLog => "; its log is damaged",
-            Condition::WrongData => "; a majority has shown it to be wrong",
+            DataCondition::Healthy => "",
+            DataCondition::DamagedLog => "; its log is damaged",
+            DataCondition::WrongData => "; a majority has shown it to be wrong",
         };
         match witnesses.contains(id) {
             true => format!("node {name}: a witness, without data{more}"),
@@ -61,7 +61,7 @@ fn lines(
         || answers.iter().filter(|(id, _)| !witnesses.contains(id)).map(|(_, (digest, _))| digest);
     let verdict = if digests().min() != digests().max() {
         format!("the members hold different data after entry {index}; see `raft status`")
-    } else if answers.values().any(|(_, condition)| *condition != Condition::Well) {
+    } else if answers.values().any(|(_, condition)| *condition != DataCondition::Healthy) {
         "not all members are healthy; see `raft status`".to_owned()
     } else if members.iter().any(|(_, id)| !answers.contains_key(id)) {
         "not all members have answered; see `raft status`".to_owned()

@@ -161,7 +161,7 @@ impl Claim {
 
     fn apply(self, store: &mut Store, names @ [key, name, consumer]: [&[u8]; 3], group: Group) {
         if self.taken.is_empty() && self.gone.is_empty() && self.last <= group.last {
-            store.see_consumer(key, group, consumer);
+            store.mark_consumer_seen(key, group, consumer);
             return replica_effects::deliveries(store, names, &[], &[]);
         }
         let (now, is_fed) = (store.state.now.millis(Scale::Log), store.is_fed());

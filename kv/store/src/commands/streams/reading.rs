@@ -256,7 +256,7 @@ fn xreadgroup(store: &mut Store, call: &mut Call) -> Result {
         earlier.remove(key);
     }
     for (key, (group, _)) in earlier {
-        store.see_consumer(key, group, consumer);
+        store.mark_consumer_seen(key, group, consumer);
         replica_effects::deliveries(store, [key, name, consumer], &[], &[]);
     }
     Ok(())

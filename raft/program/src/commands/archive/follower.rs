@@ -99,7 +99,7 @@ impl Follower {
         }
         for entry in entries {
             track.advance(entry);
-            if let Payload::Clock(wall) = entry.payload {
+            if let Payload::WallClock(wall) = entry.payload {
                 self.reach = self.reach.min(WallTime(wall));
             }
         }

@@ -129,7 +129,7 @@ impl Track {
     /// Moves on to the next entry.
     pub fn advance(&mut self, entry: &Entry) {
         match entry.payload {
-            Payload::Clock(_) => self.skip_to(Cursor::START.then(entry)),
+            Payload::WallClock(_) => self.skip_to(Cursor::START.then(entry)),
             _ => self.move_to(Mark::of(entry)),
         }
     }

@@ -59,7 +59,7 @@ impl Cursor {
     /// Returns the cursor at the next entry.
     pub fn then(self, entry: &Entry) -> Cursor {
         let wall_ahead = match entry.payload {
-            Payload::Clock(wall) => entry.time.to_wall(wall),
+            Payload::WallClock(wall) => entry.time.to_wall(wall),
             _ => self.wall_ahead,
         };
         Cursor { mark: Mark::of(entry), wall_ahead }

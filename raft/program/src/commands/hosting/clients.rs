@@ -143,12 +143,12 @@ impl Backend for Clients {
             .mailbox
             .backup(self.admin.settings.names.cluster)
             .await
-            .map_err(SnapshotError::released)
+            .map_err(SnapshotError::into_no_snapshot)
     }
 
     async fn checked_backup(&self) -> Result<HeldSnapshot, NoSnapshot> {
         let cluster = self.admin.settings.names.cluster;
-        self.admin.mailbox.checked_backup(cluster).await.map_err(SnapshotError::released)
+        self.admin.mailbox.checked_backup(cluster).await.map_err(SnapshotError::into_no_snapshot)
     }
 
     fn refusal_of_stale_backup(&self) -> Option<String> {

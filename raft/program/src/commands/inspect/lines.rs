@@ -17,8 +17,8 @@ pub fn line(entry: &Entry, begins: bool, owner: &Application) -> String {
     let what = match &entry.payload {
         Payload::NoOp if begins => "(start of the term)".into(),
         Payload::NoOp => "(the time)".into(),
-        Payload::Level(level) if begins => format!("(start of the term, at level {level})"),
-        Payload::Level(level) => format!("(level {level})"),
+        Payload::RaiseLevel(level) if begins => format!("(start of the term, at level {level})"),
+        Payload::RaiseLevel(level) => format!("(level {level})"),
         Payload::Fence { node, .. } => {
             format!("(fences the earlier data directories of {:016x})", node.0)
         }
@@ -29,7 +29,7 @@ pub fn line(entry: &Entry, begins: bool, owner: &Application) -> String {
                 "(witnesses: {witnesses}; abandoned: {abandoned}; standbys unless they vote: {standbys})"
             )
         }
-        Payload::Clock(_) => "(what wall clocks show)".into(),
+        Payload::WallClock(_) => "(what wall clocks show)".into(),
         Payload::Members(members) => format!("({})", members.describe(|id| name(members, id))),
         Payload::Batch(items) => split_origin(items)
             .1
@@ -47,18 +47,20 @@ fn name(members: &Membership, node: NodeId) -> String {
 
 pub fn command(item: &Item, owner: &Application) -> String {
     match item {
-        Item::Command(command) | Item::Session { command, .. } if *owner != Application::Store => {
+        Item::Command(command) | Item::SessionCommand { command, .. }
+            if *owner != Application::Store =>
+        {
             format!("(a command of {} bytes)", command.len())
         }
         Item::Command(bytes) => plain(bytes),
-        Item::Session { session, number, command } => {
+        Item::SessionCommand { session, number, command } => {
             format!("RAFT.DO {session} {number} {}", request(command))
         }
         Item::OpenSession => "RAFT.SESSION OPEN".into(),
-        Item::Outcome { session, number } => format!("RAFT.OUTCOME {session} {number}"),
+        Item::QueryOutcome { session, number } => format!("RAFT.OUTCOME {session} {number}"),
         Item::CloseSession(session) => format!("RAFT.SESSION CLOSE {session}"),
-        Item::Version(version) => format!("(version {version} of the application)"),
-        Item::Origin(origin) => format!("(batch {} of {})", origin.number, origin.node),
+        Item::RaiseApplicationVersion(version) => format!("(version {version} of the application)"),
+        Item::Origin(origin) => format!("(batch {} of {})", origin.batch_number, origin.node),
     }
 }
 

@@ -1,7 +1,7 @@
 //! What one item of a batch does to the state machine and the sessions.
 
 use bytes::Bytes;
-use messages::{Entry, Item, Origin, Payload, SessionId, split_origin};
+use messages::{BatchOrigin, Entry, Item, Payload, SessionId, split_origin};
 
 use crate::group::apply::disk_machine::OnDisk;
 use crate::group::apply::sessions::{SessionAnswer, Sessions};
@@ -46,31 +46,31 @@ pub(super) fn apply_item<M: StateMachine>(
         if is_altered {
             reply.drain(begin..begin + ALTERED.len());
         }
-        if let (Item::Session { .. }, Some(disk)) = (item, OnDisk::of(machine)) {
+        if let (Item::SessionCommand { .. }, Some(disk)) = (item, OnDisk::of(machine)) {
             disk.remember(at, &reply[begin..]);
         }
     };
     match item {
         Item::Command(command) => apply(command, reply),
-        Item::Session { session, number, command } => {
+        Item::SessionCommand { session, number, command } => {
             sessions.execute(*session, *number, reply, |reply| apply(command, reply));
         }
         Item::OpenSession => sessions.open(SessionId(at.revision()), reply),
-        Item::Outcome { session, number } => sessions.outcome(*session, *number, reply),
+        Item::QueryOutcome { session, number } => sessions.outcome(*session, *number, reply),
         Item::CloseSession(session) => sessions.close(*session, reply),
         Item::Origin(_) => {} // only the first item of a batch has a meaning
-        Item::Version(version) => sessions.raise_version(*version),
+        Item::RaiseApplicationVersion(version) => sessions.raise_version(*version),
     }
     if is_altered {
         reply.truncate(first);
         match item {
-            Item::Session { .. } => SessionAnswer::Reply(ALTERED).write(reply),
+            Item::SessionCommand { .. } => SessionAnswer::Reply(ALTERED).write(reply),
             _ => reply.extend_from_slice(ALTERED),
         }
     }
 }
 
-pub(super) fn origin_of(entry: &Entry) -> Option<&Origin> {
+pub(super) fn origin_of(entry: &Entry) -> Option<&BatchOrigin> {
     let Payload::Batch(items) = &entry.payload else { return None };
     split_origin(items).0
 }
@@ -79,8 +79,8 @@ pub(super) fn origin_of(entry: &Entry) -> Option<&Origin> {
 pub(super) fn items_of(entry: &Entry) -> &[Item] {
     match &entry.payload {
         Payload::NoOp
-        | Payload::Level(_)
-        | Payload::Clock(_)
+        | Payload::RaiseLevel(_)
+        | Payload::WallClock(_)
         | Payload::Members(_)
         | Payload::Roles(_)
         | Payload::Fence { .. } => &[],

@@ -2,7 +2,7 @@
 //! it brings the sessions from the checkpoint to where the database is.
 
 use messages::{Entry, LogPosition, SnapshotMeta};
-use states::{Log, Micros, Piece};
+use states::{DiskReadRange, Log, Micros};
 
 use super::Applier;
 use crate::group::apply::disk_machine::{OnDisk, Replies};
@@ -16,7 +16,7 @@ impl<M: StateMachine> Applier<M> {
     pub(crate) fn replay(
         &mut self,
         log: &Log,
-        read: impl FnMut(Piece) -> Result<Vec<Entry>, WalError>,
+        read: impl FnMut(DiskReadRange) -> Result<Vec<Entry>, WalError>,
     ) -> Result<(), WalError> {
         let Some(disk) = OnDisk::of(&mut self.machine) else { return Ok(()) };
         let recorded = Recorded(std::mem::take(&mut disk.recovered));

@@ -2,7 +2,7 @@
 //! committed: a leader may still replace it.
 
 use messages::{Entry, LogIndex};
-use states::{Log, Piece};
+use states::{DiskReadRange, Log};
 
 use super::Applier;
 use crate::group::requests::pending::Requests;
@@ -22,9 +22,10 @@ impl<M: StateMachine> Applier<M> {
     }
 
     /// Returns the next piece to load, if one is needed to get to `commit`.
-    pub(crate) fn next_piece(&self, log: &Log, commit: LogIndex) -> Option<Piece> {
-        let piece = log.evicted().piece_from(self.loaded_up_to().next())?;
-        (piece.first.index <= commit).then(|| Piece { last: piece.last.min(commit), ..piece })
+    pub(crate) fn next_piece(&self, log: &Log, commit: LogIndex) -> Option<DiskReadRange> {
+        let piece = log.evicted().read_range_from(self.loaded_up_to().next())?;
+        (piece.first.index <= commit)
+            .then(|| DiskReadRange { last: piece.last.min(commit), ..piece })
     }
 
     /// Takes the entries of the piece that `next_piece` has returned.
@@ -39,7 +40,7 @@ impl<M: StateMachine> Applier<M> {
         log: &Log,
         last: LogIndex,
         budget: usize,
-        mut read: impl FnMut(Piece) -> Result<Vec<Entry>, WalError>,
+        mut read: impl FnMut(DiskReadRange) -> Result<Vec<Entry>, WalError>,
     ) -> Result<(), WalError> {
         while self.has_more(last) {
             if let Some(piece) = self.next_piece(log, last).filter(|_| self.loaded.is_empty()) {

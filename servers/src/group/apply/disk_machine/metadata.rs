@@ -155,7 +155,9 @@ pub fn check(
         return Err(BEHIND);
     }
     // A cluster that has begun anew under the same ids repeats positions, but not their times.
-    if !log.holds(position) || log.time_at(position.index).is_some_and(|own| own != time) {
+    if !log.contains_position(position)
+        || log.time_at(position.index).is_some_and(|own| own != time)
+    {
         return Err(AHEAD);
     }
     let (mut replies, mut covered) = (Replies::new(), checkpoint);

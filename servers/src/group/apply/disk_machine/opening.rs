@@ -6,7 +6,7 @@ use std::path::PathBuf;
 use std::sync::Arc;
 
 use messages::{ClusterId, LogIndex, LogPosition, NodeId, SnapshotMeta};
-use states::{Log, Piece};
+use states::{DiskReadRange, Log};
 
 use super::metadata::{self, Misfit, Record};
 use super::{CORRUPT, OnDisk};
@@ -96,7 +96,7 @@ impl<'a, D: Disk> Contents<'a, D> {
             return Err(self.reader.unreadable("an export, not a checkpoint"));
         }
         let (cluster, log) =
-            (self.reader.cluster(), Log::recovered_after(self.reader.meta(), Vec::new()));
+            (self.reader.cluster(), Log::recovered_after_snapshot(self.reader.meta(), Vec::new()));
         let created = into.create(directory, Some(&mut self), (cluster, node), &log);
         self.error.map_or(created, Err)
     }
@@ -160,8 +160,10 @@ impl OnDisk {
     /// on disk.
     fn check_time(&self, disk: &impl Disk, name: &str, log: &Log) -> Result<(), OpenError> {
         let last = self.record.position.index;
-        let Some(piece) = log.evicted().piece_from(last) else { return Ok(()) };
-        match Fetcher::default().read(disk, Piece { last, ..piece })?[0].time == self.record.time {
+        let Some(piece) = log.evicted().read_range_from(last) else { return Ok(()) };
+        match Fetcher::default().read(disk, DiskReadRange { last, ..piece })?[0].time
+            == self.record.time
+        {
             true => Ok(()),
             false => Err(metadata::AHEAD.at(disk.describe(name))),
         }
@@ -193,7 +195,7 @@ impl OnDisk {
         let checked = metadata::check(notes, cluster, node, log);
         Ok(checked.map(|(record, replies)| {
             let index = record.position.index;
-            self.wall_ahead = match log.wall_at(index, record.time) {
+            self.wall_ahead = match log.wall_clock_time_at(index, record.time) {
                 0 => 0,
                 wall => record.time.to_wall(wall),
             };
@@ -257,7 +259,10 @@ pub(crate) fn open<D: Disk>(
                 Some(backup) => {
                     let meta = backup.reader.meta().clone();
                     backup.import(machine, disk.path(&name), owner.node)?;
-                    size = wal.keep(checkpoint(&mut files, &meta, sessions, &name)?)?.whole.size;
+                    size = wal
+                        .install_snapshot(checkpoint(&mut files, &meta, sessions, &name)?)?
+                        .whole
+                        .size;
                 }
             }
         }

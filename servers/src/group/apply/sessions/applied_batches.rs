@@ -9,7 +9,7 @@
 
 use std::collections::{BTreeMap, VecDeque};
 
-use messages::{Boot, NodeId, Origin};
+use messages::{BatchOrigin, Boot, NodeId};
 
 use super::chunks::take_u64;
 use crate::machine::Unreadable;
@@ -70,7 +70,7 @@ impl AppliedBatches {
     }
 
     /// Returns whether a batch takes effect, and remembers that it did.
-    pub fn admit(&mut self, origin: &Origin) -> bool {
+    pub fn admit(&mut self, origin: &BatchOrigin) -> bool {
         let start = self.0.entry(origin.node).or_insert_with(|| Start::new(origin.incarnation));
         if origin.incarnation < start.incarnation {
             return false;
@@ -78,8 +78,8 @@ impl AppliedBatches {
         if origin.incarnation > start.incarnation {
             *start = Start::new(origin.incarnation);
         }
-        start.raise(origin.floor);
-        start.note(origin.number)
+        start.raise(origin.lowest_pending_batch);
+        start.note(origin.batch_number)
     }
 
     pub fn newest_incarnation(&self, node: NodeId) -> Option<Boot> {

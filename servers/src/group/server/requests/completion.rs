@@ -13,7 +13,7 @@ use crate::machine::StateMachine;
 impl<M: StateMachine> Server<M> {
     /// Handles a request that is definitely not in the log. A local client's request is dispatched
     /// again. A peer that forwarded the request gets a `NotLeader` reply.
-    pub(in crate::group::server) fn not_appended(&mut self, id: RequestId) {
+    pub(in crate::group::server) fn on_not_appended(&mut self, id: RequestId) {
         let Some(request) = self.requests.pending.get(id) else { return };
         if let Requester::Peer { copy, .. } = request.requester {
             self.requests.pending.remove(id);
@@ -27,7 +27,7 @@ impl<M: StateMachine> Server<M> {
     /// Removes an expired request, and fails it if it came from a local client. A peer that
     /// forwarded the request gets no reply, because it has its own timeout.
     pub(in crate::group::server) fn time_out(&mut self, id: RequestId) {
-        let request = self.release(id).expect("it waits");
+        let request = self.remove_request(id).expect("it waits");
         if let Requester::Client(token) = request.requester {
             let outcome = match request.stage {
                 RequestStage::ReadAt(..) | RequestStage::Unplaced { .. }
@@ -46,7 +46,7 @@ impl<M: StateMachine> Server<M> {
 
     /// Replies to a request and removes it.
     pub(in crate::group::server) fn reply(&mut self, id: RequestId, outcome: Outcome) {
-        let Some(request) = self.release(id) else { return };
+        let Some(request) = self.remove_request(id) else { return };
         match request.requester {
             Requester::Client(token) => self.outbox.replies.push((token, outcome)),
             Requester::Peer { copy, .. } => {
@@ -62,7 +62,7 @@ impl<M: StateMachine> Server<M> {
     }
 
     /// Sends the next parts of replies to forwarded requests that are too large for one message.
-    pub(in crate::group::server) fn send_answers(&mut self) {
+    pub(in crate::group::server) fn send_long_reply_parts(&mut self) {
         for (to, part) in self.requests.long_replies.next(self.now) {
             self.send(to, Content::ForwardReplyPart(part));
         }
@@ -70,13 +70,19 @@ impl<M: StateMachine> Server<M> {
 
     /// Sends the outcome of a forwarded request back to the node that forwarded it.
     pub(super) fn reply_to_peer(&mut self, copy: PeerCopy, outcome: ForwardOutcome) {
-        self.send(copy.node, Content::ForwardReply(ForwardReply { number: copy.number, outcome }));
+        self.send(
+            copy.node,
+            Content::ForwardReply(ForwardReply { request_id: copy.number, outcome }),
+        );
     }
 
     /// Removes a request from all tables without replying, and returns it. If it is a read-index
     /// request to the leader, the reads that were waiting for its answer are dispatched again.
-    pub(in crate::group::server) fn release(&mut self, id: RequestId) -> Option<Box<Request>> {
-        self.leave_stage(id);
+    pub(in crate::group::server) fn remove_request(
+        &mut self,
+        id: RequestId,
+    ) -> Option<Box<Request>> {
+        self.unregister_from_stage(id);
         let request = self.requests.pending.remove(id)?;
         if request.requester == Requester::Reads {
             for read in self.requests.questions.close(&self.requests.pending, id) {
@@ -90,7 +96,7 @@ impl<M: StateMachine> Server<M> {
 
     /// Removes a request from the component that tracks it in its current stage: the table of
     /// forwarded requests, the applier, or the reads waiting for a no-op entry. It stays pending.
-    pub(in crate::group::server) fn leave_stage(&mut self, id: RequestId) {
+    pub(in crate::group::server) fn unregister_from_stage(&mut self, id: RequestId) {
         let Some(request) = self.requests.pending.get(id) else { return };
         match request.stage {
             RequestStage::Forwarded(copy) => self.requests.forwarded.forget(copy.number),
