@@ -5,7 +5,7 @@ use std::collections::BTreeMap;
 
 use messages::{Level, LogPosition, Message, NodeId, RequestVote, RequestVoteReply, Term};
 
-use crate::extensions::lending;
+use crate::extensions::peer_catch_up;
 use crate::voting::{self, VoteTally};
 use crate::{
     Decision, Follower, Leader, PreCandidate, Replica, Role, State, Time, WallTime, WriteId,
@@ -131,7 +131,7 @@ impl Candidate {
             }
             Message::RequestVoteReply(reply) => self.on_request_vote_reply(replica, from, reply),
             Message::AskForEntries(after) => {
-                lending::on_entries_request(replica, from, after);
+                peer_catch_up::on_entries_request(replica, from, after);
                 State::Candidate(self)
             }
             // Replies to this node's earlier pre-vote or leadership, and messages that a candidate

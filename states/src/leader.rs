@@ -22,9 +22,9 @@ use std::collections::{BTreeMap, BTreeSet};
 
 use messages::{Level, LogIndex, LogTime, Message, NodeId, Payload, Term};
 
-pub use self::extensions::give_way::PeerObservations;
 use self::extensions::hooks::Extensions;
 use self::extensions::levels;
+pub use self::extensions::stall_detection::PeerObservations;
 use self::heartbeat::HeartbeatRounds;
 use self::members::MembershipChanges;
 use self::progress::Progress;

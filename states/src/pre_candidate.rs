@@ -6,7 +6,7 @@ use messages::{Message, NodeId, PreVote, PreVoteReply, RequestVote, RequestVoteR
 
 use crate::candidate::TimedOutElection;
 use crate::extensions::fast_election::FastPreVote;
-use crate::extensions::lending;
+use crate::extensions::peer_catch_up;
 use crate::voting::{self, VoteTally};
 use crate::{Candidate, Decision, Follower, Replica, Role, State, Time};
 
@@ -87,12 +87,12 @@ impl PreCandidate {
             }
             Message::PreVoteReply(reply) => self.on_pre_vote_reply(replica, from, reply),
             Message::AskForEntries(after) => {
-                lending::on_entries_request(replica, from, after);
+                peer_catch_up::on_entries_request(replica, from, after);
                 State::PreCandidate(self)
             }
             Message::LentEntries(lent) => {
                 let term = replica.term();
-                let is_complete = lending::append_entries_from_peer(replica, from, lent);
+                let is_complete = peer_catch_up::append_entries_from_peer(replica, from, lent);
                 // Restart the pre-vote if the log has caught up with the peer's. Also restart an
                 // early pre-vote if the term has changed, since the suspicion concerned the old
                 // term's leader.

@@ -10,11 +10,11 @@ use messages::{
 };
 use rand::RngExt;
 
-use crate::extensions::cut_tail::TruncatedTailWait;
 use crate::extensions::fitness::LeadershipFitness;
 use crate::extensions::leader_clock::LeaderClock;
-use crate::extensions::lending::CatchUpBatch;
+use crate::extensions::peer_catch_up::CatchUpBatch;
 use crate::extensions::recovering::Recovery;
+use crate::extensions::truncated_tail::TruncatedTailWait;
 use crate::extensions::witness::WitnessState;
 use crate::random::SplitMix64;
 use crate::{

@@ -2,14 +2,14 @@
 //! hold in every role (which messages are ignored, and how terms are compared), and dispatches each
 //! input to the current role. Logic that is specific to one role belongs in that role's module.
 
-mod leading;
+mod leader_accessors;
 mod snapshots;
 mod terms;
 
 use messages::{Heartbeat, HeartbeatReply, LogIndex, Message, NodeId, Payload, Round, Term};
 
 use self::terms::{is_disruptive_vote_request, is_implausible_term, reject_stale_request};
-use crate::extensions::{fencing, lending, recovering};
+use crate::extensions::{fencing, peer_catch_up, recovering};
 use crate::{
     Answer, Candidate, Decision, Follower, Input, Leader, PreCandidate, Refusal, Replica,
     RequestId, Role, Space, Time, WriteId, voting,
@@ -91,7 +91,7 @@ impl State {
                     replica.start_recovery_if_entry_lost(known_committed);
                 }
                 if !self.has_active_leader(replica) {
-                    lending::request_missing_entries(replica, by);
+                    peer_catch_up::request_missing_entries(replica, by);
                 }
                 self
             }
@@ -120,11 +120,11 @@ impl State {
             Input::EntriesFetched(fetch, entries) => {
                 match &mut self {
                     State::Leader(leader) => {
-                        lending::forget_batch_in_flight(replica, fetch.to); // the peer gets AppendEntries instead
+                        peer_catch_up::forget_batch_in_flight(replica, fetch.to); // the peer gets AppendEntries instead
                         leader.on_entries_fetched(replica, fetch, entries);
                     }
                     State::Follower(_) | State::PreCandidate(_) | State::Candidate(_) => {
-                        lending::on_entries_read_from_disk(replica, fetch, entries);
+                        peer_catch_up::on_entries_read_from_disk(replica, fetch, entries);
                     }
                 }
                 self
@@ -390,7 +390,7 @@ impl State {
     /// Handles a lost connection to `peer`. This is only a hint of a failure: the peer may still be
     /// running, and may be reachable over another connection.
     fn on_peer_disconnected(mut self, replica: &mut Replica, peer: NodeId) -> State {
-        lending::forget_batch_in_flight(replica, peer);
+        peer_catch_up::forget_batch_in_flight(replica, peer);
         match &mut self {
             State::Follower(follower) => follower.on_peer_lost(replica, peer),
             State::Leader(leader) => leader.on_peer_disconnected(replica, peer),

@@ -9,7 +9,7 @@ use messages::{
     Round, Term,
 };
 
-use crate::extensions::lending;
+use crate::extensions::peer_catch_up;
 use crate::{Decision, Refusal, Replica, WallTime, quorum};
 
 /// Decides on a pre-vote request and sends the reply. Returns whether the pre-vote was granted. The
@@ -41,7 +41,7 @@ pub(crate) fn answer_pre_vote(replica: &mut Replica, from: NodeId, request: PreV
     let should_send_entries =
         round == Round(0) || last == LogPosition::ZERO || !replica.may_campaign();
     if refusal == Some(Refusal::LogBehind) && should_send_entries {
-        lending::on_pre_vote_refused(replica, from, last);
+        peer_catch_up::on_pre_vote_refused(replica, from, last);
     }
     refusal.is_none()
 }

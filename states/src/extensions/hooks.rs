@@ -6,7 +6,7 @@ use messages::{
     Heartbeat, HeartbeatReply, LentEntries, Level, LogIndex, LogPosition, LogTime, NodeId, Trust,
 };
 
-use super::lending;
+use super::peer_catch_up;
 use crate::{Follower, PreCandidate, Replica, Space, State};
 
 /// Builds a follower's reply to a heartbeat. In plain Raft, the reply only repeats the heartbeat's
@@ -98,7 +98,7 @@ impl Follower {
         after: LogPosition,
     ) {
         if !self.has_active_leader(replica) {
-            lending::on_entries_request(replica, from, after);
+            peer_catch_up::on_entries_request(replica, from, after);
         }
     }
 
@@ -115,7 +115,7 @@ impl Follower {
             return State::Follower(self);
         }
         let term = replica.term();
-        let is_complete = lending::append_entries_from_peer(replica, from, lent);
+        let is_complete = peer_catch_up::append_entries_from_peer(replica, from, lent);
         // A node that has heard from no leader since it started waits for its election timeout,
         // because a third node may have even more entries.
         if is_complete && replica.leader_clock.last_log_time_sample.is_some() {

@@ -6,7 +6,7 @@
 //! either in a log or applied to a state machine.
 //!
 //! The rules for votes and commits are the usual ones. If only the witness has the newest entries,
-//! a data node fetches them from it (see `lending`). The leader's side is in
+//! a data node fetches them from it (see `peer_catch_up`). The leader's side is in
 //! `leader/extensions/witnesses.rs`.
 
 use messages::{LogIndex, NodeId, NodeKind, WitnessDiskBudget};

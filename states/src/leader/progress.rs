@@ -14,7 +14,7 @@ use std::collections::VecDeque;
 
 use messages::{AppendEntries, Level, LogIndex, LogPosition, Round};
 
-use super::extensions::fetched::DiskReadBuffer;
+use super::extensions::disk_reads::DiskReadBuffer;
 use super::extensions::lost_entries::ReplicationLosses;
 use super::extensions::readmission::Readmission;
 use crate::{Replica, Time};

@@ -10,7 +10,7 @@ use std::collections::{BTreeMap, BTreeSet, VecDeque};
 use messages::{LogIndex, NodeId, Round, Term};
 
 use super::Leader;
-use crate::extensions::pacing;
+use crate::extensions::read_pacing;
 use crate::{Answer, Micros, Replica, RequestId, Time, quorum};
 
 /// For how long after a follower's ReadIndex request the leader sends it each new commit index
@@ -84,7 +84,7 @@ impl PendingReads {
     /// Returns the earliest time at which the rate limit allows another heartbeat round for reads,
     /// or `None` if one of the rounds in flight must complete first.
     fn next_round_at(&self) -> Option<Time> {
-        pacing::next_confirmation_at(self.in_flight.iter().map(|asked| asked.sent_at))
+        read_pacing::next_confirmation_at(self.in_flight.iter().map(|asked| asked.sent_at))
     }
 
     /// Removes and returns the read requests that are waiting for the next heartbeat round.

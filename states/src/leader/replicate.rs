@@ -4,7 +4,7 @@
 use messages::{AppendOutcome, Entry, LogIndex, LogPosition, Message, NodeId};
 
 use super::Leader;
-use super::extensions::fetched::DiskReadBuffer;
+use super::extensions::disk_reads::DiskReadBuffer;
 use super::progress::ReplicationAction;
 use crate::{Decision, Fetch, Replica};
 

@@ -5,7 +5,7 @@
 use std::collections::BTreeMap;
 
 use messages::{Level, LogIndex};
-use states::extensions::pacing;
+use states::extensions::read_pacing;
 use states::{Micros, Replica, RequestId, Time};
 
 use crate::group::api::{ANY_STALENESS, ANY_STALENESS_WITH_LEADER};
@@ -41,7 +41,7 @@ impl Questions {
             return None;
         }
         let next_at =
-            pacing::next_confirmation_at(self.open.keys().map(|id| requests[*id].arrived));
+            read_pacing::next_confirmation_at(self.open.keys().map(|id| requests[*id].arrived));
         if next_at.is_none_or(|at| now < at) {
             self.deadline = next_at;
             return None;

@@ -1,5 +1,5 @@
 //! Handling of full disks, on the leader or its followers. The leader rejects proposals that no
-//! quorum could store. If its own disk is full, it [gives up leadership](super::give_way) to a node
+//! quorum could store. If its own disk is full, it [gives up leadership](super::stall_detection) to a node
 //! that has space.
 
 use messages::{NodeId, Payload};

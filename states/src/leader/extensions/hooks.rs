@@ -9,8 +9,8 @@ use messages::{
 };
 
 use super::clock::LogClock;
-use super::give_way::StallDetector;
 use super::leases::ReadLeaseState;
+use super::stall_detection::StallDetector;
 use super::wall_clocks::WallClocks;
 use super::witnesses::WitnessTracker;
 use crate::leader::Leader;

@@ -1,5 +1,5 @@
 //! Detects a link that delivers heartbeats but drops entries, as happens when its MTU is too small.
-//! The leader may then [give up leadership](super::give_way).
+//! The leader may then [give up leadership](super::stall_detection).
 //!
 //! A missing reply never counts as a loss, because a follower that is busy, or has a slow disk or
 //! link, does not reply either.

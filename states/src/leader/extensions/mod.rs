@@ -1,28 +1,28 @@
 //! The leader's side of the extensions to Raft, which are in neither the paper nor the thesis. The
 //! core algorithm calls them through the few functions in `hooks`.
 //!
-//! - `trust`, `readmission`: readmitting followers that may have lost persisted votes or entries;
+//! - `recovering_followers`, `readmission`: readmitting followers that may have lost persisted votes or entries;
 //! - `witnesses`: voters without a state machine;
 //! - `standbys`: learners at another site, which can take over;
 //! - `levels`: feature levels, for members that run different releases;
 //! - `leases`: reads without a round of heartbeats;
 //! - `clock`: the clock that timestamps entries;
 //! - `wall_clocks`: the median of the nodes' wall clocks;
-//! - `give_way`: a leader that cannot serve writes gives up leadership;
+//! - `stall_detection`: a leader that cannot serve writes gives up leadership;
 //! - `lost_entries`: detecting links that deliver heartbeats but drop entries;
 //! - `disk_space`: full disks;
-//! - `fetched`: entries that the leader reads from disk for a lagging follower.
+//! - `disk_reads`: entries that the leader reads from disk for a lagging follower.
 
 pub mod clock;
+pub mod disk_reads;
 mod disk_space;
-pub mod fetched;
-pub mod give_way;
 pub mod hooks;
 pub mod leases;
 pub mod levels;
 pub mod lost_entries;
 pub mod readmission;
+mod recovering_followers;
+pub mod stall_detection;
 mod standbys;
-mod trust;
 pub mod wall_clocks;
 pub mod witnesses;

@@ -5,7 +5,7 @@ use messages::{AppendEntries, Level, LogIndex, LogPosition};
 
 use super::{InFlightAppend, Progress, ReplicationAction, ReplicationMode};
 use crate::Replica;
-use crate::leader::extensions::fetched::DiskReadBuffer;
+use crate::leader::extensions::disk_reads::DiskReadBuffer;
 
 /// Maximum size in bytes of the entries in a probe, an AppendEntries sent to find out where the
 /// logs match. It is small because the follower may well reject it.
