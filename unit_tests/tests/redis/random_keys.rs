@@ -1,16 +1,19 @@
 //! Random commands on databases, parts of strings, bits and floats, sent to a running Redis 7.0 and
 //! to our server, in both protocols. All replies must be equal, byte for byte.
+//! `BITCOUNT` without an end is newer than 7.0, so `newer` compares it.
+
+use messages::Level;
 
 use crate::forms;
 use crate::redis::Redis;
-use crate::resp_server::{open, request};
+use crate::resp_server::{open_at, request};
 
 /// Requests, in which a capital letter stands for one of its [`CHOICES`].
 pub const FORMS: &str = "select D; hello P; multi; exec; exec; exec; dbsize; flushdb; swapdb E E; move K E; \
     copy K K; copy K K db E; copy K K replace; copy K K V; rename K K; renamenx K K; unlink K K; \
     touch K K; get K; get K; mget K K; set K V; mset K V K V; set K V pxat 4000000000000; \
     pexpiretime K; append K V; type K; getrange K N N; substr K N N; setrange K O V; getbit K N; \
-    setbit K O B; bitcount K; bitcount K N; bitcount K N N; bitcount K N N U; bitpos K B; \
+    setbit K O B; bitcount K; bitcount K N N; bitcount K N N U; bitpos K B; \
     bitpos K B N; bitpos K B N N; bitpos K B N N U; bitop L K K; bitop L K K K K; \
     bitfield K get T O; bitfield K set T O N get T O; bitfield K overflow W set T O M; \
     bitfield K overflow W incrby T O N incrby T O N; bitfield K get T; bitfield_ro K get T O; \
@@ -50,7 +53,8 @@ fn replies_are_those_of_redis() {
 #[test]
 #[ignore = "needs redis-server; .ci/run installs it and runs this"]
 fn keys_move_from_redis_and_back_by_dump_and_restore() {
-    let (mut redis, server) = (Redis::start(), open(|_| {}));
+    // Up to this level, scores are printed with 17 digits, as in Redis 7.0.
+    let (mut redis, server) = (Redis::start(), open_at(Level::TWELFTH, |_| {}));
     let (mut theirs, mut ours) = (redis.connect(), server.connect());
     let restore = |dumped: Vec<u8>| {
         let payload = redis_server::replies::body(&dumped).unwrap();
