@@ -11,7 +11,7 @@ pub mod peer;
 use std::mem::take;
 
 use messages::{Boot, Content, Envelope, GroupId, NodeId, Operation};
-use servers::background::worker;
+use servers::background::tasks;
 use servers::group::api::{Batch, Outcome, Token};
 use servers::group::apply::sessions::Sessions;
 use servers::group::background::{BackgroundEvent, BackgroundTask};
@@ -255,7 +255,7 @@ impl<M: StateMachine + Default> Driver<M> {
 
     /// Performs a background task. Returns its result, which is queued for the next turn.
     pub fn perform(&mut self, task: BackgroundTask) -> Option<&Event> {
-        let result = worker::perform(&mut self.files, task).expect("a healthy disk")?;
+        let result = tasks::perform(&mut self.files, task).expect("a healthy disk")?;
         self.inbox.push(Event::Background(result));
         self.inbox.last()
     }

@@ -4,7 +4,7 @@ use std::fs;
 use std::io;
 use std::path::Path;
 
-use servers::background::worker::perform;
+use servers::background::tasks::perform;
 use servers::group::background::{BackgroundEvent, BackgroundTask};
 use servers::lifecycle::creation::create;
 use servers::storage::scrub::Found;

@@ -6,7 +6,7 @@ use messages::{
     ClusterId, CommandNumber, Entry, Item, Level, LogPosition, LogTime, Membership, NodeId,
     Operation, Payload, SessionId, SnapshotMeta,
 };
-use servers::background::worker;
+use servers::background::tasks;
 use servers::group::api::Token;
 use servers::group::apply::applier::{Applier, Finished};
 use servers::group::apply::sessions::{Limits, SessionAnswer, Sessions};
@@ -107,7 +107,7 @@ impl Replica {
         snapshot_files.take(&meta, chunks).expect("a healthy disk");
         let whole = written(&mut snapshot_files);
         let restored =
-            worker::restored(&mut snapshot_files, &whole, empty()).expect("a healthy disk");
+            tasks::restored(&mut snapshot_files, &whole, empty()).expect("a healthy disk");
         let mut applier = Applier::new(empty(), None);
         let waited = applier.install(restored.expect("its own snapshot"), &meta);
         assert_eq!(waited, []);

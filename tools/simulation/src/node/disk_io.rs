@@ -4,7 +4,7 @@
 use std::io;
 
 use rand::RngExt;
-use servers::background::worker::{perform, restored};
+use servers::background::tasks::{perform, restored};
 use servers::group::background::{BackgroundEvent, BackgroundTask};
 use servers::group::outbox::{Job, Parcel};
 use servers::group::server::Event;
