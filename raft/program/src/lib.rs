@@ -18,8 +18,6 @@ use console::{exit, logging, print};
 use structopt::StructOpt;
 use structopt::clap::ErrorKind;
 
-#[doc(hidden)]
-pub use commands::archive;
 use options::Options;
 
 /// Runs the subcommand that the command line names. Returns the exit code of the process.
@@ -64,7 +62,7 @@ fn dispatch(options: Options) -> anyhow::Result<()> {
         Options::Backup(options) => commands::backup::backup(options),
         Options::Archive(options) => commands::archive::archive(options),
         Options::Restore(options::Restore { drill: true, file: Some(place), at, .. }) => {
-            commands::archive::drill::drill(&place, at.as_deref())
+            commands::restore::drill(&place, at.as_deref())
         }
         Options::Restore(options) => commands::restore::restore(options),
         Options::Follow(options) => commands::follow::follow(options),

@@ -8,12 +8,10 @@ mod doctor;
 mod follow;
 mod import;
 mod inspect;
-mod keys;
 mod member;
 mod restore;
 mod switch;
 mod takeover;
-mod until;
 mod web;
 
 use std::ffi::OsString;
@@ -29,19 +27,19 @@ use console::argument_parsers;
 use structopt::StructOpt;
 use structopt::clap::{AppSettings, Shell};
 
-pub use self::archive::{Archive, Plan, Retention};
-pub use self::backup::{Backup, Format};
+use ::backup::selection::until::Until;
+
+pub use self::archive::Archive;
+pub use self::backup::Backup;
 pub use self::cluster::{Set, Snapshot, Transfer, Upgrade, Verify, Why};
 pub use self::doctor::Doctor;
 pub use self::follow::Follow;
 pub use self::import::Import;
 pub use self::inspect::Inspect;
-pub use self::keys::Patterns;
 pub use self::member::{Change, Member, MemberList, MemberMove};
 pub use self::restore::Restore;
 pub use self::switch::Switch;
 pub use self::takeover::Takeover;
-pub use self::until::{Until, time, time_here};
 pub use self::web::Web;
 
 /// A replicated, fault-tolerant key-value store that any Redis client can use

@@ -76,7 +76,7 @@ fn join(options: &options::Init, cluster: &str, member: &str) -> anyhow::Result<
 fn existing(addresses: &str) -> Result<(Existing, locks::Locks), Failure> {
     let mut cluster = Cluster::new(Some(addresses))?;
     let status = status::ask(&mut cluster)?;
-    super::ownership::require_cluster(&cluster, "raft init --join")?;
+    backup::ownership::require_cluster(&cluster, "raft init --join")?;
     let wrong = || {
         let text =
             format!("{addresses} runs a version that no node can join; start this one there");

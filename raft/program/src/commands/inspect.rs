@@ -6,6 +6,15 @@ mod lines;
 
 use std::path::{Path, PathBuf};
 
+use backup::formats::content::{Checked, Content, Keys};
+use backup::formats::timeline::Cursor;
+use backup::ownership;
+use backup::restore::archive_reader::{Archive, Visitor};
+use backup::restore::archive_verification::Inspector;
+use backup::restore::data_directory::{doubt, is_data_directory, lost_history};
+use backup::selection::keys::Patterns;
+use backup::selection::until::time;
+use backup::storage::place::Place;
 use console::exit::{self, Failure};
 use console::{logging, print};
 use jiff::Timestamp;
@@ -18,12 +27,7 @@ use states::WallTime;
 use store::Store;
 
 use self::changes::Changes;
-pub use self::lines::word;
-use super::archive::place::Place;
-use super::archive::{Archive, Cursor, Inspector, Visitor};
-use super::backup::content::{Checked, Content, Keys};
-use super::ownership;
-use crate::options::{self, Patterns, time};
+use crate::options;
 
 /// Number of bytes that are printed at once. An old log has millions of lines.
 const PRINTED: usize = 64 << 10;
@@ -186,11 +190,6 @@ fn meant(path: &Path) -> Option<String> {
     (!nodes.is_empty()).then_some(several)
 }
 
-pub fn is_data_directory(path: &Path) -> bool {
-    let files = path.read_dir().into_iter().flatten().flatten();
-    files.filter_map(|file| file.file_name().into_string().ok()).any(|name| storage::is_ours(&name))
-}
-
 /// More starts than any node has had. Above that, incarnations begin with the time.
 const COUNTED: u64 = 1_000_000_000;
 
@@ -204,24 +203,6 @@ fn started(superblock: &Superblock) -> String {
         Ok(at) if counted > COUNTED => format!("last started at {at}"),
         Ok(_) | Err(_) => format!("started {counted} times"),
     }
-}
-
-/// Returns what speaks against the data of a directory.
-pub fn doubt(inspection: &Inspection) -> Option<&'static str> {
-    if inspection.is_wrong {
-        Some("wrong data: a majority was confirmed to hold other data")
-    } else if inspection.hard_state.halted {
-        Some("diverged: it holds committed entries that its leader lacked, perhaps the only copy")
-    } else if inspection.is_suspect() {
-        Some("suspect: its data differed from that of a majority, and may be wrong")
-    } else {
-        None
-    }
-}
-
-/// Describes damage that only shortens point-in-time recovery.
-pub fn lost_history(inspection: &Inspection) -> Option<String> {
-    inspection.lost_history.as_ref().map(|why| format!("older history cannot be used: {why}"))
 }
 
 fn heading(inspection: &Inspection) -> String {

@@ -1,6 +1,5 @@
 //! The subcommands, one file each. None of them ends the process: each returns its result.
 
-#[doc(hidden)] // only the tests use it from outside
 pub mod archive;
 pub mod backup;
 pub mod check_config;
@@ -18,7 +17,6 @@ pub mod inspect;
 mod link_faults;
 mod listen;
 pub mod member;
-mod ownership;
 mod protection;
 pub mod recover;
 pub mod restore;

@@ -9,6 +9,8 @@ use std::path::Path;
 
 use admin::server::takeover::Requests;
 use anyhow::Context;
+use backup::ownership;
+use backup::restore::pending::{self, Pending};
 use config::extended::Extended;
 use config::{Address, Config, Loaded, PASSWORD_VARIABLE};
 use console::exit::{self, Failure};
@@ -23,8 +25,7 @@ use servers::storage::application::Application;
 use testbed::guard;
 use tokio::sync::watch;
 
-use super::restore::pending::{self, Pending};
-use super::{check_config, hosting, listen, ownership};
+use super::{check_config, hosting, listen};
 use crate::options;
 
 /// Runs the subcommand.

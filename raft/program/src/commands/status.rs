@@ -14,14 +14,14 @@ use admin::protocol::disk::DiskStatus;
 use admin::protocol::health::Health;
 use admin::protocol::report::Embedded;
 use admin::protocol::standby::{Lags, Standbys};
+use backup::selection::until::time;
 use client::cluster::Cluster;
 use client::status::{self, ClusterStatus, MemberStatus, TroubleStatus};
 use client::{Client, login};
 use comfy_table::{CellAlignment, Table, presets};
 use config::limits::Limit;
 use console::exit::{self, Failure};
-use console::print;
-use console::{text, units};
+use console::{print, text, units};
 use jiff::{SignedDuration, Timestamp};
 use messages::{Level, NodeKind};
 use serde::Deserialize;
@@ -30,7 +30,7 @@ use testbed::view::Info;
 
 use super::survey::{self, Survey};
 use super::{protection, screen};
-use crate::options::{self, time};
+use crate::options;
 
 /// The kinds of warnings that all nodes report alike.
 const OF_CLUSTER: [&str; 3] = ["link", archives::SILENT, archives::FAILING];

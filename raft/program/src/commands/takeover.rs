@@ -11,6 +11,7 @@ use std::time::{Duration, Instant};
 
 use admin::Unanswered;
 use admin::client::members;
+use backup::output::unchanged;
 use client::login;
 use console::exit::{self, Failure};
 use console::{print, text};
@@ -19,7 +20,6 @@ use servers::lifecycle::takeover::command::{Command, Goal, Step};
 
 use self::hosts::Hosts;
 use self::prompt::Consent;
-use super::backup::content::unchanged;
 use super::member;
 use crate::options::{Change, Takeover};
 

@@ -3,6 +3,7 @@
 use std::path::PathBuf;
 use std::time::Duration;
 
+use backup::archiver::settings::Retention;
 use console::{argument_parsers, units};
 use structopt::StructOpt;
 
@@ -29,14 +30,6 @@ pub struct Archive {
     /// Archives nothing, and tells the nodes to stop warning about their archiver and their drills
     #[structopt(long, conflicts_with_all = &["place", "metrics"])]
     pub forget: bool,
-    #[structopt(flatten)]
-    pub plan: Plan,
-}
-
-// A doc comment would replace the help of the subcommand.
-#[allow(missing_docs)]
-#[derive(Clone, Copy, Debug, StructOpt)]
-pub struct Plan {
     /// How far back a restore must be possible; older files are deleted
     #[structopt(long, value_name = "DURATION", default_value = "7d", parse(try_from_str = retention))]
     pub keep: Retention,
@@ -51,22 +44,6 @@ pub struct Plan {
     /// quarter of the volume]
     #[structopt(long, value_name = "SIZE", parse(try_from_str = size))]
     pub reserve: Option<u64>,
-}
-
-/// How far back an archive reaches.
-#[derive(Clone, Copy, Debug, PartialEq, Eq)]
-pub enum Retention {
-    /// Every moment of this period stays restorable.
-    For(Duration),
-    /// The unit could mean minutes or months, so nothing is pruned.
-    Ambiguous,
-}
-
-impl Plan {
-    /// Returns how often new entries are stored. Object stores charge for each request.
-    pub fn interval(&self, is_remote: bool) -> Duration {
-        self.interval.unwrap_or(Duration::from_secs(if is_remote { 5 } else { 1 }))
-    }
 }
 
 pub(super) fn size(text: &str) -> Result<u64, String> {

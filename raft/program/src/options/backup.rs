@@ -3,8 +3,8 @@
 use std::ffi::OsString;
 use std::num::NonZeroUsize;
 use std::path::PathBuf;
-use std::str::FromStr;
 
+use backup::full::file::Format;
 use store::export::Target;
 use structopt::StructOpt;
 
@@ -62,28 +62,4 @@ pub struct Backup {
     /// For rdb: also writes the users to this new file, for `aclfile` in redis.conf
     #[structopt(long, value_name = "FILE", parse(from_os_str))]
     pub users: Option<PathBuf>,
-}
-
-/// The form of a backup.
-#[derive(Clone, Copy, Debug, PartialEq, Eq)]
-pub enum Format {
-    /// A snapshot, as nodes write it.
-    Raft,
-    /// Redis commands.
-    Redis,
-    /// A snapshot of Redis.
-    Rdb,
-}
-
-impl FromStr for Format {
-    type Err = String;
-
-    fn from_str(text: &str) -> Result<Format, String> {
-        match &*text.to_lowercase() {
-            "raft" => Ok(Format::Raft),
-            "redis" => Ok(Format::Redis),
-            "rdb" => Ok(Format::Rdb),
-            _ => Err("expected raft, rdb or redis".to_owned()),
-        }
-    }
 }

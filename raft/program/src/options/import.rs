@@ -3,10 +3,9 @@
 use std::ffi::OsString;
 use std::path::PathBuf;
 
+use backup::selection::until::Until;
 use migration::files::Drops;
 use structopt::StructOpt;
-
-use super::Until;
 
 /// Loads a backup or Redis files into a running cluster
 #[derive(Debug, StructOpt)]

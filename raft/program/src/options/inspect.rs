@@ -3,9 +3,8 @@
 use std::ffi::OsString;
 use std::path::PathBuf;
 
+use backup::selection::until::Until;
 use structopt::StructOpt;
-
-use super::Until;
 
 /// Prints a stopped node's log, or checks a backup or archive
 #[derive(Debug, StructOpt)]

@@ -3,12 +3,13 @@
 use std::ffi::OsString;
 use std::path::PathBuf;
 
+use backup::selection::until::Until;
 use config::Transport;
 use messages::ClusterId;
 use migration::files::Drops;
 use structopt::StructOpt;
 
-use super::{Protection, Until};
+use super::Protection;
 
 /// Restores a backup, an archive or Redis files
 #[derive(Debug, StructOpt)]

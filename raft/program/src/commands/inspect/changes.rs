@@ -3,6 +3,8 @@
 
 use std::collections::BTreeMap;
 
+use backup::output::word;
+use backup::selection::keys::Patterns;
 use console::exit::Failure;
 use messages::{Entry, Item, LogIndex, Payload, split_origin};
 use servers::lifecycle::offline_replay::Survivor;
@@ -11,8 +13,7 @@ use servers::storage::application::Application;
 use store::events::{Event, Events};
 use store::{Store, dump};
 
-use super::lines::{command, word};
-use crate::options::Patterns;
+use super::lines::command;
 
 /// Maximum number of keys that are named for one entry.
 const NAMED: usize = 20;

@@ -1,8 +1,9 @@
 //! Log entries as lines for people.
 
-use console::text;
 use std::collections::BTreeSet;
 
+use backup::output::word;
+use console::text;
 use messages::{Entry, Item, Membership, NodeId, Payload, split_origin};
 use servers::storage::application::Application;
 use store::arguments::Arguments;
@@ -90,16 +91,6 @@ fn argument(bytes: &[u8]) -> String {
     }
     let end = str::from_utf8(bytes).map_or(SHOWN, |text| text.floor_char_boundary(SHOWN));
     format!("{}... ({} bytes)", word(&bytes[..end]), bytes.len())
-}
-
-/// Formats a key or an argument as people would type it.
-pub fn word(bytes: &[u8]) -> String {
-    let is_simple =
-        |it: char| it.is_alphanumeric() || (it.is_ascii_graphic() && !"\"'\\".contains(it));
-    match str::from_utf8(bytes) {
-        Ok(word) if !word.is_empty() && word.chars().all(is_simple) => word.to_owned(),
-        _ => text::quoted(bytes),
-    }
 }
 
 fn ids(nodes: &BTreeSet<NodeId>) -> String {

@@ -5,11 +5,10 @@
 use std::path::Path;
 
 use anyhow::Context;
+use backup::ownership;
 use console::exit::{self, Failure};
 use servers::lifecycle::creation;
 use servers::storage::{DirectoryDisk, Identity, OpenError, Superblock};
-
-use crate::commands::ownership;
 
 /// Refuses the directory of another node. If `fresh` is true, empties that of any `raft run`.
 pub fn claim(directory: &Path, identity: &Identity, fresh: bool) -> anyhow::Result<()> {

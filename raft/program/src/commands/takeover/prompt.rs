@@ -2,6 +2,7 @@
 
 use std::collections::BTreeSet;
 
+use backup::selection::until::time;
 use messages::ClusterId;
 use servers::lifecycle::takeover::command::{Host, agreed_clock};
 use servers::lifecycle::takeover::{Plan, Request};
@@ -9,7 +10,6 @@ use servers::os::clock;
 use states::WallTime;
 
 use super::hosts::Hosts;
-use crate::options::time;
 
 /// What an operator has to agree to.
 #[derive(Clone, Debug, PartialEq, Eq, PartialOrd, Ord)]

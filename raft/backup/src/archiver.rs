@@ -1,0 +1,69 @@
+//! The archiver stores full backups and the committed log continuously. The archive is its only state.
+//!
+//! The [`Archiver`] takes a directory over and opens a `session` for it. The session checks new
+//! entries for `continuity`, stores them with the `writer`, and runs `maintenance`, which prunes by
+//! `retention`. Clocks, threads and the cluster come from an [`environment`], which tests simulate.
+
+mod cluster_environment;
+mod continuity;
+pub mod environment;
+mod lifecycle;
+mod maintenance;
+pub mod metrics;
+pub mod reports;
+mod retention;
+mod session;
+pub mod settings;
+mod writer;
+
+use std::ops::ControlFlow;
+use std::thread;
+use std::time::Duration;
+
+use admin::protocol::archives::ArchiveStatus;
+use console::exit::Failure;
+use console::signals::Stop;
+
+use self::cluster_environment::Nodes;
+use self::environment::World;
+pub use self::lifecycle::Archiver;
+use self::metrics::Metrics;
+use self::reports::Reporter;
+
+/// Maximum time of a stop, if a node or the place hangs. Kubernetes allows 30 s.
+pub const STOP_LIMIT: Duration = lifecycle::STOP_TIMEOUTS[1].saturating_add(Duration::from_secs(3));
+
+/// Runs an archiver against the nodes at `addresses` until it stops or fails, and publishes its
+/// status. `location` completes the name of the place for other hosts.
+pub fn run(
+    mut archiver: Archiver,
+    addresses: Vec<String>,
+    stop: &Stop,
+    metrics: &Metrics,
+    location: &str,
+) -> Result<(), Failure> {
+    let mut nodes = Nodes::new(addresses);
+    let (reporter, mut next_report) = (Reporter::start(), Duration::ZERO);
+    loop {
+        if stop.is_requested() {
+            archiver.stop(nodes.now());
+        }
+        let pause = match archiver.step(&mut nodes) {
+            ControlFlow::Continue(pause) => pause,
+            ControlFlow::Break(result) => {
+                reporter.finish();
+                return result;
+            }
+        };
+        let status = archiver.status(nodes.now());
+        *metrics.values() = (status.as_ref().and_then(|it| it.restorable_us), archiver.counts);
+        if let Some(status) = status.filter(|_| nodes.now() >= next_report) {
+            next_report = nodes.now() + reports::INTERVAL;
+            reporter.send(
+                ArchiveStatus { place: status.place + location, ..status },
+                nodes.addresses(),
+            );
+        }
+        thread::sleep(pause);
+    }
+}

@@ -1,0 +1,112 @@
+//! Tells every member how the archive stands, so that each can warn if the archiver falls silent.
+
+use std::collections::BTreeMap;
+use std::sync::mpsc::{self, SyncSender};
+use std::thread::{self, JoinHandle};
+use std::time::Duration;
+
+use admin::protocol::archives::{ArchiveStatus, DrillReport};
+use client::cluster::Cluster;
+use client::status::{self, ClusterStatus};
+use client::{Client, Reply, login};
+use console::exit::{self, Failure};
+use console::{print, text};
+
+use super::cluster_environment::CONNECT_TIMEOUT;
+
+pub(crate) const INTERVAL: Duration = Duration::from_secs(2);
+/// Maximum length of a text in a report, in characters. JSON can take six bytes for each.
+const LONGEST: usize = ArchiveStatus::MAX_SIZE / 16;
+
+/// A thread that sends the reports, since a node may hang.
+pub(crate) struct Reporter {
+    reports: SyncSender<(ArchiveStatus, Vec<String>)>,
+    thread: JoinHandle<()>,
+}
+
+impl Reporter {
+    pub fn start() -> Reporter {
+        let (reports, received) = mpsc::sync_channel::<(ArchiveStatus, Vec<String>)>(1);
+        let thread = thread::spawn(move || {
+            let mut clients = BTreeMap::new();
+            for (status, addresses) in received {
+                let json = serde_json::to_string(&shortened(status)).expect("texts and numbers");
+                let mut open: BTreeMap<String, Client> = std::mem::take(&mut clients);
+                clients.extend(addresses.into_iter().filter_map(|address| {
+                    let connect = || Client::connect(&address, CONNECT_TIMEOUT).ok();
+                    let mut client = open.remove(&address).or_else(connect)?;
+                    // Older nodes refuse it, and any node warns by itself if it gets none.
+                    client.call(&["RAFT.BACKUP", "REPORT", &json]).ok()?;
+                    Some((address, client))
+                }));
+            }
+        });
+        Reporter { reports, thread }
+    }
+
+    /// Drops the report if earlier ones are still waiting.
+    pub fn send(&self, status: ArchiveStatus, addresses: Vec<String>) {
+        let _ = self.reports.try_send((status, addresses));
+    }
+
+    /// Waits until all is sent, so that no report comes after the process has been told to forget.
+    pub fn finish(self) {
+        drop(self.reports);
+        self.thread.join().expect("a panic ends the process");
+    }
+}
+
+fn cut(text: &str) -> String {
+    text.chars().take(LONGEST).collect()
+}
+
+fn shortened(status: ArchiveStatus) -> ArchiveStatus {
+    ArchiveStatus {
+        place: cut(&status.place),
+        problem: status.problem.as_deref().map(cut),
+        ..status
+    }
+}
+
+/// Runs `raft archive --forget`.
+pub fn forget(mut cluster: Cluster) -> Result<(), Failure> {
+    let status = status::ask(&mut cluster)?;
+    match tell_members(&cluster, &status, &["RAFT.BACKUP", "FORGET"]).join("; ") {
+        untold if untold.is_empty() => print::line("the nodes no longer expect an archiver"),
+        untold => {
+            let text =
+                format!("some nodes may still expect an archiver, so repeat this later: {untold}");
+            Err(Failure::new(exit::UNAVAILABLE, text))
+        }
+    }
+}
+
+/// Tells the members how a drill has ended. Returns a line for each that has not taken the report.
+pub(crate) fn report_drill(
+    cluster: &Cluster,
+    status: &ClusterStatus,
+    drilled: &str,
+    failure: Option<&Failure>,
+) -> Vec<String> {
+    let (drilled, failure) = (cut(drilled), failure.map(|it| cut(&it.to_string())));
+    let report = DrillReport { cluster: status.cluster.clone(), drilled, failure };
+    let json = serde_json::to_string(&report).expect("texts");
+    tell_members(cluster, status, &["RAFT.BACKUP", "REPORT", &json])
+}
+
+/// Sends a command to every member. Returns a line for each at which it has failed.
+fn tell_members(cluster: &Cluster, status: &ClusterStatus, words: &[&str]) -> Vec<String> {
+    let tell = |address: &str| {
+        let mut node = Cluster::new(Some(address)).map_err(|failure| failure.to_string())?;
+        match node.call(words).map_err(|error| error.to_string())? {
+            // An older node keeps no reports.
+            Reply::Error(text) if !text.starts_with("ERR unknown") => Err(login::explained(&text)),
+            _ => Ok(()),
+        }
+    };
+    let untold = status.members.iter().filter_map(|member| {
+        let address = if member.name == status.node { cluster.address() } else { &member.address };
+        Some(text::plain(&format!("node {}: {}", member.name, tell(address).err()?)))
+    });
+    untold.collect()
+}

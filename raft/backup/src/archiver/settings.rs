@@ -1,0 +1,32 @@
+//! The settings of an archiver.
+
+use std::time::Duration;
+
+/// When an archiver stores files, and how long it keeps them.
+#[derive(Clone, Copy, Debug)]
+pub struct Plan {
+    /// How far back a restore must be possible.
+    pub keep: Retention,
+    /// Interval between full backups.
+    pub full_every: Duration,
+    /// Interval at which new entries are stored, unless it is the [default](Plan::interval()).
+    pub interval: Option<Duration>,
+    /// Bytes that stay free on a local volume, unless that is the default.
+    pub reserve: Option<u64>,
+}
+
+/// How far back an archive reaches.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub enum Retention {
+    /// Every moment of this period stays restorable.
+    For(Duration),
+    /// The unit could mean minutes or months, so nothing is pruned.
+    Ambiguous,
+}
+
+impl Plan {
+    /// Returns how often new entries are stored. Object stores charge for each request.
+    pub fn interval(&self, is_remote: bool) -> Duration {
+        self.interval.unwrap_or(Duration::from_secs(if is_remote { 5 } else { 1 }))
+    }
+}

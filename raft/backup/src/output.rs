@@ -1,0 +1,31 @@
+//! Helpers for the messages that this package and its callers show to users.
+
+use console::exit::Failure;
+use console::text;
+
+/// Adds to a failure that it had no effect.
+pub fn unchanged(failure: Failure) -> Failure {
+    let (text, ending) = (failure.to_string(), ". Nothing was changed");
+    Failure::new(failure.code(), format!("{}{ending}", text.trim_end_matches(ending)))
+}
+
+/// Returns a number with its noun.
+pub fn counted(count: usize, what: &str) -> String {
+    format!("{count} {what}{}", if count == 1 { "" } else { "s" })
+}
+
+/// Formats a key or an argument as people would type it.
+pub fn word(bytes: &[u8]) -> String {
+    let is_simple =
+        |it: char| it.is_alphanumeric() || (it.is_ascii_graphic() && !"\"'\\".contains(it));
+    match str::from_utf8(bytes) {
+        Ok(word) if !word.is_empty() && word.chars().all(is_simple) => word.to_owned(),
+        _ => text::quoted(bytes),
+    }
+}
+
+/// Appends a sentence to the message of a failure.
+pub(crate) fn with(failure: Failure, sentence: &str) -> Failure {
+    let text = failure.to_string();
+    Failure::new(failure.code(), format!("{}. {sentence}", text.trim_end_matches('.')))
+}

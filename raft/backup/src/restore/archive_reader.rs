@@ -1,0 +1,255 @@
+//! Reads an archive, even while it is written. Must never skip an entry, join two histories, or call
+//! a file damaged that it could not read.
+
+use std::path::Path;
+
+use console::exit::{self, Failure};
+use messages::{ClusterId, Entry, LogIndex, LogPosition};
+use states::WallTime;
+
+use crate::formats::catalog::{Catalog, History, Kind, Piece, Stored};
+use crate::formats::content::{Content, Keys};
+use crate::formats::head::Head;
+use crate::formats::pieces::{self, Entries, bad};
+use crate::formats::timeline::Cursor;
+use crate::full::scheduled::Scheduled;
+use crate::selection::until::time;
+use crate::storage::place::{Listing, Place};
+
+/// Stands for the end of the log.
+pub const ALL: LogIndex = LogIndex(u64::MAX);
+
+/// One history's archive, as far as it went when it was opened.
+#[derive(Clone)]
+pub struct Archive {
+    pub(super) place: Place,
+    pub(super) catalog: Catalog,
+    pub(super) head: Option<Head>,
+    pub(super) end: LogIndex,
+    cluster: Option<ClusterId>,
+    /// The full backups that are left out of the catalog.
+    avoided: Vec<Piece>,
+    /// The full backup that was last found to be damaged.
+    pub(super) damaged: Option<Piece>,
+}
+
+/// What is done with the entries of an archive.
+pub trait Visitor {
+    /// Returns whether the entry of `next` is still wanted.
+    fn wants(&mut self, _before: Cursor, _next: Cursor) -> bool {
+        true
+    }
+
+    /// Takes the entries that follow a cursor.
+    fn take(&mut self, before: Cursor, entries: Vec<Entry>) -> Result<(), Failure>;
+}
+
+/// Why reading has ended.
+pub(super) enum End {
+    /// No more was wanted.
+    Reached,
+    /// The archive ends here, and has all that was acknowledged up to this time.
+    Complete(WallTime),
+    /// The archiver has recorded a gap, up to this index.
+    Gap(LogIndex),
+}
+
+impl Archive {
+    /// Opens the archive at or directly below a path. Returns `None` if the path is something else.
+    pub fn find(path: &Path) -> Result<Option<Archive>, Failure> {
+        match Place::new(path) {
+            _ if Place::of_remote_backup(path).is_some() => Ok(None),
+            Err(advice) if path.starts_with("s3:") => Err(advice),
+            Ok(place) if place.is_remote || path.is_dir() => Archive::at(place),
+            _ => Ok(None),
+        }
+    }
+
+    /// Like [`find`](Archive::find), for a directory.
+    pub fn at(mut place: Place) -> Result<Option<Archive>, Failure> {
+        let mut listing = place.list()?;
+        if !has_archive_files(&listing) {
+            listing.sort();
+            let inner = listing.iter().filter(|(name, _)| History::parse(name).is_some());
+            place = match &Vec::from_iter(inner.map(|(name, _)| place.join(name)))[..] {
+                [] if place.is_remote => return Err(no_archive(&place, &listing)),
+                [] => return Ok(None),
+                [only] => only.clone(),
+                several => return Err(ambiguous(&place, several)),
+            };
+            listing = place.list()?;
+        }
+        let head = Head::read(&place, &listing)?;
+        let cluster = head.as_ref().and_then(Head::cluster);
+        let catalog = Catalog::new(&place, &listing, cluster)?;
+        let end = catalog.end().max(LogIndex(head.as_ref().map_or(0, |head| head.index)));
+        if listing.is_empty() && place.is_remote {
+            return Err(place.listed_nothing());
+        } else if catalog.fulls().next().is_none() {
+            return Err(bad(match head.and_then(|head| head.fulls.newest()) {
+                Some(lost) => format!("{place} has no full backup: {} is missing", lost.name()),
+                None => format!("{place} has no full backup: it is missing, or not done yet"),
+            }));
+        }
+        Ok(Some(Archive { place, catalog, head, end, cluster, avoided: Vec::new(), damaged: None }))
+    }
+
+    /// Returns the same archive as if it lacked some full backups.
+    pub(super) fn avoiding(&self, fulls: Vec<Piece>) -> Archive {
+        let catalog = self.catalog.without(|(piece, _)| fulls.contains(piece));
+        Archive { catalog, avoided: fulls, damaged: None, ..self.clone() }
+    }
+
+    pub(super) fn is_unverified(&self, full: Stored) -> bool {
+        self.head.as_ref().is_some_and(|head| head.fulls.is_unverified(full))
+    }
+
+    /// Lists the files again, since the archiver adds, merges and deletes them.
+    pub(super) fn refresh(&mut self) -> Result<(), Failure> {
+        let listing = self.place.list()?;
+        if listing.is_empty() {
+            return Err(self.place.listed_nothing());
+        }
+        let listed = Catalog::new(&self.place, &listing, self.cluster)?;
+        self.catalog = listed.without(|(piece, _)| self.avoided.contains(piece));
+        Ok(())
+    }
+
+    pub(super) fn load(&mut self, full: Stored, keys: Keys) -> Result<Content, Failure> {
+        let loaded = pieces::load(&self.place, full, keys);
+        if loaded.as_ref().is_err_and(|failure| failure.code() == exit::DATA) {
+            self.damaged = Some(full.0);
+        }
+        loaded
+    }
+
+    /// Shows the entries after the cursor, up to the index `last`, and moves the cursor along.
+    pub(super) fn walk(
+        &mut self,
+        cursor: &mut Cursor,
+        last: LogIndex,
+        visitor: &mut dyn Visitor,
+    ) -> Result<End, Failure> {
+        while cursor.position().index < last {
+            let index = cursor.position().index;
+            if index >= self.end {
+                return self.reach_at(*cursor).map(End::Complete);
+            }
+            let Some(mut entries) = self.entries_after(*cursor)? else {
+                let gap =
+                    self.catalog.gap_after(index).ok_or_else(|| self.missing_after(*cursor))?;
+                return Ok(End::Gap(gap.last.index));
+            };
+            let (before, all) = (*cursor, entries.len());
+            let wanted = entries.iter().take_while(|entry| {
+                let next = cursor.then(entry);
+                let is_wanted = entry.position.index <= last && visitor.wants(*cursor, next);
+                *cursor = if is_wanted { next } else { *cursor };
+                is_wanted
+            });
+            let wanted = wanted.count();
+            entries.truncate(wanted);
+            visitor.take(before, entries)?;
+            if wanted < all {
+                break;
+            }
+        }
+        Ok(End::Reached)
+    }
+
+    /// Returns the error for a hole in the log, with the name of the file that would fill it.
+    fn missing_after(&self, cursor: Cursor) -> Failure {
+        let LogPosition { index, term } = cursor.position();
+        let (first, last) = (index.next(), self.catalog.end_of_hole(index, self.end));
+        let cluster = self.catalog.furthest().map(|(piece, _)| piece.cluster).unwrap_or_default();
+        let mut name =
+            Piece { cluster, last: LogPosition { index: last, term }, kind: Kind::Log(first) }
+                .name();
+        let track = self.head.as_ref().and_then(|head| head.log.as_ref());
+        let later = self.catalog.log_after(last).map(|(next, _)| next.last);
+        if later.or(track.map(|it| it.mark().position)).is_none_or(|later| later.term != term) {
+            name = name.replace(&format!("-{term}-from"), "-*-from");
+        }
+        bad(format!(
+            "entries {first} to {last} are missing from {}: they were in {name}, or in several smaller files",
+            self.place
+        ))
+    }
+
+    /// Returns the time up to which the last entry completes the acknowledged writes.
+    fn reach_at(&self, last: Cursor) -> Result<WallTime, Failure> {
+        let (file, position) = (self.place.join(Head::NAME), last.position());
+        let lost = || bad(format!("{file} is missing or damaged, so the end is unknown"));
+        let head = self.head.as_ref().ok_or_else(lost)?;
+        let recorded = head.log.as_ref().map(|track| track.mark());
+        if recorded.is_some_and(|it| it.position.index == position.index && it != last.mark) {
+            return Err(bad(format!("{file} is of another history than entry {position}")));
+        }
+        let reach = if head.index == position.index.0 { head.reach } else { 0 };
+        Ok(WallTime(reach).max(last.wall()))
+    }
+
+    /// Returns some entries after a cursor, or `None` if no piece has the next one.
+    fn entries_after(&mut self, cursor: Cursor) -> Result<Option<Vec<Entry>>, Failure> {
+        let (index, mut failed) = (cursor.position().index, Vec::<(Piece, Failure)>::new());
+        let mut is_fresh = false;
+        loop {
+            let stored = match failed.is_empty() {
+                true => self.catalog.log_after(index),
+                false => self
+                    .catalog
+                    .without(|it| failed.iter().any(|(piece, _)| *piece == it.0))
+                    .log_after(index),
+            };
+            if let Some(stored @ (piece, _)) = stored {
+                let file = self.place.join(&piece.name());
+                let unrelated = || bad(format!("{file} does not continue the log before it"));
+                let read = Entries::read(&self.place, stored);
+                match read.and_then(|entries| entries.following(cursor.mark).ok_or_else(unrelated))
+                {
+                    Ok(entries) => return Ok(Some(entries)),
+                    Err(failure) => failed.push((piece, failure)),
+                }
+            } else if is_fresh || (failed.is_empty() && self.catalog.gap_after(index).is_some()) {
+                failed.retain(|(piece, _)| self.catalog.has(*piece));
+                return failed.into_iter().next().map_or(Ok(None), |(_, failure)| Err(failure));
+            }
+            self.refresh()?;
+            is_fresh = true;
+            // While the store fails, the smaller pieces within this one would only take time.
+            if let Some((piece, failure)) = failed.last()
+                && failure.code() != exit::DATA
+                && self.catalog.has(*piece)
+            {
+                return Err(failure.clone());
+            }
+        }
+    }
+}
+
+/// Returns whether a directory is the archive of one history.
+pub(super) fn has_archive_files(listing: &Listing) -> bool {
+    listing.iter().any(|(name, _)| name == Head::NAME || Piece::parse(name).is_some())
+}
+
+fn no_archive(place: &Place, listing: &Listing) -> Failure {
+    let backups = listing.iter().filter_map(|(name, _)| Scheduled::parse(name));
+    bad(match backups.max_by_key(|backup| backup.time) {
+        Some(newest) => {
+            format!("{place} holds no archive; its newest backup is {}", place.join(&newest.name()))
+        }
+        None => format!(
+            "{place} holds no archive; download a backup whose name does not end with .raft"
+        ),
+    })
+}
+
+fn ambiguous(place: &Place, archives: &[Place]) -> Failure {
+    let described = archives.iter().map(|archive| match Head::peek(archive) {
+        Ok(Some(head)) => format!("{archive} (up to {})", time(WallTime(head.reach))),
+        _ => archive.to_string(),
+    });
+    let list = Vec::from_iter(described).join(", ");
+    let text = format!("{place} holds several clusters or histories; name one of {list}");
+    Failure::new(exit::USAGE, text)
+}

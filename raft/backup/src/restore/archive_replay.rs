@@ -1,0 +1,334 @@
+//! Replays an archive up to a moment. Must return a state that existed, and the one that was asked
+//! for, or refuse.
+
+use console::exit::{self, Failure};
+use console::progress::Progress;
+use messages::{Entry, LogIndex, LogPosition};
+use servers::lifecycle::offline_replay::Survivor;
+use states::WallTime;
+use store::Store;
+use store::snapshot_scan::Passed;
+
+use super::archive_reader::{ALL, Archive, End, Visitor};
+use super::state::State;
+use crate::formats::catalog::{Catalog, Piece, Stored};
+use crate::formats::content::{self, Content, Keys};
+use crate::formats::head::Setback;
+use crate::formats::partial_imports::has_link_command;
+use crate::formats::pieces::bad;
+use crate::formats::timeline::{Cursor, Passes};
+use crate::selection::until::{Until, time};
+
+const NEVER: WallTime = WallTime(u64::MAX);
+/// Indexes from which a refusal supposes that seconds since 1970 were meant.
+const UNIX_TIMES: std::ops::Range<u64> = 1_500_000_000..4_000_000_000;
+
+/// The log from one full backup to the next.
+struct Stretch {
+    full: Stored,
+    last: LogIndex,
+    /// The time at which the next one begins.
+    ends: WallTime,
+    /// The clocks may have been set back across the time that is looked for.
+    is_doubtful: bool,
+}
+
+/// Returns the stretches in which the log may pass a time. Where the clocks are not set back across
+/// it, they pass it once if it lies between the two backups, and otherwise never.
+fn stretches(catalog: &Catalog, setbacks: &[Setback], at: WallTime) -> Vec<Stretch> {
+    let starts = catalog.fulls().map(|((full, _), time)| (full.last.index, time));
+    let pairs = catalog.fulls().zip(starts.skip(1).chain([(ALL, NEVER)]));
+    let searched = pairs.filter_map(|((full, begins), (last, ends))| {
+        let is_doubtful = setbacks.iter().any(|it| it.may_cross(at, full.0.last.index, last));
+        let is_between = begins <= at && at < ends;
+        (is_between || is_doubtful).then_some(Stretch { full, last, ends, is_doubtful })
+    });
+    searched.collect()
+}
+
+/// Applies entries to the state of a full backup.
+struct Replay {
+    survivor: Option<Survivor<Store>>,
+    /// The last entry of the full backup.
+    first: LogPosition,
+    /// The last entry at which no import was under way.
+    complete: LogPosition,
+    /// The first of the last entries that have one time of day.
+    simultaneous: LogIndex,
+    progress: Progress,
+}
+
+impl Replay {
+    fn of(full: Content) -> (Replay, Cursor) {
+        let (cursor, mut progress) = (Cursor::after(&full.meta), Progress::default());
+        progress.begin("replaying the log");
+        let (complete, simultaneous) = (cursor.position(), cursor.position().index);
+        let survivor = Some(Survivor { meta: full.meta, state: full.replicated });
+        (Replay { survivor, first: complete, complete, simultaneous, progress }, cursor)
+    }
+}
+
+impl Visitor for Replay {
+    fn take(&mut self, mut cursor: Cursor, entries: Vec<Entry>) -> Result<(), Failure> {
+        for entry in &entries {
+            let next = cursor.then(entry);
+            if next.wall() != cursor.wall() {
+                self.simultaneous = entry.position.index;
+            }
+            cursor = next;
+        }
+        for part in entries.chunk_by(|_, next| !has_link_command(next)) {
+            let survivor =
+                self.survivor.take().expect("no step has failed").advance(part.into())?;
+            if !survivor.state.0.link().is_partial {
+                self.complete = survivor.meta.position;
+            }
+            self.survivor = Some(survivor);
+        }
+        self.progress.show(|| format!("replayed up to {}", time(cursor.wall())));
+        Ok(())
+    }
+}
+
+/// Looks for a time. With a replay, it stops at the first pass.
+struct Search<'a> {
+    passes: &'a mut Passes,
+    replay: Option<&'a mut Replay>,
+}
+
+impl Visitor for Search<'_> {
+    fn wants(&mut self, before: Cursor, next: Cursor) -> bool {
+        self.passes.step(before, next);
+        self.replay.is_none() || self.passes.is_empty()
+    }
+
+    fn take(&mut self, before: Cursor, entries: Vec<Entry>) -> Result<(), Failure> {
+        self.replay.as_mut().map_or(Ok(()), |replay| replay.take(before, entries))
+    }
+}
+
+impl Archive {
+    /// Returns the state at a moment, by default the last. In the place of a damaged or unverified full
+    /// backup it takes an earlier one, if the log leads on from there.
+    pub fn replay(self, until: Option<Until>) -> Result<State, Failure> {
+        let (mut unverified, mut damaged) = (self.replaceable_unverified(), Vec::new());
+        let mut notes = Vec::new();
+        loop {
+            let mut archive = self.avoiding([&unverified[..], &damaged].concat());
+            let failure = match archive.replay_once(until) {
+                Ok(mut state) => {
+                    state.notes.append(&mut notes);
+                    return Ok(state);
+                }
+                Err(failure) => failure,
+            };
+            match archive.damaged {
+                Some(full) if archive.catalog.substitutes(full).next().is_some() => {
+                    let why = failure.to_string().replace(". Nothing was changed", "");
+                    notes.push(format!("warning: an earlier full backup was used, because {why}"));
+                    damaged.push(full);
+                }
+                _ if failure.code() == exit::DATA && !unverified.is_empty() => unverified.clear(),
+                _ => return Err(failure),
+            }
+        }
+    }
+
+    /// Returns the last state for a drill, and the entry at which it had the cluster's digest. Unlike a
+    /// restore, it fails if the newest full backup is damaged or missing.
+    pub(super) fn replay_and_compare(mut self) -> Result<(State, Option<LogIndex>), Failure> {
+        if let Some(newest) = self.head.as_ref().and_then(|head| head.fulls.newest())
+            && !self.catalog.has(newest)
+            && !self.refresh().map(|()| self.catalog.has(newest))?
+        {
+            return Err(bad(format!("{} is missing", self.place.join(&newest.name()))));
+        }
+        self = self.avoiding(self.replaceable_unverified());
+        let full = self.catalog.full_up_to(ALL).ok_or_else(|| self.too_early(None))?;
+        let (mut replay, mut cursor) = Replay::of(self.load(full, Keys::InStore)?);
+        let mut compared = None;
+        if let Some(recorded) = self.head.as_ref().and_then(|head| head.digest) {
+            let index = LogIndex(recorded.index);
+            self.walk(&mut cursor, index, &mut replay)?;
+            compared = Some(index).filter(|index| cursor.position().index == *index);
+            let state = &mut replay.survivor.as_mut().expect("no step has failed").state;
+            if compared.is_some()
+                && content::deep_digest(state, &Passed::default()) != recorded.digest
+            {
+                return Err(bad(format!(
+                    "{} and the log up to entry {index} give other data than the cluster had there",
+                    self.place.join(&full.0.name())
+                )));
+            }
+        }
+        match self.walk(&mut cursor, ALL, &mut replay) {
+            Ok(End::Complete(reach)) => Ok((self.finish(replay, reach, None)?, compared)),
+            end => Err(self.stopped_short(end, cursor, None)),
+        }
+    }
+
+    /// Returns the unverified full backups to which the log leads from a verified one.
+    fn replaceable_unverified(&self) -> Vec<Piece> {
+        let is_replaceable = |full: &Stored| {
+            self.is_unverified(*full)
+                && self.catalog.substitutes(full.0).any(|earlier| !self.is_unverified(earlier))
+        };
+        self.catalog.fulls().map(|(full, _)| full).filter(is_replaceable).map(|it| it.0).collect()
+    }
+
+    fn replay_once(&mut self, until: Option<Until>) -> Result<State, Failure> {
+        let (replay, moment) = match until {
+            Some(Until::Time(at)) => (self.replay_to_time(at)?, at),
+            _ => self.replay_to_position(until)?,
+        };
+        self.finish(replay, moment, until)
+    }
+
+    fn finish(
+        &self,
+        replay: Replay,
+        moment: WallTime,
+        until: Option<Until>,
+    ) -> Result<State, Failure> {
+        let cluster = self.catalog.furthest().map(|(piece, _)| piece.cluster).unwrap_or_default();
+        let Replay { survivor, first, complete, simultaneous, .. } = replay;
+        let Survivor { meta, state } = survivor.expect("no step has failed");
+        let (last, name) = (Cursor::after(&meta), format!("{} as of {}", self.place, time(moment)));
+        let mut content = Content::complete(cluster, meta, state, &name, Some(complete))?;
+        content.archive = Some(self.place.to_string());
+        let position = last.position();
+        let mut notes = vec![format!(
+            "its last entry is {position}, of {}; on other hosts, give --until {position}",
+            time(last.wall())
+        )];
+        if until == Some(Until::Time(last.wall())) && simultaneous < position.index {
+            notes.push(format!(
+                "the entries from {simultaneous} on have that time, and all are kept"
+            ));
+        }
+        if let Some((full, _)) =
+            self.catalog.full_up_to(first.index).filter(|it| self.is_unverified(*it))
+        {
+            let file = self.place.join(&full.name());
+            notes.push(format!("unverified: no second node has confirmed the digest of {file}"));
+        }
+        Ok(State { content, name, moment, notes })
+    }
+
+    /// `until` is no time. Also returns the moment of the state.
+    fn replay_to_position(&mut self, until: Option<Until>) -> Result<(Replay, WallTime), Failure> {
+        let last = if let Some(Until::Position(index, _)) = until { index } else { ALL };
+        let full = self.catalog.full_up_to(last).ok_or_else(|| self.too_early(until))?;
+        let (mut replay, mut cursor) = Replay::of(self.load(full, Keys::InStore)?);
+        let end = self.walk(&mut cursor, last, &mut replay);
+        match (end, until) {
+            (Ok(End::Complete(reach)), None) => Ok((replay, reach)),
+            (Ok(End::Reached), Some(until)) if !until.is_met_by(cursor.position()) => {
+                Err(bad(format!("{} has entry {} at that index", self.place, cursor.position())))
+            }
+            (Ok(End::Reached), _) => Ok((replay, cursor.wall())),
+            (end, _) => Err(self.stopped_short(end, cursor, until)),
+        }
+    }
+
+    fn replay_to_time(&mut self, at: WallTime) -> Result<Replay, Failure> {
+        let setbacks = match self.head.as_ref().and_then(|head| head.log.as_ref()) {
+            Some(track) => track.setbacks.clone(),
+            None => vec![Setback::unwatched(LogIndex(0), ALL)],
+        };
+        let (mut passes, stretches) = (Passes::of(at), stretches(&self.catalog, &setbacks, at));
+        let begins = self.catalog.fulls().next().map_or(NEVER, |(_, time)| time);
+        passes.lost(WallTime(0), begins, &self.too_early(Some(Until::Time(at))));
+        let is_certain = passes.is_empty() && matches!(&stretches[..], [only] if !only.is_doubtful);
+        let (mut replay, mut reached) = (None, None::<Cursor>);
+        for stretch in &stretches {
+            let first = stretch.full.0.last;
+            let earlier = setbacks.iter().filter(|setback| setback.last <= first.index.0);
+            earlier.filter_map(|it| it.from).for_each(|from| passes.shown(WallTime(from)));
+            let mut cursor = match reached.filter(|cursor| cursor.position() == first) {
+                Some(cursor) => cursor,
+                None if is_certain => {
+                    let (begun, cursor) = Replay::of(self.load(stretch.full, Keys::InStore)?);
+                    replay = Some(begun);
+                    cursor
+                }
+                None => Cursor::after(&self.load(stretch.full, Keys::InFile)?.meta),
+            };
+            let mut search = Search { passes: &mut passes, replay: replay.as_mut() };
+            let end = self.walk(&mut cursor, stretch.last, &mut search);
+            reached = Some(cursor);
+            let mut lost_from = cursor.wall();
+            match &end {
+                Ok(End::Reached) => continue,
+                Err(failure) if failure.code() != exit::DATA => return Err(failure.clone()),
+                Ok(End::Complete(reach)) => {
+                    lost_from = WallTime(reach.0.saturating_add(1));
+                    passes.idle(cursor, lost_from);
+                }
+                _ => {}
+            }
+            let crosses = |it: &Setback| {
+                it.from.is_some() && it.may_cross(at, cursor.position().index, stretch.last)
+            };
+            // Before the clocks were set back in the lost part, they must have passed the time.
+            let lost_until = if setbacks.iter().any(crosses) { NEVER } else { stretch.ends };
+            passes.lost(
+                lost_from,
+                lost_until,
+                &self.stopped_short(end, cursor, Some(Until::Time(at))),
+            );
+        }
+        let last = passes.verdict()?;
+        match replay {
+            Some(replay) => Ok(replay),
+            None => {
+                Ok(self.replay_to_position(Some(Until::Position(last.index, Some(last.term))))?.0)
+            }
+        }
+    }
+
+    fn too_early(&self, until: Option<Until>) -> Failure {
+        let (place, until) = (&self.place, shown(until));
+        bad(match self.catalog.fulls().next() {
+            Some(((first, _), at)) => {
+                format!("{until} is too early: {place} begins with {} at {}", first.last, time(at))
+            }
+            None => format!("{place} has no full backup any more"),
+        })
+    }
+
+    /// Explains why the log could not be read beyond a cursor.
+    fn stopped_short(
+        &self,
+        end: Result<End, Failure>,
+        cursor: Cursor,
+        until: Option<Until>,
+    ) -> Failure {
+        let (place, last) = (&self.place, cursor.position());
+        let intact = format!("--until {last} restores the state at {}", time(cursor.wall()));
+        match end {
+            Err(failure) if failure.code() == exit::DATA => bad(format!("{failure}; {intact}")),
+            Err(failure) => Failure::new(failure.code(), format!("{failure}; try again")),
+            Ok(End::Gap(end)) => {
+                let first = last.index.next();
+                bad(format!(
+                    "{place} has a gap: entries {first} to {end} were not archived; {intact}"
+                ))
+            }
+            Ok(end) => {
+                let at = time(if let End::Complete(reach) = end { reach } else { cursor.wall() });
+                let hint = match until {
+                    Some(Until::Position(index, None)) if UNIX_TIMES.contains(&index.0) => {
+                        format!("; for seconds since 1970, give @{index}")
+                    }
+                    _ => String::new(),
+                };
+                bad(format!("{} is too late: {place} ends with {last} at {at}{hint}", shown(until)))
+            }
+        }
+    }
+}
+
+fn shown(until: Option<Until>) -> String {
+    until.map_or("the end".to_owned(), |until| format!("--until {until}"))
+}

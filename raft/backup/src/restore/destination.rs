@@ -1,0 +1,96 @@
+//! Writes restored data to its destination: a backup file, or the directories of a new cluster.
+
+use std::fs::File;
+use std::io::{self, BufWriter, Write};
+use std::os::unix::fs::lchown;
+use std::path::Path;
+use std::sync::Arc;
+
+use admin::backup_file::Target;
+use admin::protocol::archives::{self, ArchiveStatus};
+use config::create::{Created, Protection, create_protected};
+use config::{Address, Transport};
+use console::exit::Failure;
+use console::logging;
+use console::progress::Progress;
+use servers::lifecycle::creation::{self, Origin};
+use servers::storage::backup;
+
+use super::state::now;
+use crate::formats::content::Content;
+use crate::storage::temporary::temporary;
+
+/// Writes the content that `read` returns to a new backup file, or to standard output if `path` is
+/// `None`. The file is created first, so that a wrong path fails early. Passes on the report of `read`.
+pub fn save(
+    path: Option<&Path>,
+    read: impl FnOnce() -> anyhow::Result<(Content, String)>,
+) -> anyhow::Result<String> {
+    let target = match path {
+        Some(path) => Target::create(path)?,
+        None => Target::piped(temporary()?)?,
+    };
+    let (mut content, report) = read()?;
+    write(&mut content, target.file(), false).map_err(|error| target.failed(&error))?;
+    std::mem::forget(content);
+    target.finish()?;
+    Ok(report)
+}
+
+/// Creates the files of all nodes of a cluster that begins with this content.
+pub fn create_cluster(
+    mut content: Content,
+    directory: &Path,
+    members: &[Address],
+    transport: Transport,
+    protection: &Protection,
+) -> Result<Created, Failure> {
+    detach(&mut content, now().as_millis() as u64);
+    if content.replicated.0.link().is_partial {
+        logging::say("raft: the data are half loaded, so the new cluster will not serve them");
+    }
+    let mut progress = Progress::default();
+    progress.begin("writing the data of the nodes");
+    let meta = creation::SnapshotMeta::of(&content.meta);
+    let origin = Origin { meta, chunks: &mut || content.chunks() };
+    let cluster = create_protected(Some(origin), directory, members, transport, protection)?;
+    drop(progress);
+    cluster
+        .nodes
+        .iter()
+        .for_each(|node| expect_archiver(content.archive.as_deref(), &node.data, None));
+    std::mem::forget(content); // to free millions of keys one by one would take seconds
+    Ok(cluster)
+}
+
+/// Writes a backup, and returns its size. No other backup calls its own cluster superseded, so that
+/// stands for `--supersede` in a staged one.
+pub(crate) fn write(content: &mut Content, file: &File, supersedes: bool) -> io::Result<u64> {
+    let (mut out, mut progress) = (BufWriter::new(file), Progress::default());
+    progress.begin("writing the data");
+    let (chunks, mut meta) = (content.chunks(), content.meta.clone());
+    Arc::make_mut(&mut meta.roles).superseded.extend(supersedes.then_some(content.cluster));
+    let size = backup::write(&mut out, content.cluster, &meta, chunks)?;
+    out.flush().map(|()| size)
+}
+
+/// Makes a restored node warn until an archiver reports, if the old cluster had an archive. `owner` is the
+/// user and group of the node's files, if they are not this process's.
+pub(crate) fn expect_archiver(archive: Option<&str>, data: &Path, owner: Option<(u32, u32)>) {
+    let Some(place) = archive else { return };
+    let (user, group) = owner.unzip();
+    let noted = ArchiveStatus::expect_in(data, place)
+        .and_then(|()| lchown(data.join(archives::FILE), user, group));
+    if let Err(error) = noted {
+        let data = data.display();
+        logging::say(&format!(
+            "raft: warning: the node of {data} will not miss its archiver: {error}"
+        ));
+    }
+}
+
+/// Ends the old cluster's link and cursors, at a time in milliseconds.
+pub(crate) fn detach(content: &mut Content, moment: u64) {
+    content.replicated.0.restart_feed(moment);
+    content.replicated.0.end_whole_link();
+}

@@ -1,0 +1,238 @@
+//! Loads a backup, an archive or the files of a Redis into a running cluster: all
+//! through its link, or some keys beside its clients. Must never end the link before all was read,
+//! and always say in which state a failure leaves the cluster.
+
+mod merging;
+
+use std::path::Path;
+
+use client::cluster::Cluster;
+use client::{Reply, login};
+use console::exit::{self, Failure};
+use console::progress::Progress;
+use console::text;
+use messages::Level;
+use migration::dry_run_store::Rehearsal;
+use migration::files::{self, Drops, Files, Put, Summary, Users};
+use migration::link::{Error, Link, Status};
+use store::arguments::Arguments;
+use store::dump;
+
+use super::source::{self, Source};
+use crate::formats::content::Keys;
+use crate::output::{unchanged, with};
+use crate::ownership;
+use crate::selection::keys::Patterns;
+use crate::selection::until::Until;
+
+/// Number of requests after which the progress is looked at.
+const BETWEEN_LOOKS: usize = 64;
+
+/// What is imported, and how.
+pub struct Settings<'a> {
+    /// The backup, the archive, the data directory or the files of Redis.
+    pub file: &'a Path,
+    /// The point up to which a log is replayed.
+    pub until: Option<Until>,
+    /// The ACL file with the users of Redis.
+    pub users: Option<&'a Path>,
+    /// The unsupported kinds of data that may be left out.
+    pub drops: &'a Drops,
+    /// For [`load_all`]: removes the data that the cluster holds, instead of failing.
+    pub replace: bool,
+    /// For [`merge_keys`]: replaces keys that exist.
+    pub overwrite: bool,
+    /// For [`merge_keys`]: gives keys the time to live that they had when the backup was made.
+    pub keep_ttl: bool,
+    /// For [`merge_keys`]: prints what would happen to each key, and changes nothing.
+    pub dry_run: bool,
+}
+
+/// The result of [`load_all`].
+pub struct Imported {
+    /// The name of the source, for messages.
+    pub name: String,
+    /// Whether the source was written by Redis or Valkey.
+    pub is_from_redis: bool,
+    /// The number of keys in the cluster, if the user may ask for it.
+    pub key_count: Option<u64>,
+    /// Lines that describe what was read.
+    pub summary: String,
+    /// The users of the source, which the caller adds with [`add_users`].
+    pub users: Option<Users>,
+}
+
+/// The result of [`merge_keys`].
+pub struct Merged {
+    /// The name of the source, for messages.
+    pub name: String,
+    /// Says how many keys were written, kept and expired.
+    pub summary: String,
+    /// Lines that say how the state was chosen.
+    pub notes: Vec<String>,
+}
+
+/// Loads all data of the source through the cluster's link.
+pub fn load_all(
+    settings: &Settings,
+    cluster: &mut Cluster,
+    mut link: Link,
+) -> Result<Imported, Failure> {
+    let before = link.status().map_err(Failure::from)?;
+    let (source, users) = open(settings)?;
+    let (name, is_from_redis) = match &source {
+        Source::Redis(files) => (text::plain(files.name()), true),
+        Source::Raft(state) => (text::plain(&state.name), false),
+    };
+    let begun = begin(&mut link, &before, &name, settings.replace)?;
+    let summary = load(&mut link, &begun, source, settings.drops)
+        .map_err(|error| give_up(&mut link, &begun, error))?;
+    let key_count = count_keys(cluster);
+    link.end().map_err(|error| {
+        with(error.into(), "All is loaded; `raft cli RAFT.LINK END` lets clients write")
+    })?;
+    Ok(Imported { name, is_from_redis, key_count, summary, users })
+}
+
+fn failure(error: anyhow::Error) -> Failure {
+    error.downcast::<Error>().map_or_else(
+        |other| {
+            let (code, text) = exit::verdict(&other);
+            Failure::new(code, text.unwrap_or_default())
+        },
+        Failure::from,
+    )
+}
+
+/// Adds the keys that match to a serving cluster.
+pub fn merge_keys(
+    settings: &Settings,
+    patterns: Patterns,
+    mut cluster: Cluster,
+) -> anyhow::Result<Merged> {
+    ownership::require_cluster(&cluster, "raft import")?;
+    cluster.call(&["PING"]).map_err(|error| error.failure())?;
+    let source = source::open(settings.file, settings.until, Keys::InStore)?;
+    if settings.keep_ttl && matches!(source, Source::Redis(_)) {
+        let text = "--keep-ttl needs a backup, an archive or a data directory";
+        return Err(unchanged(Failure::new(exit::USAGE, text)).into());
+    }
+    let (state, _) = source::select(source, None, settings.drops, Some(patterns))?;
+    let (store, name) = (&state.content.replicated.0, text::plain(&state.name));
+    if store.is_empty() {
+        let text = format!("no key in {name} matches {patterns}");
+        return Err(unchanged(Failure::new(exit::FAILED, text)).into());
+    }
+    let moment = settings.keep_ttl.then_some((state.moment.0 / 1_000).cast_signed());
+    let summary = merging::merge(store, cluster, settings, moment)?;
+    Ok(Merged { name, summary, notes: state.notes })
+}
+
+/// Opens the source, and finds what can be found before the cluster loses anything.
+fn open(settings: &Settings) -> Result<(Source, Option<Users>), Failure> {
+    let open = || source::open(settings.file, settings.until, Keys::InStore);
+    let source = open()?;
+    let users = source::users_of(&source, settings.users, settings.drops)?;
+    let is_lasting = settings.file.is_file() || settings.file.is_dir();
+    match source {
+        Source::Redis(files)
+            if settings.replace && is_lasting && !files::is_piped(settings.file) =>
+        {
+            let mut rehearsal = Rehearsal::at(Level::NEWEST);
+            read(files, "checking", settings.drops, &mut |_, words| rehearsal.code(words))
+                .map_err(|error| unchanged(failure(error)))?;
+            Ok((open()?, users))
+        }
+        source => Ok((source, users)),
+    }
+}
+
+fn read(files: Files, doing: &str, drops: &Drops, put: Put) -> anyhow::Result<Summary> {
+    let (doing, gauge) = (format!("{doing} {}", text::plain(files.name())), files.gauge());
+    let (mut progress, mut count) = (Progress::default(), 0);
+    progress.begin(&doing);
+    files.requests(drops, &mut |database, words| {
+        count += 1;
+        if count % BETWEEN_LOOKS == 0 {
+            progress.show(|| format!("{doing}: {gauge}"));
+        }
+        put(database, words)
+    })
+}
+
+/// Opens the link. What an import of the same name has left half loaded needs no flag to go.
+fn begin(link: &mut Link, before: &Status, name: &str, replaces: bool) -> Result<Status, Failure> {
+    let source = &name[name.ceil_char_boundary(name.len().saturating_sub(512))..];
+    let begun = match before.is_partial && before.source == source {
+        true => link.again(before.run),
+        false => link.begin(source, replaces),
+    };
+    begun.map_err(|error| match error {
+        Error::Refused(ref text) if text.starts_with("the cluster") => with(
+            error.into(),
+            "Nothing was changed; --replace removes all that it holds, and --keys adds to it",
+        ),
+        error => error.into(),
+    })
+}
+
+/// Returns the summary.
+fn load(link: &mut Link, begun: &Status, source: Source, drops: &Drops) -> anyhow::Result<String> {
+    let mut feeder = link.feeder(begun)?;
+    let mut put = |database, words: &[&[u8]]| Ok(feeder.push(database, words)?);
+    let summary = match source {
+        Source::Redis(files) => read(files, "importing", drops, &mut put)?.to_string(),
+        Source::Raft(state) => {
+            let mut progress = Progress::default();
+            progress.begin("importing the keys");
+            dump::all_requests(&state.content.replicated.0, &mut put)?;
+            state.notes.iter().map(|note| format!("{note}\n")).collect()
+        }
+    };
+    feeder.mark("")?;
+    feeder.flush()?;
+    Ok(summary)
+}
+
+/// Removes what this import has loaded, if the cluster can be reached.
+fn give_up(link: &mut Link, begun: &Status, error: anyhow::Error) -> Failure {
+    let discarded = match error.downcast_ref() {
+        Some(Error::Superseded(_)) => return failure(error),
+        Some(Error::Unavailable(_)) => false,
+        _ => link.status().is_ok_and(|now| now.run == begun.run) && link.discard().is_ok(),
+    };
+    let state = match discarded {
+        true => "The cluster is empty now",
+        false => {
+            "The cluster serves no data until the import is repeated, or until \
+             `raft cli RAFT.LINK END DISCARD` empties it"
+        }
+    };
+    with(failure(error), state)
+}
+
+/// Returns `None` if the user may not ask.
+fn count_keys(cluster: &mut Cluster) -> Option<u64> {
+    cluster.call(&["RAFT.LINK", "STATUS"]).ok()?; // the node catches up for that
+    let Reply::Bulk(lines) = cluster.call(&["INFO", "keyspace"]).ok()? else { return None };
+    let count = |line: &str| line.split_once(":keys=")?.1.split(',').next()?.parse::<u64>().ok();
+    Some(str::from_utf8(&lines).ok()?.lines().filter_map(count).sum())
+}
+
+/// Adds all users in one transaction, since any of them may take away the permissions of this
+/// client.
+pub fn add_users(cluster: &mut Cluster, users: &Users) -> Result<(), String> {
+    let each = users.requests.iter().map(|request| Vec::from_iter(Arguments::again(request)));
+    for words in [vec![&b"MULTI"[..]]].into_iter().chain(each).chain([vec![&b"EXEC"[..]]]) {
+        let replies = match cluster.call(&words).map_err(|error| error.to_string())? {
+            Reply::Array(replies) => replies,
+            reply => vec![reply],
+        };
+        for reply in replies {
+            if let Reply::Error(error) = reply {
+                return Err(login::explained(&error));
+            }
+        }
+    }
+    Ok(())
+}

@@ -1,0 +1,238 @@
+//! What a starting node does with a [staged](super::staging) restore. After a crash, the names of the
+//! files tell how far it got. Must never move the old data before the new is checked, and never run
+//! while the staged state is still there: after a quarantine, the node would begin with it again.
+//!
+//! | files | step |
+//! |---|---|
+//! | [`PENDING`] | quarantine the old data, and rename the file |
+//! | [`UNDER_WAY`] | bootstrap with all listed members, which must have the same state |
+//! | that, and a superblock | remove the file |
+
+use std::collections::BTreeSet;
+use std::fs::{self, File};
+use std::io;
+use std::os::unix::fs::MetadataExt;
+use std::path::Path;
+
+use anyhow::Context;
+use config::extended::Extended;
+use console::exit::{self, Failure};
+use messages::{ClusterId, Level, NodeKind};
+use runtime::{Restore, takeover};
+use servers::group::api::Trouble;
+use servers::lifecycle::bootstrap::{self, Bootstrapper};
+use servers::lifecycle::takeover::{Marks, Plan};
+use servers::lifecycle::{Creation, creation, directory, offline_replay};
+use servers::storage::{self, DirectoryDisk, Disk, Identity, Options, Superblock, WalError};
+use store::Store;
+
+use super::destination;
+use crate::formats::content::{Checked, Content, Keys};
+
+/// The staged backup, while the directory may hold data of the old cluster.
+pub const PENDING: &str = "restore-pending";
+/// The same file after that.
+const UNDER_WAY: &str = "restore-under-way";
+/// Begins the name of an empty file, `restored-OLD-as-NEW`: a pinned id OLD stands for NEW.
+const SUCCESSOR: &str = "restored-";
+
+/// A restore that waits for the other members.
+pub struct Pending {
+    /// The state; `None` at a witness.
+    content: Option<Content>,
+    file: File,
+    path: String,
+    pinned: Option<ClusterId>,
+}
+
+impl Pending {
+    /// Goes on with the restore in a node's directory, if there is one, and makes the settings fit.
+    pub fn resume(config: &mut Extended) -> anyhow::Result<Option<Pending>> {
+        let data = &config.data;
+        let found = match [PENDING, UNDER_WAY].into_iter().find(|name| data.join(name).exists()) {
+            Some(name) => Pending::open(data, name, config.kind(), config.pinned())?,
+            None => None,
+        };
+        if found.is_some() {
+            (config.cluster, config.forms_itself) = (ClusterId(0), true);
+        } else if let Some(new) = successor(data, config.cluster) {
+            config.cluster = new;
+        }
+        Ok(found)
+    }
+
+    fn open(
+        data: &Path,
+        name: &str,
+        kind: NodeKind,
+        pinned: Option<ClusterId>,
+    ) -> anyhow::Result<Option<Pending>> {
+        let (mut disk, path) = (DirectoryDisk::open(data)?, data.join(name));
+        let shown = path.display().to_string();
+        let failed = || format!("cannot restore {shown}");
+        let names = disk.list().with_context(failed)?;
+        if name == UNDER_WAY && names.iter().any(|name| name == storage::superblock::FILE) {
+            bootstrap::void_ticket(&mut disk)?;
+            remove_staged(data).with_context(failed)?;
+            return Ok(None);
+        }
+        let file = File::options().read(true).write(true).open(&path).with_context(failed)?;
+        let content = match kind {
+            NodeKind::Witness => None,
+            NodeKind::Data | NodeKind::Standby if file.metadata()?.len() == 0 => {
+                let text = format!(
+                    "{shown} was prepared for a witness: turn node.witness on, or empty the directory \
+                     and run `raft restore` again"
+                );
+                return Err(Failure::new(exit::DATA, text).into());
+            }
+            NodeKind::Data | NodeKind::Standby => {
+                log::info!("checking {shown}");
+                Some(Checked::read(file.try_clone()?, &shown, Keys::InFile)?.of_store(&shown)?)
+            }
+        };
+        let under_way = data.join(UNDER_WAY);
+        if name == PENDING {
+            if storage::is_half_quarantined(data) || names.iter().any(|name| storage::is_ours(name))
+            {
+                bootstrap::void_ticket(&mut disk)?;
+                let quarantined = storage::quarantine_locked(data)?;
+                log::warn!(
+                    "the data from before the restore is in {}; delete it when you no longer need it",
+                    quarantined.display()
+                );
+            }
+            takeover::write_marks(data, Marks::default())?;
+            let renamed = fs::rename(&path, &under_way);
+            renamed.and_then(|()| storage::sync_directory(data)).with_context(failed)?;
+        }
+        Ok(Some(Pending { content, file, path: under_way.display().to_string(), pinned }))
+    }
+
+    /// Puts the state into the node's offer. Returns what fills the directory once all agree.
+    pub fn offer(self, bootstrapper: &mut Bootstrapper, data: &Path) -> Restore {
+        let (Pending { mut content, file, path, pinned }, data) = (self, data.to_owned());
+        let state = content.as_ref().map_or_else(|| "as a witness".to_owned(), describe);
+        let advice = format!(
+            "Every member needs the same `raft restore`. To join a running cluster instead, delete \
+             {path} and restart this node"
+        );
+        bootstrapper.restore_only(state.clone(), advice);
+        Box::new(move |disk, identity| {
+            let failed = |error| WalError::new(path.clone(), "restore", error);
+            note_successor(disk, pinned, identity.cluster).map_err(failed)?;
+            match &mut content {
+                Some(content) => {
+                    let superseded = match supersedes_source(content) {
+                        true => content.meta.roles.superseded.clone(),
+                        false => BTreeSet::new(),
+                    };
+                    detach(content, identity);
+                    let (mut chunks, meta) = (content.chunks(), &content.meta);
+                    creation::create_restored(disk, identity, meta, &mut *chunks, superseded)?;
+                }
+                None => {
+                    let new = Creation {
+                        identity: identity.clone(),
+                        level: Level::NEWEST,
+                        replaces: None,
+                    };
+                    directory::create(disk, &new, &Options::default(), creation::seed())?;
+                }
+            }
+            remove_staged(&data).map_err(failed)?;
+            // A `Content` never closes its file, which would keep its space.
+            if file.metadata().is_ok_and(|it| it.nlink() == 0) {
+                file.set_len(0).map_err(failed)?;
+            }
+            log::info!("restored {state}");
+            Ok(())
+        })
+    }
+}
+
+/// Returns whether the content was staged with `--supersede`.
+fn supersedes_source(content: &Content) -> bool {
+    content.meta.roles.superseded.contains(&content.cluster)
+}
+
+/// Returns a text that is equal only for members which restore the same state in the same way.
+fn describe(content: &Content) -> String {
+    let rest = content.replicated.1.digest() ^ content.meta.time.0;
+    let flag = if supersedes_source(content) { " with --supersede" } else { "" };
+    format!("{}-{rest:x} of cluster {:016x}{flag}", content.describe(), content.cluster.0)
+}
+
+fn detach(content: &mut Content, identity: &Identity) {
+    // In place of the clock: equal on all members, and different for each restore.
+    let moment = content.meta.wall / 1000 + identity.cluster.0 % (1 << 24);
+    destination::detach(content, moment);
+}
+
+/// Reads a standby's directory, for the cluster with which it takes over.
+pub fn inherit(source: &Path, plan: Option<Plan>) -> Result<Restore, Failure> {
+    let disk = DirectoryDisk::open_read_only(source)?;
+    let cluster = Superblock::read(&disk)?.identity.cluster;
+    let found = offline_replay::read(&disk, cluster, Store::new(), None)?;
+    let source = source.display().to_string();
+    let mut content = Content::complete(cluster, found.meta, found.state, &source, None)?;
+    Ok(Box::new(move |disk, identity| {
+        detach(&mut content, identity);
+        let (mut chunks, origin) = (content.chunks(), (cluster, plan.as_ref()));
+        creation::create_successor(disk, identity, &content.meta, &mut *chunks, origin)
+    }))
+}
+
+/// Ends the restore of a node that has joined the restored cluster, as a standby does.
+pub fn finish_at_standby(
+    data: &Path,
+    old: Option<ClusterId>,
+    new: ClusterId,
+) -> Result<(), Failure> {
+    if !data.join(UNDER_WAY).exists() {
+        return Ok(());
+    }
+    let noted = note_successor(&mut DirectoryDisk::open(data)?, old, new);
+    let failed = |error| format!("cannot finish the restore in {}: {error}", data.display());
+    noted.and_then(|()| remove_staged(data)).map_err(|it| Failure::new(exit::STORAGE, failed(it)))
+}
+
+fn remove_staged(data: &Path) -> io::Result<()> {
+    fs::remove_file(data.join(UNDER_WAY)).and_then(|()| storage::sync_directory(data))
+}
+
+fn successor_prefix(old: ClusterId) -> String {
+    format!("{SUCCESSOR}{:016x}-as-", old.0)
+}
+
+fn successor(data: &Path, old: ClusterId) -> Option<ClusterId> {
+    let prefix = successor_prefix(old);
+    data.read_dir().ok()?.flatten().find_map(|file| {
+        admin::protocol::report::id(file.file_name().to_str()?.strip_prefix(&prefix)?)
+            .map(ClusterId)
+    })
+}
+
+fn note_successor(
+    disk: &mut DirectoryDisk,
+    old: Option<ClusterId>,
+    new: ClusterId,
+) -> io::Result<()> {
+    let Some(prefix) = old.map(successor_prefix) else { return Ok(()) };
+    for name in disk.list()?.iter().filter(|name| name.starts_with(&prefix)) {
+        disk.remove(name)?;
+    }
+    disk.create(&format!("{prefix}{:016x}", new.0), 0)?;
+    disk.sync_dir()
+}
+
+/// Returns the warning for a node that runs in another cluster than its settings name.
+pub fn stale_pin(pinned: Option<ClusterId>, cluster: ClusterId) -> Option<Trouble> {
+    pinned.filter(|pinned| *pinned != cluster)?;
+    let text = format!(
+        "cluster.id names the cluster from before the restore or takeover. Set it to {:016x} and restart this \
+         node, or it cannot rejoin after losing its disk",
+        cluster.0
+    );
+    Some(Trouble { kind: "stale-cluster-id", about: None, lasts: 0, text })
+}

@@ -1,0 +1,335 @@
+//! Chooses the most complete log among the data directories of stopped nodes, and replays it. Must
+//! never change the directories that it reads.
+
+mod witness;
+
+use std::path::Path;
+
+use admin::protocol::archives::ArchiveStatus;
+use console::exit::{self, Failure};
+use console::progress::Progress;
+use messages::{ClusterId, LogPosition, NodeKind};
+use servers::lifecycle::offline_replay::{self, Survivor};
+use servers::storage::application::Application;
+use servers::storage::{self, Damage, DirectoryDisk, OpenError, Reach, Verdict};
+use states::WallTime;
+use store::Store;
+
+pub use self::witness::attach_witnesses;
+use self::witness::{Base, Terms};
+use super::data_directory;
+use super::state::State;
+use crate::formats::content::Content;
+use crate::formats::partial_imports::Imports;
+use crate::formats::timeline::{Cursor, Passes};
+use crate::output::unchanged;
+use crate::ownership;
+use crate::selection::until::{Until, time};
+
+/// A directory of the old cluster.
+pub struct Left<'a> {
+    /// The path of the directory.
+    pub directory: &'a Path,
+    /// The cluster that it belongs to.
+    pub cluster: ClusterId,
+    name: String,
+    owner: Application,
+    last: LogPosition,
+    /// The earliest and the latest entry up to which it can be recovered, with their times.
+    reach: Option<[(LogPosition, WallTime); 2]>,
+    /// The entry that `--until` names, if the directory has it.
+    until: Option<LogPosition>,
+    /// Why that is in doubt.
+    ambiguity: Option<Failure>,
+    /// The last entry before each import.
+    imports: Vec<LogPosition>,
+    /// Damage of its log or superblock. The fields above describe what is still readable.
+    damage: Option<Damage>,
+    is_wrong: bool,
+    is_suspect: bool,
+    doubt: Option<&'static str>,
+    lost_history: Option<String>,
+    terms: Terms,
+    kind: NodeKind,
+    /// For a witness, the directory that has the state.
+    base: Option<Base<'a>>,
+}
+
+/// Takes a line for people.
+pub type Say<'a> = &'a mut dyn FnMut(String) -> Result<(), Failure>;
+
+/// Reads one stopped node's directory for `raft restore` and `raft import`, with all checks.
+pub fn read(directory: &Path, until: Option<Until>) -> Result<State, Failure> {
+    let left = look_at_all([directory], until)?;
+    let mut notes = Vec::from_iter(left[0].doubt.map(str::to_owned));
+    let mut note = |line| {
+        notes.push(line);
+        Ok(())
+    };
+    let left = attach_witnesses(left, &mut note)?;
+    let mut content = choose(&left, until, &mut note)?.complete_content()?;
+    content.archive = left[0].archive();
+    let mut state = State::new(content, directory.display().to_string(), notes);
+    if let Some(Until::Time(moment)) = until {
+        state.moment = moment;
+    }
+    Ok(state)
+}
+
+/// Returns the directories of one cluster of the store, the most recent first.
+pub fn look_at_all<'a>(
+    directories: impl IntoIterator<Item = &'a Path>,
+    until: Option<Until>,
+) -> Result<Vec<Left<'a>>, Failure> {
+    let looked = directories.into_iter().map(|path| look(path, until).map_err(advise));
+    let mut left: Vec<Left> = looked.collect::<Result<_, _>>()?;
+    if let Some(foreign) = left.iter().find(|node| node.owner != Application::Store) {
+        let advice = "Call Builder::recover in that application";
+        return Err(ownership::refusal(foreign.directory.display(), &foreign.owner, advice));
+    }
+    // As voters compare logs: the later term first, then the longer log (paper, section 5.4.1).
+    left.sort_by_key(|node| (std::cmp::Reverse(node.last), node.is_suspect, node.damage.is_some()));
+    if let Some(other) = left.iter().find(|node| node.cluster != left[0].cluster) {
+        let (one, two) = (left[0].directory.display(), other.directory.display());
+        let text = format!("{one} and {two} belong to different clusters; nothing was changed");
+        return Err(Failure::new(exit::DATA, text));
+    }
+    Ok(left)
+}
+
+impl Left<'_> {
+    /// Returns the place to which its cluster was archived, if it was.
+    pub fn archive(&self) -> Option<String> {
+        ArchiveStatus::stored_in(self.directory).map(|report| report.place)
+    }
+
+    fn replay(&self) -> Result<Survivor<Store>, Failure> {
+        let (until, mut progress) = (self.until.map(|until| until.index), Progress::default());
+        progress.begin("replaying the log");
+        let read = |directory, until| {
+            offline_replay::read(
+                &DirectoryDisk::open_read_only(directory)?,
+                self.cluster,
+                Store::new(),
+                until,
+            )
+        };
+        let Some(Base { directory, common }) = self.base else {
+            return Ok(read(self.directory, until)?);
+        };
+        let until = until.unwrap_or(self.last.index);
+        Ok(witness::advance(read(directory, Some(common.min(until)))?, self.directory, until)?)
+    }
+
+    /// Replays the log, even if it ends within an import.
+    pub fn unchecked_content(&self) -> Result<Content, Failure> {
+        self.replay().map(|it| Content::unchecked(self.cluster, it.meta, it.state))
+    }
+
+    /// Replays the log, and fails if it ends within an import.
+    pub fn complete_content(&self) -> Result<Content, Failure> {
+        let (Survivor { meta, state }, name) =
+            (self.replay()?, self.directory.display().to_string());
+        let before = self.imports.iter().copied().rfind(|before| *before < meta.position);
+        Content::complete(self.cluster, meta, state, &name, before).map_err(unchanged)
+    }
+}
+
+fn look(directory: &Path, until: Option<Until>) -> Result<Left<'_>, OpenError> {
+    let disk = DirectoryDisk::open_read_only(directory)?;
+    let mut progress = Progress::default();
+    progress.begin(&format!("checking {}", directory.display()));
+    let mut found = storage::inspect_from(&disk, Reach::Oldest)?;
+    let owner = ownership::of(&disk, &found);
+    found.drop_detached_entries();
+    let mut last = found.snapshot.as_ref().map(Cursor::after);
+    let (mut first, mut named) = (last, last.map(Cursor::position));
+    let mut passes = if let Some(Until::Time(at)) = until { Some(Passes::of(at)) } else { None };
+    let (mut imports, mut imported) = (Imports::default(), Vec::new());
+    let mut terms = Terms::default();
+    terms.add(named.unwrap_or(LogPosition::ZERO));
+    let is_named = |it: &LogPosition| until.is_some_and(|until| until.is_met_by(*it));
+    found.visit::<OpenError>(&disk, |entry, at| {
+        let before = last.unwrap_or(Cursor::START);
+        let next = before.then(entry);
+        passes.iter_mut().filter(|_| last.is_some()).for_each(|passes| passes.step(before, next));
+        imported.extend(imports.note(before.position(), entry));
+        (first, last) = (first.or(Some(next)), Some(next));
+        terms.add(entry.position);
+        named = Some(entry.position).filter(is_named).or(named);
+        progress.show(|| format!("reading {}: {}", directory.display(), time(at)));
+        Ok(())
+    })?;
+    imported.extend(imports.open_after);
+    let (until, ambiguity) = match passes.zip(last) {
+        Some((mut passes, last)) => {
+            passes.idle(last, WallTime(u64::MAX));
+            let is_passed = !passes.is_empty();
+            passes.lost(WallTime(0), first.unwrap_or(last).wall(), &Failure::quiet(exit::DATA));
+            (passes.verdict().ok(), passes.verdict().err().filter(|_| is_passed))
+        }
+        None => (named.filter(is_named), None),
+    };
+    let reach =
+        first.zip(last).map(|(first, last)| [first, last].map(|it| (it.position(), it.wall())));
+    let last = reach.map_or(LogPosition::ZERO, |[_, (last, _)]| last);
+    let (is_wrong, is_suspect, doubt) =
+        (found.is_wrong, found.is_suspect(), data_directory::doubt(&found));
+    let lost_history = data_directory::lost_history(&found);
+    let name = found.superblock.as_ref().map_or("?", |it| it.identity.name()).to_owned();
+    let kind = found.superblock.as_ref().map_or(NodeKind::Data, |it| it.kind);
+    // Without the superblock, nothing shows whether the log has lost its end.
+    let (cluster, lost_superblock) = match (found.superblock, storage::cluster_of(&disk)) {
+        (Err(OpenError::Damaged(damage)), Some(cluster)) => (cluster, Some(damage)),
+        (Err(OpenError::Empty { file }), Some(cluster)) => {
+            (cluster, Some(Damage { file, offset: 0, what: "the file is missing" }))
+        }
+        (superblock, _) => (superblock?.identity.cluster, None),
+    };
+    let damage = match found.verdict {
+        Verdict::Damaged(damage) => Some(damage),
+        Verdict::Whole | Verdict::Cut(_) => lost_superblock,
+    };
+    Ok(Left {
+        directory,
+        cluster,
+        name,
+        owner,
+        last,
+        reach,
+        until,
+        ambiguity,
+        imports: imported,
+        damage,
+        is_wrong,
+        is_suspect,
+        doubt,
+        lost_history,
+        terms,
+        kind,
+        base: None,
+    })
+}
+
+/// Replaces the advice for a missing directory, which is meant for a node that starts.
+fn advise(error: OpenError) -> Failure {
+    let OpenError::Empty { file } = error else { return error.into() };
+    let text = format!(
+        "{file} does not exist: --from expects the data directories of surviving nodes; nothing \
+         was changed"
+    );
+    Failure::new(exit::DATA, text)
+}
+
+/// Returns lines that say how far a directory can be recovered, and what is wrong with it.
+pub fn describe(node: &Left) -> String {
+    let (directory, name) = (node.directory.display(), &node.name);
+    if !node.kind.holds_data() {
+        return format!("{directory}: node {name}, a witness, with entries up to {}\n", node.last);
+    }
+    let reach = node.reach.map_or_else(String::new, |[(first, begun), (_, ended)]| {
+        let (begun, ended) = (time(begun), time(ended));
+        format!("    it can be recovered to any point from {first}, at {begun}, to {ended}\n")
+    });
+    let damage =
+        node.damage.as_ref().map(|damage| format!("    it may have held more: {damage}\n"));
+    let doubt = node.doubt.map(|doubt| format!("    {doubt}\n"));
+    let loss = node.lost_history.as_ref().map(|loss| format!("    {loss}\n"));
+    let notes: String = damage.into_iter().chain(doubt).chain(loss).collect();
+    format!("{directory}: node {name}, all entries up to {}\n{reach}{notes}", node.last)
+}
+
+/// Returns the directories that are not marked as wrong; at least one.
+fn without_wrong<'a>(left: &'a [Left<'a>], say: Say) -> Result<Vec<&'a Left<'a>>, Failure> {
+    let (wrong, others): (Vec<_>, Vec<_>) = left.iter().partition(|node| node.is_wrong);
+    let Some(best) = others.first() else {
+        let text = format!(
+            "every directory holds wrong data; nothing was changed. Use that of another node, or \
+             restore a backup. To accept the wrong data, delete {}",
+            left[0].directory.join(storage::WRONG_DATA).display()
+        );
+        return Err(Failure::new(exit::DATA, text));
+    };
+    for node in wrong {
+        let loss = if node.last > best.last { ", although its log reaches further" } else { "" };
+        say(format!("{} is skipped for its wrong data{loss}", node.directory.display()))?;
+    }
+    Ok(others)
+}
+
+/// Fails if the directory is damaged: giving up acknowledged writes is the operator's decision.
+fn require_intact(node: &Left) -> Result<(), Failure> {
+    let Some(damage) = &node.damage else { return Ok(()) };
+    let advice = match node.reach {
+        Some(_) => format!("To discard any later entries, add --until {}", node.last),
+        None => "No entry lies before the damage: restore a backup".to_owned(),
+    };
+    Err(Failure::new(exit::DATA, format!("{damage}. Nothing was changed. {advice}")))
+}
+
+/// Returns the directory to recover, and says what that loses. The first of `left` has most.
+pub fn choose<'a>(
+    left: &'a [Left<'a>],
+    until: Option<Until>,
+    say: Say,
+) -> Result<&'a Left<'a>, Failure> {
+    let chosen = most_complete(&without_wrong(left, say)?, until, say)?;
+    if chosen.is_suspect {
+        say(format!(
+            "warning: {} is suspect, so the new cluster may hold wrong data. To use another \
+             directory, leave this one out",
+            chosen.directory.display()
+        ))?;
+    }
+    Ok(chosen)
+}
+
+fn most_complete<'a>(
+    left: &[&'a Left<'a>],
+    until: Option<Until>,
+    say: Say,
+) -> Result<&'a Left<'a>, Failure> {
+    let (directory, last) = (left[0].directory.display(), left[0].last);
+    if let Some(ambiguity) = left.iter().find_map(|node| node.ambiguity.clone()) {
+        return Err(unchanged(ambiguity));
+    }
+    let Some(until) = until else {
+        require_intact(left[0])?;
+        say(format!(
+            "{directory} has the most recent log. Entries after {last} are lost if only the missing \
+             nodes had them; its own last writes may never have been acknowledged"
+        ))?;
+        return Ok(left[0]);
+    };
+    // A log that ends before the time may lack entries up to it, unless it is intact and has most.
+    let is_whole = |node: &Left, kept| {
+        kept < node.last
+            || (node.last == last && node.damage.is_none())
+            || matches!(until, Until::Position(..))
+    };
+    let usable =
+        left.iter().find_map(|node| Some((node, node.until.filter(|kept| is_whole(node, *kept))?)));
+    let Some((chosen, kept)) = usable else {
+        let text = format!(
+            "no directory has the entry that --until {until} names; nothing was changed. For an \
+             earlier point in time, restore a backup"
+        );
+        return Err(Failure::new(exit::DATA, text));
+    };
+    let (directory, gone) = (chosen.directory.display(), last.index.0.saturating_sub(kept.index.0));
+    say(format!("{directory} is kept up to {kept}. Later entries that are discarded: {gone}"))?;
+    if let Until::Time(asked) = until {
+        say(format!("that is its last entry up to {until}; on other hosts, give --until {kept}"))?;
+        // The log cannot tell an idle cluster from one that went on without this node.
+        if let Some([_, (_, ended)]) =
+            chosen.reach.filter(|[_, (_, at)]| kept == chosen.last && *at < asked)
+        {
+            say(format!(
+                "warning: its log ends at {}, before that moment. If the cluster took writes in \
+                 between, they are missing",
+                time(ended)
+            ))?;
+        }
+    }
+    Ok(chosen)
+}

@@ -1,0 +1,129 @@
+//! Puts the state for a restore into the data directory of a stopped node. One rename commits it;
+//! the node does [the rest](super::pending). Must never change a file of the node.
+
+use std::fs::{self, File};
+use std::io;
+use std::os::unix::fs::{MetadataExt, fchown, lchown};
+use std::path::{Path, PathBuf};
+
+use config::local_node::NodeDirectory;
+use console::exit::{self, Failure};
+use console::units::rounded_size;
+use messages::NodeKind;
+use rustix::fs::fstatvfs;
+use rustix::process::geteuid;
+use servers::storage::{self, DirectoryDisk, OpenError, Superblock};
+
+use super::destination;
+use super::pending::PENDING;
+use crate::formats::content::Content;
+use crate::output::unchanged;
+use crate::ownership;
+
+/// The file while it is written. Opening a directory removes files with this ending.
+const UNFINISHED: &str = "restore.unfinished";
+
+/// The node on this host.
+pub struct RestoreTarget {
+    data: PathBuf,
+    /// The kind of the node, by its directory or else by its settings.
+    pub kind: NodeKind,
+    /// The names in its list of members, if the settings have one.
+    pub members: Vec<String>,
+}
+
+impl RestoreTarget {
+    /// Fails if the node runs, so that nobody waits for that answer.
+    pub fn stopped(settings: NodeDirectory) -> Result<RestoreTarget, Failure> {
+        let NodeDirectory { data, mut kind, members, .. } = settings;
+        let members = members.into_iter().map(|member| member.name).collect();
+        if data.is_dir() {
+            let disk = DirectoryDisk::open_read_only(&data).map_err(refusal)?;
+            if let Some(superblock) =
+                Superblock::read(&disk).ok().filter(|it| !it.kind.holds_data())
+            {
+                kind = superblock.kind;
+            }
+        }
+        ownership::require_directory(&data)?;
+        Ok(RestoreTarget { data, kind, members })
+    }
+
+    /// Stages the content, in the place of an earlier one. A witness needs none, and gets an empty file.
+    /// Returns what the operator does next.
+    pub fn stage(
+        &self,
+        content: Option<&mut Content>,
+        supersedes: bool,
+    ) -> Result<String, Failure> {
+        let (data, owner) = (&self.data, self.owner());
+        let archive = content.as_ref().and_then(|content| content.archive.clone());
+        let lock = data.join(storage::LOCK);
+        let is_missing = |path: &&Path| **path != *"" && !path.exists();
+        let created = Vec::from_iter(lock.ancestors().take_while(is_missing));
+        let _locked = DirectoryDisk::create(data).map_err(refusal)?;
+        let (unfinished, pending) = (data.join(UNFINISHED), data.join(PENDING));
+        let write = || {
+            let file = storage::private_file().create_new(true).open(&unfinished)?;
+            if let Some((user, group)) = owner {
+                for path in created.into_iter().chain([&*lock]) {
+                    lchown(path, Some(user), Some(group))?;
+                }
+                fchown(&file, Some(user), Some(group))?;
+            }
+            let size =
+                content.map_or(Ok(0), |content| destination::write(content, &file, supersedes))?;
+            file.sync_all()?;
+            require_room(&file, size)?;
+            fs::rename(&unfinished, &pending)
+        };
+        let failed = |error| {
+            Failure::new(exit::STORAGE, format!("cannot write {}: {error}", pending.display()))
+        };
+        if let Err(error) = write() {
+            let _ = fs::remove_file(&unfinished); // otherwise the next start removes it
+            return Err(unchanged(failed(error)));
+        }
+        storage::sync_directory(data).map_err(failed)?;
+        destination::expect_archiver(archive.as_deref(), data, owner);
+        let next = match &self.members[..] {
+            [_] => "start the node".to_owned(),
+            [] => "restore the same on every other node, and start the nodes".to_owned(),
+            all => format!("restore the same on each of {}, and start the nodes", all.join(", ")),
+        };
+        Ok(format!(
+            "next, {next}\nat its start, this node moves any old data to {}\nto cancel before that, \
+             delete {}",
+            data.join("aside-N").display(),
+            pending.display()
+        ))
+    }
+
+    /// Returns the user and group to whom root gives new files: those of the node's files, or else
+    /// of the directory or its volume.
+    fn owner(&self) -> Option<(u32, u32)> {
+        let identity = std::path::absolute(self.data.join(storage::superblock::FILE)).ok()?;
+        let nearest = identity.ancestors().find_map(|path| path.metadata().ok())?;
+        geteuid().is_root().then(|| (nearest.uid(), nearest.gid()))
+    }
+}
+
+/// Fails if the node could not turn the staged file into a snapshot.
+fn require_room(file: &File, size: u64) -> io::Result<()> {
+    let free = fstatvfs(file).map_or(u64::MAX, |it| it.f_bavail.saturating_mul(it.f_frsize));
+    if free >= size {
+        return Ok(());
+    }
+    let needed = rounded_size(2 * size);
+    Err(io::Error::other(format!("the volume needs {needed} of free space besides the old data")))
+}
+
+fn refusal(error: OpenError) -> Failure {
+    unchanged(match error {
+        OpenError::Locked { folder: directory } => Failure::new(
+            exit::CANNOT_CREATE,
+            format!("{directory} is in use by a running node or another command; stop that first"),
+        ),
+        other => other.into(),
+    })
+}

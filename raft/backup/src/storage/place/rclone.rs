@@ -1,0 +1,306 @@
+//! Backups at a path of rclone. Its commands are chosen so that a key for this path is enough, and
+//! so that only `list` lists.
+
+mod environment;
+
+use std::collections::BTreeMap;
+use std::env;
+use std::ffi::OsString;
+use std::fs::File;
+use std::io::{self, ErrorKind, Seek};
+use std::os::unix::process::CommandExt;
+use std::path::{Path, PathBuf};
+use std::process::{Command, Output, Stdio};
+use std::sync::OnceLock;
+
+use admin::backup_file::Target;
+use console::{logging, text};
+use serde::Deserialize;
+
+use super::{Listing, Storage, UNFINISHED};
+use crate::storage::temporary::{spool, temporary};
+
+/// Callers retry by themselves, and report why. A prompt would read from the data that is uploaded.
+const FLAGS: [&str; 6] = [
+    "--stats=0",
+    "--retries=1",
+    "--low-level-retries=3",
+    "--contimeout=10s",
+    "--timeout=1m",
+    "--ask-password=false",
+];
+/// Without it, each upload begins with a request to create the bucket.
+const NO_CHECK_BUCKET: &str = "RCLONE_S3_NO_CHECK_BUCKET";
+/// Size below which rclone gets to hold a file in memory, and so uploads it in one request.
+const SHORT_STREAM: u64 = 64 << 20;
+/// Size from which rclone must know a stream's length, since S3 limits the number of parts.
+const LONG_STREAM: u64 = 32 << 30;
+
+/// The way to one remote.
+#[derive(Default)]
+pub struct Rclone {
+    /// It runs in a process group of its own, which Ctrl-C does not reach.
+    is_in_background: bool,
+    backend: OnceLock<Backend>,
+    undecryptable_warning: OnceLock<()>,
+}
+
+/// The output of `rclone backend features`.
+#[derive(Deserialize)]
+#[serde(rename_all = "PascalCase")]
+struct Backend {
+    string: String,
+    features: BTreeMap<String, bool>,
+}
+
+impl Backend {
+    fn is_encrypted(&self) -> bool {
+        self.string.starts_with("Encrypted")
+    }
+
+    /// Returns whether a file is visible while it is uploaded, and can be renamed afterwards. Object
+    /// stores can do neither. Before 1.63, rclone does not tell the former.
+    fn needs_temporary_names(&self) -> bool {
+        let has = |feature| self.features.get(feature).copied();
+        has("Move") == Some(true)
+            && has("PartialUploads").unwrap_or(has("DuplicateFiles") != Some(true))
+    }
+}
+
+impl Storage for Rclone {
+    fn list(&self, directory: &Path) -> io::Result<Listing> {
+        let listing = self.list_decrypted(directory)?;
+        if listing.is_empty() && self.backend(directory)?.is_encrypted() {
+            // With a wrong password, the directory's name is encrypted to one that does not exist.
+            let (mut parent, mut name) = split(directory);
+            while !name.is_empty() {
+                match self.list_decrypted(&parent) {
+                    Ok(above) if above.is_empty() => (parent, name) = split(&parent),
+                    Err(error) if error.kind() == ErrorKind::InvalidData => return Err(error),
+                    _ => break, // the key may not be allowed to list there
+                }
+            }
+        }
+        Ok(listing)
+    }
+
+    fn has(&self, file: &Path) -> io::Result<bool> {
+        Ok(!self.on_file("lsf", file, Stdio::piped())?.is_empty())
+    }
+
+    fn read(&self, file: &Path) -> io::Result<Vec<u8>> {
+        self.on_file("cat", file, Stdio::piped())
+    }
+
+    fn open(&self, file: &Path) -> io::Result<File> {
+        let copy = temporary().map_err(io::Error::other)?;
+        self.on_file("cat", file, copy.try_clone()?.into()).map(|_| copy)
+    }
+
+    fn write(&self, file: &Path, bytes: &[u8]) -> io::Result<()> {
+        self.upload(file, spooled(bytes)?)
+    }
+
+    fn publish(&self, file: &Path, staged: Target) -> io::Result<()> {
+        self.upload(file, staged.file().try_clone()?)
+    }
+
+    fn remove(&self, directory: &Path, names: &[String]) -> io::Result<()> {
+        self.on_files("delete", directory, names, Stdio::null()).map(drop)
+    }
+}
+
+impl Rclone {
+    pub fn in_background() -> Rclone {
+        Rclone { is_in_background: true, ..Rclone::default() }
+    }
+
+    fn backend(&self, directory: &Path) -> io::Result<&Backend> {
+        if let Some(known) = self.backend.get() {
+            return Ok(known);
+        }
+        let (words, path) = (["backend", "features"], [as_directory(directory)]);
+        let done = self.run(&words, &path, Stdio::null(), Stdio::piped());
+        let backend = serde_json::from_slice(&done.map_err(io::Error::other)?.stdout)?;
+        Ok(self.backend.get_or_init(|| backend))
+    }
+
+    /// Fails if the directory has files, but the password of a `crypt` remote fits none of them.
+    fn list_decrypted(&self, directory: &Path) -> io::Result<Listing> {
+        // Old versions mention the names that they cannot decrypt only at this level.
+        let words =
+            ["lsf", "--format=sp", "--separator=;", "--dir-slash=false", "--log-level=DEBUG"];
+        let path = [as_directory(directory)];
+        let done = match self.run(&words, &path, Stdio::null(), Stdio::piped()) {
+            Err(error) if error.kind() == ErrorKind::NotFound => return Ok(Listing::new()),
+            done => done?,
+        };
+        let file = |line: &str| {
+            let (size, name) = line.split_once(';')?;
+            Some((name.to_owned(), size.parse().unwrap_or(0))) // that of a directory is -1
+        };
+        let listing =
+            Listing::from_iter(String::from_utf8_lossy(&done.stdout).lines().filter_map(file));
+        if String::from_utf8_lossy(&done.stderr).contains("Skipping undecryptable") {
+            // A wrong password decrypts a few names by chance, to random bytes.
+            if !listing.iter().any(|(name, _)| name.bytes().all(|it| it.is_ascii_graphic())) {
+                let text = "it has files, but rclone cannot decrypt their names; check the password \
+                            of the crypt remote";
+                return Err(io::Error::new(ErrorKind::InvalidData, text));
+            }
+            self.undecryptable_warning.get_or_init(|| {
+                logging::say(
+                    "raft: warning: rclone cannot decrypt the names of some files in this place. If \
+                     another password was used for them, they may be the newer backups",
+                );
+            });
+        }
+        Ok(listing)
+    }
+
+    /// Gives the file its name only when it is complete.
+    fn upload(&self, file: &Path, content: File) -> io::Result<()> {
+        let (directory, name) = split(file);
+        if !self.backend(&directory)?.needs_temporary_names() {
+            return self.upload_in_place(file, content);
+        }
+        let ending = format!(".{:08x}{UNFINISHED}", rand::random::<u32>());
+        let mut paths = [OsString::from(file), file.into()];
+        paths[0].push(&ending);
+        let rename = |flag| self.run(&["moveto", flag], &paths, Stdio::null(), Stdio::null());
+        // The first way replaces a file atomically, if the remote can. The second deletes it first.
+        let renamed = self
+            .upload_in_place(paths[0].as_ref(), content)
+            .and_then(|()| rename("--no-check-dest").or_else(|_| rename("--ignore-times")));
+        if renamed.is_err() {
+            let _ = self.remove(&directory, &[name + &ending]); // otherwise a later run removes it
+        }
+        renamed.map(drop)
+    }
+
+    /// The content comes from a file, since a pipe would seem to be complete if this process died.
+    fn upload_in_place(&self, file: &Path, mut content: File) -> io::Result<()> {
+        content.rewind()?;
+        let flag = match content.metadata()?.len() {
+            // rclone rounds other cutoffs, at times down to the size, and then uploads in parts.
+            size @ ..SHORT_STREAM => {
+                Some(format!("--streaming-upload-cutoff={}M", (size >> 20) + 1))
+            }
+            size @ LONG_STREAM.. => Some(format!("--size={size}")),
+            _ => None,
+        };
+        let words = Vec::from_iter(["rcat"].into_iter().chain(flag.as_deref()));
+        self.run(&words, &[file.into()], content.into(), Stdio::null()).map(drop)
+    }
+
+    fn on_file(&self, command: &str, file: &Path, output: Stdio) -> io::Result<Vec<u8>> {
+        let (directory, name) = split(file);
+        self.on_files(command, &directory, &[name], output)
+    }
+
+    /// Given the path of a file, rclone would list its directory. Before 1.72, it would also take a
+    /// file whose request fails for an empty directory.
+    fn on_files(
+        &self,
+        command: &str,
+        directory: &Path,
+        names: &[String],
+        output: Stdio,
+    ) -> io::Result<Vec<u8>> {
+        let names = spooled(names.join("\n").as_bytes())?;
+        let words = [command, "--no-traverse", "--files-from-raw=-"];
+        Ok(self.run(&words, &[as_directory(directory)], names.into(), output)?.stdout)
+    }
+
+    fn run(
+        &self,
+        words: &[&str],
+        paths: &[OsString],
+        input: Stdio,
+        output: Stdio,
+    ) -> io::Result<Output> {
+        let mut command = Command::new("rclone");
+        command.args(words).args(FLAGS).arg("--").args(paths);
+        for (variable, _) in env::vars_os().filter(|(name, _)| environment::is_withheld(name)) {
+            command.env_remove(variable);
+        }
+        // Otherwise rclone writes to the journal in another format, or past this process.
+        command.env_remove("JOURNAL_STREAM").env_remove("INVOCATION_ID");
+        command.env(NO_CHECK_BUCKET, env::var_os(NO_CHECK_BUCKET).unwrap_or("true".into()));
+        if self.is_in_background {
+            command.process_group(0);
+        }
+        let done = command.stdin(input).stdout(output).output().map_err(|error| {
+            io::Error::other(format!("it is an rclone path, but rclone cannot be run: {error}"))
+        })?;
+        let kind = match done.status.code() {
+            Some(0) => return Ok(done),
+            Some(3 | 4) => ErrorKind::NotFound,
+            _ => ErrorKind::Other,
+        };
+        let why = reason(&String::from_utf8_lossy(&done.stderr));
+        Err(io::Error::new(kind, format!("rclone: {}", why.unwrap_or(done.status.to_string()))))
+    }
+}
+
+/// Returns the directory of a path, and its last part, which is empty at the root of a remote.
+pub fn split(path: &Path) -> (PathBuf, String) {
+    let path = path.to_string_lossy();
+    let trimmed = path.trim_end_matches('/');
+    let (directory, name) = trimmed.split_at(trimmed.rfind(['/', ':']).map_or(0, |at| at + 1));
+    (directory.into(), name.to_owned())
+}
+
+/// Without the slash, rclone first asks for an object of that name, which is outside of the path.
+fn as_directory(path: &Path) -> OsString {
+    let mut text = OsString::from(path);
+    if !matches!(text.as_encoded_bytes().last(), Some(b'/' | b':')) {
+        text.push("/");
+    }
+    text
+}
+
+fn spooled(bytes: &[u8]) -> io::Result<File> {
+    let mut file = spool(bytes, "the input of rclone").map_err(io::Error::other)?;
+    file.rewind().map(|()| file)
+}
+
+/// Returns the first error in rclone's log, since later ones only count them, or else the last
+/// message. A message begins with a date and a time, and can have several lines.
+fn reason(log: &str) -> Option<String> {
+    let mut messages = Vec::<Vec<&str>>::new();
+    for line in log.lines() {
+        let is_dated = line.get(..10).is_some_and(|date| date.matches('/').count() == 2);
+        let words = line.split_whitespace().skip(if is_dated { 2 } else { 0 });
+        match messages.last_mut() {
+            Some(message) if !is_dated => message.extend(words),
+            _ => messages.push(words.collect()),
+        }
+    }
+    // Those for debugging can have passwords and keys.
+    messages.retain(|words| !matches!(words.first(), Some(&("DEBUG" | "INFO"))));
+    let error = messages.iter().find_map(|words| words.strip_prefix(&["ERROR", ":"]));
+    let words = error.or(messages.last().map(Vec::as_slice))?;
+    Some(text::plain(words.join(" ").trim_start_matches([':', ' '])))
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn an_error_keeps_its_reason() {
+        let notice = "2027/01/03 03:53:32 NOTICE: Config file \"rclone.conf\" not found\n";
+        let failed = "2027/01/03 03:53:32 Failed to cat: Forbidden\n\tstatus code: 403\n";
+        let expected = "Failed to cat: Forbidden status code: 403";
+        assert_eq!(reason(&[notice, failed].concat()).unwrap(), expected);
+        let debug = "2027/01/03 03:53:32 DEBUG : Setting password=\"hush\"\n";
+        assert_eq!(
+            (reason(debug), reason(&[failed, debug].concat()).unwrap()),
+            (None, expected.into())
+        );
+        let error = "2027/01/03 03:53:32 ERROR : a: Couldn't delete: AccessDenied\n";
+        let expected = "a: Couldn't delete: AccessDenied";
+        assert_eq!(reason(&[notice, error, failed].concat()).unwrap(), expected);
+    }
+}

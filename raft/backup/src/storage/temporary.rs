@@ -1,0 +1,34 @@
+//! Temporary files, which hold data that comes from a pipe or goes to one.
+
+use std::fs::File;
+use std::io::{self, Read};
+
+use console::exit::{self, Failure};
+use migration::files;
+
+use crate::output::unchanged;
+
+/// Copies a pipe to a temporary file, which can be read at any offset.
+pub fn spool(mut pipe: impl Read, name: &str) -> Result<File, Failure> {
+    let mut file = temporary()?;
+    io::copy(&mut pipe, &mut file).map_err(|error| {
+        unchanged(match error.kind() {
+            io::ErrorKind::InvalidData => files::unreadable(name, &error),
+            _ => {
+                let text = format!("cannot copy {name} to a file in $TMPDIR: {error}");
+                Failure::new(exit::FAILED, text)
+            }
+        })
+    })?;
+    Ok(file)
+}
+
+/// Creates a file without a name, through which a backup passes on its way to or from a pipe.
+pub fn temporary() -> Result<File, Failure> {
+    tempfile::tempfile().map_err(|error| {
+        let directory = std::env::temp_dir();
+        let text =
+            format!("no file can be created in {}: {error}; set $TMPDIR", directory.display());
+        Failure::new(exit::CANNOT_CREATE, text)
+    })
+}
