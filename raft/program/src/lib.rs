@@ -1,13 +1,13 @@
 //! The program `raft`. Parses the command line, runs a subcommand, and turns its result into an
 //! exit code and, after an error, one line on stderr.
 
-mod allowance;
 mod commands;
-mod defrag;
+mod diagnosis;
 mod help;
+mod node;
 mod options;
 mod os;
-mod trimming;
+mod terminal;
 
 use std::ffi::OsString;
 use std::io::{self, Write};

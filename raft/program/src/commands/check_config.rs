@@ -9,6 +9,7 @@ use config::{Loaded, MEMBERS_VARIABLE, redis_conf};
 use console::exit::{self, Failure};
 use console::print;
 
+use crate::node::listen;
 use crate::options;
 
 /// The `storage.snapshot_rate` that earlier versions wrote into each file.
@@ -31,15 +32,13 @@ pub fn check_config(options: options::CheckConfig) -> anyhow::Result<()> {
     let (config, loaded, unknown) = config::check(file.as_deref())
         .map_err(|error| Failure::new(exit::CONFIGURATION, error.to_string()))?;
     let ending = tls::check(&config).map_err(|why| Failure::new(exit::CONFIGURATION, why))?;
-    let warnings = ending.into_iter().chain(super::listen::readable_secrets(&config, &loaded));
+    let warnings = ending.into_iter().chain(listen::readable_secrets(&config, &loaded));
     let advice = (loaded.config.snapshot_rate == FORMER_RATE).then(|| {
         "storage.snapshot_rate has its former default, at which a backup or a new node needs 85 \
          s for each GiB; remove it, and they adapt their rate to the client load"
             .to_owned()
     });
-    for line in
-        warnings.chain(advice).chain(super::listen::unlisted_addresses(&config)).chain(unknown)
-    {
+    for line in warnings.chain(advice).chain(listen::unlisted_addresses(&config)).chain(unknown) {
         let _ = writeln!(io::stderr(), "raft: {line}");
     }
     print::text(effective(&loaded, config.forms_itself))?;

@@ -5,17 +5,16 @@ mod target;
 use std::io::{self, BufRead, IsTerminal, Write};
 use std::path::PathBuf;
 
-use client::Reply;
 use client::cluster::ClusterError;
 use client::numbered::Numbered;
-use client::render;
+use client::{Reply, render};
 use console::exit::{self, Failure};
 use console::print;
 use rustyline::Editor;
 use rustyline::history::FileHistory;
 
-use super::typing::{self, Typed, Typing};
 use crate::options;
+use crate::terminal::line_editor::{self, Typed, Typing};
 
 const HELP: &str = "Any Redis command, such as: set a 1 · get a · incr hits · keys * · info \
                     raft\n\
@@ -139,7 +138,7 @@ fn complain(line: &str) {
 }
 
 fn prompt(cluster: &mut Numbered, form: Form) -> anyhow::Result<()> {
-    let mut editor: Editor<Typing, FileHistory> = Editor::with_config(typing::settings())?;
+    let mut editor: Editor<Typing, FileHistory> = Editor::with_config(line_editor::settings())?;
     editor.set_helper(Some(Typing::new(candidates)));
     let history = history_file();
     if let Some(file) = &history {
@@ -160,7 +159,7 @@ fn read_lines(
     form: Form,
 ) -> anyhow::Result<()> {
     loop {
-        let line = match typing::read_line(editor, &format!("{}> ", cluster.address()))? {
+        let line = match line_editor::read_line(editor, &format!("{}> ", cluster.address()))? {
             Typed::Line(line) => line,
             Typed::Dropped => continue,
             Typed::Interrupt | Typed::End => return Ok(()),
@@ -192,5 +191,5 @@ fn history_file() -> Option<PathBuf> {
 
 /// Completes the first word of a line.
 fn candidates(typed: &str) -> (usize, Vec<String>) {
-    (0, typing::beginning_with(typed, redis_server::commands().into_iter().chain(["help"])))
+    (0, line_editor::beginning_with(typed, redis_server::commands().into_iter().chain(["help"])))
 }

@@ -2,14 +2,14 @@
 //! prompt or a script. No process or temporary file may outlive the command; `testbed::guard`
 //! ensures that.
 
-mod background;
-mod buttons;
-mod cuts;
-mod line;
+mod background_clients;
+mod formatting;
+mod live_page;
+mod load_test;
+mod network_faults;
+mod parser;
 mod prompt;
 mod session;
-mod show;
-mod trial;
 
 use std::fs::File;
 use std::io::{self, BufRead, BufReader, IsTerminal, Write};
@@ -18,15 +18,14 @@ use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
 
 use anyhow::Context;
 use console::exit::{self, Failure};
-use console::print;
-use console::signals;
+use console::{print, signals};
 use testbed::Builder;
 use testbed::builder::Pace;
 
 use self::prompt::Prompt;
 use self::session::{LineResult, Session};
-use super::typing::Typed;
 use crate::options;
+use crate::terminal::line_editor::Typed;
 
 /// Maximum number of nodes. More would not show anything new.
 const MOST_NODES: usize = 9;
@@ -166,7 +165,7 @@ fn banner(session: &mut Session) -> String {
     let views = session.cluster.views();
     let mut lines = Vec::new();
     for (node, view) in session.cluster.nodes.iter().zip(views) {
-        let role = view.map_or(show::why_silent(node).to_owned(), |view| view.role);
+        let role = view.map_or(formatting::why_silent(node).to_owned(), |view| view.role);
         let (number, address) = (node.number, &node.address);
         let pid = node.pid().unwrap_or_default();
         lines.push(format!("node {number}  {role:<13}  {address}  process {pid}"));

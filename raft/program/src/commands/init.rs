@@ -15,7 +15,7 @@ use console::exit::{self, Failure};
 use console::print;
 use messages::{ClusterId, NodeId};
 
-use super::{listen, protection};
+use crate::node::{listen, protection};
 use crate::options;
 
 /// Runs the subcommand.

@@ -1,8 +1,8 @@
 //! `raft inspect`: prints a stopped node's vote and its log, entry by entry, and what is damaged
 //! and where; or checks a backup or an archive. Must never change any of them.
 
-mod changes;
-mod lines;
+mod entry_format;
+mod key_changes;
 
 use std::path::{Path, PathBuf};
 
@@ -26,7 +26,7 @@ use servers::storage::{self, DirectoryDisk, Inspection, OpenError, Reach, Superb
 use states::WallTime;
 use store::Store;
 
-use self::changes::Changes;
+use self::key_changes::Changes;
 use crate::options;
 
 /// Number of bytes that are printed at once. An old log has millions of lines.
@@ -51,7 +51,8 @@ impl Lister<'_> {
             return Ok(());
         }
         let has_times = self.options.times || changes.is_some();
-        for line in changes.unwrap_or_else(|| vec![lines::line(entry, begins, &self.owner)]) {
+        for line in changes.unwrap_or_else(|| vec![entry_format::line(entry, begins, &self.owner)])
+        {
             let time = if has_times { time(at) + "  " } else { String::new() };
             self.unprinted += &format!("{time}{line}\n");
         }

@@ -1,8 +1,8 @@
 //! `raft member`: shows the members of a cluster, and changes them. Each change is planned, shown,
 //! ordered, and watched until it has ended. Must never order anything that was not shown.
 
-mod moving;
-mod watch;
+mod progress;
+mod relocation;
 
 use std::io::{self, IsTerminal, Write};
 use std::time::{Duration, Instant};
@@ -18,8 +18,8 @@ use console::exit::{self, Failure};
 use console::{print, text};
 use messages::NodeKind;
 
-use self::moving::Move;
-use super::protection;
+use self::relocation::Move;
+use crate::node::protection;
 use crate::options::{Change, Member, MemberList};
 
 /// Long enough for an election, or for a busy voter to count as healthy again.
@@ -127,7 +127,7 @@ pub(super) fn carry_out(
         return Ok(());
     }
     administer(change, status, plan)?;
-    watch::until_it_ends(status, plan)
+    progress::until_it_ends(status, plan)
 }
 
 /// Submits the admin request, and repeats it while it is refused for a transient reason. It names

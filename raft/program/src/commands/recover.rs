@@ -6,7 +6,8 @@ use backup::selection::until::Until;
 use console::exit::{self, Failure};
 use console::print;
 
-use super::{init, protection, restore};
+use super::{init, restore};
+use crate::node::protection;
 use crate::options;
 
 /// Runs the subcommand.

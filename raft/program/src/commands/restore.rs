@@ -17,7 +17,8 @@ use config::{Address, Transport};
 use console::exit::{self, Failure};
 use console::{logging, print};
 
-use super::{init, listen, protection};
+use super::init;
+use crate::node::{listen, protection};
 use crate::options;
 
 /// Runs the subcommand.

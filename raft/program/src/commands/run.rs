@@ -2,11 +2,11 @@
 //! ports on the command line determine everything that `raft serve` reads from a file.
 
 mod counter;
+mod counter_output;
 mod directory;
 #[cfg(feature = "grpc")]
-mod languages;
-mod teller;
-mod watched;
+mod grpc_node;
+mod observed_machine;
 
 use std::collections::BTreeSet;
 use std::fs::File;
@@ -20,10 +20,10 @@ use config::create::PEER_PORT_OFFSET;
 use config::extended::Extended;
 use config::{Config, LevelFilter, Member, Transport};
 use console::exit::{self, Failure};
-use console::logging::LogFormat;
+use console::logging::{self, LogFormat};
 use console::outlet::Outlet;
 use console::signals::{self, Hangup, Stop};
-use console::{logging, units};
+use console::units;
 use runtime::{Security, node_settings};
 use servers::group::api::Status;
 use servers::lifecycle::directory::prepare_hashed;
@@ -32,11 +32,10 @@ use servers::node::mailbox::Mailbox;
 use servers::node::start::RunningNode;
 use servers::storage::Identity;
 use tokio::sync::mpsc::{UnboundedReceiver, unbounded_channel};
-use tokio::sync::oneshot;
-use tokio::sync::watch;
+use tokio::sync::{oneshot, watch};
 
-use self::watched::{Change, Watched};
-use super::hosting::{self};
+use self::observed_machine::{Change, Watched};
+use crate::node::hosting;
 use crate::options::{self, Protocol};
 
 /// Maximum time to wait at the end until the last lines are read.
@@ -48,7 +47,7 @@ pub fn run(options: options::Run) -> anyhow::Result<()> {
         None => Transport::default(),
         Some(Protocol::Frames(transport)) => transport,
         #[cfg(feature = "grpc")]
-        Some(Protocol::Grpc) => return languages::run(&options),
+        Some(Protocol::Grpc) => return grpc_node::run(&options),
     };
     let ports = ports(&options)?;
     let identity = creation::demonstration(&ports, options.port);

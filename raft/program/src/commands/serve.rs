@@ -2,8 +2,8 @@
 //! nothing on stdout. Must never touch the data directory, except as the node's lifecycle or a
 //! staged restore says.
 
-mod listed;
-mod service;
+mod member_list;
+mod systemd;
 
 use std::path::Path;
 
@@ -25,7 +25,8 @@ use servers::storage::application::Application;
 use testbed::guard;
 use tokio::sync::watch;
 
-use super::{check_config, hosting, listen};
+use super::check_config;
+use crate::node::{hosting, listen};
 use crate::options;
 
 /// Runs the subcommand.
@@ -55,7 +56,7 @@ pub fn serve(options: options::Serve) -> anyhow::Result<()> {
     let pinned = config.pinned();
     let pending = Pending::resume(&mut config)?;
     if let Some(cluster) = &options.join {
-        let more = listed::lacking(&config, cluster);
+        let more = member_list::lacking(&config, cluster);
         config.members.extend(more);
     }
     let mut security = tls.map_or_else(Security::plain, Security::from);
@@ -67,7 +68,7 @@ pub fn serve(options: options::Serve) -> anyhow::Result<()> {
         application: Application::Store,
         migrates: false,
         waits_to_be_added: false,
-        join: options.join.as_deref().map(listed::addresses),
+        join: options.join.as_deref().map(member_list::addresses),
     };
     let store = Store {
         pending,
@@ -77,7 +78,7 @@ pub fn serve(options: options::Serve) -> anyhow::Result<()> {
     };
     let stop = async {
         stop.requested().await;
-        service::stops();
+        systemd::stops();
     };
     let executor = tokio::runtime::Builder::new_current_thread().enable_time().build();
     Ok(executor.context("cannot start")?.block_on(Driver::new(settings, store)?.run(stop))?)
@@ -141,7 +142,7 @@ impl Service for Store {
 
     fn on_stage(&mut self, stage: DriverStage) {
         if let DriverStage::Bootstrap(status) = stage {
-            service::is_up(status);
+            systemd::is_up(status);
         }
     }
 }
@@ -202,7 +203,7 @@ fn announce(config: &Extended) {
         config.peer_listen,
         config.data.display()
     );
-    service::is_up(&format!("node {} of cluster {:016x}", config.name, config.cluster.0));
+    systemd::is_up(&format!("node {} of cluster {:016x}", config.name, config.cluster.0));
     listen::warn_if_exposed(config);
     listen::unlisted_addresses(config).iter().for_each(|line| log::warn!("{line}"));
     if config.password.is_none() && std::env::var_os(PASSWORD_VARIABLE).is_some() {

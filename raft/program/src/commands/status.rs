@@ -3,20 +3,17 @@
 
 pub(super) mod verdict;
 
-use std::cmp::Reverse;
 use std::collections::BTreeMap;
 use std::io::IsTerminal;
 use std::thread;
 use std::time::Duration;
 
-use admin::protocol::archives::{self, ArchiveStatus};
-use admin::protocol::disk::DiskStatus;
+use admin::protocol::archives::ArchiveStatus;
 use admin::protocol::health::Health;
 use admin::protocol::report::Embedded;
 use admin::protocol::standby::{Lags, Standbys};
-use backup::selection::until::time;
 use client::cluster::Cluster;
-use client::status::{self, ClusterStatus, MemberStatus, TroubleStatus};
+use client::status::{self, ClusterStatus, MemberStatus};
 use client::{Client, login};
 use comfy_table::{CellAlignment, Table, presets};
 use config::limits::Limit;
@@ -24,16 +21,13 @@ use console::exit::{self, Failure};
 use console::{print, text, units};
 use jiff::{SignedDuration, Timestamp};
 use messages::{Level, NodeKind};
-use serde::Deserialize;
-use states::WallTime;
 use testbed::view::Info;
 
-use super::survey::{self, Survey};
-use super::{protection, screen};
+use crate::diagnosis::summary::{Recovery, archive_lines, newest_reports, warnings};
+use crate::diagnosis::survey::{self, Survey};
+use crate::node::protection;
 use crate::options;
-
-/// The kinds of warnings that all nodes report alike.
-const OF_CLUSTER: [&str; 3] = ["link", archives::SILENT, archives::FAILING];
+use crate::terminal::screen;
 
 /// Maximum time for the leader to tell the lag of its standbys.
 const LAG_TIMEOUT: Duration = Duration::from_secs(2);
@@ -45,20 +39,6 @@ enum Program {
     /// The store, in this version.
     Store(String, Recovery),
     Embedded(Embedded),
-}
-
-/// What a node's status says of the ways to recover its data.
-#[derive(Default, Deserialize)]
-pub(super) struct Recovery {
-    disk: Option<DiskStatus>,
-    #[serde(default)]
-    pub archives: Vec<ArchiveStatus>,
-}
-
-impl Recovery {
-    pub(super) fn ask(client: &mut Client) -> Recovery {
-        survey::json(client, "RAFT.STATUS").unwrap_or_default()
-    }
 }
 
 /// Runs the subcommand.
@@ -176,32 +156,6 @@ fn whole_view(
     (status, answers.into_iter().filter_map(version).collect(), health)
 }
 
-/// Returns the problems that any node reports, each once. The leader's reports come first, so other
-/// nodes' reports on the same problem are left out.
-pub(super) fn warnings(
-    leader: Option<&ClusterStatus>,
-    answers: &[&ClusterStatus],
-    asked: &ClusterStatus,
-) -> Vec<TroubleStatus> {
-    let mut found: Vec<TroubleStatus> = Vec::new();
-    let all = leader.into_iter().chain(answers.iter().copied()).chain([asked]);
-    for warning in all.flat_map(|answer| &answer.troubles) {
-        let is_known = |known: &TroubleStatus| {
-            let is_same = known.kind == warning.kind || warning.kind == "unreached";
-            match &warning.about {
-                Some(_) => is_same && known.about == warning.about,
-                None => {
-                    is_same && (known.node == warning.node || OF_CLUSTER.contains(&&*warning.kind))
-                }
-            }
-        };
-        if !found.iter().any(is_known) {
-            found.push(warning.clone());
-        }
-    }
-    found
-}
-
 fn fill(
     member: &mut MemberStatus,
     by_itself: Option<MemberStatus>,
@@ -244,29 +198,6 @@ fn archives(versions: &Versions) -> impl Iterator<Item = &ArchiveStatus> {
         Program::Store(_, recovery) => &recovery.archives[..],
         Program::Embedded(_) => &[],
     })
-}
-
-/// Returns one report for each archive. Nodes that were away may have older ones, so a report that
-/// the archive is broken counts first.
-fn newest_reports<'a>(all: impl Iterator<Item = &'a ArchiveStatus>) -> Vec<&'a ArchiveStatus> {
-    let mut all = Vec::from_iter(all);
-    all.sort_by_key(|it| (&it.place, it.restorable_us.map(|[_, to]| Reverse(to))));
-    all.dedup_by_key(|it| &it.place);
-    all
-}
-
-/// Says for each archive from when to when it can be restored.
-pub(super) fn archive_lines<'a>(all: impl Iterator<Item = &'a ArchiveStatus>) -> Vec<String> {
-    let line = |report: &ArchiveStatus| {
-        let place = text::plain(&report.place);
-        let Some([from, to]) = report.restorable_us else {
-            return format!("archive {place} cannot restore the latest writes");
-        };
-        let [from, to] = [from, to].map(WallTime);
-        let note = if report.cannot_delete { "; its old files cannot be deleted" } else { "" };
-        format!("archive {place} restores from {} to {}{note}", time(from), time(to))
-    };
-    newest_reports(all).into_iter().map(line).collect()
 }
 
 /// Returns a line about the member whose history reaches back furthest.

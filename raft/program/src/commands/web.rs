@@ -13,7 +13,7 @@ use console::{print, signals};
 use page::Collector;
 use servers::net::dns;
 
-use super::doctor;
+use crate::diagnosis::doctor;
 use crate::options;
 
 /// Where the page is served unless the user says otherwise.

@@ -9,9 +9,9 @@ use rustyline::history::MemHistory;
 use rustyline::{Editor, ExternalPrinter};
 use testbed::view::View;
 
-use super::line::WORDS;
+use super::parser::WORDS;
 use super::session::Session;
-use crate::commands::typing::{self, Typed, Typing};
+use crate::terminal::line_editor::{self, Typed, Typing};
 
 /// Interval at which each node is asked for its role.
 const POLL: Duration = Duration::from_millis(50);
@@ -25,7 +25,7 @@ pub struct Prompt {
 impl Prompt {
     /// Prepares the terminal, and starts a thread for each node that announces its role changes.
     pub fn new(session: &mut Session) -> anyhow::Result<Prompt> {
-        let mut editor = Editor::with_history(typing::settings(), MemHistory::new())
+        let mut editor = Editor::with_history(line_editor::settings(), MemHistory::new())
             .context("cannot use the terminal")?;
         editor.set_helper(Some(Typing::new(candidates)));
         for node in &session.cluster.nodes {
@@ -43,7 +43,7 @@ impl Prompt {
 
     /// Waits for the next line, or for a key that ends the input.
     pub fn line(&mut self) -> anyhow::Result<Typed> {
-        typing::read_line(&mut self.editor, "raft> ")
+        line_editor::read_line(&mut self.editor, "raft> ")
     }
 }
 
@@ -76,12 +76,12 @@ fn candidates(typed: &str) -> (usize, Vec<String>) {
     let before: Vec<&str> = typed[..start].split_whitespace().collect();
     let begun = &typed[start..];
     let fitting = match before[..] {
-        [] => typing::beginning_with(begun, WORDS.into_iter().chain(redis_server::commands())),
-        ["at", _] => typing::beginning_with(begun, redis_server::commands().into_iter()),
+        [] => line_editor::beginning_with(begun, WORDS.into_iter().chain(redis_server::commands())),
+        ["at", _] => line_editor::beginning_with(begun, redis_server::commands().into_iter()),
         ["kill" | "pause" | "isolate" | "unplug" | "wipe" | "slow"] => {
-            typing::beginning_with(begun, ["leader"].into_iter())
+            line_editor::beginning_with(begun, ["leader"].into_iter())
         }
-        ["load"] => typing::beginning_with(begun, ["on", "off"].into_iter()),
+        ["load"] => line_editor::beginning_with(begun, ["on", "off"].into_iter()),
         _ => Vec::new(),
     };
     (start, fitting)

@@ -7,18 +7,18 @@ use std::time::{Duration, Instant};
 
 use anyhow::{anyhow, bail};
 use client::choices::Choices;
-use client::render;
-use client::{CallError, Client, Holds, Lost, Reply, reason};
+use client::{CallError, Client, Holds, Lost, Reply, reason, render};
 use console::text;
 use testbed::cluster::Cluster;
 use testbed::history::{Connection, History};
 use testbed::links::Cut;
 use testbed::load::Load;
 
-use super::background::Background;
-use super::line::{HELP, Line, Target};
-use super::show;
-use crate::commands::{screen, why};
+use super::background_clients::Background;
+use super::formatting;
+use super::parser::{HELP, Line, Target};
+use crate::diagnosis::elections;
+use crate::terminal::screen;
 
 pub const NO_NODE: &str = "no node is running; 'restart 1' starts one";
 
@@ -151,7 +151,7 @@ impl Session {
             return Ok(LineResult::Refused(text));
         }
         if let Some(position) = self.position() {
-            text.push_str(&format!("\n  {position}, {}", show::duration(time)));
+            text.push_str(&format!("\n  {position}, {}", formatting::duration(time)));
         }
         Ok(LineResult::Text(text))
     }
@@ -306,14 +306,14 @@ impl Session {
 
     fn status(&mut self) -> String {
         let views = self.cluster.views();
-        show::status(&self.cluster.nodes, &views, &self.cluster.links)
+        formatting::status(&self.cluster.nodes, &views, &self.cluster.links)
     }
 
     fn why(&mut self) -> anyhow::Result<String> {
         let Some(&number) = self.order().first() else {
             bail!(NO_NODE);
         };
-        why::explain(&self.cluster.node(number).address)
+        elections::explain(&self.cluster.node(number).address)
     }
 
     fn log(&mut self, count: usize) -> anyhow::Result<String> {
@@ -323,7 +323,7 @@ impl Session {
             let committed = match &views[number - 1] {
                 Some(view) => view.commit,
                 None => {
-                    let why = show::why_silent(self.cluster.node(number));
+                    let why = formatting::why_silent(self.cluster.node(number));
                     text.push(format!("node {number}  {why}"));
                     continue;
                 }
@@ -331,7 +331,7 @@ impl Session {
             let address = &self.cluster.nodes[number - 1].address;
             let mut connection = Client::connect(address, self.cluster.pace.client_patience())?;
             match connection.call(&["raft.log", &count.to_string()])? {
-                Reply::Array(entries) => text.push(show::log(number, &entries, committed)),
+                Reply::Array(entries) => text.push(formatting::log(number, &entries, committed)),
                 other => bail!("node {number}: {}", render::reply(&other)),
             }
         }
@@ -445,7 +445,7 @@ impl Session {
         Ok(if leader_stays {
             format!("node {number} leads term {term}")
         } else {
-            format!("no leader for {}; node {number} leads term {term}", show::duration(gap))
+            format!("no leader for {}; node {number} leads term {term}", formatting::duration(gap))
         })
     }
 

@@ -5,9 +5,8 @@ use std::collections::VecDeque;
 use std::time::{Duration, Instant};
 
 use bytes::Bytes;
-use console::logging;
 use console::outlet::Outlet;
-use console::text;
+use console::{logging, text};
 use messages::Operation;
 use servers::group::api::{Batch, Outcome};
 use servers::node::mailbox::Mailbox;
@@ -17,8 +16,8 @@ use store::arguments;
 use tokio::sync::mpsc::UnboundedReceiver;
 use tokio::time::{MissedTickBehavior, interval};
 
-use super::teller::Teller;
-use super::watched::Change;
+use super::counter_output::Teller;
+use super::observed_machine::Change;
 
 /// Key of the counter.
 pub const KEY: &str = "counter";

@@ -9,7 +9,7 @@ use super::advice;
 use super::causes::{self, Finding};
 use super::evidence::{Evidence, ExaminedNode, SECOND, StageHistogram, Stages, time};
 use super::latency::Latency;
-use crate::commands::{status, survey};
+use crate::diagnosis::{summary, survey};
 
 pub struct Diagnosis {
     /// What clients saw, and where their time went.
@@ -51,7 +51,7 @@ fn dated(Finding { cause, period, .. }: &Finding) -> String {
 
 pub fn of(evidence: &Evidence) -> Diagnosis {
     let Evidence { status, nodes, failures, .. } = evidence;
-    let archives = status::archive_lines(nodes.iter().flat_map(|node| &node.measured.archives));
+    let archives = summary::archive_lines(nodes.iter().flat_map(|node| &node.measured.archives));
     let latency = Latency::of(evidence);
     if let Some(why) = &evidence.why_no_leader {
         let findings = vec![Finding::new("no-leader", "requests wait for a leader.".into(), why)];
@@ -64,7 +64,7 @@ pub fn of(evidence: &Evidence) -> Diagnosis {
         };
     }
     let statuses = Vec::from_iter(nodes.iter().map(|node| &node.status));
-    let mut warnings = status::warnings(Some(status), &statuses, status);
+    let mut warnings = summary::warnings(Some(status), &statuses, status);
     let is_silent = |member: &&MemberStatus| {
         !nodes.iter().any(|it| it.name() == member.name)
             && !failures.iter().any(|it| it.node == member.name)

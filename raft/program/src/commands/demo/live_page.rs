@@ -8,10 +8,10 @@ use client::cluster::Cluster;
 use client::status;
 use page::Collector;
 
-use super::line::Line;
+use super::parser::Line;
 use super::session::{LineResult, Session};
-use crate::commands::doctor;
 use crate::commands::web::{self, LOOPBACK};
+use crate::diagnosis::doctor;
 
 /// Maximum number of lines that wait while one runs.
 const MOST_WAITING: usize = 4;

@@ -18,8 +18,7 @@ use servers::group::api::{
 use servers::group::health::digests::{NotVerified, Verified};
 use servers::group::requests::pending::Placement;
 use servers::monitoring::observer::Stages;
-use servers::os::clock;
-use servers::os::lazy_timer;
+use servers::os::{clock, lazy_timer};
 use servers::storage::retention::DiskUsage;
 use states::Time;
 

@@ -1,12 +1,11 @@
 //! Runs a node with its server for Redis clients, for `raft run` and `raft serve`. Must never
 //! initialize a data directory, and must take addresses and limits only from the configuration.
 
-mod clients;
+mod backend;
 mod stored_users;
 
 use std::io;
-use std::net::SocketAddr;
-use std::net::TcpListener;
+use std::net::{SocketAddr, TcpListener};
 use std::rc::Rc;
 use std::sync::Arc;
 use std::time::Duration;
@@ -38,9 +37,9 @@ use store::capacity::{Policy, Setting, VoterReport};
 use store::users::mirror::Mirror;
 use tokio::sync::watch;
 
-use self::clients::Clients;
+use self::backend::Clients;
 use self::stored_users::StoredUsers;
-use super::listen;
+use super::{defrag, listen, memory_trimming, memory_watch};
 use crate::os::ram;
 
 /// Time without data from a client after which the system checks whether it is still there. Redis
@@ -198,10 +197,10 @@ async fn serve_clients(
         let sentinel = Sentinel::new(name, Rc::clone(&server), Rc::clone(&clients));
         tokio::task::spawn_local(sentinel.serve(listeners, mailbox.published().leadership()));
     }
-    tokio::task::spawn_local(crate::trimming::trim_when_calm(mailbox.clone()));
-    tokio::task::spawn_local(crate::trimming::collect_in_steps());
-    tokio::task::spawn_local(crate::defrag::keep_heap_dense(mailbox.clone(), Rc::clone(&server)));
-    tokio::task::spawn_local(crate::allowance::watch(allowance, Rc::clone(&server)));
+    tokio::task::spawn_local(memory_trimming::trim_when_calm(mailbox.clone()));
+    tokio::task::spawn_local(memory_trimming::collect_in_steps());
+    tokio::task::spawn_local(defrag::keep_heap_dense(mailbox.clone(), Rc::clone(&server)));
+    tokio::task::spawn_local(memory_watch::watch(allowance, Rc::clone(&server)));
     tokio::task::spawn_local(Rc::clone(&clients).record_frames());
     tokio::task::spawn_local(Rc::clone(&clients).report_data_size());
     if clients.admin.settings.kind.holds_data() {

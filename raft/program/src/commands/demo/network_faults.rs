@@ -6,9 +6,9 @@ use std::time::{Duration, Instant};
 use anyhow::bail;
 use testbed::links::Cut;
 
-use super::line::Target;
+use super::formatting;
+use super::parser::Target;
 use super::session::Session;
-use super::show;
 
 impl Session {
     /// Cuts all links except those within a group, which are restored if they were cut. A node in
@@ -59,7 +59,7 @@ impl Session {
         Ok(match delay {
             Duration::ZERO => format!("node {number} is no longer slow"),
             _ => {
-                let delay = show::duration(delay);
+                let delay = formatting::duration(delay);
                 format!("all traffic of node {number} is delayed by {delay}")
             }
         })

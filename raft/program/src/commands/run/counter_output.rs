@@ -4,7 +4,7 @@
 use messages::LogIndex;
 use servers::group::api::Status;
 
-use super::watched::Change;
+use super::observed_machine::Change;
 
 /// The counter's value, and whether the first line was printed.
 #[derive(Debug)]

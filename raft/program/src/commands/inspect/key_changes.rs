@@ -13,7 +13,7 @@ use servers::storage::application::Application;
 use store::events::{Event, Events};
 use store::{Store, dump};
 
-use super::lines::command;
+use super::entry_format::command;
 
 /// Maximum number of keys that are named for one entry.
 const NAMED: usize = 20;

@@ -12,8 +12,8 @@ use testbed::faults::{Faults, Pace, Victims};
 use testbed::history::Findings;
 use testbed::load::{Keys, Load, Mix, Plan, Report};
 
+use super::formatting;
 use super::session::{LineResult, Session};
-use super::show;
 
 /// Maximum number of operations in the history.
 const MOST_KEPT: usize = 200_000;
@@ -36,7 +36,7 @@ impl Session {
         let Some(load) = self.load.take() else { return Ok("load is off already".to_owned()) };
         let report = load.stop();
         let rate = report.acknowledged as f64 / report.time.as_secs_f64();
-        let time = show::duration(report.time);
+        let time = formatting::duration(report.time);
         let mut text = format!("{} counts in {time}, {rate:.0}/s", report.acknowledged);
         if report.slowed {
             text.push_str(" (slowed down: no more operations can be kept for 'verify')");
@@ -75,7 +75,8 @@ impl Session {
             [] => "no fault in so short a time".to_owned(),
             _ => format!("faults: {}", kinds.join(" · ")),
         };
-        let stopped = stopped.map(|after| format!("stopped after {}\n", show::duration(after)));
+        let stopped =
+            stopped.map(|after| format!("stopped after {}\n", formatting::duration(after)));
         let stopped = stopped.unwrap_or_default();
         Ok(format!(
             "{stopped}{text}\n{}\nhealed; all nodes run and have applied entry {committed}",
@@ -118,7 +119,7 @@ impl Session {
 }
 
 fn outcomes(report: &Report) -> String {
-    let gap = show::duration(report.longest_gap);
+    let gap = formatting::duration(report.longest_gap);
     format!("operations: {report}\nlongest time without an acknowledged write: {gap}")
 }
 
@@ -141,7 +142,7 @@ fn answer(findings: &Findings) -> LineResult {
         }
         Verdict::Linearizable => LineResult::Text(format!(
             "linearizable: {basis}, checked in {}",
-            show::duration(findings.took)
+            formatting::duration(findings.took)
         )),
         Verdict::NotLinearizable(why) => {
             LineResult::Refused(format!("NOT linearizable: {basis}\n{why}"))

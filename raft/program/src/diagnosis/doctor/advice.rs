@@ -8,7 +8,7 @@ use client::status::{MemberStatus, TroubleStatus};
 use messages::NodeKind;
 
 use super::evidence::Evidence;
-use crate::commands::link_faults::{self, LinkFault};
+use crate::diagnosis::link_faults::{self, LinkFault};
 
 /// For a kind that only a newer version knows.
 pub const UNKNOWN: &str =

@@ -7,8 +7,8 @@ use client::history::{Account, Past, What};
 use client::status::ClusterStatus;
 use jiff::Timestamp;
 
-use crate::commands::link_faults::{self, LinkFault};
-use crate::commands::survey;
+use crate::diagnosis::link_faults::{self, LinkFault};
+use crate::diagnosis::survey;
 
 const START_OR_RECOVER: &str = "start the voters that do not answer; if their data is lost for good, see `raft recover --help`";
 

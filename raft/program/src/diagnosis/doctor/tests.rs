@@ -12,7 +12,7 @@ use serde_json::json;
 use super::evidence::{
     Evidence, ExaminedNode, Frame, Link, MILLISECOND, Measurements, SECOND, StageHistogram,
 };
-use super::{advice, diagnosis};
+use super::{advice, report};
 
 const NAMES: [&str; 3] = ["a", "b", "c"];
 
@@ -92,7 +92,7 @@ fn warn(evidence: &mut Evidence, node: usize, kind: &str, about: Option<&str>) {
 
 #[track_caller]
 fn check(evidence: &Evidence, kinds: &[&str], words: &str) {
-    let diagnosis = diagnosis::of(evidence);
+    let diagnosis = report::of(evidence);
     let text = diagnosis.lines().join("\n");
     assert_eq!(Vec::from_iter(diagnosis.findings.iter().map(|it| &*it.kind)), kinds, "{text}");
     assert!(text.contains(words), "{text}");
@@ -256,7 +256,7 @@ fn large_values_explain_their_syncs_and_the_page_gets_no_names() {
     });
     check(&evidence, &["large-values"], "8.0 MiB for SET private from client private.");
     evidence.redact();
-    let page = diagnosis::of(&evidence).for_page().to_string();
+    let page = report::of(&evidence).for_page().to_string();
     assert!(page.contains("8.0 MiB for SET.") && !page.contains("private"), "{page}");
 }
 

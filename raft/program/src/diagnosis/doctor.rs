@@ -1,0 +1,148 @@
+//! Gathers what all nodes have measured, as the evidence for the [`report`] of `raft doctor` and of
+//! the live page.
+
+mod advice;
+mod causes;
+mod distance;
+mod evidence;
+mod latency;
+pub mod report;
+#[cfg(test)]
+mod tests;
+
+use std::thread;
+use std::time::Duration;
+
+use admin::protocol::traffic::Second;
+use client::status::ClusterStatus;
+use client::{Client, Reply};
+use page::Collector;
+use serde::Deserialize;
+use serde_json::Value;
+
+use self::evidence::{Evidence, ExaminedNode, Frame, Measurements};
+use super::elections;
+use super::summary::Recovery;
+use super::survey::{self, NoAnswer, Survey};
+
+/// Maximum time to wait for a reply. A node that runs long commands must not look dead.
+const TIMEOUT: Duration = Duration::from_secs(10);
+/// Number of items that are first read of a record besides its frames, for the steps of elections.
+const STEPS: u64 = 20;
+/// For the live page: how far a diagnosis looks back, and the pause before the next, which is also
+/// its timeout.
+const PAGE_PERIOD: Duration = Duration::from_secs(30);
+const PAGE_PAUSE: Duration = Duration::from_secs(3);
+
+/// Collects the evidence of the last `period` from all members. `first` is the status of the node at
+/// `address`.
+pub fn examine(first: ClusterStatus, address: &str, period: Duration) -> anyhow::Result<Evidence> {
+    let mut evidence = gather(first, address, period, TIMEOUT);
+    if evidence.status.leader.is_none() {
+        evidence.why_no_leader = elections::explain_no_leader(address)?;
+    }
+    Ok(evidence)
+}
+
+/// Keeps the live page supplied with diagnoses until the process ends.
+pub fn advise(collector: Collector) {
+    thread::spawn(move || {
+        loop {
+            thread::sleep(PAGE_PAUSE);
+            if let Some(mut evidence) = gather_for_page(&collector.answering()) {
+                evidence.redact();
+                collector.note_diagnosis(report::of(&evidence).for_page());
+            }
+        }
+    });
+}
+
+/// Asks only these nodes, at the addresses at which the page reaches them.
+fn gather_for_page(nodes: &[(String, String)]) -> Option<Evidence> {
+    let (_, address) = nodes.first()?;
+    let mut client = Client::connect(address, PAGE_PAUSE).ok()?;
+    let mut first: ClusterStatus = survey::json(&mut client, "RAFT.STATUS").ok()?;
+    drop(client);
+    for member in &mut first.members {
+        let reached = nodes.iter().find(|(name, _)| *name == member.name);
+        member.address = reached.map(|(_, address)| address.clone()).unwrap_or_default();
+    }
+    Some(gather(first, address, PAGE_PERIOD, PAGE_PAUSE))
+}
+
+fn gather(first: ClusterStatus, address: &str, period: Duration, timeout: Duration) -> Evidence {
+    let Survey { answers, failures, health, kinds } =
+        survey::ask_within(timeout, &first, address, |client| measure(client, period));
+    let statuses = answers.iter().map(|(status, _)| status);
+    let newest = statuses.max_by_key(|it| (it.term, it.role == "leader", it.leader.is_some()));
+    let status = newest.cloned().unwrap_or(first);
+    let nodes =
+        answers.into_iter().map(|(status, measured)| ExaminedNode { status, measured }).collect();
+    Evidence { period, status, nodes, failures, health, kinds, why_no_leader: None }
+}
+
+fn measure(client: &mut Client, period: Duration) -> Result<Measurements, NoAnswer> {
+    let (archives, mut refusal) = (Recovery::ask(client).archives, None);
+    let traffic = survey::json(client, &format!("RAFT.TRAFFIC {}", period.as_secs()));
+    let mut seconds: Vec<Second> = unless_refused(traffic, &mut refusal)?;
+    let mut frames = unless_refused(frames(client, period), &mut refusal)?;
+    seconds.retain(|it| Duration::from_micros(it.ago) <= period);
+    frames.retain(|it| Duration::from_micros(it.ago) <= period);
+    Ok(Measurements { frames, seconds, refusal, archives })
+}
+
+/// Older versions and embedded nodes lack commands, and answer `ERR`. Any other error is kept, and so
+/// is that of a full node, which then closes the connection.
+fn unless_refused<T>(
+    answer: Result<Vec<T>, NoAnswer>,
+    refusal: &mut Option<String>,
+) -> Result<Vec<T>, NoAnswer> {
+    match answer {
+        Err(Some((_, error))) => {
+            if !error.starts_with("ERR ") || Reply::Error(error.clone()).is_full() {
+                *refusal = Some(error);
+            }
+        }
+        Err(None) if refusal.is_some() => {}
+        answer => return answer,
+    }
+    Ok(Vec::new())
+}
+
+/// A reply to `RAFT.RECORD`.
+#[derive(Deserialize)]
+struct Record {
+    items: Vec<Value>,
+    next: u64,
+    more: bool,
+    lost: u64,
+    clocks: [u64; 2],
+}
+
+/// Returns at least the frames of the period, newest first.
+fn frames(client: &mut Client, period: Duration) -> Result<Vec<Frame>, NoAnswer> {
+    let mut read = |from: u64| survey::json::<Record>(client, &format!("RAFT.RECORD {from}"));
+    let Record { next: end, clocks: [now, _], .. } = read(i64::MAX.unsigned_abs())?;
+    let mut count = period.as_secs() + STEPS;
+    loop {
+        let first = end.saturating_sub(count).max(1);
+        let (mut from, mut frames, mut has_lost) = (Some(first), Vec::new(), false);
+        while let Some(Record { items, next, more, lost, .. }) = from.map(&mut read).transpose()? {
+            let items = items.into_iter().filter(|item| item["kind"] == "frame");
+            let parsed = items.filter_map(|it| serde_json::from_value::<Frame>(it).ok());
+            frames.extend(parsed.map(|it| Frame { ago: now.saturating_sub(it.at), ..it }));
+            (from, has_lost) = (more.then_some(next), has_lost || lost > 0);
+        }
+        if first == 1 && !has_lost {
+            // Clients that come before a node's first leader wait for its start, not for a fault.
+            let starting = frames.iter().take_while(|it| it.stand.leader.is_none()).count() + 1;
+            frames.iter_mut().take(starting).for_each(|it| it.felt = Default::default());
+        }
+        let is_enough = frames.first().is_some_and(|it| Duration::from_micros(it.ago) > period);
+        if is_enough || first == 1 || has_lost {
+            frames.reverse();
+            return Ok(frames);
+        }
+        count *= 4;
+    }
+}

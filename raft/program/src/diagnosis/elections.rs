@@ -1,0 +1,78 @@
+//! Explains how an election ended, from what the nodes that answer remember. Must never claim more
+//! than they say.
+
+pub mod sentences;
+
+use std::collections::BTreeSet;
+
+use client::Client;
+use client::cluster::Cluster;
+use client::history::{Account, What};
+use client::info::Info;
+use client::status::{self, ClusterStatus, TroubleStatus};
+use messages::NodeKind;
+
+use self::sentences::{Shape, why_leader, why_no_leader};
+use super::link_faults;
+use super::survey::{self, NoAnswer, Survey};
+
+/// Tells why the cluster of the node at this address has its leader, or why it has none.
+pub fn explain(address: &str) -> anyhow::Result<String> {
+    let Answers { status, accounts, shape } = ask(Some(address))?;
+    let lines =
+        why_leader(&accounts, &status).unwrap_or_else(|| why_no_leader(&accounts, &status, &shape));
+    Ok(lines.join("\n"))
+}
+
+/// Tells why the cluster of the node at this address has no leader, unless it has one.
+pub fn explain_no_leader(address: &str) -> anyhow::Result<Option<String>> {
+    let Answers { status, accounts, shape } = ask(Some(address))?;
+    Ok(status.leader.is_none().then(|| why_no_leader(&accounts, &status, &shape).join("\n")))
+}
+
+/// What the members answer.
+pub struct Answers {
+    /// The status of one that knows the leader, if any does, with the warnings of all.
+    pub status: ClusterStatus,
+    pub accounts: Vec<Account>,
+    pub shape: Shape,
+}
+
+/// Asks all members for their status and their history of elections.
+pub fn ask(at: Option<&str>) -> anyhow::Result<Answers> {
+    let mut cluster = Cluster::new(at)?;
+    let first = status::ask(&mut cluster)?;
+    let Survey { answers, failures, kinds, .. } = survey::ask(&first, cluster.address(), history);
+    let (mut statuses, mut accounts, mut recovering) = (Vec::new(), Vec::new(), BTreeSet::new());
+    for (status, (account, is_recovering)) in answers {
+        recovering.extend(is_recovering.then(|| status.node.clone()));
+        statuses.push(status);
+        accounts.push(account);
+    }
+    if !statuses.iter().any(|status| status.node == first.node) {
+        statuses.push(first);
+    }
+    let shape = Shape {
+        recovering,
+        has_standbys: kinds.values().any(|kind| *kind == NodeKind::Standby),
+        transports_differ: link_faults::transports_differ(&statuses),
+    };
+    let warnings: Vec<TroubleStatus> =
+        statuses.iter().flat_map(|status| status.troubles.clone()).chain(failures).collect();
+    // What an old leader says is over when another one has been elected.
+    let newest = statuses.into_iter().max_by_key(|status| (status.term, status.leader.is_some()));
+    let status = ClusterStatus { troubles: warnings, ..newest.expect("at least the first") };
+    Ok(Answers { status, accounts, shape })
+}
+
+/// Returns a node's history, and whether it is recovering.
+fn history(client: &mut Client) -> Result<(Account, bool), NoAnswer> {
+    let account: Account = survey::json(client, "RAFT.HISTORY")?;
+    let info = Info::ask(client, "raft").ok().flatten();
+    let is_recovering = match info.and_then(|info| info.number("raft_recovering")) {
+        Some(flag) => flag == 1,
+        // Before 0.3.0, only the history tells.
+        None => account.events.last().is_some_and(|past| past.what == What::Forgetful),
+    };
+    Ok((account, is_recovering))
+}
