@@ -8,7 +8,7 @@ use console::text;
 use messages::{Level, NodeKind};
 use servers::storage::Identity;
 
-pub use self::plan::{Plan, voters};
+pub use self::plan::{Plan, describe_voters};
 use crate::client::dialer::{Dialer, SET_UP};
 use crate::protocol::report;
 use crate::protocol::status::{ClusterStatus, MemberStatus, Name};

@@ -55,7 +55,7 @@ pub struct Left<'a> {
     base: Option<Base<'a>>,
 }
 
-/// Takes a line for people.
+/// Callback that prints a progress message.
 pub type Say<'a> = &'a mut dyn FnMut(String) -> Result<(), Failure>;
 
 /// Reads one stopped node's directory for `raft restore` and `raft import`, with all checks.
@@ -301,7 +301,8 @@ fn most_complete<'a>(
         ))?;
         return Ok(left[0]);
     };
-    // A log that ends before the time may lack entries up to it, unless it is intact and has most.
+    // A log that ends before the `--until` time may be incomplete. Accept it only if it is undamaged
+    // and the most recent log.
     let is_whole = |node: &Left, kept| {
         kept < node.last
             || (node.last == last && node.damage.is_none())

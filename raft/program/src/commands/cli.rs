@@ -14,7 +14,7 @@ use rustyline::Editor;
 use rustyline::history::FileHistory;
 
 use crate::options;
-use crate::terminal::line_editor::{self, Typed, Typing};
+use crate::terminal::line_editor::{self, PromptHelper, Typed};
 
 const HELP: &str = "Any Redis command, such as: set a 1 · get a · incr hits · keys * · info \
                     raft\n\
@@ -138,8 +138,9 @@ fn complain(line: &str) {
 }
 
 fn prompt(cluster: &mut Numbered, form: Form) -> anyhow::Result<()> {
-    let mut editor: Editor<Typing, FileHistory> = Editor::with_config(line_editor::settings())?;
-    editor.set_helper(Some(Typing::new(candidates)));
+    let mut editor: Editor<PromptHelper, FileHistory> =
+        Editor::with_config(line_editor::settings())?;
+    editor.set_helper(Some(PromptHelper::new(candidates)));
     let history = history_file();
     if let Some(file) = &history {
         // The first time, the file does not exist.
@@ -154,7 +155,7 @@ fn prompt(cluster: &mut Numbered, form: Form) -> anyhow::Result<()> {
 }
 
 fn read_lines(
-    editor: &mut Editor<Typing, FileHistory>,
+    editor: &mut Editor<PromptHelper, FileHistory>,
     cluster: &mut Numbered,
     form: Form,
 ) -> anyhow::Result<()> {

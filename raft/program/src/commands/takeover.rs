@@ -66,7 +66,7 @@ fn swap(options: &Takeover) -> anyhow::Result<()> {
     let status = member::begin(&options.change)?;
     match login::dialer().plan_takeover(&status, options.to.as_deref())? {
         Some(plan) => member::carry_out(&options.change, &status, &plan),
-        None => Ok(print::line(format!("nothing to do: {}", members::voters(&status)))?),
+        None => Ok(print::line(format!("nothing to do: {}", members::describe_voters(&status)))?),
     }
 }
 

@@ -31,15 +31,15 @@ pub type Candidates = fn(&str) -> (usize, Vec<String>);
 /// Completes words, and remembers whether the line has text: after Ctrl-C, the editor does not
 /// return the line.
 #[derive(Debug)]
-pub struct Typing {
+pub struct PromptHelper {
     candidates: Candidates,
     holds: Cell<bool>,
 }
 
-impl Typing {
+impl PromptHelper {
     /// Creates a helper that completes words with these candidates.
-    pub fn new(candidates: Candidates) -> Typing {
-        Typing { candidates, holds: Cell::new(false) }
+    pub fn new(candidates: Candidates) -> PromptHelper {
+        PromptHelper { candidates, holds: Cell::new(false) }
     }
 }
 
@@ -49,9 +49,12 @@ pub fn settings() -> Config {
 }
 
 /// Waits for a line, or for a key that ends the input.
-pub fn read_line(editor: &mut Editor<Typing, impl History>, prompt: &str) -> anyhow::Result<Typed> {
+pub fn read_line(
+    editor: &mut Editor<PromptHelper, impl History>,
+    prompt: &str,
+) -> anyhow::Result<Typed> {
     let holds =
-        |editor: &Editor<Typing, _>| editor.helper().is_some_and(|typing| typing.holds.get());
+        |editor: &Editor<PromptHelper, _>| editor.helper().is_some_and(|helper| helper.holds.get());
     if let Some(typing) = editor.helper() {
         typing.holds.set(false);
     }
@@ -81,7 +84,7 @@ pub fn beginning_with<'w>(typed: &str, words: impl Iterator<Item = &'w str>) -> 
     words.filter(|word| word.starts_with(&typed)).map(|word| format!("{word} ")).collect()
 }
 
-impl Completer for Typing {
+impl Completer for PromptHelper {
     type Candidate = String;
 
     fn complete(
@@ -94,7 +97,7 @@ impl Completer for Typing {
     }
 }
 
-impl Hinter for Typing {
+impl Hinter for PromptHelper {
     type Hint = String;
 
     /// Records whether the line has text, since the editor calls this after each change. Returns no
@@ -105,6 +108,6 @@ impl Hinter for Typing {
     }
 }
 
-impl Highlighter for Typing {}
-impl Validator for Typing {}
-impl Helper for Typing {}
+impl Highlighter for PromptHelper {}
+impl Validator for PromptHelper {}
+impl Helper for PromptHelper {}

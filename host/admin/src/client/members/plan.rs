@@ -151,7 +151,7 @@ impl Plan {
 }
 
 /// Describes who votes now.
-pub fn voters(status: &ClusterStatus) -> String {
+pub fn describe_voters(status: &ClusterStatus) -> String {
     let voters = names(status, |member| member.voter);
     let verb = if voters.len() == 1 { "votes" } else { "vote" };
     format!("{} {verb}", voters.join(", "))

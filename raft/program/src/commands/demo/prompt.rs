@@ -11,7 +11,7 @@ use testbed::view::View;
 
 use super::parser::WORDS;
 use super::session::Session;
-use crate::terminal::line_editor::{self, Typed, Typing};
+use crate::terminal::line_editor::{self, PromptHelper, Typed};
 
 /// Interval at which each node is asked for its role.
 const POLL: Duration = Duration::from_millis(50);
@@ -19,7 +19,7 @@ const POLL: Duration = Duration::from_millis(50);
 /// A line editor. Its history is not saved.
 #[derive(Debug)]
 pub struct Prompt {
-    editor: Editor<Typing, MemHistory>,
+    editor: Editor<PromptHelper, MemHistory>,
 }
 
 impl Prompt {
@@ -27,7 +27,7 @@ impl Prompt {
     pub fn new(session: &mut Session) -> anyhow::Result<Prompt> {
         let mut editor = Editor::with_history(line_editor::settings(), MemHistory::new())
             .context("cannot use the terminal")?;
-        editor.set_helper(Some(Typing::new(candidates)));
+        editor.set_helper(Some(PromptHelper::new(candidates)));
         for node in &session.cluster.nodes {
             // Some terminals cannot print above the prompt. Role changes are not announced there.
             if let Ok(printer) = editor.create_external_printer() {

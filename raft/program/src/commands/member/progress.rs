@@ -31,7 +31,8 @@ pub fn until_it_ends(before: &ClusterStatus, plan: &Plan) -> anyhow::Result<()> 
         // While a leader is removed, there may be none for a moment.
         let Ok(status) = status::ask_leader(&mut cluster) else { continue };
         if plan.is_done(&status)? {
-            let (seconds, voters) = (begun.elapsed().as_secs_f64(), members::voters(&status));
+            let (seconds, voters) =
+                (begun.elapsed().as_secs_f64(), members::describe_voters(&status));
             return Ok(print::line(format!("done after {seconds:.1} s: {voters}"))?);
         }
         let joins = |member: &&MemberStatus| member.change.as_deref() == Some("joins");

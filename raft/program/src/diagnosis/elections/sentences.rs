@@ -44,7 +44,7 @@ pub fn why_leader(accounts: &[Account], status: &ClusterStatus) -> Option<Vec<St
         None => lines.push("these nodes remember no leader before it".to_owned()),
     }
     let of_leader = |what: What| {
-        about(accounts, leader, status.term).filter(move |(_, past)| past.what == what)
+        events_for_node(accounts, leader, status.term).filter(move |(_, past)| past.what == what)
     };
     let voters: BTreeSet<&str> = of_leader(What::Votes).map(|(node, _)| node).collect();
     if !voters.is_empty() {
@@ -198,7 +198,7 @@ fn events(accounts: &[Account]) -> impl Iterator<Item = (&str, &Past)> {
 }
 
 /// The events of a term that are about a node.
-fn about<'a>(
+fn events_for_node<'a>(
     accounts: &'a [Account],
     node: &'a str,
     term: u64,

@@ -14,7 +14,7 @@ const OVERLOADED: u64 = 700 * MILLISECOND;
 /// A single pause that is no mere delay of the scheduler.
 const PAUSE: u64 = 40 * MILLISECOND;
 /// The major page faults in a second that explain a pause.
-const FAULTS: u64 = 20;
+const PAGE_FAULT_THRESHOLD: u64 = 20;
 const SLOW_SYNC: u64 = 25 * MILLISECOND;
 const STALLED_SYNC: u64 = 100 * MILLISECOND;
 /// What any disk writes in a microsecond, in bytes.
@@ -34,7 +34,7 @@ fn pause(frame: &Frame) -> Option<Pause> {
     match () {
         () if pause < PAUSE => None,
         () if 2 * throttled >= paused => Some(Pause::Throttled),
-        () if faults >= FAULTS => Some(Pause::Paging),
+        () if faults >= PAGE_FAULT_THRESHOLD => Some(Pause::Paging),
         () if 2 * starved >= paused => Some(Pause::Starved),
         () => Some(Pause::Stopped),
     }
