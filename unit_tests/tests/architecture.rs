@@ -11,7 +11,8 @@ const LONGEST_SOURCE: usize = 500;
 /// hence more.
 const LONGEST_TEST: usize = 700;
 
-/// The top directories with packages, from the bottom of the house to its top.
+/// The top directories with packages, from the lowest layer to the highest. Tests come last, so
+/// that nothing else can depend on them.
 const LAYERS: [&str; 12] = [
     "messages",
     "states",
@@ -157,7 +158,12 @@ fn check_layers(source: &str, layers: &[&str]) -> BTreeMap<PathBuf, Vec<PathBuf>
         let code: String = text.lines().filter(|it| !it.trim_start().starts_with("//")).collect();
         // From the top of a layer, `super` would reach any other layer.
         let depth = module.components().count() - usize::from(module.ends_with("mod"));
-        assert!(!code.contains(&"super::".repeat(depth)), "{module:?} must use `crate::`");
+        let (body, tests) = code.split_once("mod tests {").unwrap_or((&code, ""));
+        let escapes = |code: &str, depth| code.contains(&"super::".repeat(depth));
+        assert!(
+            !escapes(body, depth) && !escapes(tests, depth + 1),
+            "{module:?} must use `crate::`"
+        );
         let used = named_in(&code).into_iter().map(|path| {
             let is_allowed = layer(Path::new(&path)).is_some_and(|used| used <= own);
             assert!(is_allowed, "{module:?} must not use {path}");
@@ -166,7 +172,7 @@ fn check_layers(source: &str, layers: &[&str]) -> BTreeMap<PathBuf, Vec<PathBuf>
         });
         imports.insert(module.clone(), Vec::from_iter(used.flatten()));
     }
-    assert!(imports.values().flatten().count() > 100, "the check would see nothing");
+    assert!(imports.values().flatten().count() > layers.len(), "the check would see nothing");
     imports
 }
 
@@ -187,6 +193,25 @@ fn servers_has_layers() {
         "node",
     ];
     check_layers("servers/src", &layers);
+}
+
+#[test]
+fn admin_has_layers() {
+    check_layers("host/admin/src", &["os", "backup_file", "protocol", "client", "server"]);
+}
+
+#[test]
+fn the_backup_engine_has_layers() {
+    let layers =
+        ["output", "selection", "ownership", "storage", "formats", "full", "archiver", "restore"];
+    check_layers("raft/backup/src", &layers);
+}
+
+/// Nothing may use a subcommand, and a diagnosis must not depend on the command line.
+#[test]
+fn the_program_has_layers() {
+    let layers = ["os", "terminal", "diagnosis", "options", "help", "node", "commands"];
+    check_layers("raft/program/src", &layers);
 }
 
 #[test]
