@@ -15,7 +15,7 @@ use console::exit::{self, Failure};
 use console::print;
 use messages::{ClusterId, NodeId};
 
-use super::{listen, protection};
+use crate::node::{listen, protection};
 use crate::options;
 
 /// Runs the subcommand.
@@ -76,7 +76,7 @@ fn join(options: &options::Init, cluster: &str, member: &str) -> anyhow::Result<
 fn existing(addresses: &str) -> Result<(Existing, locks::Locks), Failure> {
     let mut cluster = Cluster::new(Some(addresses))?;
     let status = status::ask(&mut cluster)?;
-    super::ownership::require_cluster(&cluster, "raft init --join")?;
+    backup::ownership::require_cluster(&cluster, "raft init --join")?;
     let wrong = || {
         let text =
             format!("{addresses} runs a version that no node can join; start this one there");

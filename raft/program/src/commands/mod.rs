@@ -1,6 +1,5 @@
 //! The subcommands, one file each. None of them ends the process: each returns its result.
 
-#[doc(hidden)] // only the tests use it from outside
 pub mod archive;
 pub mod backup;
 pub mod check_config;
@@ -11,28 +10,20 @@ pub mod conformance;
 pub mod demo;
 pub mod doctor;
 pub mod follow;
-mod hosting;
 pub mod import;
 pub mod init;
 pub mod inspect;
-mod link_faults;
-mod listen;
 pub mod member;
-mod ownership;
-mod protection;
 pub mod recover;
 pub mod restore;
 pub mod run;
-mod screen;
 pub mod serve;
 pub mod set;
 pub mod snapshot;
 pub mod status;
-mod survey;
 pub mod switch;
 pub mod takeover;
 pub mod transfer;
-mod typing;
 pub mod upgrade;
 pub mod verify;
 pub mod watch;

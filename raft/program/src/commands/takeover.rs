@@ -11,6 +11,7 @@ use std::time::{Duration, Instant};
 
 use admin::Unanswered;
 use admin::client::members;
+use backup::output::unchanged;
 use client::login;
 use console::exit::{self, Failure};
 use console::{print, text};
@@ -19,7 +20,6 @@ use servers::lifecycle::takeover::command::{Command, Goal, Step};
 
 use self::hosts::Hosts;
 use self::prompt::Consent;
-use super::backup::content::unchanged;
 use super::member;
 use crate::options::{Change, Takeover};
 
@@ -66,7 +66,7 @@ fn swap(options: &Takeover) -> anyhow::Result<()> {
     let status = member::begin(&options.change)?;
     match login::dialer().plan_takeover(&status, options.to.as_deref())? {
         Some(plan) => member::carry_out(&options.change, &status, &plan),
-        None => Ok(print::line(format!("nothing to do: {}", members::voters(&status)))?),
+        None => Ok(print::line(format!("nothing to do: {}", members::describe_voters(&status)))?),
     }
 }
 

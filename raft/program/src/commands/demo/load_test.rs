@@ -1,0 +1,193 @@
+//! The lines `load`, `chaos` and `verify`. Must never call answers linearizable that were not
+//! checked.
+
+use std::io::{self, IsTerminal};
+use std::time::{Duration, Instant};
+
+use console::print;
+use linearizability::Verdict;
+use testbed::builder;
+use testbed::cluster::Cluster;
+use testbed::faults::{Faults, Pace, Victims};
+use testbed::history::Findings;
+use testbed::load::{Keys, Load, Mix, Plan, Report};
+
+use super::formatting;
+use super::session::{LineResult, Session};
+
+/// Maximum number of operations in the history.
+const MOST_KEPT: usize = 200_000;
+/// Maximum operations per second during `chaos`. Low, because the nodes share the machine with the
+/// clients and the checker.
+const CHAOS_RATE: u64 = 2_000;
+
+impl Session {
+    /// Starts a load in the background that increments counters.
+    pub(super) fn load_on(&mut self) -> anyhow::Result<String> {
+        if self.load.is_some() {
+            return Ok("load is on already".to_owned());
+        }
+        self.load = Some(self.start_load("load", Mix::Counts, 16, None));
+        Ok("counting in the background; 'load off' shows the rate and the longest gap".to_owned())
+    }
+
+    /// Stops the load in the background and returns its results.
+    pub(super) fn load_off(&mut self) -> anyhow::Result<String> {
+        let Some(load) = self.load.take() else { return Ok("load is off already".to_owned()) };
+        let report = load.stop();
+        let rate = report.acknowledged as f64 / report.time.as_secs_f64();
+        let time = formatting::duration(report.time);
+        let mut text = format!("{} counts in {time}, {rate:.0}/s", report.acknowledged);
+        if report.slowed {
+            text.push_str(" (slowed down: no more operations can be kept for 'verify')");
+        }
+        Ok(format!("{text}\n{}", outcomes(&report)))
+    }
+
+    /// Injects random faults under load, for this time or until Ctrl-C. Afterwards all links are
+    /// healed and all nodes run.
+    pub(super) fn chaos(&mut self, time: Duration) -> anyhow::Result<String> {
+        let committed = self.cluster.committed();
+        make_whole(&mut self.cluster)?;
+        self.cluster.wait_until_applied(committed)?;
+        for number in 1..=self.cluster.nodes.len() {
+            self.disconnect(number);
+        }
+        let load = self.start_load("chaos", Mix::Everything, 4, Some(CHAOS_RATE));
+        let mut faults = Faults::new(rand::random(), self.fault_pace());
+        let watched = io::stdout().is_terminal();
+        // If the output is closed, printing the answer will fail, too.
+        let mut say = |line: &str| drop(watched.then(|| print::line(line)));
+        let start = Instant::now();
+        let run = faults.run(&mut self.cluster, time, &mut say);
+        let stopped = self.cluster.interrupt.take().then(|| start.elapsed());
+        let report = load.stop();
+        if stopped.is_none() {
+            run?;
+        }
+        let committed = self.cluster.committed();
+        self.cluster.wait_for_leader(Instant::now())?;
+        self.cluster.wait_until_applied(committed)?;
+
+        let kinds = faults.counts().iter().map(|(kind, count)| format!("{kind} {count}"));
+        let kinds: Vec<String> = kinds.collect();
+        let text = match &kinds[..] {
+            [] => "no fault in so short a time".to_owned(),
+            _ => format!("faults: {}", kinds.join(" · ")),
+        };
+        let stopped =
+            stopped.map(|after| format!("stopped after {}\n", formatting::duration(after)));
+        let stopped = stopped.unwrap_or_default();
+        Ok(format!(
+            "{stopped}{text}\n{}\nhealed; all nodes run and have applied entry {committed}",
+            outcomes(&report)
+        ))
+    }
+
+    /// Checks whether all answers to lines, load and chaos so far were linearizable.
+    pub(super) fn verify(&mut self) -> LineResult {
+        answer(&self.history.verify())
+    }
+
+    /// Returns the pace of faults. They last ten times as long if elections do.
+    fn fault_pace(&self) -> Pace {
+        let Pace { lasts, quiet } = Pace::default();
+        match self.cluster.pace {
+            builder::Pace::Usual => Pace { lasts, quiet },
+            builder::Pace::Slow => Pace {
+                lasts: lasts.start * 10..lasts.end * 10,
+                quiet: quiet.start * 10..quiet.end * 10,
+            },
+        }
+    }
+
+    fn start_load(&mut self, name: &str, mix: Mix, pipeline: usize, rate: Option<u64>) -> Load {
+        self.loads += 1;
+        let prefix = format!("{name}:{}", self.loads);
+        let plan = Plan {
+            clients: 2 * self.cluster.nodes.len().min(3),
+            pipeline,
+            keys: Keys { prefix, groups: 8, fresh_after: 10_000 },
+            rate,
+            most: MOST_KEPT,
+            patience: self.cluster.pace.client_patience(),
+            seed: rand::random(),
+            ..Plan::new(mix, "", 1)
+        };
+        Load::start(&self.history, self.cluster.addresses(), plan)
+    }
+}
+
+fn outcomes(report: &Report) -> String {
+    let gap = formatting::duration(report.longest_gap);
+    format!("operations: {report}\nlongest time without an acknowledged write: {gap}")
+}
+
+/// Returns the verdict, with the number of operations and keys that it is based on.
+fn answer(findings: &Findings) -> LineResult {
+    let checked = &findings.checked;
+    let (operations, keys) = (checked.operations, checked.keys);
+    let plural = |count: usize| if count == 1 { "" } else { "s" };
+    let (ops, ks) = (plural(operations), plural(keys));
+    let mut basis = format!("{operations} operation{ops} over {keys} key{ks}");
+    if findings.unchecked_keys > 0 {
+        let out = findings.unchecked_keys;
+        basis.push_str(&format!(
+            "; {out} keys left out, changed by commands that the checker does not know"
+        ));
+    }
+    match &checked.verdict {
+        _ if operations == 0 => {
+            LineResult::Refused(format!("nothing to check ({basis}); 'chaos 10s' gives some"))
+        }
+        Verdict::Linearizable => LineResult::Text(format!(
+            "linearizable: {basis}, checked in {}",
+            formatting::duration(findings.took)
+        )),
+        Verdict::NotLinearizable(why) => {
+            LineResult::Refused(format!("NOT linearizable: {basis}\n{why}"))
+        }
+        Verdict::Unknown => {
+            LineResult::Refused(format!("undecided: {basis}; the search was given up"))
+        }
+    }
+}
+
+/// Heals all links, and resumes or starts all nodes that are paused or down.
+fn make_whole(cluster: &mut Cluster) -> anyhow::Result<()> {
+    cluster.links.heal();
+    for number in 1..=cluster.nodes.len() {
+        cluster.resume(number)?;
+        cluster.restart(number)?;
+    }
+    Ok(())
+}
+
+#[cfg(test)]
+mod tests {
+    use linearizability::kv::Checked;
+
+    use super::*;
+
+    fn verdict(verdict: Verdict, operations: usize, unchecked_keys: usize) -> LineResult {
+        let checked = Checked { verdict, operations, keys: 3, components: 2 };
+        answer(&Findings { checked, unchecked_keys, took: Duration::from_millis(20) })
+    }
+
+    #[test]
+    fn only_what_was_found_linearizable_is_called_so() {
+        let LineResult::Text(text) = verdict(Verdict::Linearizable, 7, 0) else { panic!("it is") };
+        assert_eq!(text, "linearizable: 7 operations over 3 keys, checked in 20 ms");
+        let LineResult::Text(text) = verdict(Verdict::Linearizable, 7, 2) else { panic!("it is") };
+        assert!(text.contains("2 keys left out"), "{text}");
+        let why = || Verdict::NotLinearizable("GET a -> nil".to_owned());
+        for (verdict, begin) in [
+            (verdict(why(), 7, 0), "NOT linearizable: 7 operations over 3 keys\nGET a -> nil"),
+            (verdict(Verdict::Unknown, 7, 0), "undecided: 7 operations"),
+            (verdict(Verdict::Linearizable, 0, 0), "nothing to check"),
+        ] {
+            let LineResult::Refused(text) = verdict else { panic!("not a failed line: {begin}") };
+            assert!(text.starts_with(begin), "{text}");
+        }
+    }
+}

@@ -1,0 +1,346 @@
+//! The sentences of `raft why-leader` and `raft why-no-leader`.
+
+use std::collections::BTreeSet;
+
+use admin::protocol::health::list;
+use client::history::{Account, Past, What};
+use client::status::ClusterStatus;
+use jiff::Timestamp;
+
+use crate::diagnosis::link_faults::{self, LinkFault};
+use crate::diagnosis::survey;
+
+const START_OR_RECOVER: &str = "start the voters that do not answer; if their data is lost for good, see `raft recover --help`";
+
+const START_OR_TAKE_OVER: &str = "start the voters that do not answer; if their site is lost, keep it \
+                                  off, and run `raft takeover --force` on a standby";
+
+/// What the advice for a cluster without a leader depends on, besides its status.
+#[derive(Default)]
+pub struct Shape {
+    /// The names of the nodes that do not vote until a leader has refilled them.
+    pub recovering: BTreeSet<String>,
+    pub has_standbys: bool,
+    pub transports_differ: bool,
+}
+
+/// Tells why the present leader leads. Returns `None` if there is none.
+pub fn why_leader(accounts: &[Account], status: &ClusterStatus) -> Option<Vec<String>> {
+    let leader = status.leader.as_deref()?;
+    let mut lines = Vec::new();
+    let elected = events(accounts)
+        .find(|(node, past)| (*node, past.what, past.term) == (leader, What::Leads, status.term));
+    let since = elected.map_or_else(String::new, |(_, past)| format!(", since {}", time(past)));
+    lines.push(format!("node {leader} leads in term {}{since}", status.term));
+    let led = |(node, past): (&'_ str, &'_ Past)| match past.what {
+        What::Leads => Some((node.to_owned(), past.term)),
+        What::Follows => Some((past.about.clone()?, past.term)),
+        _ => None,
+    };
+    let before = events(accounts).filter(|(_, past)| past.term < status.term).filter_map(led);
+    let before = before.max_by_key(|(_, term)| *term);
+    match before {
+        Some((old, term)) => lines.push(end_of(&old, term, accounts, status)),
+        None => lines.push("these nodes remember no leader before it".to_owned()),
+    }
+    let of_leader = |what: What| {
+        events_for_node(accounts, leader, status.term).filter(move |(_, past)| past.what == what)
+    };
+    let voters: BTreeSet<&str> = of_leader(What::Votes).map(|(node, _)| node).collect();
+    if !voters.is_empty() {
+        lines.push(format!("it got the vote of {}", nodes(&voters)));
+    }
+    lines.extend(silent(accounts, status));
+    lines.extend(status.troubles.iter().filter(|it| survey::is_failure(it)).map(survey::line));
+    Some(lines)
+}
+
+/// Tells how the leadership before the present one ended.
+fn end_of(old: &str, began: u64, accounts: &[Account], status: &ClusterStatus) -> String {
+    let leader = status.leader.as_deref().unwrap_or_default();
+    let since = |past: &Past| past.term >= began && past.term <= status.term;
+    let own = |what: What| {
+        events(accounts).any(|(node, past)| node == old && past.what == what && since(past))
+    };
+    let lost: BTreeSet<&str> = events(accounts)
+        .filter(|(_, past)| past.what == What::LostLeader && since(past))
+        .filter(|(_, past)| past.about.as_deref() == Some(old))
+        .map(|(node, _)| node)
+        .collect();
+    let disk = events(accounts)
+        .filter(|(node, past)| *node == old && past.term <= began)
+        .map(|(_, past)| past.what)
+        .filter(|what| matches!(what, What::SlowDisk | What::QuickDisk))
+        .last();
+    if old == leader {
+        format!("it had led before, in term {began}")
+    } else if own(What::HandsOver) && disk == Some(What::SlowDisk) {
+        format!(
+            "node {old} transferred leadership to it, as its own disk was much slower than the \
+             others"
+        )
+    } else if own(What::NoSpace) {
+        format!("the disk of node {old}, which led before, was full")
+    } else if own(What::HandsOver) {
+        format!(
+            "node {old} transferred leadership to it: on request, at shutdown, before being \
+             removed, or because it could not serve writes"
+        )
+    } else if own(What::LostMajority) {
+        format!("node {old}, which led before, lost contact with the majority")
+    } else if !lost.is_empty() {
+        let has = if lost.len() == 1 { "has" } else { "have" };
+        format!("{} {has} lost the connection to node {old}, which led before", nodes(&lost))
+    } else {
+        format!("node {old}, which led before, was silent for an election timeout")
+    }
+}
+
+/// Tells why there is no leader.
+pub fn why_no_leader(
+    accounts: &[Account],
+    status: &ClusterStatus,
+    Shape { recovering, has_standbys, transports_differ }: &Shape,
+) -> Vec<String> {
+    let names = || status.members.iter().filter(|one| one.voter).map(|one| &*one.name);
+    let voters = names().count();
+    let majority = voters / 2 + 1;
+    let answering: BTreeSet<&str> = accounts.iter().map(|account| &*account.node).collect();
+    let answers = names().filter(|name| answering.contains(name)).count();
+    let newest = events(accounts).map(|(_, past)| past.term).max().unwrap_or_default();
+    let late = || events(accounts).filter(|(_, past)| past.term + 1 >= newest);
+    let is_recovering: BTreeSet<&str> = names().filter(|name| recovering.contains(*name)).collect();
+    let mut lines = Vec::new();
+    if answers < majority + is_recovering.len() {
+        lines.push(format!(
+            "{answers} of {voters} voters answer, and a leader needs the votes of {majority}"
+        ));
+    } else {
+        lines.push(format!(
+            "{answers} of {voters} voters answer, and {majority} could elect a leader"
+        ));
+    }
+    lines.extend(silent(accounts, status));
+    lines.extend(is_recovering.iter().map(|node| {
+        format!(
+            "node {node} does not vote: it may have lost votes and entries, as \
+             its directory was empty or is an older copy"
+        )
+    }));
+    lines.extend(status.troubles.iter().map(survey::line));
+    // These nodes have stopped on purpose, and their warnings say how to go on. Starting or recovering
+    // the old voters could leave two clusters serving.
+    if status.troubles.iter().any(|it| ["takeover", "superseded"].contains(&&*it.kind)) {
+        return lines;
+    }
+    // Before the first term, empty nodes may still elect each other, and nothing can be recovered.
+    let lost = if status.term > 0 { is_recovering.clone() } else { BTreeSet::new() };
+    if voters - lost.len() < majority && !lost.is_empty() {
+        lines.push(
+            "too few voters have intact data, so waiting will not help: put their current data \
+             directories back, or stop all nodes and see `raft recover --help`"
+                .to_owned(),
+        );
+        return lines;
+    }
+    if answers < majority + lost.len() && silent(accounts, status).is_some() {
+        lines.push(if *has_standbys { START_OR_TAKE_OVER } else { START_OR_RECOVER }.to_owned());
+    }
+    // A recovering node asks for no votes, so the others miss it on a working network, too.
+    let running = &answering - &lost;
+    let missed = status.troubles.iter().flat_map(link_faults::missed_by);
+    let (cut_off, mut faults): (BTreeSet<&str>, BTreeSet<LinkFault>) = missed
+        .filter(|(node, _)| running.contains(node))
+        .map(|(node, reason)| (node, LinkFault::of(reason, *transports_differ)))
+        .unzip();
+    if !cut_off.is_empty() {
+        // A node that cannot connect is also silent for the other end, which knows no cause.
+        if faults.len() > 1 {
+            faults.remove(&LinkFault::Network);
+        }
+        let remedies = Vec::from_iter(faults.into_iter().map(LinkFault::remedy)).join("; ");
+        lines.push(format!("clients reach {}, but not all nodes do: {remedies}", nodes(&cut_off)));
+        return lines; // votes were refused before that
+    }
+    if status.troubles.is_empty() && answers >= majority + is_recovering.len() {
+        lines.push(
+            "no node has been without a leader for long: try again in a few seconds".to_owned(),
+        );
+    }
+    let mut told = BTreeSet::new();
+    for (node, past) in late() {
+        let Some(other) = &past.about else { continue };
+        let why = match past.what {
+            What::LogBehind => "lacks entries that it has",
+            What::HasVoted => "asked when it had voted for another one",
+            _ => continue,
+        };
+        told.insert(format!("node {node} did not vote for node {other}, which {why}"));
+    }
+    lines.extend(told);
+    lines
+}
+
+/// Returns a line about the members that do not answer, if there are any for no known reason.
+fn silent(accounts: &[Account], status: &ClusterStatus) -> Option<String> {
+    let answers = |name: &str| {
+        accounts.iter().any(|account| account.node == name)
+            || status.troubles.iter().any(|it| it.node == name && survey::is_failure(it))
+    };
+    let names = status.members.iter().map(|member| &*member.name);
+    let silent: BTreeSet<&str> = names.filter(|name| !answers(name)).collect();
+    let verb = if silent.len() == 1 { "does" } else { "do" };
+    (!silent.is_empty()).then(|| format!("{} {verb} not answer now", nodes(&silent)))
+}
+
+fn events(accounts: &[Account]) -> impl Iterator<Item = (&str, &Past)> {
+    accounts.iter().flat_map(|account| account.events.iter().map(|past| (&*account.node, past)))
+}
+
+/// The events of a term that are about a node.
+fn events_for_node<'a>(
+    accounts: &'a [Account],
+    node: &'a str,
+    term: u64,
+) -> impl Iterator<Item = (&'a str, &'a Past)> {
+    events(accounts)
+        .filter(move |(_, past)| past.term == term && past.about.as_deref() == Some(node))
+}
+
+fn nodes(names: &BTreeSet<&str>) -> String {
+    list(&Vec::from_iter(names))
+}
+
+fn time(past: &Past) -> String {
+    let at = i64::try_from(past.at_ms).ok().and_then(|at| Timestamp::from_millisecond(at).ok());
+    at.map_or_else(|| "an unknown time".to_owned(), |at| format!("{at:.0}"))
+}
+
+#[cfg(test)]
+mod tests {
+    use client::status::TroubleStatus;
+
+    use super::*;
+
+    fn status(leader: Option<&str>, term: u64) -> ClusterStatus {
+        let member = |name: &str| serde_json::json!({ "name": name, "address": "a:1", "id": "1", "voter": true });
+        let members: Vec<_> = ["1", "2", "3"].map(member).into();
+        let json = serde_json::json!({
+            "cluster": "c", "node": "2", "role": "follower", "leader": leader, "leader_address": null,
+            "term": term, "survives": null, "members": members, "limits": [], "refused_frames": 0,
+            "troubles": [],
+        });
+        serde_json::from_value(json).expect("a status")
+    }
+
+    fn account(node: &str, events: &[(u64, What, Option<&str>)]) -> Account {
+        let past = |(term, what, about): &(u64, What, Option<&str>)| Past {
+            at_ms: 1_000 * term,
+            term: *term,
+            what: *what,
+            about: about.map(str::to_owned),
+        };
+        Account { node: node.to_owned(), events: events.iter().map(past).collect() }
+    }
+
+    #[test]
+    fn a_killed_leader_is_named_with_those_that_lost_it() {
+        let accounts = [
+            account("2", &[(1, What::LostLeader, Some("1")), (2, What::Leads, None)]),
+            account("3", &[(1, What::LostLeader, Some("1")), (2, What::Votes, Some("2"))]),
+            account("1", &[(1, What::Leads, None)]),
+        ];
+        let lines = why_leader(&accounts, &status(Some("2"), 2)).expect("a leader");
+        assert_eq!(
+            lines,
+            [
+                "node 2 leads in term 2, since 1970-01-01T00:00:02Z",
+                "nodes 2 and 3 have lost the connection to node 1, which led before",
+                "it got the vote of node 3",
+            ]
+        );
+    }
+
+    #[test]
+    fn a_leadership_transfer_is_no_failure() {
+        let accounts = [
+            account("1", &[(1, What::Leads, None), (1, What::HandsOver, Some("2"))]),
+            account("2", &[(2, What::Leads, None)]),
+        ];
+        let lines = why_leader(&accounts, &status(Some("2"), 2)).expect("a leader");
+        assert!(lines[1].starts_with("node 1 transferred leadership"), "{lines:?}");
+        assert_eq!(lines[2], "node 3 does not answer now");
+        assert_eq!(why_leader(&accounts, &status(None, 2)), None);
+    }
+
+    #[test]
+    fn a_slow_disk_is_the_reason_only_while_it_is_slow() {
+        for (disk, is_reason) in [(What::SlowDisk, true), (What::QuickDisk, false)] {
+            let events = [What::Leads, What::SlowDisk, disk, What::HandsOver];
+            let accounts = [account("1", &events.map(|what| (1, what, None)))];
+            let lines = why_leader(&accounts, &status(Some("2"), 2)).expect("a leader");
+            assert_eq!(lines[1].contains("disk was much slower"), is_reason, "{lines:?}");
+        }
+    }
+
+    #[test]
+    fn recovery_is_advised_only_without_a_majority_of_intact_voters() {
+        let (accounts, mut status) =
+            (["1", "2", "3"].map(|node| account(node, &[])), status(None, 4));
+        let [node, kind, text] = ["2", "no-leader", "no leader; node 3: silent"].map(str::to_owned);
+        status.troubles.push(TroubleStatus { node, kind, about: None, lasts_ms: 0, text });
+        for (recovering, advice) in
+            [(&[][..], [true, false]), (&["3"], [false, false]), (&["2", "3"], [false, true])]
+        {
+            let recovering = recovering.iter().map(|name| name.to_string()).collect();
+            let said = why_no_leader(&accounts, &status, &Shape { recovering, ..Shape::default() })
+                .join("\n");
+            assert_eq!(
+                ["firewalls", "raft recover"].map(|word| said.contains(word)),
+                advice,
+                "{said}"
+            );
+        }
+    }
+
+    fn warned(kind: &str, text: &str) -> ClusterStatus {
+        let [node, kind, text] = ["2", kind, text].map(str::to_owned);
+        let troubles = vec![TroubleStatus { node, kind, about: None, lasts_ms: 0, text }];
+        ClusterStatus { troubles, ..status(None, 4) }
+    }
+
+    #[test]
+    fn the_remedy_for_unreachable_voters_follows_the_cause() {
+        let accounts = ["1", "2", "3"].map(|node| account(node, &[]));
+        let text = "no leader; node 1: silent; node 3: c:1 cannot be reached: the other end does not \
+                    accept this cluster.secret; it has another or none";
+        let lines = why_no_leader(&accounts, &warned("no-leader", text), &Shape::default());
+        let remedy = LinkFault::Secret.remedy();
+        let expected = format!("clients reach nodes 1 and 3, but not all nodes do: {remedy}");
+        assert_eq!(lines.last(), Some(&expected));
+    }
+
+    #[test]
+    fn a_cluster_with_two_sites_is_not_told_to_recover() {
+        let (accounts, shape) =
+            ([account("2", &[])], Shape { has_standbys: true, ..Shape::default() });
+        let lines = why_no_leader(&accounts, &status(None, 4), &shape);
+        assert_eq!(lines.last().unwrap(), START_OR_TAKE_OVER);
+        let lines = why_no_leader(&accounts, &warned("superseded", "it has stopped"), &shape);
+        assert_eq!(lines.last().unwrap(), "node 2 says: it has stopped");
+    }
+
+    #[test]
+    fn without_a_majority_the_missing_nodes_are_named() {
+        let accounts = [account("2", &[(4, What::LogBehind, Some("1"))])];
+        assert_eq!(
+            why_no_leader(&accounts, &status(None, 4), &Shape::default()),
+            [
+                "1 of 3 voters answer, and a leader needs the votes of 2",
+                "nodes 1 and 3 do not answer now",
+                START_OR_RECOVER,
+                "node 2 did not vote for node 1, which lacks entries that it has",
+            ]
+        );
+    }
+}

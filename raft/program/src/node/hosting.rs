@@ -1,0 +1,267 @@
+//! Runs a node with its server for Redis clients, for `raft run` and `raft serve`. Must never
+//! initialize a data directory, and must take addresses and limits only from the configuration.
+
+mod backend;
+mod stored_users;
+
+use std::io;
+use std::net::{SocketAddr, TcpListener};
+use std::rc::Rc;
+use std::sync::Arc;
+use std::time::Duration;
+
+use admin::protocol::status::Name;
+use admin::server::takeover::Requests;
+use config::extended::Extended;
+use config::{Config, OFF};
+use console::logging;
+use redis_server::http::Http;
+use redis_server::sentinel::Sentinel;
+use redis_server::{Access, RedisServer};
+use runtime::memory_limit::Allowance;
+use runtime::node_settings::{self, silent_after};
+use runtime::{NotStarted, Security, ports};
+use rustix::net::sockopt;
+use servers::group::api::Trouble;
+use servers::lifecycle::{Standing, Start};
+use servers::machine::StateMachine;
+use servers::net::listen::Claimed;
+use servers::node::mailbox::Mailbox;
+use servers::node::start::RunningNode;
+use servers::os::clock;
+use servers::storage::application::Application;
+use servers::storage::{self, Identity};
+use states::Role;
+use store::Store;
+use store::capacity::{Policy, Setting, VoterReport};
+use store::users::mirror::Mirror;
+use tokio::sync::watch;
+
+use self::backend::Clients;
+use self::stored_users::StoredUsers;
+use super::{defrag, listen, memory_trimming, memory_watch};
+use crate::os::ram;
+
+/// Time without data from a client after which the system checks whether it is still there. Redis
+/// has the same default.
+const SILENCE: Duration = Duration::from_secs(300);
+/// Number of unanswered checks after which the system closes a client's connection.
+const ASKED: u32 = 3;
+/// Interval of the checks whether a silent client is still there.
+const ASKED_EVERY: Duration = Duration::from_secs(100);
+/// Interval at which a stopping node checks whether the last clients have their replies.
+const LAST_CLIENTS: Duration = Duration::from_millis(2);
+
+/// Starts the node that the configuration describes. Its data directory must have been initialized
+/// before. Listens for clients before other nodes can hear of this one. `warning` lasts as long as
+/// the node. `machine` may wrap the store.
+pub fn start_store<M: StateMachine + 'static>(
+    config: Extended,
+    start: &Start,
+    standing: watch::Receiver<Standing>,
+    security: &Security,
+    warning: Option<Trouble>,
+    takeover: Option<Requests>,
+    machine: impl FnOnce(Store) -> M,
+) -> Result<RunningNode, NotStarted> {
+    let allowance = Allowance::of(&config);
+    let (config, identity) = (&config.fitted(allowance.memory(ram())), &start.identity);
+    let users = Mirror::default();
+    let stored_users = (!config.kind().holds_data())
+        .then(|| StoredUsers::load(&config.data, identity.cluster, &users));
+    let store = Store::mirrored(users.clone());
+    let (events, machine) = (store.events(), machine(store));
+    let server = server_settings(config, identity, users, security);
+    let listener = ports::for_clients(config, notice_vanished)?;
+    if let Some(system) = storage::needs_room_to_overwrite(&config.data) {
+        log::warn!(
+            "{} is on {system}, which needs free space even to overwrite data: if it fills up, \
+             this node exits. Keep space free with a reservation, or with quotas for other users",
+            config.data.display()
+        );
+    }
+    let sentinel = listen::for_sentinel(config);
+    let told = if sentinel.is_some() { config.sentinel_for_others() } else { OFF.to_owned() };
+    let sentinel = sentinel.map(|claimed| (claimed, config.sentinel_name.clone()));
+    let http = listen::for_http(&config.http_listen)?;
+    let (host, timeout, mode) = (host(config), config.client_timeout, config.mode);
+    let listed = config.members.len();
+    let is_wildcard =
+        config.client_listen.parse().is_ok_and(|at: SocketAddr| at.ip().is_unspecified());
+    let lacks_address = config.is_standalone && is_wildcard;
+    let admin =
+        node_settings::admin_settings(config, identity, security, &Application::Store, takeover);
+    let serve = move |mailbox: Mailbox| {
+        let server = RedisServer::new(server).on_host(host).with_events(events, timeout);
+        let server = server.with_listed(listed).lacking_address(lacks_address).with_unique_ids();
+        let server = server.appearing(mode, mailbox.published().presence());
+        let admin = admin::Admin::new(admin, mailbox, standing);
+        let explaining = Arc::clone(&admin);
+        let server = Rc::new(server.explained_by(move |outcome| explaining.explain(outcome)));
+        let warning = warning.map(|warning| (warning, clock::now()));
+        let clients = Clients { admin, server, stored_users, warning };
+        serve_clients(listener, sentinel, http, clients, allowance)
+    };
+    let mut settings = node_settings::node_settings(
+        config,
+        start,
+        node_settings::network(config, start, security),
+    );
+    settings.on_leadership = Box::new(|now| logging::stands(now.term, now.role));
+    settings.server.sentinel = Some(told);
+    settings.log.retention = storage::retention::Policy {
+        period: config.retention.into(),
+        bytes: config.retention_size,
+    };
+    Ok(RunningNode::start(settings, machine, serve)?)
+}
+
+/// Returns how many bytes of data the node's memory allows.
+pub fn capacity(config: &Extended) -> u64 {
+    VoterReport { memory: Allowance::of(config).memory(ram()), ..host(config) }.safe_limit()
+}
+
+/// Returns what the node tells the cluster of its memory. A default states nothing.
+fn host(config: &Extended) -> VoterReport {
+    let bytes = Some(config.maxmemory).filter(|bytes| *bytes > 0);
+    let policy = Policy::named(config.maxmemory_policy.as_bytes()).filter(|policy| policy.evicts());
+    VoterReport { memory: config.memory, configured: Setting { bytes, policy } }
+}
+
+fn server_settings(
+    config: &Config,
+    identity: &Identity,
+    users: Mirror,
+    security: &Security,
+) -> redis_server::Settings {
+    let member =
+        |Name { id, name, client, peer }| (id, redis_server::Member { name, client, peer });
+    let members =
+        admin::client::members::known(identity, &config.members).into_iter().map(member).collect();
+    let max_clients = listen::reserve_descriptors(config.max_clients);
+    redis_server::Settings {
+        node: identity.node,
+        members,
+        port: ports::port(&config.client_listen),
+        max_request: usize::try_from(config.max_request).unwrap_or(usize::MAX),
+        max_clients: usize::try_from(max_clients).unwrap_or(usize::MAX),
+        write_stall: config.stall,
+        access: Access {
+            password: config.password.clone(),
+            protected: config.protected && !config.tls.client_certificates,
+            encryption: security.clients.clone(),
+            users: Some(users),
+        },
+        unavailable: config.unavailable,
+        silent_after: silent_after(config),
+        clock: clock::now,
+        wall: clock::wall,
+    }
+}
+
+/// Makes the system close connections to clients whose host has vanished. Accepted connections
+/// inherit these options from the listener; on macOS, all but the time of silence.
+fn notice_vanished(listener: &TcpListener) -> io::Result<()> {
+    sockopt::set_socket_keepalive(listener, true)?;
+    sockopt::set_tcp_keepidle(listener, SILENCE)?;
+    sockopt::set_tcp_keepintvl(listener, ASKED_EVERY)?;
+    sockopt::set_tcp_keepcnt(listener, ASKED)?;
+    Ok(())
+}
+
+/// Accepts clients until the node stops, then waits until the last ones have their replies.
+async fn serve_clients(
+    claimed: Claimed,
+    sentinel: Option<(Claimed, String)>,
+    http: Option<Claimed>,
+    clients: Clients,
+    allowance: Allowance,
+) {
+    let mailbox = clients.admin.mailbox.clone();
+    let listeners = match claimed.listen() {
+        Ok(listeners) => listeners,
+        Err(error) => {
+            log::error!("cannot accept clients, stopping: {error}");
+            return mailbox.stop();
+        }
+    };
+    let server = Rc::clone(&clients.server);
+    let stopping = async {
+        mailbox.stopping().await;
+        server.stop();
+    };
+    let clients = Rc::new(clients);
+    if let Some((claimed, name)) = sentinel
+        && let Ok(listeners) = claimed.listen()
+    {
+        let sentinel = Sentinel::new(name, Rc::clone(&server), Rc::clone(&clients));
+        tokio::task::spawn_local(sentinel.serve(listeners, mailbox.published().leadership()));
+    }
+    tokio::task::spawn_local(memory_trimming::trim_when_calm(mailbox.clone()));
+    tokio::task::spawn_local(memory_trimming::collect_in_steps());
+    tokio::task::spawn_local(defrag::keep_heap_dense(mailbox.clone(), Rc::clone(&server)));
+    tokio::task::spawn_local(memory_watch::watch(allowance, Rc::clone(&server)));
+    tokio::task::spawn_local(Rc::clone(&clients).record_frames());
+    tokio::task::spawn_local(Rc::clone(&clients).report_data_size());
+    if clients.admin.settings.kind.holds_data() {
+        tokio::task::spawn_local(redis_server::keep_memory_limit(
+            Rc::clone(&server),
+            Rc::clone(&clients),
+        ));
+    }
+    match http.map(Claimed::listen) {
+        Some(Ok(listeners)) => {
+            let http = Http::new(Rc::clone(&server), Rc::clone(&clients));
+            tokio::task::spawn_local(http.serve(listeners, mailbox.published().leadership()));
+        }
+        Some(Err(error)) => log::error!("cannot answer at http.listen: {error}"),
+        None => {}
+    }
+    let serving = redis_server::serve(listeners, Rc::clone(&server), clients);
+    tokio::join!(serving, stopping, tell_of_leaders(&mailbox, &server));
+    while server.connected() > 0 {
+        tokio::time::sleep(LAST_CLIENTS).await;
+    }
+}
+
+/// Keeps the server informed whether a leader is known, until the node stops.
+async fn tell_of_leaders(mailbox: &Mailbox, server: &RedisServer) {
+    let mut leadership = mailbox.published().leadership();
+    let following = async {
+        loop {
+            let now = *leadership.borrow_and_update();
+            server.set_led(now.leader.is_some());
+            if now.leader.is_some() {
+                server.set_replica(now.role != Role::Leader);
+            }
+            if leadership.changed().await.is_err() {
+                return;
+            }
+        }
+    };
+    tokio::select! {
+        () = following => {}
+        () = mailbox.stopping() => {}
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use std::net::TcpStream;
+
+    use super::*;
+
+    #[test]
+    #[cfg_attr(not(target_os = "linux"), ignore = "needs sockets that inherit the keep-alive time")]
+    fn clients_whose_host_vanished_are_noticed() {
+        let listener = TcpListener::bind("127.0.0.1:0").expect("a free port");
+        notice_vanished(&listener).expect("Linux has them");
+        let _client =
+            TcpStream::connect(listener.local_addr().expect("bound")).expect("it listens");
+        let (accepted, _) = listener.accept().expect("a client");
+        assert_eq!(sockopt::socket_keepalive(&accepted), Ok(true));
+        assert_eq!(sockopt::tcp_keepidle(&accepted), Ok(SILENCE));
+        assert_eq!(sockopt::tcp_keepintvl(&accepted), Ok(ASKED_EVERY));
+        assert_eq!(sockopt::tcp_keepcnt(&accepted), Ok(ASKED));
+    }
+}

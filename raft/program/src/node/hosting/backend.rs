@@ -1,0 +1,211 @@
+//! What the server for Redis clients gets of its node.
+
+use std::rc::Rc;
+use std::sync::Arc;
+use std::time::Duration;
+
+use admin::server::commands::{AdministeredNode, MembershipRestrictions};
+use admin::{Admin, Present, Reply};
+use config::limits::{self, Files};
+use messages::{Level, LogIndex, LogPosition};
+use redis_server::{Backend, RedisServer};
+use servers::background::pinned_snapshots::HeldSnapshot;
+use servers::group::admin::levels::NotRaised;
+use servers::group::admin::requests::{Done, NotDone, Order};
+use servers::group::api::{
+    Batch, Filled, NoSnapshot, Outcome, Snapshot, SnapshotError, Status, Trouble,
+};
+use servers::group::health::digests::{NotVerified, Verified};
+use servers::group::requests::pending::Placement;
+use servers::monitoring::observer::Stages;
+use servers::os::{clock, lazy_timer};
+use servers::storage::retention::DiskUsage;
+use states::Time;
+
+use super::stored_users::StoredUsers;
+
+/// The server's access to its node.
+pub struct Clients {
+    pub admin: Arc<Admin>,
+    pub server: Rc<RedisServer>,
+    /// At a witness, the file with the users.
+    pub stored_users: Option<Arc<StoredUsers>>,
+    /// A warning about the node's settings, and the time since which it holds.
+    pub warning: Option<(Trouble, Time)>,
+}
+
+impl Clients {
+    fn present(&self, files: Option<Files>) -> Present {
+        let (server, status) = (&self.server, self.status());
+        let settings = server.settings();
+        let clients = limits::Clients {
+            connected: Filled {
+                used: server.connected() as u64,
+                limit: settings.max_clients as u64,
+            },
+            unsent: server.unsent() as u64,
+            stall: settings.write_stall,
+        };
+        let mut limits = limits::limits(&status, files, self.admin.settings.segment, clients);
+        limits.extend(server.memory_limits());
+        Present { status, limits, obstacle: server.obstacle() }
+    }
+
+    /// Keeps the node's estimate of its next snapshot up to date.
+    pub async fn report_data_size(self: Rc<Self>) {
+        loop {
+            self.admin.mailbox.note_data_size(self.server.used_memory());
+            lazy_timer::sleep(Duration::from_secs(1)).await;
+        }
+    }
+
+    pub async fn record_frames(self: Rc<Self>) {
+        let (now, server) = (|| self.present(None), &self.server);
+        let announce = |due| server.expect_poll_by(due);
+        self.admin.record_frames(now, || server.take_client_latency(), announce).await;
+    }
+}
+
+impl Backend for Clients {
+    fn submit(&self, batch: Batch) -> impl Future<Output = Outcome> {
+        self.submit_as(batch, false)
+    }
+
+    async fn submit_as(&self, batch: Batch, shares: bool) -> Outcome {
+        if let Some(refusal) = self.admin.mailbox.refusal(&self.admin.standing).await {
+            return refusal;
+        }
+        let mailbox = &self.admin.mailbox;
+        let stored = self.stored_users.as_ref().filter(|_| self.server.asks_for_users(&batch));
+        let Some(stored) = stored else {
+            return mailbox.submit_as(batch, Placement::Anywhere, shares).await;
+        };
+        let outcome = mailbox.submit_as(batch, Placement::Leader, shares).await;
+        if let Outcome::Done { replies, .. } = &outcome
+            && let Some(answer) = replies.first()
+        {
+            // Boxed, so that the future of every other request stays small.
+            Box::pin(stored.save(answer)).await;
+        }
+        outcome
+    }
+
+    fn why_not_ready(&self) -> Option<String> {
+        self.admin.why_not_ready()
+    }
+
+    fn status(&self) -> Status {
+        let lasting = |(warning, since)| Trouble { lasts: (clock::now() - since).0, ..warning };
+        let of_settings = self.warning.clone().map(lasting);
+        self.admin.status(self.server.warnings().into_iter().chain([of_settings]))
+    }
+
+    fn describe(&self, server: &RedisServer, files: Option<Files>) -> Option<String> {
+        let now = self.present(files);
+        Some(self.admin.describe(now, server.needed_capacity(), server.is_locked_by_users()))
+    }
+
+    fn certificate_ends(&self) -> Vec<(&'static str, u64)> {
+        (self.admin.settings.certificates)().ends
+    }
+
+    fn stages(&self) -> Stages {
+        self.admin.stages()
+    }
+
+    fn history(&self) -> Option<String> {
+        Some(self.admin.history())
+    }
+
+    fn record(&self, from: u64) -> Option<String> {
+        Some(self.admin.record(self.present(None), from))
+    }
+
+    async fn files(&self) -> Option<Files> {
+        self.admin.files().await
+    }
+
+    async fn log_tail(&self, count: usize) -> Vec<LogPosition> {
+        self.admin.mailbox.log_tail(count).await
+    }
+
+    async fn holders(&self, index: LogIndex) -> usize {
+        self.admin.mailbox.holders(index).await
+    }
+
+    async fn snapshot(&self) -> Result<Snapshot, NoSnapshot> {
+        self.admin.mailbox.snapshot().await
+    }
+
+    async fn backup(&self) -> Result<HeldSnapshot, NoSnapshot> {
+        self.admin
+            .mailbox
+            .backup(self.admin.settings.names.cluster)
+            .await
+            .map_err(SnapshotError::into_no_snapshot)
+    }
+
+    async fn checked_backup(&self) -> Result<HeldSnapshot, NoSnapshot> {
+        let cluster = self.admin.settings.names.cluster;
+        self.admin.mailbox.checked_backup(cluster).await.map_err(SnapshotError::into_no_snapshot)
+    }
+
+    fn refusal_of_stale_backup(&self) -> Option<String> {
+        self.admin.refusal_of_stale_backup()
+    }
+
+    async fn read_digests(&self, index: Option<LogIndex>) -> Reply {
+        self.admin.read_digests(index).await
+    }
+
+    async fn act_locally(&self, request: Vec<u8>) -> bool {
+        self.admin.mailbox.act_locally(request).await
+    }
+
+    fn disk_usage(&self) -> DiskUsage {
+        self.admin.mailbox.published().disk_usage()
+    }
+
+    async fn read_snapshot(&self, held: &HeldSnapshot, offset: u64) -> Option<Vec<u8>> {
+        self.admin.read_snapshot(held, offset).await
+    }
+
+    async fn read_log(&self, after: Option<LogIndex>, asked: Time) -> Reply {
+        self.admin.read_log(after, asked).await
+    }
+
+    async fn note_archive(&self, report: Option<&[u8]>) -> Reply {
+        self.admin.note_archive(report).await
+    }
+
+    fn cluster_metrics(&self) -> String {
+        self.admin.health_metrics(self.server.obstacle())
+            + &self.admin.archive_metrics()
+            + &self.admin.witness_metrics()
+            + &self.admin.standby_metrics()
+    }
+
+    async fn take_over(&self, arguments: &[&[u8]]) -> Reply {
+        self.admin.take_over(arguments).await
+    }
+
+    async fn verify(&self) -> Result<Verified, NotVerified> {
+        self.admin.mailbox.verify().await
+    }
+
+    fn ask_for_transfer(&self) {
+        self.admin.mailbox.ask_for_transfer();
+    }
+
+    async fn raise_level(&self) -> Result<Level, NotRaised> {
+        self.admin.mailbox.raise_level().await
+    }
+
+    fn membership_restrictions(&self) -> MembershipRestrictions {
+        self.admin.membership_restrictions()
+    }
+
+    async fn order(&self, order: Order) -> Result<Done, NotDone> {
+        self.admin.mailbox.administer(order).await
+    }
+}
