@@ -74,12 +74,12 @@ class Due(Project):
         for file, expected in {
             ".ci/slow/newer.sh": {"newer"},
             "deploy/compose.yaml": {"deploy"},
-            "behavioral_tests/models/src/lib.rs": {"worlds"},
+            "behavioral_tests/models/src/lib.rs": {"other_packages", "worlds"},
             "behavioral_tests/src/bin/rolling_upgrade.rs": {"releases"},
             "tools/simulation/src/lib.rs": {"seeds"},
-            "messages/src/lib.rs": {"seeds", "worlds"},
-            "states/src/lib.rs": {"seeds", "worlds"},
-            "servers/src/lib.rs": {"seeds"},
+            "messages/src/lib.rs": {"other_packages", "seeds", "worlds"},
+            "states/src/lib.rs": {"other_packages", "seeds", "worlds"},
+            "servers/src/lib.rs": {"other_packages", "seeds"},
         }.items():
             with self.subTest(file):
                 self.assertTrue((ROOT / file).exists())

@@ -1,11 +1,11 @@
 # paths: behavioral_tests/processes/libzmq.rs unit_tests/tests/transport/libzmq.rs
 
 step "lints with other features"
-cargo clippy --workspace --all-targets --features raft/grpc -- -D warnings
+cargo clippy -p raft -p raft-grpc --all-targets --features raft/grpc -- -D warnings
 for features in "" tls http config; do cargo clippy -p raft-library --features "$features" -- -D warnings; done
 cargo clippy -p raft --no-default-features -- -D warnings
 cargo clippy -p raft --no-default-features --features program -- -D warnings
-RUSTDOCFLAGS="-D warnings" cargo doc --workspace --no-deps --lib --features raft/grpc
+RUSTDOCFLAGS="-D warnings" cargo doc -p raft-grpc --no-deps --features grpc # `rustdoc` builds the other packages
 
 step "interoperation with libzmq"
 debian g++

@@ -53,6 +53,18 @@ jobs:
           rustup component add clippy rustfmt
           git config --global --add safe.directory "$GITHUB_WORKSPACE"
 
+      # The released versions never change, and each takes minutes to build.
+      - uses: actions/cache@v4
+        with:
+          path: target/released/*/raft
+          key: released-${{ hashFiles('behavioral_tests/released/*/api.txt') }}-${{ github.event_name }}
+
+      - uses: actions/cache@v4
+        with:
+          path: /usr/local/cargo/registry/cache
+          key: crates-${{ hashFiles('**/Cargo.lock') }}
+          restore-keys: crates-
+
       # The committed .ci/passed is replaced, since anyone can write it.
       - name: The gate, and the slow checks whose own files differ from the base
         if: github.event_name == 'pull_request' || github.event_name == 'push'

@@ -1,7 +1,5 @@
 //! The conformance kit against a node of this program: both must agree about `raft.proto`.
 
-#![cfg(feature = "grpc")]
-
 mod parts;
 
 use std::net::TcpListener;

@@ -1,5 +1,5 @@
 //! Under each block of a script stands what the page then shows. `UPDATE_GOLDENFILES=1 cargo test
-//! --test learn` rewrites that; check that the lesson's text still agrees with it.
+//! -p learn` rewrites that; check that the lesson's text still agrees with it.
 
 use std::error::Error;
 use std::fmt::Write as _;
