@@ -8,7 +8,7 @@
 //! - [`node_settings`] turns a configuration into the settings of a node; [`ports`], [`memory_limit`] and
 //!   [`Security`] are what it needs of its host;
 //! - [`Embedded`] describes the service of an application, and [`Running`] is the handle to it;
-//!   `exclusion` ends it if it can never serve, and [`stopping_nodes`] lets the next one wait for it.
+//!   `cannot_serve` ends it if it can never serve, and [`stopping_nodes`] lets the next one wait for it.
 
 #![cfg_attr(docsrs, doc(hidden))] // an internal of `raft-library`
 

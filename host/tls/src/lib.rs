@@ -5,7 +5,7 @@
 //! - `secret`: the same for the secret of a cluster; [`expiry`]: when certificates end;
 //! - [`NodeTls`]: the TLS of a node, and the renewal of its files; `port`: its connections;
 //! - [`Connector`], [`Stream`]: connections of subcommands, without a runtime;
-//! - `words`: errors for people.
+//! - `error_messages`: errors for people.
 
 #![cfg_attr(docsrs, doc(hidden))] // an internal of `raft-library`
 

@@ -2,10 +2,10 @@
 //! ("Waiting and listening" in `docs/internals/design.md`). The hub learns from the store's events, and asks the cluster by *errands*. It
 //! has no clock, socket or task, so the Redis server and the simulator drive the same code.
 //!
-//! - `inbox`: what a client gets; `errands`: what the node is to submit;
-//! - `turns`: which node's waiters go first; `waiter`, `waiters`: the lines of this node;
-//! - `subscribers`: its subscriptions, and their epoch; `silent`: the epochs of nodes that are gone;
-//! - `trackers`: its clients with caches; `readers`: the keys that they have read;
+//! - `inbox`: what a client gets; `node_requests`: what the node is to submit;
+//! - `waiter_priority`: which node's waiters go first; `waiter`, `waiters`: the lines of this node;
+//! - `subscribers`: its subscriptions, and their epoch; `stale_epochs`: the epochs of nodes that are gone;
+//! - `tracking_clients`: its clients with caches; `tracked_keys`: the keys that they have read;
 //! - `permissions`: who may go on listening; `order`: which requests must not overtake all this.
 
 mod inbox;

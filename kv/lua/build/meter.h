@@ -1,4 +1,4 @@
-/* What the changes of changes.rs call. Whatever is counted here is replicated state: it must not
+/* What the changes of patches.rs call. Whatever is counted here is replicated state: it must not
    depend on addresses, on earlier runs or on the processor. */
 
 #include <math.h>

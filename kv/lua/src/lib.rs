@@ -1,4 +1,4 @@
-//! Lua 5.1 for mlua, with the changes of `build/changes.rs`, and the meter that these add. Each
+//! Lua 5.1 for mlua, with the changes of `build/patches.rs`, and the meter that these add. Each
 //! thread has a meter of its own. While it is off, Lua does what it does without the changes.
 
 #[allow(unsafe_code, reason = "drives a coroutine through Lua's C API")]

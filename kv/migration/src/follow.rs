@@ -1,11 +1,11 @@
 //! Follows a Redis or a Valkey as its replica, and feeds our cluster's link. All that must outlast
 //! this process is in the link, so it may be killed at any moment.
 //!
-//! - `admission`: how it begins; `position`: what the link stores;
+//! - `preconditions`: how it begins; `position`: what the link stores;
 //! - `receiver`: the thread that reads from the `master` into the `spool`;
 //! - here, and in `stream`: the way from there into the cluster;
 //! - `report`, `lag`: what people are told;
-//! - `failover`: never being promoted; `trial`: the dry run of a copy.
+//! - `failover`: never being promoted; `dry_run`: the dry run of a copy.
 
 pub(crate) mod dry_run;
 mod failover;

@@ -7,9 +7,10 @@
 //! - `prefetch`: hints to the processor's caches;
 //! - `protocol`: versions and errors of the protocol; [`replies`]: replies of the store;
 //! - `server`: what all connections share; `backend`: the node, as the server sees it;
-//! - `fetch`: what a node must fetch for a command; `state`: the state of a connection;
+//! - `background`: the tasks that run beside the connections;
+//! - `fetch`: what a node must fetch for a command; `connection_state`: the state of a connection;
 //! - `handlers`: the commands that the server answers itself; `commands`: their table;
-//! - [`parser`]: bytes to requests; `once`: commands of sessions; `slot`: the part that answers a
+//! - [`parser`]: bytes to requests; `exactly_once`: commands of sessions; `route_target`: the part that answers a
 //!   request;
 //! - `catalog`: the commands that describe commands; `execute`: runs a row of the table;
 //! - `connection`: reads, submits and answers one batch at a time; `listener`: accepts clients;

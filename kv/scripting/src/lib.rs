@@ -5,13 +5,13 @@
 //! Where a script runs out of steps is replicated state. So a change of any price, or of the code
 //! in `sandbox`, whose instructions count too, changes what a log entry does.
 //!
-//! - `budget`, `collisions`: the limits of time and memory; `header`: a program's first line;
+//! - `budget`, `string_collisions`: the limits of time and memory; `shebang`: a program's first line;
 //! - `compiler`, `guards`: source to bytecode, with checks before some instructions;
 //! - `interpreter`: the Lua state; `sandbox/*.lua`: all that scripts see of it;
 //! - `native`: functions in Rust that scripts call, namely those of `redis`, `registration`,
 //!   `strings` with `patterns`, `numbers`, `json`, `msgpack` and `structs`;
 //! - `shortcuts`: the commonest calls without mlua, from level 11 on;
-//! - `replies`: RESP to Lua and back; `words`: a command for the host; `shortest`: the numbers
+//! - `replies`: RESP to Lua and back; `command_arguments`: a command for the host; `float_format`: the numbers
 //!   in it.
 
 mod budget;

@@ -7,7 +7,7 @@
 //! 1. `protocol`: requests, replies and errors as bytes;
 //! 2. `memory`: the hash table, the tree and the other structures that hold data;
 //! 3. `types`: what a key can hold, and the forms of each type in snapshots and in `DUMP`;
-//! 4. [`users`], `scripts`, `capacity`, `subscriptions`, `feed`, `link` and `staged`: the
+//! 4. [`users`], `scripts`, `capacity`, `subscriptions`, `feed`, `link` and `staged_requests`: the
 //!    replicated state besides the keys; `events`: what the store tells its node;
 //! 5. `keyspace`: the [`Store`], and the ways to read and change its keys;
 //! 6. [`commands`]: a row and a handler for each command;

@@ -4,7 +4,7 @@
 //!
 //! - [`rule`]: the words of `ACL SETUSER`; `permissions`: to commands, keys and channels; [`user`]:
 //!   one user;
-//! - `all`: all users; `checks`: whether a request is executed;
+//! - `registry`: all users; `checks`: whether a request is executed;
 //! - [`mirror`]: the users as a node's server knows them; [`owner`]: whose reply a session keeps.
 
 pub(crate) mod checks;

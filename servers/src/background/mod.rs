@@ -2,7 +2,7 @@
 //!
 //! The [`worker`] performs the server's tasks on a thread of its own. [`snapshot_pacing`] decides how much it
 //! rests, and `throttle` balances it against the clients. For backups, [`pinned_snapshots`] keeps a snapshot in
-//! place, and `diskless` makes one from memory.
+//! place, and `diskless_backup` makes one from memory.
 
 pub(crate) mod diskless_backup;
 pub mod pinned_snapshots;

@@ -11,9 +11,9 @@
 //!    └───────────── quarantine ◀──────── Damaged ◀────────────────────────────┘
 //! ```
 //!
-//! In reading order: `api`, the facts and actions; `round`, one round of questions to the other
-//! nodes; `hosts`, how long these take to answer;
-//! `empty`, `intact`, `running` and `quarantine`, the decisions in each phase; `bootstrap`,
+//! In reading order: `api`, the facts and actions; `probe_round`, one round of questions to the other
+//! nodes; `host_reachability`, how long these take to answer;
+//! `empty_directory`, `startup_checks`, `runtime_checks` and `quarantine`, the decisions in each phase; `bootstrap`,
 //! how empty nodes agree on a new cluster; `members`, which members a new directory begins with;
 //! `roles`, who may be a witness or a standby; `takeover`, how a cluster gets a successor.
 //!

@@ -2,8 +2,8 @@
 //! logged once when it has lasted for a while, and once when it is over. Must never read a clock,
 //! nor log a problem again and again because it comes and goes.
 //!
-//! In reading order: `checks`, a function for each kind of problem; `pace`, which followers
-//! keep up with their leader; `episodes`, when a problem is logged and when it is over.
+//! In reading order: `checks`, a function for each kind of problem; `follower_lag`, which followers
+//! keep up with their leader; `log_suppression`, when a problem is logged and when it is over.
 //! `docs/warnings.md` explains the log lines to users.
 
 mod checks;

@@ -5,7 +5,7 @@
 //! - [`files`]: a flat directory of files, real or simulated;
 //! - [`format`](mod@format): the encoding of batches, segments and snapshots;
 //! - `recovery`: tells what a crash has left from damage;
-//! - [`wal`]: the log, synchronous: `stage`, `sync`, `mark`; `staged`: its buffer; [`writer`]: the
+//! - [`wal`]: the log, synchronous: `stage`, `sync`, `mark`; `write_buffer`: its buffer; [`writer`]: the
 //!   thread that owns it;
 //! - [`snapshot_files`]: snapshots that are being written, received or read;
 //! - [`superblock`]: the directory's owner ([`identity`]), the starts that it knows
@@ -13,7 +13,7 @@
 //! - [`application`]: whose state machine the directory holds;
 //! - `inspect`: reads the directory of a stopped node; [`scrub`]: that of a running one, which
 //!   must hold what the `manifest` lists;
-//! - `fetcher`: finds evicted entries; `batches`: reads a segment for it and for `scrub`;
+//! - `fetcher`: finds evicted entries; `segment_reader`: reads a segment for it and for `scrub`;
 //! - [`committed`]: finds committed entries, for archives;
 //! - [`retention`]: obsolete files that stay for point-in-time recovery;
 //! - [`backup`]: snapshots outside of any data directory.

@@ -21,7 +21,7 @@
 //!
 //! **Lost peers.** When a peer's process ends, its connections close, which this node notices at
 //! once because it also reads from them. A host that falls silent is given up when it acknowledges
-//! nothing for the limit in `attempt`, or no keep-alive. A process that hangs takes nothing from
+//! nothing for the limit in `connect_attempt`, or no keep-alive. A process that hangs takes nothing from
 //! a backlog, and answers no PING if the protocol has one. Until it is given up, frames for it wait
 //! in its kernel. It reads them when it continues: late, but in order.
 //!

@@ -5,10 +5,10 @@
 //! - `options`: the command line, and `Load`, which describes the requests and their target;
 //! - [`generator`]: keeps up a load over [`connection`]s, which send [`requests`] and skip
 //!   [`replies`]; [`findings`]: its results;
-//! - [`fill`]: writes the keys that a load reads; `descriptors`: the limit of open files;
+//! - [`fill`]: writes the keys that a load reads; `open_files`: the limit of open files;
 //! - [`machine`]: use of the processors by servers, generator and others; `samples` and
 //!   [`rounds`]: several servers measured in turn;
-//! - `hosted` and `redis`: servers that are started for a measurement, in a `directory` on a
+//! - `test_servers` and `redis`: servers that are started for a measurement, in a `directory` on a
 //!   disk;
 //! - `compare`, `failover`, `growth`: the subcommands; `report`, `series`, `plots`:
 //!   their output.

@@ -4,7 +4,7 @@
 //! Shares no code with what it checks. If the search takes too long, the verdict is
 //! [`Verdict::Unknown`], never that the history is good.
 //!
-//! In reading order: [`check`] (any [`Model`]) · `timing` (what must come before what) · `object`
+//! In reading order: [`check`] (any [`Model`]) · `timing` (what must come before what) · `single_object_search`
 //! (the search) · [`kv`] (the model of a key-value store, key by key).
 
 #[doc(hidden)]

@@ -3,7 +3,7 @@
 //! In reading order:
 //! - [`Collector`]: gathers the [records](admin::server::record) of all nodes, in the process that serves
 //!   the page;
-//! - [`serve`]: gives that to browsers that `guard` lets in, and the `document` that draws it, whose
+//! - [`serve`]: gives that to browsers that `origin_check` lets in, and the `document` that draws it, whose
 //!   parts are in the directory `assets`.
 
 mod collector;

@@ -12,13 +12,13 @@
 //! - what a user supplies: [`workload`]
 //! - what a seed draws: [`settings`], [`profiles`]
 //! - what happens: [`world`], `turns`, `crashes`, `connections`, `faults`, `lost_disks`,
-//!   `operator`, `scenarios`, `twins`, `small_mtu`, `lifecycle`, `majority`, `recovery`, `figure8`,
-//!   `witness`, `sites`, `sick_minority`
-//! - what is avoided or excused: `guards`
-//! - who takes part: `node`, `network`, `clients`, `inside`, `numbered`, [`disk`], [`recording_machine`]
+//!   `operator`, `scenarios`, `duplicate_ids`, `small_mtu`, `lifecycle`, `majority_liveness`, `final_recovery`, `figure8`,
+//!   `witness`, `sites`, `faulty_minority`
+//! - what is avoided or excused: `exemptions`
+//! - who takes part: `node`, `network`, `clients`, `internal_clients`, `numbered`, [`disk`], [`recording_machine`]
 //! - what is checked: [`checks`], [`logged_membership`], [`durable_state`], [`node_checks`],
-//!   [`message_checks`], [`leader_stickiness`], `once`, `ledger`, [`offline_damage`]; `observe` feeds these
-//! - state machines on disk: `mount`, `databases`, and `journal`, which is one
+//!   [`message_checks`], [`leader_stickiness`], `exactly_once_model`, `write_history`, [`offline_damage`]; `observe` feeds these
+//! - state machines on disk: `real_files`, `databases`, and `journal_machine`, which is one
 //! - situations that a batch of seeds must reach: [`coverage`]
 //! - the last events before a failure: [`trace`]
 //! - a world of its own, for the time before there is a cluster: `bootstrap`

@@ -1,4 +1,4 @@
-//! Nodes that lose their disks, and start with empty ones or with older copies. `guards` says
+//! Nodes that lose their disks, and start with empty ones or with older copies. `exemptions` says
 //! which.
 
 use rand::RngExt;

@@ -43,7 +43,7 @@ pub struct Admission {
     pub reads_locally: bool,
     /// Whether the client has subscriptions in RESP2.
     pub only_listens: bool,
-    /// Whether the connection is one of the [`reserve`].
+    /// Whether the connection is one of the [`reserved_connections`].
     pub is_reserved: bool,
 }
 

@@ -73,7 +73,7 @@ local metamethod = natives.sandbox.metamethod
 
 local guards = { ["(charge)"] = charge, ["(scan)"] = scan, ["(key)"] = check_key, ["(refuse)"] = refuse }
 
--- See collisions.rs.
+-- See string_collisions.rs.
 local function made(text)
   if #text >= LONG then natives.sandbox.made(text) end
   return text

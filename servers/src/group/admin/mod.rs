@@ -1,7 +1,7 @@
 //! Leadership transfers, membership changes and upgrades.
 //!
 //! [`requests`] passes these to the rules, and waits for their results. Most come from an operator.
-//! A server also asks by itself: [`levels`] raises the level of a new cluster, and `preference` and
+//! A server also asks by itself: [`levels`] raises the level of a new cluster, and `leader_priority` and
 //! `slow_disk` let a better node lead.
 
 pub(super) mod leader_priority;

@@ -5,7 +5,7 @@
 //! - `scrub`: are its files still intact?
 //! - `handshake`: is its data directory an older copy?
 //!
-//! `own` keeps the node's verdict on itself, [`member_health`] defines a healthy member, and [`report`] is
+//! `local_state` keeps the node's verdict on itself, [`member_health`] defines a healthy member, and [`report`] is
 //! what the lifecycle is told. `backups` lets a backup be compared with other nodes. [`verdict`]
 //! judges the cluster as a whole.
 

@@ -6,7 +6,7 @@
 //! - `forward`: forwarding a request to the leader; `long_replies`: its reply, if that needs parts;
 //! - `read_index`: reads that run here although another node leads;
 //! - `no_ops`: entries that only advance the log time; `timers`: commands that the machine schedules;
-//! - `holders`: how many nodes have an entry.
+//! - `durable_copies`: how many nodes have an entry.
 
 pub(super) mod durable_copies;
 pub(super) mod forward;

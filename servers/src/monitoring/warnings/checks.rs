@@ -1,5 +1,5 @@
 //! All kinds of problems, a function in [`CHECKS`] for each, based on what is known at one look.
-//! Must never remember anything, nor wait: [`episodes`](super::log_suppression) tracks how long a problem
+//! Must never remember anything, nor wait: [`log_suppression`](super::log_suppression) tracks how long a problem
 //! lasts.
 
 use std::collections::BTreeSet;

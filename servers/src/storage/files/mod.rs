@@ -3,7 +3,7 @@
 //!
 //! In reading order: [`disk`], the operations that the log needs, which the simulator provides,
 //! too; `directory_disk`, the real implementation, and its parts `directory`, `lock`, `in_place`,
-//! `direct_io` and `spare_files`; [`standalone_file`], a file outside of the directory; `quarantine` and
+//! `direct_io` and `preallocation`; [`standalone_file`], a file outside of the directory; `quarantine` and
 //! `unquarantine`, emptying the directory and undoing that; [`machine`], the directories of a state
 //! machine on disk.
 

@@ -1,6 +1,6 @@
 //! The search over several keys that operations connect.
 //!
-//! The search of each key (`object`) finds which operations can come next on it. This one looks for
+//! The search of each key (`single_object_search`) finds which operations can come next on it. This one looks for
 //! an order over all keys that also respects the order of each connection. Operations on different
 //! keys commute, so a naive search would try the same operations in countless orders, and undo many
 //! harmless steps before the wrong one. Two techniques prevent that:

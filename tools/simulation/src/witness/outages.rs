@@ -63,7 +63,7 @@ impl<W: Workload> World<W> {
     }
 
     /// Stops the `present` data nodes. The `absent` ones must then borrow all that they lack from the
-    /// witness, over slow links, on which [`traffic`](crate::bandwidth) allows few copies.
+    /// witness, over slow links, on which [`bandwidth`](crate::bandwidth) allows few copies.
     pub(super) fn fail_over_by_lending(
         &mut self,
         present: &[usize],

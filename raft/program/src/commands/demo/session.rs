@@ -1,6 +1,6 @@
 //! Executes the lines of `raft demo`. Must never send a command again unless it certainly was not
-//! sent before. Lines about links are in `cuts`, those about load, faults and linearizability in
-//! `trial`, and the page in `buttons`.
+//! sent before. Lines about links are in `network_faults`, those about load, faults and linearizability in
+//! `load_test`, and the page in `live_page`.
 
 use std::sync::{Arc, Mutex, Weak};
 use std::time::{Duration, Instant};

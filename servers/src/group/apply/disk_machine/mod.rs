@@ -3,7 +3,7 @@
 //! the node writes checkpoints, which hold the sessions and name that subdirectory.
 //!
 //! - [`OnDisk`] presents the machine to the applier; [`engine`] hides its type;
-//! - `notes`: their format, and whether a database fits a log;
+//! - `metadata`: their format, and whether a database fits a log;
 //! - `opening`: at a start, from a leader's snapshot, and from a stopped node's directory;
 //! - `pipe`: turns what a machine writes into chunks.
 
