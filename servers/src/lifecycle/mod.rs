@@ -20,9 +20,10 @@
 //! In reading order:
 //!
 //! - `api`: the facts and actions
-//! - `round`: one round of status requests
-//! - `host_response_times`: how long each host takes to answer
-//! - `empty`, `intact`, `running`, `quarantine`: the decisions in each phase
+//! - `probe_round`: one round of status requests
+//! - `host_reachability`: how long each host takes to answer
+//! - `empty_directory`, `startup_checks`, `runtime_checks`, `quarantine`: the decisions in each
+//!   phase
 //! - `bootstrap`: how empty nodes agree on a new cluster
 //! - `members`: which members a new directory starts with
 //! - `roles`: which nodes may be a witness (a voter that keeps only recent writes) or a standby (a

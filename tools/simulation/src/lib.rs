@@ -13,15 +13,15 @@
 //! - the state machine and requests that a user supplies: [`workload`]
 //! - the parameters generated from a seed: [`settings`], [`profiles`]
 //! - the event loop, faults and scenarios: [`world`], `turns`, `crashes`, `connections`, `faults`,
-//!   `lost_disks`, `operator`, `scenarios`, `twins`, `small_mtu`, `lifecycle`, `majority`,
-//!   `recovery`, `figure8`, `witness`, `sites`, `sick_minority`
-//! - situations that the simulator avoids, or does not count as failures: `guards`
-//! - the simulated components: `node`, `network`, `clients`, `inside`, `numbered`, [`disk`],
+//!   `lost_disks`, `operator`, `scenarios`, `duplicate_ids`, `small_mtu`, `lifecycle`,
+//!   `majority_liveness`, `final_recovery`, `figure8`, `witness`, `sites`, `faulty_minority`
+//! - situations that the simulator avoids, or does not count as failures: `exemptions`
+//! - the simulated components: `node`, `network`, `clients`, `internal_clients`, `numbered`, [`disk`],
 //!   [`recording_machine`]
 //! - the invariants: [`checks`], [`logged_membership`], [`durable_state`], [`node_checks`],
-//!   [`message_checks`], [`leader_stickiness`], `once`, `ledger`, [`offline_damage`]; `observe` passes events to
-//!   them
-//! - on-disk state machines: `mount`, `databases`, and the example `journal`
+//!   [`message_checks`], [`leader_stickiness`], `exactly_once_model`, `write_history`, [`offline_damage`];
+//!   `observe` passes events to them
+//! - on-disk state machines: `real_files`, `databases`, and the example `journal_machine`
 //! - situations that a set of seeds must reach at least once: [`coverage`]
 //! - the record of the last events before a failure: [`trace`]
 //! - a separate simulation of how empty nodes form a cluster: `bootstrap`
