@@ -105,7 +105,7 @@ pub struct BatchOrigin {
     pub lowest_pending_batch: u64,
 }
 
-/// The size in bytes that an [`Origin`] counts towards size limits.
+/// The size in bytes that a [`BatchOrigin`] counts towards size limits.
 const ORIGIN_BYTES: usize = 32;
 
 /// The size in bytes of a session id plus a command's sequence number.
@@ -154,7 +154,7 @@ impl Item {
     }
 }
 
-/// Splits a batch into its leading [`Origin`], if it has one, and the remaining items, which
+/// Splits a batch into its leading [`BatchOrigin`], if it has one, and the remaining items, which
 /// correspond to the client's operations.
 pub fn split_origin(items: &[Item]) -> (Option<&BatchOrigin>, &[Item]) {
     match items {

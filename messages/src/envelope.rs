@@ -142,7 +142,7 @@ pub struct Forward {
     /// Whether the sender accepts a large result in chunks, as [`ForwardReplyPart`] messages.
     pub accepts_reply_in_parts: bool,
     /// The sender's sequence number for the batch. It is the same in all retries, and is logged in
-    /// an [`Origin`](crate::Origin) for deduplication. Zero from older versions.
+    /// a [`BatchOrigin`](crate::BatchOrigin) for deduplication. Zero from older versions.
     pub batch_number: u64,
     /// The sender's low-water mark: the lowest batch number for which a client is still waiting.
     pub lowest_pending_batch: u64,

@@ -97,7 +97,7 @@ pub struct MembersByKind<'a, K> {
 
 impl<'a, K: Fn(NodeId) -> NodeKind + Copy> MembersByKind<'a, K> {
     /// Creates a view of `members` that looks up each member's kind with `kind_of`. For the kinds
-    /// as recorded in the log, use [`Roles::kind_of`](crate::Roles::kind_of).
+    /// as recorded in the log, use [`MemberRoles::kind_of`](crate::MemberRoles::kind_of).
     pub fn new(members: &'a Membership, kind_of: K) -> Self {
         MembersByKind { members, kind_of }
     }

@@ -29,7 +29,7 @@ pub struct SnapshotMeta {
     pub roles: Arc<MemberRoles>,
 }
 
-/// A summary of one node's [fence entries](crate::Payload::FenceRecord), which invalidate its earlier
+/// A summary of one node's [fence entries](crate::Payload::Fence), which invalidate its earlier
 /// data directories. Snapshots store it so that it survives log compaction.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Hash)]
 pub struct FenceRecord {

@@ -154,7 +154,8 @@ impl<'de, T: Record> Visitor<'de> for RecordVisitor<'_, T> {
         write!(f, "the array of {}", T::NAME)
     }
 
-    // Inlining, here and in `take`, saves a quarter of the time to decode a batch of entries.
+    // Inlining, here and in `slice_or_copy`, saves a quarter of the time to decode a batch of
+    // entries.
     #[inline]
     fn visit_seq<A: SeqAccess<'de>>(self, mut fields: A) -> Result<T, A::Error> {
         let record = T::take(&mut fields, self.0)?;

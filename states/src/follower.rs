@@ -256,7 +256,7 @@ impl Follower {
 /// Merges the entries of an AppendEntries request into the log: checks that the previous entry
 /// matches, truncates conflicting entries, and appends the new ones, which are moved out of
 /// `request`. These are steps 2 to 4 of the AppendEntries receiver (paper, Figure 2); step 1 is
-/// `answer_older_term` in `terms`.
+/// `reject_stale_request` in `terms`.
 ///
 /// Returns the outcome to report to the sender, or `None` if the request must be dropped because it
 /// violates the protocol or the disk has no space for it.

@@ -81,7 +81,7 @@ pub fn on_memory_sample(server: &RedisServer, measured: Measured) {
 ///
 /// Beyond `max_clients`, a connection may still get one of a few slots that are reserved for
 /// cluster members and operators. It must then send its first byte promptly, and is closed after
-/// `reserve::LIFETIME`. If no slot is free, the connection is rejected.
+/// `reserved_connections::LIFETIME`. If no slot is free, the connection is rejected.
 fn spawn_client_task<B: Backend>(stream: TcpStream, server: &Rc<RedisServer>, backend: &Rc<B>) {
     // All replies of a batch are written together, so Nagle's algorithm could only delay them.
     let _ = stream.set_nodelay(true);

@@ -113,7 +113,7 @@ struct Context {
     was_member: bool,
     /// Whether the data directory disagrees with other nodes but may hold the only correct data. If
     /// such a directory is damaged, the process exits instead of quarantining it. See
-    /// [`Found::has_disputed_data`].
+    /// [`Found::is_suspect`].
     has_disputed_data: bool,
     /// The leader's term, and its last log index when it first reported a logged membership in that
     /// term. Once the leader has committed this index, that membership is committed too, and a new

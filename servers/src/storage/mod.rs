@@ -5,8 +5,8 @@
 //! - [`files`]: a flat directory of files, real or simulated;
 //! - [`format`](mod@format): the encoding of batches, segments and snapshots;
 //! - `recovery`: tells what a crash has left from damage;
-//! - [`wal`]: the log, synchronous: `stage`, `sync`, `mark`; `write_buffer`: its buffer; [`writer`]: the
-//!   thread that owns it;
+//! - [`wal`]: the log, synchronous: `stage`, `sync`, `write_sync_marker`; `write_buffer`: its
+//!   buffer; [`writer`]: the thread that owns it;
 //! - [`snapshot_files`]: snapshots that are being written, received or read;
 //! - [`superblock`]: the directory's owner ([`identity`]), the starts that it knows
 //!   ([`KnownIncarnations`]), and how far the log was synced;

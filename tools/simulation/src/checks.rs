@@ -43,7 +43,7 @@ pub struct SafetyChecker<M> {
     command_positions: BTreeMap<u64, u64>,
     /// The length and hash of the command history after each executed command.
     history_prefixes: Vec<Seen>,
-    /// Commands committed since the last call of `take_fresh`.
+    /// Commands committed since the last call of `take_newly_committed_commands`.
     newly_committed_commands: Vec<Bytes>,
     /// The reference state machine with which the nodes are compared. It executes each committed
     /// command once, in log order.

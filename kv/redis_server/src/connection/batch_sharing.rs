@@ -5,7 +5,7 @@ use crate::exactly_once::Once;
 use crate::route_target::Slot;
 
 /// Kind of a request, which decides what it can share a batch with. A batch of session commands may
-/// be executed again as a whole (`messages::is_repeatable`). A plain write in it would then take
+/// be executed again as a whole (`messages::is_safe_to_retry`). A plain write in it would then take
 /// effect twice.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub enum Kind {

@@ -105,8 +105,8 @@ impl<D: Disk> GroupCommit<D> {
     }
 
     /// Syncs the log, and appends an empty marker batch which records that the last batch is
-    /// durable. Skips the marker if the disk is full. Call this after [`IDLE`](super::IDLE)
-    /// without writes.
+    /// durable. Skips the marker if the disk is full. Call this after
+    /// [`SYNC_MARKER_DELAY`](super::SYNC_MARKER_DELAY) without writes.
     pub fn write_sync_marker(&mut self) -> Result<(), WalError> {
         match self.wal.write_sync_marker() {
             Err(_) if self.wal.is_usable() => Ok(()),
