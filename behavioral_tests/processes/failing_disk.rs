@@ -211,6 +211,6 @@ fn a_directory_is_read_where_nothing_can_be_locked_and_that_is_said() {
         assert_eq!(output.status.code(), Some(0), "{output:?}");
         assert!(String::from_utf8_lossy(&output.stdout).contains("SET key kept"), "{output:?}");
         let said = String::from_utf8_lossy(&output.stderr);
-        assert!(said.starts_with("raft: cannot tell whether a node uses "), "{said}");
+        assert!(said.starts_with("raft: cannot tell whether a node is using "), "{said}");
     }
 }

@@ -262,7 +262,7 @@ fn keys_go_when_their_time_is_over() {
         (cluster.ask(1, &["GET", "near"]) == Reply::Nil).then_some(())
     });
     let log = converged(&mut cluster);
-    assert!(log.iter().any(|line| line.ends_with("(the time)")), "{log:#?}");
+    assert!(log.iter().any(|line| line.ends_with("(timestamp)")), "{log:#?}");
     cluster.start_all();
     assert_eq!(cluster.ask(2, &["EXPIRETIME", "far"]), far);
     assert_eq!(cluster.ask(3, &["MGET", "near", "far"]), Reply::Array(vec![Reply::Nil, bulk("x")]));

@@ -251,7 +251,7 @@ fn add_small_nodes(key: &'static str, value: &str) {
     let added = cluster.join().expect("a node with the settings of the first");
     let add = ["member", "add", &cluster.address(added), "--yes", "--at", &cluster.address(2)];
     if Shape::current() == Shape::Secure {
-        failed(&raft().args(add).output().unwrap(), 1, "A new node knows no ACL users yet");
+        failed(&raft().args(add).output().unwrap(), 1, "A new node has no ACL users yet");
     }
     assert!(raft_as_operator().args(add).output().unwrap().status.success());
     let warns = |node| cluster.status(node)["troubles"].to_string().contains("small-node");

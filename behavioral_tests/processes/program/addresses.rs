@@ -252,7 +252,11 @@ fn a_node_that_nobody_reaches_does_not_count_until_it_is_moved() {
         told.contains(&unreached) && told.contains("; survives 0 more failures")
     });
     let wrong = club.peer(6);
-    failed(&club.member(&["move", &name, &new, "--peer", &wrong]), 69, "nothing listens for nodes");
+    failed(
+        &club.member(&["move", &name, &new, "--peer", &wrong]),
+        69,
+        "nothing is listening on the peer address",
+    );
     let told = club.change(&["move", &name, &new]);
     assert!(told.contains(&format!("from {} to {new}", club.address(moved))), "{told}");
     club.await_status(&at, |told| told.contains("; survives 1 more failure"));
@@ -312,7 +316,7 @@ fn blocked_ports_for_nodes_are_why_there_is_no_leader() {
     let unreached = format!("node 2: nothing listens at {}", cluster.peer_address(2));
     await_some("the cause", || {
         let said = done(&run(&["why-no-leader", "--at", &cluster.address(1)]));
-        let is_told = said.contains("clients reach nodes 1, 2 and 3, but not all nodes do");
+        let is_told = said.contains("clients can reach nodes 1, 2 and 3, but some nodes cannot");
         (is_told && said.contains(&unreached)).then_some(())
     });
 }

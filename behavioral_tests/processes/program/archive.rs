@@ -215,7 +215,7 @@ fn a_bad_archive_or_moment_is_named_and_nothing_is_restored() {
         ("2999-01-01 00:00+01:00", 65, "too late"),
         ("9999", 65, "too late"),
         (&format!("{}@77", indexes[0]), 65, "at that index"),
-        ("2027-01-31 14:05", 2, "needs its zone"),
+        ("2027-01-31 14:05", 2, "needs a time zone"),
     ] {
         failed(&archive.restore(Some(until)), code, cause);
     }

@@ -431,7 +431,7 @@ fn a_backup_that_fails_leaves_no_file() {
     let output = at(&dying.address);
     let lines = String::from_utf8(output.stderr).expect("text");
     assert_eq!(output.status.code(), Some(69), "{lines}");
-    assert_eq!(lines.matches("was lost; the backup starts over\n").count(), 2, "{lines}");
+    assert_eq!(lines.matches("was lost; restarting the backup\n").count(), 2, "{lines}");
     assert!(lines.ends_with(" was lost; there is no backup\n"), "{lines}");
     failed(&run(&["backup", &format!("{file}/x")]), 73, "cannot be created: No such file");
     assert_eq!(names(directory.path()), [""; 0]);

@@ -125,7 +125,8 @@ fn a_load_is_told_in_words_and_the_open_loop_sends_what_is_due() {
     arguments.extend(SHORT);
     let output = run(&arguments);
     assert_eq!((output.status.code(), stderr(&output)), (Some(0), ""), "{output:?}");
-    for text in ["SET, values of 64 bytes", "200/s are due", "p99.9", "errors      none", "logs on"]
+    for text in
+        ["SET, values of 64 bytes", "target rate 200/s", "p99.9", "errors      none", "logs on"]
     {
         assert!(stdout(&output).contains(text), "{text}: {}", stdout(&output));
     }
@@ -151,7 +152,7 @@ fn a_leader_is_killed_paused_and_stopped_and_no_client_of_the_others_gets_an_err
         assert_eq!(told["errors"], serde_json::json!({}), "{fault}");
     }
     let output = run(&["failover", "--cluster", "2"]);
-    ended(&output, 2, "fewer than 3 nodes have no majority without their leader");
+    ended(&output, 2, "fewer than 3 nodes, there is no majority without the leader");
 }
 
 #[test]
@@ -299,10 +300,10 @@ fn wrong_usage_exits_2_and_says_what_was_expected() {
     let none = u32::MAX.to_string();
     for (arguments, line) in [
         (&["--op", "del"][..], "'del': expected set, incr, get or do"),
-        (&["--op", "do", "--pipeline", "65"], "a session has 64 commands under way at most"),
+        (&["--op", "do", "--pipeline", "65"], "a session allows at most 64 commands in flight"),
         (&["--clients", "0"], "expected a number from 1 to 1000000"),
         (&["--time", "0"], "expected a time such as 10, 2.5 or 1m"),
-        (&["--rate", "nan"], "expected a number of requests a second"),
+        (&["--rate", "nan"], "expected a number of requests per second"),
         (&["--keys", "0"], "expected a number from 1 to 1000000000000"),
         (&["--at", "7001"], "--at: '7001': expected HOST:PORT"),
         (&["--at", "127.0.0.1:1", "--pid", &none], "there is no such process"),
@@ -339,7 +340,7 @@ fn more_clients_than_descriptors_are_refused_before_one_connects() {
         );
         Command::new("sh").args(["-c", &script]).output().expect("it runs")
     };
-    ended(&limited("100000"), 2, "needs 100064 open files, and this process may have 200 at most");
+    ended(&limited("100000"), 2, "needs 100064 open files, but the limit of this process is 200");
     // The soft limit is raised, so the bench gets as far as connecting, where no server listens.
     ended(&limited("100"), 69, "connection refused");
 }
@@ -391,7 +392,7 @@ fn what_is_no_redis_is_told_so() {
     });
     let address = address.to_string();
     let output = run(&[&["--at", &address][..], &SHORT].concat());
-    ended(&output, 69, "3 connections were lost: it sent what is no reply of the Redis protocol");
+    ended(&output, 69, "3 connections were lost: it sent a reply that is not valid RESP");
 }
 
 #[test]

@@ -502,7 +502,7 @@ fn snapshot_prints_one_line_or_says_why_there_is_none() {
         let node = Fake::start(move |_| Some(reply.to_vec()));
         let address = &node.address;
         let line = match text {
-            "" => format!("{address} takes no snapshot: is it a Raft node?"),
+            "" => format!("{address} does not support snapshots: is it a Raft node?"),
             text => format!("{address}: {text}"),
         };
         failed(&run(&["snapshot", "--at", address]), code, &line);

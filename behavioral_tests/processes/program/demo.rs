@@ -124,7 +124,7 @@ fn a_failed_line_makes_the_exit_code_1_and_the_rest_runs() {
     assert_eq!(answers[0], "(error) ERR wrong number of arguments for 'set' command");
     assert_eq!(answers[1], "OK");
     assert_eq!(answers.last().map(String::as_str), Some("\"1\""));
-    assert!(played.errors[0].contains("expected nothing more"), "{played:?}");
+    assert!(played.errors[0].contains("unexpected argument"), "{played:?}");
 }
 
 #[test]
@@ -137,7 +137,7 @@ fn a_subscriber_and_a_waiter_outlive_the_leader_while_the_prompt_goes_on() {
             r#": "message" "news" "hello""#,
         ),
         ("rpush jobs one\n", r#": "jobs" "one""#),
-        ("unsubscribe\n", ": the connection has ended"),
+        ("unsubscribe\n", ": the connection was closed"),
     ] {
         process.input().write_all(lines.as_bytes()).expect("the demonstration reads");
         process.line_where(|line| line.contains(" at node ") && line.ends_with(shown));
@@ -213,9 +213,9 @@ fn what_is_so_already_is_said_and_no_failure() {
     for said in [
         "node 1 is already running (process ",
         "node 1 is not running; ",
-        "node 1 runs again (process ",
+        "node 1 is running again (process ",
         "node 1 is not paused",
-        "node 1 is paused already",
+        "node 1 is already paused",
         "node 1 resumed",
     ] {
         assert!(answers.iter().any(|line| line.starts_with(said)), "{said}: {answers:#?}");
@@ -337,7 +337,7 @@ fn chaos_under_load_is_survived_and_checked() {
     assert!(line("operations: ").contains("ok "));
     line("longest time without an acknowledged write: ");
     line("healed; all nodes run and have applied entry ");
-    assert!(answers.iter().any(|line| line.contains(" counts in ")), "{answers:#?}");
+    assert!(answers.iter().any(|line| line.contains(" increments in ")), "{answers:#?}");
     assert!(answers.contains(&"(integer) 2".to_owned()), "{answers:#?}");
     assert!(table(&answers).iter().all(|row| row.len() == 7 && row[6] != "-"), "{answers:#?}");
     let verdict: Vec<&str> = line("linearizable: ").split(' ').collect();

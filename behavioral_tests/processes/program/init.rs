@@ -190,7 +190,7 @@ fn what_is_no_data_directory_names_those_that_are() {
     for (path, expected) in [
         (
             "n1.toml",
-            format!("{shown}/n1.toml is a configuration; its data directory is {shown}/n1"),
+            format!("{shown}/n1.toml is a configuration file; its data directory is {shown}/n1"),
         ),
         ("", format!("is not a data directory, but contains these: {shown}/n1, {shown}/n2")),
     ] {

@@ -233,9 +233,9 @@ fn another_node_leads_when_told_to() {
     let club = Club::start();
     let ([leader, other, _], all) = (club.roles(), club.all());
     let said = done(&run(&["transfer", &other.to_string(), "--at", &all]));
-    assert_eq!(said, format!("node {other} leads, in place of node {leader}\n"));
+    assert_eq!(said, format!("node {other} leads, replacing node {leader}\n"));
     let again = done(&run(&["transfer", &other.to_string(), "--at", &all]));
-    assert_eq!(again, format!("node {other} leads already\n"));
+    assert_eq!(again, format!("node {other} is already the leader\n"));
     failed(&run(&["transfer", "9", "--at", &all]), 1, "no member called 9");
 }
 
@@ -378,21 +378,25 @@ fn leases_are_set_for_the_whole_cluster_and_outlive_the_leader() {
     let told = done(&run(&["set", "lease", "25ms", "--at", &at]));
     assert_eq!(
         told,
-        "for 25 ms after a majority has answered, the leader answers reads by itself\n"
+        "for 25 ms after a majority has confirmed its leadership, the leader serves reads locally\n"
     );
-    assert!(done(&run(&["status", "--at", &at])).contains("; reads by leases of 25 ms"));
+    assert!(done(&run(&["status", "--at", &at])).contains("; read lease 25 ms"));
     done(&run(&["transfer", "--at", &at]));
-    assert!(done(&run(&["status", "--at", &at])).contains("; reads by leases of 25 ms"));
+    assert!(done(&run(&["status", "--at", &at])).contains("; read lease 25 ms"));
     let mut client = club.client(1);
     for count in 1..=100 {
         assert_eq!(ask(&mut client, &["INCR", "hits"]), Reply::Integer(count));
         assert_eq!(ask(&mut client, &["GET", "hits"]), Reply::Bulk(count.to_string().into()));
     }
     failed(&run(&["set", "lease", "101ms", "--at", &at]), 1, "expected 0 to 100 milliseconds");
-    failed(&run(&["set", "lease", "500us", "--at", &at]), 2, "expected whole milliseconds");
+    failed(
+        &run(&["set", "lease", "500us", "--at", &at]),
+        2,
+        "expected a whole number of milliseconds",
+    );
     failed(&run(&["set", "rent", "1ms", "--at", &at]), 2, "'rent' isn't a valid value");
     done(&run(&["set", "lease", "0", "--at", &at]));
-    assert!(!done(&run(&["status", "--at", &at])).contains("leases"));
+    assert!(!done(&run(&["status", "--at", &at])).contains("read lease"));
 }
 
 also_embedded![

@@ -26,10 +26,10 @@ fn ctrl_c_ends_what_the_demonstration_does_and_not_the_cluster() {
     demo.types("incr hits\r");
     demo.shows("(integer) 1");
     demo.types("load on\r");
-    demo.shows("counting in the background");
+    demo.shows("incrementing a counter in the background");
     demo.shows("raft> ");
     demo.types(CTRL_C);
-    demo.shows(" counts in ");
+    demo.shows(" increments in ");
     demo.shows("raft> ");
     demo.types(CTRL_C);
     demo.shows("Ctrl-D or quit stops");

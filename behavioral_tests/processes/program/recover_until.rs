@@ -51,7 +51,7 @@ fn a_cluster_is_made_of_the_log_before_a_flush_that_a_snapshot_covers() {
         ("9999", 65, "no directory has the entry"),
         (&format!("{index}@77"), 65, "no directory has the entry"),
         ("2001-01-01T00:00:00Z", 65, "it can be recovered to any point from"),
-        ("2027-01-31 14:05", 2, "needs its zone"),
+        ("2027-01-31 14:05", 2, "needs a time zone"),
         ("yesterday", 2, "expected a position"),
     ] {
         let output = recover(until, "none");
@@ -85,7 +85,7 @@ fn a_flush_is_undone_after_backups_and_restarts_as_far_as_status_says() {
             await_some("a reach", || cluster.status(1)["disk"]["recoverable_from_index"].as_u64());
         assert_eq!(first == 1, has_everything);
         let status = text(&raft().args(["status", "--at", &cluster.address(1)]).output().unwrap());
-        assert!(status.contains("recovery reaches back "), "{status}");
+        assert!(status.contains("recovery can go back "), "{status}");
         cluster.kill(1);
         let recover = |until: u64| {
             let mut command = raft();

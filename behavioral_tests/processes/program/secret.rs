@@ -182,9 +182,12 @@ fn one_flag_closes_a_cluster_and_new_files_carry_that_along() {
     fails(run(&join("far")).env(SECRET, OTHER), "does not accept this cluster.secret");
     fs::write(directory.join("secret"), format!("{secret}\n")).unwrap();
     let told = succeeds(within(directory, &join("far")).env("RAFT_CLUSTER_SECRET_FILE", "secret"));
-    assert!(told.contains("left out of the new files: client.password;"), "{told}");
+    assert!(
+        told.contains("not included in the new configuration files: client.password;"),
+        "{told}"
+    );
     succeeds(&mut within(directory, &join("like --like c/n1.toml")));
-    assert!(!succeeds(&mut run(&join("c"))).contains("left out"));
+    assert!(!succeeds(&mut run(&join("c"))).contains("not included"));
     assert_eq!([&protection("like/n2.toml"), &protection("c/n2.toml")], [drawn, drawn]);
 
     let second = Process::start(&mut within(directory, "serve --config far/n2.toml"));
@@ -208,8 +211,8 @@ fn one_flag_closes_a_cluster_and_new_files_carry_that_along() {
     let create = |line: &str| succeeds(&mut run(&format!("{line} --members {three}")));
     assert!(create("restore b.raft open").contains("files: client.password, cluster.secret, TLS;"));
     assert!(create("restore b.raft anew --secure").contains("files: TLS;"));
-    assert!(!create("restore b.raft same --like c/n1.toml").contains("left out"));
-    assert!(!create("recover saved --from c/n1").contains("left out"));
+    assert!(!create("restore b.raft same --like c/n1.toml").contains("not included"));
+    assert!(!create("recover saved --from c/n1").contains("not included"));
     assert_eq!([&protection("same/n1.toml"), &protection("saved/n1.toml")], [drawn, drawn]);
     assert_ne!(protection("anew/n1.toml")[0], *secret);
     let _saved = Process::start(&mut within(directory, "serve --config saved/n1.toml"));
@@ -258,7 +261,9 @@ fn a_secret_is_the_same_however_it_is_saved_and_a_weak_one_is_refused() {
 
     fs::write(&file, format!("\u{feff}{} \r\n{}\r\n", &OURS[..16], &OURS[16..])).unwrap();
     fs::set_permissions(&file, Permissions::from_mode(0o644)).unwrap();
-    assert!(succeeds(&mut from_file).contains("secret holds a secret, and all users may read it"));
+    assert!(
+        succeeds(&mut from_file).contains("secret contains a secret and is readable by all users")
+    );
     fails(from_file.env(SECRET, OTHER), "since cluster.secret is set");
     let text = fs::read_to_string(&config).unwrap();
     fs::write(&config, text.replace("\nsecret = \"\"", "\nsecret = 'overruled'")).unwrap();

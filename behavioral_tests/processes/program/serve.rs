@@ -333,7 +333,7 @@ fn listening_beyond_this_machine_is_warned_of_once() {
     let mut node = Process::start(serve.env("RAFT_CLIENT_PROTECTED", "false"));
     let line = node.log_where(|line| line.contains(" WARN "));
     let expected = format!(
-        "listening beyond this machine: clients at {everywhere} need no password; set \
+        "reachable from other hosts: clients at {everywhere} need no password; set \
          client.password and cluster.secret, or restrict access to these ports"
     );
     assert!(line.ends_with(&expected), "{line}");

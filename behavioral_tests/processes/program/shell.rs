@@ -54,8 +54,8 @@ fn a_command_goes_to_the_cluster_that_its_line_names_or_nowhere() {
         failed(&typed(&usual.address, &line), 2, "nothing was sent");
     }
     for (line, what) in [
-        ("cli --tls get k".to_owned(), "there is no option --tls"),
-        (format!("cli -h {at} get k"), "-p takes the port"),
+        ("cli --tls get k".to_owned(), "unknown option --tls"),
+        (format!("cli -h {at} get k"), "-p for the port"),
         (format!("cli -p {port} --at {at} get k"), "cannot be used with"),
         (format!("cli -u redis://{at}/16 get k"), "a database from 0 to 15"),
         (format!("cli -u redis://{at}/1,redis://{at}/2 get k"), "the same user"),

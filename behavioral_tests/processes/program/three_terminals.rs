@@ -116,7 +116,7 @@ fn the_first_terminal_says_what_it_waits_for() {
     let directory = tempfile::tempdir().expect("a folder");
     let [own, second, third] = [ports.port(0), ports.port(1), ports.port(2)];
     let mut node = Process::start(&mut run(directory.path(), own, &[second, third], &FAST));
-    node.line_where(|line| line.starts_with("waits for the others"));
+    node.line_where(|line| line.starts_with("waiting for the other nodes"));
     let commands = [node.line(), node.line()].map(|line| line.expect("a command"));
     let expected = [(second, third), (third, second)];
     let expected = expected.map(|(one, other)| format!("  raft run {one} {own} {other}"));

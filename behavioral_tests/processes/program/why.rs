@@ -17,7 +17,7 @@ fn each_change_of_the_leader_has_its_reason() {
     let (first, term) = cluster.leader_after(0);
     let said = says(&cluster, "why-leader");
     assert!(said.starts_with(&format!("node {first} leads in term {term}, since ")), "{said}");
-    assert!(said.contains("these nodes remember no leader before it"), "{said}");
+    assert!(said.contains("these nodes have no record of a previous leader"), "{said}");
     assert!(says(&cluster, "why-no-leader").contains(&format!("node {first} leads")));
 
     cluster.kill(first);

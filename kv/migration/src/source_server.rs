@@ -60,7 +60,7 @@ pub struct Options {
     /// Client certificate to present to the old server
     #[structopt(long, value_name = "FILE", parse(from_os_str))]
     old_cert: Option<PathBuf>,
-    /// Key of that certificate [default: in the same file]
+    /// Private key of that certificate [default: in the same file]
     #[structopt(long, value_name = "FILE", parse(from_os_str), requires = "old-cert")]
     old_key: Option<PathBuf>,
 }

@@ -50,7 +50,8 @@ pub struct Options {
     /// Does not ask for confirmation
     #[structopt(long)]
     yes: bool,
-    /// Migrates the users, with their passwords and permissions; also after a switch without them
+    /// Migrates the users, with their passwords and permissions; can also be run after a switch
+    /// that did not migrate them
     #[structopt(long)]
     users: bool,
     /// Switches even if the destination lacks a password, TLS or restrictions of the source
@@ -62,7 +63,8 @@ pub struct Options {
     /// Excludes keys that match this pattern from the comparison; may be given several times
     #[structopt(long, value_name = "PATTERN", number_of_values = 1, parse(from_os_str))]
     except: Vec<OsString>,
-    /// Changes nothing at the old server: you stop its writes when asked, or with --yes beforehand
+    /// Does not reconfigure the old server: you stop writes to it yourself when prompted, or
+    /// beforehand if you use --yes
     #[structopt(long, conflicts_with = "back")]
     fence_by_hand: bool,
     /// Rolls the migration back: makes the old server a replica of the cluster, and then the master

@@ -47,7 +47,7 @@ pub use self::web::Web;
 #[structopt(
     name = "raft",
     global_settings = &[AppSettings::VersionlessSubcommands],
-    after_help = "EXAMPLE:\n    raft demo\n\nEach subcommand has a --help of its own, with an example."
+    after_help = "EXAMPLE:\n    raft demo\n\nEach subcommand has its own --help, with an example."
 )]
 pub enum Options {
     Demo(Demo),
@@ -72,7 +72,7 @@ pub enum Options {
     Transfer(Transfer),
     Takeover(Takeover),
     Set(Set),
-    /// Finds out why the cluster is slow or unwell, and what to do
+    /// Diagnoses a slow or unhealthy cluster, and suggests fixes
     #[structopt(after_help = "EXAMPLE:\n    raft doctor --at 127.0.0.1:7001 --last 5m")]
     Doctor(Doctor),
     /// Explains why the current leader was elected
@@ -90,7 +90,7 @@ pub enum Options {
     Guard(Guard),
 }
 
-/// Starts a cluster on this machine, with a prompt to try it
+/// Starts a local cluster with an interactive prompt
 #[derive(Debug, StructOpt)]
 #[structopt(
     after_help = "EXAMPLES:\n    raft demo\n    raft demo --web\n    raft demo -e 'incr hits' -e 'kill leader' -e 'incr hits'\n    echo status | raft demo --nodes 5"
@@ -113,7 +113,8 @@ pub struct Demo {
     /// Keeps the nodes' data in DIR instead of a temporary directory
     #[structopt(long, value_name = "DIR", parse(from_os_str))]
     pub keep: Option<PathBuf>,
-    /// Slows the cluster down for watching: heartbeat 1 s, election 3 s, client timeout 15 s
+    /// Slows the cluster down so that you can watch it: heartbeat 1 s, election timeout 3 s, client
+    /// timeout 15 s
     #[structopt(long)]
     pub slow: bool,
     /// Opens a live page of the cluster in the browser; keeps running after a script ends
@@ -127,16 +128,17 @@ pub struct Demo {
     pub file: Option<PathBuf>,
 }
 
-/// Runs a node for a demonstration, configured by ports alone
+/// Runs a demo node that is configured only by port numbers
 #[derive(Debug, StructOpt)]
 #[structopt(
-    after_help = "EXAMPLE, one terminal each:\n    raft run 4000 3000 2000\n    raft run 3000 4000 2000\n    raft run 2000 4000 3000"
+    after_help = "EXAMPLE, each in its own terminal:\n    raft run 4000 3000 2000\n    raft run \
+         3000 4000 2000\n    raft run 2000 4000 3000"
 )]
 pub struct Run {
-    /// Port for clients, which is also the node's name; peers use this port + 10000
+    /// Client port, which is also the node's name; peers use this port + 10000
     #[structopt(value_name = "PORT", parse(try_from_str = client_port))]
     pub port: u16,
-    /// Ports for clients of all other nodes; without any, the cluster has one node
+    /// Client ports of all other nodes; omit them for a single-node cluster
     #[structopt(value_name = "PEER", parse(try_from_str = client_port))]
     pub peers: Vec<u16>,
     /// Data directory [default: ./raft-data/PORT]
@@ -145,14 +147,15 @@ pub struct Run {
     /// Removes the node's old data first; use it on all nodes of the cluster or on none
     #[structopt(long)]
     pub fresh: bool,
-    /// Transport between the nodes, the same on all: zeromq or tcp [default: zeromq]; grpc is for
-    /// nodes in other languages, uses the ports themselves and adds to no counter
+    /// Transport between the nodes, which must be the same on all of them: zeromq or tcp [default:
+    /// zeromq]; grpc is for nodes in other languages, uses the given ports directly, and does not
+    /// increment the counter
     #[structopt(long, value_name = "TRANSPORT")]
     pub transport: Option<Protocol>,
-    /// Number that the node adds to the key `counter` while it leads
+    /// Number that the node adds to the key `counter` while it is the leader
     #[structopt(long, value_name = "NUMBER", default_value = "1", allow_hyphen_values = true)]
     pub by: i64,
-    /// Time between two additions; 0 for no additions
+    /// Interval between increments; 0 disables them
     #[structopt(long, value_name = "DURATION", default_value = "1s", parse(try_from_str = argument_parsers::duration))]
     pub every: Duration,
 }
@@ -193,7 +196,7 @@ pub struct Init {
     /// Client address of each node, optionally prefixed with NAME=; peers use each port + 10000
     #[structopt(long, value_name = "HOST:PORT,...", required_unless = "join")]
     pub members: Vec<String>,
-    /// Creates one more node for the cluster at these addresses
+    /// Creates the files of an additional node for the cluster at these addresses
     #[structopt(
         long,
         value_name = "HOST:PORT,...",
@@ -222,7 +225,7 @@ pub struct Protection {
     pub like: Option<PathBuf>,
 }
 
-/// Runs a node in the foreground, as a service does
+/// Runs a node in the foreground
 #[derive(Debug, StructOpt)]
 #[structopt(after_help = "\
 Nodes with the same members and secret, and with empty data directories, bootstrap
@@ -235,31 +238,31 @@ EXAMPLES:
 
 Precedence: flag, environment variable (RAFT_LOG_LEVEL for log.level), file, default.")]
 pub struct Serve {
-    /// Runs a single node at port 6379, with its data in ./raft-data/standalone
+    /// Runs a single node on port 6379, with its data in ./raft-data/standalone
     #[structopt(long, conflicts_with = "join")]
     pub standalone: bool,
     /// Runs a witness, which votes and keeps recent writes, but has no data and never leads
     #[structopt(long, conflicts_with = "standalone")]
     pub witness: bool,
-    /// Joins as a standby: a copy at a second site that does not vote
+    /// Joins as a standby: a non-voting replica at a second site
     #[structopt(long, conflicts_with_all = &["standalone", "witness"])]
     pub standby: bool,
     /// Client port of a standalone node [default: 6379]
     #[structopt(long, value_name = "PORT", conflicts_with = "client-listen")]
     pub port: Option<NonZeroU16>,
-    /// Configuration file, in TOML or with variables [default: $RAFT_CONFIG]
+    /// Configuration file, in TOML or env format [default: $RAFT_CONFIG]
     #[structopt(long, value_name = "FILE", parse(from_os_str))]
     pub config: Option<PathBuf>,
-    /// Adds this node to the cluster at these addresses, unless it is a member
+    /// Adds this node to the cluster at these addresses, unless it is already a member
     #[structopt(long, value_name = "HOST:PORT,...")]
     pub join: Option<String>,
-    /// Address for clients; overrides client.listen
+    /// Listen address for clients; overrides client.listen
     #[structopt(long, value_name = "HOST:PORT")]
     pub client_listen: Option<String>,
     /// Maximum time to answer a request; overrides client.timeout
     #[structopt(long, value_name = "DURATION")]
     pub client_timeout: Option<String>,
-    /// Address for the other nodes; overrides peer.listen
+    /// Listen address for peers; overrides peer.listen
     #[structopt(long, value_name = "HOST:PORT")]
     pub peer_listen: Option<String>,
     /// Transport between the nodes, zeromq or tcp; overrides peer.transport
@@ -286,7 +289,10 @@ pub struct Serve {
 /// Prints every change to matching keys, across failovers
 #[derive(Debug, StructOpt)]
 #[structopt(
-    after_help = "Each line has a cursor, a database, an event and a key. The feed must be on:\nraft cli config set changes-max-bytes 16mb\n\nEXAMPLES:\n    raft watch 'user:*' --at 127.0.0.1:7001,127.0.0.1:7002\n    raft watch --from 1798761600000-42 --count 1"
+    after_help = "Each line has a cursor, a database, an event and a key. The change feed must be \
+         enabled:\nraft cli config set changes-max-bytes 16mb\n\nEXAMPLES:\n    raft watch \
+         'user:*' --at 127.0.0.1:7001,127.0.0.1:7002\n    raft watch --from 1798761600000-42 \
+         --count 1"
 )]
 pub struct Watch {
     /// Key pattern, as in KEYS
@@ -303,7 +309,7 @@ pub struct Watch {
     pub count: Option<NonZeroUsize>,
 }
 
-/// Opens a prompt to a running cluster, or runs one command
+/// Runs one command, or opens a prompt, like redis-cli
 #[derive(Debug, StructOpt)]
 #[structopt(setting = AppSettings::TrailingVarArg, setting = AppSettings::AllowLeadingHyphen, after_help = "EXAMPLES:\n    raft cli --at 127.0.0.1:7001,127.0.0.1:7002\n    raft cli -h a.example -p 7002 incr hits\n    raft cli -u redis://shop:s3cret@a.example:7001/2 get hits\n    HITS=$(raft cli get hits)\n    raft cli -- rpush words --at noon")]
 pub struct Cli {
@@ -316,10 +322,10 @@ pub struct Cli {
     /// Port of one node [default: 7001]
     #[structopt(short = "p", value_name = "PORT", conflicts_with_all = &["at", "url"])]
     pub port: Option<NonZeroU16>,
-    /// redis://[[USER]:PASSWORD@]HOST[:PORT][/DATABASE], as --at takes it, too
+    /// redis://[[USER]:PASSWORD@]HOST[:PORT][/DATABASE]; --at also accepts such a URL
     #[structopt(short = "u", value_name = "URL", conflicts_with = "at")]
     pub url: Option<String>,
-    /// Password, which other users of this host can see here [default: $RAFT_PASSWORD]
+    /// Password; other users of this host can see it in the process list [default: $RAFT_PASSWORD]
     #[structopt(short = "a", long = "pass", value_name = "PASSWORD", parse(from_os_str))]
     pub password: Option<OsString>,
     /// User to log in as [default: $RAFT_USER]
@@ -331,10 +337,11 @@ pub struct Cli {
     /// Prints plain values, even on a terminal
     #[structopt(long, overrides_with = "no-raw")]
     pub raw: bool,
-    /// Prints quotes and types, even into pipes and files
+    /// Prints quotes and types, even if the output is not a terminal
     #[structopt(long, overrides_with = "raw")]
     pub no_raw: bool,
-    /// Command with its arguments; without one, opens a prompt or runs the lines of stdin
+    /// Command with its arguments; without one, opens a prompt or reads commands from standard
+    /// input
     #[structopt(value_name = "COMMAND")]
     pub command: Vec<String>,
 }
@@ -349,7 +356,8 @@ pub struct CheckConfig {
     /// environment
     #[structopt(value_name = "FILE", parse(from_os_str))]
     pub file: Option<PathBuf>,
-    /// Checks only that systemd would ignore no setting in FILE, as the services do at their start
+    /// Only checks that FILE has no setting that systemd would ignore; the services run this check
+    /// at startup
     #[structopt(long, requires = "file")]
     pub systemd: bool,
 }
@@ -366,13 +374,13 @@ pub struct Status {
     /// Output format
     #[structopt(short = "o", long, value_name = "FORMAT", default_value = "table", possible_values = &["table", "json"], case_insensitive = true, parse(from_str = argument_parsers::in_lower_case))]
     pub output: String,
-    /// Also shows the usage and limits of the node that answers (json always has them)
+    /// Also shows the resource usage and limits of the responding node (always included in JSON)
     #[structopt(long)]
     pub limits: bool,
     /// Repeats the output every second until interrupted
     #[structopt(long)]
     pub watch: bool,
-    /// Only checks that the cluster keeps working without this node, and exits with 69 if not
+    /// Only checks whether the cluster stays available without this node, and exits with 69 if not
     #[structopt(long, value_name = "NODE", conflicts_with_all = &["watch", "limits"])]
     pub can_stop: Option<String>,
 }
@@ -402,7 +410,8 @@ pub struct Recover {
     /// Client address of each node, optionally prefixed with NAME=; peers use each port + 10000
     #[structopt(long, value_name = "HOST:PORT,...", required_unless_one = &["plan", "save"])]
     pub members: Vec<String>,
-    /// Writes a backup file for `raft restore`, in place of DIR and --members
+    /// Writes a backup file for `raft restore`, instead of creating a cluster with DIR and
+    /// --members
     #[structopt(long, value_name = "FILE", conflicts_with_all = &["folder", "members"], parse(from_os_str))]
     pub save: Option<PathBuf>,
     /// Point-in-time recovery: keeps the log only up to this entry (41@3, 41) or time
@@ -423,19 +432,20 @@ pub struct Recover {
 #[cfg(feature = "grpc")]
 #[derive(Debug, StructOpt)]
 #[structopt(after_help = "\
-The node is one of three members, all on this machine, with an empty data directory. This program plays
-the other two, and listens at their addresses. Messages show a position in the log as index@term.
-Rules of leaders fail on a node that never stands for election.
+The node must be one of three members, all on this machine, and have an empty data
+directory. This program simulates the other two, and listens on their addresses.
+Log positions are shown as index@term. The rules for leaders fail if the node never
+starts an election.
 
 EXAMPLES:
     raft conformance 127.0.0.1:5001
     raft conformance 127.0.0.1:5001 --start './node 5001 5002 5003 --data /tmp/new > node.log'")]
 pub struct Conformance {
-    /// Address of the node; a PORT alone is on this machine
+    /// Address of the node; a PORT without a host refers to this machine
     #[structopt(value_name = "HOST:PORT", parse(try_from_str = grpc::conformance::address))]
     pub node: String,
-    /// Starts the node with this shell command, kills it, and starts it again to see what it
-    /// remembers; what it prints is lost unless COMMAND redirects it
+    /// Starts the node with this shell command, kills it, and restarts it to check that its state
+    /// is durable; its output is discarded unless COMMAND redirects it
     #[structopt(long, value_name = "COMMAND")]
     pub start: Option<String>,
     /// Output format
@@ -443,7 +453,7 @@ pub struct Conformance {
     pub output: String,
 }
 
-/// Removes what `raft demo` and `raft bench` leave behind when they are killed; for their use only
+/// Internal: cleans up after `raft demo` and `raft bench` if they are killed
 #[derive(Debug, StructOpt)]
 #[structopt(setting = AppSettings::Hidden)]
 pub struct Guard {
@@ -452,13 +462,13 @@ pub struct Guard {
     pub within: Option<PathBuf>,
 }
 
-/// Prints completions for a shell
+/// Prints a shell completion script
 #[derive(Debug, StructOpt)]
 #[structopt(
     after_help = "EXAMPLE:\n    raft completions bash > ~/.local/share/bash-completion/completions/raft"
 )]
 pub struct Completions {
-    /// The shell
+    /// Shell to generate completions for
     #[structopt(value_name = "SHELL", possible_values = &["bash", "fish", "zsh"], case_insensitive = true)]
     pub shell: Shell,
 }
@@ -469,7 +479,7 @@ pub fn client_port(text: &str) -> Result<u16, String> {
     let most = u16::MAX - PEER_PORT_OFFSET;
     match text.trim().trim_end_matches(',').parse() {
         Ok(port) if (1..=most).contains(&port) => Ok(port),
-        _ if text.contains(':') => Err(format!("'{text}': expected a port without its host")),
+        _ if text.contains(':') => Err(format!("'{text}': expected a port without a host")),
         _ => Err(format!("expected a port from 1 to {most} (peers use the port + 10000)")),
     }
 }

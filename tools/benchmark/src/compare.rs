@@ -74,8 +74,8 @@ pub fn compare(options: Compare) -> anyhow::Result<()> {
         draw(&options, &place, directory)?;
     }
     if rows.iter().filter_map(|row| row.verdict).any(|verdict| verdict.theirs.is_none()) {
-        let text = "redis-server is not installed, so there is nothing to compare with; this \
-                    installs it: apt-get install redis-server";
+        let text = "redis-server is not installed, so there is nothing to compare with; install it \
+             with: apt-get install redis-server";
         return Err(Failure::new(exit::UNAVAILABLE, text).into());
     }
     Ok(())
@@ -195,14 +195,14 @@ fn text(rows: &[Row]) -> String {
     ];
     let mut lines = table(&header, rows.iter().map(Row::cells), 2);
     lines.push(
-        "values of 64 bytes, 10,000 keys; medians of the clean rounds, ours / Redis; ratio of the same \
-         round (lowest–highest); CPU of all processes for an operation"
+        "64-byte values, 10,000 keys; medians of the rounds without noise, ours / Redis; ratio \
+         within a round (lowest–highest); CPU time of all processes per operation"
             .to_owned(),
     );
     if rows.iter().filter_map(|row| row.verdict).any(|verdict| verdict.noisy) {
         lines.push(
-            "noisy: other work took over 15 % of a core, or the hypervisor over 4 %, in too many \
-             rounds; figures of such rows are of all rounds, and not to be quoted"
+            "noisy: other processes used over 15 % of a core, or the hypervisor over 4 %, in too \
+             many rounds; such rows include all rounds, and are not reliable"
                 .to_owned(),
         );
     }

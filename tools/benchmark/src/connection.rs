@@ -120,7 +120,7 @@ impl Connection {
                 Some(due) => answered(due, outcome),
                 None => unasked = Some(unasked_text(outcome)),
             });
-            fed.map_err(|_| Lost("it sent what is no reply of the Redis protocol".into()))?;
+            fed.map_err(|_| Lost("it sent a reply that is not valid RESP".into()))?;
             if let Some(text) = unasked {
                 return Err(Lost(text));
             }
@@ -141,6 +141,6 @@ impl Connection {
 fn unasked_text(outcome: Outcome<'_>) -> String {
     match outcome {
         Outcome::Refused(text) => text::plain(&String::from_utf8_lossy(text)),
-        Outcome::Done | Outcome::Nothing => "it sent a reply that nobody asked for".into(),
+        Outcome::Done | Outcome::Nothing => "it sent an unsolicited reply".into(),
     }
 }

@@ -67,8 +67,8 @@ impl BenchDirectory {
         let file_system = name(number);
         if [TMPFS, RAMFS].contains(&number) {
             let text = format!(
-                "--data: {shown} is on {file_system}, in memory, where a sync costs nothing; name a \
-                 folder on a real disk"
+                "--data: {shown} is on {file_system}, in memory, where a sync costs nothing; \
+                 choose a directory on a real disk"
             );
             return Err(Failure::new(exit::USAGE, text));
         }

@@ -37,7 +37,7 @@ struct Gap {
 pub fn failover(options: Failover) -> anyhow::Result<()> {
     signals::end_at_first().context("cannot wait for signals")?;
     if options.cluster < 3 {
-        let text = "--cluster: fewer than 3 nodes have no majority without their leader";
+        let text = "--cluster: with fewer than 3 nodes, there is no majority without the leader";
         return Err(Failure::new(exit::USAGE, text).into());
     }
     let place = BenchDirectory::new(options.hosting.data.as_deref())?;
@@ -131,7 +131,7 @@ fn once(
     };
     let (first, findings) = generator.through(strike, TIMEOUT)?;
     let first = first.ok_or_else(|| {
-        let text = format!("no write was acknowledged within {} s of it", TIMEOUT.as_secs());
+        let text = format!("no write was acknowledged within {} s of the fault", TIMEOUT.as_secs());
         Failure::new(exit::UNAVAILABLE, text)
     })?;
     for (word, count) in findings.errors.into_iter().chain(findings.lost) {

@@ -50,7 +50,7 @@ pub fn run_until(load: &Load, stop: &AtomicBool) -> Result<Findings, Failure> {
 }
 
 fn failed(error: io::Error) -> Failure {
-    Failure::new(exit::FAILED, format!("the load ended: {error}"))
+    Failure::new(exit::FAILED, format!("the load generator stopped: {error}"))
 }
 
 /// A load with open connections.
@@ -301,8 +301,8 @@ fn unreachable(load: &Load, address: SocketAddr, error: &io::Error) -> Failure {
     if error.kind() == io::ErrorKind::AddrNotAvailable {
         let clients = load.clients;
         text.push_str(&format!(
-            "; {clients} connections need as many ports of this host for each address in --at: ask \
-             for fewer, or name more addresses"
+            "; {clients} connections need that many local ports per address in --at: use fewer \
+             clients, or more addresses"
         ));
     }
     Failure::new(exit::UNAVAILABLE, text)

@@ -74,7 +74,7 @@ impl Reading {
             at: Instant::now(),
             machine: if is_linux() {
                 machine(&fs::read_to_string("/proc/stat")?)
-                    .ok_or_else(|| io::Error::other("/proc/stat is not as Linux writes it"))?
+                    .ok_or_else(|| io::Error::other("/proc/stat has an unexpected format"))?
             } else {
                 [0; 3]
             },

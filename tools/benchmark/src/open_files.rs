@@ -19,8 +19,8 @@ pub fn allow(connections: usize, asked: impl FnOnce() -> String) -> Result<(), F
         let most = limit.maximum.or(limit.current).unwrap_or_default();
         let asked = asked();
         let text = format!(
-            "{asked} needs {needed} open files, and this process may have {most} at \
-             most: raise that limit (ulimit -Hn, or LimitNOFILE of a service) or ask for fewer"
+            "{asked} needs {needed} open files, but the limit of this process is {most}: raise \
+             that limit (ulimit -Hn, or LimitNOFILE for a service) or use fewer connections"
         );
         Failure::new(exit::USAGE, text)
     })

@@ -17,7 +17,7 @@ use crate::growth;
 use crate::machine::Processes;
 use crate::requests::{MOST_KEYS, Operation};
 
-/// Measures servers that speak Redis's protocol
+/// Benchmarks any server that speaks the Redis protocol
 #[derive(Debug, StructOpt)]
 #[structopt(
     setting = AppSettings::ArgsNegateSubcommands,
@@ -26,16 +26,16 @@ use crate::requests::{MOST_KEYS, Operation};
 pub struct Bench {
     #[structopt(flatten)]
     pub(crate) load: Load,
-    /// Servers to load [default: $RAFT_AT, else the local node]
+    /// Servers to benchmark [default: $RAFT_AT, else the local node]
     #[structopt(long, value_name = "HOST:PORT,...")]
     pub(crate) at: Option<String>,
-    /// Process ids of the servers, to measure their CPU time and memory
+    /// Process IDs of the servers, to measure their CPU time and memory
     #[structopt(long, value_name = "PID,...", use_delimiter = true)]
     pub(crate) pid: Vec<u32>,
-    /// Creates a cluster of N nodes, loads it, and removes it
+    /// Creates a temporary cluster of N nodes, and benchmarks it
     #[structopt(long, value_name = "N", conflicts_with_all = &["at", "pid"], parse(try_from_str = nodes))]
     pub(crate) cluster: Option<u16>,
-    /// Loads all nodes of that cluster instead of the leader only
+    /// Sends requests to all nodes of that cluster instead of only the leader
     #[structopt(long, requires = "cluster")]
     pub(crate) spread: bool,
     #[structopt(flatten)]
@@ -64,13 +64,13 @@ pub struct Compare {
     /// Number of rounds [default: 5; with --quick 3]
     #[structopt(long, value_name = "N", parse(try_from_str = count))]
     pub rounds: Option<usize>,
-    /// Protocols between the nodes, each measured on a cluster of its own [default: zeromq]
+    /// Transports between the nodes, each measured on its own cluster [default: zeromq]
     #[structopt(long, value_name = "TRANSPORT,...", use_delimiter = true)]
     pub transport: Vec<Transport>,
-    /// Loads all nodes of the cluster instead of the leader only
+    /// Sends requests to all nodes of the cluster instead of only the leader
     #[structopt(long)]
     pub spread: bool,
-    /// Leader's lease for reads, as `raft set lease` sets it
+    /// Duration of the leader's read lease, as in `raft set lease`
     #[structopt(long, value_name = "DURATION", default_value = "0", parse(try_from_str = argument_parsers::duration))]
     pub lease: Duration,
     /// Also measures more clients and more requests in flight, and draws the curves as SVG files in
@@ -85,14 +85,14 @@ pub struct Compare {
     pub output: Output,
 }
 
-/// Measures how long no write succeeds after the leader dies or hangs
+/// Measures how long writes are unavailable after the leader dies or hangs
 #[derive(Debug, StructOpt)]
 #[structopt(after_help = "EXAMPLE:\n    raft bench failover --times 50 --fault pause")]
 pub struct Failover {
     /// Number of failures
     #[structopt(long, value_name = "N", default_value = "10", parse(try_from_str = count))]
     pub times: usize,
-    /// Leader's lease for reads, as `raft set lease` sets it
+    /// Duration of the leader's read lease, as in `raft set lease`
     #[structopt(long, value_name = "DURATION", default_value = "0", parse(try_from_str = argument_parsers::duration))]
     pub lease: Duration,
     /// What happens to the leader: kill (SIGKILL), pause (SIGSTOP) or stop (SIGTERM, as in a
@@ -108,14 +108,14 @@ pub struct Failover {
     pub output: Output,
 }
 
-/// Measures how cost grows with values, keys, nodes, connections, sessions and the length of the
-/// log
+/// Measures how performance scales with value size, log length, and the number of keys, nodes,
+/// connections and sessions
 #[derive(Debug, StructOpt)]
 #[structopt(after_help = "EXAMPLE:\n    raft bench growth --only size,idle --plots plots")]
 pub struct Growth {
     /// Measures only these series: size, keys, nodes, where, idle, once, sessions, restart,
-    /// snapshot, catchup; and the long ones: time, gigabyte, gigabyte-brief, gigabytes [default: all
-    /// but these]
+    /// snapshot, catchup; and the long ones: time, gigabyte, gigabyte-brief, gigabytes [default:
+    /// all but the long ones]
     #[structopt(long, value_name = "NAME,...", use_delimiter = true, hide_possible_values = true, possible_values = &growth::NAMES)]
     pub only: Vec<String>,
     /// Measures for a shorter time, and leaves out the largest sizes
@@ -155,7 +155,7 @@ impl fmt::Display for Fault {
 
 #[derive(Clone, Debug, StructOpt)]
 pub struct Output {
-    /// Format of the output
+    /// Output format
     #[structopt(short = "o", long = "output", value_name = "FORMAT", default_value = "table", possible_values = &["table", "json"], case_insensitive = true, parse(from_str = argument_parsers::in_lower_case))]
     format: String,
 }
@@ -167,7 +167,7 @@ pub struct Hosting {
     /// files]
     #[structopt(long, value_name = "DIR", parse(from_os_str))]
     pub data: Option<PathBuf>,
-    /// Protocol between the nodes: zeromq or tcp
+    /// Transport between the nodes: zeromq or tcp
     #[structopt(long, value_name = "TRANSPORT")]
     pub transport: Option<Transport>,
 }
@@ -200,11 +200,11 @@ pub struct Load {
     /// How long to measure, in seconds or as in 1m
     #[structopt(long, value_name = "S", default_value = "10", parse(try_from_str = time))]
     pub time: Duration,
-    /// How long to load before measuring [default: a fifth of --time, at most 2 s]
+    /// Warm-up time before measuring [default: a fifth of --time, at most 2 s]
     #[structopt(long, value_name = "S", parse(try_from_str = warm_up))]
     pub warm_up: Option<Duration>,
-    /// Sends this many requests a second, however slowly the servers reply; latency counts from
-    /// when each is due
+    /// Sends this many requests per second, however slowly the servers reply; latency is measured
+    /// from each request's scheduled send time
     #[structopt(long, value_name = "R", parse(try_from_str = rate))]
     pub rate: Option<f64>,
     /// Seed for the choice of keys
@@ -280,13 +280,13 @@ fn keys(text: &str) -> Result<u64, String> {
 }
 
 fn rate(text: &str) -> Result<f64, String> {
-    within(text, " of requests a second,", 0.001..=1e7)
+    within(text, " of requests per second,", 0.001..=1e7)
 }
 
 /// Parses the size of a value, up to the limit of Redis.
 fn size(text: &str) -> Result<usize, String> {
     let size = units::size(text).ok().filter(|size| *size <= 512 << 20);
-    let expected = "expected a number of bytes from 0 to 536870912, or such as 4KiB";
+    let expected = "expected a number of bytes from 0 to 536870912, or a size such as 4KiB";
     size.map(|size| size as usize).ok_or_else(|| format!("'{text}': {expected}"))
 }
 
@@ -301,7 +301,7 @@ fn warm_up(text: &str) -> Result<Duration, String> {
 }
 
 fn expected_time(text: &str) -> String {
-    format!("'{text}': expected a time such as 10, 2.5 or 1m, of a day at most")
+    format!("'{text}': expected a time such as 10, 2.5 or 1m, up to one day")
 }
 
 fn operation(text: &str) -> Result<Operation, String> {

@@ -65,7 +65,7 @@ impl Redis {
         let start = Instant::now();
         while start.elapsed() < TIMEOUT {
             if let Some(status) = self.process.try_wait()? {
-                bail!("redis-server has ended by itself ({status})");
+                bail!("redis-server exited unexpectedly ({status})");
             }
             let client = Client::connect(&self.address.to_string(), TIMEOUT);
             if let Ok(mut client) = client

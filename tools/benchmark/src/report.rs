@@ -68,7 +68,7 @@ pub fn text(load: &Load, findings: &Findings, cluster: Option<&str>) -> String {
     line("latency", format!("p50 {p50} · p99 {p99} · p99.9 {p999} · max {max}"));
     line("errors", errors(findings));
     if findings.nothing > 0 {
-        line("not found", format!("{} keys were not there", findings.nothing));
+        line("not found", format!("{} keys did not exist", findings.nothing));
     }
     if findings.unanswered > 0 {
         line("unanswered", format!("{} requests", findings.unanswered));
@@ -77,20 +77,20 @@ pub fn text(load: &Load, findings: &Findings, cluster: Option<&str>) -> String {
         line("lost", format!("{count} of {} connections: {reason}", load.clients));
     }
     let Some(usage) = findings.usage else { return lines.join("\n") };
-    let busy = if usage.generator > BUSY_GENERATOR { "; it may be the limit itself" } else { "" };
+    let busy = if usage.generator > BUSY_GENERATOR { "; it may be the bottleneck" } else { "" };
     line("generator", format!("{} of a core{busy}", percent(usage.generator)));
     let stolen = percent(usage.stolen);
     if let Some(servers) = usage.servers {
         let each = findings.cpu_per_operation().map(in_micros);
-        let each = each.map_or(String::new(), |cpu| format!("{cpu:.1} µs of CPU an operation · "));
+        let each = each.map_or(String::new(), |cpu| format!("{cpu:.1} µs of CPU per operation · "));
         let share = percent(servers.cpu.as_secs_f64() / findings.time.as_secs_f64().max(1e-9));
         let memory = bytes(servers.memory as f64);
         line("servers", format!("{each}{share} of a core · {memory} resident"));
-        let noisy = if usage.is_noisy() { "; too noisy to be quoted" } else { "" };
+        let noisy = if usage.is_noisy() { "; too noisy to be reliable" } else { "" };
         let foreign = percent(usage.foreign);
         line("machine", format!("other work {foreign} of a core · stolen {stolen}{noisy}"));
     } else {
-        let hint = "(--pid tells the servers' work from that of others)";
+        let hint = "(use --pid to separate the servers' CPU time from that of other processes)";
         line("machine", format!("stolen {stolen} {hint}"));
     }
     lines.join("\n")
@@ -100,7 +100,7 @@ fn headline(load: &Load, findings: &Findings) -> String {
     let Load { operation, size, keys, clients, pipeline, .. } = load;
     let value =
         if operation.has_value() { format!(", values of {size} bytes") } else { String::new() };
-    let rate = load.rate.map_or(String::new(), |rate| format!(", {rate}/s are due"));
+    let rate = load.rate.map_or(String::new(), |rate| format!(", target rate {rate}/s"));
     let (seconds, warm_up) = (findings.time.as_secs_f64(), load.warm_up().as_secs_f64());
     let addresses: Vec<String> = load.addresses.iter().map(ToString::to_string).collect();
     format!(

@@ -145,7 +145,7 @@ impl Session {
             Ok(Reply::Integer(id)) => Ok(Session { id: id.to_string(), next: 1 }),
             Ok(reply) => {
                 let reply = render::reply(&reply);
-                Err(io::Error::other(format!("it opens no session: {reply}")))
+                Err(io::Error::other(format!("cannot open a session: {reply}")))
             }
             Err(error) => Err(io::Error::other(error.to_string())),
         }
@@ -168,8 +168,8 @@ pub fn check_window(load: &Load) -> Result<(), Failure> {
         return Ok(());
     }
     let text = format!(
-        "--pipeline {pipeline}: a session has {WINDOW} commands under way at most; ask for fewer, or \
-         for more --clients, each of which has a session"
+        "--pipeline {pipeline}: a session allows at most {WINDOW} commands in flight; use fewer, \
+         or more --clients, each of which has its own session"
     );
     Err(Failure::new(exit::USAGE, text))
 }

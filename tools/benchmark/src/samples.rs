@@ -93,7 +93,7 @@ pub fn beside<T>(
         (done, loading.join())
     });
     let done = done?;
-    let findings = findings.map_err(|_| anyhow!("{name}: the load has ended in a panic"))??;
+    let findings = findings.map_err(|_| anyhow!("{name}: the load generator panicked"))??;
     Ok((done, checked(load, name, &findings)?))
 }
 

@@ -96,7 +96,7 @@ impl Hosted {
     /// Returns the status that a node reports.
     pub fn view(&mut self, number: usize) -> anyhow::Result<View> {
         let view = self.cluster.views().swap_remove(number - 1);
-        view.with_context(|| format!("node {number} does not say how it is"))
+        view.with_context(|| format!("node {number} did not report its status"))
     }
 
     /// Waits until `holds` returns true, with a pause between two calls, and returns the time of

@@ -92,7 +92,7 @@ fn users_go_along_and_a_flag_drops_the_times_of_fields() {
     let output = backup(&cluster, "dump.rdb --format rdb --drop-unsupported --users users.acl");
     let said = String::from_utf8_lossy(&output.stderr);
     assert!(
-        said.contains("dropped the times to live") && said.contains("needs no password"),
+        said.contains("dropped the times to live") && said.contains("has no password"),
         "{said}"
     );
     let users = cluster.folder().join("users.acl");

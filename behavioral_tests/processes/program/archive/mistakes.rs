@@ -135,11 +135,11 @@ fn a_typed_time_is_shown_with_its_entry_and_half_an_import_is_refused() {
             &format!("half loaded; --until {before}@"),
         );
         let report = done(&save(&format!("|--until|@{moment:.3}")));
-        let named = report.split_once("give --until ").and_then(|(_, rest)| rest.split_once('@'));
+        let named = report.split_once("pass --until ").and_then(|(_, rest)| rest.split_once('@'));
         let named = named.and_then(|(index, _)| index.parse::<u64>().ok()).expect(&report);
         assert!(report.contains(": 2 keys") && named <= before, "{report}");
     }
-    failed(&archive.restore(Some(&format!("{moment:.0}"))), 65, "for seconds since 1970, give @");
+    failed(&archive.restore(Some(&format!("{moment:.0}"))), 65, "for a Unix timestamp, use @");
     failed(&archive.restore(Some("3 days ago")), 65, "Z is too early");
 }
 

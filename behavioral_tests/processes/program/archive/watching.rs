@@ -88,7 +88,7 @@ fn a_node_that_was_rolled_back_gets_a_new_archive() {
         assert_eq!(cluster.ask(cluster.leader(), &["set", key, "1"]), ok());
     }
     archiver.signal(Signal::CONT);
-    archiver.log_where(|line| line.contains("has lost a part of the history"));
+    archiver.log_where(|line| line.contains("no longer has part of the history"));
     archiver.log_where(|line| line.contains("stored a full backup"));
     archiver.signal(Signal::TERM);
     assert_eq!(archiver.exit_code(), Some(0));

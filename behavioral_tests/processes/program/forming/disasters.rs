@@ -41,7 +41,7 @@ fn write_until_archived(site: &Site, round: usize) -> Vec<String> {
 /// Restores every host as the manual says, and starts the nodes on their empty disks.
 fn restore(site: &mut Site, source: &str) -> [Process; 3] {
     let report = site.ok(0, &format!("restore {source}"));
-    let until = report.split("give --until ").nth(1).and_then(|rest| rest.lines().next()).unwrap();
+    let until = report.split("pass --until ").nth(1).and_then(|rest| rest.lines().next()).unwrap();
     for node in [1, 2] {
         site.ok(node, &format!("restore {source} --until {until}"));
     }

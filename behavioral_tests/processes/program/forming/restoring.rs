@@ -241,7 +241,7 @@ fn selected_keys_return_to_a_serving_cluster() {
     call("FLUSHALL");
     call("MSET u:l new u:h new u:brief new u:fields new");
 
-    failed(&site.run(0, &["import", "all"]), 1, "--keys adds");
+    failed(&site.run(0, &["import", "all"]), 1, "--keys to add");
     failed(&site.run(0, &["import", "all", "--keys", "u:*", "--replace"]), 2, "--overwrite");
     failed(&site.run(0, &["import", "all", "--keys", "v*"]), 1, "no key in all matches");
     assert!(site.ok(0, "import all --keys u:*").contains(": 3 keys; kept 2 existing keys"));

@@ -301,6 +301,6 @@ fn an_abandoned_data_node_never_leads_and_recovery_states_the_loss() {
     logs(&mut b, "no leader for");
     drop((b, c));
     site.awaits(0, &["recover", "--from", "b", "--from", "c", "--plan"], |it| {
-        it.contains("are lost") && it.contains("has dropped")
+        it.contains("are lost") && it.contains("has discarded")
     });
 }

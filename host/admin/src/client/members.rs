@@ -108,7 +108,9 @@ impl Newcomer {
             Some(member) if member.peer.is_some() => {
                 return Ok(Newcomer { address, cluster, member });
             }
-            Some(_) => format!("the node at {address} runs an older version; start this one there"),
+            Some(_) => format!(
+                "the node at {address} runs an older version; upgrade it to this version first"
+            ),
             // On its way through the log, a new member passes the members before it.
             None if present()?.members.iter().any(is_own) => {
                 format!("the node at {address} is being added or removed; see `raft member list`")
@@ -146,7 +148,7 @@ impl Plan {
         let kind = NodeKind::of_reported_role(role.as_deref().unwrap_or_default());
         if kind == NodeKind::Standby && (old.is_some() || status.level < Some(Level::TWELFTH.0)) {
             let text = format!(
-                "node {name} is a standby, which needs level {}, and replaces no member",
+                "node {name} is a standby, which needs level {}, and cannot replace a member",
                 Level::TWELFTH
             );
             return Err(Failure::new(exit::FAILED, text));

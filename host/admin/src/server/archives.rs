@@ -101,7 +101,7 @@ impl Archives {
         match warning {
             _ if std::mem::replace(&mut self.logged, kind) == kind => {}
             Some(warning) => log::warn!("{}", warning.text),
-            None => log::info!("the warning about backups has ended"),
+            None => log::info!("the backup warning has cleared"),
         }
     }
 }

@@ -125,7 +125,9 @@ impl World for Nodes {
         if is_due {
             self.refreshed = Instant::now();
             // Files that are just being replaced may not fit together.
-            login::reload().unwrap_or_else(|why| log::debug!("keeping the old credentials: {why}"));
+            login::reload().unwrap_or_else(|why| {
+                log::debug!("cannot reload the credentials, so the old ones stay in use: {why}")
+            });
         }
         if let Some(mut client) = self.client.take() {
             if is_due {

@@ -155,7 +155,9 @@ impl Archiver {
             Phase::Watching(watch) if self.stopping_since.is_some() && watch.changes > 0 => {
                 Break(Ok(()))
             }
-            _ if self.stopping_since.is_some() => Break(Err(incomplete("it had not begun"))),
+            _ if self.stopping_since.is_some() => {
+                Break(Err(incomplete("archiving had not started yet")))
+            }
             Phase::Starting(next) => {
                 self.phase = Phase::Starting(next);
                 let cluster = match world.read(None) {
@@ -250,7 +252,7 @@ impl Archiver {
         let now = world.now();
         let span = now - mem::replace(&mut self.read_at, now);
         if followed.is_ok() && self.of_cluster.take().is_some() {
-            log::info!("reading the log again");
+            log::info!("resumed reading the log");
         }
         let stopping_for = self.stopping_since.map(|since| now - since);
         let (mut pause, mut then) = (POLL_INTERVAL, None);
@@ -288,11 +290,12 @@ impl Archiver {
 
     fn after_rollback(&mut self, session: &Session) -> Then {
         let (place, History { cluster, number }) = (&session.place, session.history);
-        let text = format!("the cluster has lost a part of the history that {place} holds");
+        let text =
+            format!("the cluster no longer has part of the history that is archived in {place}");
         if History::parse(self.root.name()) == Some(session.history) {
             return Then::Exit(Err(Failure::new(
                 exit::DATA,
-                text + ". Archive it to another place",
+                text + ". Archive it to a different location",
             )));
         }
         let next = History { cluster, number: number + 1 };
@@ -325,8 +328,9 @@ impl Archiver {
             self.stopping_since.is_some_and(|since| world.now() - since >= STOP_TIMEOUTS[1]);
         match then {
             _ if is_late && !is_done => {
-                let why =
-                    session.failure.map_or("an upload does not end".into(), |it| it.to_string());
+                let why = session
+                    .failure
+                    .map_or("an upload did not finish in time".into(), |it| it.to_string());
                 return Break(Err(incomplete(&why)));
             }
             then if !is_done => self.phase = Phase::Leaving(session, then),

@@ -198,7 +198,10 @@ impl Chores {
         if self.restorable_from.is_some() {
             self.is_broken = false;
         } else if was_restorable.is_some() {
-            log::warn!("files of {} are lost, so it needs a new full backup", self.place);
+            log::warn!(
+                "files are missing from {}, so the archive needs a new full backup",
+                self.place
+            );
             self.is_broken = true;
         }
         if self.restorable_from.is_some() && !self.is_backup_needed(follower) {
@@ -271,7 +274,7 @@ impl Chores {
             Done::Refilled(Ok(())) if self.hole.is_some() => {}
             Done::Probed(false) | Done::Refilled(Ok(())) => self.next_listing = Duration::ZERO,
             Done::Refilled(Err(failure)) => {
-                log::warn!("lost entries were not archived again: {failure}");
+                log::warn!("could not archive the missing entries again: {failure}");
                 (self.hole, self.tried_hole) = (None, None);
             }
             Done::Deleted(result) => {
@@ -279,7 +282,7 @@ impl Chores {
                 if let (true, Err(failure)) =
                     (mem::replace(&mut self.can_delete, result.is_ok()), result)
                 {
-                    log::warn!("old files were not deleted, and archiving goes on: {failure}");
+                    log::warn!("could not delete old files; archiving continues: {failure}");
                 }
             }
             Done::Fetched(Ok(staged)) => (self.staged, self.is_fetching) = (Some(staged), false),
@@ -294,7 +297,7 @@ impl Chores {
                 self.backup_ended = Some(world.now());
             }
             Done::Fetched(Err(failure)) | Done::Published(Err(failure)) => {
-                log::warn!("the full backup has failed, and will be retried: {failure}");
+                log::warn!("the full backup failed and will be retried: {failure}");
                 counts.failed_backups += 1;
                 (self.is_fetching, self.failed_backup) = (false, Some(failure));
                 self.backup_ended = Some(world.now());
@@ -316,10 +319,12 @@ impl Chores {
         match result {
             Ok(()) => self.fulls.record(full, Quality::Good),
             Err(failure) if failure.code() == exit::DATA => {
-                log::warn!("a full backup does not count: {failure}");
+                log::warn!("ignoring a damaged full backup: {failure}");
                 self.fulls.record(full, Quality::Damaged);
             }
-            Err(failure) => return log::warn!("{failure}; it does not count until it was read"),
+            Err(failure) => {
+                return log::warn!("{failure}; this backup is ignored until it can be read");
+            }
         }
         if self.unchecked.is_empty() || self.restorable_from.is_none() {
             self.next_listing = Duration::ZERO;

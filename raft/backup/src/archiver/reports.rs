@@ -74,8 +74,10 @@ pub fn forget(mut cluster: Cluster) -> Result<(), Failure> {
     match tell_members(&cluster, &status, &["RAFT.BACKUP", "FORGET"]).join("; ") {
         untold if untold.is_empty() => print::line("the nodes no longer expect an archiver"),
         untold => {
-            let text =
-                format!("some nodes may still expect an archiver, so repeat this later: {untold}");
+            let text = format!(
+                "some nodes may still expect an archiver, so run this command again later: \
+                     {untold}"
+            );
             Err(Failure::new(exit::UNAVAILABLE, text))
         }
     }

@@ -323,7 +323,7 @@ impl Session {
                 self.head = round.head.clone();
                 self.chores.delete_later(&round.covered);
                 if self.failure.take().is_some() {
-                    log::info!("archiving to {} again", self.place);
+                    log::info!("resumed archiving to {}", self.place);
                     self.next_round = now;
                 }
                 if self.head.archiver.is_empty() {

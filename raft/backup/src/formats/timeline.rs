@@ -141,8 +141,10 @@ impl Passes {
     pub fn verdict(&self) -> Result<LogPosition, Failure> {
         let describe = |pass: &Pass| match pass {
             Pass::After(last) => format!("--until {last}"),
-            Pass::Skipped(last) => format!("--until {last} (the clocks were then set forward)"),
-            Pass::Lost(_) => "a moment that cannot be restored".to_owned(),
+            Pass::Skipped(last) => {
+                format!("--until {last} (the clocks were set forward afterwards)")
+            }
+            Pass::Lost(_) => "a point in time that cannot be restored".to_owned(),
         };
         match &self.found[..] {
             [Pass::After(last)] => Ok(*last),

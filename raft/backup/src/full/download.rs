@@ -79,10 +79,12 @@ impl Backup {
     pub fn caveats(&self) -> Vec<String> {
         let stale = self.is_stale.then(|| {
             let last = Cursor::after(self.content.meta()).wall();
-            let age = SignedDuration::from_secs((clock::wall().0.saturating_sub(last.0) / 1_000_000) as i64);
+            let age = SignedDuration::from_secs(
+                (clock::wall().0.saturating_sub(last.0) / 1_000_000) as i64,
+            );
             format!(
-                "stale: no leader has answered. The last entry is of {}, {age:#} ago, and writes that \
-                 were acknowledged since then may be missing",
+                "stale: no leader has answered. The last entry was written at {}, {age:#} ago, and \
+                 writes that were acknowledged since then may be missing",
                 time(last)
             )
         });
@@ -124,7 +126,7 @@ fn fetch_with_retries(
                 return Err(Failure::new(exit::UNAVAILABLE, format!("{why}; there is no backup")));
             }
             Err(Stopped::Broken(why)) => {
-                logging::say(&format!("raft: {why}; the backup starts over"));
+                logging::say(&format!("raft: {why}; restarting the backup"));
             }
         }
     }
@@ -138,7 +140,7 @@ fn attempt(cluster: &mut Cluster, target: &Target, request: Request) -> Result<B
     (request.room)(size)?;
     cluster.set_timeout(PART_TIMEOUT);
     let mut content = download(cluster, size, target, request, &mut progress)?;
-    progress.begin("comparing it with the other nodes");
+    progress.begin("comparing the backup with the other nodes");
     let comparison = match &mut content {
         Checked::Store(content) if request.compares => compare(cluster, content)?,
         _ => None,
@@ -166,7 +168,7 @@ fn download(
     progress: &mut Progress,
 ) -> Result<Checked, Stopped> {
     let file = if keys == Keys::InFile { target.emptied()? } else { target.scratch()? };
-    progress.begin("reading it");
+    progress.begin("reading the backup");
     let show = |checked: u64| {
         progress.show(|| format!("{} % of {}", checked * 100 / size, units::rounded_size(size)));
     };

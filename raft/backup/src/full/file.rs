@@ -108,7 +108,7 @@ pub fn take(
 /// Writes the content, or what is left of it, in the form that was asked for.
 fn write(content: &mut Content, settings: &Settings, target: &Target) -> Result<(), Failure> {
     let (mut out, mut progress) = (BufWriter::new(target.file()), Progress::default());
-    progress.begin("writing it");
+    progress.begin("writing the backup");
     let (cluster, meta) = (content.cluster, content.meta.clone());
     let written = match settings.format {
         Format::Raft => backup::write(&mut out, cluster, &meta, content.chunks()).map(drop),

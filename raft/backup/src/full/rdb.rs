@@ -26,8 +26,8 @@ fn lose(what: &str, settings: &Settings) -> Result<(), Failure> {
     let target = settings.target.unwrap_or_default();
     if !settings.drop_unsupported {
         let text = format!(
-            "{target} cannot hold {what}; there is no backup. Name a later version with --target, \
-             or allow the loss with --drop-unsupported"
+            "{target} cannot hold {what}; no backup was written. Choose a later version with \
+             --target, or accept the loss with --drop-unsupported"
         );
         return Err(Failure::new(exit::DATA, text));
     }
@@ -48,7 +48,7 @@ pub fn write_users(store: &Store, settings: &Settings, file: &Target) -> Result<
             continue;
         }
         if user.name == DEFAULT_NAME && user.is_on && user.takes_any_password {
-            logging::say("raft: in the file of users, `default` needs no password");
+            logging::say("raft: in the ACL file, the user `default` has no password");
         }
         lines.extend([b"user ", &user.name[..], b" ", &rules.join(&b' '), b"\n"].concat());
     }

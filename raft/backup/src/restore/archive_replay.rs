@@ -198,12 +198,13 @@ impl Archive {
         content.archive = Some(self.place.to_string());
         let position = last.position();
         let mut notes = vec![format!(
-            "its last entry is {position}, of {}; on other hosts, give --until {position}",
+            "its last entry is {position}, written at {}; on other hosts, pass --until {position}",
             time(last.wall())
         )];
         if until == Some(Until::Time(last.wall())) && simultaneous < position.index {
             notes.push(format!(
-                "the entries from {simultaneous} on have that time, and all are kept"
+                "the entries from index {simultaneous} onward have exactly that timestamp, and all \
+                 of them are included"
             ));
         }
         if let Some((full, _)) =
@@ -319,7 +320,7 @@ impl Archive {
                 let at = time(if let End::Complete(reach) = end { reach } else { cursor.wall() });
                 let hint = match until {
                     Some(Until::Position(index, None)) if UNIX_TIMES.contains(&index.0) => {
-                        format!("; for seconds since 1970, give @{index}")
+                        format!("; for a Unix timestamp, use @{index}")
                     }
                     _ => String::new(),
                 };

@@ -76,7 +76,7 @@ impl Archive {
                     if range.as_ref().is_some_and(|range| range.last != cursor) {
                         let file = self.place.join(&piece.name());
                         damage.get_or_insert(bad(format!(
-                            "{file} is of another history than the log before it"
+                            "{file} belongs to a different history than the preceding log"
                         )));
                     }
                     if range.is_none() {
@@ -119,8 +119,11 @@ impl Archive {
                     inspector.say(pruned(piece))?;
                 }
                 Err(_) if index == piece.last.index && self.is_spared(full) => {
-                    inspector
-                        .say("it is kept without its log, as the newest verified backup".into())?;
+                    inspector.say(
+                        "this is the newest verified backup, so it is kept although its log \
+                             is not"
+                            .into(),
+                    )?;
                 }
                 Ok(End::Complete(reach)) => open.report(time(reach), inspector)?,
                 Ok(End::Gap(last)) => {
@@ -130,7 +133,7 @@ impl Archive {
                         index.next()
                     ))?;
                     if self.full_after(index).is_none() {
-                        let text = "the full backup after that gap is missing, or not done yet";
+                        let text = "the full backup after that gap is missing, or not finished yet";
                         damage.get_or_insert(bad(format!("{}: {text}", self.place)));
                     }
                 }
@@ -159,7 +162,7 @@ impl Archive {
 
 fn pruned(full: Piece) -> String {
     let at = if let Kind::Full(at) = full.kind { time(at) } else { full.last.to_string() };
-    format!("pruned: the full backup at {at} was deleted meanwhile")
+    format!("pruned: the full backup at {at} was deleted during the check")
 }
 
 impl Range {

@@ -13,9 +13,12 @@ pub fn is_data_directory(path: &Path) -> bool {
 /// Returns what speaks against the data of a directory.
 pub fn doubt(inspection: &Inspection) -> Option<&'static str> {
     if inspection.is_wrong {
-        Some("wrong data: a majority was confirmed to hold other data")
+        Some("wrong data: a majority of the nodes was confirmed to hold different data")
     } else if inspection.hard_state.halted {
-        Some("diverged: it holds committed entries that its leader lacked, perhaps the only copy")
+        Some(
+            "diverged: it holds committed entries that its leader did not have, and may be their \
+             only copy",
+        )
     } else if inspection.is_suspect() {
         Some("suspect: its data differed from that of a majority, and may be wrong")
     } else {

@@ -50,7 +50,7 @@ pub fn create_cluster(
         logging::say("raft: the data are half loaded, so the new cluster will not serve them");
     }
     let mut progress = Progress::default();
-    progress.begin("writing the data of the nodes");
+    progress.begin("writing the nodes' data");
     let meta = creation::SnapshotMeta::of(&content.meta);
     let origin = Origin { meta, chunks: &mut || content.chunks() };
     let cluster = create_protected(Some(origin), directory, members, transport, protection)?;
@@ -84,7 +84,8 @@ pub(crate) fn expect_archiver(archive: Option<&str>, data: &Path, owner: Option<
     if let Err(error) = noted {
         let data = data.display();
         logging::say(&format!(
-            "raft: warning: the node of {data} will not miss its archiver: {error}"
+            "raft: warning: the node in {data} will not warn if its archiver is not running: \
+             {error}"
         ));
     }
 }

@@ -89,7 +89,7 @@ pub fn load_all(
         .map_err(|error| give_up(&mut link, &begun, error))?;
     let key_count = count_keys(cluster);
     link.end().map_err(|error| {
-        with(error.into(), "All is loaded; `raft cli RAFT.LINK END` lets clients write")
+        with(error.into(), "All data was loaded; run `raft cli RAFT.LINK END` to allow writes")
     })?;
     Ok(Imported { name, is_from_redis, key_count, summary, users })
 }
@@ -170,7 +170,8 @@ fn begin(link: &mut Link, before: &Status, name: &str, replaces: bool) -> Result
     begun.map_err(|error| match error {
         Error::Refused(ref text) if text.starts_with("the cluster") => with(
             error.into(),
-            "Nothing was changed; --replace removes all that it holds, and --keys adds to it",
+            "Nothing was changed; use --replace to delete the existing data, or --keys to add to \
+             it",
         ),
         error => error.into(),
     })

@@ -232,7 +232,7 @@ pub fn describe(node: &Left) -> String {
         format!("    it can be recovered to any point from {first}, at {begun}, to {ended}\n")
     });
     let damage =
-        node.damage.as_ref().map(|damage| format!("    it may have held more: {damage}\n"));
+        node.damage.as_ref().map(|damage| format!("    later entries may be missing: {damage}\n"));
     let doubt = node.doubt.map(|doubt| format!("    {doubt}\n"));
     let loss = node.lost_history.as_ref().map(|loss| format!("    {loss}\n"));
     let notes: String = damage.into_iter().chain(doubt).chain(loss).collect();
@@ -244,15 +244,15 @@ fn without_wrong<'a>(left: &'a [Left<'a>], say: Say) -> Result<Vec<&'a Left<'a>>
     let (wrong, others): (Vec<_>, Vec<_>) = left.iter().partition(|node| node.is_wrong);
     let Some(best) = others.first() else {
         let text = format!(
-            "every directory holds wrong data; nothing was changed. Use that of another node, or \
-             restore a backup. To accept the wrong data, delete {}",
+            "every directory holds wrong data; nothing was changed. Use another node's directory, \
+             or restore a backup. To accept the wrong data, delete {}",
             left[0].directory.join(storage::WRONG_DATA).display()
         );
         return Err(Failure::new(exit::DATA, text));
     };
     for node in wrong {
-        let loss = if node.last > best.last { ", although its log reaches further" } else { "" };
-        say(format!("{} is skipped for its wrong data{loss}", node.directory.display()))?;
+        let loss = if node.last > best.last { ", although its log is more recent" } else { "" };
+        say(format!("{} is skipped because it holds wrong data{loss}", node.directory.display()))?;
     }
     Ok(others)
 }
@@ -262,7 +262,7 @@ fn require_intact(node: &Left) -> Result<(), Failure> {
     let Some(damage) = &node.damage else { return Ok(()) };
     let advice = match node.reach {
         Some(_) => format!("To discard any later entries, add --until {}", node.last),
-        None => "No entry lies before the damage: restore a backup".to_owned(),
+        None => "There is no intact entry before the damage: restore a backup".to_owned(),
     };
     Err(Failure::new(exit::DATA, format!("{damage}. Nothing was changed. {advice}")))
 }
@@ -312,22 +312,22 @@ fn most_complete<'a>(
         left.iter().find_map(|node| Some((node, node.until.filter(|kept| is_whole(node, *kept))?)));
     let Some((chosen, kept)) = usable else {
         let text = format!(
-            "no directory has the entry that --until {until} names; nothing was changed. For an \
+            "no directory has the entry specified by --until {until}; nothing was changed. For an \
              earlier point in time, restore a backup"
         );
         return Err(Failure::new(exit::DATA, text));
     };
     let (directory, gone) = (chosen.directory.display(), last.index.0.saturating_sub(kept.index.0));
-    say(format!("{directory} is kept up to {kept}. Later entries that are discarded: {gone}"))?;
+    say(format!("{directory} is kept up to {kept}. Number of later entries discarded: {gone}"))?;
     if let Until::Time(asked) = until {
-        say(format!("that is its last entry up to {until}; on other hosts, give --until {kept}"))?;
+        say(format!("that is its last entry up to {until}; on other hosts, pass --until {kept}"))?;
         // The log cannot tell an idle cluster from one that went on without this node.
         if let Some([_, (_, ended)]) =
             chosen.reach.filter(|[_, (_, at)]| kept == chosen.last && *at < asked)
         {
             say(format!(
-                "warning: its log ends at {}, before that moment. If the cluster took writes in \
-                 between, they are missing",
+                "warning: its log ends at {}, before the requested time. If the cluster accepted \
+                 writes in between, they are missing",
                 time(ended)
             ))?;
         }

@@ -68,7 +68,7 @@ pub fn users_of(
         Source::Raft(..) if file.is_none() && drops.kinds.is_empty() => Ok(None),
         Source::Raft(state) => {
             let name = &state.name;
-            let text = format!("--users and --drop are for the files of Redis; {name} is a backup");
+            let text = format!("--users and --drop apply only to Redis files; {name} is a backup");
             Err(unchanged(Failure::new(exit::USAGE, text)))
         }
     }
@@ -119,7 +119,9 @@ fn of_redis(
     }
     described += &match &users {
         Some(users) => format!("\n{} of {}", counted(users.requests.len(), "user"), users.name),
-        None => "\nno users: Redis keeps them and its password elsewhere; see --users".to_owned(),
+        None => {
+            "\nno users: Redis stores users and passwords in separate files; see --users".to_owned()
+        }
     };
     described.extend(users.iter().flat_map(|users| &users.notes).map(|note| format!("\n{note}")));
     let (time, level, membership) = (LogTime(now), Level::NEWEST, Default::default());

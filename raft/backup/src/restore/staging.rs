@@ -88,12 +88,15 @@ impl RestoreTarget {
         destination::expect_archiver(archive.as_deref(), data, owner);
         let next = match &self.members[..] {
             [_] => "start the node".to_owned(),
-            [] => "restore the same on every other node, and start the nodes".to_owned(),
-            all => format!("restore the same on each of {}, and start the nodes", all.join(", ")),
+            [] => "run the same restore on every other node, and then start the nodes".to_owned(),
+            all => format!(
+                "run the same restore on each of {}, and then start the nodes",
+                all.join(", ")
+            ),
         };
         Ok(format!(
-            "next, {next}\nat its start, this node moves any old data to {}\nto cancel before that, \
-             delete {}",
+            "next, {next}\nwhen it starts, this node moves any old data to {}\nto cancel before \
+             that, delete {}",
             data.join("aside-N").display(),
             pending.display()
         ))
@@ -115,7 +118,9 @@ fn require_room(file: &File, size: u64) -> io::Result<()> {
         return Ok(());
     }
     let needed = rounded_size(2 * size);
-    Err(io::Error::other(format!("the volume needs {needed} of free space besides the old data")))
+    Err(io::Error::other(format!(
+        "the volume needs {needed} of free space in addition to the old data"
+    )))
 }
 
 fn refusal(error: OpenError) -> Failure {

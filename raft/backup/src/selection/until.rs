@@ -67,12 +67,12 @@ impl Until {
         let micros = if let Some(seconds) = text.strip_prefix('@') {
             let is_number = seconds.trim().bytes().all(|it| it.is_ascii_digit() || it == b'.');
             let since_1970 = units::duration(&format!("{seconds}s")).ok().filter(|_| is_number);
-            since_1970.ok_or("expected the seconds since 1970 after @")?.as_micros() as u64
+            since_1970.ok_or("expected a Unix timestamp in seconds after @")?.as_micros() as u64
         } else if let Some((span, suffix)) = text.split_at_checked(text.len().saturating_sub(3))
             && suffix.eq_ignore_ascii_case("ago")
         {
             let span = argument_parsers::duration(span)
-                .map_err(|_| "expected a span such as 10 minutes ago")?;
+                .map_err(|_| "expected a relative time such as 10 minutes ago")?;
             now.0.saturating_sub(span.as_micros() as u64)
         } else {
             dates::parse(text)?.as_microsecond().max(0).unsigned_abs()
@@ -168,19 +168,19 @@ mod tests {
     #[test]
     fn doubtful_times_are_refused_with_the_cause() {
         for (text, cause) in [
-            ("2026-01-01 00:00", "needs its zone"),
-            ("Thu Jan  1 00:00:00 2026", "needs its zone"),
+            ("2026-01-01 00:00", "needs a time zone"),
+            ("Thu Jan  1 00:00:00 2026", "needs a time zone"),
             ("Thu Jan  1 00:00:00 IST 2026", "IST is ambiguous"),
             ("Thu Jan  1 00:00:00 CST 2026", "CST is ambiguous"),
             ("Thu Jan  1 00:00:00 XYZ 2026", "\"XYZ\" is no"),
             ("2026-01-01 00:00 GMT+1", "\"GMT+1\" is no"),
             ("Fri Jan  1 00:00:00 UTC 2026", "is a Thursday"),
-            ("Feb 30 00:00:00 UTC 2026", "no such date"),
-            ("Jan 1 13:00 AM UTC 2026", "no such date"),
+            ("Feb 30 00:00:00 UTC 2026", "invalid date"),
+            ("Jan 1 13:00 AM UTC 2026", "invalid date"),
             ("2026-01-01 00:00 UTC CET", "contradict"),
             ("01/02/2026 00:00 UTC", "expected a position"),
             ("Jan 1 00:00:00 UTC", "expected a position"),
-            ("@1767225600000", "seconds since 1970"),
+            ("@1767225600000", "Unix timestamp"),
             ("10 ago", "such as 10 minutes ago"),
             ("2026-01-01 2:05p +0100", "\"p\" is no"),
             ("2026-01-01 00:00 EST +0100", "contradict"),
@@ -190,8 +190,8 @@ mod tests {
             ("Thu Jan 01 2026 01:00:00 GMT+0100 (Eastern Standard Time)", "contradict"),
             ("2026-10-25 02:30 Europe/Berlin", "ambiguous"),
             ("Mi 1. Jan 01:00:00 CET 2026", "is a Thursday"),
-            ("@1767225600m", "seconds since 1970"),
-            ("@1h30", "seconds since 1970"),
+            ("@1767225600m", "Unix timestamp"),
+            ("@1h30", "Unix timestamp"),
             ("yesterday", "expected a position"),
         ] {
             assert!(parse(text).is_err_and(|it| it.contains(cause)), "{text}: {:?}", parse(text));

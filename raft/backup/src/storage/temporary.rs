@@ -27,8 +27,7 @@ pub fn spool(mut pipe: impl Read, name: &str) -> Result<File, Failure> {
 pub fn temporary() -> Result<File, Failure> {
     tempfile::tempfile().map_err(|error| {
         let directory = std::env::temp_dir();
-        let text =
-            format!("no file can be created in {}: {error}; set $TMPDIR", directory.display());
+        let text = format!("cannot create a file in {}: {error}; set $TMPDIR", directory.display());
         Failure::new(exit::CANNOT_CREATE, text)
     })
 }

@@ -34,8 +34,8 @@ pub fn check_config(options: options::CheckConfig) -> anyhow::Result<()> {
     let ending = tls::check(&config).map_err(|why| Failure::new(exit::CONFIGURATION, why))?;
     let warnings = ending.into_iter().chain(listen::readable_secrets(&config, &loaded));
     let advice = (loaded.config.snapshot_rate == FORMER_RATE).then(|| {
-        "storage.snapshot_rate has its former default, at which a backup or a new node needs 85 \
-         s for each GiB; remove it, and they adapt their rate to the client load"
+        "storage.snapshot_rate is set to its former default, at which a backup or a new node takes \
+         85 s per GiB; remove the setting so that the rate adapts to the client load"
             .to_owned()
     });
     for line in warnings.chain(advice).chain(listen::unlisted_addresses(&config)).chain(unknown) {

@@ -17,9 +17,8 @@ use crate::options;
 use crate::terminal::line_editor::{self, PromptHelper, Typed};
 
 const HELP: &str = "Any Redis command, such as: set a 1 · get a · incr hits · keys * · info \
-                    raft\n\
-                    quit or Ctrl-D exits, Ctrl-C drops a line; the arrow keys go through older \
-                    lines, Tab completes.";
+     raft\nquit or Ctrl-D exits, Ctrl-C clears the line; the arrow keys browse the history, Tab \
+     completes.";
 
 /// Runs the subcommand.
 pub fn cli(mut options: options::Cli) -> anyhow::Result<()> {

@@ -44,7 +44,7 @@ pub fn conformance(options: options::Conformance) -> anyhow::Result<()> {
         let kept = count(|it| matches!(it, Outcome::Passed));
         let broken = count(|it| matches!(it, Outcome::Failed(..)));
         let open = rows.len() - kept - broken;
-        print::line(format_args!("\n{kept} rules kept, {broken} broken, {open} not checked"))?;
+        print::line(format_args!("\n{kept} rules passed, {broken} failed, {open} not checked"))?;
     }
     if passed { Ok(()) } else { Err(Failure::quiet(exit::FAILED).into()) }
 }
@@ -57,7 +57,7 @@ fn lines(Row { rule, line, outcome }: &Row) -> String {
         Outcome::Failed(wrong, exchanged) => {
             let mut text = format!("FAILED       {place}");
             let (expected, came) = (text::plain(&wrong.expected), text::plain(&wrong.came));
-            text.push_str(&format!("\n  expected   {expected}\n  came       {came}"));
+            text.push_str(&format!("\n  expected   {expected}\n  received   {came}"));
             for (place, message) in exchanged.iter().enumerate() {
                 let title = if place == 0 { "messages" } else { "" };
                 text.push_str(&format!("\n  {title:9}  {}", text::plain(message)));
@@ -146,8 +146,8 @@ impl Process for Started {
         let read = self.said.seek(SeekFrom::Start(end.saturating_sub(TAIL)));
         let _ = read.and_then(|_| self.said.read_to_end(&mut said));
         let said = String::from_utf8_lossy(&said);
-        let last = said.lines().rfind(|line| !line.trim().is_empty()).unwrap_or("it said nothing");
-        Some(format!("the command of --start has exited ({how}): {last}"))
+        let last = said.lines().rfind(|line| !line.trim().is_empty()).unwrap_or("no output");
+        Some(format!("the --start command exited ({how}): {last}"))
     }
 }
 
@@ -186,6 +186,6 @@ mod tests {
                 None => thread::sleep(Duration::from_millis(5)),
             }
         };
-        assert_eq!(why, "the command of --start has exited (exit 3): no such module");
+        assert_eq!(why, "the --start command exited (exit 3): no such module");
     }
 }

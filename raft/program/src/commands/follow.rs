@@ -28,7 +28,7 @@ pub fn follow(options: Follow) -> anyhow::Result<()> {
     }
     migration::follow::follow(request)?;
     Ok(print::line(format_args!(
-        "The link was ended, so the cluster follows {server} no longer. A new migration needs \
+        "The link was ended, so the cluster no longer replicates {server}. A new migration needs \
          --replace."
     ))?)
 }

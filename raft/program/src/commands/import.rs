@@ -38,15 +38,16 @@ pub fn import(options: options::Import) -> anyhow::Result<()> {
     print::text(format_args!("imported {name}{keys}\n{summary}"))?;
     let Some(users) = users else {
         return Ok(print::line(match is_from_redis {
-            true => "no users and no password: Redis keeps them in other files; see --users",
-            false => "no users and no settings: raft restore brings those",
+            true => "no users and no password: Redis stores them in separate files; see --users",
+            false => "no users and no settings: use raft restore to restore those too",
         })?);
     };
     import::add_users(&mut cluster, &users).map_err(|cause| {
-        let text = format!("the data are there, but perhaps not the users of {}", users.name);
+        let text =
+            format!("the data was imported, but the users from {} may not have been", users.name);
         Failure::new(exit::FAILED, format!("{text}: {cause}"))
     })?;
-    print::line(format_args!("users of {}: {}", users.name, users.requests.len()))?;
+    print::line(format_args!("users from {}: {}", users.name, users.requests.len()))?;
     Ok(users.notes.iter().try_for_each(print::line)?)
 }
 

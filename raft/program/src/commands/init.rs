@@ -46,8 +46,9 @@ fn join(options: &options::Init, cluster: &str, member: &str) -> anyhow::Result<
     let beside = || protection::found_in(protection::files_in(&directory), cluster.cluster);
     let protection = options.protection.like.is_none().then(beside).flatten().unwrap_or(given);
     if protection.secret.is_none() && (has(locks::SECRET) || options.protection.secure) {
-        let text = "a new node needs the secret of its cluster: name a member's file with --like, or \
-                    set $RAFT_CLUSTER_SECRET or $RAFT_CLUSTER_SECRET_FILE. Nothing was changed";
+        let text = "a new node needs the secret of its cluster: pass a member's configuration file \
+             with --like, or set $RAFT_CLUSTER_SECRET or $RAFT_CLUSTER_SECRET_FILE. Nothing was \
+             changed";
         return Err(Failure::new(exit::CONFIGURATION, text).into());
     }
     let Created { nodes, .. } =
@@ -78,8 +79,10 @@ fn existing(addresses: &str) -> Result<(Existing, locks::Locks), Failure> {
     let status = status::ask(&mut cluster)?;
     backup::ownership::require_cluster(&cluster, "raft init --join")?;
     let wrong = || {
-        let text =
-            format!("{addresses} runs a version that no node can join; start this one there");
+        let text = format!(
+            "{addresses} runs a version that does not support adding nodes; upgrade it to \
+                 this version first"
+        );
         Failure::new(exit::FAILED, text)
     };
     let transport = status.transport.as_ref().and_then(|name| name.parse().ok());
@@ -154,7 +157,7 @@ pub fn report(
     let hosts: BTreeSet<&str> =
         nodes.iter().filter_map(|node| Some(node.client.rsplit_once(':')?.0)).collect();
     if hosts.len() > 1 {
-        text.push_str("copy to each node's host, the directory next to the file:\n");
+        text.push_str("copy each file to its node's host, with the data directory next to it:\n");
         for node in nodes {
             let (file, data) = (node.file.display(), node.data.display());
             text.push_str(&format!("  {}: {file} and {data}\n", node.client));
@@ -175,7 +178,7 @@ pub fn report(
         }
     }
     text.push_str(&protection::report(protection, nodes, was_on));
-    text.push_str("start each:\n");
+    text.push_str("start each node:\n");
     for node in nodes {
         text.push_str(&format!("  raft serve --config {}\n", node.file.display()));
     }

@@ -121,8 +121,8 @@ pub fn inspect(options: options::Inspect) -> anyhow::Result<()> {
     let disk = DirectoryDisk::open_read_only(&options.folder)?;
     if let Some(error) = disk.unlockable() {
         logging::say(&format!(
-            "raft: cannot tell whether a node uses {}, as its lock cannot be taken ({error}); if one does, \
-             what follows may be half written",
+            "raft: cannot tell whether a node is using {}, because it cannot be locked ({error}); \
+             if one is, the output may show incomplete writes",
             options.folder.display()
         ));
     }
@@ -135,7 +135,7 @@ pub fn inspect(options: options::Inspect) -> anyhow::Result<()> {
     lister.owner = ownership::of(&disk, &inspection);
     if lister.owner != Application::Store {
         if patterns.is_some() {
-            let advice = "--keys needs the data of the store";
+            let advice = "--keys works only on data of the key-value store";
             return Err(ownership::refusal(options.folder.display(), &lister.owner, advice).into());
         }
         print::line(format_args!("the data of {}", lister.owner))?;
@@ -176,7 +176,7 @@ fn meant(path: &Path) -> Option<String> {
         let data = config::load(path, &[]).ok()?.config.data;
         let data = data.display();
         return Some(format!(
-            "{shown} is a configuration; its data directory is {data}: raft inspect {data}"
+            "{shown} is a configuration file; its data directory is {data}: raft inspect {data}"
         ));
     }
     if is_data_directory(path) {
@@ -237,8 +237,8 @@ fn conclude(inspection: Inspection) -> anyhow::Result<()> {
     match inspection.verdict {
         Verdict::Whole => print::line(WHOLE)?,
         Verdict::Cut(cut) => print::line(format_args!(
-            "intact up to {} at byte {}; {} bytes after it lie beyond the last recorded sync, \
-             and the next start truncates them",
+            "intact up to {} at byte {}; the following {} bytes were written after the last \
+             recorded sync, and will be truncated at the next startup",
             cut.file, cut.offset, cut.bytes
         ))?,
         Verdict::Damaged(damage) => return Err(Failure::new(exit::DATA, damage.to_string()).into()),

@@ -96,7 +96,7 @@ fn add(change: &Change, address: &str, old: Option<&str>, votes: bool) -> anyhow
         if !login::is_about_password(&failure.to_string()) {
             return failure;
         }
-        let advice = "A new node knows no ACL users yet, so log in with its client.password";
+        let advice = "A new node has no ACL users yet, so log in with its client.password";
         Failure::new(failure.code(), format!("{failure}. {advice}"))
     })?;
     let new = Newcomer::new(own, node.address(), || begin(change))?;
@@ -163,7 +163,8 @@ pub(super) fn is_confirmed(change: &Change) -> anyhow::Result<bool> {
 /// If there is nobody to ask.
 pub(super) fn confirm() -> anyhow::Result<bool> {
     if !io::stdin().is_terminal() {
-        let text = "there is no terminal to confirm on: add --yes, or --plan to change nothing";
+        let text = "there is no terminal to ask for confirmation: add --yes to proceed, or --plan \
+             to only show the plan";
         return Err(Failure::new(exit::USAGE, text).into());
     }
     print!("continue? [y/N] ");

@@ -33,7 +33,7 @@ pub fn recover(options: options::Recover) -> anyhow::Result<()> {
     };
     match &options.save {
         Some(path) if path == "-" => {
-            return Err(Failure::new(exit::USAGE, "--save needs the name of a file").into());
+            return Err(Failure::new(exit::USAGE, "--save needs a file name").into());
         }
         Some(path) => return restore::save(path, read),
         None => {}

@@ -55,8 +55,8 @@ pub fn restore(options: options::Restore) -> anyhow::Result<()> {
     }
     let source = open(file)?;
     if matches!(source, Source::Redis(_)) && node.members.len() > 1 {
-        let text = "each member would read a Redis file at another time, and get other data: convert \
-                    it once with --save FILE and restore that, or use raft import";
+        let text = "each member would read a Redis file at a different time, and end up with \
+             different data: convert it once with --save FILE and restore that, or use raft import";
         return Err(unchanged(Failure::new(exit::USAGE, text)).into());
     }
     if options.supersede && matches!(source, Source::Redis(_)) {
@@ -66,8 +66,8 @@ pub fn restore(options: options::Restore) -> anyhow::Result<()> {
     let (mut content, done) = read(source, &options)?;
     let mut next = node.stage(Some(&mut content), options.supersede)?;
     if !options.supersede && !content.meta.roles.superseded.is_empty() {
-        next += "\nthe backup's cluster had replaced others. Without --supersede, the restored one \
-                 does not stop those if their hosts return";
+        next += "\nthe cluster that was backed up had superseded other clusters. Without \
+             --supersede, the restored cluster does not stop them if their hosts come back";
     }
     std::mem::forget(content);
     Ok(print::line(format_args!("{done}\n{next}"))?)
@@ -123,8 +123,8 @@ fn settings(options: &options::Restore) -> Result<NodeDirectory, Failure> {
     let found = LocalNode::directory(options.config.as_deref(), options.data.as_deref())
         .map_err(|error| unchanged(Failure::new(exit::CONFIGURATION, error.to_string())))?;
     if found.data.as_os_str().is_empty() {
-        let text = "no settings of a node were found: give --config FILE or --data DIR, or create \
-                    a cluster with DIR and --members; see raft restore --help";
+        let text = "no node configuration was found: pass --config FILE or --data DIR, or create a \
+             cluster with DIR and --members; see raft restore --help";
         return Err(Failure::new(exit::USAGE, text));
     }
     Ok(found)

@@ -79,7 +79,9 @@ pub fn run(options: options::Run) -> anyhow::Result<()> {
 /// them any more. A terminal that was paused must delay nothing but these lines.
 fn stdout() -> io::Result<(Outlet, oneshot::Receiver<()>)> {
     let file = File::from(io::stdout().as_fd().try_clone_to_owned()?);
-    let tell = |lost| format!("({lost} lines were lost: nobody read them)\n").into_bytes();
+    let tell = |lost| {
+        format!("({lost} lines were dropped because the output was not being read)\n").into_bytes()
+    };
     let (close, closed) = oneshot::channel();
     let close = move || {
         let _ = close.send(()); // the receiver may be gone
@@ -97,7 +99,7 @@ fn ports(options: &options::Run) -> Result<Vec<u16>, Failure> {
         None => Ok(clients),
         Some(port) => {
             let text = format!(
-                "port {port} is needed twice (each node takes its port and the port + \
+                "port {port} would be used twice (each node uses its port and that port + \
                  {PEER_PORT_OFFSET}); see raft run --help"
             );
             Err(Failure::new(exit::USAGE, text))
@@ -144,8 +146,8 @@ fn first_lines(options: &options::Run, config: &Config, status: &Status) -> Stri
         ""
     };
     let begins = match status.last.index.0 {
-        0 => format!("begins with an empty log in {directory}"),
-        _ => format!("continues from {} in {directory}", status.last),
+        0 => format!("starting with an empty log in {directory}"),
+        _ => format!("resuming from {} in {directory}", status.last),
     };
     format!(
         "demonstration: {adds}; for a service use raft serve\n\
@@ -165,7 +167,7 @@ fn others(options: &options::Run) -> String {
         format!("\n  raft run {own}{}{transport}", others.collect::<String>())
     };
     let commands: String = options.peers.iter().map(command).collect();
-    format!("waits for the others; in terminals of their own:{commands}")
+    format!("waiting for the other nodes; start each in its own terminal:{commands}")
 }
 
 /// Runs until a signal requests the stop, the disk fails, or nobody can read stdout any more.

@@ -208,7 +208,8 @@ fn announce(config: &Extended) {
     listen::unlisted_addresses(config).iter().for_each(|line| log::warn!("{line}"));
     if config.password.is_none() && std::env::var_os(PASSWORD_VARIABLE).is_some() {
         log::warn!(
-            "${PASSWORD_VARIABLE} only logs in to other nodes; client.password protects this one"
+            "${PASSWORD_VARIABLE} is only used to log in to other nodes; set client.password to \
+             protect this node"
         );
     }
 }

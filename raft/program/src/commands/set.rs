@@ -13,15 +13,16 @@ pub fn set(options: options::Set) -> anyhow::Result<()> {
     let lease = options.value;
     let millis = lease.as_millis();
     if lease.as_micros() != millis * 1_000 {
-        let text = format!("{lease:?}: expected whole milliseconds");
+        let text = format!("{lease:?}: expected a whole number of milliseconds");
         return Err(Failure::new(exit::USAGE, text).into());
     }
     let status = status::ask_leader(&mut Cluster::new(options.at.as_deref())?)?;
     login::dialer().administer(&status, &["RAFT.SET", &options.setting, &millis.to_string()])?;
     Ok(print::line(match millis {
-        0 => "for each read, the leader asks a majority again".to_owned(),
+        0 => "the leader now confirms each read with a majority again".to_owned(),
         _ => format!(
-            "for {millis} ms after a majority has answered, the leader answers reads by itself"
+            "for {millis} ms after a majority has confirmed its leadership, the leader serves \
+             reads locally"
         ),
     })?)
 }

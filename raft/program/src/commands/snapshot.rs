@@ -45,5 +45,5 @@ fn told(reply: &Reply, address: &str) -> Result<String, Failure> {
 }
 
 fn foreign(address: &str) -> Failure {
-    Failure::new(exit::FAILED, format!("{address} takes no snapshot: is it a Raft node?"))
+    Failure::new(exit::FAILED, format!("{address} does not support snapshots: is it a Raft node?"))
 }

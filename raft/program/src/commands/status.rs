@@ -215,7 +215,8 @@ fn reach(versions: &Versions) -> Option<String> {
         [disk.retained_bytes, disk.retention_budget_bytes].map(units::rounded_size);
     let name = text::plain(name);
     Some(format!(
-        "recovery reaches back {ago:#}, to {since} (node {name} retains {used} of {budget})\n"
+        "point-in-time recovery can go back {ago:#}, to {since} (node {name} retains {used} of \
+         {budget})\n"
     ))
 }
 
@@ -351,7 +352,7 @@ fn summary(status: &ClusterStatus, health: Option<&Health>) -> String {
     }
     let lease = match status.lease_ms {
         0 => String::new(),
-        millis => format!("; reads by leases of {millis} ms"),
+        millis => format!("; read lease {millis} ms"),
     };
     format!("{verdict}{lease}{}", level(status))
 }

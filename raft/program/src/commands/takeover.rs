@@ -122,7 +122,7 @@ impl Run<'_> {
                         (advanced, reported) = (Instant::now(), Instant::now());
                     }
                     match send(orders, &hosts) {
-                        Ok(()) => ("the nodes do not take their steps".to_owned(), self.patience),
+                        Ok(()) => ("the nodes are making no progress".to_owned(), self.patience),
                         Err(why) => (why, REFUSAL_PATIENCE),
                     }
                 }
@@ -178,7 +178,7 @@ impl Run<'_> {
             return Ok(false);
         };
         print::line(format!(
-            "node {} serves as cluster {:016x} after {:.1} s",
+            "node {} is serving as cluster {:016x} after {:.1} s",
             text::plain(leader.name()),
             leader.cluster.0,
             self.begun.elapsed().as_secs_f64()
@@ -190,7 +190,7 @@ impl Run<'_> {
 fn send(orders: Vec<(String, Request)>, hosts: &Hosts) -> Result<(), String> {
     orders.into_iter().try_for_each(|(name, request)| {
         hosts.order(&name, request).map_err(|why| {
-            format!("node {name}: {why}. If that lasts, stop the node, and add --without {name}")
+            format!("node {name}: {why}. If this persists, stop the node, and add --without {name}")
         })
     })
 }

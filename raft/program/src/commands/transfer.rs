@@ -12,7 +12,7 @@ pub fn transfer(options: options::Transfer) -> anyhow::Result<()> {
     let leader = login::dialer().transfer(&status, options.node.as_deref())?;
     let before = status.leader.unwrap_or_default();
     if leader == before {
-        return Ok(print::line(format!("node {before} leads already"))?);
+        return Ok(print::line(format!("node {before} is already the leader"))?);
     }
-    Ok(print::line(format!("node {leader} leads, in place of node {before}"))?)
+    Ok(print::line(format!("node {leader} leads, replacing node {before}"))?)
 }

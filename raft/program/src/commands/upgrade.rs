@@ -63,14 +63,19 @@ fn memory_limit(leader: &mut Client) -> Option<String> {
     } else {
         "below the limit"
     };
-    (limit > 0).then(|| format!("it holds {used_text} of {limit_text}, and is {state}. CONFIG SET maxmemory changes that"))
+    (limit > 0).then(|| {
+        format!(
+            "the cluster uses {used_text} of {limit_text}, and is {state}. Use \
+         CONFIG SET maxmemory to change the limit"
+        )
+    })
 }
 
 /// Formats the leader's reply as a line.
 fn told(reply: &Reply, status: &ClusterStatus) -> Result<String, Failure> {
     let older_leader = || {
         let leader = text::plain(status.leader.as_deref().unwrap_or("that leads"));
-        let text = format!("node {leader} runs an older program: start the new one there first");
+        let text = format!("node {leader} runs an older version: upgrade it first");
         Err(Failure::new(exit::FAILED, text))
     };
     match reply {
@@ -78,15 +83,15 @@ fn told(reply: &Reply, status: &ClusterStatus) -> Result<String, Failure> {
             if status.level < Some(Level::NEWEST.0) {
                 return older_leader();
             }
-            Ok(format!("the cluster is at level {level} already: nothing to do"))
+            Ok(format!("the cluster is already at level {level}: nothing to do"))
         }
-        Reply::Integer(level) => Ok(format!("the cluster is at level {level} now. {NO_WAY_BACK}")),
+        Reply::Integer(level) => Ok(format!("the cluster is now at level {level}. {NO_WAY_BACK}")),
         Reply::Error(text) if text.starts_with("ERR unknown command") => older_leader(),
         Reply::Error(text) => {
             let unavailable = text.starts_with("TRYAGAIN") || reply.is_unavailable();
             let code = if unavailable { exit::UNAVAILABLE } else { exit::FAILED };
             Err(Failure::new(code, text::plain(text)))
         }
-        _ => Err(Failure::new(exit::FAILED, "the leader gave no level".to_owned())),
+        _ => Err(Failure::new(exit::FAILED, "the leader did not report a level".to_owned())),
     }
 }

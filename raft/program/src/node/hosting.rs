@@ -214,7 +214,7 @@ async fn serve_clients(
             let http = Http::new(Rc::clone(&server), Rc::clone(&clients));
             tokio::task::spawn_local(http.serve(listeners, mailbox.published().leadership()));
         }
-        Some(Err(error)) => log::error!("cannot answer at http.listen: {error}"),
+        Some(Err(error)) => log::error!("cannot serve HTTP at http.listen: {error}"),
         None => {}
     }
     let serving = redis_server::serve(listeners, Rc::clone(&server), clients);

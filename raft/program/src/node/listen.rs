@@ -35,7 +35,7 @@ pub fn for_sentinel(config: &Config) -> Option<Claimed> {
     let claimed = Claimed::claim_if_free(&config.sentinel);
     let told = |error: &io::Error| {
         log::warn!(
-            "cannot answer clients of Redis Sentinel at {}: {error}; change client.sentinel",
+            "cannot listen for Redis Sentinel clients at {}: {error}; change client.sentinel",
             config.sentinel
         );
     };
@@ -71,8 +71,8 @@ pub fn warn_if_exposed(config: &Extended) {
     if !exposed.is_empty() {
         let exposed = exposed.join(", and ");
         log::warn!(
-            "listening beyond this machine: {exposed}; set client.password and cluster.secret, \
-             or restrict access to these ports"
+            "reachable from other hosts: {exposed}; set client.password and cluster.secret, or \
+             restrict access to these ports"
         );
     }
 }
@@ -91,8 +91,8 @@ pub fn unlisted_addresses(config: &Extended) -> Vec<String> {
     let differing = ports.into_iter().filter(|(_, listens, listed)| differ(listens, listed));
     let warnings = differing.map(|(kind, listens, listed)| {
         format!(
-            "{kind}.listen is {listens}, but cluster.members has this node at {listed}: unless that \
-             is forwarded, no {kind} that uses the list reaches this node"
+            "{kind}.listen is {listens}, but cluster.members has this node at {listed}: unless \
+             that address is forwarded, no {kind} that uses the list can reach this node"
         )
     });
     warnings.chain(hidden_from_peers(config)).collect()
@@ -132,7 +132,10 @@ pub fn readable_secrets(config: &Extended, loaded: &Loaded) -> Vec<String> {
     let is_open =
         |file: &&Path| file.metadata().is_ok_and(|found| found.permissions().mode() & 0o004 != 0);
     let warning = |file: &Path| {
-        format!("{} holds a secret, and all users may read it; chmod 600 it", file.display())
+        format!(
+            "{} contains a secret and is readable by all users; run chmod 600 on it",
+            file.display()
+        )
     };
     files.filter(is_open).map(warning).collect()
 }
@@ -151,7 +154,7 @@ pub fn check_grpc(config: &Config, address: &str) -> Result<(), Failure> {
         return Ok(());
     };
     let text =
-        format!("--grpc asks for no password and has no TLS, so it cannot be used with {conflict}");
+        format!("--grpc supports neither passwords nor TLS, so it cannot be used with {conflict}");
     Err(Failure::new(console::exit::CONFIGURATION, text))
 }
 
@@ -170,9 +173,9 @@ pub fn warn_of_outgoing_ports(nodes: &[CreatedNode]) {
     let within = ports.iter().filter(|port| range.contains(port));
     let within: Vec<String> = within.map(u16::to_string).collect();
     let warning = format!(
-        "raft: warning: a node may find its port in use when it starts: this system takes ports from \
-         {} to {} for outgoing connections. Choose lower ones, or reserve these on each host: \
-         sysctl -w net.ipv4.ip_local_reserved_ports={}\n",
+        "raft: warning: a node may find its port in use when it starts: this system uses ports {} \
+         to {} for outgoing connections. Choose lower ports, or reserve these on each host: sysctl \
+         -w net.ipv4.ip_local_reserved_ports={}\n",
         range.start(),
         range.end(),
         within.join(",")
@@ -195,7 +198,8 @@ pub fn reserve_descriptors(max_clients: u64) -> u64 {
         .map_or(max_clients, |current| max_clients.min(current.saturating_sub(RESERVED).max(1)));
     if fitting < max_clients {
         log::warn!(
-            "room for {fitting} clients, not {max_clients}: raise the limit of open files (ulimit -n)"
+            "only {fitting} clients can connect instead of {max_clients}: raise the open file \
+             limit (ulimit -n)"
         );
     }
     fitting

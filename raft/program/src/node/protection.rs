@@ -128,18 +128,19 @@ pub fn report(
     let left_out = Vec::from_iter(left_out.iter().filter(|(_, is)| *is).map(|(name, _)| *name));
     if !left_out.is_empty() {
         text += &format!(
-            "left out of the new files: {}; set there what the cluster had, before you start a node\n",
+            "not included in the new configuration files: {}; set them to the cluster's previous \
+             values before you start a node\n",
             left_out.join(", ")
         );
     }
     if secret {
-        text += "only nodes with the cluster.secret of the new files can connect\n";
+        text += "only nodes with the cluster.secret from the new files can connect\n";
     }
     if let Some(node) = nodes.first().filter(|_| password) {
         let file = node.file.display().to_string().replace('\'', r"'\''");
         text += &format!(
-            "clients need their client.password; for the commands of raft:\n  export {}=\"$(sed -n \
-             's/^password = //p' '{file}')\"\n",
+            "clients need the client.password from these files; for raft commands, run:\n  export \
+             {}=\"$(sed -n 's/^password = //p' '{file}')\"\n",
             config::PASSWORD_VARIABLE
         );
     }

@@ -7,11 +7,11 @@ use backup::archiver::settings::Retention;
 use console::{argument_parsers, units};
 use structopt::StructOpt;
 
-/// Backs a cluster up continuously, for point-in-time recovery
+/// Backs up a cluster continuously, for point-in-time recovery
 #[derive(Debug, StructOpt)]
 #[structopt(after_help = "\
-It stores full backups and the committed log until you stop it, and resumes when
-you start it again. `raft inspect PLACE` verifies the archive, and
+Stores full backups and the committed log until it is stopped, and resumes when
+it is restarted. `raft inspect PLACE` verifies the archive, and
 `raft restore PLACE --until TIME` restores it.
 
 EXAMPLES:
@@ -27,7 +27,7 @@ pub struct Archive {
     /// Serves /metrics for Prometheus at this address
     #[structopt(long, value_name = "HOST:PORT")]
     pub metrics: Option<String>,
-    /// Archives nothing, and tells the nodes to stop warning about their archiver and their drills
+    /// Instead of archiving, tells the nodes to stop warning about the archiver and restore drills
     #[structopt(long, conflicts_with_all = &["place", "metrics"])]
     pub forget: bool,
     /// How far back a restore must be possible; older files are deleted
@@ -36,11 +36,11 @@ pub struct Archive {
     /// Interval between full backups
     #[structopt(long, value_name = "DURATION", default_value = "1d", parse(try_from_str = period))]
     pub full_every: Duration,
-    /// Interval at which new entries are stored. More than the default is unsafe beside an archiver
-    /// of 0.3.0 [default: 1s in a directory, 5s through rclone]
+    /// Interval at which new entries are stored. Do not exceed the default while a second archiver
+    /// runs version 0.3.0 [default: 1s in a directory, 5s through rclone]
     #[structopt(long, value_name = "DURATION", parse(try_from_str = period))]
     pub interval: Option<Duration>,
-    /// Space that stays free on a local volume [default: 2GiB plus four full backups, but at most a
+    /// Space to keep free on a local volume [default: 2GiB plus four full backups, but at most a
     /// quarter of the volume]
     #[structopt(long, value_name = "SIZE", parse(try_from_str = size))]
     pub reserve: Option<u64>,

@@ -12,7 +12,7 @@ use structopt::StructOpt;
 #[derive(Debug, StructOpt)]
 #[structopt(after_help = "\
 The backup is a consistent snapshot with every write that was acknowledged before
-the command began. The file gets its name only after it has been synced to disk,
+the command began. The file gets its final name only after it has been synced to disk,
 its checksums have been verified, it has been loaded as a test, and its digest has
 been compared with those of the other nodes.
 
@@ -27,36 +27,38 @@ pub struct Backup {
     /// New file, or - for standard output; an existing file is never overwritten
     #[structopt(value_name = "FILE", required_unless = "to", parse(from_os_str))]
     pub file: Option<PathBuf>,
-    /// Stores the backup in this directory or rclone path, named after its cluster and time, and
-    /// checks it there
+    /// Stores the backup in this directory or rclone path, in a file named after the cluster and
+    /// the time, and verifies the stored copy
     #[structopt(long, value_name = "PLACE", conflicts_with_all = &["file", "keys", "format"], parse(from_os_str))]
     pub to: Option<PathBuf>,
-    /// With --to, deletes all but this many of the cluster's newest backups there
+    /// With --to, keeps this many of the cluster's newest backups there, and deletes the older ones
     #[structopt(long, value_name = "NUMBER", requires = "to")]
     pub keep: Option<NonZeroUsize>,
-    /// With --to, the space that stays free on a local volume, as for `raft archive`
+    /// With --to, the space to keep free on a local volume, as for `raft archive`
     #[structopt(long, value_name = "SIZE", requires = "to", parse(try_from_str = super::archive::size))]
     pub reserve: Option<u64>,
     /// Address of the node, or several to try [default: $RAFT_AT, else the local node]
     #[structopt(long, value_name = "HOST:PORT,...")]
     pub at: Option<String>,
-    /// If the node has no leader, backs up what it has applied, which may lack acknowledged writes
+    /// If the node has no leader, backs up its applied state, which may be missing acknowledged
+    /// writes
     #[structopt(long)]
     pub allow_stale: bool,
-    /// Backs up the data of this very node, even if other nodes hold different data
+    /// Backs up this node's data, even if other nodes hold different data
     #[structopt(long, conflicts_with = "to")]
     pub no_compare: bool,
     /// Includes only the keys that match this pattern, as in KEYS; may be given several times
     #[structopt(long, value_name = "PATTERN", number_of_values = 1, parse(from_os_str))]
     pub keys: Vec<OsString>,
-    /// raft; rdb: a file that Redis and Valkey load; or redis: commands for `redis-cli --pipe`
+    /// File format: raft (native), rdb (for Redis and Valkey) or redis (commands for `redis-cli
+    /// --pipe`)
     #[structopt(long, value_name = "FORMAT", default_value = "raft")]
     pub format: Format,
     /// For rdb: the server that loads the file, such as redis-6.2, redis-8.0 or valkey-9 [default:
-    /// redis-7.0, whose files all later ones load]
+    /// redis-7.0, which all later versions can load]
     #[structopt(long, value_name = "NAME-VERSION")]
     pub target: Option<Target>,
-    /// For rdb: leaves out what the target cannot hold, such as TTLs of hash fields
+    /// For rdb: omits data that the target does not support, such as TTLs of hash fields
     #[structopt(long)]
     pub drop_unsupported: bool,
     /// For rdb: also writes the users to this new file, for `aclfile` in redis.conf

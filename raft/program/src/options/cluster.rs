@@ -5,7 +5,7 @@ use std::time::Duration;
 use console::argument_parsers;
 use structopt::StructOpt;
 
-/// Makes one node take a snapshot now, and waits for it
+/// Takes a snapshot on one node, and waits for it to finish
 #[derive(Debug, StructOpt)]
 #[structopt(after_help = "EXAMPLES:\n    raft snapshot\n    raft snapshot --at 127.0.0.1:7002")]
 pub struct Snapshot {
@@ -23,12 +23,12 @@ pub struct Verify {
     pub at: Option<String>,
 }
 
-/// Raises the cluster's level after an upgrade; irreversible
+/// Raises the feature level after an upgrade; irreversible
 #[derive(Debug, StructOpt)]
 #[structopt(after_help = "\
-An upgraded cluster keeps the level that it had, so that nodes of the older
-version can serve in it, and you can roll back. Features of a higher level need
-this command. `raft status` shows the level.
+After you upgrade the nodes, the cluster keeps its previous feature level, so that
+nodes of the older version can still run in it and you can roll back. Run this
+command to enable the new features. `raft status` shows the level.
 
 EXAMPLE:
     raft upgrade --at 127.0.0.1:7001")]
@@ -55,7 +55,7 @@ pub struct Transfer {
     pub at: Option<String>,
 }
 
-/// Changes a setting of the whole cluster
+/// Changes a cluster-wide setting
 #[derive(Debug, StructOpt)]
 #[structopt(after_help = "\
 lease: how long the leader serves reads locally after a majority has confirmed
@@ -66,7 +66,7 @@ also on virtual machines.
 EXAMPLE:
     raft set lease 25ms")]
 pub struct Set {
-    /// The setting
+    /// Name of the setting
     #[structopt(value_name = "SETTING", possible_values = &["lease"], case_insensitive = true, parse(from_str = argument_parsers::in_lower_case))]
     pub setting: String,
     /// The new value

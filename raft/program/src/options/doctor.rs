@@ -18,8 +18,8 @@ pub struct Doctor {
 fn period(text: &str) -> Result<Duration, String> {
     let period = console::argument_parsers::duration(text)?;
     match period.as_secs() as usize {
-        ..5 => Err("at least 5s are needed to tell a problem from noise".into()),
+        ..5 => Err("at least 5s are needed to distinguish a problem from noise".into()),
         5..=KEPT_SECONDS => Ok(period),
-        _ => Err("nodes remember only the last 10m".into()),
+        _ => Err("nodes keep measurements for only the last 10m".into()),
     }
 }

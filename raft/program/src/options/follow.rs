@@ -7,11 +7,11 @@ use migration::files::Drops;
 use migration::source_server;
 use structopt::StructOpt;
 
-/// Replicates a running Redis or Valkey, for a migration
+/// Replicates from Redis or Valkey, for a migration
 #[derive(Debug, StructOpt)]
 #[structopt(after_help = "\
-It runs until `raft switch` completes the migration; until then the cluster
-serves only reads. If you stop it, it resumes when you start it again.
+Runs until `raft switch` completes the migration. Until then, the cluster is
+read-only. If this command is stopped, it resumes when it is restarted.
 
 EXAMPLES:
     raft follow redis://old.example:6379 --at 127.0.0.1:7001,127.0.0.1:7002

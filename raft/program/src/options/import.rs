@@ -10,9 +10,9 @@ use structopt::StructOpt;
 /// Loads a backup or Redis files into a running cluster
 #[derive(Debug, StructOpt)]
 #[structopt(after_help = "\
-With --keys, the cluster keeps serving, and keeps its other keys. Otherwise it
-must be empty, its clients can neither read nor write until all is loaded, and it
-is emptied again if FILE turns out to be damaged.
+With --keys, the cluster stays online and keeps its other keys. Otherwise it
+must be empty, clients can neither read nor write until the import finishes, and
+it is emptied again if FILE turns out to be damaged.
 
 EXAMPLES:
     raft import monday.raft --keys 'user:*'
@@ -20,12 +20,12 @@ EXAMPLES:
     raft import dump.rdb --at 127.0.0.1:7001
     redis-cli -h old.example --rdb - | raft import -")]
 pub struct Import {
-    /// Backup, archive or stopped node's directory; an RDB file, an append-only file or a directory
-    /// of these, of Redis or Valkey; or - for standard input. A file may be compressed
+    /// A backup, an archive or a stopped node's data directory; a Redis or Valkey RDB file,
+    /// append-only file or a directory of these; or - for standard input. Files may be compressed
     #[structopt(value_name = "FILE", parse(from_os_str))]
     pub file: PathBuf,
-    /// Adds only the keys that match this pattern, as in KEYS, while the cluster serves; may be
-    /// given several times
+    /// Adds only the keys that match this pattern, as in KEYS, while the cluster stays online; may
+    /// be given several times
     #[structopt(
         long,
         value_name = "PATTERN",
@@ -40,15 +40,15 @@ pub struct Import {
     /// With --keys, lists what would happen to each key, and changes nothing
     #[structopt(long, requires = "keys")]
     pub dry_run: bool,
-    /// With --keys, gives each key the TTL that it had left at the restored moment, instead of its
-    /// expiry time
+    /// With --keys, gives each key the TTL that it had at the restored point in time, instead of
+    /// its original expiry time
     #[structopt(long, requires = "keys")]
     pub keep_ttl: bool,
     /// Replays a log only up to this entry or time: 83001, 2027-01-31T14:05:00Z, @1801404300,
     /// '10 minutes ago', or the output of `date`
     #[structopt(long, value_name = "TIME|INDEX")]
     pub until: Option<Until>,
-    /// Removes all keys and functions of the cluster first. FILE is checked before that, unless it
+    /// Deletes all keys and functions in the cluster first. FILE is verified beforehand, unless it
     /// is a pipe
     #[structopt(long)]
     pub replace: bool,

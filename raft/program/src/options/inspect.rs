@@ -15,17 +15,17 @@ EXAMPLES:
     raft inspect s3:my-bucket/raft --keys 'user:*' --since '2 hours ago'
     raft inspect --times s3:my-bucket/raft | grep -i -B1 flushall")]
 pub struct Inspect {
-    /// Data directory of the node; an archive; or a backup, - for standard input
+    /// A node's data directory, an archive or a backup; - reads a backup from standard input
     #[structopt(value_name = "DIR|FILE", parse(from_os_str))]
     pub folder: PathBuf,
     /// Lists each entry with its time
     #[structopt(long)]
     pub times: bool,
-    /// Lists the changes of the keys that match this pattern, as in KEYS, each with the --until
-    /// that undoes it; may be given several times
+    /// Lists the changes to the keys that match this pattern, as in KEYS, each with the --until
+    /// value that undoes it; may be given several times
     #[structopt(long, value_name = "PATTERN", number_of_values = 1, parse(from_os_str))]
     pub keys: Vec<OsString>,
-    /// Leaves out the entries up to this time or index
+    /// Skips the entries up to this time or index
     #[structopt(long, value_name = "TIME|INDEX")]
     pub since: Option<Until>,
 }

@@ -4,9 +4,9 @@ use structopt::StructOpt;
 
 /// Shows or changes the members of a running cluster
 #[derive(Debug, StructOpt)]
-#[structopt(
-    after_help = "Each change first shows what it will do, and how many failures the cluster survives.\n\nEXAMPLES:\n    raft member list\n    raft member add 127.0.0.1:7004\n    raft member replace 2 127.0.0.1:7005 --yes"
-)]
+#[structopt(after_help = "Each change first shows its plan, and how many failures the cluster \
+         survives.\n\nEXAMPLES:\n    raft member list\n    raft member add 127.0.0.1:7004\n    \
+         raft member replace 2 127.0.0.1:7005 --yes")]
 pub enum Member {
     List(MemberList),
     Add(MemberAdd),
@@ -39,10 +39,11 @@ pub struct Change {
     pub yes: bool,
 }
 
-/// Adds a running node made by `raft init --join`; one with RAFT_CLUSTER_MEMBERS joins by itself
+/// Adds a running node created by `raft init --join`; a node with RAFT_CLUSTER_MEMBERS joins
+/// automatically
 #[derive(Debug, StructOpt)]
 pub struct MemberAdd {
-    /// The new node's address for clients
+    /// Client address of the new node
     #[structopt(value_name = "HOST:PORT")]
     pub node: String,
     /// Adds it as a learner, which replicates the log but does not vote
@@ -75,10 +76,10 @@ pub struct MemberRemove {
 /// Replaces a member with a running node, in one membership change
 #[derive(Debug, StructOpt)]
 pub struct MemberReplace {
-    /// Name of the node that leaves
+    /// Name of the member to replace
     #[structopt(value_name = "NODE")]
     pub old: String,
-    /// The new node's address for clients
+    /// Client address of the new node
     #[structopt(value_name = "HOST:PORT")]
     pub new: String,
     #[structopt(flatten)]
@@ -91,10 +92,10 @@ pub struct MemberMove {
     /// The node's name
     #[structopt(value_name = "NODE")]
     pub node: String,
-    /// Its new address for clients; peers use the port + 10000, unless --peer is given
+    /// New client address; peers use the port + 10000, unless --peer is given
     #[structopt(value_name = "HOST:PORT")]
     pub client: String,
-    /// Its new address for the other nodes
+    /// New peer address
     #[structopt(long, value_name = "HOST:PORT")]
     pub peer: Option<String>,
     #[structopt(flatten)]

@@ -14,10 +14,10 @@ use super::Protection;
 /// Restores a backup, an archive or Redis files
 #[derive(Debug, StructOpt)]
 #[structopt(after_help = "\
-Stop all nodes, run the same restore on each host, and start them. They keep their
+Stop all nodes, run the same restore on each host, and start them. They move their
 old data aside, and form a new cluster once all have the same state. With DIR and
---members, it creates the files of all nodes instead, as `raft init` does.
-All of FILE is checked before anything is written.
+--members, this command creates the files of all nodes instead, like `raft init`.
+FILE is verified completely before anything is written.
 
 EXAMPLES:
     raft restore monday.raft
@@ -25,8 +25,8 @@ EXAMPLES:
     raft restore s3:my-bucket/raft --drill
     raft restore dump.rdb ./new --secure --members a.example:7001,b.example:7001")]
 pub struct Restore {
-    /// Backup, archive or stopped node's directory; an RDB file, an append-only file or a directory
-    /// of these, of Redis or Valkey; or - for standard input. A file may be compressed
+    /// A backup, an archive or a stopped node's data directory; a Redis or Valkey RDB file,
+    /// append-only file or a directory of these; or - for standard input. Files may be compressed
     #[structopt(value_name = "FILE", parse(from_os_str))]
     pub file: Option<PathBuf>,
     /// Empty or new directory in which the files are created
@@ -35,30 +35,32 @@ pub struct Restore {
     /// Client address of each node, optionally prefixed with NAME=; peers use each port + 10000
     #[structopt(long, value_name = "HOST:PORT,...", conflicts_with_all = &["config", "data", "save"])]
     pub members: Vec<String>,
-    /// The node's settings [default: $RAFT_CONFIG, the environment, or /etc/raft/raft.env]
+    /// The node's configuration file [default: $RAFT_CONFIG, the environment, or
+    /// /etc/raft/raft.env]
     #[structopt(long, value_name = "FILE", parse(from_os_str))]
     pub config: Option<PathBuf>,
-    /// The node's data directory [default: from its settings]
+    /// The node's data directory [default: from its configuration]
     #[structopt(long, value_name = "DIR")]
     pub data: Option<String>,
-    /// Writes the result to a backup file, or to standard output for -, and changes no node
+    /// Writes the result to a backup file, or to standard output for -, without changing any node
     #[structopt(long, value_name = "FILE", conflicts_with_all = &["config", "data"], parse(from_os_str))]
     pub save: Option<PathBuf>,
-    /// Restores the newest backup or archive in FILE as a test, compares it with the cluster's
-    /// digest, and changes no node
+    /// Runs a test restore of the newest backup or archive in FILE, and compares it with the
+    /// cluster's digest, without changing any node
     #[structopt(long, requires = "file", conflicts_with_all = &["members", "config", "data", "save", "supersede", "until", "keys", "users"])]
     pub drill: bool,
-    /// With --drill, the cluster that is told the outcome [default: $RAFT_AT, else the local node]
+    /// With --drill, the cluster to report the result to [default: $RAFT_AT, else the local node]
     #[structopt(long, value_name = "HOST:PORT,...", requires = "drill")]
     pub at: Option<String>,
-    /// Makes the nodes of the cluster that FILE comes from stop when they find the new one
+    /// Fences the cluster that FILE was taken from: its nodes stop when they discover the new
+    /// cluster
     #[structopt(long, conflicts_with_all = &["members", "save"])]
     pub supersede: bool,
-    /// For an init container: does nothing if the node already belongs to a cluster, by its data,
-    /// its cluster.id or a running member
+    /// For an init container: does nothing if the node already belongs to a cluster, according to
+    /// its data, its cluster.id or a running member
     #[structopt(long, conflicts_with_all = &["members", "save", "drill"])]
     pub once: bool,
-    /// With --once, restores all the same if that cluster has this ID
+    /// With --once, restores anyway if that cluster has this ID
     #[structopt(long, value_name = "ID", requires = "once", parse(try_from_str = cluster_id))]
     pub replaces: Option<ClusterId>,
     /// Replays a log only up to this entry or time: 83001, 2027-01-31T14:05:00Z, @1801404300,
@@ -82,5 +84,6 @@ pub struct Restore {
 
 fn cluster_id(text: &str) -> Result<ClusterId, &'static str> {
     let id = admin::protocol::report::id(text).filter(|_| text.len() == 16);
-    id.map(ClusterId).ok_or("expected 16 hexadecimal digits, the cluster of `raft status -o json`")
+    id.map(ClusterId)
+        .ok_or("expected 16 hexadecimal digits, the cluster ID shown by `raft status -o json`")
 }

@@ -6,9 +6,10 @@ use structopt::StructOpt;
 /// Completes a migration from Redis, or rolls it back
 #[derive(Debug, StructOpt)]
 #[structopt(after_help = "\
-Run it while `raft follow` runs. It compares both sides, asks, makes the old server
-refuse writes, compares what has changed, and opens the cluster for writes. If
-anything fails, the old server accepts writes as before.
+Run this while `raft follow` is running. It compares both sides, asks for
+confirmation, blocks writes on the old server, compares the keys that have changed
+since, and enables writes on the cluster. If anything fails, the old server accepts
+writes as before.
 
 EXAMPLES:
     raft switch redis://old.example:6379 --compare

@@ -5,34 +5,37 @@ use structopt::clap::ArgGroup;
 
 use super::Change;
 
-/// Lets the standby site take over
+/// Switches or fails over to the standby site
 #[derive(Debug, StructOpt)]
 #[structopt(group = ArgGroup::with_name("mode"), after_help = "\
-With --to, that node's site votes and the other stands by. No write is lost, and it is safe to repeat.
-Without a flag, the voters and the standbys trade places each time.
-Each form shows what it will do, and asks. See docs/sites.md.
+With --to, the nodes at that node's site become the voters, and those at the other
+site become standbys. No write is lost, and the command is safe to repeat.
+Without a flag, the voters and the standbys swap roles each time.
+The command always shows its plan and asks for confirmation. See docs/sites.md.
 
 EXAMPLES:
     raft takeover --to d.example
     raft takeover --force --at d.example:7001
     raft takeover --rejoin --at a.example:7001")]
 pub struct Takeover {
-    /// Makes the site of this node vote, while both sites run
+    /// Planned switchover: makes the nodes at this node's site the voters. Both sites must be
+    /// running
     #[structopt(long, value_name = "NODE", conflicts_with_all = &["force", "cancel", "rejoin", "resume"])]
     pub to: Option<String>,
-    /// Starts a new cluster from the newest standby, when the voters are gone; writes may be lost
+    /// Failover: starts a new cluster from the most up-to-date standby when the voters are lost;
+    /// writes may be lost
     #[structopt(long, group = "mode")]
     pub force: bool,
-    /// Lets the standbys follow again after an unfinished --force
+    /// Aborts an unfinished --force, so that the standbys resume replication
     #[structopt(long, group = "mode")]
     pub cancel: bool,
-    /// Makes the nodes of a superseded cluster standbys of its successor
+    /// Turns the nodes of a superseded cluster into standbys of the cluster that replaced it
     #[structopt(long, group = "mode")]
     pub rejoin: bool,
-    /// Lets a superseded cluster serve again, after its successor was shut down
+    /// Lets a superseded cluster serve again after the cluster that replaced it has been shut down
     #[structopt(long, group = "mode")]
     pub resume: bool,
-    /// Leaves a node out, such as a standby that does not answer; may be given several times
+    /// Excludes a node, such as an unreachable standby; may be given several times
     #[structopt(long, value_name = "NODE", number_of_values = 1, requires = "mode")]
     pub without: Vec<String>,
     #[structopt(flatten)]

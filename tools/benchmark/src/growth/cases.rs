@@ -100,8 +100,8 @@ pub const CASES: [Case; 14] = [
             ),
             TIMES,
         ],
-        note: "10,000 keys. MB/s counts the values. disk MB/s is what one file on the same disk \
-               takes in synced writes of 1 MiB; the three logs share that disk.",
+        note: "10,000 keys. MB/s counts the values. disk MB/s is the throughput of synced 1 MiB \
+             writes to one file on the same disk; the three logs share that disk.",
         ..PLAIN
     },
     Case {
@@ -126,8 +126,8 @@ pub const CASES: [Case; 14] = [
                 1.0,
             ),
         ],
-        note: "values of 64 bytes; all keys are written before. Memory of the leader, and its \
-               growth per key, which includes the write in the log.",
+        note: "values of 64 bytes; all keys are written beforehand. Memory of the leader, and its \
+             growth per key, which includes the write in the log.",
         ..PLAIN
     },
     Case {
@@ -145,8 +145,8 @@ pub const CASES: [Case; 14] = [
         name: "where",
         measure: loads::places,
         cause: "load on",
-        note: "three nodes, values of 64 bytes, 10,000 keys. A follower passes requests to the \
-               leader.",
+        note: "three nodes, values of 64 bytes, 10,000 keys. A follower forwards requests to the \
+             leader.",
         ..PLAIN
     },
     Case {
@@ -213,10 +213,10 @@ pub const CASES: [Case; 14] = [
             ),
             drawn("bytes for each, with 64 answers", &[("each", "")], 1.0),
         ],
-        note: "resident memory of the leader: without sessions, after 640,000 plain commands, \
-               when its log in memory has its full length; with this number of sessions; and \
-               when each session remembers the replies to 64 commands. Snapshots are taken \
-               meanwhile, and hold a second copy of what changes.",
+        note: "resident memory of the leader: without sessions, after 640,000 plain commands have \
+             filled its log cache; with this number of sessions; and when each session has cached \
+             the replies to 64 commands. Snapshots are taken during the run, and hold a second \
+             copy of the data that changes.",
         ..PLAIN
     },
     Case {
@@ -335,10 +335,10 @@ pub const CASES: [Case; 14] = [
             ),
         ],
         note: "values of 64 bytes. Two of three nodes have all keys in a snapshot, and their log \
-               no longer begins with the first entry. The third starts with an empty folder \
-               while writes are due at the leader at a fixed rate: time until it answers a \
-               linearizable read through its own port and has applied all that was committed \
-               before its start.",
+             no longer begins with the first entry. The third starts with an empty data directory \
+             while writes are sent to the leader at a fixed rate: time until it answers a \
+             linearizable read through its own port and has applied all that was committed before \
+             its start.",
         ..PLAIN
     },
     Case {
@@ -358,15 +358,15 @@ pub const CASES: [Case; 14] = [
             RATES,
         ],
         note: "three nodes with the default configuration, values of 64 bytes, 10,000 keys, load \
-               on the leader. Resident memory and disk space of the data folder: the highest of \
-               all nodes at that time.",
+             on the leader. Resident memory and disk space of the data directory: the highest of \
+             all nodes at that time.",
         ..PLAIN
     },
     GIGABYTE,
     Case {
         name: "gigabyte-brief",
         measure: large_data::briefly,
-        note: "as the series gigabyte, but only a snapshot, a restart, and a backup under load.",
+        note: "like the gigabyte series, but only a snapshot, a restart, and a backup under load.",
         ..GIGABYTE
     },
     Case {
@@ -380,7 +380,8 @@ pub const CASES: [Case; 14] = [
             drawn("seconds", &[("time", "")], 1e-6),
             drawn("MiB at most", &[("memory", "")], MEBI),
         ],
-        note: "as the series gigabyte, for less and for more data, without load and without Redis.",
+        note: "like the gigabyte series, with smaller and larger data sets, without load and \
+             without Redis.",
         ..PLAIN
     },
 ];
@@ -406,9 +407,9 @@ const GIGABYTE: Case = Case {
         drawn("seconds", &[("time", "here"), ("redis_time", "Redis")], 1e-6),
         drawn("MiB at most", &[("memory", "here"), ("redis_memory", "Redis")], MEBI),
     ],
-    note: "a million values of 1 KiB, with --quick 10,000; three nodes, and then redis-server \
-           if it is installed. Memory: the most of the leader, of the tool for a backup, or of \
-           the node that starts; without the child that Redis forks. An old node has data, but \
-           needs a whole copy. The load is SET 50 of such values, beside the same alone.",
+    note: "a million values of 1 KiB (10,000 with --quick); three nodes, and then redis-server if \
+         it is installed. Memory: the peak of the leader, of the backup tool, or of the starting \
+         node; it excludes the child process that Redis forks. An old node has data, but needs a \
+         full snapshot. The load is SET 50 with such values, compared with the same load alone.",
     ..PLAIN
 };

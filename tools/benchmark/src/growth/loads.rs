@@ -220,7 +220,7 @@ pub fn sessions(bed: &mut Bed<'_>, count: u64) -> anyhow::Result<()> {
     // This count shows that each command of each session was applied once.
     let all = count * WINDOW;
     if last != Reply::Integer(all as i64) {
-        let text = format!("{count} sessions have not counted to {all}: {last:?}");
+        let text = format!("{count} sessions did not increment the counter to {all}: {last:?}");
         return Err(Failure::new(exit::UNAVAILABLE, text).into());
     }
     let [grown_open, grown] = [open, full].map(|memory| (memory - empty).max(0.0));
@@ -248,8 +248,8 @@ pub fn time(bed: &mut Bed<'_>, _: u64) -> anyhow::Result<()> {
         let views = bed.hosted.cluster.views().into_iter().flatten();
         let snapshot = views.map(|view| view.snapshot_bytes).max().unwrap_or_default();
         let figures = [
-            ("memory", memory.context("no node runs")? as f64),
-            ("disk", disk.context("no node has a folder")? as f64),
+            ("memory", memory.context("no node is running")? as f64),
+            ("disk", disk.context("no node has a data directory")? as f64),
             ("snapshot_bytes", snapshot as f64),
         ];
         let seconds = seed * step;

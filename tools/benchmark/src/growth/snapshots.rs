@@ -101,7 +101,7 @@ pub fn snapshot(bed: &mut Bed<'_>, keys: u64) -> anyhow::Result<()> {
     let before = bed.hosted.view(bed.leader)?.snapshot;
     let quiet = samples::sample(&Load { time: found.time, ..alone.clone() }, &name)?;
     let after = bed.hosted.view(bed.leader)?.snapshot;
-    ensure!(before == after, "another snapshot was taken while none should be");
+    ensure!(before == after, "an unexpected snapshot was taken during the measurement");
     let snapshot_bytes = bed.hosted.view(bed.follower)?.snapshot_bytes;
     let disk_bytes = startup_time::on_disk(&bed.hosted.cluster.data(bed.follower))?;
     let mut figures = Starts::of(&mut bed.hosted, bed.follower, bed.quick)?.figures();
@@ -121,7 +121,7 @@ pub fn catchup(bed: &mut Bed<'_>, keys: u64) -> anyhow::Result<()> {
     let filled = write_keys(bed, keys)?;
     take_snapshots(&mut bed.hosted, filled)?;
     // As long as the log begins with the first entry, the node could catch up without a snapshot.
-    bed.hosted.wait_until("the log is not cut", POLL_INTERVAL, |cluster| {
+    bed.hosted.wait_until("the log was not compacted", POLL_INTERVAL, |cluster| {
         cluster.views()[leader - 1].as_ref().is_some_and(|view| view.first > 1)
     })?;
     let View { snapshot_bytes, term, .. } = bed.hosted.view(leader)?;
@@ -144,7 +144,7 @@ pub fn catchup(bed: &mut Bed<'_>, keys: u64) -> anyhow::Result<()> {
         bed.hosted.cluster.leader().is_some_and(|(now, view)| now == leader && view.term == term);
     ensure!(
         leads,
-        "the leader was replaced meanwhile: nothing is known of how node {empty} has caught up"
+        "the leader changed during the measurement, so the catch-up time of node {empty} is unknown"
     );
     let figures = [
         ("p99_before", before.p99),
@@ -177,7 +177,7 @@ fn take_snapshots(hosted: &mut Hosted, index: u64) -> anyhow::Result<()> {
     }
     for (number, mut client) in clients {
         if let Reply::Error(why) = client.receive()? {
-            bail!("node {number} has taken no snapshot: {why}");
+            bail!("node {number} did not take a snapshot: {why}");
         }
     }
     Ok(())

@@ -91,7 +91,7 @@ pub fn check_keys(hosted: &mut Hosted, number: usize, keys: u64) -> anyhow::Resu
     client.call(&["READONLY"])?; // otherwise the node would ask the leader
     let told = client.call(&["DBSIZE"])?;
     let right = told == Reply::Integer(keys as i64);
-    ensure!(right, "node {number} should have {keys} keys, and says {told:?}");
+    ensure!(right, "node {number} should have {keys} keys, but reports {told:?}");
     Ok(())
 }
 

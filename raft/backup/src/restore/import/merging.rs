@@ -71,7 +71,7 @@ pub fn merge(
         if settings.dry_run {
             return Err(unchanged(Failure::new(code, why)));
         }
-        let state = format!("The import has stopped after {summary}; you can repeat it");
+        let state = format!("The import stopped after {summary}; you can run it again");
         return Err(with(Failure::new(code, why), &state));
     }
     if kept > 0 {

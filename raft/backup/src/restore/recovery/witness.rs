@@ -52,8 +52,8 @@ pub fn attach_witnesses<'a>(left: Vec<Left<'a>>, say: Say) -> Result<Vec<Left<'a
     let (witnesses, mut left): (Vec<_>, Vec<_>) =
         left.into_iter().partition(|node| !node.kind.holds_data());
     let Some(newest) = left.iter().filter(|node| !node.is_wrong).map(|node| node.last).max() else {
-        let text = "a witness holds no data: give `raft recover` the directory of a data node too, or \
-                    restore a backup; nothing was changed";
+        let text = "a witness holds no data: also pass the directory of a data node to `raft \
+             recover`, or restore a backup; nothing was changed";
         return if left.is_empty() { Err(Failure::new(exit::DATA, text)) } else { Ok(left) };
     };
     for mut witness in witnesses.into_iter().filter(|witness| witness.last > newest) {
@@ -64,8 +64,8 @@ pub fn attach_witnesses<'a>(left: Vec<Left<'a>>, say: Say) -> Result<Vec<Left<'a
             fitting.min_by_key(|(node, common)| (node.is_suspect, Reverse(*common)))
         else {
             say(format!(
-                "warning: the witness in {} has dropped entries that no data node here has. Acknowledged \
-                 writes after {newest}, up to {}, are lost",
+                "warning: the witness in {} has discarded entries that none of the given data \
+                 nodes has. Acknowledged writes after {newest}, up to {}, are lost",
                 witness.directory.display(),
                 witness.last
             ))?;
@@ -76,7 +76,7 @@ pub fn attach_witnesses<'a>(left: Vec<Left<'a>>, say: Say) -> Result<Vec<Left<'a
         witness.imports.retain(|before| *before >= common);
         witness.imports.splice(..0, node.imports.iter().copied().filter(|before| *before < common));
         say(format!(
-            "the witness in {} continues {} after {common}",
+            "the log of the witness in {} extends the log of {} after {common}",
             witness.directory.display(),
             node.directory.display()
         ))?;

@@ -126,7 +126,7 @@ impl<'a> Parts<'a> {
         };
         if let Some(word) = self.unknown {
             return Err(format!(
-                "{word:?} is no known zone or other part of a date; give a time such as \
+                "{word:?} is not a known time zone or date component; use a time such as \
                  2027-01-31T14:05:00+01:00"
             ));
         }
@@ -138,7 +138,7 @@ impl<'a> Parts<'a> {
         let civil = Date::new(year, month, day).ok().zip(hour).map(|(date, hour)| {
             date.at(hour, time.minute(), time.second(), time.subsec_nanosecond())
         });
-        let civil = civil.ok_or("there is no such date or time of day")?;
+        let civil = civil.ok_or("invalid date or time of day")?;
         if self.weekdays.is_some_and(|days| !days.contains(&civil.weekday())) {
             return Err(format!("{} is a {:?}", civil.date(), civil.weekday()));
         }

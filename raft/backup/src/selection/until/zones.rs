@@ -126,7 +126,7 @@ fn offset(word: &str) -> Option<i32> {
 /// Returns the one offset that all zones of a date allow.
 pub fn resolve(zones: &[Zone], civil: DateTime) -> Result<Offset, String> {
     let advice = format!("such as {civil}Z for UTC, or {civil}+01:00");
-    let first = zones.first().ok_or(format!("the time needs its zone, {advice}"))?;
+    let first = zones.first().ok_or(format!("the time needs a time zone, {advice}"))?;
     let has_offset = zones.iter().any(|zone| matches!(zone, Zone::Offset(_)));
     let mut common = first.offsets(civil, has_offset);
     for zone in zones {
@@ -136,13 +136,13 @@ pub fn resolve(zones: &[Zone], civil: DateTime) -> Result<Offset, String> {
             return Err(format!("the zone {name} needs an offset, {advice}"));
         } else if common.is_empty() {
             return Err(format!(
-                "{} and {name} contradict each other; give one zone",
+                "{} and {name} contradict each other; specify only one time zone",
                 first.name()
             ));
         }
     }
     match common[..] {
         [minutes] => Ok(Offset::from_seconds(minutes * 60).expect("it is less than a day")),
-        _ => Err(format!("the zone {} is ambiguous; give an offset, {advice}", first.name())),
+        _ => Err(format!("the zone {} is ambiguous; specify an offset, {advice}", first.name())),
     }
 }

@@ -150,8 +150,9 @@ impl Rclone {
             }
             self.undecryptable_warning.get_or_init(|| {
                 logging::say(
-                    "raft: warning: rclone cannot decrypt the names of some files in this place. If \
-                     another password was used for them, they may be the newer backups",
+                    "raft: warning: rclone cannot decrypt the names of some files in this \
+                     location. If another password was used for them, they may be the newer \
+                     backups",
                 );
             });
         }

@@ -37,7 +37,8 @@ fn host_and_port(options: &Cli) -> Result<Option<String>, Failure> {
         Some(host) if host.parse::<Ipv6Addr>().is_ok() => format!("[{host}]:{port}"),
         Some(host) => format!("{host}:{port}"),
     };
-    let wrong = |_| usage("-h: expected a host alone; -p takes the port, and -u a URL");
+    let wrong =
+        |_| usage("-h: expected a host without a port; use -p for the port, or -u for a URL");
     Address::read(&text).map(|address| Some(address.to_string())).map_err(wrong)
 }
 
@@ -76,7 +77,7 @@ fn is_url(text: &str) -> bool {
 fn refuse_options(command: &[String], is_placed: bool) -> Result<(), Failure> {
     if let Some(first) = command.first().filter(|first| first.starts_with('-')) {
         let name = first.split('=').next().unwrap_or_default();
-        return Err(usage(&format!("there is no option {}", text::plain(name))));
+        return Err(usage(&format!("unknown option {}", text::plain(name))));
     }
     for (place, word) in command.iter().enumerate() {
         let next = command.get(place + 1).map_or("", String::as_str);
@@ -92,8 +93,9 @@ fn refuse_options(command: &[String], is_placed: bool) -> Result<(), Failure> {
         };
         if is_option {
             return Err(usage(&format!(
-                "nothing was sent: {option} within the command may mean another cluster. Name the \
-                 cluster once, before the command; or put -- before the command if this is data"
+                "nothing was sent: {option} inside the command may refer to a different cluster. \
+                 Specify the cluster once, before the command; or put -- before the command if \
+                 this is an argument of the command"
             )));
         }
     }

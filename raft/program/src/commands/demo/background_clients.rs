@@ -67,7 +67,7 @@ impl Background {
                     return;
                 }
             }
-            tell("the connection has ended");
+            tell("the connection was closed");
         });
         Ok(awaited.recv_timeout(if listens { timeout } else { AT_ONCE }).ok())
     }

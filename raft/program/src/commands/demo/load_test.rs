@@ -25,21 +25,23 @@ impl Session {
     /// Starts a load in the background that increments counters.
     pub(super) fn load_on(&mut self) -> anyhow::Result<String> {
         if self.load.is_some() {
-            return Ok("load is on already".to_owned());
+            return Ok("load is already on".to_owned());
         }
         self.load = Some(self.start_load("load", Mix::Counts, 16, None));
-        Ok("counting in the background; 'load off' shows the rate and the longest gap".to_owned())
+        Ok("incrementing a counter in the background; 'load off' shows the rate and the longest \
+             gap"
+        .to_owned())
     }
 
     /// Stops the load in the background and returns its results.
     pub(super) fn load_off(&mut self) -> anyhow::Result<String> {
-        let Some(load) = self.load.take() else { return Ok("load is off already".to_owned()) };
+        let Some(load) = self.load.take() else { return Ok("load is already off".to_owned()) };
         let report = load.stop();
         let rate = report.acknowledged as f64 / report.time.as_secs_f64();
         let time = formatting::duration(report.time);
-        let mut text = format!("{} counts in {time}, {rate:.0}/s", report.acknowledged);
+        let mut text = format!("{} increments in {time}, {rate:.0}/s", report.acknowledged);
         if report.slowed {
-            text.push_str(" (slowed down: no more operations can be kept for 'verify')");
+            text.push_str(" (throttled: the history for 'verify' is full)");
         }
         Ok(format!("{text}\n{}", outcomes(&report)))
     }
@@ -72,7 +74,7 @@ impl Session {
         let kinds = faults.counts().iter().map(|(kind, count)| format!("{kind} {count}"));
         let kinds: Vec<String> = kinds.collect();
         let text = match &kinds[..] {
-            [] => "no fault in so short a time".to_owned(),
+            [] => "no faults were injected in so short a time".to_owned(),
             _ => format!("faults: {}", kinds.join(" · ")),
         };
         let stopped =
@@ -133,13 +135,13 @@ fn answer(findings: &Findings) -> LineResult {
     if findings.unchecked_keys > 0 {
         let out = findings.unchecked_keys;
         basis.push_str(&format!(
-            "; {out} keys left out, changed by commands that the checker does not know"
+            "; {out} keys skipped, because commands that the checker does not support changed them"
         ));
     }
     match &checked.verdict {
-        _ if operations == 0 => {
-            LineResult::Refused(format!("nothing to check ({basis}); 'chaos 10s' gives some"))
-        }
+        _ if operations == 0 => LineResult::Refused(format!(
+            "nothing to check ({basis}); run 'chaos 10s' to generate operations"
+        )),
         Verdict::Linearizable => LineResult::Text(format!(
             "linearizable: {basis}, checked in {}",
             formatting::duration(findings.took)
@@ -147,9 +149,7 @@ fn answer(findings: &Findings) -> LineResult {
         Verdict::NotLinearizable(why) => {
             LineResult::Refused(format!("NOT linearizable: {basis}\n{why}"))
         }
-        Verdict::Unknown => {
-            LineResult::Refused(format!("undecided: {basis}; the search was given up"))
-        }
+        Verdict::Unknown => LineResult::Refused(format!("undecided: {basis}; the checker gave up")),
     }
 }
 
@@ -179,7 +179,7 @@ mod tests {
         let LineResult::Text(text) = verdict(Verdict::Linearizable, 7, 0) else { panic!("it is") };
         assert_eq!(text, "linearizable: 7 operations over 3 keys, checked in 20 ms");
         let LineResult::Text(text) = verdict(Verdict::Linearizable, 7, 2) else { panic!("it is") };
-        assert!(text.contains("2 keys left out"), "{text}");
+        assert!(text.contains("2 keys skipped"), "{text}");
         let why = || Verdict::NotLinearizable("GET a -> nil".to_owned());
         for (verdict, begin) in [
             (verdict(why(), 7, 0), "NOT linearizable: 7 operations over 3 keys\nGET a -> nil"),

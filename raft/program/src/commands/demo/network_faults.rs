@@ -46,7 +46,7 @@ impl Session {
     /// Cuts one direction of a link.
     pub(super) fn cut(&mut self, from: usize, to: usize) -> String {
         self.cluster.links.cut(from, to, Cut::Silent);
-        format!("nothing that node {from} sends reaches node {to}")
+        format!("all messages from node {from} to node {to} are dropped")
     }
 
     /// Delays all messages to and from a node. A delay of zero ends this.

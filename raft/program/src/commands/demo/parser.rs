@@ -103,31 +103,31 @@ const LOG_ENTRIES: usize = 10;
 
 /// Text that `help` prints.
 pub const HELP: &str = "\
-any command      incr hits · set a 1 · get a: to the cluster, as with redis-cli
-                 2@1, 14 ms below a write: log entry 2 of term 1, and its time
-at N COMMAND     asks node N
-subscribe news   listens in the background; likewise, blpop jobs 0 waits there
+any command      sent to the cluster, as with redis-cli: incr hits · get a
+                 '2@1, 14 ms' after a write: log entry 2, term 1, and latency
+at N COMMAND     sends the command to node N
+subscribe news   listens in the background; blpop jobs 0 also waits there
 unsubscribe      closes all subscribers and blocked commands
 web              opens a live page of the cluster in the browser
 status           every node: role, term, commit, applied, last, process id
 why              why the leader was elected, or why there is none
 log [N]          every node's last N entries (10), committed ones marked with *
-kill N|leader    SIGKILL; then how long there was no leader, and who leads
+kill N|leader    SIGKILL; shows the time without a leader, and the new leader
 wipe N|leader    kills it and removes its data, as when a disk is lost
 restart N        restarts it
 pause N|leader   SIGSTOP
 resume N         SIGCONT
 partition A | B  only nodes of one group reach each other: partition 1 | 2,3
 isolate N|leader cuts all its links
-unplug N|leader  likewise, but connections close, so the others notice at once
-cut A B          cuts the link from A to B, and not the one back
-slow N 200ms     delays all that it sends and receives
-heal             restores all links; ends when all nodes are up to date
-load on|off      counts in the background; then the rate and the longest gap
+unplug N|leader  like isolate, but closes connections, so peers notice at once
+cut A B          cuts the link from A to B, in that direction only
+slow N 200ms     delays all of its traffic
+heal             restores all links; waits until all nodes are up to date
+load on|off      increments a counter; 'off' shows the rate and longest gap
 chaos 30s        random faults under load, then heals everything
-verify           were all answers linearizable? Of the lines, load and chaos
+verify           checks linearizability of your commands, load and chaos
 quit, Ctrl-D     stops all nodes and removes their directory
-Ctrl-C           drops the line, or ends chaos or load";
+Ctrl-C           clears the line, or stops chaos or load";
 
 impl Line {
     /// Parses a line for a cluster with this number of nodes. The error says what was expected.
@@ -190,7 +190,7 @@ fn log(rest: &str) -> Result<Line, String> {
         "" => Ok(Line::Log(LOG_ENTRIES)),
         count => match count.parse() {
             Ok(count) if (1..=1000).contains(&count) => Ok(Line::Log(count)),
-            _ => Err(format!("expected how many entries, 1 to 1000, not '{count}'")),
+            _ => Err(format!("expected a number of entries, 1 to 1000, not '{count}'")),
         },
     }
 }
@@ -213,7 +213,8 @@ fn groups(text: &str, nodes: usize) -> Result<Vec<Vec<usize>>, String> {
     }
     match groups[..] {
         [ref all] if nodes > 1 && all.len() == nodes => {
-            Err("that separates no nodes; expected groups, as in: partition 1 | 2,3".to_owned())
+            Err("that does not separate any nodes; expected groups, as in: partition 1 | 2,3"
+                .to_owned())
         }
         _ => Ok(groups),
     }
@@ -251,7 +252,7 @@ fn duration(text: &str, most: Duration) -> Result<Duration, String> {
 fn alone(rest: &str, line: Line) -> Result<Line, String> {
     match rest {
         "" => Ok(line),
-        more => Err(format!("expected nothing more, not '{more}'")),
+        more => Err(format!("unexpected argument '{more}'")),
     }
 }
 

@@ -93,7 +93,7 @@ impl Session {
                 return self.in_background(Some(number), &words);
             }
             Line::Unsubscribe => {
-                format!("waiters and subscribers closed: {}", self.background.end())
+                format!("blocked commands and subscribers closed: {}", self.background.end())
             }
             Line::Client(words) => return self.client(&words),
             Line::At(number, words) => return self.at(number, &words).map(LineResult::Text),
@@ -181,9 +181,9 @@ impl Session {
         Ok(match self.background.start(client, number, words, timeout)? {
             Some(error @ Reply::Error(_)) => LineResult::Refused(render::reply(&error)),
             Some(reply) if !client::subscribes(words) => LineResult::Text(render::reply(&reply)),
-            Some(_) => LineResult::Text(format!("listens at node {number} until 'unsubscribe'")),
+            Some(_) => LineResult::Text(format!("listening on node {number} until 'unsubscribe'")),
             None => LineResult::Text(format!(
-                "waits at node {number}; the reply is shown when it comes"
+                "waiting on node {number}; the reply is shown when it arrives"
             )),
         })
     }
@@ -392,7 +392,7 @@ impl Session {
             (None, _) => {
                 self.cluster.start_node(number)?;
                 let pid = self.cluster.node(number).pid().unwrap_or_default();
-                format!("node {number} runs again (process {pid})")
+                format!("node {number} is running again (process {pid})")
             }
         };
         if let Some(lack) = self.cluster.lacks_majority() {
@@ -409,7 +409,7 @@ impl Session {
         let (number, leader) = self.resolve(target)?;
         let node = self.cluster.node(number);
         if node.is_paused() {
-            return Ok(format!("node {number} is paused already"));
+            return Ok(format!("node {number} is already paused"));
         }
         self.must_be_awake(number)?;
         self.disconnect(number);

@@ -17,7 +17,7 @@ const SHOWN: usize = 64;
 pub fn line(entry: &Entry, begins: bool, owner: &Application) -> String {
     let what = match &entry.payload {
         Payload::NoOp if begins => "(start of the term)".into(),
-        Payload::NoOp => "(the time)".into(),
+        Payload::NoOp => "(timestamp)".into(),
         Payload::RaiseLevel(level) if begins => format!("(start of the term, at level {level})"),
         Payload::RaiseLevel(level) => format!("(level {level})"),
         Payload::Fence { node, .. } => {
@@ -30,7 +30,7 @@ pub fn line(entry: &Entry, begins: bool, owner: &Application) -> String {
                 "(witnesses: {witnesses}; abandoned: {abandoned}; standbys unless they vote: {standbys})"
             )
         }
-        Payload::WallClock(_) => "(what wall clocks show)".into(),
+        Payload::WallClock(_) => "(wall clock reading)".into(),
         Payload::Members(members) => format!("({})", members.describe(|id| name(members, id))),
         Payload::Batch(items) => split_origin(items)
             .1
@@ -79,7 +79,7 @@ fn plain(bytes: &[u8]) -> String {
 
 fn request(bytes: &[u8]) -> String {
     let Some(mut arguments) = Arguments::decode(bytes) else {
-        return format!("({} bytes that are no command of the store)", bytes.len());
+        return format!("({} bytes that are not a key-value command)", bytes.len());
     };
     let database = Scope::take(&mut arguments).unwrap_or_default().database;
     let words = arguments.map(argument).collect::<Vec<_>>().join(" ");

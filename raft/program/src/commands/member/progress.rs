@@ -90,7 +90,7 @@ impl Progress {
         }
         let left = of.saturating_sub(has) as f64 / pace;
         let pace = if is_snapshot { rounded_size(pace as u64) } else { format!("{pace:.0}") };
-        format!("{amount}, {pace} a second, {left:.0} s left")
+        format!("{amount}, {pace} per second, {left:.0} s left")
     }
 }
 
@@ -104,13 +104,13 @@ mod tests {
         let two = Duration::from_secs(2);
         assert_eq!(
             log(3_000).describe(log(1_000), two),
-            "3000 of 5000 entries, 1000 a second, 2 s left"
+            "3000 of 5000 entries, 1000 per second, 2 s left"
         );
         assert_eq!(log(3_000).describe(log(3_000), two), "3000 of 5000 entries");
         let snapshot = |mib: u64| Progress { is_snapshot: true, has: mib << 20, of: 96 << 20 };
         assert_eq!(
             snapshot(64).describe(snapshot(0), two),
-            "64.0 MiB of 96.0 MiB of a snapshot, 32.0 MiB a second, 1 s left"
+            "64.0 MiB of 96.0 MiB of a snapshot, 32.0 MiB per second, 1 s left"
         );
     }
 }

@@ -56,18 +56,18 @@ impl Move {
             let is_new = |taken: &Address| taken.is_same(client) || taken.is_same(peer);
             let taken = other.peer.iter().chain([&other.address]);
             if let Some(taken) = taken.filter_map(|each| Address::read(each).ok()).find(is_new) {
-                let text = format!("node {} has the address {taken}", other.name);
+                let text = format!("node {} already has the address {taken}", other.name);
                 return Err(Failure::new(exit::FAILED, text));
             }
         }
         self.check_answer(status)?;
         if refuses(peer) {
-            return Err(self.not_there(&format!("nothing listens for nodes at {peer}")));
+            return Err(self.not_there(&format!("nothing is listening on the peer address {peer}")));
         }
         let (old_client, old_peer) = (&old.address, old.peer.as_deref().unwrap_or_default());
         Ok(format!(
-            "node {node} moves: for clients from {old_client} to {client}, for nodes from {old_peer} \
-             to {peer}"
+            "node {node} moves: client address from {old_client} to {client}, peer address from \
+             {old_peer} to {peer}"
         ))
     }
 
@@ -90,7 +90,8 @@ impl Move {
     fn not_there(&self, why: &str) -> Failure {
         let text = format!(
             "{why}; nothing was changed. First start node {} there, with the new addresses in \
-             cluster.members, client.listen, client.sentinel and peer.listen of its file",
+             cluster.members, client.listen, client.sentinel and peer.listen in its configuration \
+             file",
             self.node
         );
         Failure::new(exit::UNAVAILABLE, text)

@@ -21,7 +21,7 @@ pub fn run(options: &options::Run) -> anyhow::Result<()> {
     if let Some(twice) =
         peers.iter().enumerate().find(|(at, it)| **it == own || peers[..*at].contains(it))
     {
-        return Err(Failure::new(exit::USAGE, format!("{} is named twice", twice.1)).into());
+        return Err(Failure::new(exit::USAGE, format!("{} is listed twice", twice.1)).into());
     }
     let default = || PathBuf::from("raft-data").join(format!("grpc-{}", options.port));
     let data = options.data.clone().unwrap_or_else(default);

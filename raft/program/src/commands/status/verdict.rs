@@ -25,7 +25,7 @@ pub fn details(status: &ClusterStatus, health: &Health) -> Vec<String> {
         !lines.is_empty() || status.members.iter().any(|it| it.replicates == Some(false));
     if is_degraded && health.writes {
         let copies = if health.copies == 1 { "copy" } else { "copies" };
-        let mut line = format!("a new write gets {} {copies}", health.copies);
+        let mut line = format!("new writes are stored in {} {copies}", health.copies);
         let essential = voters().map(|it| &it.name).filter(|it| !health.dispensable.contains(it));
         let essential = Vec::from_iter(essential);
         if !essential.is_empty() {
@@ -43,7 +43,7 @@ pub fn summary(status: &ClusterStatus, health: Option<&Health>) -> String {
         return format!("term {}, {}", status.term, Obstacle::NoLeader.text());
     };
     let verdict = health.map_or_else(
-        || "only the leader knows how many failures it survives".to_owned(),
+        || "only the leader knows how many failures the cluster survives".to_owned(),
         |health| text::plain(&health.summary()),
     );
     format!("term {}, leader {leader}; {verdict}", status.term)

@@ -39,7 +39,7 @@ pub struct Hosts {
 fn ask(address: &str) -> Result<Answer, Unanswered> {
     let json = login::dialer().json(address, TIMEOUT, COMMAND)?;
     let state = serde_json::from_slice(&json)
-        .map_err(|_| Unanswered::Silent("it has no cluster yet".to_owned()))?;
+        .map_err(|_| Unanswered::Silent("it does not belong to a cluster yet".to_owned()))?;
     Ok(Answer { address: address.to_owned(), state, received: clock::wall() })
 }
 

@@ -42,10 +42,10 @@ pub fn explain(orders: &[(String, Request)], hosts: &Hosts) -> Vec<(Consent, Vec
                 (Consent::Join(name.clone(), *to), vec![line])
             }
             Request::Return { .. } | Request::Withdraw { .. } | Request::Resume { .. } => {
-                let line = "the nodes give up the earlier takeover, and keep or get back their \
-                            data from before it\n\
-                            if its new cluster runs on hosts that do not answer, it acknowledges \
-                            writes until it reaches these nodes, and those writes are lost";
+                let line = "the nodes abandon the earlier takeover, and keep or restore the data \
+                     that they had before it\nif that takeover's new cluster is running on \
+                     unreachable hosts, it acknowledges writes until it reaches these nodes, and \
+                     those writes are lost";
                 (Consent::GiveUp, vec![line.to_owned()])
             }
             Request::Stop(_) | Request::FoundAlone { .. } => return None,
@@ -61,7 +61,7 @@ fn of_plan(plan: &Plan, hosts: &Hosts, facts: &[Host]) -> Vec<String> {
     let old = Vec::from_iter(taking_part.iter().filter(|host| host.cluster == plan.from));
     let mut lines = Vec::from_iter(old.iter().map(|host| describe(host, written(host))));
     lines.push(format!(
-        "a new cluster of {} begins with the data of node {}; later writes are lost",
+        "a new cluster of {} starts from the data of node {}; later writes are lost",
         list(&names),
         plan.voters[0].name
     ));
@@ -69,15 +69,15 @@ fn of_plan(plan: &Plan, hosts: &Hosts, facts: &[Host]) -> Vec<String> {
         let ahead = agreed_clock(taking_part.iter().map(|host| host.clock_ahead));
         let jump = clock::wall().0.saturating_add_signed(ahead).saturating_sub(since) / 1_000_000;
         lines.push(format!(
-            "the cluster's time jumps forward by {jump} s, and keys with less time to live expire"
+            "the cluster's time jumps forward by {jump} s, and keys with a shorter TTL expire"
         ));
     }
     let left_out = BTreeSet::from_iter(plan.sites[0].difference(&names).cloned());
     if !left_out.is_empty() {
         lines.push(format!(
             "left out: {}. Writes that only they have are lost, even if WAIT has confirmed them. \
-             Keep them off: if they take over too, two clusters acknowledge writes until they \
-             reach each other",
+             Keep them shut down: if they also take over, two clusters acknowledge writes until \
+             they reach each other",
             list(&left_out)
         ));
     }
@@ -89,14 +89,14 @@ fn of_plan(plan: &Plan, hosts: &Hosts, facts: &[Host]) -> Vec<String> {
     let unknown = BTreeSet::from_iter(listed.filter(is_unknown).cloned());
     if !unknown.is_empty() {
         lines.push(format!(
-            "listed, but silent and in none of these logs: {}. If one was added as a standby \
-             lately, it may have newer writes: start it first",
+            "listed, but unreachable and not in any of these logs: {}. If one of them was recently \
+             added as a standby, it may have newer writes: start it first",
             list(&unknown)
         ));
     }
     lines.push(
-        "the old voters serve until they reach it, and only stop if they have a cluster.secret: \
-         keep them or their clients off"
+        "the old voters keep serving until they reach the new cluster, and stop only if they have \
+         a cluster.secret: keep them shut down, or keep clients away from them"
             .to_owned(),
     );
     lines

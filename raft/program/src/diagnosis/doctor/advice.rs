@@ -12,11 +12,11 @@ use crate::diagnosis::link_faults::{self, LinkFault};
 
 /// For a kind that only a newer version knows.
 pub const UNKNOWN: &str =
-    "See this kind on the manual's page \"Warnings\" for the version of that node.";
+    "Look up this warning on the page \"Warnings\" of the manual for that node's version.";
 
-const FREE_MEMORY: &str = "Delete keys, or raise the limit with `CONFIG SET maxmemory` if all voters \
-                           have the memory for it. `raft status --limits` and `redis-cli --memkeys` \
-                           show what takes the memory.";
+const FREE_MEMORY: &str = "Delete keys, or raise the limit with `CONFIG SET maxmemory` if all \
+     voters have the memory for it. `raft status --limits` and `redis-cli --memkeys` show what is \
+     using the memory.";
 const FINISH_MIGRATION: &str = "Check that `raft follow` or `raft import` is running, and read its \
                                 output. `raft switch` finishes a migration, and lets clients write.";
 const KEEP_FILES: &str = "Do not delete log or snapshot files.";
@@ -46,46 +46,48 @@ pub fn for_warning(warning: &TroubleStatus, evidence: &Evidence) -> String {
              the TLS settings that the command uses, and the node's server log."
         ),
         "unresolved" => format!(
-            "Node {node} may be fine. Add its name to DNS on this host, or run the doctor on a member."
+            "Node {node} may be fine. Add its name to DNS on this host, or run `raft doctor` on a \
+             member's host."
         ),
 
         "memory" => FREE_MEMORY.into(),
         "memory-pressure" | "small-node" => format!(
-            "Give node {node} more memory, or delete keys and lower maxmemory; raising it makes this \
-             worse. `raft status --limits` and `redis-cli --memkeys` show what takes the memory."
+            "Give node {node} more memory, or delete keys and lower maxmemory; raising it makes \
+             this worse. `raft status --limits` and `redis-cli --memkeys` show what is using the \
+             memory."
         ),
         "disk-low" | "disk-full" => for_full_disk(node, text),
         "disk-hangs" => format!("Check the disk and the kernel log of node {node}."),
         "slow-disk" => format!(
-            "Check with `iostat -x 1` what else uses the disk of node {node}, or move its data to a \
-             faster one."
+            "Use `iostat -x 1` to check what else is using the disk of node {node}, or move its \
+             data to a faster disk."
         ),
         "wrong-data" | "damaged-log" => for_corruption(node, &warning.kind, evidence),
         "suspect-data" => format!(
-            "Keep the files of node {node}, because the majority may be the one that is wrong. \
-             Follow \"A suspect node\" in docs/backups.md."
+            "Keep the files of node {node}, because the majority may be wrong instead. Follow \"A \
+             suspect node\" in docs/backups.md."
         ),
         "differs" => "Do not empty a data directory before you know which node is wrong. Take a \
                       backup from each with `raft backup --format redis`, and compare the sorted files."
             .into(),
         "snapshot-failed" | "digest-failed" => {
-            format!("The server log of node {node} has the error of its disk or its state machine.")
+            format!("The server log of node {node} shows the disk or state machine error.")
         }
         "restore-failed" => {
             format!("Run the same application and version on node {node} as on the leader.")
         }
-        "stopped" => format!("Fix the cause that the message names, and restart node {node}."),
+        "stopped" => format!("Fix the cause given in the message, and restart node {node}."),
         "link" => FINISH_MIGRATION.into(),
 
-        "archive-silent" => "Start `raft archive`, and let it reach every member. If you no longer \
-                             archive, run `raft archive --forget`."
+        "archive-silent" => "Start `raft archive`, and make sure that it can reach every member. \
+             If you no longer archive, run `raft archive --forget`."
             .into(),
         "archive-failing" => {
             "Read the archiver's log. `raft inspect` on the archive shows what can be restored.".into()
         }
         "drill-failed" => "Take a new backup, and repeat `raft restore --drill`.".into(),
-        "takeover" => "Repeat `raft takeover --force`. Until the new cluster serves, `raft takeover \
-                       --cancel` calls it off."
+        "takeover" => "Repeat `raft takeover --force`. Until the new cluster starts serving, you \
+             can abort with `raft takeover --cancel`."
             .into(),
         "superseded" => "Point clients at the new cluster, and run `raft takeover --rejoin`. Keep this \
                          site's files, which may hold writes that the new cluster lacks."
@@ -94,8 +96,8 @@ pub fn for_warning(warning: &TroubleStatus, evidence: &Evidence) -> String {
             format!("Set cluster.id on node {node} to the ID in the message, and restart it.")
         }
 
-        "certificate" => format!("Renew the file that the message names on node {node}."),
-        "open" => format!("Set the key that the message names on node {node}, and restart it."),
+        "certificate" => format!("Renew the file named in the message on node {node}."),
+        "open" => format!("Set the key named in the message on node {node}, and restart it."),
         "no-member" => format!(
             "If node {node} was removed, stop it. Otherwise, add it with `raft member add`."
         ),
@@ -121,16 +123,16 @@ pub fn for_warning(warning: &TroubleStatus, evidence: &Evidence) -> String {
         ),
         "newer-program" | "newer-frames" => format!("Upgrade node {reporter}."),
         "no-frames" | "many-senders" => format!(
-            "Let only members reach the peer port of node {reporter}. Point clients and health checks \
-             at its client or HTTP port."
+            "Allow only members to connect to the peer port of node {reporter}. Point clients and \
+             health checks at its client or HTTP port."
         ),
 
         "witness-filling" | "witness-full" | "one-copy" => for_missing_data_nodes(evidence),
         "witness-disk-small" => format!(
             "Free disk space on node {node}, enlarge its volume, or lower its witness.log."
         ),
-        "witness-misplaced" => "A cluster can have one witness, beside at least two data nodes. Add a \
-                                data node, or remove a witness with `raft member remove`."
+        "witness-misplaced" => "A cluster can have one witness, and it needs at least two data \
+             nodes. Add a data node, or remove a witness with `raft member remove`."
             .into(),
 
         "older-run" if !text.contains("two processes") => for_outdated_directory(node),
@@ -176,8 +178,8 @@ pub fn for_silent_node(
 ) -> String {
     if matches!(role.as_deref(), Some("follower" | "leader" | "witness" | "standby")) {
         return format!(
-            "The cluster has heard from node {name} lately. Check that it runs, and that this host \
-             can reach it."
+            "The cluster has heard from node {name} recently. Check that it is running, and that \
+             this host can reach it."
         );
     }
     let if_lost = match evidence.kind_of(name) {
@@ -208,7 +210,7 @@ pub fn for_silent_node(
 pub fn for_link(from: &str, to: &str, reason: &str, evidence: &Evidence) -> String {
     let ends = evidence.nodes.iter().filter(|node| [from, to].contains(&node.name()));
     let fault = LinkFault::of(reason, link_faults::transports_differ(ends.map(|it| &it.status)));
-    format!("To connect node {from} with node {to}, {}.", fault.remedy())
+    format!("To connect node {from} to node {to}, {}.", fault.remedy())
 }
 
 /// The cluster has a leader, but this node does not know it.
@@ -225,7 +227,7 @@ fn for_lagging_node(node: &str, text: &str) -> String {
         format!("Upgrade node {node}.")
     } else if text.contains("waiting for a snapshot") {
         format!(
-            "Let node {node} finish, since a restart would begin the transfer again. If it is too \
+            "Let node {node} finish, since a restart would start the transfer over. If it is too \
              slow, check the link and storage.snapshot_rate on the leader."
         )
     } else if text.contains("catching up") {
@@ -248,8 +250,8 @@ fn for_corruption(node: &str, kind: &str, evidence: &Evidence) -> String {
     let is_dispensable = |name: &String| name == node;
     match evidence.health.as_ref().is_some_and(|it| it.dispensable.iter().any(is_dispensable)) {
         true => format!(
-            "Test the {part} of the host of node {node}. Its server log shows whether it is healing \
-             by itself."
+            "Test the {part} of the host of node {node}. Its server log shows whether it is \
+             repairing itself."
         ),
         false => format!(
             "Node {node} cannot heal without a healthy majority of other voters, so do not restart it \
@@ -266,8 +268,8 @@ fn for_missing_data_nodes(evidence: &Evidence) -> String {
         return "Wait until all data nodes have caught up.".to_owned();
     };
     format!(
-        "Bring {} back, with an empty data directory if its disk is lost, or run `raft member replace \
-         {first} NEW-ADDRESS`. To gain time, restart the witness with a larger witness.log.",
+        "Bring {} back, with an empty data directory if its disk is lost, or run `raft member \
+         replace {first} NEW-ADDRESS`. To buy time, restart the witness with a larger witness.log.",
         list(&missing)
     )
 }

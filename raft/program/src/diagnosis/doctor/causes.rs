@@ -174,8 +174,8 @@ fn unexplained(search: &Search) -> Option<Finding> {
     let slow = search.latency.slow_frames().map(|it| it.ago);
     let left = slow.clone().filter(|ago| !search.explains(*ago));
     let period = Period::of(left.clone()).filter(|_| 2 * left.count() > slow.count())?;
-    let cause = "clients waited too long, and no measurement shows why.".to_owned();
-    let advice = "Check the network between the nodes, their server logs, and whether CLIENT PAUSE or \
-                  eviction holds writes up.";
+    let cause = "clients waited too long, and no measurement explains why.".to_owned();
+    let advice = "Check the network between the nodes, their server logs, and whether CLIENT PAUSE \
+         or eviction is blocking writes.";
     Some(Finding::new("slow-requests", cause, advice).during(period, []))
 }

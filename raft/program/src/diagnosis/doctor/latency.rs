@@ -91,7 +91,7 @@ impl<'a> Latency<'a> {
             [thresholds.clone().min(), thresholds.max()].map(Option::unwrap_or_default);
         let threshold = match most == least {
             true => time(most),
-            false => format!("{} to {}, by the node's distance", time(least), time(most)),
+            false => format!("{} to {}, depending on the node's distance", time(least), time(most)),
         };
         let all =
             format!("Client latency in the last {period}: {figures}. Threshold: {threshold}.");

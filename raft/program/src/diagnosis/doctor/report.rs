@@ -142,10 +142,12 @@ fn of_verdict(
 fn full(node: &ExaminedNode) -> Option<Finding> {
     let clients = node.status.limits.iter().find(|it| it.name == "clients")?;
     let limit = clients.limit.filter(|limit| clients.used >= Some(*limit))?;
-    let cause =
-        format!("node {} refuses new clients: all its {limit} connections are taken.", node.name());
+    let cause = format!(
+        "node {} refuses new clients: all of its {limit} connections are in use.",
+        node.name()
+    );
     let advice = "Use smaller connection pools, look for clients that leak connections, or raise \
-                  client.max_clients and the limit of open files.";
+         client.max_clients and the open file limit.";
     Some(Finding::new("max-clients", cause, advice))
 }
 
@@ -206,8 +208,8 @@ fn blind_spot(node: &ExaminedNode) -> Option<String> {
             Some(format!("Node {name} runs an older version, so only its warnings were examined."))
         }
         None if measured.frames.iter().any(|it| it.host.is_none()) => Some(format!(
-            "Node {name} runs an older version, which measures neither the wait in its sockets nor \
-             CPU quotas, packet loss or large values."
+            "Node {name} runs an older version, which does not measure socket queueing, CPU \
+             quotas, packet loss or large values."
         )),
         None => None,
     }

@@ -228,7 +228,7 @@ fn the_few_retransmissions_to_a_stalled_node_are_no_packet_loss() {
             frame.host = Some(Host { segments: 100, retransmitted, ..host });
         })
     };
-    check(&stalling(2), &["paused"], "node c did not run");
+    check(&stalling(2), &["paused"], "node c was paused");
     check(&stalling(8), &["paused", "packet-loss"], "");
 }
 
@@ -272,7 +272,7 @@ fn a_symptom_is_reported_if_nothing_explains_it() {
     check(&busy, &["overload"], "busy 100%");
     check(&slow(|_, it| it.client = pipelining(SECOND)), &["flooding-client"], "CLIENT KILL ID 7");
     check(&slow(|it, _| it.stages.replication = stage(500)), &["slow-replication"], "bandwidth");
-    check(&slow(|it, _| it.stand.term = 20 - it.ago / SECOND), &["election"], "node a leads");
+    check(&slow(|it, _| it.stand.term = 20 - it.ago / SECOND), &["election"], "node a is now");
 }
 
 #[test]
@@ -344,7 +344,7 @@ fn the_advice_for_a_lost_node_follows_the_shape_of_the_cluster() {
 #[test]
 fn a_damaged_node_that_the_cluster_needs_must_not_be_restarted() {
     for (dispensable, words) in
-        [(vec!["b".into()], "healing by itself"), (vec![], "do not restart it")]
+        [(vec!["b".into()], "repairing itself"), (vec![], "do not restart it")]
     {
         let mut evidence = cluster(|_, _, _| {});
         evidence.health = Some(Health { dispensable, ..Health::default() });

@@ -12,8 +12,8 @@ use crate::diagnosis::survey;
 
 const START_OR_RECOVER: &str = "start the voters that do not answer; if their data is lost for good, see `raft recover --help`";
 
-const START_OR_TAKE_OVER: &str = "start the voters that do not answer; if their site is lost, keep it \
-                                  off, and run `raft takeover --force` on a standby";
+const START_OR_TAKE_OVER: &str = "start the voters that do not answer; if their site is lost, keep \
+     it shut down, and run `raft takeover --force` on a standby";
 
 /// What the advice for a cluster without a leader depends on, besides its status.
 #[derive(Default)]
@@ -41,7 +41,7 @@ pub fn why_leader(accounts: &[Account], status: &ClusterStatus) -> Option<Vec<St
     let before = before.max_by_key(|(_, term)| *term);
     match before {
         Some((old, term)) => lines.push(end_of(&old, term, accounts, status)),
-        None => lines.push("these nodes remember no leader before it".to_owned()),
+        None => lines.push("these nodes have no record of a previous leader".to_owned()),
     }
     let of_leader = |what: What| {
         events_for_node(accounts, leader, status.term).filter(move |(_, past)| past.what == what)
@@ -73,26 +73,26 @@ fn end_of(old: &str, began: u64, accounts: &[Account], status: &ClusterStatus) -
         .filter(|what| matches!(what, What::SlowDisk | What::QuickDisk))
         .last();
     if old == leader {
-        format!("it had led before, in term {began}")
+        format!("it was also the leader earlier, in term {began}")
     } else if own(What::HandsOver) && disk == Some(What::SlowDisk) {
         format!(
-            "node {old} transferred leadership to it, as its own disk was much slower than the \
-             others"
+            "node {old} transferred leadership to it, because its own disk was much slower than \
+             the others"
         )
     } else if own(What::NoSpace) {
-        format!("the disk of node {old}, which led before, was full")
+        format!("the disk of node {old}, the previous leader, was full")
     } else if own(What::HandsOver) {
         format!(
             "node {old} transferred leadership to it: on request, at shutdown, before being \
              removed, or because it could not serve writes"
         )
     } else if own(What::LostMajority) {
-        format!("node {old}, which led before, lost contact with the majority")
+        format!("node {old}, the previous leader, lost contact with the majority")
     } else if !lost.is_empty() {
         let has = if lost.len() == 1 { "has" } else { "have" };
-        format!("{} {has} lost the connection to node {old}, which led before", nodes(&lost))
+        format!("{} {has} lost the connection to node {old}, the previous leader", nodes(&lost))
     } else {
-        format!("node {old}, which led before, was silent for an election timeout")
+        format!("node {old}, the previous leader, was silent for an election timeout")
     }
 }
 
@@ -123,8 +123,8 @@ pub fn why_no_leader(
     lines.extend(silent(accounts, status));
     lines.extend(is_recovering.iter().map(|node| {
         format!(
-            "node {node} does not vote: it may have lost votes and entries, as \
-             its directory was empty or is an older copy"
+            "node {node} does not vote: it may have lost votes and entries, because its data \
+             directory was empty or is an older copy"
         )
     }));
     lines.extend(status.troubles.iter().map(survey::line));
@@ -159,7 +159,10 @@ pub fn why_no_leader(
             faults.remove(&LinkFault::Network);
         }
         let remedies = Vec::from_iter(faults.into_iter().map(LinkFault::remedy)).join("; ");
-        lines.push(format!("clients reach {}, but not all nodes do: {remedies}", nodes(&cut_off)));
+        lines.push(format!(
+            "clients can reach {}, but some nodes cannot: {remedies}",
+            nodes(&cut_off)
+        ));
         return lines; // votes were refused before that
     }
     if status.troubles.is_empty() && answers >= majority + is_recovering.len() {
@@ -171,8 +174,8 @@ pub fn why_no_leader(
     for (node, past) in late() {
         let Some(other) = &past.about else { continue };
         let why = match past.what {
-            What::LogBehind => "lacks entries that it has",
-            What::HasVoted => "asked when it had voted for another one",
+            What::LogBehind => "has a less up-to-date log",
+            What::HasVoted => "asked after it had already voted for another candidate",
             _ => continue,
         };
         told.insert(format!("node {node} did not vote for node {other}, which {why}"));
@@ -255,7 +258,7 @@ mod tests {
             lines,
             [
                 "node 2 leads in term 2, since 1970-01-01T00:00:02Z",
-                "nodes 2 and 3 have lost the connection to node 1, which led before",
+                "nodes 2 and 3 have lost the connection to node 1, the previous leader",
                 "it got the vote of node 3",
             ]
         );
@@ -316,7 +319,7 @@ mod tests {
                     accept this cluster.secret; it has another or none";
         let lines = why_no_leader(&accounts, &warned("no-leader", text), &Shape::default());
         let remedy = LinkFault::Secret.remedy();
-        let expected = format!("clients reach nodes 1 and 3, but not all nodes do: {remedy}");
+        let expected = format!("clients can reach nodes 1 and 3, but some nodes cannot: {remedy}");
         assert_eq!(lines.last(), Some(&expected));
     }
 
@@ -339,7 +342,7 @@ mod tests {
                 "1 of 3 voters answer, and a leader needs the votes of 2",
                 "nodes 1 and 3 do not answer now",
                 START_OR_RECOVER,
-                "node 2 did not vote for node 1, which lacks entries that it has",
+                "node 2 did not vote for node 1, which has a less up-to-date log",
             ]
         );
     }

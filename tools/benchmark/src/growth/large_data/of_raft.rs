@@ -16,7 +16,7 @@ const MISSED: u64 = 8_000;
 
 impl Bed<'_> {
     fn process(&self, node: usize) -> anyhow::Result<u32> {
-        self.hosted.cluster.nodes[node - 1].pid().context("a node has ended")
+        self.hosted.cluster.nodes[node - 1].pid().context("a node has exited")
     }
 
     fn snapshot(&self, node: usize) -> anyhow::Result<()> {
@@ -45,7 +45,7 @@ impl Subject for Bed<'_> {
             let (held, leader) = (self.hosted.cluster.committed(), self.leader);
             write(self.main()?.0, MISSED)?;
             self.snapshot(leader)?;
-            self.hosted.wait_until("the log is not cut", POLL_INTERVAL, |cluster| {
+            self.hosted.wait_until("the log was not compacted", POLL_INTERVAL, |cluster| {
                 cluster.views()[leader - 1].as_ref().is_some_and(|view| view.first > held + 1)
             })?;
         }

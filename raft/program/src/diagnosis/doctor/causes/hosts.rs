@@ -56,8 +56,7 @@ pub fn throttled(search: &Search) -> Option<Finding> {
 pub fn paging(search: &Search) -> Option<Finding> {
     let seen = search.in_frames(|node, frame| {
         let faults = frame.per_second(frame.host().faults);
-        let text =
-            || format!("node {node} reads memory back from the disk {faults} times per second");
+        let text = || format!("node {node} pages memory in from disk {faults} times per second");
         (pause(frame)? == Pause::Paging).then(|| (faults, text()))
     });
     let advice = "Its host or container is short of memory. Give it more, or turn swapping off.";
@@ -67,11 +66,11 @@ pub fn paging(search: &Search) -> Option<Finding> {
 pub fn paused(search: &Search) -> Option<Finding> {
     let seen = search.in_frames(|node, frame| {
         let longest = frame.host().pause;
-        let text = || format!("node {node} did not run for {} at a time", time(longest));
+        let text = || format!("node {node} was paused for {} at a time", time(longest));
         (pause(frame)? == Pause::Stopped).then(|| (longest, text()))
     });
-    let advice = "Check what stops the process or its virtual machine: a signal, a debugger, a \
-                  snapshot, or stolen CPU time.";
+    let advice = "Check what is pausing the process or its virtual machine: a signal, a debugger, \
+         a snapshot, or stolen CPU time.";
     together("paused", &seen, |nodes| nodes + ".", advice)
 }
 
@@ -98,7 +97,7 @@ fn lacks_cpu(search: &Search, holds: impl Fn(&Frame, u64, u64) -> bool) -> Optio
     });
     let advice = "Check that each node has a free core, or reduce the load. INFO commandstats shows \
                   what clients send.";
-    together(OVERLOAD, &seen, |nodes| format!("CPU time is short on {nodes}."), advice)
+    together(OVERLOAD, &seen, |nodes| format!("there is not enough CPU time on {nodes}."), advice)
 }
 
 pub fn slow_disk(search: &Search) -> Option<Finding> {
@@ -119,7 +118,7 @@ pub fn slow_disk(search: &Search) -> Option<Finding> {
     });
     let cause =
         |times| format!("a disk sync takes {times}. Each write waits for the disks of a majority.");
-    let advice =
-        "Check with `iostat -x 1` what else uses the disk, or move the data to a faster one.";
+    let advice = "Use `iostat -x 1` to check what else is using the disk, or move the data to a \
+                  faster disk.";
     together("slow-disk", &seen, cause, advice)
 }

@@ -43,7 +43,8 @@ fn retransmissions(search: &Search, holds: impl Fn(&Frame, u64, u64) -> bool) ->
     });
     let cause = |hosts| {
         format!(
-            "the network loses packets. Of the hosts' TCP segments, retransmissions are {hosts}."
+            "the network loses packets. The share of TCP segments that are retransmitted is \
+             {hosts}."
         )
     };
     let advice = "Check the links between the nodes, for example with `mtr` and `ip -s link`. `ss -ti` \
@@ -72,8 +73,8 @@ pub fn slow_link(search: &Search) -> Option<Finding> {
         let serves_clients = seen.iter().any(|it| evidence.kind_of(it.node) == NodeKind::Data);
         let check = match () {
             () if is_slow_to_all && has_successor => format!(
-                "Check the network of node {name}. If the others are closer to each other, let one \
-                 of them lead with `raft transfer`."
+                "Check the network of node {name}. If the others are closer to each other, make \
+                 one of them the leader with `raft transfer`."
             ),
             () if serves_clients => {
                 "Check the network between them, and the load of the follower's host. Until then, \
@@ -117,11 +118,12 @@ pub fn election(search: &Search) -> Option<Finding> {
     }
     let (cause, command) = match &search.evidence.status.leader {
         Some(leader) => {
-            (format!("there was an election, and node {leader} leads now."), "why-leader")
+            (format!("there was an election, and node {leader} is now the leader."), "why-leader")
         }
         None => ("the nodes are trying to elect a leader.".to_owned(), "why-no-leader"),
     };
-    let advice = format!("Requests wait during an election. `raft {command}` says what led to it.");
+    let advice =
+        format!("Requests wait during an election. `raft {command}` explains what caused it.");
     Some(Finding::new("election", cause, &advice).during(period, []))
 }
 

@@ -62,7 +62,7 @@ pub fn slow_command(search: &Search) -> Option<Finding> {
     let name = in_capitals(&command.name);
     let (what, remedy) = match name.starts_with("EVAL") || name.starts_with("FCALL") {
         true => (format!("a long script ({name})"), "Split its work into shorter calls."),
-        false => (name, "Handle less data at a time, for example with scans or ranges."),
+        false => (name, "Process less data per command, for example with scans or ranges."),
     };
     let (client, took) = (from(command.client.as_ref()), time(command.took));
     let mut cause = format!("{what}{client} ran for {took} on node {node}.");
@@ -72,7 +72,8 @@ pub fn slow_command(search: &Search) -> Option<Finding> {
         cause += &format!(" Also slow: {}.", others.join(", "));
     }
     let advice = format!(
-        "All other requests wait meanwhile. {remedy} SLOWLOG GET on node {node} shows the arguments."
+        "All other requests are blocked while it runs. {remedy} SLOWLOG GET on node {node} shows \
+         the arguments."
     );
     Some(Finding::new("slow-command", cause, &advice).during(period, slow.map(|(node, ..)| node)))
 }
@@ -85,7 +86,7 @@ pub fn large_values(search: &Search) -> Option<Finding> {
             Some(per_second(received + sent, second.span)).filter(|it| *it >= LARGE_BYTES)?;
         let (what, remedy) = match sent > received {
             true => ("replies", "Read them in parts, for example with HSCAN, LRANGE or GETRANGE."),
-            false => ("requests", "Split or compress them, or keep them elsewhere."),
+            false => ("requests", "Split or compress them, or store them elsewhere."),
         };
         let text = format!(
             "node {node} handles {} per second in large {what}, such as {} for {}{}{}.\n\
