@@ -44,7 +44,7 @@ pub fn encode<T: Encode + ?Sized>(value: &T, out: &mut Vec<u8>) {
     value.write(out);
 }
 
-/// Decodes one value, which must occupy all of `write_bytes`.
+/// Decodes one value, which must occupy all of `bytes`.
 pub fn decode<T: Decode>(bytes: &[u8]) -> Result<T, DecodeError> {
     decode_from(bytes, ZeroCopySource(None))
 }
@@ -55,7 +55,7 @@ pub fn decode_zero_copy<T: Decode>(whole: &Bytes, start: usize) -> Result<T, Dec
     decode_from(&whole[start..], ZeroCopySource(Some(whole)))
 }
 
-/// Decodes one value from `write_bytes`, enforcing the nesting limit and rejecting trailing bytes.
+/// Decodes one value from `bytes`, enforcing the nesting limit and rejecting trailing bytes.
 /// `source` determines whether byte strings are shared or copied.
 fn decode_from<T: Decode>(bytes: &[u8], source: ZeroCopySource<'_>) -> Result<T, DecodeError> {
     let mut deserializer = rmp_serde::Deserializer::from_read_ref(bytes);
@@ -101,7 +101,7 @@ pub trait Decode: Sized {
 pub struct ZeroCopySource<'a>(Option<&'a Bytes>);
 
 impl ZeroCopySource<'_> {
-    /// Returns `write_bytes` as a zero-copy slice of the input buffer if they lie within it, and
+    /// Returns `bytes` as a zero-copy slice of the input buffer if they lie within it, and
     /// otherwise as a copy.
     fn slice_or_copy(self, bytes: &[u8]) -> Bytes {
         match self.0 {

@@ -85,7 +85,7 @@ pub(super) struct SnapshotState<M> {
 }
 
 impl<M: StateMachine> SnapshotState<M> {
-    /// Creates the initial state. `newest_size` is the size in bytes of the replica's snapshot, if it has
+    /// Creates the initial state. `size` is the size in bytes of the replica's snapshot, if it has
     /// one, and `is_on_disk` says whether the state machine is disk-backed.
     pub fn new(settings: &ServerSettings, replica: &Replica, size: u64, is_on_disk: bool) -> Self {
         let newest = replica.snapshot().map(|meta| (meta.clone(), size));
@@ -213,7 +213,7 @@ impl LocalSnapshots {
         self.retention_limit_for(self.newest_size())
     }
 
-    /// Returns how many bytes of log may be retained for followers if a snapshot has `newest_size` bytes.
+    /// Returns how many bytes of log may be retained for followers if a snapshot has `size` bytes.
     pub fn retention_limit_for(&self, size: u64) -> usize {
         let usual = self.configured_threshold.max(1);
         let grown = self.pinned_bytes as u128 * u128::from(size) / u128::from(usual);
@@ -253,7 +253,7 @@ impl LocalSnapshots {
         }
     }
 
-    /// Scales `newest_size` by the ratio of `logged` to half of the log's size budget.
+    /// Scales `size` by the ratio of `logged` to half of the log's size budget.
     fn prorate_by_log_growth(&self, size: u64, logged: u64) -> u64 {
         let half = self.log_budget_bytes() / 2 + 1;
         u64::try_from(u128::from(logged) * u128::from(size) / u128::from(half)).unwrap_or(u64::MAX)

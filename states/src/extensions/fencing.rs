@@ -32,7 +32,7 @@ impl Replica {
         generation < self.log.latest_fence_index(node)
     }
 
-    /// Puts this node into recovery if the fence entry at index `latest_fence_index`, which names this node, is
+    /// Puts this node into recovery if the fence entry at index `fence`, which names this node, is
     /// newer than its data directory. Merely not counting its own vote would not be enough, because
     /// other nodes cannot tell this node from its replacement when they grant their votes.
     pub(crate) fn start_recovery_if_fenced(&mut self, fence: LogIndex) {

@@ -109,7 +109,7 @@ impl Replica {
     }
 
     /// Advances the index up to which a witness may discard entries to the leader's value
-    /// `witness_release_index`. It is capped at this node's commit index, because later entries may differ from
+    /// `released`. It is capped at this node's commit index, because later entries may differ from
     /// the leader's.
     pub(crate) fn advance_witness_release_index(&mut self, released: LogIndex) {
         self.witness.release_index =

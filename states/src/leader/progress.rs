@@ -120,7 +120,7 @@ impl ReplicationMode {
 
 impl Progress {
     /// Creates the state for a follower whose log is unknown, to be probed starting at index
-    /// `next_index`. `supported_level` is the highest feature level that the follower supports, if known; it is
+    /// `next_index`. `level` is the highest feature level that the follower supports, if known; it is
     /// recorded as reported at `now`.
     pub fn new(next_index: LogIndex, level: Option<Level>, now: Time) -> Progress {
         Progress {

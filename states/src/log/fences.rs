@@ -42,7 +42,7 @@ impl Log {
     }
 
     /// Records that the entry at `index` fences `node`, excluding its earlier data directories from
-    /// quorums. `data_directory_emptied_at` is the entry's log time if the node returned with an empty directory.
+    /// quorums. `emptied_at` is the entry's log time if the node returned with an empty directory.
     /// Also drops the fences up to the log's base that a snapshot would not keep.
     pub(super) fn add_fence(&mut self, node: NodeId, index: LogIndex, emptied_at: Option<LogTime>) {
         let emptied_at = emptied_at.or(self.data_directory_emptied_at(node)).unwrap_or_default();

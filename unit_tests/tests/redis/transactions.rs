@@ -1,6 +1,6 @@
 //! Transactions and watched keys, in the store and in the server. A transaction is applied as a
 //! whole or not at all, without other commands in between, and only if no watched key has changed.
-//! `redis_transactions` compares the replies with those of Redis.
+//! `random_transactions` compares the replies with those of Redis.
 
 use std::net::TcpStream;
 

@@ -48,7 +48,7 @@ impl Leader {
         replica.answer_request(id, answer);
     }
 
-    /// Returns a refusal that names a member which does not support `supported_level`, or which has not been
+    /// Returns a refusal that names a member which does not support `level`, or which has not been
     /// heard from within an election timeout. Returns `None` if there is no such member. Standbys
     /// are not checked: one that runs an older release just stops receiving entries.
     fn check_members_support_level(&self, replica: &Replica, level: Level) -> Option<Answer> {

@@ -178,7 +178,7 @@ impl<M: StateMachine> SafetyChecker<M> {
         Ok(())
     }
 
-    /// Returns the length and hash of the first `committed_command_count` commands of the history, or `None` if
+    /// Returns the length and hash of the first `length` commands of the history, or `None` if
     /// fewer are committed.
     fn history_prefix(&self, length: u64) -> Option<Seen> {
         match length {
