@@ -80,17 +80,18 @@ impl Clients {
         for (id, answer) in &turn.effects.answers {
             let Some(request) = self.requests.get_mut(id) else { continue };
             request.state = match (answer, &request.state) {
-                (Answer::Appended(position), _) => {
-                    Progress::Appended(log.entry(position.index).expect("a new entry").clone())
-                }
+                (Answer::Appended(position), _) => Progress::Appended(
+                    log.entry_in_memory(position.index).expect("a new entry").clone(),
+                ),
                 (Answer::ReadAt(index), Progress::Reading(due)) => {
                     if index < due {
                         let how =
                             format!("n{node} reads at index {index}, after {due} was committed.");
                         safety.violate(Property::LinearizableReads, how);
                     }
-                    let value =
-                        (1..=index.0).rev().find_map(|at| written(log.entry(LogIndex(at))?));
+                    let value = (1..=index.0)
+                        .rev()
+                        .find_map(|at| written(log.entry_in_memory(LogIndex(at))?));
                     request.text = format!("read {}", value.as_deref().unwrap_or("no value"));
                     Progress::Ended(Outcome::Answered)
                 }

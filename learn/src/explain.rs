@@ -300,11 +300,12 @@ fn commitment(turn: &Turn) -> Option<Deed> {
         list(&Vec::from_iter(voters.map(notation::node)))
     };
     if let Some(index) = turn.effects.commit_index {
-        let (entry, holders) = (describe(replica.log().entry(index)?), holders(index));
+        let (entry, holders) = (describe(replica.log().entry_in_memory(index)?), holders(index));
         return by(Rule::Commit, format!("commits {entry}, acknowledged by {holders}"));
     }
     let reached = quorum::highest_reached_by_quorum(replica.membership(), stored);
-    let entry = replica.log().entry(reached).filter(|_| reached > replica.commit_index())?;
+    let entry =
+        replica.log().entry_in_memory(reached).filter(|_| reached > replica.commit_index())?;
     let (entry, holders) = (describe(entry), holders(reached));
     by(Rule::OwnTerm, format!("does not commit {entry}: it is on {holders}, but of an older term"))
 }
@@ -312,7 +313,7 @@ fn commitment(turn: &Turn) -> Option<Deed> {
 fn answer(turn: &Turn, answer: &Answer) -> Option<Deed> {
     match answer {
         Answer::Appended(position) => {
-            let entry = describe(turn.raft.replica.log().entry(position.index)?);
+            let entry = describe(turn.raft.replica.log().entry_in_memory(position.index)?);
             match turn.inputs.first() {
                 Some(Input::ChangeMembership(..)) => {
                     by(Rule::Members, format!("appends {entry}, in force at once"))

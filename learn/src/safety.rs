@@ -75,8 +75,9 @@ impl Safety {
             let how = format!("Both n{first} and n{id} were elected in term {term}.");
             self.violate(Property::ElectionSafety, how);
         }
-        let is_missing =
-            |entry: &Entry| !log.entry(entry.position.index).is_some_and(|own| is_same(own, entry));
+        let is_missing = |entry: &Entry| {
+            !log.entry_in_memory(entry.position.index).is_some_and(|own| is_same(own, entry))
+        };
         let earlier = self.committed.values().filter(|(_, committed_in)| *committed_in < term);
         if let Some(entry) = earlier.map(|(entry, _)| entry).find(|entry| is_missing(entry)) {
             let how = format!("n{id} leads term {term} without the committed {}.", describe(entry));
@@ -100,7 +101,7 @@ impl Safety {
 
     fn check_committed(&mut self, turn: &Turn) {
         let replica = &turn.raft.replica;
-        let entries = replica.log().slice(turn.commit.next(), usize::MAX);
+        let entries = replica.log().entries_within_bytes(turn.commit.next(), usize::MAX);
         for entry in entries.take_while(|entry| entry.position.index <= replica.commit_index()) {
             let index = entry.position.index;
             let (first, _) =

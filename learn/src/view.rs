@@ -174,7 +174,7 @@ fn node(world: &World, id: NodeId, indexes: &[u64]) -> NodeView {
     let (node, is_running) = (&cluster.nodes[&id], cluster.is_running(id));
     let (replica, on_disk) = (&node.raft.replica, node.durable_log());
     let entry = |index: &u64| {
-        let entry = replica.log().entry(LogIndex(*index))?;
+        let entry = replica.log().entry_in_memory(LogIndex(*index))?;
         let durable = on_disk.contains(&entry.position);
         Some(EntryView { term: entry.position.term.0, label: clients::label(entry), durable })
     };

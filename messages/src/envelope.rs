@@ -61,7 +61,7 @@ pub enum Content {
     /// Tells the leader that this follower is ready to take over, and with which configured
     /// priority. The value `u64::MAX` instead relays an operator's request to transfer leadership
     /// to any suitable voter. Requires [`Level::TENTH`](crate::Level::TENTH).
-    LeadershipOffer(u64),
+    OfferToLeadWithPriority(u64),
     /// The sender's periodic health report, which includes digests of its data. Requires
     /// [`Level::TENTH`](crate::Level::TENTH).
     HealthReport(HealthReport),
@@ -83,19 +83,19 @@ pub struct HandshakeRequest {
     pub recent_incarnations: Vec<Boot>,
     /// The sender has been through recovery since all incarnations below this one. Their votes and
     /// acknowledgements are already treated as lost, so they may be missing from its list.
-    pub forgotten_before: Boot,
+    pub incarnations_recovered_before: Boot,
     /// The generation of the sender's data directory, which rises when the node is readmitted after
     /// data loss. Incarnations of earlier generations may be missing from the sender's list.
     pub directory_generation: LogIndex,
     /// The sender's peer addresses as `host:port`: first from the membership in its log, then from
     /// its configuration.
-    pub addresses: Vec<String>,
+    pub sender_addresses: Vec<String>,
     /// The version of the membership that the sender's first address comes from; zero if the
     /// membership has no address for the sender.
     pub members_version: u64,
     /// Whether the sender has not heard from the receiver for a while. If so, the receiver repeats
     /// its own handshake to test the connection.
-    pub receiver_is_silent: bool,
+    pub has_not_heard_from_receiver: bool,
 }
 
 /// A handshake reply: what the sender remembers about the receiver. The receiver uses it to detect
@@ -103,24 +103,24 @@ pub struct HandshakeRequest {
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Hash)]
 pub struct HandshakeReply {
     /// The receiver's incarnation that this reply is addressed to. Other incarnations ignore it.
-    pub incarnation: Boot,
+    pub receiver_incarnation: Boot,
     /// An incarnation of the receiver that the sender knows but the receiver's data directory does
     /// not, which suggests that the directory is a stale copy. Zero if there is none.
-    pub missing_incarnation: Boot,
+    pub incarnation_unknown_to_receiver: Boot,
     /// The position up to which the receiver's log is known to have been committed and on disk. If
     /// the receiver lacks this entry, it has lost data.
-    pub known_durable_commit: LogPosition,
+    pub receiver_durable_commit: LogPosition,
     /// The data directory generation of the receiver's newest incarnation that may have counted
     /// towards a quorum; `u64::MAX` if unknown. A directory of a later generation has been
     /// readmitted since, so it is not stale.
-    pub known_directory_generation: LogIndex,
+    pub receiver_last_counted_generation: LogIndex,
     /// The lowest generation that the receiver's data directory must have for the receiver to
     /// supersede the missing incarnation, by switching to a higher incarnation number.
     pub min_generation_to_supersede: LogIndex,
     /// Whether no later incarnation of the receiver is known to have counted towards a quorum. If
     /// so, the receiver need not enter recovery. It only needs an incarnation number above the
     /// missing one.
-    pub missing_never_counted: bool,
+    pub no_later_incarnation_in_quorum: bool,
 }
 
 /// A batch of requests from one client connection, which the node that received it forwards to the
@@ -138,7 +138,7 @@ pub struct Forward {
     /// In a retry, the request id of the first attempt to send this batch to the same leader in the
     /// same term. In the first attempt, its own id or zero. A leader that is still processing the
     /// batch does not execute it again, and replies to the latest attempt.
-    pub first_request_id: u64,
+    pub first_attempt_request_id: u64,
     /// Whether the sender accepts a large result in chunks, as [`ForwardReplyPart`] messages.
     pub accepts_reply_in_parts: bool,
     /// The sender's sequence number for the batch. It is the same in all retries, and is logged in
@@ -242,7 +242,7 @@ pub enum NotAppended {
 impl Content {
     /// Returns the size in bytes of the entry payloads in an append, or of the operations in a
     /// forwarded batch; zero for other messages. These bytes may enter the log and stay in memory.
-    pub fn commands_size(&self) -> usize {
+    pub fn log_payload_bytes(&self) -> usize {
         match self {
             Content::Raft { message: Message::AppendEntries(append), .. } => {
                 append.entries.iter().map(|entry| entry.payload.size()).sum()
@@ -256,7 +256,7 @@ impl Content {
             | Content::SnapshotPartReply(_)
             | Content::HandshakeRequest(_)
             | Content::HandshakeReply(_)
-            | Content::LeadershipOffer(_)
+            | Content::OfferToLeadWithPriority(_)
             | Content::DurableIndexesRequest
             | Content::DurableIndexesReply(_)
             | Content::DurableCommitPosition(_)
@@ -277,16 +277,16 @@ impl Content {
             | Content::ForwardReplyAck(_)
             | Content::SnapshotPartReply(_)
             | Content::HandshakeReply(_)
-            | Content::LeadershipOffer(_)
+            | Content::OfferToLeadWithPriority(_)
             | Content::DurableIndexesRequest
             | Content::DurableCommitPosition(_) => 0,
             Content::DurableIndexesReply(indexes) => 9 * indexes.len(),
             Content::HealthReport(health) => {
-                let checks = health.checks.len() + health.digests.len();
+                let checks = health.requested_checks.len() + health.digests.len();
                 32 * checks + health.sentinel_address.len() + 9 * health.recently_heard_voters.len()
             }
             Content::HandshakeRequest(request) => {
-                let addresses: usize = request.addresses.iter().map(|it| 5 + it.len()).sum();
+                let addresses: usize = request.sender_addresses.iter().map(|it| 5 + it.len()).sum();
                 8 * request.recent_incarnations.len() + addresses
             }
             Content::SnapshotPart(part) => part.meta.membership.size() + part.bytes.len(),

@@ -30,7 +30,7 @@ pub enum DecodeError {
     ChecksumMismatch,
     /// The input is well-formed, but has an enum variant that only newer versions know. The string
     /// names the type and the variant's number. A node halts rather than skip such a log entry.
-    UnknownKind(String),
+    UnknownEnumVariant(String),
     /// The input is not valid MessagePack for the expected type. The string describes the problem.
     InvalidBody(String),
     /// The input has extra bytes after the decoded value.
@@ -59,7 +59,7 @@ impl fmt::Display for DecodeError {
             DecodeError::ChecksumMismatch => {
                 f.write_str("wrong checksum: the frame was damaged in transit")
             }
-            DecodeError::UnknownKind(what) => {
+            DecodeError::UnknownEnumVariant(what) => {
                 write!(f, "{what}: made by a newer version of this program; upgrade this node")
             }
             DecodeError::InvalidBody(what) => {

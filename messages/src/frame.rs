@@ -16,7 +16,7 @@ pub const MAX_FRAME: usize = 20 << 20;
 
 /// The maximum ratio of a frame's size to the size of its commands for zero-copy decoding. Above it
 /// the commands are copied, so that small commands do not keep a large frame in memory.
-const MAX_FRAME_TO_COMMANDS_RATIO: usize = 4;
+const MAX_ZERO_COPY_OVERHEAD_RATIO: usize = 4;
 
 /// Version of the frame format. The header has the same layout in all versions; the body may
 /// change.
@@ -112,8 +112,9 @@ pub fn verify_and_split(frame: &[u8]) -> Result<(Header, &[u8]), DecodeError> {
 /// the frame's buffer without copying, unless the frame is much larger than they are.
 pub fn decode_envelopes(frame: &Bytes) -> Result<Vec<Envelope>, DecodeError> {
     let envelopes: Vec<Envelope> = wire::decode_zero_copy(frame, HEADER_SIZE)?;
-    let commands: usize = envelopes.iter().map(|envelope| envelope.content.commands_size()).sum();
-    if commands == 0 || commands * MAX_FRAME_TO_COMMANDS_RATIO >= frame.len() {
+    let commands: usize =
+        envelopes.iter().map(|envelope| envelope.content.log_payload_bytes()).sum();
+    if commands == 0 || commands * MAX_ZERO_COPY_OVERHEAD_RATIO >= frame.len() {
         return Ok(envelopes);
     }
     wire::decode(&frame[HEADER_SIZE..])

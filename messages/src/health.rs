@@ -47,7 +47,7 @@ pub enum DataCondition {
     /// correct.
     DamagedLog,
     /// The node's state differs from that of a majority.
-    WrongData,
+    DivergedState,
 }
 
 /// The health report that a node periodically sends to all other members. Each report replaces the
@@ -55,20 +55,20 @@ pub enum DataCondition {
 #[derive(Clone, Debug, Default, PartialEq, Eq, Hash)]
 pub struct HealthReport {
     /// If the sender is the leader, its latest requests for a quick digest and for a deep digest.
-    pub checks: Vec<ConsistencyCheck>,
+    pub requested_checks: Vec<ConsistencyCheck>,
     /// The latest quick digest and the latest deep digest of the sender's state.
     pub digests: Vec<StateDigest>,
     /// Whether peers have verified the sender's data: since it last started or installed a
     /// snapshot, its deep digest has matched those of two confirmed nodes, or of all members. Only
     /// a confirmed node's digest counts towards discarding another node's data.
-    pub is_data_confirmed: bool,
+    pub is_data_verified_by_peers: bool,
     /// Whether the sender has found its own data to be damaged or diverged.
-    pub condition: DataCondition,
+    pub data_condition: DataCondition,
     /// Whether the sender asks the leader for a deep check, because it missed the last one or has
     /// never had one.
     pub wants_deep_check: bool,
     /// Whether the sender is currently computing a deep digest or scrubbing its files.
-    pub is_checking: bool,
+    pub is_deep_check_running: bool,
     /// The address at which the sender serves Redis Sentinel clients: `host:port`, `off` if
     /// disabled, or empty for the default port, which is derived from its client address.
     pub sentinel_address: String,

@@ -178,10 +178,10 @@ pub struct Heartbeat {
     pub term_start: TermStart,
     /// The index up to which a witness (a voter without a state machine) may discard committed
     /// entries, because a quorum of data nodes has stored them.
-    pub released: LogIndex,
+    pub witness_discard_index: LogIndex,
     /// The lagging data nodes that are blocking writes: a witness has to retain entries for them,
     /// and has reached its disk limit.
-    pub awaited: Vec<NodeId>,
+    pub data_nodes_blocking_writes: Vec<NodeId>,
 }
 
 /// Describes the first entry of a leader's term. Heartbeats carry this rather than the end of the
@@ -224,8 +224,8 @@ impl Heartbeat {
             log_time: LogTime(0),
             wrong_clocks: Vec::new(),
             term_start: TermStart::default(),
-            released: LogIndex(0),
-            awaited: Vec::new(),
+            witness_discard_index: LogIndex(0),
+            data_nodes_blocking_writes: Vec::new(),
         }
     }
 }
@@ -264,7 +264,7 @@ pub struct HeartbeatReply {
     /// term.
     pub round: Round,
     /// Whether the sender's disk is full, in which case it does not append client commands.
-    pub full: bool,
+    pub is_disk_full: bool,
     /// The highest feature level that the sender's binary supports.
     pub max_feature_level: Level,
     /// The sender's wall clock, in microseconds since the UNIX epoch; zero if unknown.
@@ -276,11 +276,11 @@ pub struct HeartbeatReply {
 
 impl HeartbeatReply {
     /// Creates a reply that reports this binary's highest feature level, with no wall clock time
-    /// and no witness budget. `full` says whether the sender's disk is full.
-    pub fn new(round: Round, full: bool) -> HeartbeatReply {
+    /// and no witness budget. `is_disk_full` says whether the sender's disk is full.
+    pub fn new(round: Round, is_disk_full: bool) -> HeartbeatReply {
         HeartbeatReply {
             round,
-            full,
+            is_disk_full,
             max_feature_level: Level::NEWEST,
             wall_clock: 0,
             budget: WitnessDiskBudget::default(),
@@ -340,7 +340,7 @@ pub struct Trust {
 #[derive(Clone, Debug, PartialEq, Eq, Hash)]
 pub struct LentEntries {
     /// The position of the last entry in the sender's log.
-    pub last: LogPosition,
+    pub sender_last_position: LogPosition,
     /// The position just before the first entry sent. The receiver's log must contain it.
     pub previous: LogPosition,
     /// Consecutive entries from the sender's log.

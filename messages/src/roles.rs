@@ -75,7 +75,11 @@ impl MemberRoles {
     /// Returns the nodes, including `node`, that would form the new cluster if `node` forced a
     /// takeover. For a standby, these are all standbys. In a planned takeover that is stuck in
     /// joint consensus, they are the voters at the same site as `node`. Otherwise the set is empty.
-    pub fn forced_takeover_nodes(&self, members: &Membership, node: NodeId) -> BTreeSet<NodeId> {
+    pub fn members_after_forced_takeover(
+        &self,
+        members: &Membership,
+        node: NodeId,
+    ) -> BTreeSet<NodeId> {
         if self.is_standby(members, node) {
             return self.standbys_among(members);
         }
@@ -90,7 +94,9 @@ impl MemberRoles {
     /// become the voters, and the voters become standbys.
     pub fn swap_voters_and_standbys(&self, members: &Membership) -> Membership {
         let mut wanted = Membership { voters: self.standbys_among(members), ..members.clone() };
-        wanted.learners.extend(members.voters.iter().copied().map(Learner::standby_request));
+        wanted
+            .learners
+            .extend(members.voters.iter().copied().map(Learner::new_standby_placeholder));
         wanted
     }
 }
@@ -100,7 +106,7 @@ impl Learner {
     /// that replaces itself. The leader logs a plain learner instead, and marks the node as a
     /// standby in [`MemberRoles`].
     #[doc(hidden)]
-    pub fn standby_request(node: NodeId) -> Learner {
+    pub fn new_standby_placeholder(node: NodeId) -> Learner {
         Learner { node, joins: false, replaces: [node].into() }
     }
 }

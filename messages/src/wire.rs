@@ -27,7 +27,7 @@ const MAX_NESTING_DEPTH: usize = 32;
 
 /// The prefix of the error message for an unknown enum variant. serde passes custom errors as text,
 /// so the decoder recognizes this error by its prefix.
-const UNKNOWN_KIND_PREFIX: &str = "unknown kind";
+const UNKNOWN_VARIANT_ERROR_PREFIX: &str = "unknown kind";
 
 /// Encodes a log entry for storage on disk, and appends it to `out`.
 pub fn encode_entry(entry: &Entry, out: &mut Vec<u8>) {
@@ -72,8 +72,8 @@ fn decode_from<T: Decode>(bytes: &[u8], source: ZeroCopySource<'_>) -> Result<T,
 /// Converts an rmp-serde error into a [`DecodeError`].
 fn to_decode_error(error: ReadError) -> DecodeError {
     match error {
-        ReadError::Syntax(what) if what.starts_with(UNKNOWN_KIND_PREFIX) => {
-            DecodeError::UnknownKind(what)
+        ReadError::Syntax(what) if what.starts_with(UNKNOWN_VARIANT_ERROR_PREFIX) => {
+            DecodeError::UnknownEnumVariant(what)
         }
         other => DecodeError::InvalidBody(other.to_string()),
     }
@@ -244,7 +244,7 @@ macro_rules! kinds {
                         $($(let $later = field!($name, fields, source, $later, Default::default());)+)*
                         Ok($name::$($variant)+)
                     })+
-                    _ => Err(A::Error::custom(format_args!("{UNKNOWN_KIND_PREFIX} {kind} of {}", Self::NAME))),
+                    _ => Err(A::Error::custom(format_args!("{UNKNOWN_VARIANT_ERROR_PREFIX} {kind} of {}", Self::NAME))),
                 }
             }
         }

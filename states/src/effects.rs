@@ -18,7 +18,7 @@ use crate::{Answer, Log, Micros, RequestId, WriteId};
 pub struct Effects {
     /// If set, the server must replace its state machine with the one that it has restored from
     /// this snapshot. The log now begins after the snapshot.
-    pub snapshot_to_install: Option<SnapshotMeta>,
+    pub restored_snapshot_to_activate: Option<SnapshotMeta>,
     /// Messages to send immediately, without waiting for the disk write, as (recipient, sender's
     /// term, message).
     pub immediate_messages: Vec<(NodeId, Term, Message)>,
@@ -34,10 +34,10 @@ pub struct Effects {
     pub send_snapshot_to: Vec<NodeId>,
     /// Incoming snapshots whose data the server should accept, as (sender, last position that the
     /// snapshot covers).
-    pub snapshots_to_receive: Vec<(NodeId, LogPosition)>,
+    pub incoming_snapshots_to_accept: Vec<(NodeId, LogPosition)>,
     /// If set, the server must load this fully received snapshot into a new state machine, separate
     /// from the current one, and then report `Input::SnapshotRestored`.
-    pub snapshot_to_restore: Option<SnapshotMeta>,
+    pub snapshot_to_load_into_new_machine: Option<SnapshotMeta>,
     /// Results of the server's requests, such as proposals and reads, with the id of each request.
     pub answers: Vec<(RequestId, Answer)>,
     /// The new commit index, if it has advanced. The server can apply entries up to this index.
@@ -95,7 +95,7 @@ pub struct HardState {
     /// Whether the node may have lost votes or acknowledged entries, for example because its disk
     /// was replaced. If so, it counts towards no quorum until it has caught up and a leader
     /// readmits it.
-    pub recovering: bool,
+    pub recovering_from_data_loss: bool,
     /// Whether the cluster is known to have existed before, as opposed to being bootstrapped. If
     /// so, this node helps no candidate with an empty log to win an election. Only recorded while
     /// the node is recovering or its log is empty.
@@ -103,10 +103,10 @@ pub struct HardState {
     /// Distinguishes this data directory from earlier ones of the same node. It is the index of the
     /// fence entry that invalidated the earlier directories when this one was admitted, or zero if
     /// no fence was needed.
-    pub generation: LogIndex,
+    pub data_directory_generation: LogIndex,
     /// Whether the node has stopped participating in Raft, because its committed entries conflict
     /// with those of a leader (split brain).
-    pub halted: bool,
+    pub halted_by_split_brain: bool,
 }
 
 impl HardState {
@@ -115,10 +115,10 @@ impl HardState {
     pub const NEW: HardState = HardState {
         term: Term(0),
         voted_for: None,
-        recovering: false,
+        recovering_from_data_loss: false,
         cluster_established: false,
-        generation: LogIndex(0),
-        halted: false,
+        data_directory_generation: LogIndex(0),
+        halted_by_split_brain: false,
     };
 }
 

@@ -202,9 +202,9 @@ impl Follower {
             replica.commit_up_to(meta.position.index);
             self.acknowledge_snapshot(replica, &meta);
         } else if complete {
-            replica.effects.snapshot_to_restore = Some(meta);
+            replica.effects.snapshot_to_load_into_new_machine = Some(meta);
         } else {
-            replica.effects.snapshots_to_receive.push((from, meta.position));
+            replica.effects.incoming_snapshots_to_accept.push((from, meta.position));
         }
     }
 

@@ -57,7 +57,7 @@ pub enum Input {
     /// A peer has reported, in the connection handshake, what it remembers about this node. This
     /// lets the node detect that it has lost data, for example because its disk was restored from
     /// an older copy.
-    RememberedByPeer {
+    PeerReportedOurPastState {
         /// The peer that sent the report.
         peer: NodeId,
         /// Whether the peer knows of a later incarnation (start) of this node than the disk
@@ -65,7 +65,7 @@ pub enum Input {
         is_disk_outdated: bool,
         /// A committed position that this node's log is known to have reached. If the log lacks it,
         /// the node has lost data.
-        known_committed: LogPosition,
+        committed_position_we_held: LogPosition,
     },
     /// Another node is known to hold committed entries, so the cluster already exists and is not
     /// being bootstrapped.
@@ -122,7 +122,7 @@ pub enum Input {
         complete: bool,
     },
     /// A received snapshot is on disk and has been loaded into a new state machine, as
-    /// `Effects::snapshot_to_restore` requested. That state machine is not in use yet.
+    /// `Effects::snapshot_to_load_into_new_machine` requested. That state machine is not in use yet.
     SnapshotRestored(SnapshotMeta),
     /// Sending a snapshot to the given follower failed: the follower accepted no chunk for too
     /// long, or a newer snapshot replaced the one being sent.

@@ -48,13 +48,13 @@ pub struct Leader {
     heartbeat_rounds: HeartbeatRounds,
     /// Nodes whose pre-vote request was just rejected. They get an immediate heartbeat, so that
     /// they learn that there is a leader.
-    extra_heartbeat_recipients: BTreeSet<NodeId>,
+    rejected_pre_candidates_to_heartbeat: BTreeSet<NodeId>,
     /// Linearizable reads that are waiting for a quorum to confirm this node's leadership.
     reads: PendingReads,
     /// The leadership transfer in progress, if any.
     transfer: Option<Box<LeadershipTransfer>>,
     /// The voters to which a leadership transfer has failed in this term, the most recent one last.
-    failed_successors: Vec<NodeId>,
+    failed_transfer_targets: Vec<NodeId>,
     /// The state and timers of membership changes.
     membership_changes: MembershipChanges,
     /// Index up to which entries are both committed and durable on this node, or already evicted
@@ -93,10 +93,10 @@ impl Leader {
             no_op_index: next,
             no_op_time: LogTime(0),
             heartbeat_rounds: HeartbeatRounds::start(replica.now),
-            extra_heartbeat_recipients: BTreeSet::new(),
+            rejected_pre_candidates_to_heartbeat: BTreeSet::new(),
             reads: PendingReads::default(),
             transfer: None,
-            failed_successors: Vec::new(),
+            failed_transfer_targets: Vec::new(),
             membership_changes: MembershipChanges::default(),
             committed_durable_index,
             uncommitted_or_unsynced_bytes: commit::bytes_after(replica, committed_durable_index),
@@ -105,14 +105,14 @@ impl Leader {
         // "having each leader commit a blank no-op entry into the log at the start of its term"
         // (paper, section 8).
         leader.append(replica, levels::first_entry_payload(replica));
-        leader.no_op_time = replica.log.last_time();
+        leader.no_op_time = replica.log.last_entry_time();
         leader.compare_wall_clocks(replica); // a provisional time must precede the term's first TTL
         leader
     }
 
     /// Returns the earliest time at which one of the leader's timers fires.
     pub(crate) fn deadline(&self) -> Time {
-        let others = [self.extensions.deadline(), self.reads.deadline()];
+        let others = [self.extensions.deadline(), self.reads.rate_limit_wakeup_at()];
         others.into_iter().flatten().fold(self.heartbeat_rounds.deadline(), Time::min)
     }
 
@@ -172,12 +172,12 @@ impl Leader {
             Message::AppendEntriesReply(_)
             | Message::HeartbeatReply(_)
             | Message::SnapshotReply(_) => {
-                if self.screen_regular_reply(replica, from, &message) {
+                if self.admit_non_recovering_reply(replica, from, &message) {
                     self.dispatch_follower_reply(replica, from, &message);
                 }
             }
             Message::RecoveringReply(marked) => {
-                if self.screen_recovering_reply(replica, from, &marked) {
+                if self.admit_recovering_reply(replica, from, &marked) {
                     self.dispatch_follower_reply(replica, from, &marked.reply);
                 }
             }
@@ -281,7 +281,7 @@ impl Leader {
     pub(crate) fn finish_input_batch(&mut self, replica: &mut Replica) {
         self.before_commit(replica);
         self.advance_commit(replica);
-        self.release_uncommitted_bytes(replica);
+        self.subtract_committed_durable_bytes(replica);
         self.after_commit(replica);
         self.answer_confirmed_reads(replica);
         self.send_heartbeats(replica);
@@ -309,7 +309,7 @@ impl Leader {
         let time = self.extensions.log_clock.read(replica.now, replica.wall_time);
         let position = replica.append(time, payload);
         self.extensions.log_clock.set_feature_level(replica.log.level());
-        let entry = replica.log.entry(position.index).expect("the entry just appended");
+        let entry = replica.log.entry_in_memory(position.index).expect("the entry just appended");
         self.uncommitted_or_unsynced_bytes += entry.size();
         position
     }

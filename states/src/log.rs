@@ -39,9 +39,9 @@ pub struct Log {
     /// time was lost because the entries after it were truncated while they were evicted.
     base_time: Option<LogTime>,
     /// The feature level (version of the rules for applying entries) in effect at `base`.
-    base_level: Level,
+    base_feature_level: Level,
     /// The index of each entry that raises the feature level, with the level from there on.
-    level_changes: Vec<(LogIndex, Level)>,
+    feature_level_changes: Vec<(LogIndex, Level)>,
     /// Wall-clock time minus log time as of `base`, in microseconds; zero if unknown.
     base_wall_clock_offset: i64,
     /// The index of each entry that records the wall-clock time, with that time minus the entry's
@@ -64,9 +64,9 @@ pub struct Log {
     /// The entries held in memory. They follow the evicted ones, which are only on disk.
     entries: VecDeque<Entry>,
     /// Size of the entries in memory, in bytes.
-    bytes: usize,
+    in_memory_bytes: usize,
     /// Total number of batch items (commands) in the in-memory entries, to estimate memory use.
-    item_count: usize,
+    in_memory_item_count: usize,
     /// Entries up to this index have been submitted to the server for writing to disk.
     submitted_index: LogIndex,
     /// The log's current entries are durable up to this index. Truncation lowers it.
@@ -94,7 +94,7 @@ impl Log {
         Log {
             base: meta.position,
             base_time: Some(meta.time),
-            base_level: meta.level,
+            base_feature_level: meta.level,
             base_wall_clock_offset: meta.wall_ahead(),
             base_membership: Arc::clone(&meta.membership),
             base_roles: Arc::clone(&meta.roles),
@@ -137,13 +137,13 @@ impl Log {
     }
 
     /// Returns the size of the entries in memory, in bytes.
-    pub fn bytes(&self) -> usize {
-        self.bytes
+    pub fn in_memory_bytes(&self) -> usize {
+        self.in_memory_bytes
     }
 
     /// Returns the total size in bytes of all entries, both in memory and evicted to disk.
     pub fn total_bytes(&self) -> usize {
-        self.evicted.bytes() + self.bytes
+        self.evicted.bytes() + self.in_memory_bytes
     }
 
     /// Returns the position just before the first in-memory entry: that of the last entry evicted
@@ -164,7 +164,7 @@ impl Log {
     }
 
     /// Returns the log time of the last entry, or the base's if there is none.
-    pub fn last_time(&self) -> LogTime {
+    pub fn last_entry_time(&self) -> LogTime {
         let last_evicted = || self.time_at(self.last_evicted().index).unwrap_or_default();
         self.entries.back().map_or_else(last_evicted, |entry| entry.time)
     }
@@ -181,7 +181,7 @@ impl Log {
     }
 
     /// Returns the entry at `index`, if it is in memory.
-    pub fn entry(&self, index: LogIndex) -> Option<&Entry> {
+    pub fn entry_in_memory(&self, index: LogIndex) -> Option<&Entry> {
         self.entries.get(self.offset_in_memory(index)?)
     }
 
@@ -191,7 +191,7 @@ impl Log {
             return (index == self.base.index).then_some(self.base.term);
         }
         let last_evicted = || self.evicted.term_at(index);
-        self.entry(index).map(|entry| entry.position.term).or_else(last_evicted)
+        self.entry_in_memory(index).map(|entry| entry.position.term).or_else(last_evicted)
     }
 
     /// Returns the log time (the replicated clock) of the entry at `index`. Returns `None` outside
@@ -202,7 +202,7 @@ impl Log {
         }
         let last_evicted =
             || self.evicted.last_run().filter(|run| run.last.index == index)?.last_entry_time;
-        self.entry(index).map(|entry| entry.time).or_else(last_evicted)
+        self.entry_in_memory(index).map(|entry| entry.time).or_else(last_evicted)
     }
 
     /// Returns the log time of the entry at `index` if it is known, and otherwise, for an evicted
@@ -220,7 +220,7 @@ impl Log {
     /// Validates entries read back from disk: returns the longest prefix of `entries` that is
     /// contiguous from index `first` and matches this log. The disk may also hold entries that were
     /// since overwritten. Comparing index and term is enough to detect them (paper, section 5.3).
-    pub(crate) fn keep_matching_prefix(
+    pub(crate) fn prefix_matching_log(
         &self,
         first: LogIndex,
         mut entries: Vec<Entry>,
@@ -250,7 +250,11 @@ impl Log {
 
     /// Returns the entries from `first` on: as many as fit into `bytes`, but at least one. Returns
     /// none if `first` is not in memory.
-    pub fn slice(&self, first: LogIndex, bytes: usize) -> impl Iterator<Item = &Entry> {
+    pub fn entries_within_bytes(
+        &self,
+        first: LogIndex,
+        bytes: usize,
+    ) -> impl Iterator<Item = &Entry> {
         let start =
             self.offset_in_memory(first).unwrap_or(self.entries.len()).min(self.entries.len());
         take_within_bytes(self.entries.range(start..), bytes)
@@ -259,7 +263,7 @@ impl Log {
     /// Returns the index up to which the log can be compacted for a snapshot at `index`, while
     /// retaining up to `bytes` bytes of the newest entries that the snapshot covers. Only in-memory
     /// entries are retained.
-    pub fn compactable_index(&self, index: LogIndex, bytes: usize) -> LogIndex {
+    pub fn compactable_index_retaining(&self, index: LogIndex, bytes: usize) -> LogIndex {
         let end =
             self.offset_in_memory(index).map_or(0, |place| (place + 1).min(self.entries.len()));
         let mut size = 0;
@@ -277,10 +281,10 @@ impl Log {
         let last = self.last();
         assert_eq!(entry.position.index, last.index.next(), "no gap in the log");
         assert!(entry.position.term >= last.term, "terms never fall along the log");
-        assert!(entry.time >= self.last_time(), "log time never falls");
+        assert!(entry.time >= self.last_entry_time(), "log time never falls");
         self.record_metadata(&entry);
-        self.bytes += entry.size();
-        self.item_count += batch_item_count(&entry);
+        self.in_memory_bytes += entry.size();
+        self.in_memory_item_count += batch_item_count(&entry);
         self.entries.push_back(entry);
     }
 
@@ -295,7 +299,7 @@ impl Log {
         }
         self.evicted.remove_after(kept);
         self.fences.retain(|fence| fence.index <= kept);
-        self.level_changes.retain(|(index, _)| *index <= kept);
+        self.feature_level_changes.retain(|(index, _)| *index <= kept);
         self.wall_clock_offsets.retain(|(index, _)| *index <= kept);
         self.membership_changes.retain(|(index, _)| *index <= kept);
         self.roles.retain(|(index, _)| *index <= kept);
@@ -310,17 +314,17 @@ impl Log {
     /// entry's size in bytes.
     fn subtract_from_memory_usage(&mut self, entry: &Entry) -> usize {
         let size = entry.size();
-        (self.bytes, self.item_count) =
-            (self.bytes - size, self.item_count - batch_item_count(entry));
+        (self.in_memory_bytes, self.in_memory_item_count) =
+            (self.in_memory_bytes - size, self.in_memory_item_count - batch_item_count(entry));
         size
     }
 
     /// Evicts the oldest entries from memory until the rest occupy at most `bytes` bytes. Only
     /// durable entries up to `index` are evicted. They remain part of the log, on disk.
     #[doc(hidden)]
-    pub fn evict(&mut self, index: LogIndex, bytes: usize) {
+    pub fn evict_to_memory_limit(&mut self, index: LogIndex, bytes: usize) {
         let index = index.min(self.durable_index);
-        while self.bytes + self.item_count * ITEM_OVERHEAD_BYTES > bytes
+        while self.in_memory_bytes + self.in_memory_item_count * ITEM_OVERHEAD_BYTES > bytes
             && let Some(first) = self.entries.pop_front_if(|entry| entry.position.index <= index)
         {
             let size = self.subtract_from_memory_usage(&first);
@@ -336,17 +340,17 @@ impl Log {
         while let Some(run) = self.evicted.pop_oldest_run_up_to(index) {
             (self.base, self.base_time) = (run.last, run.last_entry_time);
         }
-        let most = self.bytes.saturating_sub(bytes);
+        let most = self.in_memory_bytes.saturating_sub(bytes);
         while let Some(first) = self.entries.pop_front_if(|entry| entry.position.index <= index) {
             self.subtract_from_memory_usage(&first);
             (self.base, self.base_time) = (first.position, Some(first.time));
-            if self.bytes <= most {
+            if self.in_memory_bytes <= most {
                 break;
             }
         }
         let base = self.base.index;
-        for (_, level) in self.level_changes.extract_if(.., |(index, _)| *index <= base) {
-            self.base_level = level;
+        for (_, level) in self.feature_level_changes.extract_if(.., |(index, _)| *index <= base) {
+            self.base_feature_level = level;
         }
         for (_, ahead) in self.wall_clock_offsets.extract_if(.., |(index, _)| *index <= base) {
             self.base_wall_clock_offset = ahead;
@@ -361,7 +365,7 @@ impl Log {
 
     /// Discards the whole log and restarts it after a snapshot received from the leader. Used when
     /// the log does not contain the snapshot's last entry.
-    pub fn reset(&mut self, meta: &SnapshotMeta) {
+    pub fn reset_to_snapshot(&mut self, meta: &SnapshotMeta) {
         let index = meta.position.index;
         *self = Log::empty_after_snapshot(meta);
         (self.submitted_index, self.durable_index) = (index, index);
@@ -376,7 +380,8 @@ impl Log {
     /// as part of the pending write `id`.
     #[doc(hidden)]
     pub fn submit_unwritten(&mut self, id: WriteId) -> Vec<Entry> {
-        let unwritten = self.slice(self.submitted_index.next(), usize::MAX).cloned().collect();
+        let unwritten =
+            self.entries_within_bytes(self.submitted_index.next(), usize::MAX).cloned().collect();
         self.submitted_index = self.last().index;
         self.pending_writes.push_back((id, self.submitted_index));
         unwritten

@@ -19,7 +19,7 @@ pub struct PreCandidate {
     deadline: Time,
     /// Set if the pre-vote was started early, because a lost connection suggested that the leader
     /// has failed. `None` for a regular pre-vote.
-    fast_election: Option<FastPreVote>,
+    early_pre_vote: Option<FastPreVote>,
     /// This node's timed-out election in the current term, if late votes can still win it.
     timed_out_election: Option<Box<TimedOutElection>>,
 }
@@ -35,7 +35,7 @@ impl PreCandidate {
         let deadline = replica.random_election_deadline();
         PreCandidate::start_pre_vote_round(
             replica,
-            replica.regular_pre_vote_round(),
+            replica.pre_vote_round_for_timeout(),
             deadline,
             None,
         )
@@ -61,12 +61,12 @@ impl PreCandidate {
         replica: &mut Replica,
         round: Round,
         deadline: Time,
-        fast_election: Option<FastPreVote>,
+        early_pre_vote: Option<FastPreVote>,
     ) -> State {
         send_pre_votes(replica, round);
         let mut tally = VoteTally::default();
         tally.record(replica.id, true, replica.wall_time); // a pre-vote is not persisted
-        PreCandidate { tally, deadline, fast_election, timed_out_election: None }
+        PreCandidate { tally, deadline, early_pre_vote, timed_out_election: None }
             .start_election_if_won(replica)
     }
 
@@ -96,7 +96,7 @@ impl PreCandidate {
                 // Restart the pre-vote if the log has caught up with the peer's. Also restart an
                 // early pre-vote if the term has changed, since the suspicion concerned the old
                 // term's leader.
-                if is_complete || (self.fast_election.is_some() && replica.term() > term) {
+                if is_complete || (self.early_pre_vote.is_some() && replica.term() > term) {
                     return PreCandidate::start_pre_vote(replica);
                 }
                 State::PreCandidate(self)
@@ -120,7 +120,7 @@ impl PreCandidate {
     /// started on a suspected leader failure, is retried a few times before this node becomes a
     /// follower again.
     pub(crate) fn on_timeout(mut self, replica: &mut Replica) -> State {
-        let Some(hinted) = &mut self.fast_election else {
+        let Some(hinted) = &mut self.early_pre_vote else {
             replica.record_decision(Decision::ElectionFailed(replica.term().next()));
             return PreCandidate::restart_pre_vote(replica, self.timed_out_election);
         };
@@ -154,7 +154,7 @@ impl PreCandidate {
     /// suspected leader failure, the previous follower state is restored, with its leader and
     /// regular election deadline.
     pub(crate) fn into_follower(self, replica: &mut Replica) -> Follower {
-        match self.fast_election {
+        match self.early_pre_vote {
             Some(hinted) => hinted.into_follower(replica),
             None => Follower::new(replica),
         }
@@ -163,7 +163,7 @@ impl PreCandidate {
     /// Answers a competing node's pre-vote request. If this node started its own pre-vote early, on
     /// a suspected leader failure, it may become a follower to let the other node campaign first.
     fn on_pre_vote(mut self, replica: &mut Replica, from: NodeId, request: PreVote) -> State {
-        let follower = match &mut self.fast_election {
+        let follower = match &mut self.early_pre_vote {
             Some(hinted) => hinted.on_pre_vote(replica, from, request),
             None => {
                 voting::answer_pre_vote(replica, from, request);
@@ -193,15 +193,15 @@ impl PreCandidate {
         if reply.proposed != replica.term().next() {
             return State::PreCandidate(self); // a reply for another term
         }
-        let usual = replica.regular_pre_vote_round();
+        let usual = replica.pre_vote_round_for_timeout();
         let valid_rounds =
-            self.fast_election.map_or(usual..=usual, |hinted| hinted.accepted_rounds());
+            self.early_pre_vote.map_or(usual..=usual, |hinted| hinted.accepted_rounds());
         if !valid_rounds.contains(&reply.round) {
             return State::PreCandidate(self); // a reply to an earlier pre-vote in this term
         }
         let was_lost = self.tally.is_lost(replica);
         self.tally.record_in_round(reply.round, from, reply.granted, replica.wall_time);
-        if self.fast_election.is_none() && !was_lost && self.tally.is_lost(replica) {
+        if self.early_pre_vote.is_none() && !was_lost && self.tally.is_lost(replica) {
             self.deadline = self.deadline.min(replica.election_retry_deadline());
         }
         self.start_election_if_won(replica)

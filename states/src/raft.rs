@@ -67,7 +67,7 @@ impl Raft {
     /// Gives the leader health information about the other voters that Raft messages do not carry,
     /// such as which of them cannot lead. Each call replaces the previous information. Does nothing
     /// unless this node is the leader.
-    pub fn update_voter_observations(&mut self, observations: PeerObservations) {
+    pub fn set_voter_health_observations(&mut self, observations: PeerObservations) {
         if let Some(State::Leader(leader)) = &mut self.state {
             leader.set_peer_observations(observations);
         }
@@ -77,7 +77,7 @@ impl Raft {
     /// leader counts that as a lost message. Does nothing unless this node is the leader.
     pub fn on_empty_append_not_sent(&mut self, follower: NodeId, now: Time) {
         if let Some(State::Leader(leader)) = &mut self.state {
-            leader.on_empty_append_dropped(follower, now);
+            leader.on_send_queue_refused_empty_append(follower, now);
         }
     }
 

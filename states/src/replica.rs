@@ -14,7 +14,7 @@ use crate::extensions::fitness::LeadershipFitness;
 use crate::extensions::leader_clock::LeaderClock;
 use crate::extensions::peer_catch_up::CatchUpBatch;
 use crate::extensions::recovering::Recovery;
-use crate::extensions::truncated_tail::TruncatedTailWait;
+use crate::extensions::truncated_tail::VoteDelayAfterTruncation;
 use crate::extensions::witness::WitnessState;
 use crate::random::SplitMix64;
 use crate::{
@@ -79,23 +79,23 @@ pub struct Replica {
 
     // Plain Raft needs none of the remaining fields. They belong to the `extensions`.
     /// What this node last learned about the leader's clock.
-    pub(crate) leader_clock: LeaderClock,
+    pub(crate) last_leader_clock_sample: LeaderClock,
     /// Conditions such as a full disk, under which another node would be a better leader.
     pub(crate) fitness: LeadershipFitness,
     /// State for clusters with a witness, which is a voter without a state machine.
     pub(crate) witness: WitnessState,
     /// State of this node's recovery from lost data.
-    pub(crate) recovery: Recovery,
+    pub(crate) data_loss_recovery: Recovery,
     /// Set if an unreadable tail was truncated from the log at startup, until the node has caught
     /// up with a leader. The tail may have held acknowledged entries, so the node is cautious about
     /// voting for a while.
-    pub(crate) truncated_tail: Option<TruncatedTailWait>,
+    pub(crate) vote_wait_after_tail_truncation: Option<VoteDelayAfterTruncation>,
     /// Transfers of log entries in progress from this node, while it is not the leader, to peers
     /// whose logs are behind. Keyed by the receiving peer.
     pub(crate) peer_catch_ups: BTreeMap<NodeId, CatchUpBatch>,
     /// Whether this node ignores the current term's leader, because that leader's log conflicts
     /// with entries that this node knows to be committed.
-    pub(crate) rejects_leader: bool,
+    pub(crate) leader_conflicts_with_committed_log: bool,
 }
 
 impl Replica {
@@ -127,13 +127,13 @@ impl Replica {
             retains_log_for_offline_followers: false,
             compactable_index: log.base().index,
             pending_log_reset: None,
-            leader_clock: LeaderClock::default(),
+            last_leader_clock_sample: LeaderClock::default(),
             fitness: LeadershipFitness::default(),
             witness: WitnessState::default(),
-            recovery: Recovery::new(seed, hard_state, &log),
-            truncated_tail: None,
+            data_loss_recovery: Recovery::new(seed, hard_state, &log),
+            vote_wait_after_tail_truncation: None,
             peer_catch_ups: BTreeMap::new(),
-            rejects_leader: false,
+            leader_conflicts_with_committed_log: false,
             log,
             random: SplitMix64::new(seed),
             hard_state,
@@ -281,7 +281,7 @@ impl Replica {
     pub(crate) fn append(&mut self, time: LogTime, payload: Payload) -> messages::LogPosition {
         let index = self.log.last().index.next();
         let position = messages::LogPosition { term: self.term(), index };
-        let time = time.max(self.log.last_time());
+        let time = time.max(self.log.last_entry_time());
         self.log.append(Entry { position, time, payload });
         position
     }
@@ -305,8 +305,9 @@ impl Replica {
         let index = meta.position.index;
         assert!(index <= self.commit_index, "snapshot ≤ commit index");
         assert!(extensions::may_compact(self, index), "a witness drops only what is released");
-        self.compactable_index =
-            self.compactable_index.max(self.log.compactable_index(index, self.config.kept_bytes));
+        self.compactable_index = self
+            .compactable_index
+            .max(self.log.compactable_index_retaining(index, self.config.kept_bytes));
         self.snapshot = Some(meta);
     }
 
@@ -330,7 +331,7 @@ impl Replica {
     /// machine. Panics unless the snapshot is ahead of the commit index.
     fn install_snapshot(&mut self, meta: SnapshotMeta) {
         assert!(meta.position.index > self.commit_index, "a snapshot only moves forward");
-        self.log.reset(&meta);
+        self.log.reset_to_snapshot(&meta);
         self.start_recovery_if_fenced(self.log.latest_fence_index(self.id));
         self.commit_index = meta.position.index;
         self.match_index = meta.position.index;
@@ -338,12 +339,12 @@ impl Replica {
         self.pending_log_reset = Some(meta.position);
         self.snapshot = Some(meta.clone());
         self.record_decision(Decision::Installed(meta.position));
-        self.effects.snapshot_to_install = Some(meta);
+        self.effects.restored_snapshot_to_activate = Some(meta);
     }
 
     /// Returns whether the log still retains entries for a follower that exist only on disk and
     /// that a snapshot already covers.
-    pub fn retains_evicted_entries(&self) -> bool {
+    pub fn retains_compactable_entries_on_disk(&self) -> bool {
         self.log.first_evicted_run_end().is_some_and(|end| end <= self.compactable_index)
     }
 
@@ -352,7 +353,7 @@ impl Replica {
     /// between turns.
     pub fn evict_applied_entries(&mut self, applied: LogIndex, bytes: usize) {
         assert!(applied <= self.commit_index, "applied ≤ commit index");
-        self.log.evict(applied, bytes);
+        self.log.evict_to_memory_limit(applied, bytes);
     }
 
     /// Discards log entries that a snapshot covers. Entries after `needed` are retained for a

@@ -8,7 +8,7 @@ mod terms;
 
 use messages::{Heartbeat, HeartbeatReply, LogIndex, Message, NodeId, Payload, Round, Term};
 
-use self::terms::{is_disruptive_vote_request, is_implausible_term, reject_stale_request};
+use self::terms::{is_disruptive_vote_request, reject_stale_request, report_if_implausible_term};
 use crate::extensions::{fencing, peer_catch_up, recovering};
 use crate::{
     Answer, Candidate, Decision, Follower, Input, Leader, PreCandidate, Refusal, Replica,
@@ -67,7 +67,7 @@ impl State {
             Input::Message { .. }
             | Input::SnapshotPart { .. }
             | Input::SnapshotRestored(_)
-            | Input::RememberedByPeer { .. }
+            | Input::PeerReportedOurPastState { .. }
                 if replica.is_halted() =>
             {
                 self
@@ -84,11 +84,15 @@ impl State {
                 replica.record_decision(Decision::SlowDisk(is_slow));
                 self
             }
-            Input::RememberedByPeer { peer: by, is_disk_outdated, known_committed } => {
+            Input::PeerReportedOurPastState {
+                peer: by,
+                is_disk_outdated,
+                committed_position_we_held,
+            } => {
                 if is_disk_outdated {
                     replica.start_recovery();
                 } else {
-                    replica.start_recovery_if_entry_lost(known_committed);
+                    replica.start_recovery_if_entry_lost(committed_position_we_held);
                 }
                 if !self.has_active_leader(replica) {
                     peer_catch_up::request_missing_entries(replica, by);
@@ -255,7 +259,7 @@ impl State {
     /// renewal. If so, the server may serve reads that have already arrived at the commit index,
     /// without submitting `Input::ReadIndex`. Call this only during a turn, since it uses the turn's
     /// time.
-    pub fn has_fresh_lease(&self, replica: &Replica) -> bool {
+    pub fn has_lease_not_due_for_renewal(&self, replica: &Replica) -> bool {
         matches!(self, State::Leader(leader) if leader.has_fresh_lease(replica))
     }
 
@@ -302,7 +306,7 @@ impl State {
             }
             return self;
         }
-        if is_implausible_term(replica, from, term) {
+        if report_if_implausible_term(replica, from, term) {
             return self;
         }
         let state = self.step_down_if_higher_term(replica, term);
@@ -320,7 +324,7 @@ impl State {
             return state;
         }
         if state.could_be_leader(replica, from)
-            && replica.detect_conflict_in_message(from, &message)
+            && replica.reject_message_on_log_conflict(from, &message)
         {
             return state.forget_leader();
         }

@@ -41,7 +41,7 @@ pub(crate) fn answer_pre_vote(replica: &mut Replica, from: NodeId, request: PreV
     let should_send_entries =
         round == Round(0) || last == LogPosition::ZERO || !replica.may_campaign();
     if refusal == Some(Refusal::LogBehind) && should_send_entries {
-        peer_catch_up::on_pre_vote_refused(replica, from, last);
+        peer_catch_up::catch_up_refused_pre_candidate(replica, from, last);
     }
     refusal.is_none()
 }
@@ -131,7 +131,7 @@ struct Vote {
     /// The voter's wall clock when it replied. Only meaningful for real votes, not for pre-votes.
     wall_time: WallTime,
     /// The pre-vote round that the response belongs to. Zero for real votes.
-    round: Round,
+    pre_vote_round: Round,
 }
 
 impl VoteTally {
@@ -145,15 +145,15 @@ impl VoteTally {
     /// an earlier round, and is ignored if the voter has already responded to a later one.
     pub fn record_in_round(
         &mut self,
-        round: Round,
+        pre_vote_round: Round,
         voter: NodeId,
         granted: bool,
         wall_time: WallTime,
     ) {
-        let vote = self.votes.entry(voter).or_insert(Vote { granted, wall_time, round });
-        if round > vote.round {
-            *vote = Vote { granted, wall_time, round };
-        } else if round == vote.round {
+        let vote = self.votes.entry(voter).or_insert(Vote { granted, wall_time, pre_vote_round });
+        if pre_vote_round > vote.pre_vote_round {
+            *vote = Vote { granted, wall_time, pre_vote_round };
+        } else if pre_vote_round == vote.pre_vote_round {
             vote.granted |= granted;
         }
     }

@@ -97,11 +97,15 @@ impl Servers {
         }
         let node = &mut self.nodes[place];
         for job in jobs {
-            assert_eq!(node.disk.stage(job).expect("memory does not fail"), None, "there is room");
+            assert_eq!(
+                node.disk.stage_or_return_if_disk_full(job).expect("memory does not fail"),
+                None,
+                "there is room"
+            );
         }
         let done = node.disk.sync().expect("memory does not fail");
         node.events.extend(done.last_durable_write.map(Event::Written));
-        self.post(place, &done.promises);
+        self.post(place, &done.messages_ready_to_send);
     }
 
     fn post(&mut self, place: usize, parcels: &[Parcel]) {

@@ -97,7 +97,7 @@ impl Node {
 
     /// Crashes the node and starts it again with an empty disk.
     pub(crate) fn restart_empty(&self) -> Node {
-        let hard_state = HardState { recovering: true, ..HardState::default() };
+        let hard_state = HardState { recovering_from_data_loss: true, ..HardState::default() };
         self.restart_with(Arc::new(Disk { hard_state, entries: Vec::new() }), self.starts + 1)
     }
 
@@ -174,7 +174,13 @@ impl Node {
         (replica.commit_index(), replica.match_index()).hash(&mut hasher);
         (&self.disk, &self.jobs, self.clock, self.starts).hash(&mut hasher);
         self.digest = hasher.finish();
-        self.log = self.raft.replica.log().slice(LogIndex(1), usize::MAX).cloned().collect();
+        self.log = self
+            .raft
+            .replica
+            .log()
+            .entries_within_bytes(LogIndex(1), usize::MAX)
+            .cloned()
+            .collect();
         self
     }
 

@@ -84,7 +84,12 @@ fn a_suspect_directory_is_named_and_is_the_second_choice() {
         storage::open(disk, &expected, &Options::default(), 1).unwrap();
     known_incarnations.set_suspect(true);
     let mut writer = GroupCommit::new(wal);
-    writer.stage(Job { known_incarnations: Some(known_incarnations), ..Job::default() }).unwrap();
+    writer
+        .stage_or_return_if_disk_full(Job {
+            known_incarnations: Some(known_incarnations),
+            ..Job::default()
+        })
+        .unwrap();
     writer.sync().unwrap();
     drop(writer);
     await_some("no forked child holds the lock", || DirectoryDisk::open_read_only(&suspect).ok());

@@ -86,31 +86,31 @@ pub struct Connection<B> {
     permit: ClientPermit,
     /// The node that executes the batches.
     backend: Rc<B>,
-    state: ConnectionState,
+    client_session: ConnectionState,
     /// Parsed requests that have no reply yet, and the start of the next request.
     requests: Pipeline,
     /// Bytes that were read from the socket but not parsed yet, with their arrival times.
-    read_ahead: Ahead,
+    unparsed_input: Ahead,
     /// Whether the client has closed its side of the connection.
     has_read_eof: bool,
     /// When a batch of this client last failed for lack of a leader or ended with an unknown
     /// outcome. Later batches fail faster while the same outage lasts.
-    last_failure_time: Option<Time>,
+    last_outage_failure_at: Option<Time>,
     /// Earliest time from which a batch's timeout is counted. Until then, requests that were read
     /// ahead were only waiting for the client's earlier requests to be executed, or for the client
     /// to read replies. That delay must not count towards their timeout.
-    earliest_timeout_start: Time,
+    request_timeouts_start_no_earlier_than: Time,
     /// Latency of the current batch that its arrival time does not show, such as the time that its
     /// bytes lay in the socket while the thread was busy.
-    hidden_latency: Unseen,
+    latency_before_recorded_arrival: Unseen,
     /// Encoded replies that have not been written to the socket yet.
     reply_buffer: Vec<u8>,
     /// Whether the connection returned its large buffers to the pool in [`buffer_pool`] when it became
     /// idle, and should take buffers from there when the next request arrives.
-    uses_buffer_pool: bool,
+    has_returned_buffers_to_pool: bool,
     /// Memory charged to this client for its names, subscriptions, tracking prefixes and the keys
     /// that it is blocked on, in bytes. Part of [`Holding::kept_bytes`].
-    kept_bytes: usize,
+    session_memory_bytes: usize,
     /// Whether the pub/sub hub was told that this client has a subscribe or unsubscribe request
     /// pending. Later batches of other clients may wait for that request.
     has_pending_subscription_change: bool,
@@ -145,7 +145,7 @@ impl<B: Backend> Connection<B> {
         let login = Rc::clone(&client.login);
         Connection {
             stream,
-            state: ConnectionState::new(client),
+            client_session: ConnectionState::new(client),
             requests: Pipeline::new(
                 SizeLimit::of_node(&permit.server),
                 backend.status().level,
@@ -154,14 +154,14 @@ impl<B: Backend> Connection<B> {
             ),
             permit,
             backend,
-            read_ahead: Ahead::default(),
+            unparsed_input: Ahead::default(),
             has_read_eof: false,
-            last_failure_time: None,
-            earliest_timeout_start: Time(0),
-            hidden_latency: Unseen::default(),
+            last_outage_failure_at: None,
+            request_timeouts_start_no_earlier_than: Time(0),
+            latency_before_recorded_arrival: Unseen::default(),
             reply_buffer: Vec::new(),
-            uses_buffer_pool: false,
-            kept_bytes: 0,
+            has_returned_buffers_to_pool: false,
+            session_memory_bytes: 0,
             has_pending_subscription_change: false,
             last_reply_bytes: 0,
         }
@@ -174,8 +174,8 @@ impl<B: Backend> Connection<B> {
     /// steps are therefore synchronous functions where possible, and futures that an ordinary
     /// request does not await are boxed.
     pub async fn serve(&mut self) -> io::Result<()> {
-        if !self.admit_client() {
-            return self.close_with_error(PROTECTED).await;
+        if !self.admit_under_protected_mode() {
+            return self.refuse_with_error_and_close(PROTECTED).await;
         }
         // Poll the stop signal once to register this task's waker. The task is then woken when the
         // server stops, without the cost of polling the signal for every request.
@@ -183,7 +183,7 @@ impl<B: Backend> Connection<B> {
         let mut stopped = pin!(server.stopped());
         let _ = poll_fn(|cx| Poll::Ready(stopped.as_mut().poll(cx))).await;
         loop {
-            self.read_ahead.read(&mut self.requests);
+            self.unparsed_input.read(&mut self.requests);
             let mut has_slept = false;
             poll_fn(|cx| self.poll_collect_batch(cx, std::mem::replace(&mut has_slept, true)))
                 .await?;
@@ -204,12 +204,12 @@ impl<B: Backend> Connection<B> {
             }
             let shares = self.may_share();
             let mut outcome = match self.plan_submission() {
-                Submission::Ordinary(batch) => {
-                    Some(self.submit_with_sharing(batch, shares || self.may_divide()).await?)
-                }
+                Submission::Ordinary(batch) => Some(
+                    self.submit_with_optional_merging(batch, shares || self.may_divide()).await?,
+                ),
                 Submission::NotNeeded => None,
                 Submission::Special(special) => match self.submit_special(special).await? {
-                    None => return self.close_with_error(NEEDS_LEVEL).await,
+                    None => return self.refuse_with_error_and_close(NEEDS_LEVEL).await,
                     outcome => outcome,
                 },
             };
@@ -220,23 +220,23 @@ impl<B: Backend> Connection<B> {
                 Box::pin(self.submit_after_eviction(&mut outcome)).await?;
             }
 
-            self.record_batch_outcome(outcome.as_ref());
+            self.update_session_after_batch(outcome.as_ref());
             if self.requests.are_for_the_store() {
                 self.compose(outcome.as_ref(), &NOTHING_FETCHED);
             } else {
                 Box::pin(self.fetch_and_compose(outcome.as_ref())).await?;
             }
             let is_served = matches!(outcome, None | Some(Outcome::Done { .. }));
-            let is_broken = self.end_batch();
+            let is_broken = self.end_batch_and_report_protocol_error();
             drop(outcome);
 
             let has_waited = self.write().await?;
             self.end_tracked();
-            if is_broken || self.state.ends {
-                return self.close_or_replicate().await;
+            if is_broken || self.client_session.ends {
+                return self.close_or_serve_redis_replica().await;
             }
             if is_served || has_waited {
-                self.restart_timeouts();
+                self.restart_queued_request_timeouts();
             }
         }
     }
@@ -244,13 +244,13 @@ impl<B: Backend> Connection<B> {
     /// Decides whether a new connection may be served: returns false if protected mode rejects the
     /// client. A client that has proved the cluster's secret is always admitted, and is logged in
     /// as a node.
-    fn admit_client(&mut self) -> bool {
+    fn admit_under_protected_mode(&mut self) -> bool {
         self.requests.admission.is_reserved = self.permit.is_reserved();
         if self.stream.knows_secret() {
-            self.state.login.log_in_as_node();
+            self.client_session.login.log_in_as_node();
             return true;
         }
-        !self.permit.server.guard.shuts_out(self.state.login.client)
+        !self.permit.server.guard.shuts_out(self.client_session.login.client)
     }
 
     /// Prepares a batch for submission: tells the pub/sub hub about any pending change of
@@ -260,20 +260,20 @@ impl<B: Backend> Connection<B> {
         self.expect_change(self.requests.next_subscription());
         if self.requests.may_affect_listening() {
             self.follow_state();
-            self.read_ahead.read_subscriptions(&mut self.requests);
+            self.unparsed_input.read_subscriptions(&mut self.requests);
         }
-        self.publish_client_info();
+        self.publish_info_and_charge_memory();
     }
 
     /// Updates the connection's state after a batch has run: stores its log position, leaves the
     /// requests that the node deferred for the next batch, and carries over an unused `CLIENT
     /// CACHING`. Also prefetches the replies into the CPU cache.
     #[inline]
-    fn record_batch_outcome(&mut self, outcome: Option<&Outcome>) {
+    fn update_session_after_batch(&mut self, outcome: Option<&Outcome>) {
         self.prefetch_cpu_cache();
         if let Some(Outcome::Done { position, replies }) = outcome {
             replies.iter().take(MAX_PREFETCH).for_each(|reply| prefetch::buffer(reply));
-            self.state.position = position.or(self.state.position);
+            self.client_session.position = position.or(self.client_session.position);
             self.requests.keep_put_off(replies);
         }
         self.keep_exception();
@@ -282,9 +282,9 @@ impl<B: Backend> Connection<B> {
     /// Removes the answered requests from the pipeline. If the input that follows them violates the
     /// protocol, reports that error and returns true; the caller must then close the connection.
     #[inline]
-    fn end_batch(&mut self) -> bool {
+    fn end_batch_and_report_protocol_error(&mut self) -> bool {
         self.requests.admission.reads_locally = self.surely_reads_locally();
-        self.requests.admission.only_listens = self.state.only_listens();
+        self.requests.admission.only_listens = self.client_session.only_listens();
         self.requests.clear();
         self.last_reply_bytes = self.reply_buffer.len();
         let is_broken = self.requests.is_empty() && self.requests.broken.is_some();
@@ -297,42 +297,43 @@ impl<B: Backend> Connection<B> {
     /// Restarts the timeout of the requests that have been received but not yet submitted, so that
     /// the time spent behind the previous batch does not count against them.
     #[inline]
-    fn restart_timeouts(&mut self) {
-        if self.read_ahead.bytes > 0 || self.requests.size() > 0 {
-            self.earliest_timeout_start = (self.permit.server.settings.clock)();
+    fn restart_queued_request_timeouts(&mut self) {
+        if self.unparsed_input.bytes > 0 || self.requests.size() > 0 {
+            self.request_timeouts_start_no_earlier_than = (self.permit.server.settings.clock)();
         }
     }
 
     /// Prefetches into the CPU cache the heap data that every request touches: the client's record,
     /// its login, and the request and reply buffers.
     fn prefetch_cpu_cache(&self) {
-        prefetch::value(&*self.state.client);
-        prefetch::value(&*self.state.login);
+        prefetch::value(&*self.client_session.client);
+        prefetch::value(&*self.client_session.login);
         prefetch::buffer(&self.reply_buffer);
         self.requests.prefetch();
     }
 
     /// Publishes the connection's state for `CLIENT LIST`, and charges its buffers to the server's
     /// memory budget for clients. Disconnects the client if it may not hold that much memory.
-    fn publish_client_info(&self) {
-        let client = &self.state.client;
+    fn publish_info_and_charge_memory(&self) {
+        let client = &self.client_session.client;
         if let Some((slot, arrived)) = self.requests.last() {
             client.active.set(arrived);
             client.command.update(|before| slot.name().unwrap_or(before));
         }
         client.holding.set(Holding {
             database: self.requests.transactions.scope.database,
-            is_resp3: self.state.protocol == Protocol::Resp3,
-            reads_stale: self.state.reads_stale.is_some(),
+            is_resp3: self.client_session.protocol == Protocol::Resp3,
+            reads_stale: self.client_session.reads_stale.is_some(),
             is_served: !self.requests.is_empty() || !self.reply_buffer.is_empty(),
             watched_keys: self.requests.transactions.watched_keys(),
             queued: self.requests.transactions.queued(),
-            unparsed_bytes: self.read_ahead.bytes + self.requests.parser.buffered(),
+            unparsed_bytes: self.unparsed_input.bytes + self.requests.parser.buffered(),
             request_bytes: self.requests.size() + self.requests.transactions.held_bytes(),
             reply_bytes: self.reply_buffer.len(),
-            kept_bytes: self.kept_bytes + buffer_pool::retained(&self.requests, &self.reply_buffer),
+            kept_bytes: self.session_memory_bytes
+                + buffer_pool::retained(&self.requests, &self.reply_buffer),
         });
-        client.inbox.set_resp3(self.state.protocol == Protocol::Resp3);
+        client.inbox.set_resp3(self.client_session.protocol == Protocol::Resp3);
         if !self.permit.hold(client.holding.get().bytes(), || client.login.is_stranger()) {
             self.permit.server.disconnect(client.id);
         }
@@ -340,15 +341,15 @@ impl<B: Backend> Connection<B> {
 
     /// Leaves the request loop. If the client has sent `SYNC` or `PSYNC`, serves it as a Redis
     /// replica from here on. Otherwise closes the connection gracefully.
-    async fn close_or_replicate(&mut self) -> io::Result<()> {
-        if let Some(handshake) = self.state.handshake.take_if(|it| it.command.is_some()) {
+    async fn close_or_serve_redis_replica(&mut self) -> io::Result<()> {
+        if let Some(handshake) = self.client_session.handshake.take_if(|it| it.command.is_some()) {
             return Box::pin(self.serve_replica(handshake)).await;
         }
         self.linger().await
     }
 
     /// Sends an encoded error reply, counts the connection as refused, and closes it gracefully.
-    async fn close_with_error(&mut self, error: &[u8]) -> io::Result<()> {
+    async fn refuse_with_error_and_close(&mut self, error: &[u8]) -> io::Result<()> {
         self.permit.server.count_refused();
         self.reply_buffer.extend_from_slice(error);
         self.write().await?;
@@ -358,7 +359,7 @@ impl<B: Backend> Connection<B> {
     /// Submits a batch to the node, and waits for its outcome. The node neither merges the batch
     /// with those of other clients nor splits it.
     fn submit(&mut self, batch: Batch) -> impl Future<Output = io::Result<Outcome>> {
-        self.submit_with_sharing(batch, false)
+        self.submit_with_optional_merging(batch, false)
     }
 
     /// Submits a batch to the node, waits for its outcome, and counts failures in the statistics.
@@ -366,18 +367,22 @@ impl<B: Backend> Connection<B> {
     ///
     /// If `shares` is true, the node may merge a small request into one batch with those of other
     /// clients, and may answer only the first of several queries.
-    async fn submit_with_sharing(&mut self, mut batch: Batch, shares: bool) -> io::Result<Outcome> {
-        batch.arrived = batch.arrived.max(self.earliest_timeout_start);
+    async fn submit_with_optional_merging(
+        &mut self,
+        mut batch: Batch,
+        shares: bool,
+    ) -> io::Result<Outcome> {
+        batch.arrived = batch.arrived.max(self.request_timeouts_start_no_earlier_than);
         let backend = Rc::clone(&self.backend);
         let server = Rc::clone(&self.permit.server);
         let writes = batch.operations.iter().any(Operation::is_command);
-        if self.state.client.no_touch.get() {
+        if self.client_session.client.no_touch.get() {
             server.memory.leave_untouched(&mut batch);
         }
         let _counted = CounterGuard::new(&server.waiting, 1);
         let mut refusal = None;
         if let Some(gave_up) =
-            self.last_failure_time.filter(|_| batch.stale.is_none() && !server.is_led())
+            self.last_outage_failure_at.filter(|_| batch.stale.is_none() && !server.is_led())
         {
             let mut check = Box::pin(fail_fast_without_leader(&*backend, &server, gave_up));
             refusal = poll_fn(|cx| self.poll_while_reading_ahead(cx, check.as_mut())).await?;
@@ -393,18 +398,18 @@ impl<B: Backend> Connection<B> {
             }
         };
         if writes {
-            (self.state.written, self.state.expects_master) = (None, true);
+            (self.client_session.written, self.client_session.expects_master) = (None, true);
         }
         match outcome {
             Outcome::Done { position: Some(position), .. } if writes => {
-                self.state.written = Some(position.index);
+                self.client_session.written = Some(position.index);
             }
             Outcome::Done { .. } => {}
             _ if writes => server.statistics.borrow_mut().failed_proposals += 1,
             _ => server.statistics.borrow_mut().failed_reads += 1,
         }
         if let Outcome::NoLeader { .. } | Outcome::Uncertain { .. } = outcome {
-            self.last_failure_time = Some((server.settings.clock)());
+            self.last_outage_failure_at = Some((server.settings.clock)());
         }
         Ok(outcome)
     }

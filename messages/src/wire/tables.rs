@@ -63,7 +63,7 @@ record! { Envelope [group, content] }
 kinds! { Content {
     1 [term, message] (Raft { term, message })
     2 [number, leader_term, operations, first = 0, takes_parts = false, batch = 0, floor = 0; generation]
-        (Forward(Forward { request_id: number, leader_term, operations, first_request_id: first, accepts_reply_in_parts: takes_parts, batch_number: batch, lowest_pending_batch: floor, directory_generation: generation }))
+        (Forward(Forward { request_id: number, leader_term, operations, first_attempt_request_id: first, accepts_reply_in_parts: takes_parts, batch_number: batch, lowest_pending_batch: floor, directory_generation: generation }))
     3 [number, outcome] (ForwardReply(ForwardReply { request_id: number, outcome }))
     4 [term, meta, size, offset, bytes]
         (SnapshotPart(SnapshotPart { term, meta, file_size: size, offset, bytes }))
@@ -72,13 +72,13 @@ kinds! { Content {
         (ForwardReplyPart(ForwardReplyPart { request_id: number, total_size: size, offset, bytes }))
     7 [number, taken] (ForwardReplyAck(ForwardReplyAck { request_id: number, received_bytes: taken }))
     8 [starts, forgotten; generation, addresses, members_version, misses_receiver]
-        (HandshakeRequest(HandshakeRequest { recent_incarnations: starts, forgotten_before: forgotten, directory_generation: generation, addresses, members_version, receiver_is_silent: misses_receiver }))
+        (HandshakeRequest(HandshakeRequest { recent_incarnations: starts, incarnations_recovered_before: forgotten, directory_generation: generation, sender_addresses: addresses, members_version, has_not_heard_from_receiver: misses_receiver }))
     9 [incarnation, missing, kept; generation, fence, is_harmless]
-        (HandshakeReply(HandshakeReply { incarnation, missing_incarnation: missing, known_durable_commit: kept, known_directory_generation: generation, min_generation_to_supersede: fence, missing_never_counted: is_harmless }))
+        (HandshakeReply(HandshakeReply { receiver_incarnation: incarnation, incarnation_unknown_to_receiver: missing, receiver_durable_commit: kept, receiver_last_counted_generation: generation, min_generation_to_supersede: fence, no_later_incarnation_in_quorum: is_harmless }))
     10 [position] (DurableCommitPosition(position))
-    11 [priority] (LeadershipOffer(priority))
+    11 [priority] (OfferToLeadWithPriority(priority))
     12 [checks, digests, is_confirmed, condition, wants_check, is_checking, sentinel = String::new(); heard, version]
-        (HealthReport(HealthReport { checks, digests, is_data_confirmed: is_confirmed, condition, wants_deep_check: wants_check, is_checking, sentinel_address: sentinel, recently_heard_voters: heard, application_version: version }))
+        (HealthReport(HealthReport { requested_checks: checks, digests, is_data_verified_by_peers: is_confirmed, data_condition: condition, wants_deep_check: wants_check, is_deep_check_running: is_checking, sentinel_address: sentinel, recently_heard_voters: heard, application_version: version }))
     13 [] (DurableIndexesRequest)
     14 [held] (DurableIndexesReply(held))
 } }
@@ -96,7 +96,7 @@ kinds! { CheckDepth {
 kinds! { DataCondition {
     1 [] (Healthy)
     2 [] (DamagedLog)
-    3 [] (WrongData)
+    3 [] (DivergedState)
 } }
 
 kinds! { Operation {
@@ -133,9 +133,9 @@ kinds! { Message {
         (AppendEntries(AppendEntries { previous, entries, commit }))
     6 [outcome] (AppendEntriesReply(AppendEntriesReply { outcome }))
     7 [round, commit = LogIndex(0), time = LogTime(0), wrong_clocks = Vec::new(); start; released, awaited]
-        (Heartbeat(Heartbeat { round, commit, log_time: time, wrong_clocks, term_start: start, released, awaited }))
+        (Heartbeat(Heartbeat { round, commit, log_time: time, wrong_clocks, term_start: start, witness_discard_index: released, data_nodes_blocking_writes: awaited }))
     8 [round, full = false, level = Level::FIRST, wall = 0; budget]
-        (HeartbeatReply(HeartbeatReply { round, full, max_feature_level: level, wall_clock: wall, budget }))
+        (HeartbeatReply(HeartbeatReply { round, is_disk_full: full, max_feature_level: level, wall_clock: wall, budget }))
     9 [position] (SnapshotReply(SnapshotReply { position }))
     10 [] (TimeoutNow)
     11 [last] (RequestVote(RequestVote { last, is_transfer: true }))
@@ -145,7 +145,7 @@ kinds! { Message {
     14 [run; generation] (Trust(Trust { recovery_id: run, generation }))
     15 [after] (AskForEntries(after))
     16 [last, previous, entries; commit]
-        (LentEntries(LentEntries { last, previous, entries, commit }))
+        (LentEntries(LentEntries { sender_last_position: last, previous, entries, commit }))
     17 [generation, reply] (ReplyWithGeneration(ReplyWithGeneration { generation, reply }))
     18 [fence] (Fenced(fence))
 } }

@@ -118,7 +118,7 @@ fn lane_of(content: &Content) -> Lane {
         | Content::SnapshotPartReply(_)
         | Content::HandshakeRequest(_)
         | Content::HandshakeReply(_)
-        | Content::LeadershipOffer(_)
+        | Content::OfferToLeadWithPriority(_)
         | Content::DurableIndexesRequest
         | Content::DurableIndexesReply(_)
         | Content::DurableCommitPosition(_)

@@ -77,7 +77,7 @@ impl Peers {
 
     /// Remembers where a peer says that it is reached.
     pub fn note_addresses(&mut self, peer: NodeId, told: &HandshakeRequest) {
-        let usable = told.addresses.iter().take(2).filter(|it| it.len() <= LONGEST_ADDRESS);
+        let usable = told.sender_addresses.iter().take(2).filter(|it| it.len() <= LONGEST_ADDRESS);
         let addresses = (usable.cloned().collect(), told.members_version);
         self.0.entry(peer).and_modify(|peer| peer.addresses = addresses);
     }
@@ -98,7 +98,7 @@ impl Peers {
     /// Returns the condition that a peer has last reported, and where it answers as a sentinel.
     pub fn report(&self, peer: NodeId) -> Option<(DataCondition, &str)> {
         let (_, report) = self.0.get(&peer)?.report.as_ref()?;
-        Some((report.condition, &report.sentinel_address))
+        Some((report.data_condition, &report.sentinel_address))
     }
 
     /// Returns the last report of a peer, unless it has restarted since.

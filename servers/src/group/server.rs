@@ -62,7 +62,7 @@ pub struct Server<M> {
     /// Owns the state machine, and applies committed entries and reads to it.
     applier: Applier<M>,
     /// Schedules the loading of log entries that startup left on disk, so that they can be applied.
-    replay: Replay,
+    startup_log_replay: Replay,
     /// The pending requests of clients and of other nodes.
     requests: RequestTables,
     snapshots: SnapshotState<M>,
@@ -74,18 +74,18 @@ pub struct Server<M> {
     peers: Peers,
     outbox: Outbox,
     /// Tracks whether periodic bookkeeping is due, so that read-only turns can skip it.
-    bookkeeping: Routine,
+    bookkeeping_schedule: Routine,
     /// Monotonic time at the start of the current event loop iteration.
     now: Time,
     /// This node's wall-clock time at the start of the current event loop iteration.
     wall_time: WallTime,
     /// Current value of the replicated clock that timestamps log entries. `None` unless this node
     /// is the leader.
-    log_time: Option<LogTime>,
+    leader_log_time: Option<LogTime>,
     /// Whether crash recovery truncated the end of the log. If so, the node waits for a limited
     /// time for peers that still have those entries. This flag defers the start of that wait to the
     /// first `receive` call, because loading a snapshot may take longer than the wait itself.
-    pub(crate) has_truncated_tail: bool,
+    pub(crate) has_unreported_tail_truncation: bool,
 }
 
 impl<M: StateMachine> Server<M> {
@@ -111,24 +111,24 @@ impl<M: StateMachine> Server<M> {
         let is_on_disk = applier.machine.on_disk().is_some();
         let snapshots = SnapshotState::new(&settings, &replica, snapshot_size, is_on_disk);
         let health = HealthTables::new(&settings, &replica, now);
-        replica.config.pinned_bytes = snapshots.local.retention_limit();
+        replica.config.pinned_bytes = snapshots.local.log_retention_bytes();
         replica.retains_log_for_offline_followers = is_on_disk;
         replica.set_campaigning_disabled(health.own.withholds_data());
         let mut server = Server {
             requests: RequestTables::new(&settings, replica.config.heartbeat),
             raft: Raft::new(replica, now, wall_time),
             applier,
-            replay: Replay::new(settings.resident_bytes),
+            startup_log_replay: Replay::new(settings.resident_bytes),
             snapshots,
             health,
             admin: AdminTables::new(settings.priority, now),
             peers: Peers::default(),
             outbox: Outbox::default(),
-            bookkeeping: Routine::default(),
+            bookkeeping_schedule: Routine::default(),
             now,
             wall_time,
-            log_time: None,
-            has_truncated_tail: false,
+            leader_log_time: None,
+            has_unreported_tail_truncation: false,
             settings,
         };
         server.note_divergence();
@@ -144,7 +144,7 @@ impl<M: StateMachine> Server<M> {
     pub fn receive(&mut self, now: Time, wall: WallTime, events: impl IntoIterator<Item = Event>) {
         self.begin_turn(now, wall);
         self.handle_events_and_timeout(events);
-        self.prepare_for_requests();
+        self.advance_recovery_and_upgrades();
         self.advance_requests();
         self.advance_snapshots();
         self.advance_log_time();
@@ -160,7 +160,7 @@ impl<M: StateMachine> Server<M> {
     fn begin_turn(&mut self, now: Time, wall: WallTime) {
         (self.now, self.wall_time) = (self.now.max(now), wall);
         self.raft.replica.evict_applied_entries(self.applier.applied(), self.resident_bytes());
-        if std::mem::take(&mut self.has_truncated_tail) {
+        if std::mem::take(&mut self.has_unreported_tail_truncation) {
             self.raft.replica.init_with_truncated_tail(self.now);
         }
         self.raft.begin_turn(self.now, wall);
@@ -174,11 +174,11 @@ impl<M: StateMachine> Server<M> {
         let mut is_empty = true;
         for event in events {
             is_empty = false;
-            self.bookkeeping.note(&event);
+            self.bookkeeping_schedule.note(&event);
             self.on_event(event);
         }
         if is_empty {
-            self.bookkeeping.interrupt(); // a deadline expired, or the driver changed something
+            self.bookkeeping_schedule.interrupt(); // a deadline expired, or the driver changed something
         }
         if self.state().deadline().is_some_and(|deadline| deadline <= self.now) {
             self.step(Input::Timeout);
@@ -187,7 +187,7 @@ impl<M: StateMachine> Server<M> {
 
     /// Does the rarely needed work that must come before new requests: after a rollback of the data
     /// directory, after a snapshot restore, in a new cluster, and during an application upgrade.
-    fn prepare_for_requests(&mut self) {
+    fn advance_recovery_and_upgrades(&mut self) {
         self.exceed_logged_incarnation();
         self.install_if_unloaded();
         self.raise_first_level();
@@ -225,13 +225,13 @@ impl<M: StateMachine> Server<M> {
         }
         self.update_machine_timer();
         let (log, commit) = (self.raft.replica.log(), self.raft.replica.commit_index());
-        self.outbox.tasks.extend(self.replay.task(log, commit, &self.applier));
+        self.outbox.tasks.extend(self.startup_log_replay.task(log, commit, &self.applier));
         self.take_snapshot_if_due();
     }
 
     /// Returns the buffer that records the changes applied to the state machine, for subscribers.
     /// Set it to `Some` to enable recording, or to `None` to disable it.
-    pub fn recorded_changes_mut(&mut self) -> &mut Option<Vec<Change>> {
+    pub fn change_feed_buffer_mut(&mut self) -> &mut Option<Vec<Change>> {
         &mut self.applier.changes
     }
 
@@ -253,7 +253,7 @@ impl<M: StateMachine> Server<M> {
             self.requests.questions.deadline(),
             self.snapshots.sending.deadline(),
             self.no_op_deadline(),
-            self.log_time.and_then(|time| self.requests.timers.deadline(self.now, time)),
+            self.leader_log_time.and_then(|time| self.requests.timers.deadline(self.now, time)),
             self.admin.requests.deadline(),
             self.requests.long_replies.deadline(),
             self.health.handshake.deadline(self.replica()),
@@ -278,7 +278,7 @@ impl<M: StateMachine> Server<M> {
     }
 
     /// Prepares for a shutdown by starting a leadership transfer if this node is the leader. The
-    /// node keeps serving requests until [`stop`](Server::stop). Repeated calls do nothing.
+    /// node keeps serving requests until [`stop_accepting_requests`](Server::stop_accepting_requests). Repeated calls do nothing.
     pub fn prepare_for_shutdown(&mut self) {
         if !std::mem::replace(&mut self.admin.is_retiring, true)
             && self.state().role() == Role::Leader
@@ -292,7 +292,7 @@ impl<M: StateMachine> Server<M> {
     /// Stops accepting client requests. New requests, and pending ones that have not been passed to
     /// Raft or forwarded yet, are rejected with `Stopped`. A leader also starts a leadership
     /// transfer.
-    pub fn stop(&mut self) {
+    pub fn stop_accepting_requests(&mut self) {
         self.prepare_for_shutdown();
         if !std::mem::replace(&mut self.admin.is_stopping, true) {
             self.health.handshake.exchange_kept(&self.raft);
@@ -323,14 +323,15 @@ impl<M: StateMachine> Server<M> {
 
     /// On the leader, proposes the command of the state machine's earliest timer if it is due.
     fn propose_due_timer_command(&mut self) {
-        let proposal = self.log_time.and_then(|time| self.requests.timers.input(self.now, time));
+        let proposal =
+            self.leader_log_time.and_then(|time| self.requests.timers.input(self.now, time));
         self.step(proposal);
     }
 
     /// On the leader, fetches the state machine's earliest timer. Clears the timer if this node is
     /// not the leader or its data is suspect.
     fn update_machine_timer(&mut self) {
-        match self.log_time.is_some() && !self.health.own.withholds_data() {
+        match self.leader_log_time.is_some() && !self.health.own.withholds_data() {
             true => self.requests.timers.update(self.raft.replica.log(), &self.applier),
             false => self.requests.timers.clear(),
         }
@@ -365,12 +366,12 @@ impl<M: StateMachine> Server<M> {
             commit_index: _,
             entries_to_fetch,
             send_snapshot_to,
-            snapshots_to_receive,
-            snapshot_to_restore,
-            snapshot_to_install,
+            incoming_snapshots_to_accept,
+            snapshot_to_load_into_new_machine,
+            restored_snapshot_to_activate,
             decisions,
         } = effects;
-        let installed = snapshot_to_install.map(|meta| self.install(&meta));
+        let installed = restored_snapshot_to_activate.map(|meta| self.install(&meta));
         for (to, term, message) in immediate_messages {
             trace::sent(&self.raft.replica, to, &message);
             self.send(to, Content::Raft { term, message });
@@ -378,8 +379,8 @@ impl<M: StateMachine> Server<M> {
         self.queue_write(installed, write, messages_after_write);
         self.outbox.tasks.extend(entries_to_fetch.into_iter().map(BackgroundTask::Fetch));
         self.queue_for_snapshot(send_snapshot_to);
-        self.receive_parts(&snapshots_to_receive);
-        if let Some(meta) = snapshot_to_restore {
+        self.receive_parts(&incoming_snapshots_to_accept);
+        if let Some(meta) = snapshot_to_load_into_new_machine {
             self.begin_restore(&meta);
         }
         for (id, answer) in answers {
@@ -390,7 +391,7 @@ impl<M: StateMachine> Server<M> {
             }
         }
         if !decisions.is_empty() {
-            self.bookkeeping.interrupt();
+            self.bookkeeping_schedule.interrupt();
         }
         self.outbox.decisions.extend(decisions);
         self.remove_obsolete();
@@ -425,7 +426,7 @@ impl<M: StateMachine> Server<M> {
                 snapshot_to_install,
                 write,
                 known_incarnations,
-                promises: parcels.take(),
+                messages_after_sync: parcels.take(),
             });
         }
     }

@@ -52,7 +52,7 @@ const MAX_RETRY_DELAY_WHILE_THROTTLED: Micros = Micros(4_000_000);
 const IDLE_THRESHOLD_DIVISOR: u64 = 16;
 /// Even while there are almost no writes, the log must grow by at least the `storage.snapshot`
 /// setting divided by this to trigger a snapshot.
-const MIN_IDLE_THRESHOLD_DIVISOR: u64 = 4;
+const IDLE_THRESHOLD_FLOOR_DIVISOR: u64 = 4;
 /// Converts time spent applying entries into equivalent log growth. Slow commands thus trigger a
 /// snapshot sooner, because a restart has to replay them. For plain writes, size dominates.
 const LOG_BYTES_PER_APPLY_MICROSECOND: u64 = 8;
@@ -65,9 +65,9 @@ pub(super) struct SnapshotState<M> {
     /// This node's newest snapshot, and the scheduling of its next one.
     pub local: LocalSnapshots,
     /// Full copies of a disk-backed state machine, for followers and backups. `None` if in memory.
-    pub exports: Option<Exports>,
+    pub on_disk_machine_exports: Option<Exports>,
     /// On a witness (a voter without a state machine), the log positions at which it can compact.
-    pub witness_snapshot_points: Option<Passed>,
+    pub witness_compaction_candidates: Option<Passed>,
     /// Files that newer snapshots have superseded, kept while a follower still needs them.
     pub obsolete_files: Obsolete,
     /// The outgoing snapshot transfer, and the followers that are waiting for one.
@@ -81,7 +81,7 @@ pub(super) struct SnapshotState<M> {
     pub commit_at_restore_failure: Option<LogIndex>,
     /// Whether applying entries is paused because memory is low while a snapshot or digest holds a
     /// copy of the state.
-    pub has_backpressure: bool,
+    pub is_apply_paused_for_memory: bool,
 }
 
 impl<M: StateMachine> SnapshotState<M> {
@@ -91,14 +91,15 @@ impl<M: StateMachine> SnapshotState<M> {
         let newest = replica.snapshot().map(|meta| (meta.clone(), size));
         SnapshotState {
             local: LocalSnapshots::new(newest, settings, replica.config.pinned_bytes),
-            exports: is_on_disk.then(Exports::default),
-            witness_snapshot_points: (!settings.kind.holds_data()).then(|| Passed::new(settings)),
+            on_disk_machine_exports: is_on_disk.then(Exports::default),
+            witness_compaction_candidates: (!settings.kind.holds_data())
+                .then(|| Passed::new(settings)),
             obsolete_files: Obsolete::default(),
             witness_ack_deadlines: BTreeMap::new(),
             sending: Sending::new(settings, &replica.config),
             receiving: Receiving::new(),
             commit_at_restore_failure: None,
-            has_backpressure: false,
+            is_apply_paused_for_memory: false,
         }
     }
 }
@@ -137,16 +138,16 @@ pub(crate) struct LocalSnapshots {
     /// Configured growth of the log after which a snapshot is taken, in bytes.
     configured_threshold: u64,
     /// Configured limit on the size of the log that is retained for lagging followers, in bytes.
-    pinned_bytes: usize,
+    configured_retention_bytes: usize,
     /// Configured size budget for the log after the newest snapshot; see
     /// [`ServerSettings::log_bytes`].
-    log_bytes: u64,
+    configured_log_budget_bytes: u64,
     /// Log bytes between the newest installed snapshot and the start of the latest attempt.
-    uncovered_log_bytes: u64,
+    log_bytes_from_newest_to_attempt: u64,
     /// Detects periods with almost no writes, in which a snapshot is taken earlier.
     idle_detector: Lull,
     /// Rate limit for the writes that are admitted while the log is full and snapshots fail.
-    repair_rate_limit: Repairs,
+    overdue_write_rate_limit: Repairs,
 }
 
 /// Progress of a snapshot that this node is taking and has not installed yet.
@@ -161,14 +162,15 @@ impl LocalSnapshots {
     pub fn new(
         newest: Option<(SnapshotMeta, u64)>,
         settings: &ServerSettings,
-        pinned_bytes: usize,
+        configured_retention_bytes: usize,
     ) -> LocalSnapshots {
-        let (configured_threshold, log_bytes) = (settings.snapshot_bytes, settings.log_bytes);
+        let (configured_threshold, configured_log_budget_bytes) =
+            (settings.snapshot_bytes, settings.log_bytes);
         LocalSnapshots {
             newest,
             configured_threshold,
-            pinned_bytes,
-            log_bytes,
+            configured_retention_bytes,
+            configured_log_budget_bytes,
             ..LocalSnapshots::default()
         }
     }
@@ -185,14 +187,16 @@ impl LocalSnapshots {
 
     /// Returns the target maximum size of the log after the newest snapshot, in bytes. It is
     /// limited because a restart replays that log, and the disk must hold it.
-    fn log_budget_bytes(&self) -> u64 {
-        self.log_bytes.max(self.pinned_bytes as u64).max(2 * self.newest_size())
+    fn log_bytes_allowed_after_snapshot(&self) -> u64 {
+        self.configured_log_budget_bytes
+            .max(self.configured_retention_bytes as u64)
+            .max(2 * self.newest_size())
     }
 
     /// Estimates the next snapshot's size in bytes, assuming that every entry added data. `logged`
     /// is the number of log bytes applied since the last snapshot attempt began.
     pub fn estimate_next_size(&self, logged: u64) -> u64 {
-        self.newest_size() + self.uncovered_log_bytes + logged
+        self.newest_size() + self.log_bytes_from_newest_to_attempt + logged
     }
 
     fn newest_size(&self) -> u64 {
@@ -204,58 +208,62 @@ impl LocalSnapshots {
     /// every restart.
     fn idle_threshold_bytes(&self) -> u64 {
         (self.threshold_bytes() / IDLE_THRESHOLD_DIVISOR)
-            .max(self.configured_threshold / MIN_IDLE_THRESHOLD_DIVISOR)
+            .max(self.configured_threshold / IDLE_THRESHOLD_FLOOR_DIVISOR)
     }
 
     /// Returns how many bytes of log may be retained for lagging followers. The limit grows with
     /// the size of the newest snapshot, which they would otherwise have to be sent.
-    pub fn retention_limit(&self) -> usize {
-        self.retention_limit_for(self.newest_size())
+    pub fn log_retention_bytes(&self) -> usize {
+        self.log_retention_for_snapshot_size(self.newest_size())
     }
 
     /// Returns how many bytes of log may be retained for followers if a snapshot has `size` bytes.
-    pub fn retention_limit_for(&self, size: u64) -> usize {
+    pub fn log_retention_for_snapshot_size(&self, size: u64) -> usize {
         let usual = self.configured_threshold.max(1);
-        let grown = self.pinned_bytes as u128 * u128::from(size) / u128::from(usual);
-        usize::try_from(grown).unwrap_or(usize::MAX).max(self.pinned_bytes)
+        let grown = self.configured_retention_bytes as u128 * u128::from(size) / u128::from(usual);
+        usize::try_from(grown).unwrap_or(usize::MAX).max(self.configured_retention_bytes)
     }
 
     /// Returns whether the log has outgrown twice its size budget, so that writes must wait for a
     /// snapshot. `logged` is the number of log bytes applied since the last attempt began.
-    pub fn is_overdue(&self, logged: u64) -> bool {
-        (self.uncovered_log_bytes + logged) / 2 > self.log_budget_bytes()
+    pub fn is_log_over_twice_budget(&self, logged: u64) -> bool {
+        (self.log_bytes_from_newest_to_attempt + logged) / 2
+            > self.log_bytes_allowed_after_snapshot()
     }
 
     /// Returns whether the leader may append this batch, which it may not while a snapshot is
     /// overdue. If the state machine is failing to produce snapshots, only a command can fix the
     /// cause, so small batches are still admitted at a low rate.
     pub fn admit_write(&mut self, batch: &[Operation], logged: u64, now: Time) -> bool {
-        !self.is_overdue(logged)
-            || (self.machine_failure.is_some() && self.repair_rate_limit.admit(batch, now))
+        !self.is_log_over_twice_budget(logged)
+            || (self.machine_failure.is_some() && self.overdue_write_rate_limit.admit(batch, now))
     }
 
     /// Returns how many bytes of the snapshot in progress should have been written once `logged`
     /// bytes of log have been applied. At this pace, the snapshot finishes before the log grows by
     /// twice the snapshot's size, or by half of the log's size budget.
-    pub fn target_bytes_written(&self, logged: u64) -> u64 {
-        self.prorate_by_log_growth(self.newest_size(), logged).max(logged / 2)
+    pub fn write_pacing_target_bytes(&self, logged: u64) -> u64 {
+        self.prorate_by_log_budget_used(self.newest_size(), logged).max(logged / 2)
     }
 
     /// Returns how many bytes of the snapshot in progress must have been written after `logged`
     /// bytes of log, to finish within half of the log's size budget even if every entry added data.
     /// Returns 0 if no snapshot is being written.
-    pub fn min_bytes_written(&self, logged: u64) -> u64 {
+    pub fn write_pacing_min_bytes(&self, logged: u64) -> u64 {
         let is_begun = matches!(self.pending, Some(PendingSnapshot::Writing));
         if is_begun {
-            self.prorate_by_log_growth(self.newest_size() + self.uncovered_log_bytes, logged)
+            self.prorate_by_log_budget_used(
+                self.newest_size() + self.log_bytes_from_newest_to_attempt,
+                logged,
+            )
         } else {
             0
         }
     }
 
     /// Scales `size` by the ratio of `logged` to half of the log's size budget.
-    fn prorate_by_log_growth(&self, size: u64, logged: u64) -> u64 {
-        let half = self.log_budget_bytes() / 2 + 1;
+    fn prorate_by_log_budget_used(&self, size: u64, logged: u64) -> u64 {
+        let half = self.log_bytes_allowed_after_snapshot() / 2 + 1;
         u64::try_from(u128::from(logged) * u128::from(size) / u128::from(half)).unwrap_or(u64::MAX)
     }
 
@@ -365,10 +373,12 @@ impl LocalSnapshots {
             || self.requested_index > newest.index
             || is_damaged
             || self.machine_failure.is_some()
-            || self.is_overdue(applier.logged());
+            || self.is_log_over_twice_budget(applier.logged());
         let pause = match self.machine_failure {
             Some(_) if self.requested_index > newest.index => RETRY_DELAY,
-            Some((_, pause)) if applier.logged() > 0 && self.is_overdue(applier.logged()) => {
+            Some((_, pause))
+                if applier.logged() > 0 && self.is_log_over_twice_budget(applier.logged()) =>
+            {
                 pause.min(MAX_RETRY_DELAY_WHILE_THROTTLED)
             }
             Some((_, pause)) => pause,
@@ -394,7 +404,7 @@ impl LocalSnapshots {
             false => BackgroundTask::Take { meta, chunks: applier.snapshot()? },
         };
         self.pending = Some(PendingSnapshot::Writing);
-        self.uncovered_log_bytes += logged;
+        self.log_bytes_from_newest_to_attempt += logged;
         Some(task)
     }
 
@@ -449,7 +459,8 @@ impl LocalSnapshots {
         if self.newest_position().index > whole.meta.position.index {
             return None;
         }
-        (self.uncovered_log_bytes, self.machine_failure, self.disk_full_error) = (0, None, None);
+        (self.log_bytes_from_newest_to_attempt, self.machine_failure, self.disk_full_error) =
+            (0, None, None);
         let (before, _) = self.newest.replace((whole.meta.clone(), whole.size)).unzip();
         let was_damaged = std::mem::take(&mut self.file_integrity) == FileIntegrity::Damaged;
         before.filter(|_| was_damaged).map(|meta| meta.position)

@@ -47,10 +47,10 @@ impl Display for InputLine<'_> {
             Input::SlowDisk(is_slow) => write!(f, "slow disk: {is_slow}"),
             Input::DiskSpaceChanged(space) => write!(f, "space for the log: {space:?}"),
             Input::ClusterEstablished => f.write_str("told of a commit"),
-            Input::RememberedByPeer { is_disk_outdated: true, .. } => {
+            Input::PeerReportedOurPastState { is_disk_outdated: true, .. } => {
                 f.write_str("known by a later start")
             }
-            Input::RememberedByPeer { known_committed: kept, .. } => {
+            Input::PeerReportedOurPastState { committed_position_we_held: kept, .. } => {
                 write!(f, "known to have kept {kept}")
             }
             Input::EntriesFetched(fetch, all) => {
@@ -118,7 +118,7 @@ impl Display for MessageLine<'_> {
             }
             Message::HeartbeatReply(reply) => {
                 write!(f, "HeartbeatReply round={}", reply.round)?;
-                if reply.full { write!(f, " full") } else { Ok(()) }
+                if reply.is_disk_full { write!(f, " full") } else { Ok(()) }
             }
             Message::SnapshotReply(reply) => write!(f, "SnapshotReply {}", reply.position),
             Message::RecoveringReply(RecoveringReply { reply, .. }) => {
@@ -131,7 +131,12 @@ impl Display for MessageLine<'_> {
             Message::Fenced(fence) => write!(f, "Fenced below {fence}"),
             Message::Trust(_) => write!(f, "Trust"),
             Message::AskForEntries(after) => write!(f, "AskForEntries after={after}"),
-            Message::LentEntries(LentEntries { last, previous, entries, .. }) => {
+            Message::LentEntries(LentEntries {
+                sender_last_position: last,
+                previous,
+                entries,
+                ..
+            }) => {
                 write!(f, "LentEntries prev={previous} {} of those up to {last}", entries.len())
             }
         }

@@ -53,7 +53,8 @@ pub fn inspect(
             return Ok(Directory::Empty(None));
         }
         (Err(error @ (OpenError::Empty { .. } | OpenError::Damaged(_))), _) => {
-            let has_halted = storage::inspect(disk).is_ok_and(|found| found.hard_state.halted);
+            let has_halted =
+                storage::inspect(disk).is_ok_and(|found| found.hard_state.halted_by_split_brain);
             if has_halted || storage::is_disputed(disk)? {
                 return Ok(Directory::Diverged(error));
             }

@@ -27,7 +27,7 @@ pub(super) fn enter(context: &mut Context, bootstrapper: Option<Bootstrapper>) -
         (Origin::Hashed(identity), _) => {
             let (identity, level) = (identity.clone(), Level::FIRST);
             let replaces = Some(context.clock_bound(level).max(Boot(HEAD_START)));
-            return context.modify_data_directory(Action::Create(Creation {
+            return context.request_directory_change_and_reinspect(Action::Create(Creation {
                 identity,
                 level,
                 replaces,
@@ -61,7 +61,7 @@ pub(super) fn decide(
         Verdict::Create(creation, log) => {
             context.actions.push(log);
             context.note_admission(false);
-            Some(context.modify_data_directory(Action::Create(creation)))
+            Some(context.request_directory_change_and_reinspect(Action::Create(creation)))
         }
         Verdict::Refuse(why) => Some(context.exit(Exit::Refused(why))),
         Verdict::Wait(why) => {
@@ -70,7 +70,7 @@ pub(super) fn decide(
             let offer = bootstrapper
                 .map(|bootstrapper| Action::Offer(bootstrapper.offer().clone(), why.clone()));
             context.actions.extend(offer);
-            context.log_wait_reason(why);
+            context.log_wait_reason_if_persistent(why);
             None
         }
     }
@@ -154,7 +154,7 @@ fn come_back(context: &mut Context, round: &Round) -> Verdict {
                 "{missing}. If others have joined it, name one with --join"
             ));
         }
-        None if !context.has_waited_too_long() => {
+        None if !context.has_timed_out_waiting_for_peers() => {
             return Verdict::Wait(round.why_no_leader().to_owned());
         }
         None if let Some(denial) = round.denial() => {

@@ -65,12 +65,12 @@ use crate::os::log::Level::Warn;
 use crate::storage::OpenError;
 
 /// Default delay between the end of one round of status requests to other hosts and the next tick.
-const RETRY_INTERVAL: Micros = Micros(100_000);
+const PROBE_ROUND_INTERVAL: Micros = Micros(100_000);
 /// How long the node must wait for the same reason before that reason is logged.
 const LOG_WAIT_REASON_AFTER: Micros = Micros(200_000);
 /// A node that cannot start exits if no other host answers for this long plus two election
 /// timeouts, because its configuration may be wrong.
-const GIVE_UP_AFTER: Micros = Micros(3_000_000);
+const STARTUP_GIVE_UP_BASE_TIMEOUT: Micros = Micros(3_000_000);
 
 /// The state machine that decides when a process creates its data directory, starts its node,
 /// quarantines damaged files, or exits. It does no I/O: a driver calls [`Lifecycle::step`] with
@@ -124,9 +124,9 @@ struct Context {
     /// The wall-clock time of the current step.
     wall_time: WallTime,
     /// The round of status requests to other hosts that is in progress, if any.
-    current_round: Option<Round>,
+    current_probe_round: Option<Round>,
     /// Number of rounds of status requests started so far, which is also the id of the latest.
-    rounds_started: u64,
+    probe_rounds_started: u64,
     /// The response times seen from each host, so that later rounds wait longer for slow hosts.
     host_response_times: Hosts,
     /// When the next [`Fact::Tick`] is due. While a round of status requests is in progress, that
@@ -134,11 +134,11 @@ struct Context {
     next_tick_at: Option<Time>,
     /// When another node last answered a status request, or when the current phase began if that is
     /// later.
-    last_answer_at: Time,
+    last_probe_answer_at: Time,
     /// When the cluster that this node is to join after a forced takeover was last seen with a
     /// leader, or when the current phase began if that is later. After a timeout, the node returns
     /// to its earlier files.
-    leaderless_since: Time,
+    successor_leaderless_since: Time,
     /// The reason why the node is waiting, and since when. The time is cleared once the reason has
     /// been logged.
     wait_reason: (String, Option<Time>),
@@ -160,12 +160,12 @@ impl Lifecycle {
             awaited_membership_commit: None,
             now: Time(0),
             wall_time: WallTime(0),
-            current_round: None,
-            rounds_started: 0,
+            current_probe_round: None,
+            probe_rounds_started: 0,
             host_response_times: Hosts::default(),
             next_tick_at: None,
-            last_answer_at: Time(0),
-            leaderless_since: Time(0),
+            last_probe_answer_at: Time(0),
+            successor_leaderless_since: Time(0),
             wait_reason: Default::default(),
             has_logged_auth_failure: false,
             actions: Vec::new(),
@@ -181,7 +181,7 @@ impl Lifecycle {
 
     /// Returns when the driver must next pass [`Fact::Tick`], or `None` if no timer is set.
     pub fn deadline(&self) -> Option<Time> {
-        self.context.current_round.as_ref().map(Round::deadline).or(self.context.next_tick_at)
+        self.context.current_probe_round.as_ref().map(Round::deadline).or(self.context.next_tick_at)
     }
 
     /// Advances the state machine by one event, and returns the resulting actions. The driver must
@@ -189,8 +189,8 @@ impl Lifecycle {
     pub fn step(&mut self, (now, wall): (Time, WallTime), fact: Fact) -> Vec<Action> {
         (self.context.now, self.context.wall_time) = (now, wall);
         match fact {
-            Fact::Directory(directory) => self.on_directory(directory),
-            Fact::Tick(own) if self.context.current_round.is_none() => self.on_tick(own),
+            Fact::Directory(directory) => self.on_directory_inspected(directory),
+            Fact::Tick(own) if self.context.current_probe_round.is_none() => self.on_tick(own),
             Fact::Tick(_) => {}
             Fact::Answer { round, address, answer } => {
                 self.context.on_answer(round, address, answer)
@@ -201,13 +201,13 @@ impl Lifecycle {
                 }
             }
         }
-        self.finish_round_if_over();
+        self.finish_probe_round_if_over();
         std::mem::take(&mut self.context.actions)
     }
 
     /// Enters the phase that fits the reported state of the data directory, and runs its first
     /// tick.
-    fn on_directory(&mut self, directory: Directory) {
+    fn on_directory_inspected(&mut self, directory: Directory) {
         let context = &mut self.context;
         let phase = match directory {
             Directory::Empty(bootstrapper) => empty_directory::enter(context, bootstrapper),
@@ -218,7 +218,9 @@ impl Lifecycle {
             }
             Directory::Damaged { cluster, error } => quarantine::enter(context, cluster, error),
             Directory::Succeeded(last) => context.succeed(last),
-            Directory::HalfQuarantined => context.modify_data_directory(Action::Quarantine),
+            Directory::HalfQuarantined => {
+                context.request_directory_change_and_reinspect(Action::Quarantine)
+            }
         };
         self.enter_phase(phase);
         self.on_tick(None);
@@ -228,9 +230,9 @@ impl Lifecycle {
     fn enter_phase(&mut self, phase: Phase) {
         let context = &mut self.context;
         context.next_tick_at = matches!(phase, Phase::Running(_)).then_some(context.now);
-        (context.current_round, context.last_answer_at, context.wait_reason) =
+        (context.current_probe_round, context.last_probe_answer_at, context.wait_reason) =
             (None, context.now, Default::default());
-        context.leaderless_since = context.now;
+        context.successor_leaderless_since = context.now;
         self.phase = phase;
     }
 
@@ -244,22 +246,22 @@ impl Lifecycle {
             }
             (Phase::IntactDirectory(intact), _) => intact.ask(context),
             (Phase::Running(running), Some(own)) => running.on_tick(context, own),
-            (Phase::Running(_), None) => context.schedule_tick_in(RETRY_INTERVAL),
+            (Phase::Running(_), None) => context.schedule_tick_in(PROBE_ROUND_INTERVAL),
             (Phase::InspectingDirectory | Phase::Exited, _) => {}
         }
     }
 
     /// If the round of status requests is complete or has timed out, passes its answers to the
     /// current phase, which may choose a new phase. Otherwise does nothing.
-    fn finish_round_if_over(&mut self) {
+    fn finish_probe_round_if_over(&mut self) {
         let context = &mut self.context;
         let is_over = |round: &mut Round| {
             round.is_over(context.now)
                 || matches!(&self.phase, Phase::IntactDirectory(intact) if intact.has_heard_enough(round))
         };
-        let Some(mut round) = context.current_round.take_if(is_over) else { return };
+        let Some(mut round) = context.current_probe_round.take_if(is_over) else { return };
         round.explain_silence(&context.host_response_times);
-        context.schedule_tick_in(RETRY_INTERVAL);
+        context.schedule_tick_in(PROBE_ROUND_INTERVAL);
         let next = match &mut self.phase {
             Phase::EmptyDirectory(bootstrapper) => {
                 empty_directory::decide(context, bootstrapper.as_mut(), round)
@@ -283,19 +285,19 @@ impl Context {
 
     /// Returns whether the node should give up waiting: no other node has answered within the
     /// give-up timeout, and no answer is still expected.
-    fn has_waited_too_long(&self) -> bool {
-        self.now >= self.last_answer_at + self.give_up_timeout()
+    fn has_timed_out_waiting_for_peers(&self) -> bool {
+        self.now >= self.last_probe_answer_at + self.startup_give_up_timeout()
             && !self.host_response_times.is_any_pending(self.now)
     }
 
     /// Returns how long the node waits for an answer or for a leader before it gives up.
-    fn give_up_timeout(&self) -> Micros {
-        Micros(GIVE_UP_AFTER.0 + 2 * self.settings.election.0)
+    fn startup_give_up_timeout(&self) -> Micros {
+        Micros(STARTUP_GIVE_UP_BASE_TIMEOUT.0 + 2 * self.settings.election.0)
     }
 
     /// Records why the node cannot proceed. Logs the reason as a warning, once, if it is still the
     /// same after `LOG_WAIT_REASON_AFTER`.
-    fn log_wait_reason(&mut self, why: String) {
+    fn log_wait_reason_if_persistent(&mut self, why: String) {
         if self.wait_reason.0 != why {
             self.wait_reason = (why, Some(self.now));
         } else if self
@@ -310,7 +312,7 @@ impl Context {
 
     /// Emits an action that modifies the data directory, followed by a request to inspect the
     /// directory again. Returns the phase to enter.
-    fn modify_data_directory(&mut self, change: Action) -> Phase {
+    fn request_directory_change_and_reinspect(&mut self, change: Action) -> Phase {
         self.actions.extend([change, Action::Inspect]);
         Phase::InspectingDirectory
     }

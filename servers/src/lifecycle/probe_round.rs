@@ -130,9 +130,9 @@ impl Context {
 
     /// Begins a round without questions.
     pub(super) fn begin_round(&mut self, timeout: Micros, asks_members: bool) {
-        self.rounds_started += 1;
+        self.probe_rounds_started += 1;
         let (cluster, answers, deadline) = (self.cluster, BTreeMap::new(), self.now);
-        self.current_round =
+        self.current_probe_round =
             Some(Round { cluster, own: None, answers, asks_members, timeout, deadline });
     }
 
@@ -151,25 +151,25 @@ impl Context {
     pub(super) fn ask(&mut self, address: String) {
         let is_new =
             |round: &&mut Round| !address.is_empty() && !round.answers.contains_key(&address);
-        let Some(round) = self.current_round.as_mut().filter(is_new) else { return };
+        let Some(round) = self.current_probe_round.as_mut().filter(is_new) else { return };
         round.answers.insert(address.clone(), None);
         let timeout = round.timeout.max(self.host_response_times.time_needed(&address));
         round.deadline = round.deadline.max(self.now + timeout);
-        self.host_response_times.on_question(self.now, self.rounds_started, &address);
-        self.actions.push(Action::Ask { round: self.rounds_started, address, timeout });
+        self.host_response_times.on_question(self.now, self.probe_rounds_started, &address);
+        self.actions.push(Action::Ask { round: self.probe_rounds_started, address, timeout });
     }
 
     /// Adds this node's report to the round.
     pub(super) fn add_own(&mut self, own: Report) {
         self.ask_members(&own);
-        if let Some(round) = &mut self.current_round {
+        if let Some(round) = &mut self.current_probe_round {
             round.own = Some(own);
         }
     }
 
     /// Asks those in a report that have joined or moved since the list was written.
     fn ask_members(&mut self, report: &Report) {
-        if !self.current_round.as_ref().is_some_and(|round| round.asks_members) {
+        if !self.current_probe_round.as_ref().is_some_and(|round| round.asks_members) {
             return;
         }
         // A leader under this node's name is another process, unless this node runs.
@@ -185,22 +185,23 @@ impl Context {
     /// Handles the answer to a question of this round or an earlier one.
     pub(super) fn on_answer(&mut self, asked_in: u64, address: String, answer: HostAnswer) {
         self.host_response_times.on_answer(self.now, asked_in, &address, &answer);
-        let Some(round) = self.current_round.as_ref().filter(|_| asked_in == self.rounds_started)
+        let Some(round) =
+            self.current_probe_round.as_ref().filter(|_| asked_in == self.probe_rounds_started)
         else {
             // The content may be out of date, but the next round will wait long enough.
             if let HostAnswer::Report(report) = &answer
                 && self.cluster.is_none_or(|cluster| cluster == report.cluster)
             {
-                self.last_answer_at = self.now;
+                self.last_probe_answer_at = self.now;
             }
             return;
         };
         match &answer {
             HostAnswer::Report(report) if round.is_ours(report) => {
-                self.last_answer_at = self.now;
+                self.last_probe_answer_at = self.now;
                 self.ask_members(report);
             }
-            HostAnswer::Busy => self.last_answer_at = self.now,
+            HostAnswer::Busy => self.last_probe_answer_at = self.now,
             HostAnswer::Denied(why)
                 if !std::mem::replace(&mut self.has_logged_auth_failure, true) =>
             {
@@ -209,7 +210,7 @@ impl Context {
             }
             _ => {}
         }
-        if let Some(round) = &mut self.current_round {
+        if let Some(round) = &mut self.current_probe_round {
             round.answers.insert(address, Some(answer));
         }
     }

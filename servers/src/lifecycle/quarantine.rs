@@ -35,9 +35,9 @@ pub(super) fn decide(context: &mut Context, error: &OpenError, round: &Round) ->
     match blocker(context, round) {
         None => {
             context.was_member = true;
-            Some(context.modify_data_directory(Action::Quarantine))
+            Some(context.request_directory_change_and_reinspect(Action::Quarantine))
         }
-        Some(blocker @ Blocker::Temporary(_)) if !context.has_waited_too_long() => {
+        Some(blocker @ Blocker::Temporary(_)) if !context.has_timed_out_waiting_for_peers() => {
             explain(context, &blocker);
             None
         }
@@ -90,7 +90,7 @@ pub(super) fn explain(context: &mut Context, blocker: &Blocker) {
         Blocker::Permanent(why) => why,
         Blocker::Temporary(why) => why.as_str(),
     };
-    context.log_wait_reason(format!(
+    context.log_wait_reason_if_persistent(format!(
         "this node keeps its files for now: {why}. If that lasts, an operator must decide which \
          copy to keep; see \"When a node cannot heal\" in docs/backups.md"
     ));

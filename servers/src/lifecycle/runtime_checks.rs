@@ -171,7 +171,7 @@ impl Running {
         match result {
             Err(why) if self.joining == Joining::Asked => {
                 self.joining = Joining::Due;
-                context.log_wait_reason(format!("not a member yet, retrying: {why}"));
+                context.log_wait_reason_if_persistent(format!("not a member yet, retrying: {why}"));
             }
             Ok(()) | Err(_) => self.joining = Joining::No,
         }
@@ -218,7 +218,7 @@ impl Running {
             return None;
         }
         context.actions.push(Action::Stop);
-        Some(context.modify_data_directory(Action::Quarantine))
+        Some(context.request_directory_change_and_reinspect(Action::Quarantine))
     }
 
     /// Publishes the standing if it has changed, and logs a new warning.

@@ -53,7 +53,7 @@ impl Lifecycle {
         self.context.settings.marks = marks;
         if self.context.settings.marks.is_moving(own.cluster) {
             self.context.adopt_succession();
-            let phase = self.context.modify_data_directory(Action::Stop);
+            let phase = self.context.request_directory_change_and_reinspect(Action::Stop);
             self.enter_phase(phase);
         } else if let Phase::Running(running) = &mut self.phase {
             running.publish(&mut self.context, own);
@@ -132,9 +132,9 @@ impl Context {
     /// has had no leader for a while.
     pub(super) fn give_up_joining(&mut self, round: &Round) -> Option<Phase> {
         if round.leader().is_some() {
-            self.leaderless_since = self.now;
+            self.successor_leaderless_since = self.now;
         }
-        let is_late = self.now >= self.leaderless_since + self.give_up_timeout();
+        let is_late = self.now >= self.successor_leaderless_since + self.startup_give_up_timeout();
         let marks = self.settings.marks.after_failed_join().filter(|_| is_late)?;
         let text = "the cluster that this node was to join has no leader, so the node is switching \
              back to its earlier files";

@@ -61,7 +61,7 @@ impl FailureDetector {
         let see = |peer: Option<&PeerStatus>| {
             let id = peer.map_or(status.id, |peer| peer.id);
             let (condition, sentinel) = server.report_of(id).unzip();
-            let is_down = condition == Some(DataCondition::WrongData)
+            let is_down = condition == Some(DataCondition::DivergedState)
                 || peer.is_some_and(|peer| is_away(peer, condition.is_some()));
             (id, (is_down, server.kind_of(id)), sentinel)
         };

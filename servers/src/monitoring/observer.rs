@@ -188,7 +188,7 @@ impl Observer {
             term: hard.term,
             vote: hard.voted_for,
             leader,
-            is_recovering: hard.recovering,
+            is_recovering: hard.recovering_from_data_loss,
             marks: [snapshot, server.applied(), replica.commit_index(), log.durable_index(), last],
             terms,
         };

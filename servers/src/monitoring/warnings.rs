@@ -170,7 +170,7 @@ impl Facts {
         Facts {
             peers: replica.membership().followers(replica.id).map(|id| (id, peer(id))).collect(),
             refused: gate.take_refusals(),
-            disk_round: writer.busy_iteration(),
+            disk_round: writer.loop_iteration_if_busy(),
             disk_usage: DiskUsage::default(),
             syncs: writer.take_sync_latencies(),
             conditions: server.conditions(),

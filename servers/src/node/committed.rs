@@ -41,7 +41,9 @@ impl Committed {
             return position(commit.min(log.durable_index())).map(Committed::OnDisk);
         }
         let count = (commit.0 - after.0) as usize;
-        let entries = Vec::from_iter(log.slice(after.next(), Self::BYTES).take(count).cloned());
+        let entries = Vec::from_iter(
+            log.entries_within_bytes(after.next(), Self::BYTES).take(count).cloned(),
+        );
         let now = server.current_log_time().filter(|_| entries.len() == count);
         let now = now.map(|time| WallTime(time.0.saturating_add_signed(log.wall_clock_offset())));
         Some(Committed::Resident { after: position(after)?, entries, now })

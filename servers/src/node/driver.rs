@@ -43,9 +43,9 @@ const MAX_APPLY_CALLS_PER_TURN: usize = 8;
 /// Maximum number of times that the event loop yields before an iteration so that the runtime polls
 /// the sockets. By then keep-alive messages have been sent, and the runtime has marked the sockets
 /// of all responsive peers as readable.
-const MAX_SOCKET_REFRESH_YIELDS: usize = 3;
+const MAX_SOCKET_POLL_YIELDS: usize = 3;
 /// Delay before the transport is flushed again if it could not send all buffered data.
-const FLUSH_RETRY_DELAY: Duration = Duration::from_millis(1);
+const TRANSPORT_FLUSH_RETRY_DELAY: Duration = Duration::from_millis(1);
 
 /// A function that is called with each change of role, term or leader.
 pub type OnLeadership = Box<dyn FnMut(Leadership) + Send>;
@@ -57,15 +57,15 @@ pub struct DriverParts<M> {
     /// The connections to other nodes.
     pub transport: SharedTransport,
     /// The thread that sends heartbeats on this node's behalf while the event loop is busy.
-    pub keep_alive: KeepAlive,
+    pub keep_alive_thread: KeepAlive,
     /// Validates incoming network frames (integrity, cluster, sender), and encodes outgoing ones.
-    pub frame_gate: Gate,
+    pub frame_codec: Gate,
     /// The thread that writes the log. It wakes the event loop through the mailbox when it has
     /// results.
     pub writer: Writer,
     /// Runs background tasks such as writing snapshots. It wakes the event loop through the mailbox
     /// when it has results.
-    pub worker: Worker<M>,
+    pub background_worker: Worker<M>,
     /// The queue through which client and admin requests reach the event loop.
     pub mailbox: Mailbox,
     /// Called with each change of role, term or leader, before the change is written to the server
@@ -80,16 +80,16 @@ pub struct Driver<M> {
     /// Wakes the event loop at its next deadline.
     wakeup_timer: Alarm,
     /// When the event loop last yielded on purpose so that the runtime would poll the sockets.
-    sockets_refreshed_at: Time,
+    last_socket_poll_yield_at: Time,
     /// The reply channels of the client requests that are in progress.
     reply_channels: OutcomeChannels,
-    /// Events that are queued for the server's next `receive` call.
+    /// Events that are queued for the server's next `feed_events_to_server` call.
     events: Vec<Event>,
     /// Arrival time and number of callers of each client batch in this iteration; see
     /// [`RealEdges::arrivals`].
-    arrivals: Vec<(Time, usize)>,
+    client_batch_arrivals: Vec<(Time, usize)>,
     /// The role, term and leader that were last reported.
-    leadership: Leadership,
+    last_reported_leadership: Leadership,
     /// When the node's status was last published, and the applied index at that time.
     last_status_publish: (Time, LogIndex),
     /// Whether the node's status has changed since it was last published, so that a later iteration
@@ -97,46 +97,46 @@ pub struct Driver<M> {
     is_status_stale: bool,
     admin_requests: OpenAdminRequests,
     /// The membership for which peer connections were last set up.
-    members: Arc<Membership>,
+    last_connected_membership: Arc<Membership>,
     /// The heartbeat message that was last given to the keep-alive thread, with the leader and this
     /// node's incarnation at that time. Used to detect when the thread needs an update.
-    last_keep_alive: (Option<Envelope>, Option<NodeId>, Boot),
+    last_keep_alive_inputs: (Option<Envelope>, Option<NodeId>, Boot),
     /// Produces log warnings about replication to followers, and suppresses repeats.
-    replication_notices: Notices,
+    replication_warnings: Notices,
     /// Detects lasting problems, and logs when each begins and ends.
-    warnings: Warnings,
+    lasting_problem_warnings: Warnings,
     /// Decides when the event loop busy-polls instead of sleeping, to reduce read latency.
     busy_polling: Polling,
     /// Tracks which members appear to be down, for clients that choose a node.
     failure_detector: FailureDetector,
     /// Balances background work, such as snapshots, against client requests.
-    throttle: Throttle,
+    background_throttle: Throttle,
 }
 
 impl<M: StateMachine + 'static> Driver<M> {
     /// Creates a driver from its parts.
     pub fn new(mut parts: DriverParts<M>) -> Driver<M> {
         parts.mailbox.published().set_machine_directory(parts.server.machine_directory());
-        let leadership = parts.server.leadership();
-        let warnings = Warnings::new(parts.server.replica().config.election);
+        let last_reported_leadership = parts.server.leadership();
+        let lasting_problem_warnings = Warnings::new(parts.server.replica().config.election);
         Driver {
             parts,
             wakeup_timer: Alarm::default(),
-            sockets_refreshed_at: Time(0),
+            last_socket_poll_yield_at: Time(0),
             reply_channels: OutcomeChannels::default(),
             events: Vec::new(),
-            arrivals: Vec::new(),
-            leadership,
+            client_batch_arrivals: Vec::new(),
+            last_reported_leadership,
             last_status_publish: Default::default(),
             is_status_stale: false,
             admin_requests: OpenAdminRequests::default(),
-            members: Arc::default(),
-            last_keep_alive: Default::default(),
-            replication_notices: Notices::default(),
-            warnings,
+            last_connected_membership: Arc::default(),
+            last_keep_alive_inputs: Default::default(),
+            replication_warnings: Notices::default(),
+            lasting_problem_warnings,
             busy_polling: Polling::default(),
             failure_detector: FailureDetector::default(),
-            throttle: Throttle::default(),
+            background_throttle: Throttle::default(),
         }
     }
 
@@ -153,21 +153,28 @@ impl<M: StateMachine + 'static> Driver<M> {
         }
         drop((self.reply_channels, self.admin_requests)); // unanswered writes get `Uncertain`
         let DriverParts {
-            server, transport, keep_alive, frame_gate, writer, worker, mailbox, ..
+            server,
+            transport,
+            keep_alive_thread,
+            frame_codec,
+            writer,
+            background_worker,
+            mailbox,
+            ..
         } = self.parts;
         if result.is_ok() {
             result = writer.stop().map(|done| {
                 let mut transport = transport.lock();
                 send_all(
                     transport.as_mut(),
-                    (&frame_gate, server.incarnation(), &mailbox),
-                    &done.promises,
+                    (&frame_codec, server.incarnation(), &mailbox),
+                    &done.messages_ready_to_send,
                 );
                 transport.flush();
             });
         }
-        drop((keep_alive, transport)); // stop heartbeats before the rest is freed
-        let freed = catch(|| drop(server)).and(catch(|| drop(worker)));
+        drop((keep_alive_thread, transport)); // stop heartbeats before the rest is freed
+        let freed = catch(|| drop(server)).and(catch(|| drop(background_worker)));
         result.and(freed.map_err(WalError::from))
     }
 
@@ -178,7 +185,7 @@ impl<M: StateMachine + 'static> Driver<M> {
         let mut ending: Option<Ending> = None;
         loop {
             self.wait_for_events(ending.as_ref().map(Ending::deadline)).await;
-            self.refresh_sockets().await;
+            self.yield_to_poll_sockets().await;
             self.run_turn()?;
             if !self.parts.mailbox.is_stopping() {
                 continue;
@@ -186,7 +193,7 @@ impl<M: StateMachine + 'static> Driver<M> {
             let ending = ending.get_or_insert_with(|| Ending::new(now()));
             self.parts.server.prepare_for_shutdown();
             if ending.is_left(&self.parts.mailbox, now()) {
-                self.parts.server.stop();
+                self.parts.server.stop_accepting_requests();
                 self.dispatch_outbox();
                 if self.parts.server.is_drained() || now() >= ending.deadline() {
                     return Ok(());
@@ -199,13 +206,13 @@ impl<M: StateMachine + 'static> Driver<M> {
     /// run before it returns, so that the next iteration includes the requests that they have read.
     async fn wait_for_events(&mut self, stop_at: Option<Time>) {
         let has_unsent = self.parts.transport.lock().flush();
-        let warnings_due = self.warnings.deadline() + lazy_timer::SLACK.into();
+        let warnings_due = self.lasting_problem_warnings.deadline() + lazy_timer::SLACK.into();
         let deadlines = [self.parts.server.deadline(), Some(warnings_due), stop_at];
         let deadline = deadlines.into_iter().flatten().min();
         let now = now();
         let span = deadline.map(|deadline| Duration::from_micros((deadline - now).0));
         let span = if has_unsent {
-            Some(span.unwrap_or(FLUSH_RETRY_DELAY).min(FLUSH_RETRY_DELAY))
+            Some(span.unwrap_or(TRANSPORT_FLUSH_RETRY_DELAY).min(TRANSPORT_FLUSH_RETRY_DELAY))
         } else {
             span
         };
@@ -227,7 +234,7 @@ impl<M: StateMachine + 'static> Driver<M> {
             }
         };
         let waiting = self.parts.server.pending_request_count().max(self.reply_channels.callers());
-        let until = self.busy_polling.until(now, self.leadership.role, waiting);
+        let until = self.busy_polling.until(now, self.last_reported_leadership.role, waiting);
         if busy_polling::wait(news, until).await {
             tokio::task::yield_now().await;
         }
@@ -236,13 +243,13 @@ impl<M: StateMachine + 'static> Driver<M> {
     /// Yields to the runtime so that it polls the sockets, unless this was done within the last
     /// heartbeat interval. An iteration only reads sockets that the runtime has marked readable. If
     /// other tasks have blocked the thread since the last poll, live peers would appear silent.
-    async fn refresh_sockets(&mut self) {
-        for _ in 0..MAX_SOCKET_REFRESH_YIELDS {
+    async fn yield_to_poll_sockets(&mut self) {
+        for _ in 0..MAX_SOCKET_POLL_YIELDS {
             let now = now();
-            if now < self.sockets_refreshed_at + self.parts.server.replica().config.heartbeat {
+            if now < self.last_socket_poll_yield_at + self.parts.server.replica().config.heartbeat {
                 return;
             }
-            self.sockets_refreshed_at = now;
+            self.last_socket_poll_yield_at = now;
             tokio::task::yield_now().await;
         }
     }
@@ -250,20 +257,21 @@ impl<M: StateMachine + 'static> Driver<M> {
     /// Runs one event loop iteration: passes all pending events to the server, sends messages,
     /// applies committed entries, and replies to clients.
     fn run_turn(&mut self) -> Result<(), WalError> {
-        self.receive()?;
+        self.feed_events_to_server()?;
         self.free_replaced_machine()?;
-        self.throttle.apply_backpressure(&mut self.parts.server, &self.parts.worker);
+        self.background_throttle
+            .apply_backpressure(&mut self.parts.server, &self.parts.background_worker);
         self.update_peer_connections();
         self.update_keep_alive_frames();
         self.dispatch_outbox(); // send messages before commands are applied
         for request in self.parts.mailbox.take_admin_requests() {
             self.parts.server.interrupt_routine();
-            self.admin_requests.add(request, &mut self.parts.server, &self.parts.worker);
+            self.admin_requests.add(request, &mut self.parts.server, &self.parts.background_worker);
         }
         if self.admin_requests.awaits_snapshot() {
-            self.parts.worker.demand().note_awaited(self.parts.server.now());
+            self.parts.background_worker.demand().note_awaited(self.parts.server.now());
         }
-        let applied_at = self.apply()?;
+        let applied_at = self.apply_committed_entries()?;
         self.parts.server.check_machine()?;
         // Publish before replying, so that a client that has its reply can also see the effects.
         self.publish(applied_at);
@@ -276,21 +284,21 @@ impl<M: StateMachine + 'static> Driver<M> {
 
     /// Collects the events from the background worker, the log writer, clients and peers, and
     /// passes them to the server.
-    fn receive(&mut self) -> Result<(), WalError> {
+    fn feed_events_to_server(&mut self) -> Result<(), WalError> {
         let DriverParts {
             server,
             transport,
-            keep_alive,
-            frame_gate: gate,
+            keep_alive_thread,
+            frame_codec: gate,
             writer,
             mailbox,
-            worker,
+            background_worker,
             ..
         } = &mut self.parts;
-        if keep_alive.begin_turn()? {
+        if keep_alive_thread.begin_turn()? {
             server.note_busy(now());
         }
-        for report in worker.take()? {
+        for report in background_worker.take()? {
             match report {
                 WorkerReport::Event(event) => self.events.push(Event::Background(event)),
                 WorkerReport::Restored(meta, restored) => {
@@ -299,7 +307,7 @@ impl<M: StateMachine + 'static> Driver<M> {
                 }
             }
         }
-        *server.recorded_changes_mut() = Some(Vec::new());
+        *server.change_feed_buffer_mut() = Some(Vec::new());
         let (waiting, failure_detector) = (&mut self.reply_channels, &mut self.failure_detector);
         let incarnation = server.incarnation();
         let mut edges = RealEdges {
@@ -310,7 +318,7 @@ impl<M: StateMachine + 'static> Driver<M> {
             mailbox,
             waiting,
             failure_detector,
-            arrivals: &mut self.arrivals,
+            arrivals: &mut self.client_batch_arrivals,
             drained: false,
         };
         turn::take(server, &mut edges, &mut self.events)?;
@@ -318,20 +326,20 @@ impl<M: StateMachine + 'static> Driver<M> {
         server.check_replay()?;
         // Check for subscribers only after taking the requests: a client may have subscribed just
         // before it submitted one of them, and must see its changes.
-        server.recorded_changes_mut().take_if(|_| !mailbox.feed().has_subscribers());
+        server.change_feed_buffer_mut().take_if(|_| !mailbox.feed().has_subscribers());
         Ok(())
     }
 
     /// Frees the state machine that a snapshot from the leader has replaced, if there is one.
     fn free_replaced_machine(&mut self) -> Result<(), WalError> {
-        let DriverParts { server, mailbox, worker, .. } = &mut self.parts;
+        let DriverParts { server, mailbox, background_worker, .. } = &mut self.parts;
         match server.take_replaced() {
-            Some(machine) if server.is_unloaded() => worker.free(machine),
+            Some(machine) if server.is_unloaded() => background_worker.free(machine),
             Some(machine) if server.machine_directory().is_some() => {
                 mailbox.published().set_machine_directory(server.machine_directory());
-                worker.free(machine); // before its directory is removed
+                background_worker.free(machine); // before its directory is removed
             }
-            Some(machine) if worker.is_guest => worker.free(machine),
+            Some(machine) if background_worker.is_guest => background_worker.free(machine),
             Some(machine) => dispose(machine, 0),
             None if server.is_stranded() => {
                 let why =
@@ -346,8 +354,8 @@ impl<M: StateMachine + 'static> Driver<M> {
     /// Applies committed entries in bounded steps, and returns the time at which it finished.
     /// Between steps, it sends the messages whose log writes have become durable, because the
     /// leader is waiting for those acknowledgements.
-    fn apply(&mut self) -> Result<Time, WalError> {
-        let DriverParts { server, transport, frame_gate, writer, mailbox, .. } = &mut self.parts;
+    fn apply_committed_entries(&mut self) -> Result<Time, WalError> {
+        let DriverParts { server, transport, frame_codec, writer, mailbox, .. } = &mut self.parts;
         let has_entries = server.has_entries_to_apply();
         let begun = (has_entries || server.has_more_to_apply()).then(now);
         server.apply();
@@ -355,7 +363,7 @@ impl<M: StateMachine + 'static> Driver<M> {
             if !server.has_more_to_apply() || server.has_done_enough() {
                 break;
             }
-            let sender = (&*frame_gate, server.incarnation(), &*mailbox);
+            let sender = (&*frame_codec, server.incarnation(), &*mailbox);
             release(writer, transport.lock().as_mut(), sender, &mut self.events)?;
             server.apply();
         }
@@ -372,17 +380,18 @@ impl<M: StateMachine + 'static> Driver<M> {
     /// Updates the heartbeat frames that the keep-alive thread sends while the event loop is busy,
     /// if the message, the leader or this node's incarnation has changed.
     fn update_keep_alive_frames(&mut self) {
-        let DriverParts { server, keep_alive, frame_gate, .. } = &self.parts;
+        let DriverParts { server, keep_alive_thread, frame_codec, .. } = &self.parts;
         let sign = (server.sign_of_life(), server.leadership().leader, server.incarnation());
-        if sign != self.last_keep_alive {
+        if sign != self.last_keep_alive_inputs {
             let sealed = |to| {
                 Some((
                     to,
-                    frame_gate.seal(server.incarnation(), to, Lane::Control, &[sign.0.clone()?]),
+                    frame_codec.seal(server.incarnation(), to, Lane::Control, &[sign.0.clone()?]),
                 ))
             };
-            keep_alive.set_frames(server.watchers().into_iter().filter_map(sealed).collect());
-            self.last_keep_alive = sign;
+            keep_alive_thread
+                .set_frames(server.watchers().into_iter().filter_map(sealed).collect());
+            self.last_keep_alive_inputs = sign;
         }
     }
 
@@ -390,29 +399,31 @@ impl<M: StateMachine + 'static> Driver<M> {
     /// records their names.
     fn update_peer_connections(&mut self) {
         let members = self.parts.server.replica().membership();
-        if Arc::ptr_eq(members, &self.members) {
+        if Arc::ptr_eq(members, &self.last_connected_membership) {
             return;
         }
         // Invalidate the keep-alive frames, because their recipients may have changed.
-        (self.members, self.last_keep_alive.1) = (Arc::clone(members), None);
+        (self.last_connected_membership, self.last_keep_alive_inputs.1) =
+            (Arc::clone(members), None);
         let mut transport = self.parts.transport.lock();
         for contact in &members.contacts {
-            if self.parts.frame_gate.directory.learn(contact) {
+            if self.parts.frame_codec.directory.learn(contact) {
                 transport.learn_name(contact.node, &contact.name);
                 transport.connect(contact.node, &contact.peer);
             }
         }
         if members.version > 0 {
             transport.learn_members(&Vec::from_iter(members.all()));
-            info!("{}", self.parts.frame_gate.directory.members(members));
+            info!("{}", self.parts.frame_codec.directory.members(members));
         }
     }
 
     /// Drains the server's outbox: submits background tasks, sends messages to peers, queues log
     /// writes, and then replies to clients. Work that others are waiting for goes first.
     fn dispatch_outbox(&mut self) {
-        let DriverParts { server, transport, frame_gate, writer, worker, mailbox, .. } =
-            &mut self.parts;
+        let DriverParts {
+            server, transport, frame_codec, writer, background_worker, mailbox, ..
+        } = &mut self.parts;
         if server.outbox().is_empty() && server.outbox().decisions.is_empty() {
             return;
         }
@@ -422,12 +433,12 @@ impl<M: StateMachine + 'static> Driver<M> {
             .iter()
             .for_each(|it| mailbox.published().observer().on_decision(it));
         for task in std::mem::take(&mut server.outbox().tasks) {
-            worker.submit(task, || server.fresh());
+            background_worker.submit(task, || server.fresh());
         }
         let sends = server.outbox().sends.take();
         let unsent = send_all(
             transport.lock().as_mut(),
-            (frame_gate, server.incarnation(), mailbox),
+            (frame_codec, server.incarnation(), mailbox),
             &sends,
         );
         for (to, _, envelopes) in unsent {

@@ -109,9 +109,9 @@ pub fn release(
     events: &mut Vec<Event>,
 ) -> Result<(), WalError> {
     let done = writer.take_results()?;
-    send_all(transport, sender, &done.promises);
+    send_all(transport, sender, &done.messages_ready_to_send);
     events.extend(done.last_durable_write.map(Event::Written));
-    if let Some(space) = done.space {
+    if let Some(space) = done.changed_disk_space_status {
         log_space(space);
         events.push(Event::Space(space));
     }

@@ -137,7 +137,7 @@ pub(super) fn load_preloaded<M: StateMachine, D: Disk>(
     if kind.holds_data() {
         size =
             load_machine(&mut replicated, &mut wal, &log, recovered.snapshot.as_ref(), preloaded)?;
-        let resident = log.slice(log.last_evicted().index.next(), usize::MAX);
+        let resident = log.entries_within_bytes(log.last_evicted().index.next(), usize::MAX);
         fetcher.visit::<OpenError>(wal.disk(), log.evicted(), resident, |entry| {
             if let Payload::Batch(items) = &entry.payload {
                 items
@@ -185,7 +185,7 @@ pub(super) fn load_preloaded<M: StateMachine, D: Disk>(
     };
     let mut server = Server::new(settings, replica, replicated, size, now, wall);
     server.replay_sessions(|piece| fetcher.read(wal.disk(), piece))?;
-    server.has_truncated_tail = recovered.truncated_tail.is_some();
+    server.has_unreported_tail_truncation = recovered.truncated_tail.is_some();
     let mut gate = Gate::new(identity.cluster, identity.node);
     gate.directory = Directory::of(identity.members.clone());
     gate.directory.addresses = addresses;

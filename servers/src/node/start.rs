@@ -352,20 +352,20 @@ where
     let mailbox = Mailbox::new(server.status(), server.self_check(), server.leadership());
     let (waker, other_waker) = (mailbox.clone(), mailbox.clone());
     mailbox.feed().limit(log_bytes);
-    let mut worker = Worker::start(wal.snapshot_files(), move || other_waker.wake())
+    let mut background_worker = Worker::start(wal.snapshot_files(), move || other_waker.wake())
         .map_err(StartError::System)?;
-    worker.is_guest = settings.is_guest;
+    background_worker.is_guest = settings.is_guest;
     let (transport, config) = (SharedTransport::new(transport), &server.replica().config);
-    let keep_alive =
+    let keep_alive_thread =
         KeepAlive::start(transport.clone(), pulse, config, max_busy, server.overtime())
             .map_err(StartError::System)?;
     let driver = Driver::new(DriverParts {
         server,
         transport,
-        keep_alive,
-        frame_gate: gate,
+        keep_alive_thread,
+        frame_codec: gate,
         writer: Writer::start(wal, move || waker.wake()),
-        worker,
+        background_worker,
         mailbox: mailbox.clone(),
         on_leadership,
     });

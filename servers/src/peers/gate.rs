@@ -219,7 +219,7 @@ fn shapeless(error: DecodeError) -> Refusal {
         | DecodeError::FrameTooLong { .. }
         | DecodeError::LengthMismatch { .. }
         | DecodeError::ChecksumMismatch
-        | DecodeError::UnknownKind(_)
+        | DecodeError::UnknownEnumVariant(_)
         | DecodeError::InvalidBody(_)
         | DecodeError::TrailingBytes => Refusal::Garbage,
     }

@@ -50,10 +50,11 @@ impl LastIncarnation {
 impl KnownIncarnations {
     /// Returns what the node tells others of its incarnations; `None` if it does not know any.
     pub fn introduction(&self) -> Option<HandshakeRequest> {
-        let (recent_incarnations, forgotten_before) = (self.own.clone(), self.forgotten);
+        let (recent_incarnations, incarnations_recovered_before) =
+            (self.own.clone(), self.forgotten);
         (!recent_incarnations.is_empty()).then_some(HandshakeRequest {
             recent_incarnations,
-            forgotten_before,
+            incarnations_recovered_before,
             ..HandshakeRequest::default()
         })
     }
@@ -89,7 +90,7 @@ impl KnownIncarnations {
     pub fn missing(&self, node: NodeId, introduction: &HandshakeRequest) -> Option<Boot> {
         let LastIncarnation { incarnation: newest, generation, .. } = *self.others.get(&node)?;
         let is_known = introduction.recent_incarnations.contains(&newest)
-            || newest < introduction.forgotten_before
+            || newest < introduction.incarnations_recovered_before
             || generation < introduction.directory_generation;
         (!is_known).then_some(newest)
     }
@@ -101,7 +102,7 @@ impl KnownIncarnations {
         self.others.get(&node).filter(|_| self.has_fences()).is_none_or(|last| {
             told.directory_generation > last.generation
                 || (told.directory_generation == last.generation
-                    && told.forgotten_before != incarnation)
+                    && told.incarnations_recovered_before != incarnation)
         })
     }
 

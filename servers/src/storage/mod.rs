@@ -129,7 +129,7 @@ pub fn open_at<D: Disk>(
     let (is_wrong, is_disputed) = (is_wrong(&disk)?, is_disputed(&disk)?);
     let (mut wal, recovered) = Wal::open(disk, superblock.identity.owner(), options, seed)?;
     let random = format::record::mix(seed) as u32;
-    superblock.synced = wal.synced();
+    superblock.synced = wal.synced_offset();
     let superblock = superblock.next_incarnation(wal.disk(), present, random)?;
     wal.manifest.lock().superblock = Some(superblock.clone());
     let Superblock { identity, first_level, incarnation, began, known_incarnations, kind, .. } =

@@ -343,7 +343,7 @@ impl Reader {
                     return Err((at as u64, "it holds an entry that this version cannot read"));
                 }
             };
-            header.hard_state.generation = generation;
+            header.hard_state.data_directory_generation = generation;
             self.take(&header, reset, entries).map_err(|what| (at as u64, what))?;
             at += HEADER + header.records.length as usize;
             self.log.chain = chain;

@@ -68,11 +68,11 @@ pub struct Wal<D: Disk> {
     /// Index and term of the last entry, including staged ones.
     last_position: LogPosition,
     /// The segments, oldest first, each with the highest entry index that it contains.
-    segments: VecDeque<(SegmentId, LogIndex)>,
+    segments_with_max_index: VecDeque<(SegmentId, LogIndex)>,
     /// Byte offset in the whole log up to which it is durable.
-    synced: u64,
+    synced_offset: u64,
     /// Offset of the last staged batch in its segment. `None` if none was staged since opening.
-    last_batch_offset: Option<u64>,
+    last_batch_offset_in_segment: Option<u64>,
     /// The list of files that the data directory must contain, shared with the scrubber.
     pub(super) manifest: SharedManifest,
     /// Whether the last batch may still lack a later batch that records it as synced.
@@ -174,9 +174,9 @@ impl<D: Disk> Wal<D> {
             chain_hash: examined.chain,
             hard_state: examined.hard_state,
             last_position: examined.last,
-            segments: std::mem::take(&mut examined.row),
-            synced: examined.proven,
-            last_batch_offset: None,
+            segments_with_max_index: std::mem::take(&mut examined.row),
+            synced_offset: examined.proven,
+            last_batch_offset_in_segment: None,
             manifest: SharedManifest::default(),
             needs_sync_marker: true,
             unsynced_segments: Vec::new(),
@@ -214,12 +214,12 @@ impl<D: Disk> Wal<D> {
     }
 
     /// Returns the byte offset in the whole log up to which it is durable.
-    pub fn synced(&self) -> u64 {
-        self.synced
+    pub fn synced_offset(&self) -> u64 {
+        self.synced_offset
     }
 
     /// Returns whether nothing was staged since the last [`write_sync_marker`](Wal::write_sync_marker).
-    pub(super) fn is_idle(&self) -> bool {
+    pub(super) fn ends_with_sync_marker(&self) -> bool {
         !self.needs_sync_marker
     }
 
@@ -263,7 +263,7 @@ impl<D: Disk> Wal<D> {
         self.needs_sync_marker = true;
         self.stage_batch(write.hard_state, write.reset_log_to, &write.entries)?;
         self.last_position = write.entries.last().map_or(last, |entry| entry.position);
-        if let Some((_, highest)) = self.segments.back_mut() {
+        if let Some((_, highest)) = self.segments_with_max_index.back_mut() {
             *highest = self.last_position.index.max(*highest);
         }
         if let Some(position) = write.reset_log_to {
@@ -293,7 +293,7 @@ impl<D: Disk> Wal<D> {
         // Keep enough spare segments to last until the next snapshot. By then the log will have
         // grown by the size of this snapshot, or by as much as last time.
         let by_size = whole.size.div_ceil(self.next_segment_length(0)) as usize;
-        self.disk.limit_spares(by_size.max(self.segments.len()));
+        self.disk.limit_spares(by_size.max(self.segments_with_max_index.len()));
         let mut manifest = self.manifest.lock();
         manifest.snapshot = manifest.snapshot.max(Some(whole.meta.position));
         if manifest.snapshot == Some(whole.meta.position)
@@ -302,7 +302,7 @@ impl<D: Disk> Wal<D> {
         {
             obsolete.push(std::mem::replace(present, named.clone()));
         }
-        manifest.segments.retain(|id| *id >= self.segments[0].0);
+        manifest.segments.retain(|id| *id >= self.segments_with_max_index[0].0);
         Ok(InPlace { whole, obsolete })
     }
 
@@ -310,7 +310,7 @@ impl<D: Disk> Wal<D> {
     /// was started since the last sync.
     pub fn sync(&mut self) -> Result<(), WalError> {
         self.check_usable()?;
-        if self.synced == self.end_offset() {
+        if self.synced_offset == self.end_offset() {
             return Ok(());
         }
         self.write_staged()?;
@@ -331,11 +331,11 @@ impl<D: Disk> Wal<D> {
 
     /// Records that the log is durable up to `offset`, and updates the manifest to match.
     fn note_synced(&mut self, offset: u64) {
-        self.synced = offset;
+        self.synced_offset = offset;
         let mut manifest = self.manifest.lock();
-        (manifest.synced, manifest.last_batch) = (offset, self.last_batch_offset);
+        (manifest.synced, manifest.last_batch) = (offset, self.last_batch_offset_in_segment);
         if manifest.segments.last() != Some(&self.active_segment.id) {
-            manifest.segments = self.segments.iter().map(|(id, _)| *id).collect();
+            manifest.segments = self.segments_with_max_index.iter().map(|(id, _)| *id).collect();
         }
     }
 
@@ -365,7 +365,8 @@ impl<D: Disk> Wal<D> {
         self.check_usable()?;
         let buffer = self.staged.tail(self.active_segment.end);
         buffer.extend_from_slice(&[0; HEADER]);
-        let records = record::encode_records(buffer, reset, entries, hard_state.generation);
+        let records =
+            record::encode_records(buffer, reset, entries, hard_state.data_directory_generation);
         let length = HEADER as u64 + u64::from(records.length);
         if self.active_segment.end + length > self.active_segment.length {
             let batch = self.staged.take_last(length as usize);
@@ -374,7 +375,7 @@ impl<D: Disk> Wal<D> {
         }
         let header = Header {
             offset: self.end_offset(),
-            synced: self.synced,
+            synced: self.synced_offset,
             chain: self.chain_hash,
             run: self.open_nonce,
             hard_state,
@@ -384,7 +385,7 @@ impl<D: Disk> Wal<D> {
         self.staged.last(length as usize)[..HEADER].copy_from_slice(&header);
         self.chain_hash = chain;
         self.hard_state = hard_state;
-        self.last_batch_offset = Some(self.active_segment.end);
+        self.last_batch_offset_in_segment = Some(self.active_segment.end);
         self.active_segment.end += length;
         if self.staged.bytes().len() >= MAX_STAGED_BYTES {
             self.write_staged()?;

@@ -36,38 +36,44 @@ pub struct Job {
     pub known_incarnations: Option<KnownIncarnations>,
     /// Messages, such as votes and append acknowledgements, that may only be sent once this job and
     /// all earlier ones are durable.
-    pub promises: Vec<(NodeId, Lane, Vec<Envelope>)>,
+    pub messages_after_sync: Vec<(NodeId, Lane, Vec<Envelope>)>,
 }
 
 /// The accumulated results of the log writer's completed jobs, in job order.
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
 pub struct WriterResults {
     /// Messages that may now be sent, because the writes that they depend on are durable.
-    pub promises: Vec<(NodeId, Lane, Vec<Envelope>)>,
+    pub messages_ready_to_send: Vec<(NodeId, Lane, Vec<Envelope>)>,
     /// The ID of the latest write that became durable. All earlier writes are durable too.
     pub last_durable_write: Option<WriteId>,
     /// The snapshots that were installed, each with the files that it made obsolete.
     pub installed_snapshots: Vec<InPlace>,
     /// The new status of the log's free disk space, if it has changed.
-    pub space: Option<Space>,
+    pub changed_disk_space_status: Option<Space>,
 }
 
 impl WriterResults {
     /// Returns whether there are no results.
     pub fn is_empty(&self) -> bool {
-        let WriterResults { promises, last_durable_write, installed_snapshots, space } = self;
-        promises.is_empty()
+        let WriterResults {
+            messages_ready_to_send,
+            last_durable_write,
+            installed_snapshots,
+            changed_disk_space_status,
+        } = self;
+        messages_ready_to_send.is_empty()
             && last_durable_write.is_none()
             && installed_snapshots.is_empty()
-            && space.is_none()
+            && changed_disk_space_status.is_none()
     }
 
     /// Appends the results of later jobs to these.
     fn merge(&mut self, later: WriterResults) {
-        self.promises.extend(later.promises);
+        self.messages_ready_to_send.extend(later.messages_ready_to_send);
         self.installed_snapshots.extend(later.installed_snapshots);
         self.last_durable_write = later.last_durable_write.or(self.last_durable_write);
-        self.space = later.space.or(self.space);
+        self.changed_disk_space_status =
+            later.changed_disk_space_status.or(self.changed_disk_space_status);
     }
 }
 
@@ -82,27 +88,27 @@ const DISK_SPACE_POLL_INTERVAL: Duration = Duration::from_millis(200);
 /// The event loop's handle to the log writer thread, used to submit jobs and collect their results.
 #[derive(Debug)]
 pub struct Writer {
-    shared: Arc<WriterState>,
+    shared: Arc<SharedWriterState>,
     thread: Option<JoinHandle<()>>,
 }
 
 /// The state that the event loop and the log writer thread share.
 #[derive(Debug, Default)]
-struct WriterState {
-    queues: Mutex<Queues>,
+struct SharedWriterState {
+    mailbox: Mutex<WriterMailbox>,
     /// Wakes the writer thread when a job is queued or the writer is closed.
     work_available: Condvar,
 }
 
 /// The jobs, results and flags that the event loop and the writer thread exchange under a mutex.
 #[derive(Debug, Default)]
-struct Queues {
+struct WriterMailbox {
     /// Submitted jobs that the writer thread has not picked up yet.
     jobs: Vec<Job>,
     /// Whether the writer thread is waiting on the condition variable, and needs a notification.
-    asleep: bool,
+    is_writer_asleep: bool,
     /// Counts the iterations of the writer thread's loop, so that a hung disk can be detected.
-    iteration: u64,
+    writer_loop_iteration: u64,
     /// Whether shutdown was requested. The writer thread exits after the queued jobs.
     closing: bool,
     /// Results that the event loop has not collected yet.
@@ -110,18 +116,18 @@ struct Queues {
     /// How long each group commit took to write and sync.
     sync_latencies: Histogram,
     /// Whether the event loop was already woken for the results and has not collected them yet.
-    is_wakeup_pending: bool,
+    is_event_loop_wakeup_pending: bool,
     /// The error or panic that stopped the writer thread.
     fatal_error: Option<WalError>,
     /// Whether the writer thread has exited.
     has_exited: bool,
 }
 
-impl WriterState {
+impl SharedWriterState {
     /// Locks the queues even if a panic elsewhere has poisoned the lock: their content is
     /// consistent between any two statements.
-    fn lock(&self) -> MutexGuard<'_, Queues> {
-        self.queues.lock().unwrap_or_else(PoisonError::into_inner)
+    fn lock(&self) -> MutexGuard<'_, WriterMailbox> {
+        self.mailbox.lock().unwrap_or_else(PoisonError::into_inner)
     }
 }
 
@@ -136,7 +142,7 @@ impl Writer {
         D: Disk + 'static,
         W: Fn() + Send + 'static,
     {
-        let shared = Arc::new(WriterState::default());
+        let shared = Arc::new(SharedWriterState::default());
         let group_commit = GroupCommit::new(wal);
         let side = WriterThread { shared: Arc::clone(&shared), wake_event_loop };
         let thread = std::thread::Builder::new()
@@ -150,7 +156,7 @@ impl Writer {
     pub fn submit(&self, job: Job) {
         let mut queues = self.shared.lock();
         queues.jobs.push(job);
-        let was_asleep = mem::take(&mut queues.asleep);
+        let was_asleep = mem::take(&mut queues.is_writer_asleep);
         drop(queues); // otherwise the writer would wake up and wait for the lock
         if was_asleep {
             self.shared.work_available.notify_one();
@@ -159,9 +165,9 @@ impl Writer {
 
     /// Returns the number of the writer thread's current loop iteration, or `None` if the thread is
     /// idle or has exited. A number that stays the same for long means that disk I/O is hanging.
-    pub fn busy_iteration(&self) -> Option<u64> {
+    pub fn loop_iteration_if_busy(&self) -> Option<u64> {
         let queues = self.shared.lock();
-        (!queues.asleep && !queues.has_exited).then_some(queues.iteration)
+        (!queues.is_writer_asleep && !queues.has_exited).then_some(queues.writer_loop_iteration)
     }
 
     /// Returns how long the writes since the last call took to become durable.
@@ -173,7 +179,7 @@ impl Writer {
     /// must not be used again.
     pub fn take_results(&self) -> Result<WriterResults, WalError> {
         let mut queues = self.shared.lock();
-        queues.is_wakeup_pending = false;
+        queues.is_event_loop_wakeup_pending = false;
         if let Some(error) = &queues.fatal_error {
             return Err(error.clone());
         }
@@ -196,10 +202,10 @@ impl Writer {
         let Some(thread) = self.thread.take() else { return };
         let mut queues = self.shared.lock();
         queues.closing = true;
-        queues.asleep = false;
+        queues.is_writer_asleep = false;
         drop(queues);
         self.shared.work_available.notify_one();
-        drop(thread.join()); // a panic is reported through `Queues::fatal_error`
+        drop(thread.join()); // a panic is reported through `WriterMailbox::fatal_error`
     }
 }
 
@@ -212,7 +218,7 @@ impl Drop for Writer {
 /// The state that the log writer thread owns. Dropping it tells the event loop that the thread has
 /// exited.
 struct WriterThread<W: Fn()> {
-    shared: Arc<WriterState>,
+    shared: Arc<SharedWriterState>,
     wake_event_loop: W,
 }
 
@@ -264,7 +270,7 @@ impl<W: Fn()> WriterThread<W> {
                         if job.write.is_some() {
                             mark_at = Some(begun + SYNC_MARKER_DELAY.into());
                         }
-                        if let Some(job) = group_commit.stage(job)? {
+                        if let Some(job) = group_commit.stage_or_return_if_disk_full(job)? {
                             queued.push_front(job);
                             break;
                         }
@@ -285,7 +291,7 @@ impl<W: Fn()> WriterThread<W> {
     /// Blocks until the writer thread has something to do. Moves all submitted jobs into `jobs`.
     fn wait_for_next_action(&self, jobs: &mut Vec<Job>, waits: WakeConditions) -> NextAction {
         let mut queues = self.shared.lock();
-        queues.iteration += 1;
+        queues.writer_loop_iteration += 1;
         let mut waited = false;
         loop {
             if !queues.jobs.is_empty() {
@@ -303,19 +309,19 @@ impl<W: Fn()> WriterThread<W> {
                     NextAction::CheckDiskSpace
                 };
             }
-            queues.asleep = true;
-            (queues, waited) = self.wait(queues, waits);
-            queues.asleep = false;
+            queues.is_writer_asleep = true;
+            (queues, waited) = self.wait_for_work_or_timeout(queues, waits);
+            queues.is_writer_asleep = false;
         }
     }
 
     /// Sleeps until notified, until the sync marker is due, or for [`DISK_SPACE_POLL_INTERVAL`] if the disk is
     /// full, whichever comes first. Returns the lock guard, and whether the wait timed out.
-    fn wait<'a>(
+    fn wait_for_work_or_timeout<'a>(
         &self,
-        queues: MutexGuard<'a, Queues>,
+        queues: MutexGuard<'a, WriterMailbox>,
         waits: WakeConditions,
-    ) -> (MutexGuard<'a, Queues>, bool) {
+    ) -> (MutexGuard<'a, WriterMailbox>, bool) {
         let work = &self.shared.work_available;
         let until_mark = waits.sync_marker_at.map(|at| Duration::from_micros((at - now()).0));
         let Some(most) = until_mark
@@ -341,7 +347,7 @@ impl<W: Fn()> WriterThread<W> {
             queues.sync_latencies.note(took);
         }
         queues.results.merge(done);
-        if !mem::replace(&mut queues.is_wakeup_pending, true) {
+        if !mem::replace(&mut queues.is_event_loop_wakeup_pending, true) {
             drop(queues);
             (self.wake_event_loop)();
         }

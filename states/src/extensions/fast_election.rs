@@ -6,7 +6,7 @@
 //!
 //! Everything that differs from normal elections is in this file, so `follower` and `pre_candidate`
 //! can be read without it. As long as a node gets no hint, `LeaderFailureDetector` has its default value and
-//! `PreCandidate::fast_election` is `None`.
+//! `PreCandidate::early_pre_vote` is `None`.
 
 use std::ops::RangeInclusive;
 
@@ -29,8 +29,8 @@ const MAX_PRE_VOTE_ROUNDS: u32 = 5;
 const DELAY_FOR_OTHER_CANDIDATE: Micros = Micros(50_000);
 /// How long a follower ignores lost connections to the leader after it wrongly suspected that the
 /// leader was down. Doubles with each consecutive false alarm.
-const FALSE_HINT_BACKOFF: Micros = Micros(1_000_000);
-/// The maximum number of times that the backoff after a false alarm (`FALSE_HINT_BACKOFF`) doubles.
+const FALSE_SUSPICION_BACKOFF: Micros = Micros(1_000_000);
+/// The maximum number of times that the backoff after a false alarm (`FALSE_SUSPICION_BACKOFF`) doubles.
 const MAX_BACKOFF_DOUBLINGS: u32 = 6;
 /// The election timeout for which this module's durations are tuned. They shrink proportionally if
 /// the configured timeout is shorter, but do not grow if it is longer.
@@ -95,7 +95,8 @@ impl LeaderFailureDetector {
     pub fn on_leader_contact(&mut self, replica: &mut Replica, leader: NodeId) {
         if self.suspicion.take().is_some() {
             replica.record_decision(Decision::HeardAgain(leader));
-            let Micros(backoff) = scale_to_election_timeout(&replica.config, FALSE_HINT_BACKOFF);
+            let Micros(backoff) =
+                scale_to_election_timeout(&replica.config, FALSE_SUSPICION_BACKOFF);
             let doubled =
                 Micros(backoff << self.consecutive_false_alarms.min(MAX_BACKOFF_DOUBLINGS));
             self.backoff_until = replica.now + doubled;

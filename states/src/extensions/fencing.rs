@@ -23,7 +23,7 @@ impl Replica {
     /// Returns the generation of this node's data directory: the index of the fence entry with
     /// which the node was last readmitted after losing data, or 0 if there is none.
     pub fn directory_generation(&self) -> LogIndex {
-        self.hard_state.generation
+        self.hard_state.data_directory_generation
     }
 
     /// Returns whether `node`'s data directory of this generation has been replaced, which is so if

@@ -17,17 +17,18 @@ use crate::{Follower, PreCandidate, Replica, Space, State};
 /// wall clock and, if it is a witness, its storage budget.
 pub(crate) fn on_heartbeat(replica: &mut Replica, heartbeat: Heartbeat) -> HeartbeatReply {
     if heartbeat.log_time > LogTime(0) {
-        replica.leader_clock.last_log_time_sample = Some((heartbeat.log_time, replica.now));
-        replica.leader_clock.sample_term = replica.term();
-        replica.leader_clock.wrong_clocks = heartbeat.wrong_clocks;
-        replica.witness.data_nodes_blocking_writes = heartbeat.awaited;
+        replica.last_leader_clock_sample.last_log_time_sample =
+            Some((heartbeat.log_time, replica.now));
+        replica.last_leader_clock_sample.sample_term = replica.term();
+        replica.last_leader_clock_sample.wrong_clocks = heartbeat.wrong_clocks;
+        replica.witness.data_nodes_blocking_writes = heartbeat.data_nodes_blocking_writes;
     }
-    replica.advance_witness_release_index(heartbeat.released);
-    let full = replica.fitness.disk_space != Space::Enough;
+    replica.advance_witness_discard_index(heartbeat.witness_discard_index);
+    let is_disk_full = replica.fitness.disk_space != Space::Enough;
     let (round, max_feature_level, wall_clock) =
         (heartbeat.round, Level::NEWEST, replica.wall_time.0);
     let budget = replica.witness.storage_budget;
-    HeartbeatReply { round, full, max_feature_level, wall_clock, budget }
+    HeartbeatReply { round, is_disk_full, max_feature_level, wall_clock, budget }
 }
 
 /// Returns whether a follower runs an election timer. In plain Raft, every voter does.
@@ -44,7 +45,7 @@ pub(crate) fn has_election_timer(replica: &Replica, knows_leader: bool) -> bool 
 ///
 /// The extensions discard what they knew about the previous term's leader.
 pub(crate) fn on_new_term(replica: &mut Replica) {
-    replica.rejects_leader = false;
+    replica.leader_conflicts_with_committed_log = false;
     replica.witness.data_nodes_blocking_writes.clear();
 }
 
@@ -54,7 +55,7 @@ pub(crate) fn on_new_term(replica: &mut Replica) {
 /// A witness has no state machine, so it must keep entries until the leader reports that enough
 /// data nodes have stored them.
 pub(crate) fn may_compact(replica: &Replica, index: LogIndex) -> bool {
-    index <= replica.witness.release_index || !replica.is_witness()
+    index <= replica.witness.discard_index || !replica.is_witness()
 }
 
 // A follower's handlers for the messages that plain Raft does not have.
@@ -118,7 +119,7 @@ impl Follower {
         let is_complete = peer_catch_up::append_entries_from_peer(replica, from, lent);
         // A node that has heard from no leader since it started waits for its election timeout,
         // because a third node may have even more entries.
-        if is_complete && replica.leader_clock.last_log_time_sample.is_some() {
+        if is_complete && replica.last_leader_clock_sample.last_log_time_sample.is_some() {
             return PreCandidate::start_pre_vote(replica);
         }
         State::Follower(if replica.term() > term { self.into_leaderless() } else { self })

@@ -24,7 +24,7 @@ impl Replica {
     /// from a leader plus the time elapsed since. Returns `None` if this node has learned none
     /// since it started.
     pub fn estimate_log_time(&self, now: Time) -> Option<LogTime> {
-        self.leader_clock
+        self.last_leader_clock_sample
             .last_log_time_sample
             .map(|(time, at)| LogTime(time.0.saturating_add((now - at).0)))
     }
@@ -32,6 +32,6 @@ impl Replica {
     /// Returns the nodes whose wall clocks are far from the cluster's median, according to the
     /// leader.
     pub fn wrong_clocks(&self) -> &[WrongClock] {
-        &self.leader_clock.wrong_clocks
+        &self.last_leader_clock_sample.wrong_clocks
     }
 }

@@ -17,14 +17,18 @@ impl Replica {
     /// Returns whether this node has stopped participating in the cluster because it and a leader
     /// have committed conflicting entries. The flag is persisted, so it survives restarts.
     pub fn is_halted(&self) -> bool {
-        self.hard_state.halted
+        self.hard_state.halted_by_split_brain
     }
 
     /// Checks an `AppendEntries` or heartbeat of the current term for a conflict with this node's
     /// committed entries, and rejects the leader if there is one. Returns true if the message must
     /// be dropped because its sender is rejected, now or since earlier in the term. Returns false
     /// for all other message types.
-    pub(crate) fn detect_conflict_in_message(&mut self, from: NodeId, message: &Message) -> bool {
+    pub(crate) fn reject_message_on_log_conflict(
+        &mut self,
+        from: NodeId,
+        message: &Message,
+    ) -> bool {
         if let Message::AppendEntries(append) = message {
             let entries = append.entries.iter().map(|entry| entry.position);
             let overlap = entries.take_while(|position| position.index <= self.commit_index);
@@ -35,11 +39,11 @@ impl Replica {
                 && let Some(first) =
                     positions.find(|position| self.conflicts_with_committed(*position))
             {
-                self.reject_leader(first.index <= append.commit);
+                self.reject_leader_and_maybe_halt(first.index <= append.commit);
             }
         } else if let Message::Heartbeat(heartbeat) = message {
             if self.term_start_conflicts_with_committed(heartbeat.term_start) {
-                self.reject_leader(heartbeat.term_start.is_committed);
+                self.reject_leader_and_maybe_halt(heartbeat.term_start.is_committed);
             }
         } else {
             return false;
@@ -50,7 +54,7 @@ impl Replica {
     /// Checks the last position of a snapshot from the current leader for a conflict with this
     /// node's committed entries, and halts the node if there is one. Returns true if the snapshot
     /// must be dropped because the leader is rejected, now or since earlier in the term.
-    pub(crate) fn detect_conflict_in_snapshot(
+    pub(crate) fn reject_snapshot_on_log_conflict(
         &mut self,
         from: NodeId,
         position: LogPosition,
@@ -59,24 +63,24 @@ impl Replica {
         // skips a snapshot that ends at or before the commit index without checking it.
         let is_skipped = self.log.level() == Level::FIRST && position.index <= self.commit_index;
         if !is_skipped && self.conflicts_with_committed(position) {
-            self.reject_leader(true);
+            self.reject_leader_and_maybe_halt(true);
         }
         self.report_if_leader_rejected(from)
     }
 
     /// Rejects the leader for the rest of the term. Also halts this node if the leader
     /// `has_committed` the conflicting entry.
-    fn reject_leader(&mut self, has_committed: bool) {
-        self.rejects_leader = true;
-        self.hard_state.halted |= has_committed;
+    fn reject_leader_and_maybe_halt(&mut self, has_committed: bool) {
+        self.leader_conflicts_with_committed_log = true;
+        self.hard_state.halted_by_split_brain |= has_committed;
     }
 
     /// Reports a split brain if this node rejects the current leader. Returns whether it does.
     fn report_if_leader_rejected(&mut self, leader: NodeId) -> bool {
-        if self.rejects_leader {
+        if self.leader_conflicts_with_committed_log {
             self.record_decision(Decision::Impossible(leader, Decision::TWO_PASTS));
         }
-        self.rejects_leader
+        self.leader_conflicts_with_committed_log
     }
 
     /// Returns whether an entry at `position` conflicts with this node's committed entries, meaning

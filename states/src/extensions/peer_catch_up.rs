@@ -103,7 +103,7 @@ pub(crate) fn request_missing_entries(replica: &mut Replica, node: NodeId) {
 /// Sends missing entries to a node whose pre-vote was refused because its log ends at `last`. The
 /// node repeats its pre-vote until it has caught up, so a repetition does not prove that a batch in
 /// flight was lost, and only triggers an empty probe.
-pub(crate) fn on_pre_vote_refused(replica: &mut Replica, to: NodeId, last: LogPosition) {
+pub(crate) fn catch_up_refused_pre_candidate(replica: &mut Replica, to: NodeId, last: LogPosition) {
     let (now, election, log) = (replica.now, replica.config.election, &replica.log);
     match replica.peer_catch_ups.get_mut(&to) {
         Some(CatchUpBatch::ReadingFromDisk(_)) => {}
@@ -171,7 +171,8 @@ fn send_next_batch(replica: &mut Replica, to: NodeId, after: LogPosition) {
         replica.peer_catch_ups.insert(to, CatchUpBatch::ReadingFromDisk(after));
         return replica.effects.entries_to_fetch.push(Fetch::starting_at(&replica.log, to, first));
     }
-    let entries = replica.log.slice(first, replica.config.append_bytes).cloned().collect();
+    let entries =
+        replica.log.entries_within_bytes(first, replica.config.append_bytes).cloned().collect();
     send_and_track_batch(replica, to, after, previous, entries);
 }
 
@@ -187,7 +188,7 @@ pub(crate) fn on_entries_read_from_disk(
     };
     forget_batch_in_flight(replica, to);
     let (index, read) =
-        (LogIndex(first.index.0 - 1), replica.log.keep_matching_prefix(first.index, read));
+        (LogIndex(first.index.0 - 1), replica.log.prefix_matching_log(first.index, read));
     if let Some(term) = replica.log.term_at(index).filter(|_| !read.is_empty()) {
         let entries =
             take_within_bytes(read.iter(), replica.config.append_bytes).cloned().collect();
@@ -224,8 +225,11 @@ fn send_entries_message(
     previous: LogPosition,
     entries: Vec<Entry>,
 ) {
-    let (last, commit) = (replica.log.last(), replica.commit_index);
-    replica.send(to, Message::LentEntries(LentEntries { last, previous, entries, commit }));
+    let (sender_last_position, commit) = (replica.log.last(), replica.commit_index);
+    replica.send(
+        to,
+        Message::LentEntries(LentEntries { sender_last_position, previous, entries, commit }),
+    );
 }
 
 /// Appends entries from a peer that is not the leader, if that peer's log is more up to date, and
@@ -235,9 +239,9 @@ pub(crate) fn append_entries_from_peer(
     from: NodeId,
     lent: LentEntries,
 ) -> bool {
-    let LentEntries { last, previous, entries, commit } = lent;
+    let LentEntries { sender_last_position, previous, entries, commit } = lent;
     let before = replica.log.last();
-    if last <= before {
+    if sender_last_position <= before {
         return false;
     }
     let acknowledged = replica.log.term_at(replica.match_index);
@@ -250,7 +254,7 @@ pub(crate) fn append_entries_from_peer(
         replica.commit_up_to(commit.min(matched));
     }
     match outcome {
-        AppendOutcome::Matched(_) if replica.log.last() == last => {
+        AppendOutcome::Matched(_) if replica.log.last() == sender_last_position => {
             replica.record_decision(Decision::Completed(from));
             return true;
         }

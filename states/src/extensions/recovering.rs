@@ -53,7 +53,8 @@ pub(crate) struct Recovery {
 impl Recovery {
     /// Creates the state of a node that has just started with this hard state and log.
     pub fn new(seed: u64, hard_state: HardState, log: &Log) -> Recovery {
-        let started_with_empty_log = hard_state.recovering && log.last() == LogPosition::ZERO;
+        let started_with_empty_log =
+            hard_state.recovering_from_data_loss && log.last() == LogPosition::ZERO;
         Recovery { recovery_id: SplitMix64::new(!seed).random(), started_with_empty_log }
     }
 }
@@ -62,7 +63,7 @@ impl Replica {
     /// Returns whether this node may have lost persisted votes or entries, and has not been
     /// readmitted by a leader yet. Such a node counts towards no quorum.
     pub fn is_recovering(&self) -> bool {
-        self.hard_state().recovering
+        self.hard_state().recovering_from_data_loss
     }
 
     /// Returns whether this node may start an election. It must be a voter of a kind that can lead,
@@ -95,8 +96,8 @@ impl Replica {
     /// unless the node is recovering. Then it is derived from the recovery id, so that replies to
     /// an earlier incarnation do not match. That value is never 0, and fits the signed integers of
     /// other languages.
-    pub(crate) fn regular_pre_vote_round(&self) -> Round {
-        Round(if self.is_recovering() { (self.recovery.recovery_id >> 1) | 1 } else { 0 })
+    pub(crate) fn pre_vote_round_for_timeout(&self) -> Round {
+        Round(if self.is_recovering() { (self.data_loss_recovery.recovery_id >> 1) | 1 } else { 0 })
     }
 
     /// Returns whether this node must refuse its vote to a candidate whose log ends at `last`,
@@ -110,7 +111,7 @@ impl Replica {
             LogPosition::ZERO => !self.may_be_in_new_cluster(),
             _ => self.is_recovering(),
         };
-        is_excluded || self.may_lack_truncated_entries(last)
+        is_excluded || self.candidate_may_lack_truncated_tail(last)
     }
 
     /// Returns whether this node is *blank*: its log is empty, and it has no evidence that the
@@ -123,9 +124,9 @@ impl Replica {
     /// `may_be_new` is true if nothing outside the log shows that the cluster existed before. Must
     /// be called before the node handles any input.
     pub fn init_as_recovering(&mut self, may_be_new: bool) {
-        self.hard_state.recovering = true;
+        self.hard_state.recovering_from_data_loss = true;
         self.hard_state.cluster_established |= !may_be_new;
-        self.recovery.started_with_empty_log = self.log.last() == LogPosition::ZERO;
+        self.data_loss_recovery.started_with_empty_log = self.log.last() == LogPosition::ZERO;
     }
 
     /// Records that the cluster has committed an entry, and so is not new. The flag is only set if
@@ -161,9 +162,10 @@ impl Replica {
     pub(crate) fn start_recovery(&mut self) {
         self.hard_state.cluster_established = true;
         if !self.is_recovering() {
-            self.hard_state.recovering = true;
+            self.hard_state.recovering_from_data_loss = true;
             // A new id voids any delayed `Trust` message for an earlier recovery.
-            self.recovery.recovery_id = self.recovery.recovery_id.wrapping_add(1);
+            self.data_loss_recovery.recovery_id =
+                self.data_loss_recovery.recovery_id.wrapping_add(1);
             self.record_decision(Decision::Forgetful);
         }
     }
@@ -180,7 +182,7 @@ impl Replica {
         Trust { recovery_id: run, generation }: Trust,
     ) {
         if self.is_recovering() {
-            if run != self.recovery.recovery_id
+            if run != self.data_loss_recovery.recovery_id
                 || generation != self.log.latest_fence_index(self.id)
             {
                 return;
@@ -189,7 +191,7 @@ impl Replica {
                 // Readmission is not worth reporting in a new cluster.
                 self.record_decision(Decision::Trusted);
             }
-            self.hard_state.generation = generation;
+            self.hard_state.data_directory_generation = generation;
             self.finish_recovery();
             // The node may have voted in this term and lost the record. If that vote was for
             // another candidate, that candidate has lost, and one more vote could not have made it
@@ -205,8 +207,8 @@ impl Replica {
 
     /// Ends this node's recovery from data loss, so that it votes and counts towards quorums again.
     pub(crate) fn finish_recovery(&mut self) {
-        self.hard_state.recovering = false;
-        self.recovery.started_with_empty_log = false;
+        self.hard_state.recovering_from_data_loss = false;
+        self.data_loss_recovery.started_with_empty_log = false;
     }
 
     /// Prepares an outgoing message so that the receiver can tell whether to count it.
@@ -219,9 +221,9 @@ impl Replica {
             return self.tag_with_generation(message);
         }
         let (knows_cluster_is_not_new, started_with_empty_log) =
-            (self.hard_state.cluster_established, self.recovery.started_with_empty_log);
+            (self.hard_state.cluster_established, self.data_loss_recovery.started_with_empty_log);
         Message::RecoveringReply(RecoveringReply {
-            recovery_id: self.recovery.recovery_id,
+            recovery_id: self.data_loss_recovery.recovery_id,
             reply: message.into(),
             knows_cluster_is_not_new,
             started_with_empty_log,

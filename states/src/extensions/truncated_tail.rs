@@ -15,12 +15,12 @@ use crate::{Micros, Replica, Time};
 
 /// How long a node that truncated its log at startup waits to hear from the other voters before it
 /// votes normally again, in election timeouts.
-const MAX_WAIT_ELECTION_TIMEOUTS: u64 = 5;
+const TRUNCATION_WAIT_ELECTION_TIMEOUTS: u64 = 5;
 
 /// The state of a node that truncated an unreadable log tail at startup, and withholds its vote
 /// while another voter may still have the truncated entries.
 #[derive(Clone, Debug, PartialEq, Eq, Hash)]
-pub(crate) struct TruncatedTailWait {
+pub(crate) struct VoteDelayAfterTruncation {
     /// When the node stops waiting for the other voters.
     deadline: Time,
     /// The last log position of each other voter that has reported one.
@@ -32,16 +32,16 @@ impl Replica {
     /// timeouts, the node then votes only for candidates whose logs are known to be as up to date
     /// as every other voter's. Must be called before the node handles any input.
     pub fn init_with_truncated_tail(&mut self, now: Time) {
-        let deadline = now + Micros(MAX_WAIT_ELECTION_TIMEOUTS * self.config.election.0);
-        self.truncated_tail =
-            Some(TruncatedTailWait { deadline, voter_last_positions: BTreeMap::new() });
+        let deadline = now + Micros(TRUNCATION_WAIT_ELECTION_TIMEOUTS * self.config.election.0);
+        self.vote_wait_after_tail_truncation =
+            Some(VoteDelayAfterTruncation { deadline, voter_last_positions: BTreeMap::new() });
     }
 
     /// Returns whether a candidate whose log ends at `last` may lack entries that this node
     /// truncated at startup. That is so if another voter has a more up-to-date log, or has not
     /// reported its last position yet. Always false once the wait after the truncation is over.
-    pub(crate) fn may_lack_truncated_entries(&self, last: LogPosition) -> bool {
-        self.truncated_tail.as_ref().is_some_and(|cut| {
+    pub(crate) fn candidate_may_lack_truncated_tail(&self, last: LogPosition) -> bool {
+        self.vote_wait_after_tail_truncation.as_ref().is_some_and(|cut| {
             let may_have_more =
                 |voter| cut.voter_last_positions.get(&voter).is_none_or(|end| *end > last);
             self.now < cut.deadline && self.membership().others(self.id).any(may_have_more)
@@ -51,11 +51,11 @@ impl Replica {
     /// Records the sender's last log position, if the sender is a voter and the message contains
     /// it. Does nothing unless this node truncated its log at startup.
     pub(crate) fn record_voter_last_position(&mut self, from: NodeId, message: &Message) {
-        if let Some(cut) = &mut self.truncated_tail
+        if let Some(cut) = &mut self.vote_wait_after_tail_truncation
             && self.log.membership().is_voter(from)
             && let Message::PreVote(PreVote { last, .. })
             | Message::RequestVote(RequestVote { last, .. })
-            | Message::LentEntries(LentEntries { last, .. })
+            | Message::LentEntries(LentEntries { sender_last_position: last, .. })
             | Message::AskForEntries(last) = message
         {
             let end = cut.voter_last_positions.entry(from).or_default();
@@ -68,11 +68,11 @@ impl Replica {
     /// second condition is needed because a new leader's commit index may be out of date, whereas
     /// all previously committed entries precede the entries of its term.
     pub(crate) fn end_truncation_wait_if_caught_up(&mut self, commit: LogIndex) {
-        if self.truncated_tail.is_some()
+        if self.vote_wait_after_tail_truncation.is_some()
             && self.match_index >= commit
             && self.log.term_at(self.match_index) == Some(self.term())
         {
-            self.truncated_tail = None;
+            self.vote_wait_after_tail_truncation = None;
         }
     }
 }

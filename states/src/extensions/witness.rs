@@ -1,7 +1,7 @@
 //! A *witness* is a follower that stores complete entries and votes, but has no state machine and
 //! never leads. A node with a state machine is a *data node*.
 //!
-//! The *release index* is the index up to which a quorum of data nodes has stored the log. A
+//! The *discard index* is the index up to which a quorum of data nodes has stored the log. A
 //! witness must never discard an entry above it. Each committed entry therefore stays on a quorum,
 //! either in a log or applied to a state machine.
 //!
@@ -19,13 +19,13 @@ use crate::{Micros, Replica};
 pub(crate) struct WitnessState {
     /// The index up to which a witness may discard its entries, because enough data nodes have
     /// stored them. Computed by the leader.
-    pub release_index: LogIndex,
+    pub discard_index: LogIndex,
     /// The lagging data nodes that must catch up before the leader accepts writes again, because
     /// the witness's storage budget is used up. Computed by the leader.
     pub data_nodes_blocking_writes: Vec<NodeId>,
     /// Whether this node's data directory belongs to a data node or a witness. Never `Standby`,
     /// because only the log records which nodes are standbys.
-    pub directory_kind: NodeKind,
+    pub data_directory_node_kind: NodeKind,
     /// The witness's limit and current usage of log storage, which it reports in heartbeat replies.
     /// All zero on a data node.
     pub storage_budget: WitnessDiskBudget,
@@ -34,9 +34,9 @@ pub(crate) struct WitnessState {
 impl Default for WitnessState {
     fn default() -> WitnessState {
         WitnessState {
-            release_index: LogIndex(0),
+            discard_index: LogIndex(0),
             data_nodes_blocking_writes: Vec::new(),
-            directory_kind: NodeKind::Data,
+            data_directory_node_kind: NodeKind::Data,
             storage_budget: WitnessDiskBudget::default(),
         }
     }
@@ -49,14 +49,14 @@ impl Replica {
     /// handles any input.
     pub fn init_as_witness(&mut self, limit: u64, abandon_after: Option<Micros>) {
         let abandon_after = abandon_after.map_or(0, |time| time.0.max(1));
-        self.witness.directory_kind = NodeKind::Witness;
+        self.witness.data_directory_node_kind = NodeKind::Witness;
         self.witness.storage_budget =
             WitnessDiskBudget { used: 0, limit: limit.max(1), abandon_after };
     }
 
     /// Returns whether this node is a data node, a witness or a standby.
     pub fn node_kind(&self) -> NodeKind {
-        match self.witness.directory_kind {
+        match self.witness.data_directory_node_kind {
             NodeKind::Witness => NodeKind::Witness,
             NodeKind::Data | NodeKind::Standby if self.is_standby(self.id) => NodeKind::Standby,
             NodeKind::Data | NodeKind::Standby => NodeKind::Data,
@@ -71,7 +71,7 @@ impl Replica {
 
     /// Returns whether this node is a witness: a voter that has no state machine and never leads.
     pub fn is_witness(&self) -> bool {
-        self.witness.directory_kind == NodeKind::Witness
+        self.witness.data_directory_node_kind == NodeKind::Witness
     }
 
     /// Returns this witness's limit and current usage of log storage, or `None` if this node is not
@@ -98,8 +98,8 @@ impl Replica {
 
     /// Returns the index up to which a witness may discard its entries because enough data nodes
     /// have stored them, as far as this node knows.
-    pub fn witness_release_index(&self) -> LogIndex {
-        self.witness.release_index
+    pub fn witness_discard_index(&self) -> LogIndex {
+        self.witness.discard_index
     }
 
     /// Returns the lagging data nodes that must catch up before the leader accepts writes again.
@@ -111,8 +111,8 @@ impl Replica {
     /// Advances the index up to which a witness may discard entries to the leader's value
     /// `released`. It is capped at this node's commit index, because later entries may differ from
     /// the leader's.
-    pub(crate) fn advance_witness_release_index(&mut self, released: LogIndex) {
-        self.witness.release_index =
-            self.witness.release_index.max(released.min(self.commit_index));
+    pub(crate) fn advance_witness_discard_index(&mut self, released: LogIndex) {
+        self.witness.discard_index =
+            self.witness.discard_index.max(released.min(self.commit_index));
     }
 }

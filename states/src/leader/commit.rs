@@ -32,10 +32,10 @@ impl Leader {
     /// Subtracts the entries that have become both committed and durable on this node from the size
     /// that limits new proposals. A committed entry that only other nodes have persisted still
     /// counts, because this node has to keep it in memory.
-    pub(super) fn release_uncommitted_bytes(&mut self, replica: &Replica) {
+    pub(super) fn subtract_committed_durable_bytes(&mut self, replica: &Replica) {
         let settled = committed_durable_index(replica);
         for index in self.committed_durable_index.0 + 1..=settled.0 {
-            let entry = replica.log.entry(LogIndex(index)).expect("an entry up to last");
+            let entry = replica.log.entry_in_memory(LogIndex(index)).expect("an entry up to last");
             self.uncommitted_or_unsynced_bytes -= entry.size();
         }
         self.committed_durable_index = settled;
@@ -50,5 +50,5 @@ pub(super) fn committed_durable_index(replica: &Replica) -> LogIndex {
 
 /// Returns the total size in bytes of the entries after `index`, which must all be in memory.
 pub(super) fn bytes_after(replica: &Replica, index: LogIndex) -> usize {
-    replica.log.slice(index.next(), usize::MAX).map(|entry| entry.size()).sum()
+    replica.log.entries_within_bytes(index.next(), usize::MAX).map(|entry| entry.size()).sum()
 }

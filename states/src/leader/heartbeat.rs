@@ -52,7 +52,7 @@ pub(super) struct HeartbeatRounds {
     fastest_followers: BTreeSet<NodeId>,
     /// When to send the latest round to all followers, if so far it went only to the fastest ones.
     /// `None` if it went to all of them, or if a quorum has acknowledged it.
-    broadcast_at: Option<Time>,
+    send_to_all_deadline: Option<Time>,
 }
 
 impl HeartbeatRounds {
@@ -68,7 +68,7 @@ impl HeartbeatRounds {
             next_heartbeat: now,
             step_down_deadline: now,
             fastest_followers: BTreeSet::new(),
-            broadcast_at: None,
+            send_to_all_deadline: None,
         }
     }
 
@@ -82,7 +82,7 @@ impl HeartbeatRounds {
     /// sent to the remaining followers, or the leader must step down for lack of a quorum.
     pub fn deadline(&self) -> Time {
         let next = self.next_heartbeat.min(self.step_down_deadline);
-        self.broadcast_at.map_or(next, |ask_all_at| ask_all_at.min(next))
+        self.send_to_all_deadline.map_or(next, |ask_all_at| ask_all_at.min(next))
     }
 
     /// Returns the send time of the newest round that a quorum has acknowledged, or `None` if no
@@ -105,7 +105,7 @@ impl HeartbeatRounds {
         now: Time,
     ) -> BTreeSet<NodeId> {
         let is_due = now >= self.next_heartbeat;
-        let must_broadcast = self.broadcast_at.is_some_and(|ask_all_at| now >= ask_all_at);
+        let must_broadcast = self.send_to_all_deadline.is_some_and(|ask_all_at| now >= ask_all_at);
         if for_reads || is_due {
             self.latest = Round(self.latest.0 + 1);
             self.unconfirmed.push_back((self.latest, now));
@@ -118,11 +118,11 @@ impl HeartbeatRounds {
             && !must_broadcast
             && is_quorum_with_self(replica, &self.fastest_followers)
         {
-            self.broadcast_at.get_or_insert(now + READ_ROUND_BROADCAST_DELAY); // later rounds must not delay it
+            self.send_to_all_deadline.get_or_insert(now + READ_ROUND_BROADCAST_DELAY); // later rounds must not delay it
             return self.fastest_followers.clone();
         }
         if for_reads || is_due || must_broadcast {
-            self.broadcast_at = None;
+            self.send_to_all_deadline = None;
             return replica.other_members().into_iter().collect();
         }
         BTreeSet::new()
@@ -132,7 +132,7 @@ impl HeartbeatRounds {
     /// and `peer` is one of them, it may never reply, so the round becomes due for all followers.
     pub fn on_peer_disconnected(&mut self, peer: NodeId, now: Time) {
         if self.fastest_followers.remove(&peer)
-            && let Some(ask_all_at) = &mut self.broadcast_at
+            && let Some(ask_all_at) = &mut self.send_to_all_deadline
         {
             *ask_all_at = now;
         }
@@ -159,7 +159,8 @@ impl HeartbeatRounds {
             self.confirmed_round_sent_at = at;
         }
         let oldest = self.unconfirmed.front().map(|(_, sent)| *sent + READ_ROUND_BROADCAST_DELAY);
-        self.broadcast_at = self.broadcast_at.zip(oldest).map(|(at, oldest)| at.max(oldest));
+        self.send_to_all_deadline =
+            self.send_to_all_deadline.zip(oldest).map(|(at, oldest)| at.max(oldest));
     }
 }
 
@@ -196,7 +197,7 @@ impl Leader {
             self.on_keep_alive(replica, from);
         } else if let Some(progress) = self.progress.get_mut(&from) {
             self.extensions.on_heartbeat_reply(replica, from, reply);
-            progress.on_heartbeat_reply(reply.round, reply.full);
+            progress.on_heartbeat_reply(reply.round, reply.is_disk_full);
             if progress.record_supported_level(reply.max_feature_level, replica.now)
                 && reply.max_feature_level < replica.log.level()
             {
@@ -227,7 +228,7 @@ impl Leader {
     /// Schedules an immediate heartbeat to a node whose pre-vote request was rejected, so that it
     /// learns at once that there is a leader.
     pub(crate) fn schedule_heartbeat_to(&mut self, peer: NodeId) {
-        self.extra_heartbeat_recipients.insert(peer);
+        self.rejected_pre_candidates_to_heartbeat.insert(peer);
     }
 
     /// Sends the heartbeats that are due. Starts a new round if the heartbeat interval has elapsed
@@ -239,7 +240,7 @@ impl Leader {
     pub(super) fn send_heartbeats(&mut self, replica: &mut Replica) {
         let for_reads = self.serve_reads_without_heartbeat_round(replica)
             || self.should_start_read_round(replica);
-        let mut recipients = std::mem::take(&mut self.extra_heartbeat_recipients);
+        let mut recipients = std::mem::take(&mut self.rejected_pre_candidates_to_heartbeat);
         recipients.extend(self.heartbeat_rounds.start_round_if_due(
             replica,
             for_reads,

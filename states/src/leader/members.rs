@@ -21,7 +21,7 @@ use crate::{Answer, Decision, Micros, Replica, Time};
 /// Number of election timeouts within which the old and the new majority must commit a joint
 /// configuration before the leader rolls it back. No later entry can be committed meanwhile. Also
 /// how long a committed joint configuration may stall before it is reverted.
-const JOINT_CONFIG_ELECTION_TIMEOUTS: u64 = 2;
+const JOINT_DEADLINE_ELECTION_TIMEOUTS: u64 = 2;
 /// Number of election timeouts for which no learner is promoted after a membership change was
 /// rolled back.
 const PROMOTION_BACKOFF_ELECTION_TIMEOUTS: u64 = 20;
@@ -35,7 +35,7 @@ pub(super) struct MembershipChanges {
     /// The joint configuration that this leader has appended, until it is committed or rolled back.
     uncommitted_joint: Option<Box<UncommittedJointConfig>>,
     /// Learners that the server has asked the leader not to promote automatically for now.
-    deferred_learners: Vec<NodeId>,
+    learners_with_deferred_promotion: Vec<NodeId>,
     /// No learner is promoted before this time, because the last membership change was rolled back.
     no_promotion_until: Time,
     /// When the leader gives up replicating to removed members that have not yet received the entry
@@ -43,7 +43,7 @@ pub(super) struct MembershipChanges {
     removal_notice_deadline: Option<Time>,
     /// Set while the leader cannot leave a committed joint configuration, because too few of the
     /// new voters that store the full data (non-witnesses) have caught up.
-    stalled: Option<StalledJointConfig>,
+    stalled_joint_config: Option<StalledJointConfig>,
 }
 
 /// A joint configuration that this leader has appended but not yet committed, with the information
@@ -117,7 +117,8 @@ impl Leader {
         next_voters: BTreeSet<NodeId>,
         last: LogIndex,
     ) -> Answer {
-        let has_log = |voter| voter == replica.id || self.is_caught_up_to(replica, voter, last);
+        let has_log =
+            |voter| voter == replica.id || self.is_live_and_pipelined_through(replica, voter, last);
         if let Some(refusal) = self.check_next_voters(replica, &next_voters, has_log) {
             return refusal;
         }
@@ -125,7 +126,8 @@ impl Leader {
         let answer = self.append_membership(replica, members.towards(next_voters));
         if let Answer::Appended(position) = answer {
             replica.record_decision(Decision::ChangesVoters(position.index));
-            let commit_deadline = after_election_timeouts(replica, JOINT_CONFIG_ELECTION_TIMEOUTS);
+            let commit_deadline =
+                after_election_timeouts(replica, JOINT_DEADLINE_ELECTION_TIMEOUTS);
             self.membership_changes.uncommitted_joint = Some(Box::new(UncommittedJointConfig {
                 index: position.index,
                 commit_deadline,
@@ -137,14 +139,14 @@ impl Leader {
 
     /// Returns whether a member is caught up: it was heard from within an election timeout, counts
     /// towards quorums, and all entries that it lacks are in flight to it.
-    fn is_caught_up(&self, replica: &Replica, member: NodeId) -> bool {
-        self.is_caught_up_to(replica, member, replica.log.last().index)
+    fn is_live_and_fully_pipelined(&self, replica: &Replica, member: NodeId) -> bool {
+        self.is_live_and_pipelined_through(replica, member, replica.log.last().index)
     }
 
     /// Returns whether a member is caught up to index `last`: it was heard from within an election
     /// timeout, counts towards quorums, and has or is being sent all entries up to there. A standby
     /// (a learner at a remote site) may lag by one more batch.
-    pub(super) fn is_caught_up_to(
+    pub(super) fn is_live_and_pipelined_through(
         &self,
         replica: &Replica,
         member: NodeId,
@@ -153,7 +155,7 @@ impl Leader {
         let keeps_up = |progress: &Progress| {
             let waiting = hooks::tolerated_lag_entries(replica, member, progress);
             progress.counts_towards_quorum()
-                && progress.is_caught_up_to(LogIndex(last.0.saturating_sub(waiting)))
+                && progress.is_pipelined_through(LogIndex(last.0.saturating_sub(waiting)))
         };
         self.is_recently_heard(replica, member) && self.progress.get(&member).is_some_and(keeps_up)
     }
@@ -161,7 +163,7 @@ impl Leader {
     /// Returns whether the leader has heard from this member within the last election timeout, and
     /// has not lost the connection since. Keep-alives do not count.
     pub(super) fn is_recently_heard(&self, replica: &Replica, member: NodeId) -> bool {
-        let heard = self.progress.get(&member).and_then(Progress::supported_level);
+        let heard = self.progress.get(&member).and_then(Progress::supported_level_and_report_time);
         heard.is_some_and(|(_, at)| replica.now < at + replica.config.election)
     }
 
@@ -199,7 +201,7 @@ impl Leader {
         if !self.may_leave_joint_consensus(replica) {
             return self.revert_joint_config_if_stalled(replica);
         }
-        self.membership_changes.stalled = None;
+        self.membership_changes.stalled_joint_config = None;
         if !replica.membership().next_voters.contains(&replica.id) {
             if self.transfer.is_none() {
                 self.on_transfer_request(replica, None);
@@ -214,7 +216,7 @@ impl Leader {
 
     /// Sets the learners that must not be promoted automatically, replacing the previous list.
     pub(crate) fn defer_promotion(&mut self, learners: Vec<NodeId>) {
-        self.membership_changes.deferred_learners = learners;
+        self.membership_changes.learners_with_deferred_promotion = learners;
     }
 
     /// Starts a membership change that turns learners into voters, if any are marked to join and
@@ -226,8 +228,8 @@ impl Leader {
         }
         let is_ready = |learner: &&Learner| {
             learner.joins
-                && !self.membership_changes.deferred_learners.contains(&learner.node)
-                && self.is_caught_up(replica, learner.node)
+                && !self.membership_changes.learners_with_deferred_promotion.contains(&learner.node)
+                && self.is_live_and_fully_pipelined(replica, learner.node)
         };
         let mut ready: Vec<&Learner> = members.learners.iter().filter(is_ready).collect();
         self.select_learners_to_promote(replica, &mut ready);

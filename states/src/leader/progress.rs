@@ -34,20 +34,20 @@ pub(super) struct Progress {
     /// The highest feature level (version of the log's rules) that the follower's software
     /// supports, and when it last reported that, which also serves as the time of last contact.
     /// `None` until the first report, and again after a lost connection.
-    supported_level: Option<(Level, Time)>,
+    supported_level_and_report_time: Option<(Level, Time)>,
     /// How far the follower is on its way back to counting towards quorums after data loss. `None`
     /// if it has not been recovering in this term.
     pub readmission: Option<Readmission>,
     /// When the follower was last heard from, or may have been, with a data directory that counts
     /// towards quorums. The leader waits an election timeout from then before it fences
     /// (permanently excludes) that directory in favor of a replacement.
-    pub last_quorum_contact_at: Option<Time>,
+    pub last_contact_while_counted_at: Option<Time>,
     /// Whether the follower is being probed, sent a stream of entries, or sent a snapshot.
     mode: ReplicationMode,
     /// Entries that are read from the leader's disk for this follower, as they are not in memory.
     pub fetched_entries: DiskReadBuffer,
     /// When data sent to the follower was known to be lost, since it last made progress.
-    pub message_losses: ReplicationLosses,
+    pub losses_since_last_progress: ReplicationLosses,
 }
 
 /// The mode in which the leader replicates to a follower, as in etcd's `StateType`.
@@ -90,31 +90,32 @@ struct InFlightAppend {
     bytes: usize,
     /// Whether the reply became overdue, so that an empty AppendEntries (a poll) was sent to check
     /// whether this request arrived.
-    is_overdue: bool,
+    is_overdue_and_polled: bool,
     /// Used only for a probe: when the first reply arrived that did not resolve the probe. The
     /// probe is resent if replies still fail to resolve it an election timeout later.
-    first_reply_at: Option<Time>,
+    first_inconclusive_reply_at: Option<Time>,
 }
 
 impl InFlightAppend {
     /// Returns whether a rejection of prevLogIndex `rejected` refers to this request, or to the
     /// empty AppendEntries (poll) that was sent after it.
     fn matches_rejection(&self, rejected: LogIndex) -> bool {
-        rejected == self.prev_log_index || (self.is_overdue && rejected == self.last_entry.index)
+        rejected == self.prev_log_index
+            || (self.is_overdue_and_polled && rejected == self.last_entry.index)
     }
 }
 
 impl ReplicationMode {
     /// Returns the probing state with no probe outstanding. The next probe is sent one heartbeat
     /// interval after `delay_from`, or immediately if that is `None`.
-    fn probe(delay_from: Option<Time>) -> ReplicationMode {
+    fn new_probe_delayed_from(delay_from: Option<Time>) -> ReplicationMode {
         ReplicationMode::Probe { last_sent_at: delay_from, outstanding: None }
     }
 
     /// Returns whether a pipelined request has been unacknowledged for so long that the leader has
     /// polled the follower about it.
     fn has_overdue_append(&self) -> bool {
-        matches!(self, ReplicationMode::Replicate { in_flight, .. } if in_flight.iter().any(|it| it.is_overdue))
+        matches!(self, ReplicationMode::Replicate { in_flight, .. } if in_flight.iter().any(|it| it.is_overdue_and_polled))
     }
 }
 
@@ -128,12 +129,12 @@ impl Progress {
             next_index,
             acked_round: Round(0),
             disk_full: false,
-            supported_level: level.map(|level| (level, now)),
+            supported_level_and_report_time: level.map(|level| (level, now)),
             readmission: None,
-            last_quorum_contact_at: (next_index > LogIndex(1)).then_some(now),
-            mode: ReplicationMode::probe(None),
+            last_contact_while_counted_at: (next_index > LogIndex(1)).then_some(now),
+            mode: ReplicationMode::new_probe_delayed_from(None),
             fetched_entries: DiskReadBuffer::Empty,
-            message_losses: ReplicationLosses::default(),
+            losses_since_last_progress: ReplicationLosses::default(),
         }
     }
 
@@ -144,8 +145,8 @@ impl Progress {
         let new = Progress::new(replica.log.last().index.next(), None, replica.now);
         *self = Progress {
             readmission,
-            supported_level: self.supported_level,
-            last_quorum_contact_at: self.last_quorum_contact_at,
+            supported_level_and_report_time: self.supported_level_and_report_time,
+            last_contact_while_counted_at: self.last_contact_while_counted_at,
             ..new
         };
     }
@@ -198,9 +199,10 @@ impl Progress {
     /// slow for a moment. Its entries are retained if they have already been evicted from memory
     /// and it was heard from within an election timeout. With `retains_log_for_offline_followers`, they are retained
     /// whenever the log still has them.
-    pub fn retain_entries_after(&self, replica: &Replica) -> Option<LogIndex> {
-        let is_heard =
-            self.supported_level.is_some_and(|(_, at)| replica.now < at + replica.config.election);
+    pub fn log_retention_index(&self, replica: &Replica) -> Option<LogIndex> {
+        let is_heard = self
+            .supported_level_and_report_time
+            .is_some_and(|(_, at)| replica.now < at + replica.config.election);
         match &self.mode {
             ReplicationMode::Replicate { .. } if is_heard || !self.mode.has_overdue_append() => {
                 Some(self.match_index)
@@ -220,7 +222,7 @@ impl Progress {
 
     /// Returns whether the follower is in pipelined replication, all entries up to `last` have been
     /// sent to it, and no acknowledgement is overdue.
-    pub fn is_caught_up_to(&self, last: LogIndex) -> bool {
+    pub fn is_pipelined_through(&self, last: LogIndex) -> bool {
         matches!(self.mode, ReplicationMode::Replicate { .. })
             && self.next_index > last
             && !self.mode.has_overdue_append()
@@ -228,8 +230,9 @@ impl Progress {
 
     /// Returns how many unsent entries would fit into the next AppendEntries to this follower.
     /// Returns zero if the next entry is not in memory.
-    pub fn next_batch_len(&self, replica: &Replica) -> u64 {
-        replica.log.slice(self.next_index, replica.config.append_bytes).count() as u64
+    pub fn next_append_entry_count(&self, replica: &Replica) -> u64 {
+        replica.log.entries_within_bytes(self.next_index, replica.config.append_bytes).count()
+            as u64
     }
 
     /// Returns the newest heartbeat round that the follower acknowledged while it counted towards
@@ -246,14 +249,14 @@ impl Progress {
     /// Returns the highest feature level (version of the log's rules) that the follower's software
     /// supports, and when it last reported that. `None` if it has not since the connection was
     /// made.
-    pub fn supported_level(&self) -> Option<(Level, Time)> {
-        self.supported_level
+    pub fn supported_level_and_report_time(&self) -> Option<(Level, Time)> {
+        self.supported_level_and_report_time
     }
 
     /// Records the highest feature level that the follower's software supports, as reported at
     /// `now`. Returns whether the level was unknown or different before.
     pub fn record_supported_level(&mut self, level: Level, now: Time) -> bool {
-        let known = self.supported_level.replace((level, now));
+        let known = self.supported_level_and_report_time.replace((level, now));
         known.is_none_or(|(known, _)| known != level)
     }
 
@@ -274,7 +277,7 @@ impl Progress {
     pub fn on_append_accepted(&mut self, index: LogIndex, last: LogIndex, now: Time) {
         let is_progress = index > self.match_index || (index == self.match_index && index == last);
         if is_progress {
-            self.message_losses.clear();
+            self.losses_since_last_progress.clear();
         }
         self.match_index = self.match_index.max(index);
         match &mut self.mode {
@@ -320,12 +323,13 @@ impl Progress {
 
     /// Lets the outstanding probe be sent again if the follower has been replying for an election
     /// timeout without any reply resolving it. Must be called after each AppendEntries reply.
-    pub fn restart_stalled_probe(&mut self, replica: &Replica) {
+    pub fn allow_probe_resend_if_stalled(&mut self, replica: &Replica) {
         if let ReplicationMode::Probe { last_sent_at, outstanding: Some(probe) } = &mut self.mode
             && replica.now
-                > *probe.first_reply_at.get_or_insert(replica.now) + replica.config.election
+                > *probe.first_inconclusive_reply_at.get_or_insert(replica.now)
+                    + replica.config.election
         {
-            self.mode = ReplicationMode::probe(*last_sent_at);
+            self.mode = ReplicationMode::new_probe_delayed_from(*last_sent_at);
         }
     }
 
@@ -334,9 +338,9 @@ impl Progress {
     pub fn on_snapshot_failed(&mut self, now: Time) -> bool {
         let was_sent = matches!(self.mode, ReplicationMode::Snapshot { .. });
         if was_sent {
-            self.message_losses.record_loss(now);
+            self.losses_since_last_progress.record_loss(now);
             self.next_index = self.match_index.next();
-            self.mode = ReplicationMode::probe(Some(now));
+            self.mode = ReplicationMode::new_probe_delayed_from(Some(now));
         }
         was_sent
     }
@@ -357,16 +361,16 @@ impl Progress {
             {
                 let next = hint.index.next().min(rejected).min(self.next_index);
                 if next == self.next_index {
-                    self.message_losses.record_loss(now); // the probe was lost: it would have matched
+                    self.losses_since_last_progress.record_loss(now); // the probe was lost: it would have matched
                 }
                 self.next_index = next.max(self.match_index.next());
-                self.mode = ReplicationMode::probe(None);
+                self.mode = ReplicationMode::new_probe_delayed_from(None);
             }
             // An append was lost on the way, so those after it could not match.
             ReplicationMode::Replicate { in_flight, .. }
                 if in_flight.iter().any(|append| append.matches_rejection(rejected)) =>
             {
-                self.message_losses.record_loss(now);
+                self.losses_since_last_progress.record_loss(now);
                 self.become_probe();
             }
             // A reply to an earlier probe, or to an append sent before the present probe.
@@ -392,11 +396,11 @@ impl Progress {
     /// restarted and then does not know how far its log matches. If requests were in flight, the
     /// probe is delayed by a heartbeat interval. Returns whether any were in flight.
     pub fn on_disconnected(&mut self, now: Time) -> bool {
-        self.supported_level = None;
+        self.supported_level_and_report_time = None;
         let had_in_flight = matches!(&self.mode, ReplicationMode::Replicate { in_flight, .. } if !in_flight.is_empty());
         if let ReplicationMode::Replicate { .. } = self.mode {
             self.next_index = self.match_index.next();
-            self.mode = ReplicationMode::probe(had_in_flight.then_some(now));
+            self.mode = ReplicationMode::new_probe_delayed_from(had_in_flight.then_some(now));
         }
         had_in_flight
     }
@@ -404,7 +408,7 @@ impl Progress {
     /// Switches to probing immediately, starting just after the match index.
     fn become_probe(&mut self) {
         self.next_index = self.match_index.next();
-        self.mode = ReplicationMode::probe(None);
+        self.mode = ReplicationMode::new_probe_delayed_from(None);
     }
 
     /// Asserts that the match index is below the next index.

@@ -16,7 +16,7 @@ use crate::{Answer, Micros, Replica, RequestId, Time, quorum};
 /// For how long after a follower's ReadIndex request the leader sends it each new commit index
 /// immediately. A follower whose clients are blocked waiting for an element or a message sends
 /// requests more often than this, so it always learns of commits without delay.
-const COMMIT_PUSH_DURATION: Micros = Micros(600_000);
+const COMMIT_PUSH_WINDOW_AFTER_READ: Micros = Micros(600_000);
 
 /// The leader's ReadIndex state: read requests that have not been answered with a read index yet,
 /// and the followers that serve reads from their own state machines.
@@ -65,7 +65,7 @@ impl PendingReads {
     }
 
     /// Returns whether any read requests are waiting for the next heartbeat round to start.
-    pub fn has_waiting_reads(&self) -> bool {
+    pub fn has_reads_awaiting_next_round(&self) -> bool {
         !self.waiting_for_round.is_empty()
     }
 
@@ -77,14 +77,14 @@ impl PendingReads {
     /// Returns when the rate limit lets the waiting reads start a heartbeat round. Returns `None`
     /// if no timer is needed: no read is waiting, there is no delay, or an earlier round must
     /// complete first.
-    pub fn deadline(&self) -> Option<Time> {
-        self.next_round_at().filter(|at| self.has_waiting_reads() && *at > Time(0))
+    pub fn rate_limit_wakeup_at(&self) -> Option<Time> {
+        self.next_round_at().filter(|at| self.has_reads_awaiting_next_round() && *at > Time(0))
     }
 
     /// Returns the earliest time at which the rate limit allows another heartbeat round for reads,
     /// or `None` if one of the rounds in flight must complete first.
     fn next_round_at(&self) -> Option<Time> {
-        read_pacing::next_confirmation_at(self.in_flight.iter().map(|asked| asked.sent_at))
+        read_pacing::next_read_confirmation_at(self.in_flight.iter().map(|asked| asked.sent_at))
     }
 
     /// Removes and returns the read requests that are waiting for the next heartbeat round.
@@ -110,7 +110,7 @@ impl Leader {
     /// allows it, and this term's no-op entry is committed. The last is needed because "a leader
     /// must have the latest information on which entries are committed" (paper, section 8).
     pub(super) fn should_start_read_round(&self, replica: &Replica) -> bool {
-        self.reads.has_waiting_reads()
+        self.reads.has_reads_awaiting_next_round()
             && self.reads.may_start_round(replica.now)
             && replica.commit_index >= self.no_op_index
     }
@@ -125,8 +125,8 @@ impl Leader {
     ) -> Option<LogIndex> {
         let reader = self.reads.reading_followers.entry(follower).or_default();
         (reader.has_pending_request, reader.push_commits_until) =
-            (true, replica.now + COMMIT_PUSH_DURATION);
-        self.can_skip_read_round(replica, follower, term).then_some(replica.commit_index)
+            (true, replica.now + COMMIT_PUSH_WINDOW_AFTER_READ);
+        self.request_confirms_leadership(replica, follower, term).then_some(replica.commit_index)
     }
 
     /// Adds to `recipients`, the nodes about to get a heartbeat, each follower that needs a newer
@@ -138,7 +138,7 @@ impl Leader {
         starts_round: bool,
         recipients: &mut BTreeSet<NodeId>,
     ) {
-        let all_have_index = starts_round || !self.reads.has_waiting_reads();
+        let all_have_index = starts_round || !self.reads.has_reads_awaiting_next_round();
         self.reads.reading_followers.retain(|follower, reader| {
             let Some(progress) = self.progress.get(follower) else { return false };
             if reader.has_pending_request || replica.now < reader.push_commits_until {
@@ -160,7 +160,7 @@ impl Leader {
     /// The request proves the same as a heartbeat reply: that the follower was still in this term
     /// after its reads had arrived. That is enough if the leader and this follower form a quorum,
     /// as in a cluster of three.
-    fn can_skip_read_round(&self, replica: &Replica, follower: NodeId, term: Term) -> bool {
+    fn request_confirms_leadership(&self, replica: &Replica, follower: NodeId, term: Term) -> bool {
         term == replica.term()
             && replica.commit_index >= self.no_op_index
             && self.progress.get(&follower).is_some_and(super::Progress::counts_towards_quorum)

@@ -34,7 +34,7 @@ impl Leader {
             AppendOutcome::Mismatched { rejected, try_at } => {
                 if progress.has_lost_acked_entries(rejected, try_at) {
                     replica.record_decision(Decision::Forgot(from, try_at));
-                    self.send_acknowledgement_reminder(replica, from);
+                    self.remind_of_last_acked_position(replica, from);
                 }
                 let Some(progress) = self.progress.get_mut(&from) else { return };
                 // To compute the hint `try_at`, the follower skipped its entries with terms above
@@ -47,7 +47,9 @@ impl Leader {
                 );
             }
         }
-        self.progress.entry(from).and_modify(|progress| progress.restart_stalled_probe(replica));
+        self.progress
+            .entry(from)
+            .and_modify(|progress| progress.allow_probe_resend_if_stalled(replica));
     }
 
     /// Takes the next replication step for each follower: sends an AppendEntries, or asks the
@@ -129,12 +131,12 @@ impl Leader {
     pub(super) fn compact_log(&self, replica: &mut Replica) {
         let before = replica.log.base().index;
         replica.compact_log(
-            self.progress.values().filter_map(|it| it.retain_entries_after(replica)).min(),
+            self.progress.values().filter_map(|it| it.log_retention_index(replica)).min(),
         );
         let base = replica.log.base().index;
         for (peer, progress) in &self.progress {
             if progress
-                .retain_entries_after(replica)
+                .log_retention_index(replica)
                 .is_some_and(|needs| (before..base).contains(&needs))
             {
                 replica.record_decision(Decision::Unpinned(*peer));

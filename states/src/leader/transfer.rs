@@ -30,7 +30,7 @@ pub(super) struct LeadershipTransfer {
 
 impl Leader {
     /// Returns the target of the leadership transfer in progress, if there is one.
-    pub(crate) fn successor(&self) -> Option<NodeId> {
+    pub(crate) fn transfer_target(&self) -> Option<NodeId> {
         self.transfer.as_ref().map(|transfer| transfer.to)
     }
 
@@ -78,7 +78,7 @@ impl Leader {
     /// index. Voters to which a transfer has failed may have a fault that this leader does not know
     /// of, so they come last, with the least recent failure first.
     fn best_successor(&self, replica: &Replica) -> Option<NodeId> {
-        let failure = |peer: &NodeId| self.failed_successors.iter().position(|it| it == peer);
+        let failure = |peer: &NodeId| self.failed_transfer_targets.iter().position(|it| it == peer);
         let able = replica
             .other_voters()
             .into_iter()
@@ -125,13 +125,13 @@ impl Leader {
     fn abort_transfer_if_timed_out(&mut self, replica: &mut Replica) {
         let Some(failed) = self.transfer.take_if(|it| replica.now >= it.deadline) else { return };
         replica.record_decision(Decision::LeadsOn(failed.to));
-        self.failed_successors.retain(|voter| *voter != failed.to);
-        self.failed_successors.push(failed.to);
+        self.failed_transfer_targets.retain(|voter| *voter != failed.to);
+        self.failed_transfer_targets.push(failed.to);
         if !failed.is_explicit_target
             && (failed.timeout_now_sent_at.is_some()
                 || !self.is_eligible_successor(replica, failed.to))
             && let Some(next) = self.best_successor(replica)
-            && !self.failed_successors.contains(&next)
+            && !self.failed_transfer_targets.contains(&next)
         {
             self.begin_transfer(replica, next, false);
         }

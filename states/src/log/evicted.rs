@@ -101,7 +101,7 @@ impl EvictedEntries {
 
     /// Records the next entry found during recovery as being on disk only. The entry itself is kept
     /// only if it changes metadata such as the membership, i.e. is neither a batch nor a no-op.
-    pub fn add_recovered(&mut self, entry: Entry) {
+    pub fn add_entry_found_at_startup(&mut self, entry: Entry) {
         self.add(&entry, entry.size());
         if !matches!(entry.payload, Payload::NoOp | Payload::Batch(_)) {
             self.metadata_entries.push(entry);

@@ -12,7 +12,7 @@ impl Log {
     /// Returns the feature level (version of the rules for applying entries) in effect after the
     /// last entry, committed or not.
     pub fn level(&self) -> Level {
-        self.level_changes.last().map_or(self.base_level, |(_, level)| *level)
+        self.feature_level_changes.last().map_or(self.base_feature_level, |(_, level)| *level)
     }
 
     /// Sets the membership in effect before the first entry to the cluster's initial members. For
@@ -79,7 +79,7 @@ impl Log {
     /// or fences, if any, so that it can be looked up even after the entry is evicted.
     pub(super) fn record_metadata(&mut self, entry: &Entry) {
         if let Payload::RaiseLevel(level) = entry.payload {
-            self.level_changes.push((entry.position.index, level.max(self.level())));
+            self.feature_level_changes.push((entry.position.index, level.max(self.level())));
         }
         if let Payload::WallClock(wall) = entry.payload {
             self.wall_clock_offsets.push((entry.position.index, entry.time.to_wall(wall)));

@@ -7,7 +7,7 @@ use crate::{Leader, Replica, State};
 impl State {
     /// Returns the target of the leadership transfer in progress, if any.
     pub fn transfer_target(&self) -> Option<NodeId> {
-        self.as_leader()?.successor()
+        self.as_leader()?.transfer_target()
     }
 
     /// Returns the timestamp that an entry would get if it were appended now, on the cluster's

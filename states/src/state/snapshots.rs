@@ -2,7 +2,7 @@
 
 use messages::{NodeId, SnapshotMeta, Term};
 
-use super::terms::is_implausible_term;
+use super::terms::report_if_implausible_term;
 use crate::{Decision, Follower, Replica, State};
 
 impl State {
@@ -21,7 +21,7 @@ impl State {
                 .record_decision(Decision::Impossible(from, "a message in this node's own name"));
             return self;
         }
-        if is_implausible_term(replica, from, term) {
+        if report_if_implausible_term(replica, from, term) {
             return self;
         }
         let state = self.step_down_if_higher_term(replica, term);
@@ -29,7 +29,7 @@ impl State {
             return state; // the stale leader learns the new term from heartbeat replies
         }
         if state.could_be_leader(replica, from)
-            && replica.detect_conflict_in_snapshot(from, meta.position)
+            && replica.reject_snapshot_on_log_conflict(from, meta.position)
         {
             return state.forget_leader();
         }

@@ -39,7 +39,7 @@ pub(super) fn is_disruptive_vote_request(message: &Message) -> bool {
 
 /// Returns whether `term` is so far above this node's term that no correct node can have reached
 /// it. If so, also records a protocol violation by `from`.
-pub(super) fn is_implausible_term(replica: &mut Replica, from: NodeId, term: Term) -> bool {
+pub(super) fn report_if_implausible_term(replica: &mut Replica, from: NodeId, term: Term) -> bool {
     let is_unreachable = term.0.saturating_sub(replica.term().0) > MAX_TERM_JUMP;
     if is_unreachable {
         replica.record_decision(Decision::Impossible(from, "a term far beyond this node's"));

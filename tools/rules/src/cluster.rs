@@ -257,14 +257,14 @@ impl Cluster {
         let term = sender.term();
         if self
             .input(to, inputs::part(from, term, meta.clone(), false))
-            .snapshots_to_receive
+            .incoming_snapshots_to_accept
             .is_empty()
         {
             return;
         }
         if self
             .input(to, inputs::part(from, term, meta.clone(), true))
-            .snapshot_to_restore
+            .snapshot_to_load_into_new_machine
             .is_some()
         {
             self.input(to, Input::SnapshotRestored(meta));

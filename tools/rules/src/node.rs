@@ -91,7 +91,7 @@ impl Node {
     pub fn restart_empty(self, now: Time) -> (Node, Effects) {
         let initial_members = Membership::clone(self.raft.replica.log().membership_at(LogIndex(0)));
         let Replica { id, config, .. } = self.raft.replica;
-        let hard_state = HardState { recovering: true, ..HardState::default() };
+        let hard_state = HardState { recovering_from_data_loss: true, ..HardState::default() };
         let disk = Disk { hard_state, witness: self.disk.witness, ..Disk::default() };
         Node::launch(id, initial_members, config, disk, self.incarnations + 1, now)
     }
@@ -154,7 +154,11 @@ impl Node {
         self.fetches.extend(&effects.entries_to_fetch);
         if effects.write.is_some() || !effects.messages_after_write.is_empty() {
             let (write, promises) = (effects.write.clone(), effects.messages_after_write.clone());
-            self.jobs.push_back(Job { keep: effects.snapshot_to_install.clone(), write, promises });
+            self.jobs.push_back(Job {
+                keep: effects.restored_snapshot_to_activate.clone(),
+                write,
+                promises,
+            });
         }
         effects
     }
@@ -220,7 +224,12 @@ impl Node {
     /// The positions of the log in memory, durable or not.
     pub fn log(&self) -> Vec<LogPosition> {
         let first = self.raft.replica.log().base().index.next();
-        self.raft.replica.log().slice(first, usize::MAX).map(|entry| entry.position).collect()
+        self.raft
+            .replica
+            .log()
+            .entries_within_bytes(first, usize::MAX)
+            .map(|entry| entry.position)
+            .collect()
     }
 
     /// The node's role.
@@ -244,7 +253,7 @@ impl Node {
 /// # Panics
 /// If the entry at `index` is not in memory.
 pub fn snapshot_of(log: &Log, index: LogIndex) -> SnapshotMeta {
-    let Entry { position, time, .. } = *log.entry(index).expect("an entry in memory");
+    let Entry { position, time, .. } = *log.entry_in_memory(index).expect("an entry in memory");
     SnapshotMeta {
         position,
         time,

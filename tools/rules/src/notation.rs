@@ -49,12 +49,15 @@ pub fn message(message: &Message) -> String {
             }
         },
         Message::Heartbeat(m) => {
-            let (released, awaited) = (unless_zero("released", m.released.0), names(&m.awaited));
+            let (released, awaited) = (
+                unless_zero("released", m.witness_discard_index.0),
+                names(&m.data_nodes_blocking_writes),
+            );
             let awaited = if awaited.is_empty() { awaited } else { format!(" awaited={awaited}") };
             format!("Heartbeat round={} commit={}{released}{awaited}", m.round, m.commit)
         }
         Message::HeartbeatReply(m) => {
-            let full = if m.full { " full" } else { "" };
+            let full = if m.is_disk_full { " full" } else { "" };
             let budget =
                 unless_zero("used", m.budget.used) + &unless_zero("budget", m.budget.limit);
             format!("HeartbeatReply round={}{full}{budget}", m.round)
@@ -72,7 +75,10 @@ pub fn message(message: &Message) -> String {
         Message::AskForEntries(after) => format!("AskForEntries after={after}"),
         Message::LentEntries(m) => {
             let (entries, commit) = (entries(&m.entries), unless_zero("commit", m.commit.0));
-            format!("LentEntries prev={} {entries} last={}{commit}", m.previous, m.last)
+            format!(
+                "LentEntries prev={} {entries} last={}{commit}",
+                m.previous, m.sender_last_position
+            )
         }
     }
 }
@@ -95,7 +101,7 @@ fn names<'a>(nodes: impl IntoIterator<Item = &'a NodeId>) -> String {
 pub fn roles(replica: &Replica) -> String {
     let MemberRoles { witnesses, abandoned, .. } = &**replica.log().roles();
     let lists = [names(witnesses), names(abandoned), names(replica.data_nodes_blocking_writes())];
-    let ([witnesses, abandoned, awaited], released) = (lists, replica.witness_release_index());
+    let ([witnesses, abandoned, awaited], released) = (lists, replica.witness_discard_index());
     format!(
         "witnesses=[{witnesses}] abandoned=[{abandoned}] awaited=[{awaited}] released={released}"
     )
@@ -137,10 +143,10 @@ pub fn input(input: &Input) -> String {
         Input::DiskSpaceChanged(Space::Full) => "disk full".to_owned(),
         Input::DiskSpaceChanged(Space::Exhausted) => "disk exhausted".to_owned(),
         Input::ClusterEstablished => "told of a commit".to_owned(),
-        Input::RememberedByPeer { is_disk_outdated: true, .. } => {
+        Input::PeerReportedOurPastState { is_disk_outdated: true, .. } => {
             "known by a later start".to_owned()
         }
-        Input::RememberedByPeer { known_committed: kept, .. } => {
+        Input::PeerReportedOurPastState { committed_position_we_held: kept, .. } => {
             format!("known to have kept {kept}")
         }
         Input::PeerDisconnected(peer) => format!("lost {}", node(*peer)),
@@ -300,13 +306,13 @@ fn snapshots(id: NodeId, term: Term, effects: &Effects) -> String {
     for follower in &effects.send_snapshot_to {
         let _ = writeln!(lines, "n{id}@{term} sends {} its snapshot", node(*follower));
     }
-    for (from, position) in &effects.snapshots_to_receive {
+    for (from, position) in &effects.incoming_snapshots_to_accept {
         let _ = writeln!(lines, "n{id}@{term} takes snapshot {position} of {}", node(*from));
     }
-    if let Some(meta) = &effects.snapshot_to_restore {
+    if let Some(meta) = &effects.snapshot_to_load_into_new_machine {
         let _ = writeln!(lines, "n{id}@{term} restores snapshot {}", meta.position);
     }
-    if let Some(meta) = &effects.snapshot_to_install {
+    if let Some(meta) = &effects.restored_snapshot_to_activate {
         let _ = writeln!(lines, "n{id}@{term} installs snapshot {}", meta.position);
     }
     lines

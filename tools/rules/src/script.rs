@@ -42,7 +42,7 @@
 //! | `empty n1`, `older n1 last=4` | n1 crashes, and starts with an empty disk, or with a copy from when its log ended there |
 //! | `gather n1` … `turn n1` | the inputs between them happen in one turn |
 //! | `show n1` | prints n1's role, term, vote, log and commit index |
-//! | `members n1`, `roles n1` | prints the members as n1 knows them; their roles and the release index |
+//! | `members n1`, `roles n1` | prints the members as n1 knows them; their roles and the discard index |
 //! | `due n1` | prints the time until n1's deadline, in ms |
 
 use std::collections::BTreeSet;

@@ -80,7 +80,8 @@ pub(crate) fn pieces(envelopes: &[Envelope]) -> Vec<(Piece, usize)> {
                 pieces.push((piece, part.bytes.len()));
             }
             Content::Forward(copy) if copy.operations.iter().any(Operation::is_command) => {
-                let piece = ("forwarded writes", copy.leader_term, copy.first_request_id, 0);
+                let piece =
+                    ("forwarded writes", copy.leader_term, copy.first_attempt_request_id, 0);
                 pieces.push((piece, envelope.content.size()));
             }
             _ => {}

@@ -35,14 +35,14 @@ pub struct SafetyChecker<M> {
     committed: Vec<(Term, u64)>,
     /// The expected state after each committed entry: the number of commands executed so far, and
     /// the digest of the state machine.
-    state_after_entry: Vec<(u64, u64)>,
+    command_count_and_digest_by_entry: Vec<(u64, u64)>,
     /// For each committed entry, the term of the leader that committed it.
     commit_terms: Vec<Term>,
     /// Maps the unique number of each executed command to its position in the command history,
     /// starting at 1.
-    command_positions: BTreeMap<u64, u64>,
+    history_position_by_command_id: BTreeMap<u64, u64>,
     /// The length and hash of the command history after each executed command.
-    history_prefixes: Vec<Seen>,
+    history_hash_after_each_command: Vec<Seen>,
     /// Commands committed since the last call of `take_newly_committed_commands`.
     newly_committed_commands: Vec<Bytes>,
     /// The reference state machine with which the nodes are compared. It executes each committed
@@ -50,7 +50,7 @@ pub struct SafetyChecker<M> {
     pub(crate) reference: Reference<M>,
     /// Whether the reference state machine has changed since the last command without executing
     /// one, for example because time has passed.
-    changed_since_last_command: bool,
+    reference_changed_without_command: bool,
     /// The numbers of the commands whose clients were told that they will never take effect.
     refused_commands: BTreeSet<u64>,
     /// An independent model of sessions and deduplication, which decides which committed commands
@@ -94,13 +94,13 @@ impl<M: StateMachine> SafetyChecker<M> {
             leaders: BTreeMap::new(),
             written_entries: Vec::new(),
             committed: Vec::new(),
-            state_after_entry: Vec::new(),
+            command_count_and_digest_by_entry: Vec::new(),
             commit_terms: Vec::new(),
-            command_positions: BTreeMap::new(),
-            history_prefixes: Vec::new(),
+            history_position_by_command_id: BTreeMap::new(),
+            history_hash_after_each_command: Vec::new(),
             newly_committed_commands: Vec::new(),
             reference: Reference::new(machine),
-            changed_since_last_command: false,
+            reference_changed_without_command: false,
             refused_commands: BTreeSet::new(),
             session_model: Once::new(limits),
             session_digests: BTreeMap::new(),
@@ -111,7 +111,11 @@ impl<M: StateMachine> SafetyChecker<M> {
     /// most one leader can be elected in a given term" (Figure 3). A node that has restarted counts
     /// as a different node, since it must not lead the same term again. Returns whether this is the
     /// first report of a leader for the term.
-    pub fn on_elected(&mut self, leader: (NodeId, u32), term: Term) -> Result<bool, Violation> {
+    pub fn record_unique_leader_of_term(
+        &mut self,
+        leader: (NodeId, u32),
+        term: Term,
+    ) -> Result<bool, Violation> {
         match self.leaders.insert(term, leader) {
             None => Ok(true),
             Some(other) if other == leader => Ok(false),
@@ -124,14 +128,14 @@ impl<M: StateMachine> SafetyChecker<M> {
     /// Checks Election Safety for a node that leads `term`. The first time that the term's leader
     /// is reported, also checks Leader Completeness: its log must have every entry committed in an
     /// earlier term.
-    pub fn on_leader(
+    pub fn check_leader_unique_and_complete(
         &mut self,
         leader: (NodeId, u32),
         term: Term,
         log: &Log,
     ) -> Result<(), Violation> {
         let node = leader.0;
-        if !self.on_elected(leader, term)? {
+        if !self.record_unique_leader_of_term(leader, term)? {
             return Ok(());
         }
         // Leader Completeness: "if a log entry is committed in a given term, then that entry will
@@ -163,7 +167,7 @@ impl<M: StateMachine> SafetyChecker<M> {
         };
         for entry in entries {
             let LogPosition { term, index } = entry.position;
-            hash = chain(hash ^ payload_hash(entry), &term.0.to_le_bytes());
+            hash = chain(hash ^ hash_time_and_payload(entry), &term.0.to_le_bytes());
             match self.find_written_entry(entry.position).map(|known| known.prefix_hash) {
                 Some(known) if known == hash => {}
                 Some(_) => {
@@ -199,9 +203,11 @@ impl<M: StateMachine> SafetyChecker<M> {
 
     /// Returns the entry at `index` in a node's log. If the node has evicted it from memory,
     /// returns the checker's own copy.
-    pub fn entry(&mut self, log: &Log, index: LogIndex) -> Option<Entry> {
+    pub fn entry_from_log_or_record(&mut self, log: &Log, index: LogIndex) -> Option<Entry> {
         let position = LogPosition { term: log.term_at(index)?, index };
-        log.entry(index).cloned().or_else(|| Some(self.find_written_entry(position)?.entry.clone()))
+        log.entry_in_memory(index)
+            .cloned()
+            .or_else(|| Some(self.find_written_entry(position)?.entry.clone()))
     }
 
     /// Records that the entries `added` have become durable on the disk of the node with the
@@ -217,7 +223,7 @@ impl<M: StateMachine> SafetyChecker<M> {
     /// Records that the entries `replaced` were overwritten on the disk of the node with the
     /// zero-based index `node`. Returns those that were durable on a majority of the `node_count`
     /// nodes until then.
-    pub fn on_replaced(
+    pub fn on_durable_entries_overwritten(
         &mut self,
         node: usize,
         node_count: usize,
@@ -305,8 +311,10 @@ impl<M: StateMachine> SafetyChecker<M> {
             return Err(format!("state-machine safety: a snapshot covers {base}, not committed"));
         }
         for index in from.max(base.index).0 + 1..=to.0 {
-            let entry = &self.entry(log, LogIndex(index)).ok_or("committed beyond the log")?;
-            let term_and_hash = (entry.position.term, payload_hash(entry));
+            let entry = &self
+                .entry_from_log_or_record(log, LogIndex(index))
+                .ok_or("committed beyond the log")?;
+            let term_and_hash = (entry.position.term, hash_time_and_payload(entry));
             match self.committed.get(index as usize - 1) {
                 Some(known) if *known == term_and_hash => {}
                 Some(known) => {
@@ -325,7 +333,8 @@ impl<M: StateMachine> SafetyChecker<M> {
                     self.apply_to_reference(entry)?;
                     self.reference.end_entry(entry)?;
                     let digest = self.reference.machine().digest();
-                    self.state_after_entry.push((self.history_prefixes.len() as u64, digest));
+                    self.command_count_and_digest_by_entry
+                        .push((self.history_hash_after_each_command.len() as u64, digest));
                 }
             }
         }
@@ -363,7 +372,7 @@ impl<M: StateMachine> SafetyChecker<M> {
 }
 
 /// Hash of an entry's time and payload, without its position.
-pub(crate) fn payload_hash(entry: &Entry) -> u64 {
+pub(crate) fn hash_time_and_payload(entry: &Entry) -> u64 {
     let mut hasher = DefaultHasher::new(); // has fixed keys, so it is deterministic
     (entry.time, &entry.payload).hash(&mut hasher);
     hasher.finish()

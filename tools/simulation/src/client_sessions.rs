@@ -135,7 +135,7 @@ impl Numbered {
             Outcome::NoLeader { .. } | Outcome::Busy | Outcome::Full | Outcome::Stopped => {
                 match &self.pending {
                     Some(pending) if !pending.lost => {
-                        checks.on_refused(number_of(&pending.command))?;
+                        checks.on_command_refused(number_of(&pending.command))?;
                         self.last -= 1; // it is in no log: the number is free again
                         Ok(Some(Known::Refused))
                     }
@@ -193,7 +193,7 @@ impl Numbered {
             }
             SessionAnswer::NotKept => Ok(Some(Known::Unknown)),
             SessionAnswer::Closed => {
-                checks.on_refused(number_of(&pending.command))?;
+                checks.on_command_refused(number_of(&pending.command))?;
                 self.late = Some(command);
                 Ok(Some(Known::Refused))
             }

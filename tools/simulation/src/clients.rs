@@ -303,7 +303,7 @@ pub fn check_outcome<M: servers::machine::StateMachine>(
     match outcome {
         Outcome::Done { replies, .. } => check_replies(asked, replies, checks),
         Outcome::NoLeader { .. } | Outcome::Busy | Outcome::Full | Outcome::Stopped => {
-            numbers(asked).try_for_each(|number| checks.on_refused(number))
+            numbers(asked).try_for_each(|number| checks.on_command_refused(number))
         }
         Outcome::Uncertain { .. } if numbers(asked).next().is_none() => {
             Err("outcome: a read was answered UNCERTAIN".to_string())

@@ -13,7 +13,7 @@ use messages::{
 use servers::storage::Recovered;
 use states::{HardState, Write};
 
-use crate::checks::{Violation, payload_hash};
+use crate::checks::{Violation, hash_time_and_payload};
 
 /// Time within which a running node records a sync outside its log, in microseconds.
 const RECORDED_WITHIN: u64 = 1_200_000;
@@ -68,7 +68,7 @@ pub struct Change {
 impl Kept {
     /// The generation of the directory.
     pub fn generation(&self) -> LogIndex {
-        self.hard_state.generation
+        self.hard_state.data_directory_generation
     }
 
     fn end(&self) -> (Term, LogPosition) {
@@ -141,10 +141,11 @@ impl Promises {
     }
 
     fn take(&mut self, batch: Batch, change: &mut Change) {
-        self.forgets &= batch.hard_state.recovering || !self.durable.hard_state.recovering;
+        self.forgets &= batch.hard_state.recovering_from_data_loss
+            || !self.durable.hard_state.recovering_from_data_loss;
         // It may find out only later that its twin has displaced it.
         let has_reason = self.twin_held > LogIndex(0) || self.looks_stale;
-        self.forgets |= batch.hard_state.recovering && has_reason;
+        self.forgets |= batch.hard_state.recovering_from_data_loss && has_reason;
         self.durable.take(batch, change);
     }
 
@@ -173,13 +174,13 @@ impl Promises {
         let state = twin.durable.hard_state;
         let own = self.durable.hard_state;
         self.twin_held = twin.twin_held.max(twin.durable.end().1.index);
-        self.forgets |= own.recovering || own.generation < fenced;
+        self.forgets |= own.recovering_from_data_loss || own.data_directory_generation < fenced;
         self.lost.extend(twin.lost.into_iter().chain([state]));
     }
 
     /// Whether the node has forgotten something, and its disk does not say so.
     pub fn is_unaware(&self) -> bool {
-        self.forgets && !self.durable.hard_state.recovering
+        self.forgets && !self.durable.hard_state.recovering_from_data_loss
     }
 
     /// The node gets another disk: an empty one, or an older copy of its own.
@@ -271,7 +272,7 @@ impl Promises {
                 (&kept.term, self.covers(kept.index) || self.term_at(kept.index) == Some(kept.term))
             }
             Content::SnapshotPartReply(_)
-            | Content::LeadershipOffer(_)
+            | Content::OfferToLeadWithPriority(_)
             | Content::DurableIndexesRequest
             | Content::DurableIndexesReply(_)
             | Content::HealthReport(_)
@@ -387,5 +388,5 @@ fn kept(recovered: &Recovered) -> Kept {
 }
 
 fn fact(entry: &Entry) -> (Term, u64) {
-    (entry.position.term, payload_hash(entry))
+    (entry.position.term, hash_time_and_payload(entry))
 }

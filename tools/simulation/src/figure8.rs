@@ -88,7 +88,8 @@ impl<W: Workload> World<W> {
     /// The node's first uncommitted entry, if it is a padded one and on no other disk.
     fn old_tail(&mut self, node: usize) -> Option<LogPosition> {
         let log = self.nodes[node].replica()?.log();
-        let entry = self.checks.entry(log, LogIndex(self.checks.committed() + 1))?;
+        let entry =
+            self.checks.entry_from_log_or_record(log, LogIndex(self.checks.committed() + 1))?;
         let (position, size) = (entry.position, entry.size());
         let alone = self.checks.durable_on_mask(position) == 1 << node;
         (alone && size > PADDING).then_some(position)

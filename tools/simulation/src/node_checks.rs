@@ -97,7 +97,7 @@ impl Seat {
         let settled = view.commit.min(view.log.durable_index()).max(view.log.last_evicted().index);
         if !self.has_led(view) {
             let unsettled: VecDeque<_> =
-                view.log.slice(settled.next(), usize::MAX).map(sized).collect();
+                view.log.entries_within_bytes(settled.next(), usize::MAX).map(sized).collect();
             let open = unsettled.iter().map(|(_, size)| size).sum();
             let (term, last) = (view.term, view.log.last());
             self.office = Some(Office { term, last, unsettled, open });

@@ -170,8 +170,8 @@ impl<W: Workload> World<W> {
                                 if !listens(*from) && !recognized.contains(from) => {}
                             Content::HandshakeReply(answer) => {
                                 seen.lines.taken.replies += 1;
-                                if answer.missing_incarnation == Boot(0)
-                                    && answer.incarnation == self.nodes[node].incarnation()
+                                if answer.incarnation_unknown_to_receiver == Boot(0)
+                                    && answer.receiver_incarnation == self.nodes[node].incarnation()
                                 {
                                     recognized.insert(*from);
                                 }
@@ -219,7 +219,7 @@ impl<W: Workload> World<W> {
                             Content::SnapshotPartReply(_)
                             | Content::ForwardReplyAck(_)
                             | Content::HandshakeRequest(_)
-                            | Content::LeadershipOffer(_)
+                            | Content::OfferToLeadWithPriority(_)
                             | Content::DurableIndexesRequest
                             | Content::DurableIndexesReply(_)
                             | Content::DurableCommitPosition(_)
@@ -322,7 +322,7 @@ impl<W: Workload> World<W> {
             }
         }
         if view.leads() {
-            self.checks.on_leader((view.id, turn.run), term, log)?;
+            self.checks.check_leader_unique_and_complete((view.id, turn.run), term, log)?;
         }
         let (from, to) = (turn.committed_before, view.commit);
         if to > from {
@@ -347,7 +347,7 @@ impl<W: Workload> World<W> {
                 seen.lines.on_follower_commit(from, to)?;
             }
             self.checks.on_commit(term, log, from, to)?;
-            if self.checks.has_changed_since_last_command() {
+            if self.checks.reference_changed_since_last_command() {
                 coverage.add(Mark::Aged);
             }
             for mark in self.checks.take_coverage_marks() {

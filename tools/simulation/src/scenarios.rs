@@ -273,7 +273,7 @@ impl<W: Workload> World<W> {
         let own = &mut self.nodes[node];
         let is_same = own.run() == run;
         let Some(server) = own.server_mut().filter(|_| is_same) else { return Ok(()) };
-        server.stop();
+        server.stop_accepting_requests();
         if self.now >= deadline {
             server.time_out_all_clients();
         }

@@ -28,7 +28,7 @@ impl<W: Workload> World<W> {
             self.report.coverage.add_extra(TAKEN_OVER);
         }
         let learner = |node| match second.contains(&node) {
-            true => Learner::standby_request(node),
+            true => Learner::new_standby_placeholder(node),
             false => Learner { node, joins: false, replaces: BTreeSet::new() },
         };
         let wanted = if members.learners.is_empty() {

@@ -83,7 +83,7 @@ fn sent(to: NodeId, envelope: &Envelope) -> String {
         | Content::SnapshotPartReply(_)
         | Content::HandshakeRequest(_)
         | Content::HandshakeReply(_)
-        | Content::LeadershipOffer(_)
+        | Content::OfferToLeadWithPriority(_)
         | Content::DurableIndexesRequest
         | Content::DurableIndexesReply(_)
         | Content::DurableCommitPosition(_)
@@ -140,7 +140,7 @@ fn content(envelope: &Envelope) -> String {
             format!(" SnapshotPartReply {} wanted={}", reply.position, reply.next_offset)
         }
         Content::HandshakeRequest(introduction) => format!(" {introduction:?}"),
-        Content::LeadershipOffer(priority) => format!(" Offer {priority}"),
+        Content::OfferToLeadWithPriority(priority) => format!(" Offer {priority}"),
         Content::DurableIndexesRequest => " AskHeld".to_owned(),
         Content::DurableIndexesReply(held) => format!(" Held {held:?}"),
         Content::HealthReport(report) => format!(" {report:?}"),

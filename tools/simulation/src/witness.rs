@@ -228,6 +228,6 @@ impl<W: Workload> World<W> {
 /// The index up to which a witness has dropped its log, or may do so at any moment.
 fn dropped_by(witness: &Replica) -> LogIndex {
     witness
-        .witness_release_index()
+        .witness_discard_index()
         .max(witness.snapshot().map_or(LogIndex(0), |meta| meta.position.index))
 }

@@ -466,7 +466,7 @@ impl<W: Workload> World<W> {
                     | Content::ForwardReplyAck(_)
                     | Content::HandshakeRequest(_)
                     | Content::HandshakeReply(_)
-                    | Content::LeadershipOffer(_)
+                    | Content::OfferToLeadWithPriority(_)
                     | Content::DurableIndexesRequest
                     | Content::DurableIndexesReply(_)
                     | Content::DurableCommitPosition(_)

@@ -8,7 +8,7 @@
 use messages::Entry;
 use states::{HardState, Write};
 
-use crate::checks::payload_hash;
+use crate::checks::hash_time_and_payload;
 use crate::disk::Extent;
 use crate::recording_machine::chain;
 
@@ -110,7 +110,7 @@ fn extend(hashes: &mut Vec<u64>, entries: &[Entry]) {
     for entry in entries {
         let before = hashes.last().copied().unwrap_or(0);
         let term = entry.position.term.0.to_le_bytes();
-        hashes.push(chain(chain(before, &term), &payload_hash(entry).to_le_bytes()));
+        hashes.push(chain(chain(before, &term), &hash_time_and_payload(entry).to_le_bytes()));
     }
 }
 

@@ -233,7 +233,11 @@ impl<M: StateMachine + Default> Driver<M> {
     /// Writes the queued jobs to the disk, each as a batch of its own, without waiting for a sync.
     pub fn write(&mut self) {
         for job in take(&mut self.jobs) {
-            assert_eq!(self.writer.stage(job).expect("a healthy disk"), None, "there is room");
+            assert_eq!(
+                self.writer.stage_or_return_if_disk_full(job).expect("a healthy disk"),
+                None,
+                "there is room"
+            );
             self.writer.write().expect("a healthy disk");
         }
     }
@@ -250,7 +254,7 @@ impl<M: StateMachine + Default> Driver<M> {
                 .map(BackgroundEvent::InPlace)
                 .map(Event::Background),
         );
-        done.promises
+        done.messages_ready_to_send
     }
 
     /// Performs a background task. Returns its result, which is queued for the next turn.

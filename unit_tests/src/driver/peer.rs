@@ -33,7 +33,7 @@ pub fn consent(term: Term, request: &Message, wall: WallTime) -> Option<Content>
         }
         &Message::Heartbeat(Heartbeat { round, .. }) => Message::HeartbeatReply(HeartbeatReply {
             round,
-            full: false,
+            is_disk_full: false,
             max_feature_level: level,
             wall_clock: 0,
             budget: Default::default(),

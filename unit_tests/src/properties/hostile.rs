@@ -66,20 +66,20 @@ pub fn envelope(choices: &mut Choices, near: &Near) -> Envelope {
         }),
         10 => Content::HandshakeRequest(HandshakeRequest {
             recent_incarnations: vec![Boot(number(choices, 1 << 32))],
-            forgotten_before: Boot(number(choices, 0)),
+            incarnations_recovered_before: Boot(number(choices, 0)),
             directory_generation: position(choices, near.last).index,
-            addresses: vec!["host:1".repeat(number(choices, 1) as usize % 64); 3],
+            sender_addresses: vec!["host:1".repeat(number(choices, 1) as usize % 64); 3],
             members_version: number(choices, 0),
-            receiver_is_silent: choices.one_in(2),
+            has_not_heard_from_receiver: choices.one_in(2),
         }),
         11 if choices.one_in(2) => Content::DurableCommitPosition(position(choices, near.last)),
         11 => Content::HandshakeReply(HandshakeReply {
-            incarnation: Boot(number(choices, 0)),
-            missing_incarnation: Boot(number(choices, 0)),
-            missing_never_counted: number(choices, 0) == 1,
+            receiver_incarnation: Boot(number(choices, 0)),
+            incarnation_unknown_to_receiver: Boot(number(choices, 0)),
+            no_later_incarnation_in_quorum: number(choices, 0) == 1,
             min_generation_to_supersede: LogIndex(number(choices, 0)),
-            known_directory_generation: position(choices, near.last).index,
-            known_durable_commit: position(choices, near.last),
+            receiver_last_counted_generation: position(choices, near.last).index,
+            receiver_durable_commit: position(choices, near.last),
         }),
         _ => {
             let term = if choices.one_in(3) { number(choices, near.term) } else { near.term };
@@ -120,8 +120,10 @@ pub fn message(choices: &mut Choices, near: &Near, term: Term) -> Message {
                 log_time: time,
                 wrong_clocks,
                 term_start: start,
-                released: LogIndex(if commit % 16 == 9 { round.0 } else { 0 }),
-                awaited: Vec::from_iter((commit % 16 == 11).then_some(NodeId(2))),
+                witness_discard_index: LogIndex(if commit % 16 == 9 { round.0 } else { 0 }),
+                data_nodes_blocking_writes: Vec::from_iter(
+                    (commit % 16 == 11).then_some(NodeId(2)),
+                ),
             })
         }
         2 => Message::AppendEntriesReply(AppendEntriesReply { outcome: outcome(choices, near) }),
@@ -129,7 +131,7 @@ pub fn message(choices: &mut Choices, near: &Near, term: Term) -> Message {
             let round = Round(number(choices, near.round));
             Message::HeartbeatReply(HeartbeatReply {
                 round,
-                full: round.0 % 4 == 1,
+                is_disk_full: round.0 % 4 == 1,
                 max_feature_level: level(round.0),
                 wall_clock: if round.0.is_multiple_of(3) { near.time } else { round.0 },
                 budget: match round.0 % 16 {
@@ -175,7 +177,12 @@ pub fn message(choices: &mut Choices, near: &Near, term: Term) -> Message {
         14 => {
             let AppendEntries { previous, entries, commit } = append(choices, near, term);
             let last = position(choices, near.last);
-            Message::LentEntries(LentEntries { last, previous, entries, commit })
+            Message::LentEntries(LentEntries {
+                sender_last_position: last,
+                previous,
+                entries,
+                commit,
+            })
         }
         15 => {
             let generation = position(choices, near.last).index;
@@ -358,7 +365,7 @@ fn forward(choices: &mut Choices, near: &Near) -> Forward {
         request_id: number_,
         leader_term,
         operations,
-        first_request_id: first,
+        first_attempt_request_id: first,
         accepts_reply_in_parts: takes_parts,
         batch_number: batch,
         lowest_pending_batch: floor,

@@ -82,7 +82,7 @@ fn any_body(body: &[u8], marks: &mut Marks) {
     assert_eq!(opened.map(|(_, envelopes)| envelopes), read, "a frame is what its body is");
     marks.insert(match read {
         Ok(_) => "a body of any bytes is read",
-        Err(DecodeError::UnknownKind(_)) => "an unknown kind",
+        Err(DecodeError::UnknownEnumVariant(_)) => "an unknown kind",
         Err(DecodeError::TrailingBytes) => "something trails",
         Err(_) => "a body of any bytes is refused",
     });

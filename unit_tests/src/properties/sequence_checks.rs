@@ -54,7 +54,7 @@ impl Turned {
                         | Content::SnapshotPartReply(_)
                         | Content::HandshakeRequest(_)
                         | Content::HandshakeReply(_)
-                        | Content::LeadershipOffer(_)
+                        | Content::OfferToLeadWithPriority(_)
                         | Content::DurableIndexesRequest
                         | Content::DurableIndexesReply(_)
                         | Content::DurableCommitPosition(_)
@@ -90,7 +90,7 @@ impl Turned {
             | Content::SnapshotPartReply(_)
             | Content::HandshakeRequest(_)
             | Content::HandshakeReply(_)
-            | Content::LeadershipOffer(_)
+            | Content::OfferToLeadWithPriority(_)
             | Content::DurableIndexesRequest
             | Content::DurableIndexesReply(_)
             | Content::DurableCommitPosition(_)
@@ -119,7 +119,7 @@ fn told(content: &Content) -> u64 {
         | Content::SnapshotPartReply(_)
         | Content::HandshakeRequest(_)
         | Content::HandshakeReply(_)
-        | Content::LeadershipOffer(_)
+        | Content::OfferToLeadWithPriority(_)
         | Content::DurableIndexesRequest
         | Content::DurableIndexesReply(_)
         | Content::DurableCommitPosition(_)
@@ -193,10 +193,11 @@ impl Checks {
         assert!(!rises || leads || commit.0 <= turned.told, "committed beyond what matched");
         for (place, entry) in self.committed.iter().enumerate() {
             let index = messages::LogIndex(place as u64 + 1);
-            assert_eq!(log.entry(index), Some(entry), "a committed entry changed");
+            assert_eq!(log.entry_in_memory(index), Some(entry), "a committed entry changed");
         }
         for index in self.committed.len() as u64 + 1..=commit.0 {
-            let entry = log.entry(messages::LogIndex(index)).expect("an entry up to commit");
+            let entry =
+                log.entry_in_memory(messages::LogIndex(index)).expect("an entry up to commit");
             self.committed.push(entry.clone());
         }
     }

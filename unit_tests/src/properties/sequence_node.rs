@@ -126,7 +126,8 @@ impl Node {
         self.pass(1_000_000);
         self.driver.restart(|| fate(choices));
         let replica = self.server().replica();
-        let entries = replica.log().slice(LogIndex(1), usize::MAX).cloned().collect();
+        let entries =
+            replica.log().entries_within_bytes(LogIndex(1), usize::MAX).cloned().collect();
         let found = Content { hard_state: replica.hard_state(), entries };
         let place = self.line[self.promised..].iter().rposition(|state| *state == found);
         self.promised += place.expect("what was promised is there, or more of what was written");
@@ -140,7 +141,7 @@ impl Node {
         let replica = self.server().replica();
         let commit = replica.commit_index();
         let position = |index: LogIndex| {
-            replica.log().entry(index).map_or(LogPosition::ZERO, |entry| entry.position)
+            replica.log().entry_in_memory(index).map_or(LogPosition::ZERO, |entry| entry.position)
         };
         Near {
             term: replica.term().0,
@@ -150,7 +151,7 @@ impl Node {
             leads: self.server().state().role() == Role::Leader,
             round: self.round,
             copy: self.copy,
-            time: replica.log().last_time().0,
+            time: replica.log().last_entry_time().0,
             wanted: self.wanted,
         }
     }
@@ -286,7 +287,7 @@ impl Node {
             if let Some(write) = &job.write {
                 self.line.push(after(&self.line[self.line.len() - 1], write));
             }
-            turned.promises.extend(unpack(job.promises));
+            turned.promises.extend(unpack(job.messages_after_sync));
         }
         if !refusing {
             self.leave(turned.sends.clone());

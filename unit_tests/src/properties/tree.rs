@@ -235,7 +235,7 @@ fn envelope(envelope: &Envelope) -> Tree {
             let operations = List(forward.operations.iter().map(operation).collect());
             let (number, leader_term) = (Number(forward.request_id), Number(forward.leader_term.0));
             let (first, takes_parts) =
-                (Number(forward.first_request_id), Bool(forward.accepts_reply_in_parts));
+                (Number(forward.first_attempt_request_id), Bool(forward.accepts_reply_in_parts));
             let (batch, floor) =
                 (Number(forward.batch_number), Number(forward.lowest_pending_batch));
             let short =
@@ -276,11 +276,11 @@ fn envelope(envelope: &Envelope) -> Tree {
         }
         Content::HandshakeRequest(HandshakeRequest {
             recent_incarnations: starts,
-            forgotten_before: forgotten,
+            incarnations_recovered_before: forgotten,
             directory_generation: generation,
-            addresses,
+            sender_addresses: addresses,
             members_version,
-            receiver_is_silent: misses_receiver,
+            has_not_heard_from_receiver: misses_receiver,
         }) => {
             let starts = starts.iter().map(|incarnation| Number(incarnation.0)).collect();
             let short = kind(8, [List(starts), Number(forgotten.0)]);
@@ -295,18 +295,18 @@ fn envelope(envelope: &Envelope) -> Tree {
         }
         Content::HealthReport(report) => health(report),
         Content::DurableCommitPosition(kept) => kind(10, [position(*kept)]),
-        Content::LeadershipOffer(priority) => kind(11, [Number(*priority)]),
+        Content::OfferToLeadWithPriority(priority) => kind(11, [Number(*priority)]),
         Content::DurableIndexesRequest => kind(13, []),
         Content::DurableIndexesReply(held) => {
             kind(14, [List(held.iter().map(|index| Number(index.0)).collect())])
         }
         Content::HandshakeReply(HandshakeReply {
-            incarnation,
-            missing_incarnation: missing,
-            known_durable_commit: kept,
-            known_directory_generation: generation,
+            receiver_incarnation: incarnation,
+            incarnation_unknown_to_receiver: missing,
+            receiver_durable_commit: kept,
+            receiver_last_counted_generation: generation,
             min_generation_to_supersede: fence,
-            missing_never_counted: is_harmless,
+            no_later_incarnation_in_quorum: is_harmless,
         }) => {
             let short = kind(9, [Number(incarnation.0), Number(missing.0), position(*kept)]);
             extended(
@@ -359,17 +359,22 @@ fn message(message: &Message) -> Tree {
             );
             let TermStart { index, time, is_committed } = m.term_start;
             let start = Fields(vec![Number(index.0), Number(time.0), Bool(is_committed)]);
-            let releases = m.released.0 > 0 || !m.awaited.is_empty();
+            let releases =
+                m.witness_discard_index.0 > 0 || !m.data_nodes_blocking_writes.is_empty();
             let started =
                 extended(short, m.term_start != TermStart::default() || releases, [start]);
-            extended(started, releases, [Number(m.released.0), nodes(&m.awaited)])
+            extended(
+                started,
+                releases,
+                [Number(m.witness_discard_index.0), nodes(&m.data_nodes_blocking_writes)],
+            )
         }
         Message::HeartbeatReply(m) => {
             let short = kind(
                 8,
                 [
                     Number(m.round.0),
-                    Bool(m.full),
+                    Bool(m.is_disk_full),
                     Number(m.max_feature_level.0),
                     Number(m.wall_clock),
                 ],
@@ -400,7 +405,7 @@ fn message(message: &Message) -> Tree {
         Message::AskForEntries(after) => kind(15, [position(*after)]),
         Message::LentEntries(m) => {
             let entries = List(m.entries.iter().map(entry).collect());
-            let short = kind(16, [position(m.last), position(m.previous), entries]);
+            let short = kind(16, [position(m.sender_last_position), position(m.previous), entries]);
             extended(short, m.commit.0 > 0, [Number(m.commit.0)])
         }
     }
@@ -412,12 +417,12 @@ fn health(report: &HealthReport) -> Tree {
     };
     let digests = report.digests.iter().map(|it| Fields(vec![check(&it.check), Number(it.value)]));
     let fields = [
-        List(report.checks.iter().map(check).collect()),
+        List(report.requested_checks.iter().map(check).collect()),
         List(digests.collect()),
-        Bool(report.is_data_confirmed),
-        kind(report.condition as u64 + 1, []),
+        Bool(report.is_data_verified_by_peers),
+        kind(report.data_condition as u64 + 1, []),
         Bool(report.wants_deep_check),
-        Bool(report.is_checking),
+        Bool(report.is_deep_check_running),
         bytes(report.sentinel_address.as_bytes()),
     ];
     kind(12, fields)

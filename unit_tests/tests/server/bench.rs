@@ -102,7 +102,7 @@ pub fn forward(number: u64, leader_term: Term, operations: Vec<Operation>) -> Co
         request_id: number,
         leader_term,
         operations,
-        first_request_id: number,
+        first_attempt_request_id: number,
         accepts_reply_in_parts: false,
         batch_number: number,
         lowest_pending_batch: 0,

@@ -33,7 +33,7 @@ fn a_read_does_not_see_what_is_due_by_the_leaders_time() {
         assert_eq!(ask(&mut bench, at, query("alarms")), "alarms=0");
         let log = bench.server(1).replica().log();
         assert_eq!(log.last().index.0, before + 1);
-        assert_eq!(log.entry(log.last().index).unwrap().payload, Payload::NoOp);
+        assert_eq!(log.entry_in_memory(log.last().index).unwrap().payload, Payload::NoOp);
     }
 }
 

@@ -144,7 +144,8 @@ fn a_leader_is_elected_although_votes_take_longer_than_the_election_timeout() {
 fn leadership_is_not_offered_to_a_node_with_wrong_data() {
     let mut bench = Bench::newest(3);
     bench.run_for(100);
-    let report = HealthReport { condition: DataCondition::WrongData, ..HealthReport::default() };
+    let report =
+        HealthReport { data_condition: DataCondition::DivergedState, ..HealthReport::default() };
     bench.deliver(3, 1, vec![Content::HealthReport(report)]);
     bench.turn(1);
     let named = bench.server_mut(1).administer(Order::HandOver(Some(NodeId(3))));

@@ -47,7 +47,7 @@ fn alone() -> (Bench, LogPosition, impl Fn(u64) -> Entry) {
     bench.isolate(2);
     bench.run_for(700);
     let log = bench.server(2).replica().log();
-    let (previous, time) = (log.last(), log.last_time());
+    let (previous, time) = (log.last(), log.last_entry_time());
     let entry = move |term| {
         let position = LogPosition { term: Term(term), index: previous.index.next() };
         Entry { position, time, payload: Payload::NoOp }
@@ -57,7 +57,12 @@ fn alone() -> (Bench, LogPosition, impl Fn(u64) -> Entry) {
 
 fn lent(previous: LogPosition, entry: Entry) -> Message {
     let (last, entries) = (entry.position, vec![entry]);
-    Message::LentEntries(LentEntries { last, previous, entries, commit: Default::default() })
+    Message::LentEntries(LentEntries {
+        sender_last_position: last,
+        previous,
+        entries,
+        commit: Default::default(),
+    })
 }
 
 #[test]

@@ -30,7 +30,7 @@ fn a_batch_in_two_copies_counts_once_and_is_answered() {
     let leader = bench.leader_among(&[2, 3]).expect("a majority is connected");
     let log = bench.server(leader).replica().log();
     let is_batch = |entry: &&Entry| matches!(entry.payload, Payload::Batch(_));
-    assert_eq!(log.slice(LogIndex(1), usize::MAX).filter(is_batch).count(), 2);
+    assert_eq!(log.entries_within_bytes(LogIndex(1), usize::MAX).filter(is_batch).count(), 2);
     assert!(is_first(&bench, token));
     bench.heal();
     bench.run_for(500);

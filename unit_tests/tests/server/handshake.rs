@@ -25,7 +25,9 @@ fn a_start_is_on_the_disk_before_another_node_relies_on_that() {
     };
     assert!(!sends.iter().any(|(_, _, envelopes)| answers(envelopes)));
     let is_answer = |job: &&servers::group::outbox::Job| {
-        job.promises.iter().any(|(to, _, envelopes)| *to == NodeId(2) && answers(envelopes))
+        job.messages_after_sync
+            .iter()
+            .any(|(to, _, envelopes)| *to == NodeId(2) && answers(envelopes))
     };
     let job = jobs.iter().find(is_answer).expect("an answer");
     let known_incarnations = job.known_incarnations.as_ref().expect("it is written first");
@@ -61,7 +63,7 @@ fn a_leader_that_becomes_a_member_by_its_own_entry_is_not_taken_for_gone() {
     let raft = |term, message| Content::Raft { term, message };
     let mut state = |incarnation, term, members: &[u64]| {
         let log = bench.server(2).replica().log();
-        let (previous, time) = (log.last(), log.last_time());
+        let (previous, time) = (log.last(), log.last_entry_time());
         let position = LogPosition { term, index: previous.index.next() };
         let payload = Payload::Members(Membership::of(members.iter().copied().map(NodeId)).into());
         let entries = vec![Entry { position, time, payload }];

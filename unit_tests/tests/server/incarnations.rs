@@ -51,7 +51,7 @@ fn answers(bench: &mut Bench, to: u64, incarnation: Boot, content: Content) -> V
 }
 
 fn promises(bench: &mut Bench, node: u64) -> Vec<Content> {
-    let parcels = bench.turn(node).jobs.into_iter().flat_map(|job| job.promises);
+    let parcels = bench.turn(node).jobs.into_iter().flat_map(|job| job.messages_after_sync);
     parcels.flat_map(|(_, _, envelopes)| envelopes).map(|it| it.content).collect()
 }
 
@@ -67,12 +67,17 @@ fn introduce(
         (if recovers { incarnation } else { Boot(0) }, LogIndex(generation));
     let told = Content::HandshakeRequest(HandshakeRequest {
         recent_incarnations: vec![incarnation],
-        forgotten_before: forgotten,
+        incarnations_recovered_before: forgotten,
         directory_generation: generation,
         ..Default::default()
     });
-    let missing =
-        |it| if let Content::HandshakeReply(it) = it { Some(it.missing_incarnation) } else { None };
+    let missing = |it| {
+        if let Content::HandshakeReply(it) = it {
+            Some(it.incarnation_unknown_to_receiver)
+        } else {
+            None
+        }
+    };
     answers(bench, to, incarnation, told).into_iter().find_map(missing).unwrap()
 }
 
@@ -178,7 +183,7 @@ fn a_recovering_node_says_so_in_its_first_introduction() {
     bench.restart(2);
     bench.deliver(1, 2, vec![]);
     let incarnation = bench.server(2).incarnation();
-    let says_so = |it: &Content| matches!(it, Content::HandshakeRequest(it) if it.forgotten_before == incarnation);
+    let says_so = |it: &Content| matches!(it, Content::HandshakeRequest(it) if it.incarnations_recovered_before == incarnation);
     assert!(promises(&mut bench, 2).iter().any(says_so));
 }
 
@@ -224,12 +229,12 @@ fn a_directory_without_entries_listens_only_to_nodes_that_have_recognized_it() {
 fn tell_of(bench: &mut Bench, missing: Boot, generation: LogIndex) {
     let (incarnation, kept, fence) = (bench.server(2).incarnation(), at(0, 0), LogIndex(0));
     let content = Content::HandshakeReply(HandshakeReply {
-        incarnation,
-        missing_incarnation: missing,
-        known_durable_commit: kept,
-        known_directory_generation: generation,
+        receiver_incarnation: incarnation,
+        incarnation_unknown_to_receiver: missing,
+        receiver_durable_commit: kept,
+        receiver_last_counted_generation: generation,
         min_generation_to_supersede: fence,
-        missing_never_counted: false,
+        no_later_incarnation_in_quorum: false,
     });
     bench.deliver(1, 2, vec![content]);
     bench.run_for(1);

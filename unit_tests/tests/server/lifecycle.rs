@@ -273,7 +273,8 @@ fn a_diverged_directory_is_kept_even_without_its_superblock() {
         let new = Creation { identity: identity(), level: Level::NEWEST, replaces: None };
         directory::create(&mut disk, &new, &options, 1).unwrap();
         let mut wal = storage::open(disk.clone(), &identity().expected(), &options, 2).unwrap().wal;
-        let hard_state = HardState { term: Term(1), halted, ..HardState::NEW };
+        let hard_state =
+            HardState { term: Term(1), halted_by_split_brain: halted, ..HardState::NEW };
         wal.stage(&Write { id: WriteId(1), hard_state, reset_log_to: None, entries: vec![] })
             .unwrap();
         wal.sync().unwrap();

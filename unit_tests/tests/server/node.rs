@@ -531,10 +531,10 @@ fn the_clock_is_read_after_what_waits_was_gathered() {
         let driver = Driver::new(DriverParts {
             server,
             transport,
-            keep_alive,
-            frame_gate: Gate::new(cluster, own),
+            keep_alive_thread: keep_alive,
+            frame_codec: Gate::new(cluster, own),
             writer: Writer::start(opened.wal, move || waker.wake()),
-            worker,
+            background_worker: worker,
             mailbox,
             on_leadership: Box::new(|_| {}),
         });

@@ -38,7 +38,9 @@ fn a_batch_runs_in_its_order_with_the_reads_at_their_place() {
     assert_eq!(done(bench.outcome(token)), ["x=0", "a#1", "y=1", "b#2", "z=2"]);
     let log = bench.server(1).replica().log();
     assert_eq!(log.last().index, before.next(), "a batch with a write becomes one log entry");
-    let Payload::Batch(items) = &log.entry(log.last().index).unwrap().payload else { panic!() };
+    let Payload::Batch(items) = &log.entry_in_memory(log.last().index).unwrap().payload else {
+        panic!()
+    };
     assert_eq!(items.len(), 2, "plain reads do not enter the log");
 }
 
@@ -567,7 +569,7 @@ fn a_stopping_server_finishes_what_is_under_way_and_takes_nothing_new() {
     let mut bench = Bench::elected(3);
     let under_way = bench.submit(1, vec![command("a")]);
     bench.turn(1);
-    bench.server_mut(1).stop();
+    bench.server_mut(1).stop_accepting_requests();
     let late = bench.submit(1, vec![command("b")]);
     bench.turn(1);
     assert_eq!(bench.outcome(late), Some(&Outcome::Stopped));
@@ -598,7 +600,7 @@ fn envelopes_of_another_group_are_ignored() {
         request_id: 1,
         leader_term: term,
         operations: vec![command("a")],
-        first_request_id: 1,
+        first_attempt_request_id: 1,
         accepts_reply_in_parts: false,
         batch_number: 1,
         lowest_pending_batch: 1,
@@ -621,11 +623,11 @@ fn promises_go_with_the_write_and_appends_beside_it() {
     let lanes: Vec<(NodeId, Lane)> = sends.iter().map(|(to, lane, _)| (*to, *lane)).collect();
     assert_eq!(lanes, [(NodeId(2), Lane::Log), (NodeId(3), Lane::Log)]);
     assert_eq!(jobs.len(), 1);
-    assert!(jobs[0].write.is_some() && jobs[0].promises.is_empty());
+    assert!(jobs[0].write.is_some() && jobs[0].messages_after_sync.is_empty());
     let Output { sends, jobs, .. } = bench.turn(2);
     assert!(sends.is_empty(), "the acknowledgement waits for the disk: {sends:?}");
     assert!(jobs[0].write.is_some());
-    assert_eq!(jobs[0].promises.len(), 1);
+    assert_eq!(jobs[0].messages_after_sync.len(), 1);
     assert_eq!(bench.server(2).replica().log().last().index, LogIndex(2));
 }
 

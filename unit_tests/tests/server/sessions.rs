@@ -324,7 +324,7 @@ fn a_stopping_node_promises_nothing_about_copies_that_are_out() {
     bench.run_for(1_000); // no node leads
     let kept = bench.submit(2, vec![once(session, 2, "b")]);
     bench.run_for(1);
-    bench.server_mut(2).stop();
+    bench.server_mut(2).stop_accepting_requests();
     bench.turn(2);
     assert_eq!(bench.outcome(sent), Some(&Outcome::Uncertain { position: None }));
     assert_eq!(bench.outcome(kept), Some(&Outcome::Stopped));

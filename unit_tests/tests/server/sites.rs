@@ -14,7 +14,7 @@ const STANDBY: NodeId = NodeId(4);
 /// Returns the voters 1 to 3, and the standby 4.
 fn with_a_standby() -> Bench {
     let mut bench = Bench::newest(4);
-    let learners = [Learner::standby_request(STANDBY)].into();
+    let learners = [Learner::new_standby_placeholder(STANDBY)].into();
     let wanted = Membership { learners, ..Membership::of([1, 2, 3].map(NodeId)) };
     bench.server_mut(1).administer(Order::Change(wanted.into()));
     bench.run_for(500);
@@ -36,7 +36,7 @@ fn there_is_no_standby_below_level_12() {
     bench.run_for(2_000);
     let leader = bench.leader_among(&[1, 2, 3, 4]).unwrap();
     let mut wanted = Membership::clone(&bench.server(leader).status().membership);
-    wanted.learners.insert(Learner::standby_request(NodeId(5)));
+    wanted.learners.insert(Learner::new_standby_placeholder(NodeId(5)));
     let number = bench.server_mut(leader).administer(Order::Change(wanted.into()));
     bench.run_for(100);
     let refusal = NotDone::Outdated(NodeId(leader), Level::ELEVENTH);

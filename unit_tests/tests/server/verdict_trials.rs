@@ -136,7 +136,8 @@ impl Case {
         bench.run_for(2_000);
         if self.standbys > 0 {
             let standbys = nodes.iter().skip(self.voters as usize);
-            let learners = standbys.map(|node| Learner::standby_request(NodeId(*node))).collect();
+            let learners =
+                standbys.map(|node| Learner::new_standby_placeholder(NodeId(*node))).collect();
             let wanted = Membership { learners, ..Membership::of((1..=self.voters).map(NodeId)) };
             bench.server_mut(leader(&bench).unwrap()).administer(Order::Change(wanted.into()));
             bench.run_for(1_500);
@@ -268,7 +269,7 @@ impl Present {
         let keeps = |node: &u64| {
             let replica = bench.server(*node).replica();
             replica.log().durable_index() >= index
-                && !(case.is_witness(*node) && replica.witness_release_index() >= index)
+                && !(case.is_witness(*node) && replica.witness_discard_index() >= index)
         };
         Present { reads, writes, copies: bench.running().into_iter().filter(keeps).count() }
     }

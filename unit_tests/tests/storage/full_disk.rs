@@ -25,7 +25,7 @@ fn job(id: u64, entries: Write) -> Job {
         snapshot_to_install: None,
         known_incarnations: None,
         write: Some(Write { id: WriteId(id), ..entries }),
-        promises: vec![(NodeId(2), Lane::Log, vec![promise])],
+        messages_after_sync: vec![(NodeId(2), Lane::Log, vec![promise])],
     }
 }
 
@@ -42,7 +42,7 @@ fn filled(room: Room) -> (SimulatedDisk, GroupCommit<SimulatedDisk>) {
 }
 
 fn staged(rounds: &mut GroupCommit<SimulatedDisk>, job: Job) -> Option<Job> {
-    rounds.stage(job).expect("no room is no failure")
+    rounds.stage_or_return_if_disk_full(job).expect("no room is no failure")
 }
 
 fn sync(rounds: &mut GroupCommit<SimulatedDisk>) -> WriterResults {
@@ -62,11 +62,14 @@ fn recovered(disk: &SimulatedDisk) -> (u64, Term) {
 fn a_full_disk_is_told_while_half_a_segment_is_left() {
     let (_disk, mut rounds) = filled(Room::Bytes(0));
     assert_eq!(staged(&mut rounds, job(1, entries(1, 1, 1))), None);
-    assert_eq!(sync(&mut rounds).space, None, "most of the segment is left");
+    assert_eq!(sync(&mut rounds).changed_disk_space_status, None, "most of the segment is left");
     assert_eq!(staged(&mut rounds, job(2, entries(2, 1, 2))), None);
     let done = sync(&mut rounds);
-    assert_eq!((done.space, done.last_durable_write), (Some(Space::Full), Some(WriteId(2))));
-    assert_eq!(sync(&mut rounds).space, None, "told once");
+    assert_eq!(
+        (done.changed_disk_space_status, done.last_durable_write),
+        (Some(Space::Full), Some(WriteId(2)))
+    );
+    assert_eq!(sync(&mut rounds).changed_disk_space_status, None, "told once");
     assert!(rounds.is_waiting_for_disk_space());
 }
 
@@ -75,11 +78,14 @@ fn a_full_disk_is_told_while_half_a_segment_is_left() {
 fn votes_are_written_though_the_disk_is_full() {
     let (disk, mut rounds) = filled(Room::Bytes(0));
     staged(&mut rounds, job(1, entries(1, 1, 3)));
-    assert_eq!(sync(&mut rounds).space, Some(Space::Full));
+    assert_eq!(sync(&mut rounds).changed_disk_space_status, Some(Space::Full));
     for id in 2..8 {
         assert_eq!(staged(&mut rounds, vote(id, id)), None);
         let done = sync(&mut rounds);
-        assert_eq!((done.last_durable_write, done.promises.len()), (Some(WriteId(id)), 1));
+        assert_eq!(
+            (done.last_durable_write, done.messages_ready_to_send.len()),
+            (Some(WriteId(id)), 1)
+        );
     }
     assert_eq!(recovered(&disk), (3, Term(7)));
 }
@@ -92,8 +98,8 @@ fn what_finds_no_room_waits_in_order() {
     staged(&mut rounds, job(1, entries(1, 1, 3)));
     let back = staged(&mut rounds, job(2, entries(4, 1, 8))).expect("2 KiB do not hold 11 entries");
     let done = sync(&mut rounds);
-    assert_eq!((done.last_durable_write, done.promises.len()), (Some(WriteId(1)), 1));
-    assert_eq!(done.space, Some(Space::Exhausted), "something waits");
+    assert_eq!((done.last_durable_write, done.messages_ready_to_send.len()), (Some(WriteId(1)), 1));
+    assert_eq!(done.changed_disk_space_status, Some(Space::Exhausted), "something waits");
     let back = staged(&mut rounds, back).expect("there is no room yet");
     assert_eq!(recovered(&disk.fork()), (3, Term(1)));
 
@@ -101,8 +107,8 @@ fn what_finds_no_room_waits_in_order() {
     assert_eq!(staged(&mut rounds, back), None);
     assert_eq!(staged(&mut rounds, job(3, entries(12, 1, 1))), None);
     let done = sync(&mut rounds);
-    assert_eq!((done.last_durable_write, done.promises.len()), (Some(WriteId(3)), 2));
-    assert_eq!(done.space, Some(Space::Enough));
+    assert_eq!((done.last_durable_write, done.messages_ready_to_send.len()), (Some(WriteId(3)), 2));
+    assert_eq!(done.changed_disk_space_status, Some(Space::Enough));
     assert!(!rounds.is_waiting_for_disk_space());
     assert_eq!(recovered(&disk), (12, Term(1)));
 }
@@ -114,7 +120,9 @@ fn a_write_into_claimed_room_that_fails_is_final() {
     assert_eq!(staged(&mut rounds, job(1, entries(1, 1, 1))), None, "there is room");
     rounds.write().expect_err("a write failed");
     disk.free();
-    rounds.stage(job(2, entries(1, 1, 1))).expect_err("nothing is tried again");
+    rounds
+        .stage_or_return_if_disk_full(job(2, entries(1, 1, 1)))
+        .expect_err("nothing is tried again");
     rounds.sync().expect_err("nothing is known any more");
 }
 
@@ -169,5 +177,9 @@ fn a_log_is_opened_though_the_disk_is_full() {
     let (wal, recovered) = Wal::open(disk.another(), OWNER, &TINY, 5).expect("a whole log");
     assert_eq!(recovered.entries.len(), 3);
     let mut rounds = GroupCommit::new(wal);
-    assert_eq!(sync(&mut rounds).space, Some(Space::Full), "told before the first write");
+    assert_eq!(
+        sync(&mut rounds).changed_disk_space_status,
+        Some(Space::Full),
+        "told before the first write"
+    );
 }

@@ -80,8 +80,9 @@ fn generation_and_flags_survive_in_batches_and_segment_heads() {
     let mut wal = new_wal(disk.clone(), &SMALL);
     for index in 1..=12 {
         let mut write = write(1, 1, None, vec![entry(index, 1, 1500)]);
-        write.hard_state.generation = LogIndex(index / 3);
-        (write.hard_state.cluster_established, write.hard_state.halted) = (index > 4, index > 8);
+        write.hard_state.data_directory_generation = LogIndex(index / 3);
+        (write.hard_state.cluster_established, write.hard_state.halted_by_split_brain) =
+            (index > 4, index > 8);
         wal.stage(&write).unwrap();
         wal.sync().unwrap();
         let (reopened, recovered) = Wal::open(disk.clone(), OWNER, &SMALL, 20 + index).unwrap();
@@ -205,7 +206,7 @@ fn promise(number: u64) -> (NodeId, Lane, Vec<Envelope>) {
 
 fn job(id: u64) -> Job {
     let write = Some(write(id, 1, None, vec![entry(id, 1, 8)]));
-    Job { write, promises: vec![promise(id)], ..Job::default() }
+    Job { write, messages_after_sync: vec![promise(id)], ..Job::default() }
 }
 
 /// Number of entries that a start would find after a power failure.
@@ -220,16 +221,21 @@ fn durable_entries(disk: &SimulatedDisk) -> usize {
 fn promises_wait_for_the_sync_of_their_write_and_of_all_earlier_ones() {
     let disk = SimulatedDisk::new();
     let mut rounds = GroupCommit::new(new_wal(disk.clone(), &SMALL));
-    rounds.stage(job(1)).unwrap();
-    rounds.stage(Job { promises: vec![promise(100)], ..Job::default() }).unwrap();
-    rounds.stage(job(2)).unwrap();
+    rounds.stage_or_return_if_disk_full(job(1)).unwrap();
+    rounds
+        .stage_or_return_if_disk_full(Job {
+            messages_after_sync: vec![promise(100)],
+            ..Job::default()
+        })
+        .unwrap();
+    rounds.stage_or_return_if_disk_full(job(2)).unwrap();
     assert_eq!(durable_entries(&disk), 0);
     let done = rounds.sync().unwrap();
     assert_eq!(durable_entries(&disk), 2);
-    assert_eq!(done.promises, [promise(1), promise(100), promise(2)]);
+    assert_eq!(done.messages_ready_to_send, [promise(1), promise(100), promise(2)]);
     assert_eq!(done.last_durable_write, Some(WriteId(2)));
     assert!(rounds.sync().unwrap().is_empty());
-    rounds.stage(job(3)).unwrap();
+    rounds.stage_or_return_if_disk_full(job(3)).unwrap();
     disk.fail_after(0, io::ErrorKind::Other);
     assert!(rounds.sync().is_err());
     disk.heal();
@@ -249,15 +255,21 @@ fn the_thread_releases_promises_in_order_and_only_when_durable() {
     while taken.last_durable_write != Some(WriteId(200)) {
         woken.recv_timeout(Duration::from_secs(60)).expect("a wake-up");
         let done = writer.take_results().unwrap();
-        taken.promises.extend(done.promises);
+        taken.messages_ready_to_send.extend(done.messages_ready_to_send);
         taken.last_durable_write = done.last_durable_write.or(taken.last_durable_write);
-        assert_eq!(taken.last_durable_write, Some(WriteId(taken.promises.len() as u64)));
-        assert!(durable_entries(&disk) >= taken.promises.len());
+        assert_eq!(
+            taken.last_durable_write,
+            Some(WriteId(taken.messages_ready_to_send.len() as u64))
+        );
+        assert!(durable_entries(&disk) >= taken.messages_ready_to_send.len());
     }
-    assert_eq!(taken.promises, (1..=200).map(promise).collect::<Vec<_>>());
-    writer.submit(Job { promises: vec![promise(1)], ..Job::default() });
+    assert_eq!(taken.messages_ready_to_send, (1..=200).map(promise).collect::<Vec<_>>());
+    writer.submit(Job { messages_after_sync: vec![promise(1)], ..Job::default() });
     let rest = writer.stop().unwrap();
-    assert_eq!(rest, WriterResults { promises: vec![promise(1)], ..WriterResults::default() });
+    assert_eq!(
+        rest,
+        WriterResults { messages_ready_to_send: vec![promise(1)], ..WriterResults::default() }
+    );
     assert_eq!(durable_entries(&disk), 200);
 }
 

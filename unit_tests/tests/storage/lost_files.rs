@@ -120,7 +120,12 @@ fn known_incarnations_record_the_end_without_another_sync() {
     let disk = SimulatedDisk::new();
     let Opened { wal, known_incarnations, .. } = filled(disk.clone());
     let (mut writer, before) = (GroupCommit::new(wal), disk.syncs());
-    writer.stage(Job { known_incarnations: Some(known_incarnations), ..Job::default() }).unwrap();
+    writer
+        .stage_or_return_if_disk_full(Job {
+            known_incarnations: Some(known_incarnations),
+            ..Job::default()
+        })
+        .unwrap();
     writer.sync().unwrap();
     assert_eq!(disk.syncs(), before + 1);
     assert_lost_tail_is_damage(&disk);
@@ -138,7 +143,11 @@ fn neither_a_power_cut_nor_replaced_entries_are_damage() {
         disk.fail_after(operations, io::ErrorKind::Other);
         let jobs = [(entries(11, 1, 1), Some(known_incarnations)), (entries(3, 2, 1), None)];
         let written = jobs.into_iter().try_for_each(|(write, known_incarnations)| {
-            writer.stage(Job { write: Some(write), known_incarnations, ..Job::default() })?;
+            writer.stage_or_return_if_disk_full(Job {
+                write: Some(write),
+                known_incarnations,
+                ..Job::default()
+            })?;
             writer.sync().map(drop)
         });
         assert!(written.is_ok() || operations < 15, "the last round does everything");
@@ -162,7 +171,12 @@ fn found_after(prefix: &str, harm: fn(&Path)) -> [Found; 2] {
     harm(&directory.path().join(last));
     let mut writer = GroupCommit::new(wal);
     writer.write_sync_marker().unwrap();
-    writer.stage(Job { known_incarnations: Some(known_incarnations), ..Job::default() }).unwrap();
+    writer
+        .stage_or_return_if_disk_full(Job {
+            known_incarnations: Some(known_incarnations),
+            ..Job::default()
+        })
+        .unwrap();
     writer.sync().unwrap();
     [files.scrubber(|| true).probe(), files.scrubber(|| true).read(None)]
 }

@@ -82,7 +82,10 @@ fn an_incarnation_counted_while_running_and_a_suspicion_survive_the_loss_of_eith
                 && !known_incarnations.set_suspect(is_suspect)
         );
         writer
-            .stage(Job { known_incarnations: Some(known_incarnations.clone()), ..Job::default() })
+            .stage_or_return_if_disk_full(Job {
+                known_incarnations: Some(known_incarnations.clone()),
+                ..Job::default()
+            })
             .unwrap();
         writer.sync().unwrap();
         for slot in [100, 8192 + 100] {
@@ -175,7 +178,10 @@ fn the_starts_of_other_nodes_are_remembered() {
     known_incarnations.note_kept(NodeId(99), kept);
     let mut writer = GroupCommit::new(wal);
     assert!(matches!(
-        writer.stage(Job { known_incarnations: Some(known_incarnations), ..Job::default() }),
+        writer.stage_or_return_if_disk_full(Job {
+            known_incarnations: Some(known_incarnations),
+            ..Job::default()
+        }),
         Ok(None)
     ));
     writer.sync().unwrap();

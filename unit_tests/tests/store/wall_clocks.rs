@@ -280,8 +280,9 @@ fn the_first_level_says_nothing_of_clocks() {
     world.run_for(2 * SECOND);
     world.set_clocks([0, 0, 0]);
     world.run_for(3 * SECOND);
-    let entries =
-        Vec::from_iter(world.cluster.server(1).replica().log().slice(LogIndex(1), usize::MAX));
+    let entries = Vec::from_iter(
+        world.cluster.server(1).replica().log().entries_within_bytes(LogIndex(1), usize::MAX),
+    );
     assert!(entries.iter().all(|entry| entry.payload == Payload::NoOp), "{entries:?}");
 }
 
@@ -316,7 +317,7 @@ fn a_log_remembers_what_it_said_of_clocks() {
     log.truncate(LogIndex(8));
     assert_eq!(log.wall_clock_offset(), -1_000);
     assert_eq!(log.wall_clock_time_at(LogIndex(6), LogTime(6_000)), 6_700);
-    log.reset(&meta(0));
+    log.reset_to_snapshot(&meta(0));
     assert_eq!(
         (log.wall_clock_offset(), log.wall_clock_time_at(LogIndex(5), LogTime(5_000))),
         (0, 0)

@@ -151,7 +151,7 @@ fn unknown_kinds_are_told_from_other_errors() {
             ("100", b"\x92\x64\x92\x01\x01"),
             ("18446744073709551615", b"\x91\xcf\xff\xff\xff\xff\xff\xff\xff\xff"),
         ] {
-            let error = DecodeError::UnknownKind(format!("unknown kind {kind} of {name}"));
+            let error = DecodeError::UnknownEnumVariant(format!("unknown kind {kind} of {name}"));
             assert_eq!(wire::decode::<T>(bytes).unwrap_err(), error);
         }
     }
@@ -164,7 +164,7 @@ fn unknown_kinds_are_told_from_other_errors() {
     unknown::<Message>("Message");
     unknown::<AppendOutcome>("AppendOutcome");
 
-    let payload = || DecodeError::UnknownKind("unknown kind 100 of Payload".into());
+    let payload = || DecodeError::UnknownEnumVariant("unknown kind 100 of Payload".into());
     assert_eq!(wire::decode_entry(b"\x93\x92\x01\x01\x00\x91\x64"), Err(payload()));
     // The words "unknown kind" inside a text do not make an unknown kind.
     let text = b"\x93\x92\x01\x01\x00\xacunknown kind";
@@ -179,7 +179,9 @@ fn frames_with_a_wrong_body_are_refused_for_the_right_reason() {
         let error = frame::decode(&bytes).unwrap_err();
         let expected = match name {
             "trailing" => error == DecodeError::TrailingBytes,
-            name if name.starts_with("unknown") => matches!(error, DecodeError::UnknownKind(_)),
+            name if name.starts_with("unknown") => {
+                matches!(error, DecodeError::UnknownEnumVariant(_))
+            }
             _ => matches!(error, DecodeError::InvalidBody(_)),
         };
         assert!(expected, "{name}: {error:?}");
@@ -309,7 +311,7 @@ fn forward_of(bytes: usize) -> Envelope {
             request_id: 1,
             leader_term: Term(1),
             operations,
-            first_request_id: 1,
+            first_attempt_request_id: 1,
             accepts_reply_in_parts: true,
             batch_number: 1,
             lowest_pending_batch: 1,
@@ -355,7 +357,7 @@ fn numbers_are_read_in_any_form() {
     ] {
         assert_eq!(wire::decode(five), Ok(Term(5)), "{five:x?}");
         let kind = [b"\x92", five, b"\x90"].concat();
-        let error = DecodeError::UnknownKind("unknown kind 5 of NotAppended".into());
+        let error = DecodeError::UnknownEnumVariant("unknown kind 5 of NotAppended".into());
         assert_eq!(wire::decode::<NotAppended>(&kind), Err(error));
     }
 }

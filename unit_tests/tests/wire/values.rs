@@ -103,8 +103,8 @@ fn heartbeat() -> Message {
         log_time: time,
         wrong_clocks,
         term_start: TermStart::default(),
-        awaited: Default::default(),
-        released: Default::default(),
+        data_nodes_blocking_writes: Default::default(),
+        witness_discard_index: Default::default(),
     })
 }
 
@@ -120,7 +120,7 @@ fn forward(first: u64, takes_parts: bool) -> Content {
         request_id: number,
         leader_term,
         operations,
-        first_request_id: first,
+        first_attempt_request_id: first,
         accepts_reply_in_parts: takes_parts,
         batch_number: batch,
         lowest_pending_batch: floor,
@@ -284,7 +284,7 @@ fn message_cases() -> Vec<Case> {
         case("message/forgetful", {
             let reply = HeartbeatReply {
                 round: Round(5),
-                full: false,
+                is_disk_full: false,
                 max_feature_level: Level(3),
                 wall_clock: 0,
                 budget: Default::default(),
@@ -303,7 +303,7 @@ fn message_cases() -> Vec<Case> {
         case("message/lent_entries", {
             let (previous, entries) = (LogPosition::new(4, 2), vec![entry_no_op()]);
             Message::LentEntries(LentEntries {
-                last,
+                sender_last_position: last,
                 previous,
                 entries,
                 commit: Default::default(),
@@ -371,7 +371,7 @@ fn server_cases() -> Vec<Case> {
                 index: LogIndex(70_000),
             }),
         ),
-        case("content/offer", Content::LeadershipOffer(300)),
+        case("content/offer", Content::OfferToLeadWithPriority(300)),
         case("content/health", health("a.example:26379")),
         case("content/health/well", checking(DataCondition::Healthy)),
         case("content/health/damaged_log", checking(DataCondition::DamagedLog)),
@@ -433,14 +433,18 @@ fn fencing_cases() -> Vec<Case> {
         case("snapshot_meta/roles", SnapshotMeta { roles, ..snapshot_meta(Level::TWELFTH, 0) }),
         case("message/heartbeat/released", {
             let (released, awaited) = (index, vec![NodeId(2)]);
-            Message::Heartbeat(Heartbeat { released, awaited, ..Heartbeat::new(Round(99), index) })
+            Message::Heartbeat(Heartbeat {
+                witness_discard_index: released,
+                data_nodes_blocking_writes: awaited,
+                ..Heartbeat::new(Round(99), index)
+            })
         }),
         case("message/heartbeat_reply/budget", {
             let budget = WitnessDiskBudget { used: 300, limit: 1 << 30, abandon_after: 60_000_000 };
             let (round, level) = (Round(99), Level::TWELFTH);
             Message::HeartbeatReply(HeartbeatReply {
                 round,
-                full: false,
+                is_disk_full: false,
                 max_feature_level: level,
                 wall_clock: 0,
                 budget,
@@ -449,7 +453,12 @@ fn fencing_cases() -> Vec<Case> {
         case("message/lent_entries/commit", {
             let (last, previous) = (request_last, LogPosition::new(4, 2));
             let (entries, commit) = (vec![entry_no_op()], LogIndex(5));
-            Message::LentEntries(LentEntries { last, previous, entries, commit })
+            Message::LentEntries(LentEntries {
+                sender_last_position: last,
+                previous,
+                entries,
+                commit,
+            })
         }),
         case("item/version", Item::RaiseApplicationVersion(300)),
         case("snapshot_meta/fenced", meta),
@@ -507,26 +516,26 @@ fn forward_reply_part() -> Content {
 fn introduction(generation: u64, addresses: &[&str], members_version: u64) -> Content {
     Content::HandshakeRequest(HandshakeRequest {
         recent_incarnations: vec![Boot(300), Boot(70_000)],
-        forgotten_before: Boot(9),
+        incarnations_recovered_before: Boot(9),
         directory_generation: LogIndex(generation),
-        addresses: addresses.iter().map(|it| it.to_string()).collect(),
+        sender_addresses: addresses.iter().map(|it| it.to_string()).collect(),
         members_version,
-        receiver_is_silent: !addresses.is_empty(),
+        has_not_heard_from_receiver: !addresses.is_empty(),
     })
 }
 
 fn health(sentinel: &str) -> Content {
     let check = |number, index, depth| ConsistencyCheck { number, index: LogIndex(index), depth };
     Content::HealthReport(HealthReport {
-        checks: vec![
+        requested_checks: vec![
             check(300, 70_000, CheckDepth::Quick),
             check(9, 300, CheckDepth::DeepAndScrubFiles),
         ],
         digests: vec![StateDigest { check: check(9, 300, CheckDepth::Deep), value: u64::MAX }],
-        is_data_confirmed: true,
-        condition: DataCondition::WrongData,
+        is_data_verified_by_peers: true,
+        data_condition: DataCondition::DivergedState,
         wants_deep_check: true,
-        is_checking: false,
+        is_deep_check_running: false,
         recently_heard_voters: Vec::new(),
         application_version: 0,
         sentinel_address: sentinel.to_owned(),
@@ -534,17 +543,21 @@ fn health(sentinel: &str) -> Content {
 }
 
 fn checking(condition: DataCondition) -> Content {
-    Content::HealthReport(HealthReport { condition, is_checking: true, ..HealthReport::default() })
+    Content::HealthReport(HealthReport {
+        data_condition: condition,
+        is_deep_check_running: true,
+        ..HealthReport::default()
+    })
 }
 
 fn recognition(generation: u64, fence: u64) -> Content {
     let kept = LogPosition { term: Term(300), index: LogIndex(70_000) };
     Content::HandshakeReply(HandshakeReply {
-        incarnation: Boot(70_000),
-        missing_incarnation: Boot(300),
-        missing_never_counted: fence > 0,
-        known_durable_commit: kept,
-        known_directory_generation: LogIndex(generation),
+        receiver_incarnation: Boot(70_000),
+        incarnation_unknown_to_receiver: Boot(300),
+        no_later_incarnation_in_quorum: fence > 0,
+        receiver_durable_commit: kept,
+        receiver_last_counted_generation: LogIndex(generation),
         min_generation_to_supersede: LogIndex(fence),
     })
 }
@@ -560,7 +573,7 @@ fn heartbeat_reply(full: bool) -> Message {
 fn heartbeat_reply_at(level: Level, wall: u64, full: bool) -> Message {
     Message::HeartbeatReply(HeartbeatReply {
         round: Round(99),
-        full,
+        is_disk_full: full,
         max_feature_level: level,
         wall_clock: wall,
         budget: Default::default(),

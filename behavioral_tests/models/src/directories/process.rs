@@ -131,7 +131,7 @@ impl Process {
     }
 
     pub fn entries(&self) -> impl Iterator<Item = &Entry> {
-        self.replica().log().slice(LogIndex(1), usize::MAX)
+        self.replica().log().entries_within_bytes(LogIndex(1), usize::MAX)
     }
 }
 

@@ -38,8 +38,11 @@ impl Node {
     /// Starts a node with an empty disk.
     pub fn new(scenario: &Scenario, id: NodeId, lost_disks: u64) -> Node {
         let is_lost = lost_disks > 0;
-        let hard_state =
-            HardState { recovering: is_lost, cluster_established: is_lost, ..HardState::NEW };
+        let hard_state = HardState {
+            recovering_from_data_loss: is_lost,
+            cluster_established: is_lost,
+            ..HardState::NEW
+        };
         Node::launch(scenario, id, lost_disks, (hard_state, None, Vec::new()))
     }
 
@@ -135,11 +138,11 @@ impl Node {
         if !(scenario.disks_lag && self.leads()) {
             self.sync(scenario, sent);
         }
-        if let Some(meta) = effects.snapshot_to_restore {
+        if let Some(meta) = effects.snapshot_to_load_into_new_machine {
             self.turn(scenario, Input::SnapshotRestored(meta), sent);
         }
         if self.replica().is_witness() {
-            self.compact(scenario, self.replica().witness_release_index(), sent);
+            self.compact(scenario, self.replica().witness_discard_index(), sent);
         }
     }
 
@@ -167,7 +170,7 @@ impl Node {
     pub fn seal(&mut self) {
         let (mut hasher, replica) = (hasher(), self.replica());
         (self.raft.state(), replica.hard_state(), replica.log()).hash(&mut hasher);
-        (replica.commit_index(), replica.match_index(), replica.witness_release_index())
+        (replica.commit_index(), replica.match_index(), replica.witness_discard_index())
             .hash(&mut hasher);
         (self.leads().then(|| replica.data_nodes_blocking_writes()), self.clock, self.lost_disks)
             .hash(&mut hasher);
@@ -183,7 +186,7 @@ impl Node {
     /// The entries on its disk. Only a leader has others, and it never replaces any.
     fn durable(&self) -> impl Iterator<Item = &Entry> {
         let log = self.replica().log();
-        let entries = log.slice(log.base().index.next(), usize::MAX);
+        let entries = log.entries_within_bytes(log.base().index.next(), usize::MAX);
         entries.take_while(|entry| entry.position.index <= log.durable_index())
     }
 

@@ -26,7 +26,7 @@ fn read() -> Operation {
 #[test]
 fn what_was_refused_never_happens() {
     let mut before = nothing_yet();
-    assert_eq!(before.on_refused(10), Ok(()));
+    assert_eq!(before.on_command_refused(10), Ok(()));
     assert_eq!(commit(&mut before, &[entry(1, 1, 11)]), Ok(()));
     let with_refused = [entry(1, 1, 11), entry(2, 1, 10)];
     refuses(before.on_commit(Term(1), &log(&with_refused), LogIndex(1), LogIndex(2)), "refused");

@@ -7,17 +7,21 @@ use simulation::logged_membership::Voters;
 #[test]
 fn a_term_has_one_leader() {
     let mut checks = nothing_yet();
-    assert_eq!(checks.on_leader((A, 1), Term(1), &log(&[])), Ok(()));
-    assert_eq!(checks.on_leader((A, 1), Term(1), &log(&[])), Ok(()), "it still leads");
-    assert_eq!(checks.on_leader((B, 1), Term(2), &log(&[])), Ok(()));
-    refuses(checks.on_leader((B, 1), Term(1), &log(&[])), "election safety");
+    assert_eq!(checks.check_leader_unique_and_complete((A, 1), Term(1), &log(&[])), Ok(()));
+    assert_eq!(
+        checks.check_leader_unique_and_complete((A, 1), Term(1), &log(&[])),
+        Ok(()),
+        "it still leads"
+    );
+    assert_eq!(checks.check_leader_unique_and_complete((B, 1), Term(2), &log(&[])), Ok(()));
+    refuses(checks.check_leader_unique_and_complete((B, 1), Term(1), &log(&[])), "election safety");
 }
 
 #[test]
 fn a_node_that_started_again_does_not_lead_its_old_term() {
     let mut checks = nothing_yet();
-    assert_eq!(checks.on_leader((A, 1), Term(1), &log(&[])), Ok(()));
-    refuses(checks.on_leader((A, 2), Term(1), &log(&[])), "election safety");
+    assert_eq!(checks.check_leader_unique_and_complete((A, 1), Term(1), &log(&[])), Ok(()));
+    refuses(checks.check_leader_unique_and_complete((A, 2), Term(1), &log(&[])), "election safety");
 }
 
 #[test]
@@ -58,10 +62,16 @@ fn nodes_commit_the_same() {
 fn a_leader_holds_what_is_committed() {
     let entries = [entry(1, 1, 10), entry(2, 1, 20)];
     let mut checks = committed(&entries);
-    assert_eq!(checks.on_leader((A, 1), Term(2), &log(&entries)), Ok(()));
-    refuses(checks.on_leader((B, 1), Term(3), &log(&entries[..1])), "leader completeness");
+    assert_eq!(checks.check_leader_unique_and_complete((A, 1), Term(2), &log(&entries)), Ok(()));
+    refuses(
+        checks.check_leader_unique_and_complete((B, 1), Term(3), &log(&entries[..1])),
+        "leader completeness",
+    );
     let replaced = [entry(1, 1, 10), entry(2, 2, 21)];
-    refuses(checks.on_leader((B, 1), Term(4), &log(&replaced)), "leader completeness");
+    refuses(
+        checks.check_leader_unique_and_complete((B, 1), Term(4), &log(&replaced)),
+        "leader completeness",
+    );
 }
 
 #[test]
@@ -71,9 +81,12 @@ fn a_leader_elected_late_lacks_what_later_terms_committed() {
     // Old entries that a later leader committed count from that leader's term on.
     let entries = [first.clone(), entry(2, 1, 20), entry(3, 4, 30)];
     assert_eq!(checks.on_commit(Term(4), &log(&entries), LogIndex(1), LogIndex(3)), Ok(()));
-    assert_eq!(checks.on_leader((A, 1), Term(3), &log(&[first])), Ok(()));
-    refuses(checks.on_leader((B, 1), Term(5), &log(&entries[..2])), "leader completeness");
-    assert_eq!(checks.on_leader((B, 2), Term(6), &log(&entries)), Ok(()));
+    assert_eq!(checks.check_leader_unique_and_complete((A, 1), Term(3), &log(&[first])), Ok(()));
+    refuses(
+        checks.check_leader_unique_and_complete((B, 1), Term(5), &log(&entries[..2])),
+        "leader completeness",
+    );
+    assert_eq!(checks.check_leader_unique_and_complete((B, 2), Term(6), &log(&entries)), Ok(()));
 }
 
 #[test]
@@ -117,8 +130,12 @@ fn a_leader_commits_what_a_majority_of_disks_holds() {
 fn what_a_disk_lost_counts_no_longer() {
     let first = entry(1, 1, 10);
     let mut checks = durable(std::slice::from_ref(&first), 2);
-    assert_eq!(checks.on_replaced(1, 3, &[first.position]), [first.position], "a majority's");
-    assert_eq!(checks.on_replaced(0, 3, &[first.position]), []);
+    assert_eq!(
+        checks.on_durable_entries_overwritten(1, 3, &[first.position]),
+        [first.position],
+        "a majority's"
+    );
+    assert_eq!(checks.on_durable_entries_overwritten(0, 3, &[first.position]), []);
     let log = log(&[first]);
     refuses(
         checks.on_leader_commit((A, Term(1)), &log, LogIndex(1), |disks| disks != 0),

@@ -31,7 +31,7 @@ fn what_was_closed_never_takes_effect() {
     let asked = Entry { payload: Payload::Batch([asked].into()), ..entry(2, 1, 0) };
     let mut checks = committed(&[opened(), asked, numbered(3, 1)]);
     assert_eq!(checks.committed_command_count(), 0);
-    assert_eq!(checks.on_refused(10), Ok(()));
+    assert_eq!(checks.on_command_refused(10), Ok(()));
     let mut checks = committed(&[opened(), numbered(2, 1)]);
-    refuses(checks.on_refused(10), "committed, and refused");
+    refuses(checks.on_command_refused(10), "committed, and refused");
 }

@@ -67,7 +67,7 @@ impl Admin {
             BTreeSet::from_iter(standby::rows(&named, nodes).map(|(_, row)| row.name.clone()))
         };
         let (members, disk) = (&status.membership, self.mailbox.published().disk_usage());
-        let heirs = |node| names(&check.roles.forced_takeover_nodes(members, node));
+        let heirs = |node| names(&check.roles.members_after_forced_takeover(members, node));
         let groups = BTreeSet::from_iter(members.all().map(heirs).filter(|it| !it.is_empty()));
         let details = Details {
             groups: groups.into_iter().collect(),

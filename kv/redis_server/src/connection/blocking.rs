@@ -36,7 +36,8 @@ impl<B: Backend> Connection<B> {
     }
 
     async fn ask_hub_once(&mut self) -> io::Result<Outcome> {
-        let (server, inbox) = (Rc::clone(&self.permit.server), Rc::clone(&self.state.client.inbox));
+        let (server, inbox) =
+            (Rc::clone(&self.permit.server), Rc::clone(&self.client_session.client.inbox));
         let (Some(listeners), Some((slot, scope, request))) =
             (&server.listeners, self.requests.for_the_hub())
         else {
@@ -64,7 +65,7 @@ impl<B: Backend> Connection<B> {
             }
         };
         match charged {
-            Ok(bytes) => self.kept_bytes += bytes,
+            Ok(bytes) => self.session_memory_bytes += bytes,
             Err(why) => {
                 return Ok(Outcome::Done {
                     replies: vec![format!("-{why}\r\n").into()],
@@ -72,7 +73,7 @@ impl<B: Backend> Connection<B> {
                 });
             }
         }
-        self.publish_client_info();
+        self.publish_info_and_charge_memory();
         loop {
             let outcome = poll_fn(|cx| {
                 inbox.on_mail(cx.waker());
@@ -81,9 +82,10 @@ impl<B: Backend> Connection<B> {
                     return Poll::Ready(io::Result::Ok(outcome));
                 }
                 // A client that has sent more than this would hide its end behind it.
-                while !self.has_read_eof && self.read_ahead.bytes < MAX_READ_AHEAD_WHILE_STALLED {
+                while !self.has_read_eof && self.unparsed_input.bytes < MAX_READ_AHEAD_WHILE_STALLED
+                {
                     std::task::ready!(self.poll_read(cx, true))?;
-                    self.publish_client_info();
+                    self.publish_info_and_charge_memory();
                 }
                 Poll::Ready(Err(io::ErrorKind::UnexpectedEof.into()))
             });
@@ -91,9 +93,9 @@ impl<B: Backend> Connection<B> {
             self.send_messages().await?;
             if let Some(outcome) = outcome {
                 // The wait is no work of the node, so it is neither slow nor a spike.
-                self.earliest_timeout_start = (server.settings.clock)();
-                self.state.client.active.set(self.earliest_timeout_start);
-                self.state.written = None;
+                self.request_timeouts_start_no_earlier_than = (server.settings.clock)();
+                self.client_session.client.active.set(self.request_timeouts_start_no_earlier_than);
+                self.client_session.written = None;
                 return Ok(outcome);
             }
         }
@@ -101,10 +103,10 @@ impl<B: Backend> Connection<B> {
 
     /// Sends the messages that wait now.
     pub(super) async fn send_messages(&mut self) -> io::Result<()> {
-        let inbox = Rc::clone(&self.state.client.inbox);
+        let inbox = Rc::clone(&self.client_session.client.inbox);
         for _ in 0..inbox.bytes().div_ceil(PUSHED) {
             inbox.take_pushes(PUSHED, |push| {
-                replies::put(push, self.state.protocol, &mut self.reply_buffer)
+                replies::put(push, self.client_session.protocol, &mut self.reply_buffer)
             });
             self.write().await?;
         }

@@ -35,7 +35,7 @@ impl<B: Backend> Connection<B> {
             // The leader may have replied before this node has applied the change.
             user_sync::ask_if_led(&server.guard, backend, (server.settings.clock)()).await;
         }
-        let backup = self.state.backup.as_ref();
+        let backup = self.client_session.backup.as_ref();
         let mut fetched =
             Fetched { holders, ..Fetched::new(&needs, backend, server, backup).await };
         let Some((command, request)) = self.requests.last_own() else { return Ok(fetched) };

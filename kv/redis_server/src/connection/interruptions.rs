@@ -27,18 +27,18 @@ impl<B: Backend> Connection<B> {
     /// Returns whether there is a batch, and nothing to do before it.
     #[inline]
     pub(super) fn is_batch_next(&self) -> bool {
-        self.state.client.inbox.bytes() == 0 && !self.requests.is_empty()
+        self.client_session.client.inbox.bytes() == 0 && !self.requests.is_empty()
     }
 
     pub(super) async fn handle_interruption(&mut self) -> io::Result<Resume> {
-        if self.state.client.inbox.bytes() > 0 {
+        if self.client_session.client.inbox.bytes() > 0 {
             Box::pin(self.send_messages()).await?;
             if self.requests.is_empty() && !self.requests.is_full() && !self.has_read_eof {
                 return Ok(Resume::Collect);
             }
         }
         if let Some((ask, arrived)) = self.requests.take_parked() {
-            if self.read_ahead.bytes > 0 {
+            if self.unparsed_input.bytes > 0 {
                 self.expect_change(Some(arrived)); // a subscription may follow the login
             }
             let told = match ask {

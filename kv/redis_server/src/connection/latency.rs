@@ -30,16 +30,18 @@ impl Unseen {
 impl<B> Connection<B> {
     /// Returns when the batch arrived, or when the node could begin with it.
     pub(super) fn waiting_since(&self) -> Time {
-        self.state.client.active.get().max(self.earliest_timeout_start)
+        self.client_session.client.active.get().max(self.request_timeouts_start_no_earlier_than)
     }
 
     /// Counts a batch of this many requests, whose replies are composed `now`.
     #[inline]
     pub(super) fn count_latency(&mut self, now: Time, count: usize, outcome: Option<&Outcome>) {
-        let unseen =
-            std::mem::replace(&mut self.hidden_latency, Unseen { time: Micros(0), answered: now });
+        let unseen = std::mem::replace(
+            &mut self.latency_before_recorded_arrival,
+            Unseen { time: Micros(0), answered: now },
+        );
         // Of the commands that the server answers itself, only this one is used to measure latency.
-        if outcome.is_none() && self.state.client.command.get() != "ping" {
+        if outcome.is_none() && self.client_session.client.command.get() != "ping" {
             return;
         }
         let took = Micros((now - self.waiting_since()).0 + unseen.time.0);

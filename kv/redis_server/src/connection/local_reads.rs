@@ -11,13 +11,14 @@ impl<B: Backend> Connection<B> {
     /// Returns how old the reads of the next batch may be; `None` if they are linearizable.
     #[inline]
     pub(super) fn staleness(&mut self) -> Option<Micros> {
-        let age = self.state.reads_stale?;
+        let age = self.client_session.reads_stale?;
         let (server, status) = (&self.permit.server, || self.backend.status());
         if age == ANY_STALENESS && server.mode == ClientMode::Cluster {
             // A master of Redis Cluster ignores `READONLY`, so some clients send it to every node.
             // No `MOVED` tells them here that their master has become a replica.
-            self.state.expects_master = self.state.expects_master || status().role == Role::Leader;
-            if self.state.expects_master || server.is_led() || !server.is_replica.get() {
+            self.client_session.expects_master =
+                self.client_session.expects_master || status().role == Role::Leader;
+            if self.client_session.expects_master || server.is_led() || !server.is_replica.get() {
                 return None;
             }
         }
@@ -28,7 +29,7 @@ impl<B: Backend> Connection<B> {
     #[inline]
     pub(super) fn surely_reads_locally(&self) -> bool {
         let server = &self.permit.server;
-        self.state.reads_stale == Some(ANY_STALENESS)
+        self.client_session.reads_stale == Some(ANY_STALENESS)
             && server.mode != ClientMode::Cluster
             && server.has_data(|| self.backend.status())
     }

@@ -30,7 +30,7 @@ impl<B: Backend> Connection<B> {
             || self.has_pending_subscription_change)
             && let Some(listeners) = &self.permit.server.listeners
         {
-            listeners.tell(|hub| hub.expect_change(self.state.client.id, arrived));
+            listeners.tell(|hub| hub.expect_change(self.client_session.client.id, arrived));
         }
     }
 
@@ -50,7 +50,9 @@ impl<B: Backend> Connection<B> {
             self.requests.cut(place);
             return self.find_barrier();
         }
-        Some(Box::new(listeners.tell(|hub| hub.barrier(conflicts, self.state.client.id, arrived))))
+        Some(Box::new(
+            listeners.tell(|hub| hub.barrier(conflicts, self.client_session.client.id, arrived)),
+        ))
     }
 
     fn conflicts(&self, listeners: &Listeners, arrived: Time) -> Conflicts {

@@ -37,7 +37,7 @@ impl<B: Backend> Connection<B> {
                 Poll::Pending => {
                     has_waited = true;
                     self.expect_change(None);
-                    self.publish_client_info();
+                    self.publish_info_and_charge_memory();
                     let step = poll_fn(|cx| self.poll_write(cx, written));
                     Box::pin(tokio::time::timeout(stall, step)).await??
                 }
@@ -47,11 +47,11 @@ impl<B: Backend> Connection<B> {
             }
             written += wrote;
             server.statistics.borrow_mut().sent_bytes += wrote as u64;
-            self.state.client.traffic.borrow_mut().sent += wrote as u64;
+            self.client_session.client.traffic.borrow_mut().sent += wrote as u64;
         }
         self.reply_buffer.clear();
         self.reply_buffer.shrink_to(KEPT);
-        self.publish_client_info();
+        self.publish_info_and_charge_memory();
         Ok(has_waited)
     }
 
@@ -66,10 +66,10 @@ impl<B: Backend> Connection<B> {
             return wrote;
         }
         let most = MAX_READ_AHEAD_WHILE_STALLED.max(self.requests.admission.limit.bytes);
-        let most = if self.state.login.is_stranger() { 0 } else { most };
-        while !self.has_read_eof && self.read_ahead.bytes < most {
+        let most = if self.client_session.login.is_stranger() { 0 } else { most };
+        while !self.has_read_eof && self.unparsed_input.bytes < most {
             ready!(self.poll_read(cx, true))?;
-            self.publish_client_info();
+            self.publish_info_and_charge_memory();
         }
         Poll::Pending
     }
@@ -77,8 +77,8 @@ impl<B: Backend> Connection<B> {
     /// Closes the connection, but reads on for a moment, so that the client can still get the last
     /// reply.
     pub(super) async fn linger(&mut self) -> io::Result<()> {
-        self.state.client.inbox.end();
-        self.permit.server.leave_hub(self.state.client.id);
+        self.client_session.client.inbox.end();
+        self.permit.server.leave_hub(self.client_session.client.id);
         tokio::time::timeout(LINGER, self.stream.shutdown()).await??;
         let factor = if self.requests.parser.is_oversized() { AFTER_OVERSIZED } else { 1 };
         let mut discarded = 0;

@@ -34,10 +34,10 @@ impl<B: Backend> Connection<B> {
                 server.pause.set(None);
                 break;
             }
-            self.state.client.held_up.set(HeldUp::ByPause);
+            self.client_session.client.held_up.set(HeldUp::ByPause);
             self.nap(pause.until - now).await?;
         }
-        self.state.client.held_up.take();
+        self.client_session.client.held_up.take();
         // A pause that is over must not cost later requests anything.
         server.pause.update(|pause| pause.filter(|it| (server.settings.clock)() < it.until));
         Ok(())
@@ -58,7 +58,7 @@ impl<B: Backend> Connection<B> {
     /// the batch's `WAIT` asks for, or its time is over. One in a transaction does not wait.
     pub(super) async fn await_holders(&mut self) -> io::Result<Result<usize, Outcome>> {
         let (server, backend) = (Rc::clone(&self.permit.server), Rc::clone(&self.backend));
-        let (client, clock) = (Rc::clone(&self.state.client), server.settings.clock);
+        let (client, clock) = (Rc::clone(&self.client_session.client), server.settings.clock);
         let begin = clock();
         let asked = self.requests.last_own().filter(|(command, _)| command.awaits_holders());
         let parse = |(_, request)| {
@@ -68,10 +68,10 @@ impl<B: Backend> Connection<B> {
         };
         let wanted = asked.and_then(parse).unwrap_or(Wanted { holders: 0, timeout: Micros(0) });
         // A follower is not told where its client's write is, but it is among those answered so far.
-        let index = match self.state.written {
+        let index = match self.client_session.written {
             Some(index) => index,
             None => match acknowledged(&*backend, &server, begin).await {
-                Ok(index) => *self.state.written.insert(index),
+                Ok(index) => *self.client_session.written.insert(index),
                 Err(outcome) => return Ok(Err(outcome)),
             },
         };
@@ -97,7 +97,8 @@ impl<B: Backend> Connection<B> {
     /// Waits at most so long, while messages are sent and requests are read ahead. Fails if the
     /// client has gone.
     async fn nap(&mut self, span: Micros) -> io::Result<()> {
-        let (server, inbox) = (Rc::clone(&self.permit.server), Rc::clone(&self.state.client.inbox));
+        let (server, inbox) =
+            (Rc::clone(&self.permit.server), Rc::clone(&self.client_session.client.inbox));
         self.expect_change(None);
         let since = self.waiting_since();
         let span = Duration::from_micros(span.0);
@@ -107,9 +108,9 @@ impl<B: Backend> Connection<B> {
             if woken.as_mut().poll(cx).is_ready() || inbox.bytes() > 0 || server.stopping.get() {
                 return Poll::Ready(io::Result::Ok(()));
             }
-            while !self.has_read_eof && self.read_ahead.bytes < MAX_READ_AHEAD_WHILE_STALLED {
+            while !self.has_read_eof && self.unparsed_input.bytes < MAX_READ_AHEAD_WHILE_STALLED {
                 ready!(self.poll_read(cx, true))?;
-                self.publish_client_info();
+                self.publish_info_and_charge_memory();
             }
             if self.has_read_eof {
                 Poll::Ready(Err(io::ErrorKind::UnexpectedEof.into()))
@@ -120,10 +121,11 @@ impl<B: Backend> Connection<B> {
         napping.await?;
         self.send_messages().await?;
         // The wait is no work of the node, so it is neither slow nor a spike.
-        self.earliest_timeout_start = (server.settings.clock)();
-        self.state.client.active.set(self.earliest_timeout_start);
-        if matches!(self.state.client.held_up.get(), HeldUp::No | HeldUp::ByPause) {
-            self.hidden_latency.add(self.earliest_timeout_start - since); // the client has not asked for it
+        self.request_timeouts_start_no_earlier_than = (server.settings.clock)();
+        self.client_session.client.active.set(self.request_timeouts_start_no_earlier_than);
+        if matches!(self.client_session.client.held_up.get(), HeldUp::No | HeldUp::ByPause) {
+            self.latency_before_recorded_arrival
+                .add(self.request_timeouts_start_no_earlier_than - since); // the client has not asked for it
         }
         Ok(())
     }

@@ -42,13 +42,13 @@ impl<B: Backend> Connection<B> {
                 Poll::Pending if self.requests.is_empty() => {
                     self.expect_change(None);
                     if self.requests.size() == 0 {
-                        self.uses_buffer_pool |=
+                        self.has_returned_buffers_to_pool |=
                             buffer_pool::put_back(&mut self.requests, &mut self.reply_buffer);
                     }
                     if self.requests.size() + self.requests.parser.buffered() > 0 {
-                        self.publish_client_info();
+                        self.publish_info_and_charge_memory();
                     }
-                    let inbox = &self.state.client.inbox;
+                    let inbox = &self.client_session.client.inbox;
                     inbox.on_mail(cx.waker());
                     return if inbox.bytes() > 0 { Poll::Ready(Ok(())) } else { Poll::Pending };
                 }
@@ -70,25 +70,28 @@ impl<B: Backend> Connection<B> {
     ) -> Poll<io::Result<usize>> {
         let server = &self.permit.server;
         let mut buffer = server.buffer.borrow_mut();
-        let limit =
-            if self.state.login.is_stranger() { MAX_UNAUTHENTICATED_READ } else { buffer.len() };
+        let limit = if self.client_session.login.is_stranger() {
+            MAX_UNAUTHENTICATED_READ
+        } else {
+            buffer.len()
+        };
         let mut buffer = ReadBuf::new(&mut buffer[..limit]);
         ready!(Pin::new(&mut self.stream).poll_read(cx, &mut buffer))?;
         let mut bytes = buffer.filled();
         self.has_read_eof = bytes.is_empty();
         server.statistics.borrow_mut().received_bytes += bytes.len() as u64;
-        self.state.client.traffic.borrow_mut().received += bytes.len() as u64;
+        self.client_session.client.traffic.borrow_mut().received += bytes.len() as u64;
         let now = (server.settings.clock)();
-        self.state.client.idle_since.set(now);
+        self.client_session.client.idle_since.set(now);
         if !in_flight {
-            if std::mem::take(&mut self.uses_buffer_pool) && self.requests.size() == 0 {
+            if std::mem::take(&mut self.has_returned_buffers_to_pool) && self.requests.size() == 0 {
                 buffer_pool::borrow(&mut self.requests, &mut self.reply_buffer);
             }
-            self.hidden_latency.note_read(now, server.poll_due.get());
+            self.latency_before_recorded_arrival.note_read(now, server.poll_due.get());
             self.requests.read(&mut bytes, now);
         }
         if !bytes.is_empty() {
-            self.read_ahead.push(now, bytes);
+            self.unparsed_input.push(now, bytes);
         }
         Poll::Ready(Ok(buffer.filled().len()))
     }
@@ -104,11 +107,11 @@ impl<B: Backend> Connection<B> {
             return Poll::Ready(Ok(output));
         }
         while !self.has_read_eof
-            && self.read_ahead.bytes < MAX_READ_AHEAD_BYTES
-            && !self.state.login.is_stranger()
+            && self.unparsed_input.bytes < MAX_READ_AHEAD_BYTES
+            && !self.client_session.login.is_stranger()
         {
             ready!(self.poll_read(cx, true))?;
-            self.publish_client_info();
+            self.publish_info_and_charge_memory();
         }
         Poll::Pending
     }

@@ -48,7 +48,8 @@ const MAX_REQUEST: usize = 1 << 10;
 impl<B: Backend> Connection<B> {
     /// Serves the replica until either side ends the link.
     pub(super) async fn serve_replica(&mut self, handshake: Box<Handshake>) -> io::Result<()> {
-        let (server, client) = (Rc::clone(&self.permit.server), Rc::clone(&self.state.client));
+        let (server, client) =
+            (Rc::clone(&self.permit.server), Rc::clone(&self.client_session.client));
         let begun = match server.kind().holds_data() {
             true => self.begin_link(&handshake).await,
             false => Err(admin::protocol::witness::HAS_NO_DATA.into()),
@@ -121,7 +122,7 @@ impl<B: Backend> Connection<B> {
             drops: server.adjustable.get(REPLICA_DROPS) > 0,
             most: server.memory.for_a_replica(),
         };
-        let (now, peer) = ((server.settings.clock)(), self.state.login.client);
+        let (now, peer) = ((server.settings.clock)(), self.client_session.login.client);
         let host = handshake.host.clone().or(peer.map(|peer| peer.ip().to_string()));
         let replica = Rc::new(Replica {
             outlet: listeners.events.open_outlet(terms),
@@ -132,7 +133,7 @@ impl<B: Backend> Connection<B> {
             heard: Cell::new(now),
         });
         server.replicas.add(&replica);
-        server.require(&self.state.client, handshake.command.unwrap_or("sync"), ADMIN);
+        server.require(&self.client_session.client, handshake.command.unwrap_or("sync"), ADMIN);
         let operations = vec![Operation::Command(export::copy(terms.ticket).into())];
         match self.backend.submit(Batch { arrived: now, operations, stale: None }).await {
             Outcome::Done { replies, .. } if replies[0].starts_with(b"+") => {}
@@ -144,7 +145,7 @@ impl<B: Backend> Connection<B> {
         let copies = copies.or(Err("this node is behind the leader; ask another"))?;
         let copies = copies.map_err(|closed| reason(&closed, &replica))?;
         // Only now is this node sure to know the users of that moment.
-        if !is_permitted(&server, &self.state.client) {
+        if !is_permitted(&server, &self.client_session.client) {
             return Err("its user may no longer replicate".into());
         }
         let copy =

@@ -25,10 +25,10 @@ impl<B: Backend> Connection<B> {
         let history = || self.backend.history();
         let record = |from| self.backend.record(from);
         let now = (server.settings.clock)();
-        let took = now - self.state.client.active.get();
+        let took = now - self.client_session.client.active.get();
         let (status, describe, history, record) = (&status, &describe, &history, &record);
         let node = NodeAccess {
-            local_ip: self.state.client.local_ip,
+            local_ip: self.client_session.client.local_ip,
             server,
             status,
             describe,
@@ -47,12 +47,13 @@ impl<B: Backend> Connection<B> {
                 Slot::Store(command) => {
                     let asked = Asked { name: command.name, writes: command.is_write() };
                     if let Some(reply) = replies.next(asked, &mut self.reply_buffer) {
-                        let share =
-                            || share_of_subscribers(command.name, reply, &self.state, &node);
+                        let share = || {
+                            share_of_subscribers(command.name, reply, &self.client_session, &node)
+                        };
                         let share = command.stated.meets(PUBSUB).then(share).flatten();
                         replies::put(
                             share.as_deref().unwrap_or(reply),
-                            self.state.protocol,
+                            self.client_session.protocol,
                             &mut self.reply_buffer,
                         );
                     }
@@ -60,25 +61,33 @@ impl<B: Backend> Connection<B> {
                 Slot::Own(command) if matches!(command.kind, Kind::Listen(..)) => {
                     let asked = Asked { name: command.name, writes: true };
                     replies.next(asked, &mut self.reply_buffer).inspect(|it| {
-                        replies::put(it, self.state.protocol, &mut self.reply_buffer)
+                        replies::put(it, self.client_session.protocol, &mut self.reply_buffer)
                     });
                 }
                 Slot::Own(command) => {
-                    execute::run(command, &mut self.state, &node, request, &mut self.reply_buffer);
+                    execute::run(
+                        command,
+                        &mut self.client_session,
+                        &node,
+                        request,
+                        &mut self.reply_buffer,
+                    );
                 }
                 Slot::Invalid => route_target::refuse(request, &mut self.reply_buffer),
                 Slot::Denied { ends, .. } => {
                     self.reply_buffer.extend_from_slice(request);
-                    self.state.ends |= ends;
+                    self.client_session.ends |= ends;
                 }
                 Slot::Said(reply) => self.reply_buffer.extend_from_slice(reply),
                 Slot::Watch => {
                     let asked = Asked { name: "watch", writes: false };
                     let versions = replies.next(asked, &mut self.reply_buffer);
                     match versions.map(|reply| &reply[..]) {
-                        Some(error @ [b'-', ..]) => {
-                            replies::put(error, self.state.protocol, &mut self.reply_buffer)
-                        }
+                        Some(error @ [b'-', ..]) => replies::put(
+                            error,
+                            self.client_session.protocol,
+                            &mut self.reply_buffer,
+                        ),
                         Some(_) => reply::ok(&mut self.reply_buffer),
                         None => {}
                     }
@@ -99,35 +108,40 @@ impl<B: Backend> Connection<B> {
                     let transaction = executed.next().expect("one for each EXEC");
                     let failed = transaction.answer(
                         &mut replies,
-                        &mut self.state,
+                        &mut self.client_session,
                         &node,
                         &mut self.reply_buffer,
                     );
                     unselected = (failed && transaction.ends_batch).then_some(transaction.before);
                 }
                 Slot::Once(once) => {
-                    let user = self.state.login.stated();
-                    once.answer(&mut replies, user, self.state.protocol, &mut self.reply_buffer);
+                    let user = self.client_session.login.stated();
+                    once.answer(
+                        &mut replies,
+                        user,
+                        self.client_session.protocol,
+                        &mut self.reply_buffer,
+                    );
                 }
             }
             execute::count(&node, slot, request, &self.reply_buffer[begin..]);
             if request.len().max(self.reply_buffer.len() - begin) >= LARGE {
                 server.note_large(
-                    &self.state.client,
+                    &self.client_session.client,
                     slot,
                     request,
                     self.reply_buffer.len() - begin,
                 );
             }
-            if !self.state.replying.advance() {
+            if !self.client_session.replying.advance() {
                 self.reply_buffer.truncate(begin);
             }
         }
         drop(executed);
-        slow_commands::note(server, &self.state.client, &self.requests, took);
+        slow_commands::note(server, &self.client_session.client, &self.requests, took);
         server.note_latency(took);
         let count = self.requests.slots().count();
-        self.state.client.traffic.borrow_mut().note_batch(count, took);
+        self.client_session.client.traffic.borrow_mut().note_batch(count, took);
         self.count_latency(now, count, outcome);
         if let Some(scope) = unselected {
             self.requests.transactions.scope = scope;

@@ -26,8 +26,13 @@ impl<B: Backend> Connection<B> {
     /// Returns whether the batch is to be traced.
     #[inline]
     pub(super) fn needs_traces(&self) -> bool {
-        let tracks_reads =
-            self.state.client.tracking.borrow().as_ref().is_some_and(|it| !it.is_broadcast());
+        let tracks_reads = self
+            .client_session
+            .client
+            .tracking
+            .borrow()
+            .as_ref()
+            .is_some_and(|it| !it.is_broadcast());
         (tracks_reads || monitors::exist(&self.permit.server))
             && self.scripts().next().is_some()
             && !self.requests.changes_users() // a node that starts looks for these in its log

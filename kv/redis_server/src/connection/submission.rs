@@ -46,7 +46,12 @@ impl<B: Backend> Connection<B> {
     pub(super) fn plan_submission(&mut self) -> Submission {
         let (server, is_traced) = (&self.permit.server, self.needs_traces());
         if !is_traced && monitors::exist(server) {
-            monitors::show(server, &self.state.client, &self.requests, &monitors::Traces::new());
+            monitors::show(
+                server,
+                &self.client_session.client,
+                &self.requests,
+                &monitors::Traces::new(),
+            );
         }
         self.plan_again(is_traced)
     }
@@ -78,8 +83,9 @@ impl<B: Backend> Connection<B> {
     /// Submits requests that had no effect once more, in a batch of their own.
     pub(super) async fn submit_again(&mut self) -> io::Result<Option<Outcome>> {
         let since = self.waiting_since();
-        self.restart_timeouts();
-        self.hidden_latency.add(self.earliest_timeout_start - since);
+        self.restart_queued_request_timeouts();
+        self.latency_before_recorded_arrival
+            .add(self.request_timeouts_start_no_earlier_than - since);
         match self.plan_again(self.needs_traces()) {
             Submission::Ordinary(batch) => self.submit(batch).await.map(Some),
             Submission::Special(special) => self.submit_special(special).await,

@@ -31,9 +31,9 @@ impl<B: Backend> Connection<B> {
     ) -> Result<usize, &'static str> {
         let bytes = names.iter().map(|it| memory_of_names(it.len(), it.size())).sum();
         if adds {
-            self.afford(self.kept_bytes, bytes)
+            self.afford(self.session_memory_bytes, bytes)
         } else {
-            self.afford(0, bytes.saturating_sub(self.kept_bytes))
+            self.afford(0, bytes.saturating_sub(self.session_memory_bytes))
         }
     }
 
@@ -60,12 +60,13 @@ impl<B: Backend> Connection<B> {
 
     /// Follows what a request may have changed: the user, and what the node keeps for the client.
     pub(super) fn follow_state(&mut self) {
-        let (server, client) = (&self.permit.server, &self.state.client);
+        let (server, client) = (&self.permit.server, &self.client_session.client);
         let inbox = &client.inbox;
         let names = client.library.iter().chain([&client.name]).map(|name| name.borrow().len());
-        self.kept_bytes = memory_of_names(inbox.subscriptions().iter().sum(), inbox.named())
-            + client.tracking.borrow().as_deref().map_or(0, Tracking::memory)
-            + names.sum::<usize>();
+        self.session_memory_bytes =
+            memory_of_names(inbox.subscriptions().iter().sum(), inbox.named())
+                + client.tracking.borrow().as_deref().map_or(0, Tracking::memory)
+                + names.sum::<usize>();
         if let Some(listeners) =
             server.listeners.as_ref().filter(|_| server.guard.mirror.has_level())
         {

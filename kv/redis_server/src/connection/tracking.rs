@@ -83,7 +83,7 @@ fn keys_read(request: Arguments<'_>) -> impl Iterator<Item = &[u8]> {
 impl<B: Backend> Connection<B> {
     #[inline]
     pub(super) fn is_tracking(&self) -> bool {
-        self.state.client.tracking.borrow().is_some()
+        self.client_session.client.tracking.borrow().is_some()
     }
 
     /// Has a batch executed, the keys that it reads tracked, and its scripts' calls shown.
@@ -106,20 +106,25 @@ impl<B: Backend> Connection<B> {
         if let (Some(at), Outcome::Done { replies, .. }) = (question, &mut outcome)
             && at < replies.len()
             && let Some((revision, _)) = blocking_queries::sights(&replies.remove(at))
-            && let Some(tracking) = &mut *self.state.client.tracking.borrow_mut()
+            && let Some(tracking) = &mut *self.client_session.client.tracking.borrow_mut()
         {
             tracking.read_at = revision;
         }
         if is_traced {
             let traces = self.take_traces(&mut outcome);
-            monitors::show(&self.permit.server, &self.state.client, &self.requests, &traces);
+            monitors::show(
+                &self.permit.server,
+                &self.client_session.client,
+                &self.requests,
+                &traces,
+            );
             self.track_scripts(&traces);
         }
         Ok(outcome)
     }
 
     fn track_scripts(&self, traces: &Traces) {
-        let (server, client) = (&self.permit.server, &self.state.client);
+        let (server, client) = (&self.permit.server, &self.client_session.client);
         let tracking = client.tracking.borrow();
         let tracking = tracking.as_deref().filter(|it| !it.is_broadcast());
         let (Some(listeners), Some(tracking)) = (&server.listeners, tracking) else { return };
@@ -135,7 +140,7 @@ impl<B: Backend> Connection<B> {
     /// the place at which to ask the store for its revision, so that a follower does not tell of
     /// changes that the reads have seen.
     fn prepare_tracked(&self, operations: &mut [Operation], is_traced: bool) -> Option<usize> {
-        let (server, client) = (&self.permit.server, &self.state.client);
+        let (server, client) = (&self.permit.server, &self.client_session.client);
         let (listeners, tracking) = (server.listeners.as_ref()?, client.tracking.borrow());
         let tracking = tracking.as_deref()?;
         if tracking.interest.ignores_own
@@ -159,14 +164,14 @@ impl<B: Backend> Connection<B> {
 
     /// Keeps an exception of `CLIENT CACHING` for the next batch, if this one has not used it.
     pub(super) fn keep_exception(&self) {
-        if let Some(tracking) = &mut *self.state.client.tracking.borrow_mut() {
+        if let Some(tracking) = &mut *self.client_session.client.tracking.borrow_mut() {
             tracking.is_excepted = Reads::of(&self.requests, tracking, true).is_excepted;
         }
     }
 
     /// Lets the invalidations go that have waited for the batch's replies.
     pub(super) fn end_tracked(&self) {
-        let (server, client) = (&self.permit.server, &self.state.client);
+        let (server, client) = (&self.permit.server, &self.client_session.client);
         if let (Some(tracking), Some(listeners)) =
             (&mut *client.tracking.borrow_mut(), &server.listeners)
         {

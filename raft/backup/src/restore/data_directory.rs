@@ -14,7 +14,7 @@ pub fn is_data_directory(path: &Path) -> bool {
 pub fn doubt(inspection: &Inspection) -> Option<&'static str> {
     if inspection.is_wrong {
         Some("wrong data: a majority of the nodes was confirmed to hold different data")
-    } else if inspection.hard_state.halted {
+    } else if inspection.hard_state.halted_by_split_brain {
         Some(
             "diverged: it holds committed entries that its leader did not have, and may be their \
              only copy",

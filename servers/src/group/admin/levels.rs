@@ -28,7 +28,7 @@ pub(crate) fn bootstrap_input(raft: &Raft) -> Option<Input> {
 
 /// Returns the index of the record that the level is to rise, if the log holds that record.
 pub(crate) fn record(log: &Log) -> Option<LogIndex> {
-    let payload = &log.entry(RECORD)?.payload;
+    let payload = &log.entry_in_memory(RECORD)?.payload;
     matches!(payload, Payload::Batch(items) if items.is_empty()).then_some(RECORD)
 }
 

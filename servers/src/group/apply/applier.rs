@@ -353,7 +353,8 @@ impl<M: StateMachine> Applier<M> {
             }
             let next = self.applied.next();
             let entry_at = |index: u64| {
-                log.entry(LogIndex(index)).or_else(|| loaded.get((index - next.0) as usize))
+                log.entry_in_memory(LogIndex(index))
+                    .or_else(|| loaded.get((index - next.0) as usize))
             };
             let entry = entry_at(next.0).expect("a committed entry is in the log, or loaded");
             let later = (next.0 + 1..=commit.0).map_while(entry_at);

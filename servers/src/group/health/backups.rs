@@ -45,7 +45,7 @@ impl CheckResults {
 
     pub fn on_report(&mut self, from: NodeId, report: &HealthReport, now: Time) {
         self.reports.retain(|_, (heard, _)| now < *heard + TIMEOUT);
-        self.reports.insert(from, (now, report.is_checking));
+        self.reports.insert(from, (now, report.is_deep_check_running));
         if let Some(deep) = report.digests.iter().find(|digest| digest.check.is_deep()) {
             let result = self.by_index.entry(deep.check.index).or_insert((now, BTreeMap::new()));
             result.1.insert(from, deep.value);

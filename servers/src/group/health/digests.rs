@@ -141,7 +141,7 @@ impl Digests {
     /// Returns what the others have reported of themselves lately.
     pub fn conditions(&self, now: Time) -> impl Iterator<Item = (NodeId, DataCondition)> {
         let heard = self.peers.iter().filter(move |(_, peer)| now < peer.heard + TIMEOUT);
-        heard.map(|(node, peer)| (*node, peer.report.condition))
+        heard.map(|(node, peer)| (*node, peer.report.data_condition))
     }
 
     pub fn differing(&self) -> &BTreeMap<NodeId, LogIndex> {
@@ -157,7 +157,7 @@ impl Digests {
     /// Handles a report. `term` is this node's.
     pub fn on_report(&mut self, from: NodeId, report: HealthReport, term: Term, now: Time) {
         self.follow(term);
-        report.checks.iter().take(2).for_each(|check| self.hear(*check));
+        report.requested_checks.iter().take(2).for_each(|check| self.hear(*check));
         self.peers.insert(from, Peer { report, heard: now });
         self.compare();
     }
@@ -167,7 +167,7 @@ impl Digests {
         if std::mem::replace(&mut self.term, term) != term {
             self.is_up_to_date &= !self.awaited.iter().any(|check| check.is_deep());
             self.awaited.clear();
-            self.own.checks.clear();
+            self.own.requested_checks.clear();
         }
     }
 
@@ -218,15 +218,16 @@ impl Digests {
             let is_early = if is_quick { is_wanted } else { self.is_worth(is_wanted, index, now) };
             let is_due = is_early || now >= self.last_deep + self.interval;
             let is_busy = self.computing.is_some() || self.awaited.iter().any(|it| it.is_deep());
-            let is_new = is_quick && self.own.checks.iter().all(|check| check.index != index);
+            let is_new =
+                is_quick && self.own.requested_checks.iter().all(|check| check.index != index);
             depth = (is_due && !is_busy)
                 .then_some(CheckDepth::Deep)
                 .or(is_new.then_some(CheckDepth::Quick));
         }
         let Some(depth) = depth else { return };
         let check = ConsistencyCheck { number: now.0, index, depth };
-        self.own.checks.retain(|other| other.is_deep() != check.is_deep());
-        self.own.checks.push(check);
+        self.own.requested_checks.retain(|other| other.is_deep() != check.is_deep());
+        self.own.requested_checks.push(check);
         self.hear(check);
     }
 
@@ -324,7 +325,7 @@ impl Digests {
             (answer(report, own.check)? == own.value).then_some(report)
         };
         let others = || members.followers(id).filter(|it| !self.witnesses.contains(it));
-        others().filter_map(equal).filter(|report| report.is_data_confirmed).count() >= 2
+        others().filter_map(equal).filter(|report| report.is_data_verified_by_peers).count() >= 2
             || others().all(|node| self.standbys.contains(&node) || equal(node).is_some())
     }
 
@@ -342,7 +343,7 @@ impl Digests {
     /// Returns the index at which a majority has shown this node to be wrong, if it has. A sole
     /// voter is no more likely to be right than its learner.
     pub fn outvoted(&self, members: &Membership) -> Option<LogIndex> {
-        let index = self.contradicted(members, |report| report.is_data_confirmed);
+        let index = self.contradicted(members, |report| report.is_data_verified_by_peers);
         index.filter(|_| members.voters.len() > 1)
     }
 
@@ -355,7 +356,8 @@ impl Digests {
         let own = self.deep().filter(|_| !self.differing.is_empty())?;
         let testimony = |node: NodeId| {
             let report = &self.peers.get(&node)?.report;
-            let counts = is_credible(report) && report.condition != DataCondition::WrongData;
+            let counts =
+                is_credible(report) && report.data_condition != DataCondition::DivergedState;
             answer(report, own.check).filter(|value| counts && *value != own.value)
         };
         let has_majority =
@@ -376,10 +378,11 @@ impl Digests {
         scrubs: bool,
         now: Time,
     ) -> Option<HealthReport> {
-        self.own.is_data_confirmed = self.own.is_data_confirmed || self.is_confirmed(id, members);
-        self.own.condition = condition;
+        self.own.is_data_verified_by_peers =
+            self.own.is_data_verified_by_peers || self.is_confirmed(id, members);
+        self.own.data_condition = condition;
         self.own.wants_deep_check = !self.is_up_to_date && self.interval > Micros(0);
-        self.own.is_checking = scrubs || self.computing.is_some();
+        self.own.is_deep_check_running = scrubs || self.computing.is_some();
         if now >= self.next_tick {
             self.next_tick = now + TICK;
             self.peers.retain(|node, _| members.is_member(*node));
@@ -410,13 +413,14 @@ impl Digests {
                 None => (None, asked),
             };
             let value = own.zip(report).and_then(|(own, report)| answer(report, own.check));
-            let is_checking = report.is_some_and(|it| it.is_checking) && now < heard + TIMEOUT;
+            let is_checking =
+                report.is_some_and(|it| it.is_deep_check_running) && now < heard + TIMEOUT;
             if self.has_more() || is_checking || (value.is_none() && now < asked + TIMEOUT) {
                 return None;
             }
             if let (Some(own), Some(value), Some(report)) = (own, value, report) {
                 verified.index = own.check.index;
-                verified.answers.insert(node, (value, report.condition));
+                verified.answers.insert(node, (value, report.data_condition));
             }
         }
         Some(verified)

@@ -210,7 +210,7 @@ impl Handshake {
             if peers.heard(node).is_none_or(is_silent)
                 && let Some(own) = self.introduction(replica)
             {
-                let call = HandshakeRequest { receiver_is_silent: true, ..own };
+                let call = HandshakeRequest { has_not_heard_from_receiver: true, ..own };
                 self.promises.push((node, Content::HandshakeRequest(call)));
             }
         }
@@ -221,13 +221,13 @@ impl Handshake {
         let starts = starts.filter(|_| self.is_strict || are_understood(replica))?;
         let members = replica.membership();
         let stated = members.contact(replica.id);
-        let mut addresses = Vec::from_iter(stated.map(|own| own.peer.clone()));
-        if !self.address.is_empty() && !addresses.contains(&self.address) {
-            addresses.push(self.address.clone());
+        let mut sender_addresses = Vec::from_iter(stated.map(|own| own.peer.clone()));
+        if !self.address.is_empty() && !sender_addresses.contains(&self.address) {
+            sender_addresses.push(self.address.clone());
         }
         let members_version = stated.map_or(0, |_| members.version);
         let directory_generation = replica.directory_generation();
-        Some(HandshakeRequest { directory_generation, addresses, members_version, ..starts })
+        Some(HandshakeRequest { directory_generation, sender_addresses, members_version, ..starts })
     }
 
     /// Returns when an introduction may be due, or the ends of logs are to be written down.
@@ -258,31 +258,34 @@ impl Handshake {
     pub fn on_introduction(
         &mut self,
         from: NodeId,
-        incarnation: Boot,
+        receiver_incarnation: Boot,
         told: &HandshakeRequest,
         min_generation_to_supersede: LogIndex,
     ) {
-        if told.receiver_is_silent {
+        if told.has_not_heard_from_receiver {
             // Another introduction shows whether this node's frames still reach that process.
             self.known_to.entry(from).and_modify(|known| *known = Boot(0));
         }
-        let missing_incarnation = self.known_incarnations.missing(from, told);
-        self.introduced.insert(from, incarnation);
-        if missing_incarnation.is_none()
-            && self.known_incarnations.may_count(from, incarnation, told)
+        let incarnation_unknown_to_receiver = self.known_incarnations.missing(from, told);
+        self.introduced.insert(from, receiver_incarnation);
+        if incarnation_unknown_to_receiver.is_none()
+            && self.known_incarnations.may_count(from, receiver_incarnation, told)
         {
-            self.is_changed |=
-                self.known_incarnations.remember(from, incarnation, told.directory_generation);
+            self.is_changed |= self.known_incarnations.remember(
+                from,
+                receiver_incarnation,
+                told.directory_generation,
+            );
         }
         let LastIncarnation { generation, kept, .. } = self.known_incarnations.of(from);
-        let missing_incarnation = missing_incarnation.unwrap_or_default();
+        let incarnation_unknown_to_receiver = incarnation_unknown_to_receiver.unwrap_or_default();
         let recognition = HandshakeReply {
-            incarnation,
-            missing_incarnation,
-            known_durable_commit: kept,
-            known_directory_generation: generation,
+            receiver_incarnation,
+            incarnation_unknown_to_receiver,
+            receiver_durable_commit: kept,
+            receiver_last_counted_generation: generation,
             min_generation_to_supersede,
-            missing_never_counted: false,
+            no_later_incarnation_in_quorum: false,
         };
         self.promises.push((from, Content::HandshakeReply(recognition)));
     }
@@ -297,21 +300,25 @@ impl Handshake {
         is_disk_outdated: bool,
     ) -> Option<Input> {
         let HandshakeReply {
-            incarnation,
-            missing_incarnation,
-            known_durable_commit: known_committed,
+            receiver_incarnation,
+            incarnation_unknown_to_receiver,
+            receiver_durable_commit: committed_position_we_held,
             ..
         } = told;
         if incarnation != self.incarnation {
             return None;
         }
-        if missing_incarnation == Boot(0) {
+        if incarnation_unknown_to_receiver == Boot(0) {
             self.known_to.insert(from, its);
             self.repeat_kept(from); // the other node may have been down
         }
         // A node that was recovering in this incarnation has told that, or will.
         let is_news = !self.known_incarnations.is_recovering();
-        is_news.then_some(Input::RememberedByPeer { peer: from, is_disk_outdated, known_committed })
+        is_news.then_some(Input::PeerReportedOurPastState {
+            peer: from,
+            is_disk_outdated,
+            committed_position_we_held,
+        })
     }
 
     /// Tells a node again how far this log reaches. A node with an empty log must learn of commits

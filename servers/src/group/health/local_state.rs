@@ -89,7 +89,8 @@ enum DamagedPart {
 impl OwnHealth {
     /// Creates the state of a node whose directory has these marks.
     pub fn new(is_wrong: bool, is_suspect: bool, is_disputed: bool) -> OwnHealth {
-        let condition = if is_wrong { DataCondition::WrongData } else { DataCondition::Healthy };
+        let condition =
+            if is_wrong { DataCondition::DivergedState } else { DataCondition::Healthy };
         OwnHealth { condition, is_suspect, is_disputed, ..OwnHealth::default() }
     }
 
@@ -107,9 +108,9 @@ impl OwnHealth {
             Finding::Agreed => self.is_suspect = self.is_diverged,
             Finding::Contradicted => self.is_suspect = true,
             Finding::Outvoted(index)
-                if self.condition != DataCondition::WrongData && !self.is_diverged =>
+                if self.condition != DataCondition::DivergedState && !self.is_diverged =>
             {
-                (self.condition, self.is_suspect) = (DataCondition::WrongData, true);
+                (self.condition, self.is_suspect) = (DataCondition::DivergedState, true);
                 reactions.push(Reaction::MarkWrong);
                 reactions.push(Reaction::Log(format!(
                     "a majority holds different data after entry {index}: this node has stopped \
@@ -154,7 +155,7 @@ impl OwnHealth {
     pub fn integrity(&self) -> Integrity {
         match self.condition {
             _ if self.is_diverged => Integrity::Diverged,
-            DataCondition::WrongData => Integrity::WrongData,
+            DataCondition::DivergedState => Integrity::WrongData,
             // Before `DamagedLog`: a suspect node may have the only correct data, so it keeps its log.
             _ if self.is_suspect => Integrity::Suspect,
             _ if self.has_removed_damage() => Integrity::RemovedDamage,
@@ -171,12 +172,12 @@ impl OwnHealth {
 
     /// Returns the condition that others are told. Released programs know no finer conditions.
     pub fn condition(&self) -> DataCondition {
-        if self.is_suspect { DataCondition::WrongData } else { self.condition }
+        if self.is_suspect { DataCondition::DivergedState } else { self.condition }
     }
 
     /// Returns whether the node's data must reach no client and no other node.
     pub fn withholds_data(&self) -> bool {
-        self.condition() == DataCondition::WrongData
+        self.condition() == DataCondition::DivergedState
     }
 
     /// Returns whether [`Finding::CaughtUp`] or [`Finding::Connected`] is still missing.

@@ -41,7 +41,7 @@ pub struct Report {
     pub witnesses: BTreeSet<NodeId>,
     /// The members that it calls standbys.
     pub standbys: BTreeSet<NodeId>,
-    /// See [`MemberRoles::forced_takeover_nodes`](messages::MemberRoles::forced_takeover_nodes). Only a node's own lifecycle is told them.
+    /// See [`MemberRoles::members_after_forced_takeover`](messages::MemberRoles::members_after_forced_takeover). Only a node's own lifecycle is told them.
     pub heirs: BTreeSet<NodeId>,
     /// The clusters that the node's cluster has replaced.
     pub superseded: BTreeSet<ClusterId>,
@@ -137,7 +137,7 @@ impl Report {
             voters: membership.voters.clone(),
             witnesses: check.roles.witnesses.clone(),
             standbys: check.roles.standbys_among(membership),
-            heirs: check.roles.forced_takeover_nodes(membership, status.id),
+            heirs: check.roles.members_after_forced_takeover(membership, status.id),
             superseded: check.roles.superseded.clone(),
             takeover: TakeoverSummary::default(),
             has_stored_voters: true,

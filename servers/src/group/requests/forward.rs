@@ -130,7 +130,7 @@ impl Copies {
             request_id: number,
             leader_term: term,
             operations: requests[id].operations.clone(),
-            first_request_id: requests
+            first_attempt_request_id: requests
                 .set_forwarded(id, ForwardedCopy { number, to, term, incarnation, repeat }),
             accepts_reply_in_parts: true,
             batch_number: id.0,
@@ -160,7 +160,7 @@ impl Copies {
             request_id: number,
             leader_term: copy.term,
             operations: Vec::new(),
-            first_request_id: if requester == Requester::Reads { number } else { first },
+            first_attempt_request_id: if requester == Requester::Reads { number } else { first },
             accepts_reply_in_parts: true,
             batch_number: id.0,
             lowest_pending_batch: requests.floor(),

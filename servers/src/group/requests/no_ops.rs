@@ -51,7 +51,7 @@ impl NoOps {
         if applier.applied() < log.last().index {
             return None;
         }
-        if due <= log.last_time() {
+        if due <= log.last_entry_time() {
             return Some(self.last + BACKLOG_PACE);
         }
         let ahead = Micros(due.0.saturating_sub(log_time.0));

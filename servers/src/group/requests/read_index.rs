@@ -40,8 +40,9 @@ impl Questions {
         if reads.is_empty() {
             return None;
         }
-        let next_at =
-            read_pacing::next_confirmation_at(self.open.keys().map(|id| requests[*id].arrived));
+        let next_at = read_pacing::next_read_confirmation_at(
+            self.open.keys().map(|id| requests[*id].arrived),
+        );
         if next_at.is_none_or(|at| now < at) {
             self.deadline = next_at;
             return None;

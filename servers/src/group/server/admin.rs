@@ -53,7 +53,7 @@ impl<M: StateMachine> Server<M> {
             && !self.replica().is_in_election_backoff(self.now)
             && !self.admin.slow_disk.is_in_doubt();
         if let Some(leader) = self.admin.preference.offer(self.now, &self.raft, is_fit) {
-            self.send(leader, Content::LeadershipOffer(self.settings.priority));
+            self.send(leader, Content::OfferToLeadWithPriority(self.settings.priority));
         }
     }
 
@@ -61,7 +61,7 @@ impl<M: StateMachine> Server<M> {
     /// nothing for too long because it waits for one. Returns whether it leads in such a state.
     fn transfer_if_held_up(&mut self) -> bool {
         let since = self.admin.throttled_since.unwrap_or(self.now);
-        self.admin.throttled_since = self.snapshots.has_backpressure.then_some(since);
+        self.admin.throttled_since = self.snapshots.is_apply_paused_for_memory.then_some(since);
         let Some(led_since) = self.health.led_since else {
             let leader = self.state().leader(self.replica()).filter(|it| *it != self.replica().id);
             self.admin.previous_leader = leader.or(self.admin.previous_leader);
@@ -71,7 +71,7 @@ impl<M: StateMachine> Server<M> {
         let elected_after = Micros(led_since.0.saturating_sub(since.0));
         let patience = self.settings.max_busy.max(elected_after);
         let is_throttled =
-            self.snapshots.has_backpressure && self.now > since.max(led_since) + patience;
+            self.snapshots.is_apply_paused_for_memory && self.now > since.max(led_since) + patience;
         let is_held_up = is_throttled || self.lacks_snapshots();
         if is_held_up && !self.admin.requests.has_transfer() && self.now >= self.admin.resigns_at {
             self.admin.resigns_at = self.now + RETRY_WHILE_HELD_UP;
@@ -85,7 +85,7 @@ impl<M: StateMachine> Server<M> {
     /// Returns whether snapshots have failed for so long that this node refuses writes as a leader.
     pub(super) fn lacks_snapshots(&self) -> bool {
         self.snapshots.local.machine_failure().is_some()
-            && self.snapshots.local.is_overdue(self.applier.logged())
+            && self.snapshots.local.is_log_over_twice_budget(self.applier.logged())
     }
 
     /// Tells the rules whether this node is unfit to lead.
@@ -174,7 +174,7 @@ impl<M: StateMachine> Server<M> {
         let Some(leader) = self.leadership().leader else { return };
         if leader != self.replica().id {
             if self.replica().log().level() >= Level::TENTH {
-                self.send(leader, Content::LeadershipOffer(ASKED_FOR));
+                self.send(leader, Content::OfferToLeadWithPriority(ASKED_FOR));
             }
         } else if !self.admin.requests.has_transfer() {
             self.administer(Order::HandOver(None));

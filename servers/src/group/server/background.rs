@@ -10,14 +10,17 @@ use crate::machine::StateMachine;
 impl<M: StateMachine> Server<M> {
     pub(super) fn on_background_event(&mut self, event: BackgroundEvent) {
         match event {
-            BackgroundEvent::Taken(taken) => match &mut self.snapshots.exports {
+            BackgroundEvent::Taken(taken) => match &mut self.snapshots.on_disk_machine_exports {
                 Some(exports) => exports.on_taken(taken, self.now),
                 None => {
                     self.outbox.jobs.extend(self.snapshots.local.on_write_finished(taken, self.now))
                 }
             },
             BackgroundEvent::Checkpointed(taken, size) => {
-                self.snapshots.exports.iter_mut().for_each(|exports| exports.database_size = size);
+                self.snapshots
+                    .on_disk_machine_exports
+                    .iter_mut()
+                    .for_each(|exports| exports.database_size = size);
                 self.outbox.jobs.extend(self.snapshots.local.on_write_finished(taken, self.now));
             }
             BackgroundEvent::InPlace(in_place) => self.on_in_place(in_place),
@@ -39,7 +42,7 @@ impl<M: StateMachine> Server<M> {
             }
             BackgroundEvent::Fetched(fetch, entries) => self.on_fetched(fetch, entries),
             BackgroundEvent::Loaded(piece, entries) => {
-                self.replay.on_loaded(piece, entries, &mut self.applier);
+                self.startup_log_replay.on_loaded(piece, entries, &mut self.applier);
             }
             BackgroundEvent::Restored => self.on_restored(),
             BackgroundEvent::Digested(digest) => self.on_digested(digest),
@@ -58,7 +61,7 @@ impl<M: StateMachine> Server<M> {
         let is_unapplied = fetch.first.index > self.applied()
             && self.replica().log().contains_position(fetch.first);
         if entries.is_empty() && is_unapplied {
-            self.replay.unreadable = Some(fetch.first);
+            self.startup_log_replay.unreadable = Some(fetch.first);
         } else if entries.is_empty() && covered < Some(fetch.first.index) {
             self.health.scrub.want();
             self.want_snapshot();

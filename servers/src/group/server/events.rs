@@ -129,7 +129,7 @@ impl<M: StateMachine> Server<M> {
                 }
                 self.step(Input::Message { from, term, message });
             }
-            Content::LeadershipOffer(priority) => self.on_offer(from, priority),
+            Content::OfferToLeadWithPriority(priority) => self.on_offer(from, priority),
             Content::DurableIndexesRequest => {
                 if let Some(held) = durable_copies::held(&self.raft, &self.peers, self.now) {
                     self.send(from, Content::DurableIndexesReply(held));

@@ -66,7 +66,7 @@ impl<M: StateMachine> Server<M> {
                 .snapshots
                 .local
                 .machine_failure()
-                .or_else(|| self.snapshots.exports.as_ref()?.failure.as_deref())
+                .or_else(|| self.snapshots.on_disk_machine_exports.as_ref()?.failure.as_deref())
                 .map(str::to_owned),
             digest: self.health.digests.failure().map(str::to_owned),
             cannot_restore: self.snapshots.commit_at_restore_failure

@@ -53,22 +53,24 @@ impl<M: StateMachine> Server<M> {
 
     /// Tells a peer whose frame was dropped that it is behind, so that an older copy stops counting
     /// at once.
-    pub(super) fn on_outdated(&mut self, from: NodeId, incarnation: Boot) {
+    pub(super) fn on_outdated(&mut self, from: NodeId, receiver_incarnation: Boot) {
         let replica = &self.raft.replica;
         if handshake::are_understood(replica)
-            && let Some(missing_incarnation) =
+            && let Some(incarnation_unknown_to_receiver) =
                 self.peers.remind(from, self.now, replica.config.heartbeat)
         {
             let counted = self.health.handshake.last_counted(from);
             let told = HandshakeReply {
-                incarnation,
-                missing_incarnation,
-                known_durable_commit: LogPosition::ZERO,
-                known_directory_generation: counted.map_or(NO_GENERATION, |last| last.generation),
+                receiver_incarnation,
+                incarnation_unknown_to_receiver,
+                receiver_durable_commit: LogPosition::ZERO,
+                receiver_last_counted_generation: counted
+                    .map_or(NO_GENERATION, |last| last.generation),
                 min_generation_to_supersede: self
                     .displacing_generation(from)
-                    .max(self.outranking(from, missing_incarnation)),
-                missing_never_counted: counted.is_some_and(|last| last.incarnation <= incarnation),
+                    .max(self.outranking(from, incarnation_unknown_to_receiver)),
+                no_later_incarnation_in_quorum: counted
+                    .is_some_and(|last| last.incarnation <= receiver_incarnation),
             };
             self.send(from, Content::HandshakeReply(told));
         }
@@ -103,15 +105,15 @@ impl<M: StateMachine> Server<M> {
     }
 
     pub(super) fn on_recognition(&mut self, from: NodeId, its: Boot, told: HandshakeReply) {
-        let is_older = told.missing_incarnation != Boot(0)
-            && !told.missing_never_counted
-            && told.known_directory_generation >= self.replica().directory_generation();
+        let is_older = told.incarnation_unknown_to_receiver != Boot(0)
+            && !told.no_later_incarnation_in_quorum
+            && told.receiver_last_counted_generation >= self.replica().directory_generation();
         let input = self.health.handshake.on_recognition(from, its, told, is_older);
         self.step(input);
-        if told.incarnation == self.incarnation() {
+        if told.receiver_incarnation == self.incarnation() {
             self.health.digests.repeat_report();
             self.exceed(
-                told.missing_incarnation,
+                told.incarnation_unknown_to_receiver,
                 told.min_generation_to_supersede,
                 is_older.then_some(from),
             );
@@ -150,10 +152,10 @@ impl<M: StateMachine> Server<M> {
         let incarnation = known.next((mix(own) & !1 | own & 1) as u32);
         self.settings.incarnation = incarnation;
         self.applier.set_node(self.raft.replica.id, incarnation);
-        self.step(witness.map(|peer| Input::RememberedByPeer {
+        self.step(witness.map(|peer| Input::PeerReportedOurPastState {
             peer,
             is_disk_outdated: true,
-            known_committed: LogPosition::ZERO,
+            committed_position_we_held: LogPosition::ZERO,
         }));
         self.health.handshake.restart(incarnation, &self.raft.replica);
     }

@@ -21,7 +21,7 @@ impl<M: StateMachine> Server<M> {
             Some((
                 node,
                 Micros(
-                    self.log_time?
+                    self.leader_log_time?
                         .0
                         .saturating_sub(replica.log().data_directory_emptied_at(node)?.0),
                 ),
@@ -46,7 +46,7 @@ impl<M: StateMachine> Server<M> {
             standby_lags: self.standby_lags(),
             is_detached: self.settings.is_detached,
             last_written: WallTime(
-                log.last_time().0.saturating_add_signed(log.wall_clock_offset()),
+                log.last_entry_time().0.saturating_add_signed(log.wall_clock_offset()),
             ),
         }
     }
@@ -79,7 +79,7 @@ impl<M: StateMachine> Server<M> {
             let is_current = self.health.watermark.is_reached_by(replica.log().durable_index());
             Vitals { is_current, ..self.own_vitals() }
         } else {
-            let condition = self.peers.present_report(node).map(|report| report.condition);
+            let condition = self.peers.present_report(node).map(|report| report.data_condition);
             Vitals {
                 counts: state.counts_towards_quorum(node)?,
                 is_intact: condition

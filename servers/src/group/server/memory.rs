@@ -29,7 +29,7 @@ impl<M: StateMachine> Server<M> {
 
     /// Lets no entries be applied while changes would take too much memory. Requests wait meanwhile.
     pub fn apply_backpressure(&mut self, has_backpressure: bool) {
-        self.snapshots.has_backpressure = has_backpressure;
+        self.snapshots.is_apply_paused_for_memory = has_backpressure;
         if has_backpressure {
             self.note_busy(self.now);
         }
@@ -38,15 +38,15 @@ impl<M: StateMachine> Server<M> {
     /// Returns how many bytes of its snapshot a leader should have written so as to refuse no writes.
     pub(crate) fn due_of_leader(&self) -> u64 {
         let leads = self.state().role() == Role::Leader;
-        if leads { self.snapshots.local.min_bytes_written(self.applier.logged()) } else { 0 }
+        if leads { self.snapshots.local.write_pacing_min_bytes(self.applier.logged()) } else { 0 }
     }
 
     /// Returns the index up to which entries may be applied now.
     pub(super) fn applicable(&self) -> LogIndex {
-        let waits = self.snapshots.has_backpressure || self.is_unloaded();
+        let waits = self.snapshots.is_apply_paused_for_memory || self.is_unloaded();
         let commit = self.applier.at_hand(self.replica().log(), self.replica().commit_index());
         // A database must not get ahead of the log, from which a start rebuilds the sessions.
-        let durable = if self.snapshots.exports.is_some() {
+        let durable = if self.snapshots.on_disk_machine_exports.is_some() {
             self.replica().log().durable_index()
         } else {
             commit
@@ -59,7 +59,7 @@ impl<M: StateMachine> Server<M> {
     pub fn is_flooded(&self) -> bool {
         let (replica, resident) = (self.replica(), self.settings.resident_bytes);
         let most = resident.saturating_add(replica.config.uncommitted_bytes);
-        replica.log().bytes() > most && self.has_entries_to_apply()
+        replica.log().in_memory_bytes() > most && self.has_entries_to_apply()
     }
 
     /// Checks that the entries that the start has left on disk could be read so far.
@@ -67,7 +67,7 @@ impl<M: StateMachine> Server<M> {
     /// # Errors
     /// If not. The node must exit, and its next start deals with the damage.
     pub fn check_replay(&self) -> Result<(), WalError> {
-        let Some(position) = self.replay.unreadable else { return Ok(()) };
+        let Some(position) = self.startup_log_replay.unreadable else { return Ok(()) };
         let why = io::Error::other("it has become unreadable since the node started");
         Err(WalError::new(format!("entry {position} of the log"), "replay", why))
     }
@@ -80,8 +80,9 @@ impl<M: StateMachine> Server<M> {
     /// Fills an unloaded server with the restored state if the rules do not install its snapshot,
     /// since the log has come as far meanwhile. They must know by then that it is committed.
     pub(super) fn install_if_unloaded(&mut self) {
-        let is_left =
-            |_: &_| self.is_unloaded() && self.raft.effects().snapshot_to_install.is_none();
+        let is_left = |_: &_| {
+            self.is_unloaded() && self.raft.effects().restored_snapshot_to_activate.is_none()
+        };
         let restored = self
             .snapshots
             .receiving

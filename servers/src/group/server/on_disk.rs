@@ -42,23 +42,28 @@ impl<M: StateMachine> Server<M> {
     /// Like [`want_snapshot`](Server::want_snapshot), for one that holds the whole state.
     pub fn want_export(&mut self) -> Option<LogIndex> {
         let index = self.want_snapshot()?;
-        self.snapshots.exports.iter_mut().for_each(|exports| exports.want(index, self.now));
+        self.snapshots
+            .on_disk_machine_exports
+            .iter_mut()
+            .for_each(|exports| exports.want(index, self.now));
         Some(index)
     }
 
     /// Returns the newest snapshot that holds the whole state.
     pub fn export(&self) -> Option<Snapshot> {
-        let Some(exports) = &self.snapshots.exports else { return self.sound_snapshot() };
+        let Some(exports) = &self.snapshots.on_disk_machine_exports else {
+            return self.sound_snapshot();
+        };
         exports.newest().map(|whole| Snapshot { position: whole.meta.position, bytes: whole.size })
     }
 
     pub(crate) fn take_export_error(&mut self) -> Option<SnapshotError> {
-        self.snapshots.exports.as_mut()?.error.take()
+        self.snapshots.on_disk_machine_exports.as_mut()?.error.take()
     }
 
     pub(crate) fn hold_export(&mut self, position: LogPosition, reader: &Arc<()>) {
         self.snapshots
-            .exports
+            .on_disk_machine_exports
             .iter_mut()
             .for_each(|exports| exports.hold(position, Arc::downgrade(reader)));
     }
@@ -68,7 +73,7 @@ impl<M: StateMachine> Server<M> {
     pub(super) fn resident_bytes(&self) -> usize {
         let on_disk = self
             .snapshots
-            .exports
+            .on_disk_machine_exports
             .as_ref()
             .and(usize::try_from(self.settings.snapshot_bytes / 4).ok());
         self.settings.resident_bytes.min(on_disk.unwrap_or(usize::MAX))
@@ -77,8 +82,8 @@ impl<M: StateMachine> Server<M> {
     /// Sets how much log is kept for followers, by the size of what they would get instead. It is
     /// more from the beginning of an export, whose size is not known yet, until they have caught up.
     pub(super) fn limit_log(&mut self) {
-        let (replica, least) = (&mut self.raft.replica, self.snapshots.local.retention_limit());
-        let Some(exports) = &mut self.snapshots.exports else {
+        let (replica, least) = (&mut self.raft.replica, self.snapshots.local.log_retention_bytes());
+        let Some(exports) = &mut self.snapshots.on_disk_machine_exports else {
             return replica.config.pinned_bytes = least;
         };
         let usual = least.max(usize::try_from(exports.database_size / 2).unwrap_or(usize::MAX));
@@ -87,7 +92,7 @@ impl<M: StateMachine> Server<M> {
         }
         replica.config.pinned_bytes = match exports.is_taking() {
             true => usize::MAX,
-            false => usual.max(self.snapshots.local.retention_limit_for(exports.size)),
+            false => usual.max(self.snapshots.local.log_retention_for_snapshot_size(exports.size)),
         };
     }
 
@@ -117,7 +122,7 @@ impl<M: StateMachine> Server<M> {
         for witness in Vec::from_iter(followers.extract_if(.., needs_no_data)) {
             self.skip_witness_ahead(witness);
         }
-        let Some(exports) = &mut self.snapshots.exports else {
+        let Some(exports) = &mut self.snapshots.on_disk_machine_exports else {
             return self.snapshots.sending.add(followers);
         };
         let checkpoint = self.raft.replica.snapshot().map_or(LogIndex(0), |it| it.position.index);
@@ -126,7 +131,9 @@ impl<M: StateMachine> Server<M> {
 
     /// Gives up an export that is gone, or that a follower has found damaged.
     pub(super) fn discard_export(&mut self, position: LogPosition) {
-        let Some(task) = self.snapshots.exports.as_mut().and_then(|it| it.discard(position)) else {
+        let Some(task) =
+            self.snapshots.on_disk_machine_exports.as_mut().and_then(|it| it.discard(position))
+        else {
             return;
         };
         self.outbox.tasks.push(task);
@@ -136,7 +143,7 @@ impl<M: StateMachine> Server<M> {
 
     /// Begins an export if somebody waits for one, passes followers on, and removes unused exports.
     pub(super) fn advance_exports(&mut self) {
-        let Some(exports) = &mut self.snapshots.exports else { return };
+        let Some(exports) = &mut self.snapshots.on_disk_machine_exports else { return };
         let (now, peers, sending) = (self.now, &self.peers, &mut self.snapshots.sending);
         let is_heard = |node| peers.heard(node).is_some_and(|at| now < at + HEARD_WITHIN);
         sending.add(exports.take_served(|node| self.raft.state().needs_snapshot(node)));
@@ -145,7 +152,7 @@ impl<M: StateMachine> Server<M> {
         self.outbox.tasks.extend(exports.expire(now, is_sent));
         let silent = exports.take_silent(now, is_heard);
         if exports.is_due(now, self.applier.applied(), is_heard)
-            && self.raft.effects().snapshot_to_install.is_none()
+            && self.raft.effects().restored_snapshot_to_activate.is_none()
             && let Some(meta) = meta_at_applied_index(self.raft.replica.log(), &self.applier)
             && !meta.membership.voters.is_empty()
         {

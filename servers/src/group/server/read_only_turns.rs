@@ -48,21 +48,21 @@ impl<M: StateMachine> Server<M> {
         let indexes =
             [self.replica().log().last().index, self.replica().commit_index(), self.applied()];
         let state = Some((self.leadership(), indexes));
-        let is_due = state != self.bookkeeping.state
-            || self.now >= self.bookkeeping.done_at + INTERVAL
+        let is_due = state != self.bookkeeping_schedule.state
+            || self.now >= self.bookkeeping_schedule.done_at + INTERVAL
             || self.health.digests.has_more();
-        let done_at = if is_due { self.now } else { self.bookkeeping.done_at };
-        self.bookkeeping = Routine { done_at, state, is_skipped: !is_due };
+        let done_at = if is_due { self.now } else { self.bookkeeping_schedule.done_at };
+        self.bookkeeping_schedule = Routine { done_at, state, is_skipped: !is_due };
         is_due
     }
 
     /// Makes the present turn do all its bookkeeping, because of something that is no [`Event`].
     pub(crate) fn interrupt_routine(&mut self) {
-        self.bookkeeping.interrupt();
+        self.bookkeeping_schedule.interrupt();
     }
 
     /// Returns whether the last turn has changed nothing that the status must show at once.
     pub(crate) fn was_routine_turn(&self) -> bool {
-        self.bookkeeping.is_skipped
+        self.bookkeeping_schedule.is_skipped
     }
 }

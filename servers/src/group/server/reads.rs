@@ -26,7 +26,7 @@ impl<M: StateMachine> Server<M> {
     /// batch has to, since it may be interrupted.
     pub(super) fn read_by_lease(&mut self, operations: &[Operation]) -> Option<Vec<Bytes>> {
         let (replica, [query]) = (&self.raft.replica, operations) else { return None };
-        if query.is_command() || !self.raft.state().has_fresh_lease(replica) {
+        if query.is_command() || !self.raft.state().has_lease_not_due_for_renewal(replica) {
             return None;
         }
         self.requests.lease_reads_left = self.requests.lease_reads_left.checked_sub(1)?;
@@ -56,7 +56,7 @@ impl<M: StateMachine> Server<M> {
     pub(super) fn leave_to_leader(&mut self, read: RequestId) {
         self.unregister_from_stage(read);
         self.requests.pending.set_for_leader(read);
-        self.on_not_appended(read);
+        self.redispatch_or_reject_unappended(read);
     }
 
     /// Hands a shared batch back to the driver. Queries beyond the end of `replies` have not run.

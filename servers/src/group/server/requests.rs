@@ -120,7 +120,7 @@ impl<M: StateMachine> Server<M> {
             request_id: number,
             leader_term,
             operations,
-            first_request_id: first,
+            first_attempt_request_id: first,
             batch_number,
             lowest_pending_batch,
             directory_generation: generation,
@@ -157,7 +157,7 @@ impl<M: StateMachine> Server<M> {
     /// Refreshes `log_time`, the leader's reading of the replicated clock. Proposes a no-op entry
     /// if the state machine or a read is waiting for an entry to advance that clock.
     pub(super) fn advance_log_time(&mut self) {
-        self.log_time = self.raft.log_time();
+        self.leader_log_time = self.raft.log_time();
         let no_op = self.requests.no_ops.input(self.now, self.no_op_deadline());
         self.step(no_op);
     }
@@ -165,7 +165,12 @@ impl<M: StateMachine> Server<M> {
     /// Returns when the leader should propose a no-op entry to trigger time-based work in the state
     /// machine. `None` if no such work is scheduled, or this node is not the leader.
     pub(super) fn no_op_deadline(&self) -> Option<Time> {
-        self.requests.no_ops.deadline(self.now, self.log_time?, self.replica().log(), &self.applier)
+        self.requests.no_ops.deadline(
+            self.now,
+            self.leader_log_time?,
+            self.replica().log(),
+            &self.applier,
+        )
     }
 
     /// Dispatches the requests that are not in progress anywhere. The leader passes them to Raft. A
@@ -225,7 +230,7 @@ impl<M: StateMachine> Server<M> {
     fn submit_to_raft(&mut self, id: RequestId) {
         if self.health.own.withholds_data() {
             return match self.requests.pending[id].requester {
-                Requester::Peer { .. } => self.on_not_appended(id),
+                Requester::Peer { .. } => self.redispatch_or_reject_unappended(id),
                 _ => self.reply(id, refused(&self.requests.pending[id], WRONG_DATA)),
             };
         }
@@ -272,12 +277,12 @@ impl<M: StateMachine> Server<M> {
             Answer::ReadAt(index) => match request.requester {
                 Requester::Peer { copy, .. } if request.operations.is_empty() => {
                     self.remove_request(id);
-                    let time = self.log_time.unwrap_or_default();
+                    let time = self.leader_log_time.unwrap_or_default();
                     self.reply_to_peer(copy, ForwardOutcome::ReadIndex(index, time));
                 }
                 _ => self.read_at(id, index, AsOf::Now, NEVER),
             },
-            Answer::NotLeader => self.on_not_appended(id),
+            Answer::NotLeader => self.redispatch_or_reject_unappended(id),
             Answer::Busy => self.reply(id, refused(request, Outcome::Busy)),
             Answer::DiskFull => self.reply(id, refused(request, Outcome::Full)),
             // Raft gives these answers only to admin requests.
@@ -301,7 +306,7 @@ impl<M: StateMachine> Server<M> {
                 Answer::Appended(entry) => self.read_at(id, entry.index, AsOf::Applied, NEVER),
                 Answer::Busy => self.reply(id, Outcome::Busy),
                 Answer::DiskFull => self.reply(id, Outcome::Full),
-                _ => self.on_not_appended(id),
+                _ => self.redispatch_or_reject_unappended(id),
             }
         }
     }
@@ -347,13 +352,13 @@ impl<M: StateMachine> Server<M> {
                 self.reply(id, Outcome::Done { replies, position: None });
             }
             Finished::Split { id, replies } => self.split(id, replies),
-            Finished::Replaced { id } => self.on_not_appended(id),
+            Finished::Replaced { id } => self.redispatch_or_reject_unappended(id),
             // The entry is a duplicate, and the original's result is lost if a snapshot covered it
             // on this node. A forwarding peer is not told so: it gets the result from its own log.
             Finished::Repeated { id, position } => {
                 self.reply(id, Outcome::Uncertain { position: Some(position) });
             }
-            Finished::Due { id } if self.log_time.is_some() => {
+            Finished::Due { id } if self.leader_log_time.is_some() => {
                 self.requests.pending.set(id, RequestStage::Asked);
                 self.requests.no_ops.hold(id);
             }

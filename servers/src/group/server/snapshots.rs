@@ -89,7 +89,7 @@ impl<M: StateMachine> Server<M> {
     }
 
     pub(super) fn remove_obsolete(&mut self) {
-        let is_pinned = self.replica().retains_evicted_entries()
+        let is_pinned = self.replica().retains_compactable_entries_on_disk()
             && self.replica().disk_space() == Space::Enough;
         self.outbox.tasks.extend(
             self.snapshots.obsolete_files.release(is_pinned, self.snapshots.sending.position()),
@@ -122,21 +122,27 @@ impl<M: StateMachine> Server<M> {
     /// Returns how many bytes of the snapshot that is being taken should be written by now; all if
     /// work on snapshots should not rest.
     pub(crate) fn owed(&self) -> u64 {
-        let is_exporting =
-            self.snapshots.exports.as_ref().is_some_and(|exports| exports.is_taking());
+        let is_exporting = self
+            .snapshots
+            .on_disk_machine_exports
+            .as_ref()
+            .is_some_and(|exports| exports.is_taking());
         let is_late =
             (is_exporting || self.snapshots.sending.position().is_some()) && self.hurries();
         // A database can be so large that resting would leave a replica missing for hours.
-        let is_refilling = self.snapshots.exports.as_ref().is_some_and(|exports| {
+        let is_refilling = self.snapshots.on_disk_machine_exports.as_ref().is_some_and(|exports| {
             exports.has_followers()
                 || self.snapshots.sending.position().is_some()
                 || self.snapshots.receiving.has_begun()
         });
-        if is_late || is_refilling || self.is_transfer_awaited() || self.snapshots.has_backpressure
+        if is_late
+            || is_refilling
+            || self.is_transfer_awaited()
+            || self.snapshots.is_apply_paused_for_memory
         {
             u64::MAX
         } else {
-            self.snapshots.local.target_bytes_written(self.applier.logged())
+            self.snapshots.local.write_pacing_target_bytes(self.applier.logged())
         }
     }
 
@@ -156,7 +162,7 @@ impl<M: StateMachine> Server<M> {
             self.step(aborted);
         }
         let (term, hurries) = (self.replica().term(), self.hurries());
-        let newest = match &self.snapshots.exports {
+        let newest = match &self.snapshots.on_disk_machine_exports {
             Some(exports) => exports.newest().map(|whole| (&whole.meta, whole.size)),
             None => self.snapshots.local.newest().map(|(meta, size)| (meta, *size)),
         };
@@ -207,7 +213,7 @@ impl<M: StateMachine> Server<M> {
     fn on_received(&mut self, from: NodeId, term: Term, whole: Whole) {
         let meta = whole.meta.clone();
         let needs_the_last =
-            self.is_unloaded() || self.raft.effects().snapshot_to_install.is_some();
+            self.is_unloaded() || self.raft.effects().restored_snapshot_to_activate.is_some();
         if needs_the_last || self.snapshots.receiving.file(&meta).is_some() {
             return self.outbox.tasks.push(BackgroundTask::Discard(whole));
         }
@@ -217,7 +223,7 @@ impl<M: StateMachine> Server<M> {
             return self.on_restored();
         }
         self.step(Input::SnapshotPart { from, term, meta, complete: true });
-        if self.raft.effects().snapshot_to_restore.is_none() {
+        if self.raft.effects().snapshot_to_load_into_new_machine.is_none() {
             self.outbox.tasks.extend(self.snapshots.receiving.keep_file(None)); // it came too late
         }
     }
@@ -228,7 +234,9 @@ impl<M: StateMachine> Server<M> {
         self.outbox.tasks.push(BackgroundTask::Restore(whole.clone()));
         // An append of the same turn may have made the snapshot useless.
         let is_ahead = whole.meta.position.index > self.raft.replica.commit_index();
-        if is_ahead && whole.size >= self.settings.unloads_from && self.snapshots.exports.is_none()
+        if is_ahead
+            && whole.size >= self.settings.unloads_from
+            && self.snapshots.on_disk_machine_exports.is_none()
         {
             self.applier.unload();
         }
@@ -245,7 +253,7 @@ impl<M: StateMachine> Server<M> {
             restored.is_none().then(|| self.raft.replica.commit_index());
         let is_needed = restored.is_some() && self.is_unloaded();
         self.step(restored.cloned().map(Input::SnapshotRestored));
-        if self.raft.effects().snapshot_to_install.is_none() && !is_needed {
+        if self.raft.effects().restored_snapshot_to_activate.is_none() && !is_needed {
             self.outbox.tasks.extend(self.snapshots.receiving.keep_restored(None));
             self.outbox.tasks.extend(self.snapshots.receiving.keep_file(None));
         }

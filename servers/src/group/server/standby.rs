@@ -20,7 +20,7 @@ impl<M: StateMachine> Server<M> {
     pub(super) fn follow_standbys(&mut self) {
         let (replica, state) = (&self.raft.replica, self.raft.state());
         let lacks_since = &mut self.health.lacks_since;
-        let Some(now) = self.log_time else { return lacks_since.clear() };
+        let Some(now) = self.leader_log_time else { return lacks_since.clear() };
         lacks_since.retain(|node, _| replica.is_standby(*node));
         for node in replica.log().roles().standbys.iter().filter(|it| replica.is_standby(**it)) {
             let lacked = state.match_index(*node).unwrap_or_default().next();
@@ -33,7 +33,7 @@ impl<M: StateMachine> Server<M> {
 
     /// Returns how far each standby is behind, if this node leads.
     pub(super) fn standby_lags(&self) -> BTreeMap<NodeId, Micros> {
-        let now = self.log_time.unwrap_or_default();
+        let now = self.leader_log_time.unwrap_or_default();
         let all = self.health.lacks_since.iter();
         all.map(|(node, since)| (*node, Micros(now.0.saturating_sub(since.0)))).collect()
     }

@@ -58,7 +58,7 @@ impl<M: StateMachine> Server<M> {
     /// otherwise an estimate from what a leader last sent. `None` if no leader has sent any since
     /// this node started.
     pub(crate) fn current_log_time(&self) -> Option<LogTime> {
-        self.log_time.or_else(|| self.raft.replica.estimate_log_time(self.now))
+        self.leader_log_time.or_else(|| self.raft.replica.estimate_log_time(self.now))
     }
 
     /// Returns the Raft state that is common to all roles: term, vote and log.
@@ -141,7 +141,7 @@ impl<M: StateMachine> Server<M> {
             last: log.last(),
             durable: log.durable_index(),
             log_base: log.base(),
-            log_bytes: log.bytes(),
+            log_bytes: log.in_memory_bytes(),
             space: replica.disk_space(),
             snapshot: self.snapshot(),
             replicates: self.is_healthy(replica.id),
@@ -171,7 +171,7 @@ impl<M: StateMachine> Server<M> {
                 limit: self.snapshots.local.threshold_bytes(),
             },
             log: filled(
-                log.bytes(),
+                log.in_memory_bytes(),
                 rules.pinned_bytes.min(self.settings.resident_bytes.saturating_mul(2)),
             ),
             log_entries: log.last().index.0 - log.last_evicted().index.0,

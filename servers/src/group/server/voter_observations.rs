@@ -24,12 +24,14 @@ impl<M: StateMachine> Server<M> {
                 receiving_snapshot: self.snapshots.sending.advancing(),
             };
             self.health.next_observation = self.now + replica.config.heartbeat;
-            self.raft.update_voter_observations(observations);
+            self.raft.set_voter_health_observations(observations);
         }
     }
 
     fn reports_wrong_data(&self, voter: NodeId) -> bool {
-        self.peers.present_report(voter).is_some_and(|it| it.condition == DataCondition::WrongData)
+        self.peers
+            .present_report(voter)
+            .is_some_and(|it| it.data_condition == DataCondition::DivergedState)
     }
 
     /// Returns whether a voter has stopped answering this leader, and has been heard since then,

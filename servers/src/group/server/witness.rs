@@ -60,7 +60,7 @@ impl<M: StateMachine> Server<M> {
     /// Takes the snapshot that is due, if there is one, and updates a witness's budget.
     pub(super) fn take_snapshot_if_due(&mut self) {
         let (own, replica) = (&mut self.snapshots.local, &mut self.raft.replica);
-        self.outbox.tasks.extend(match &mut self.snapshots.witness_snapshot_points {
+        self.outbox.tasks.extend(match &mut self.snapshots.witness_compaction_candidates {
             None => own.take_if_due(self.now, replica.log(), &mut self.applier),
             Some(passed) => {
                 passed.advance(replica, &mut self.applier);

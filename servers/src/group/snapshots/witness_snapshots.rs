@@ -1,5 +1,5 @@
 //! The snapshots of a witness. They hold no state, and only let it drop entries. Must never take
-//! one above the release index.
+//! one above the discard index.
 
 use std::collections::VecDeque;
 
@@ -60,6 +60,6 @@ impl Passed {
     fn released(&self, replica: &Replica) -> impl Iterator<Item = &(SnapshotMeta, u64)> {
         self.places
             .iter()
-            .take_while(|(meta, _)| meta.position.index <= replica.witness_release_index())
+            .take_while(|(meta, _)| meta.position.index <= replica.witness_discard_index())
     }
 }

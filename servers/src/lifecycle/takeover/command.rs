@@ -58,7 +58,7 @@ pub struct Host {
     pub members: BTreeMap<String, Role>,
     /// Their addresses.
     pub addresses: Vec<String>,
-    /// The [groups](messages::MemberRoles::forced_takeover_nodes) that may take over, by its log.
+    /// The [groups](messages::MemberRoles::members_after_forced_takeover) that may take over, by its log.
     pub groups: Vec<BTreeSet<String>>,
     /// The names in its configured list of members.
     pub listed: BTreeSet<String>,

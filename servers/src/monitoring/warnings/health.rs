@@ -43,7 +43,7 @@ pub(super) fn unwell(view: &View<'_>) -> Vec<Finding> {
                 "it would fail to restart; check its server log to see whether it is healing \
                  automatically",
             ),
-            DataCondition::WrongData => (
+            DataCondition::DivergedState => (
                 WRONG_DATA,
                 "wrong data",
                 "it is not serving clients; check its server log to see whether it is healing \
@@ -62,8 +62,9 @@ pub(super) fn unwell(view: &View<'_>) -> Vec<Finding> {
 
 /// Finds the nodes that differ from this node while neither is shown to be wrong.
 pub(super) fn undecided(view: &View<'_>) -> Vec<Finding> {
-    let is_right =
-        |node| view.facts.conditions.get(node).is_some_and(|it| *it != DataCondition::WrongData);
+    let is_right = |node| {
+        view.facts.conditions.get(node).is_some_and(|it| *it != DataCondition::DivergedState)
+    };
     let doubt = if view.facts.machine.has_unstable_digest {
         "unless their versions compute digests differently, as during an upgrade; in that case \
          this warning clears when the upgrade is complete. Both keep serving"

@@ -20,10 +20,10 @@ const FRESH: Micros = Micros(1_000);
 impl<M: StateMachine + 'static> Driver<M> {
     /// Publishes what the turn has changed.
     pub(super) fn publish(&mut self, applied_at: Time) {
-        self.throttle.tell(&self.parts.server, &self.parts.worker);
+        self.background_throttle.tell(&self.parts.server, &self.parts.background_worker);
         self.parts.mailbox.published().observer().after_turn(&self.parts.server, applied_at);
         let leadership = self.parts.server.leadership();
-        if leadership != self.leadership || !self.can_status_wait() {
+        if leadership != self.last_reported_leadership || !self.can_status_wait() {
             self.publish_status(leadership);
             self.is_status_stale = false;
         } else {
@@ -32,11 +32,11 @@ impl<M: StateMachine + 'static> Driver<M> {
         self.parts
             .mailbox
             .feed()
-            .publish(self.parts.server.recorded_changes_mut().take().unwrap_or_default());
-        if leadership != self.leadership {
+            .publish(self.parts.server.change_feed_buffer_mut().take().unwrap_or_default());
+        if leadership != self.last_reported_leadership {
             (self.parts.on_leadership)(leadership);
             self.log_change(leadership);
-            self.leadership = leadership;
+            self.last_reported_leadership = leadership;
         }
     }
 
@@ -51,7 +51,7 @@ impl<M: StateMachine + 'static> Driver<M> {
             && server.outbox().splits.is_empty();
         (is_unfinished || (server.was_routine_turn() && !self.is_status_stale))
             && server.applied() == applied
-            && server.now() < self.warnings.deadline().min(published_at + FRESH)
+            && server.now() < self.lasting_problem_warnings.deadline().min(published_at + FRESH)
             && self.admin_requests.is_empty()
     }
 
@@ -59,28 +59,29 @@ impl<M: StateMachine + 'static> Driver<M> {
         let mut status = self.parts.server.status();
         let counts = self.parts.transport.lock().counts();
         let shapeless = counts.malformed + counts.unnamed; // dropped before the gate saw them
-        status.refused_frames = shapeless + self.parts.frame_gate.refused().total();
+        status.refused_frames = shapeless + self.parts.frame_codec.refused().total();
         self.update_warnings(&mut status);
-        let DriverParts { server, frame_gate, mailbox, .. } = &mut self.parts;
-        frame_gate.directory.addresses.correct(&mut status.membership, status.id);
+        let DriverParts { server, frame_codec, mailbox, .. } = &mut self.parts;
+        frame_codec.directory.addresses.correct(&mut status.membership, status.id);
         if let Some(presence) = self.failure_detector.look(server, &status) {
             mailbox.published().set_presence(presence);
         }
         self.last_status_publish = (server.now(), status.applied_index);
-        mailbox.published().set_situation(self.warnings.situation());
+        mailbox.published().set_situation(self.lasting_problem_warnings.situation());
         mailbox.published().set_status(status, server.self_check(), leadership);
     }
 
     /// Adds present warnings to the status, and logs those that begin or end.
     fn update_warnings(&mut self, status: &mut Status) {
-        let DriverParts { server, transport, frame_gate, writer, worker, mailbox, .. } =
-            &mut self.parts;
-        if server.now() < self.warnings.deadline() {
-            return self.warnings.complete(status, server.evidence());
+        let DriverParts {
+            server, transport, frame_codec, writer, background_worker, mailbox, ..
+        } = &mut self.parts;
+        if server.now() < self.lasting_problem_warnings.deadline() {
+            return self.lasting_problem_warnings.complete(status, server.evidence());
         }
-        let mut facts = Facts::gather(server, transport.lock().as_ref(), frame_gate, writer);
+        let mut facts = Facts::gather(server, transport.lock().as_ref(), frame_codec, writer);
         let snapshot = server.next_snapshot_size().max(mailbox.data_size());
-        facts.disk_usage = worker.survey(Outlook { now: server.now(), snapshot });
+        facts.disk_usage = background_worker.survey(Outlook { now: server.now(), snapshot });
         mailbox.published().set_disk_usage(facts.disk_usage);
         if let Some(volume) = facts.disk_usage.volume {
             server.fit_budget_to_disk(volume.available);
@@ -97,10 +98,12 @@ impl<M: StateMachine + 'static> Driver<M> {
                 None => LinkState::Up,
             }
         };
-        for (peer, address) in frame_gate.directory.redial(server, link) {
+        for (peer, address) in frame_codec.directory.redial(server, link) {
             transport.lock().reconnect(peer, &address);
         }
-        for notice in self.warnings.look(server.now(), status, &facts, &frame_gate.directory) {
+        for notice in
+            self.lasting_problem_warnings.look(server.now(), status, &facts, &frame_codec.directory)
+        {
             match notice {
                 Notice::Wrong(text) => warn!("{text}"),
                 Notice::Over(text) => info!("{text}"),
@@ -109,12 +112,13 @@ impl<M: StateMachine + 'static> Driver<M> {
     }
 
     fn log_change(&mut self, new: Leadership) {
-        let (old, own) = (self.leadership, self.parts.server.replica().id);
+        let (old, own) = (self.last_reported_leadership, self.parts.server.replica().id);
         let follows = new.leader.filter(|leader| new.leader != old.leader && *leader != own);
         if new.role == old.role && follows.is_none() {
             return;
         }
-        let level = if self.warnings.changes_role() { Level::Info } else { Level::Debug };
+        let level =
+            if self.lasting_problem_warnings.changes_role() { Level::Info } else { Level::Debug };
         if new.role != old.role {
             log!(level, "{} in term {}, was {}", new.role, new.term, old.role);
         }
@@ -127,7 +131,7 @@ impl<M: StateMachine + 'static> Driver<M> {
             log!(
                 level,
                 "following {} in term {}",
-                self.parts.frame_gate.directory.node(leader),
+                self.parts.frame_codec.directory.node(leader),
                 new.term
             );
         }
@@ -135,17 +139,17 @@ impl<M: StateMachine + 'static> Driver<M> {
 
     /// Logs and remembers the decisions that the rules have taken.
     pub(super) fn log_decisions(&mut self) {
-        let DriverParts { server, frame_gate, mailbox, .. } = &mut self.parts;
+        let DriverParts { server, frame_codec, mailbox, .. } = &mut self.parts;
         let decisions = std::mem::take(&mut server.outbox().decisions);
         let term = server.replica().term();
         for decision in decisions {
             debug!("decided {decision:?}");
             mailbox.published().remember(|history| history.note(wall(), term, &decision));
-            self.warnings.note(&decision);
-            let directory = &frame_gate.directory;
+            self.lasting_problem_warnings.note(&decision);
+            let directory = &frame_codec.directory;
             decision_warnings::tell(&decision, |id| directory.node(id));
             if let Some(warning) =
-                self.replication_notices.warning(&decision, |id| directory.node(id))
+                self.replication_warnings.warning(&decision, |id| directory.node(id))
             {
                 warn!("{warning}");
             }

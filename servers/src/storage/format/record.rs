@@ -235,9 +235,9 @@ fn chain_after(header: &[u8; HEADER]) -> u64 {
 /// others, which have bits 1 and 5.
 pub(crate) fn encode_vote(state: HardState) -> (u64, u32) {
     let (vote, has_vote) = state.voted_for.map_or((0, 0), |node| (node.0, HAS_VOTE));
-    let flags = flag(state.recovering, IS_RECOVERING)
+    let flags = flag(state.recovering_from_data_loss, IS_RECOVERING)
         | flag(state.cluster_established, IS_ESTABLISHED)
-        | flag(state.halted, IS_HALTED);
+        | flag(state.halted_by_split_brain, IS_HALTED);
     (vote, has_vote | flags)
 }
 
@@ -251,10 +251,10 @@ pub(crate) fn read_hard_state(term: Term, vote: u64, flags: u32) -> HardState {
     HardState {
         term,
         voted_for,
-        recovering: flags & IS_RECOVERING != 0,
+        recovering_from_data_loss: flags & IS_RECOVERING != 0,
         cluster_established: flags & IS_ESTABLISHED != 0,
-        generation: LogIndex(0),
-        halted: flags & IS_HALTED != 0,
+        data_directory_generation: LogIndex(0),
+        halted_by_split_brain: flags & IS_HALTED != 0,
     }
 }
 

@@ -84,7 +84,7 @@ impl Head {
     /// Returns whether the head repeats this state. After a downgrade, it lacks the flags that
     /// programs before 0.3.0 do not know.
     pub(crate) fn repeats(&self, state: HardState) -> bool {
-        [state, HardState { cluster_established: false, halted: false, ..state }]
+        [state, HardState { cluster_established: false, halted_by_split_brain: false, ..state }]
             .contains(&self.hard_state)
     }
 
@@ -108,7 +108,7 @@ impl Head {
             vote,
             self.last.term.0,
             self.last.index.0,
-            self.hard_state.generation.0,
+            self.hard_state.data_directory_generation.0,
         ];
         for (place, number) in numbers.into_iter().enumerate() {
             put_u64(&mut bytes, 16 + 8 * place, number);
@@ -139,7 +139,7 @@ impl Head {
             chain: number(5),
             length: number(6),
             hard_state: HardState {
-                generation: LogIndex(number(11)),
+                data_directory_generation: LogIndex(number(11)),
                 ..read_hard_state(Term(number(7)), number(8), get_u32(bytes, 12))
             },
             last: LogPosition { term: Term(number(9)), index: LogIndex(number(10)) },

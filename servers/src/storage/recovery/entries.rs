@@ -26,7 +26,7 @@ impl Entries {
         self.newest.push_back(entry);
         while let Some(oldest) = self.newest.pop_front_if(|_| self.memory > self.resident) {
             self.memory -= Log::entry_memory_bytes(&oldest);
-            self.evicted.add_recovered(oldest);
+            self.evicted.add_entry_found_at_startup(oldest);
         }
     }
 

@@ -42,11 +42,11 @@ impl<D: Disk> Wal<D> {
     /// been called; the bytes may be readable only from the page cache.
     fn write_again(&mut self, segment: &Segment) -> Result<(), WalError> {
         let current = segment.id == self.active_segment.id;
-        if segment.base + segment.end <= self.synced && !current {
+        if segment.base + segment.end <= self.synced_offset && !current {
             return Ok(());
         }
         let name = segment.id.name();
-        let from = self.synced.saturating_sub(segment.base).min(segment.end);
+        let from = self.synced_offset.saturating_sub(segment.base).min(segment.end);
         if from < segment.end {
             let past = segment.padded(segment.end);
             let bytes =

@@ -25,7 +25,7 @@ impl<D: Disk> Wal<D> {
         let mut head = Head {
             owner: self.owner,
             base: self.end_offset(),
-            synced: self.synced,
+            synced: self.synced_offset,
             chain: self.chain_hash,
             length: self.next_segment_length(length),
             hard_state: self.hard_state,
@@ -40,7 +40,7 @@ impl<D: Disk> Wal<D> {
             })?;
         self.write_staged()?;
         self.unsynced_segments.push(std::mem::replace(&mut self.active_segment_name, name));
-        self.segments.push_back((id, LogIndex(0)));
+        self.segments_with_max_index.push_back((id, LogIndex(0)));
         let Head { base, length, blank, .. } = head;
         self.active_segment = Segment { id, base, length, end: HEAD as u64, blank };
         self.staged.tail(0).extend_from_slice(&head.encode(id));
@@ -75,8 +75,9 @@ impl<D: Disk> Wal<D> {
     /// active one. Returns their file names, but does not delete the files.
     pub(super) fn release_segments_up_to(&mut self, covered: LogIndex) -> Vec<String> {
         let mut names = Vec::new();
-        while self.segments.len() > 1 && self.segments[0].1 <= covered {
-            let (id, _) = self.segments.pop_front().expect("one of several");
+        while self.segments_with_max_index.len() > 1 && self.segments_with_max_index[0].1 <= covered
+        {
+            let (id, _) = self.segments_with_max_index.pop_front().expect("one of several");
             self.disk.close(&id.name());
             names.push(id.name());
         }

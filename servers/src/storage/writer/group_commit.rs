@@ -16,9 +16,9 @@ pub struct GroupCommit<D: Disk> {
     results_awaiting_sync: WriterResults,
     /// The most recently staged incarnations, to be written to the superblock. Earlier staged
     /// values are skipped, because a slow disk would never catch up if each one were written.
-    known_incarnations: Option<KnownIncarnations>,
+    staged_incarnations: Option<KnownIncarnations>,
     /// The disk space status that was last reported to the node.
-    reported_space: Space,
+    reported_disk_space_status: Space,
     /// Whether a job is waiting for disk space. No later job may be tried before it.
     is_stalled_on_full_disk: bool,
 }
@@ -29,15 +29,15 @@ impl<D: Disk> GroupCommit<D> {
         GroupCommit {
             wal,
             results_awaiting_sync: WriterResults::default(),
-            known_incarnations: None,
-            reported_space: Space::Enough,
+            staged_incarnations: None,
+            reported_disk_space_status: Space::Enough,
             is_stalled_on_full_disk: false,
         }
     }
 
     /// Buffers a job's write, and holds back its messages until `sync`. If the disk is full,
     /// returns the job, which the caller must retry later, before any other job.
-    pub fn stage(&mut self, mut job: Job) -> Result<Option<Job>, WalError> {
+    pub fn stage_or_return_if_disk_full(&mut self, mut job: Job) -> Result<Option<Job>, WalError> {
         if let Some(whole) = job.snapshot_to_install.take() {
             self.results_awaiting_sync.installed_snapshots.push(self.wal.install_snapshot(whole)?);
         }
@@ -50,15 +50,15 @@ impl<D: Disk> GroupCommit<D> {
             staged?;
             self.results_awaiting_sync.last_durable_write = Some(write.id);
         }
-        self.known_incarnations = job.known_incarnations.or(self.known_incarnations.take());
-        self.results_awaiting_sync.promises.extend(job.promises);
+        self.staged_incarnations = job.known_incarnations.or(self.staged_incarnations.take());
+        self.results_awaiting_sync.messages_ready_to_send.extend(job.messages_after_sync);
         Ok(None)
     }
 
     /// Writes all staged data to the log file. If incarnations were staged, also syncs the log and
     /// updates the superblock.
     pub fn write(&mut self) -> Result<(), WalError> {
-        let Some(known_incarnations) = self.known_incarnations.take() else {
+        let Some(known_incarnations) = self.staged_incarnations.take() else {
             return self.wal.write_staged();
         };
         self.sync_and_update_superblock(Some(known_incarnations))
@@ -77,7 +77,7 @@ impl<D: Disk> GroupCommit<D> {
         };
         let known_incarnations =
             known_incarnations.unwrap_or_else(|| superblock.known_incarnations.clone());
-        let (synced, is_idle) = (self.wal.synced(), self.wal.is_idle());
+        let (synced, is_idle) = (self.wal.synced_offset(), self.wal.ends_with_sync_marker());
         superblock.update(self.wal.disk(), known_incarnations, synced, is_idle)?;
         self.wal.manifest.lock().superblock = Some(superblock);
         Ok(())
@@ -92,8 +92,8 @@ impl<D: Disk> GroupCommit<D> {
         } else {
             self.wal.preallocate_and_check_space()
         };
-        if mem::replace(&mut self.reported_space, space) != space {
-            self.results_awaiting_sync.space = Some(space);
+        if mem::replace(&mut self.reported_disk_space_status, space) != space {
+            self.results_awaiting_sync.changed_disk_space_status = Some(space);
         }
         Ok(mem::take(&mut self.results_awaiting_sync))
     }
@@ -101,7 +101,7 @@ impl<D: Disk> GroupCommit<D> {
     /// Returns whether the log waits for disk space. `sync` must then be called from time to time,
     /// even without jobs.
     pub fn is_waiting_for_disk_space(&self) -> bool {
-        self.reported_space != Space::Enough
+        self.reported_disk_space_status != Space::Enough
     }
 
     /// Syncs the log, and appends an empty marker batch which records that the last batch is

@@ -49,12 +49,14 @@ impl LogClock {
         let time = match replica.estimate_log_time(now).filter(|_| feature_level >= Level::NINTH) {
             // The last entry is from a later leader than the time that this node heard, and that
             // leader may have started from a lower time than its predecessor's.
-            Some(heard) if replica.leader_clock.sample_term < log.last().term => heard.min(by_wall),
+            Some(heard) if replica.last_leader_clock_sample.sample_term < log.last().term => {
+                heard.min(by_wall)
+            }
             Some(heard) => heard,
             None => by_wall,
         };
         LogClock {
-            last_reading: log.last_time().max(time),
+            last_reading: log.last_entry_time().max(time),
             last_read_at: now,
             slew_remainder_micros: 0,
             feature_level,

@@ -26,7 +26,7 @@ impl DiskReadBuffer {
     /// Buffers the result of a disk read that started at index `first`, keeping only the leading
     /// entries that are still part of `log`. Returns `Missing` if there are none.
     pub fn from_read_result(log: &Log, first: LogIndex, entries: Vec<Entry>) -> DiskReadBuffer {
-        let entries = log.keep_matching_prefix(first, entries);
+        let entries = log.prefix_matching_log(first, entries);
         if entries.is_empty() {
             DiskReadBuffer::Missing(first)
         } else {

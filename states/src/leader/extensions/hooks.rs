@@ -142,18 +142,27 @@ impl Leader {
         let log_time = self.log_time(replica);
         let is_committed = replica.commit_index >= self.no_op_index;
         let term_start = TermStart { index: self.no_op_index, time: self.no_op_time, is_committed };
-        let wrong_clocks = replica.leader_clock.wrong_clocks.clone();
-        let (released, awaited) =
-            (replica.witness.release_index, replica.witness.data_nodes_blocking_writes.clone());
-        Heartbeat { round, commit, log_time, wrong_clocks, term_start, released, awaited }
+        let wrong_clocks = replica.last_leader_clock_sample.wrong_clocks.clone();
+        let (witness_discard_index, data_nodes_blocking_writes) =
+            (replica.witness.discard_index, replica.witness.data_nodes_blocking_writes.clone());
+        Heartbeat {
+            round,
+            commit,
+            log_time,
+            wrong_clocks,
+            term_start,
+            witness_discard_index,
+            data_nodes_blocking_writes,
+        }
     }
 
     /// Called when the leader steps down. Plain Raft has nothing to save.
     ///
     /// The node remembers its log time, in order to continue from it if it leads again.
     pub(in crate::leader) fn on_step_down(&self, replica: &mut Replica) {
-        replica.leader_clock.last_log_time_sample = Some((self.log_time(replica), replica.now));
-        replica.leader_clock.sample_term = replica.log.last().term;
+        replica.last_leader_clock_sample.last_log_time_sample =
+            Some((self.log_time(replica), replica.now));
+        replica.last_leader_clock_sample.sample_term = replica.log.last().term;
     }
 
     /// Returns the membership to append for a requested change. In plain Raft, that is `wanted`.
@@ -229,5 +238,5 @@ pub(in crate::leader) fn tolerated_lag_entries(
     member: NodeId,
     progress: &Progress,
 ) -> u64 {
-    if replica.is_standby(member) { progress.next_batch_len(replica) } else { 0 }
+    if replica.is_standby(member) { progress.next_append_entry_count(replica) } else { 0 }
 }

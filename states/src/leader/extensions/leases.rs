@@ -87,7 +87,7 @@ impl Leader {
     /// Answers the pending reads if the leader holds a valid read lease. Returns whether a
     /// heartbeat round should be sent to renew the lease.
     pub(in crate::leader) fn serve_reads_with_lease(&mut self, replica: &mut Replica) -> bool {
-        if !self.reads.has_waiting_reads() {
+        if !self.reads.has_reads_awaiting_next_round() {
             return false;
         }
         let Some(lease) = self.valid_lease_age(replica) else { return false };

@@ -25,7 +25,10 @@ pub(in crate::leader) fn first_entry_payload(replica: &Replica) -> Payload {
 impl Leader {
     /// Returns the highest feature level that this follower supports, if it has reported one.
     pub(crate) fn max_supported_level(&self, follower: NodeId) -> Option<Level> {
-        self.progress.get(&follower).and_then(Progress::supported_level).map(|(level, _)| level)
+        self.progress
+            .get(&follower)
+            .and_then(Progress::supported_level_and_report_time)
+            .map(|(level, _)| level)
     }
 
     /// Handles a request to raise the cluster's feature level. Appends an entry that does so if
@@ -37,7 +40,7 @@ impl Leader {
         level: Level,
     ) {
         let payload = Payload::RaiseLevel(level);
-        let blocker = self.check_members_support_level(replica, level);
+        let blocker = self.level_raise_rejection(replica, level);
         let answer = match blocker.or_else(|| self.proposal_rejection(replica, &payload)) {
             Some(refusal) => refusal,
             None => {
@@ -51,9 +54,9 @@ impl Leader {
     /// Returns a refusal that names a member which does not support `level`, or which has not been
     /// heard from within an election timeout. Returns `None` if there is no such member. Standbys
     /// are not checked: one that runs an older release just stops receiving entries.
-    fn check_members_support_level(&self, replica: &Replica, level: Level) -> Option<Answer> {
+    fn level_raise_rejection(&self, replica: &Replica, level: Level) -> Option<Answer> {
         let mut awaited = self.progress.iter().filter(|(peer, _)| !replica.is_standby(**peer));
-        awaited.find_map(|(peer, progress)| match progress.supported_level() {
+        awaited.find_map(|(peer, progress)| match progress.supported_level_and_report_time() {
             Some((known, heard)) if replica.now < heard + replica.config.election => {
                 (known < level).then_some(Answer::LevelTooLow(*peer, known))
             }

@@ -42,20 +42,20 @@ impl ReplicationLosses {
 impl Leader {
     /// Records a loss because the send queue to this follower did not even accept an empty
     /// `AppendEntries`, which shows that the connection for entries is blocked.
-    pub(crate) fn on_empty_append_dropped(&mut self, follower: NodeId, now: Time) {
+    pub(crate) fn on_send_queue_refused_empty_append(&mut self, follower: NodeId, now: Time) {
         self.progress
             .entry(follower)
-            .and_modify(|progress| progress.message_losses.record_loss(now));
+            .and_modify(|progress| progress.losses_since_last_progress.record_loss(now));
     }
 
     /// Clears the recorded message losses of followers that are unresponsive or have a full disk,
     /// since those losses are no evidence of a faulty link.
     pub(in crate::leader) fn clear_losses_of_unavailable_followers(&mut self, replica: &Replica) {
         for follower in replica.other_members() {
-            if !self.can_store_entries(replica, follower) {
+            if !self.is_responsive_with_disk_space(replica, follower) {
                 self.progress
                     .entry(follower)
-                    .and_modify(|progress| progress.message_losses.clear());
+                    .and_modify(|progress| progress.losses_since_last_progress.clear());
             }
         }
     }
@@ -75,12 +75,13 @@ impl Leader {
         let mut voters =
             replica.other_voters().into_iter().filter_map(|voter| self.progress.get(&voter));
         voters.any(|it| {
-            it.message_losses.are_persistent(replica) && it.message_losses.0.is_some_and(is_recent)
+            it.losses_since_last_progress.are_persistent(replica)
+                && it.losses_since_last_progress.0.is_some_and(is_recent)
         })
     }
 
     /// Returns whether a follower is responsive and has disk space.
-    fn can_store_entries(&self, replica: &Replica, follower: NodeId) -> bool {
+    fn is_responsive_with_disk_space(&self, replica: &Replica, follower: NodeId) -> bool {
         self.is_responsive(replica, follower) && !self.is_disk_full(follower)
     }
 }

@@ -24,7 +24,7 @@ pub(in crate::leader) struct Readmission {
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Hash)]
 pub(in crate::leader) enum ReadmissionBarrier {
     /// No entry is required, because the cluster is new.
-    None,
+    NotRequired,
     /// Whichever entry gets this index. From feature level 11 on, this is only a placeholder until
     /// the leader appends a fence entry for the follower.
     Entry(LogIndex),
@@ -39,7 +39,7 @@ enum ReadmissionStage {
     CatchingUp,
     /// The follower has caught up, but has not acknowledged its readmission yet. The leader last
     /// sent it a [`Trust`] message at this time.
-    Notified(Time),
+    AwaitingAcknowledgement(Time),
     /// The follower has acknowledged its readmission, and counts towards quorums.
     Complete,
 }
@@ -85,7 +85,7 @@ impl Readmission {
     /// that is not tagged as recovering. Such replies are sent only after a sync, so only they
     /// prove that the follower will not be recovering again after a crash.
     pub fn on_durable_acknowledgement(&mut self) {
-        if let ReadmissionStage::Notified(_) = self.stage {
+        if let ReadmissionStage::AwaitingAcknowledgement(_) = self.stage {
             self.stage = ReadmissionStage::Complete;
         }
     }
@@ -93,20 +93,26 @@ impl Readmission {
     /// Returns the [`Trust`] message that readmits the follower, if one should be sent now. It is
     /// first due when the barrier entry is committed and within the follower's `matched` index, and
     /// is repeated every heartbeat interval until the follower acknowledges it.
-    pub fn next_notification(&mut self, replica: &Replica, matched: LogIndex) -> Option<Trust> {
+    pub fn take_due_trust_message(
+        &mut self,
+        replica: &Replica,
+        matched: LogIndex,
+    ) -> Option<Trust> {
         let (index, generation) = match self.barrier {
-            ReadmissionBarrier::None => (LogIndex(0), LogIndex(0)),
+            ReadmissionBarrier::NotRequired => (LogIndex(0), LogIndex(0)),
             ReadmissionBarrier::Entry(_) if level_supports_fencing(replica) => return None,
             ReadmissionBarrier::Entry(index) => (index, LogIndex(0)),
             ReadmissionBarrier::Fence(index) => (index, index),
         };
         let is_due = match self.stage {
             ReadmissionStage::CatchingUp => index <= matched.min(replica.commit_index),
-            ReadmissionStage::Notified(at) => replica.now >= at + replica.config.heartbeat,
+            ReadmissionStage::AwaitingAcknowledgement(at) => {
+                replica.now >= at + replica.config.heartbeat
+            }
             ReadmissionStage::Complete => false,
         };
         is_due.then(|| {
-            self.stage = ReadmissionStage::Notified(replica.now);
+            self.stage = ReadmissionStage::AwaitingAcknowledgement(replica.now);
             Trust { recovery_id: self.recovery_id, generation }
         })
     }

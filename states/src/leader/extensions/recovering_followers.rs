@@ -19,7 +19,7 @@ impl Leader {
     /// Returns false for a delayed reply from a recovery that has since completed, because its
     /// acknowledgement must not count. With fencing, also returns false while the leader still
     /// hears from another process with the same node id.
-    pub(in crate::leader) fn screen_recovering_reply(
+    pub(in crate::leader) fn admit_recovering_reply(
         &mut self,
         replica: &mut Replica,
         from: NodeId,
@@ -46,7 +46,7 @@ impl Leader {
     /// directory, and returns whether it should be processed. Returns false while the follower's
     /// readmission is incomplete. The reply itself may complete the readmission, or cancel one for
     /// which no fence entry has been appended yet.
-    pub(in crate::leader) fn screen_regular_reply(
+    pub(in crate::leader) fn admit_non_recovering_reply(
         &mut self,
         replica: &Replica,
         from: NodeId,
@@ -54,7 +54,7 @@ impl Leader {
     ) -> bool {
         let Some(progress) = self.progress.get_mut(&from) else { return true };
         if level_supports_fencing(replica) {
-            progress.last_quorum_contact_at = Some(replica.now);
+            progress.last_contact_while_counted_at = Some(replica.now);
         }
         if let Some(readmission) = &mut progress.readmission {
             if !matches!(reply, Message::HeartbeatReply(_)) {
@@ -71,7 +71,7 @@ impl Leader {
     /// Tells a follower the last position that it acknowledged in this term, when it seems to have
     /// lost those entries. The cause may also be a delayed reply, so only the follower can
     /// determine whether it really lost data.
-    pub(in crate::leader) fn send_acknowledgement_reminder(
+    pub(in crate::leader) fn remind_of_last_acked_position(
         &mut self,
         replica: &mut Replica,
         follower: NodeId,
@@ -108,8 +108,11 @@ impl Leader {
                 .readmission
                 .is_some_and(|it| it.lost_data_directory && it.needs_fence_entry(replica));
         let next = replica.log.last().index.next();
-        let barrier =
-            if is_new_cluster { ReadmissionBarrier::None } else { ReadmissionBarrier::Entry(next) };
+        let barrier = if is_new_cluster {
+            ReadmissionBarrier::NotRequired
+        } else {
+            ReadmissionBarrier::Entry(next)
+        };
         progress.reset_replication_state(
             replica,
             Some(Readmission::new(marked.recovery_id, emptied, barrier)),
@@ -128,8 +131,8 @@ impl Leader {
             let matched = progress.match_index();
             let Some(readmission) = &mut progress.readmission else { continue };
             let was_catching_up = readmission.is_catching_up();
-            if let Some(trust) = readmission.next_notification(replica, matched) {
-                progress.last_quorum_contact_at = Some(replica.now);
+            if let Some(trust) = readmission.take_due_trust_message(replica, matched) {
+                progress.last_contact_while_counted_at = Some(replica.now);
                 replica.send(*peer, Message::Trust(trust));
                 if was_catching_up && replica.commit_index > LogIndex(1) {
                     replica.record_decision(Decision::Trusts(*peer));
@@ -166,14 +169,15 @@ impl Leader {
     /// Safety does not depend on this check.
     fn may_append_fence_for(&self, replica: &Replica, node: NodeId) -> bool {
         let answers = |peer| {
-            self.progress.get(&peer).and_then(Progress::supported_level).is_some_and(
-                |(level, at)| {
+            self.progress
+                .get(&peer)
+                .and_then(Progress::supported_level_and_report_time)
+                .is_some_and(|(level, at)| {
                     level >= replica.log.level() && replica.now <= at + replica.config.election
-                },
-            )
+                })
         };
         let counts = |peer| self.progress.get(&peer).is_some_and(Progress::counts_towards_quorum);
-        let counted_at = self.progress[&node].last_quorum_contact_at;
+        let counted_at = self.progress[&node].last_contact_while_counted_at;
         replica.membership().is_member(node)
             && counted_at.is_none_or(|at| replica.now >= at + replica.config.election)
             && answers(node)

@@ -26,14 +26,14 @@ const STALL_LIMIT_ELECTION_TIMEOUTS: u64 = 4;
 /// For how long a leader that stepped down after a stall keeps delaying its elections, in election
 /// timeouts. The period is long because several nodes may have the same fault, and each needs
 /// seconds as leader to find that out.
-const BACKOFF_PERIOD_ELECTION_TIMEOUTS: u64 = 200;
+const CAMPAIGN_BACKOFF_PERIOD_TIMEOUTS: u64 = 200;
 /// The extra election delay of a leader that stepped down after a stall, in election timeouts. It
 /// doubles with each further stall during the backoff period, because the other nodes may have
 /// stalled once too, and may have slower clocks.
-const INITIAL_DELAY_ELECTION_TIMEOUTS: u64 = 4;
+const INITIAL_CAMPAIGN_BACKOFF_TIMEOUTS: u64 = 4;
 /// The maximum extra election delay of a leader that stepped down after repeated stalls, in
 /// election timeouts.
-const MAX_DELAY_ELECTION_TIMEOUTS: u64 = 32;
+const MAX_CAMPAIGN_BACKOFF_TIMEOUTS: u64 = 32;
 
 /// Information about the other voters that the leader's server gathers from traffic outside the
 /// Raft state machine. The leader uses it to decide whether to give up leadership.
@@ -55,7 +55,7 @@ pub(in crate::leader) struct StallDetector {
     pub observations: PeerObservations,
     /// The index of an entry that a follower persisted before the leader did, and how long the
     /// follower took. Used to extend the stall timeout when all disks are slow.
-    follower_latency: Option<(LogIndex, Micros)>,
+    follower_persist_latency: Option<(LogIndex, Micros)>,
     /// The current stall, if the leader is making no progress and seems to be at fault.
     stall: Option<Stall>,
 }
@@ -91,10 +91,10 @@ enum StallCause {
 #[derive(Clone, Copy)]
 enum RequiredLossEvidence {
     /// A single lost message, which is enough to start timing a stall.
-    OneLoss,
+    OneLostMessage,
     /// Losses that have recurred for several election timeouts, which is required to give up
     /// leadership.
-    PersistentLosses,
+    PersistentMessageLosses,
 }
 
 impl Leader {
@@ -110,13 +110,13 @@ impl Leader {
         let pending_index =
             replica.commit_index.next().max(self.no_op_index).min(replica.log.last().index);
         self.clear_losses_of_unavailable_followers(replica);
-        self.measure_follower_latency(replica, pending_index);
+        self.measure_follower_persist_latency(replica, pending_index);
         let is_avoidable = |it: &StallCause| {
             self.another_leader_could_serve_writes(
                 replica,
                 *it,
                 pending_index,
-                RequiredLossEvidence::OneLoss,
+                RequiredLossEvidence::OneLostMessage,
             )
         };
         let Some(obstacle) = self.stall_cause(replica, pending_index).filter(is_avoidable) else {
@@ -141,7 +141,7 @@ impl Leader {
                 replica,
                 obstacle,
                 pending_index,
-                RequiredLossEvidence::PersistentLosses,
+                RequiredLossEvidence::PersistentMessageLosses,
             )
             && !self.may_still_roll_back_joint_config(replica)
         {
@@ -211,7 +211,7 @@ impl Leader {
                 let latency = self
                     .extensions
                     .stall_detector
-                    .follower_latency
+                    .follower_persist_latency
                     .map_or(0, |(_, latency)| latency.0);
                 Micros(STALL_LIMIT_ELECTION_TIMEOUTS * replica.config.election.0 + 2 * latency)
             }
@@ -220,15 +220,18 @@ impl Leader {
 
     /// Records how long the first follower took to persist `entry`, if the leader has not persisted
     /// it yet.
-    fn measure_follower_latency(&mut self, replica: &Replica, entry: LogIndex) {
-        self.extensions.stall_detector.follower_latency.take_if(|(measured, _)| *measured != entry);
+    fn measure_follower_persist_latency(&mut self, replica: &Replica, entry: LogIndex) {
+        self.extensions
+            .stall_detector
+            .follower_persist_latency
+            .take_if(|(measured, _)| *measured != entry);
         let has_stored = |(node, progress): (&NodeId, &Progress)| {
             progress.quorum_match_index() >= entry && self.is_responsive(replica, *node)
         };
         if replica.log.durable_index() < entry && self.progress.iter().any(has_stored) {
             let appended = replica.log.time_at(entry).unwrap_or_default();
             let age = Micros(self.log_time(replica).0.saturating_sub(appended.0));
-            self.extensions.stall_detector.follower_latency.get_or_insert((entry, age));
+            self.extensions.stall_detector.follower_persist_latency.get_or_insert((entry, age));
         }
     }
 
@@ -297,14 +300,14 @@ impl Leader {
                 .contains(&voter);
         }
         let loses_entries = match evidence {
-            RequiredLossEvidence::OneLoss => progress.message_losses.has_any(),
-            RequiredLossEvidence::PersistentLosses => {
+            RequiredLossEvidence::OneLostMessage => progress.losses_since_last_progress.has_any(),
+            RequiredLossEvidence::PersistentMessageLosses => {
                 let checked_at = self
                     .extensions
                     .stall_detector
                     .stall
                     .map_or(replica.now, |stall| stall.last_checked_at);
-                progress.message_losses.are_persistent(replica)
+                progress.losses_since_last_progress.are_persistent(replica)
                     && self.has_recent_persistent_loss(replica, checked_at)
             }
         };
@@ -325,13 +328,12 @@ impl Leader {
         replica.record_decision(Decision::LostQuorum);
         replica.fitness.backoff_election_timeouts =
             match replica.is_in_election_backoff(replica.now) {
-                true => {
-                    (2 * replica.fitness.backoff_election_timeouts).min(MAX_DELAY_ELECTION_TIMEOUTS)
-                }
-                false => INITIAL_DELAY_ELECTION_TIMEOUTS,
+                true => (2 * replica.fitness.backoff_election_timeouts)
+                    .min(MAX_CAMPAIGN_BACKOFF_TIMEOUTS),
+                false => INITIAL_CAMPAIGN_BACKOFF_TIMEOUTS,
             };
         replica.fitness.election_backoff_until =
-            replica.now + Micros(BACKOFF_PERIOD_ELECTION_TIMEOUTS * replica.config.election.0);
+            replica.now + Micros(CAMPAIGN_BACKOFF_PERIOD_TIMEOUTS * replica.config.election.0);
         State::Follower(self.into_follower(replica))
     }
 }

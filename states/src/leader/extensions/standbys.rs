@@ -15,7 +15,7 @@ use crate::{Answer, Replica};
 
 impl Leader {
     /// Prepares a requested membership change by appending a `Roles` entry that adds its
-    /// [new standbys](Learner::standby_request) and drops standbys that are no longer members. Appends
+    /// [new standbys](Learner::new_standby_placeholder) and drops standbys that are no longer members. Appends
     /// nothing if the roles are unchanged. Returns `wanted` with the new standbys replaced by plain
     /// learners.
     pub(in crate::leader) fn append_standby_roles(
@@ -24,7 +24,8 @@ impl Leader {
         wanted: &Membership,
     ) -> Result<Membership, Answer> {
         let (present, mut wanted) = (replica.membership(), wanted.clone());
-        let asked = wanted.learners.extract_if(.., |it| *it == Learner::standby_request(it.node));
+        let asked =
+            wanted.learners.extract_if(.., |it| *it == Learner::new_standby_placeholder(it.node));
         let new = BTreeSet::from_iter(asked.map(|learner| learner.node));
         if !new.is_empty() && replica.log.level() < Level::TWELFTH {
             return Err(Answer::LevelTooLow(replica.id, replica.log.level()));

@@ -25,11 +25,11 @@ use crate::{Micros, Replica, Time, WallTime, quorum};
 const MAX_CLOCK_SKEW_MICROS: u64 = 1_000_000;
 /// If the wall time recorded in the log differs from the median wall clock by more than this many
 /// microseconds, the leader appends an entry to correct it.
-const MAX_RECORDED_DRIFT_MICROS: u64 = 250_000;
+const CLOCK_ENTRY_DRIFT_THRESHOLD_MICROS: u64 = 250_000;
 /// If all of these low bits are set in the recorded offset of wall time from log time, the offset
 /// is provisional: the wall time may be far too early. The bits amount to only a millisecond, so
 /// snapshots, and releases that do not know the flag, can treat the value as an ordinary time.
-const PROVISIONAL_OFFSET_MASK: i64 = 0x3ff;
+const PROVISIONAL_OFFSET_FLAG_BITS: i64 = 0x3ff;
 /// The minimum time between two log entries that record the wall time.
 const MIN_CLOCK_ENTRY_INTERVAL: Micros = Micros(1_000_000);
 /// The length of a window in which samples of a node's wall clock are collected, in heartbeat
@@ -138,14 +138,14 @@ impl WallClocks {
 /// Returns whether a recorded offset of wall time from log time is flagged as provisional.
 /// Such an offset may be far too low, so a new leader must not use it to estimate downtime.
 pub(super) fn is_provisional_offset(offset: i64) -> bool {
-    offset & PROVISIONAL_OFFSET_MASK == PROVISIONAL_OFFSET_MASK
+    offset & PROVISIONAL_OFFSET_FLAG_BITS == PROVISIONAL_OFFSET_FLAG_BITS
 }
 
 /// Builds the payload of an entry which records that the wall time is `wall` (in microseconds) at
 /// log time `time`. The `provisional` flag is encoded in the low bits of their difference.
 fn clock_entry_payload(wall: u64, time: LogTime, provisional: bool) -> Payload {
     let offset = match time.to_wall(wall) {
-        offset if provisional => offset | PROVISIONAL_OFFSET_MASK,
+        offset if provisional => offset | PROVISIONAL_OFFSET_FLAG_BITS,
         offset => offset - i64::from(is_provisional_offset(offset)),
     };
     Payload::WallClock(time.0.saturating_add_signed(offset))
@@ -185,7 +185,7 @@ impl Leader {
         // so discard the samples after a long pause.
         let waited =
             now - std::mem::replace(&mut self.extensions.wall_clocks.last_comparison_at, now);
-        if waited.0 > 2 * replica.config.heartbeat.0 + MAX_RECORDED_DRIFT_MICROS {
+        if waited.0 > 2 * replica.config.heartbeat.0 + CLOCK_ENTRY_DRIFT_THRESHOLD_MICROS {
             self.extensions.wall_clocks.samples.clear();
         }
         self.extensions.wall_clocks.next_comparison_at = now + replica.config.heartbeat;
@@ -210,19 +210,19 @@ impl Leader {
             .micros_ahead_of_median
             .iter()
             .filter(|(_, off)| off.unsigned_abs() > MAX_CLOCK_SKEW_MICROS);
-        replica.leader_clock.wrong_clocks =
+        replica.last_leader_clock_sample.wrong_clocks =
             wrong.map(|(node, off)| WrongClock::new(*node, *off)).collect();
         let was_provisional = is_provisional_offset(replica.log.wall_clock_offset());
         // Hysteresis, so that a clock near the limit does not cause a stream of entries.
         let limit = if was_provisional {
-            MAX_CLOCK_SKEW_MICROS - MAX_RECORDED_DRIFT_MICROS
+            MAX_CLOCK_SKEW_MICROS - CLOCK_ENTRY_DRIFT_THRESHOLD_MICROS
         } else {
             MAX_CLOCK_SKEW_MICROS
         };
         let provisional = high.abs_diff(median) > limit;
         let payload = clock_entry_payload(now.0.saturating_add_signed(median), time, provisional);
         if replica.log.level() >= Level::NINTH
-            && (median.abs_diff(recorded) > MAX_RECORDED_DRIFT_MICROS
+            && (median.abs_diff(recorded) > CLOCK_ENTRY_DRIFT_THRESHOLD_MICROS
                 || provisional != was_provisional)
             && now >= self.extensions.wall_clocks.next_clock_entry_allowed_at
             && self.proposal_rejection(replica, &payload).is_none()

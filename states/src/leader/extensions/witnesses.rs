@@ -1,14 +1,14 @@
 //! The leader's handling of a [witness](crate::extensions::witness), a voter without a state
-//! machine. The leader records the witness's role in the log, computes the *release index* up to
+//! machine. The leader records the witness's role in the log, computes the *discard index* up to
 //! which the witness may discard entries, and enforces the witness's storage budget. It must never
 //! count a witness as holding a copy of the data.
 //!
-//! While a data node is down, the release index does not advance, so the witness's log grows. Once
+//! While a data node is down, the discard index does not advance, so the witness's log grows. Once
 //! the budget is used up, the leader rejects client commands. The witness itself never rejects
 //! entries, because otherwise a fence entry or a membership change could never be committed.
 //!
 //! If the witness's operator allows it, the leader *abandons* the data node instead of waiting for
-//! it. It records that in the log, and the release index then follows the remaining data nodes.
+//! it. It records that in the log, and the discard index then follows the remaining data nodes.
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::sync::Arc;
@@ -129,9 +129,9 @@ impl Leader {
         // replies count again if it is added back in that time.
         self.extensions.witnesses.budgets.retain(|node, _| self.progress.contains_key(node));
         self.update_last_progress(replica);
-        self.advance_release_index(replica);
+        self.advance_witness_discard_index(replica);
 
-        let is_stuck = replica.witness.release_index < replica.commit_index
+        let is_stuck = replica.witness.discard_index < replica.commit_index
             && self.tightest_witness_budget(replica).is_some_and(|budget| budget.is_used_up());
         let lags = |node: &NodeId| {
             is_stuck && self.durable_index_on_data_node(replica, *node) < replica.commit_index
@@ -157,7 +157,7 @@ impl Leader {
     /// Advances the index up to which a witness may discard entries. It is computed like the commit
     /// index, but without counting witnesses. As with commits, it must reach an entry of the
     /// current term, because an acknowledged entry of an earlier term may still be overwritten.
-    fn advance_release_index(&self, replica: &mut Replica) {
+    fn advance_witness_discard_index(&self, replica: &mut Replica) {
         // Until the latest membership is committed, another leader may still continue with
         // different voters.
         if replica.log.membership_index() > replica.commit_index {
@@ -176,7 +176,7 @@ impl Leader {
                 },
             );
         if reached.min(replica.commit_index) >= self.no_op_index {
-            replica.advance_witness_release_index(reached);
+            replica.advance_witness_discard_index(reached);
         }
     }
 
@@ -189,7 +189,7 @@ impl Leader {
             && is_abandoned(replica.log.roles_at(replica.commit_index))
             && self.tightest_witness_budget(replica).is_some_and(|budget| budget.abandon_after > 0)
             && node != replica.id
-            && !self.is_caught_up_to(replica, node, replica.commit_index)
+            && !self.is_live_and_pipelined_through(replica, node, replica.commit_index)
     }
 
     /// Updates the time of last progress for each follower that has stored more entries or is up to
@@ -258,7 +258,7 @@ impl Leader {
             .extend(replica.witness.data_nodes_blocking_writes.iter().filter(has_stalled));
         // Earlier leaders cannot have let the witness discard anything beyond this term's first
         // entry.
-        let dropped = replica.witness.release_index.max(self.no_op_index);
+        let dropped = replica.witness.discard_index.max(self.no_op_index);
         roles.abandoned.retain(|node| {
             self.durable_index_on_data_node(replica, *node) < dropped
                 || replica.witness.data_nodes_blocking_writes.contains(node)

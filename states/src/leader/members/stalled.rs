@@ -15,7 +15,7 @@ use std::collections::BTreeSet;
 use messages::{Learner, Level, Membership, NodeId};
 
 use super::{
-    JOINT_CONFIG_ELECTION_TIMEOUTS, PROMOTION_BACKOFF_ELECTION_TIMEOUTS, after_election_timeouts,
+    JOINT_DEADLINE_ELECTION_TIMEOUTS, PROMOTION_BACKOFF_ELECTION_TIMEOUTS, after_election_timeouts,
 };
 use crate::leader::Leader;
 use crate::{Answer, Decision, Replica, Time};
@@ -38,16 +38,17 @@ impl Leader {
     pub(super) fn revert_joint_config_if_stalled(&mut self, replica: &mut Replica) {
         let first = StalledJointConfig::WaitingUntil(after_election_timeouts(
             replica,
-            JOINT_CONFIG_ELECTION_TIMEOUTS,
+            JOINT_DEADLINE_ELECTION_TIMEOUTS,
         ));
-        let stalled = *self.membership_changes.stalled.get_or_insert(first);
+        let stalled = *self.membership_changes.stalled_joint_config.get_or_insert(first);
         let waits =
             matches!(stalled, StalledJointConfig::WaitingUntil(until) if replica.now < until);
         if waits || !self.may_revert_joint_config(replica) {
             return;
         }
         if !replica.membership().voters.contains(&replica.id) {
-            self.membership_changes.stalled = Some(StalledJointConfig::TransferringLeadership);
+            self.membership_changes.stalled_joint_config =
+                Some(StalledJointConfig::TransferringLeadership);
             if self.transfer.is_none() {
                 self.on_transfer_request(replica, None);
             }
@@ -56,8 +57,10 @@ impl Leader {
         let members = reverted_membership(replica.membership());
         if let Answer::Appended(position) = self.append_membership(replica, members) {
             replica.record_decision(Decision::TakesChangeBack(position.index));
-            (self.membership_changes.stalled, self.membership_changes.no_promotion_until) =
-                (None, after_election_timeouts(replica, PROMOTION_BACKOFF_ELECTION_TIMEOUTS));
+            (
+                self.membership_changes.stalled_joint_config,
+                self.membership_changes.no_promotion_until,
+            ) = (None, after_election_timeouts(replica, PROMOTION_BACKOFF_ELECTION_TIMEOUTS));
         }
     }
 
@@ -85,8 +88,8 @@ impl Leader {
         &self,
         members: &'a Membership,
     ) -> &'a BTreeSet<NodeId> {
-        let reverts =
-            self.membership_changes.stalled == Some(StalledJointConfig::TransferringLeadership);
+        let reverts = self.membership_changes.stalled_joint_config
+            == Some(StalledJointConfig::TransferringLeadership);
         if members.is_joint() && !reverts { &members.next_voters } else { &members.voters }
     }
 }

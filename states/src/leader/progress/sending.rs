@@ -15,7 +15,9 @@ impl Progress {
     /// Decides what to send to the follower now, and records it as sent. No entry after `end` is
     /// included. A follower whose software does not support the log's feature level gets nothing.
     pub fn next_action(&mut self, replica: &Replica, end: LogIndex) -> ReplicationAction {
-        if self.supported_level.map_or(Level::FIRST, |(level, _)| level) < replica.log.level() {
+        if self.supported_level_and_report_time.map_or(Level::FIRST, |(level, _)| level)
+            < replica.log.level()
+        {
             return ReplicationAction::Nothing;
         }
         let next = self.next_entries(replica, end);
@@ -42,7 +44,7 @@ impl Progress {
         if replica.now < due {
             return None;
         }
-        (*since, newest.is_overdue) = (replica.now, true);
+        (*since, newest.is_overdue_and_polled) = (replica.now, true);
         let previous = newest.last_entry;
         Some(AppendEntries { previous, entries: Vec::new(), commit: replica.commit_index })
     }
@@ -82,7 +84,7 @@ impl Progress {
         let previous = LogPosition { term: previous_term, index: previous_index };
         let entries = if self.next_index > replica.log.last_evicted().index {
             self.fetched_entries = DiskReadBuffer::Empty;
-            let entries = replica.log.slice(self.next_index, limit);
+            let entries = replica.log.entries_within_bytes(self.next_index, limit);
             entries.take_while(|entry| entry.position.index <= end).cloned().collect()
         } else if let Some(entries) = self.fetched_entries.batch_from(self.next_index, limit) {
             Vec::from_iter(entries.into_iter().take_while(|entry| entry.position.index <= end))
@@ -128,8 +130,8 @@ impl Progress {
             prev_log_index,
             last_entry,
             bytes,
-            is_overdue: false,
-            first_reply_at: None,
+            is_overdue_and_polled: false,
+            first_inconclusive_reply_at: None,
         });
         match &mut self.mode {
             ReplicationMode::Probe { last_sent_at, outstanding } => {

@@ -23,15 +23,16 @@ impl<M: StateMachine> SafetyChecker<M> {
         let place = applied.0 as usize;
         let (full, expected) = match place.checked_sub(1) {
             None => (0, None),
-            Some(place) => match self.state_after_entry.get(place) {
+            Some(place) => match self.command_count_and_digest_by_entry.get(place) {
                 Some((full, digest)) => (*full, Some(*digest)),
                 None => {
                     return Err(format!("state-machine safety: {node} applied {applied} early"));
                 }
             },
         };
-        let next = self.state_after_entry.get(place).map_or(full, |(next, _)| *next);
-        if self.history_prefix(seen.length) != Some(seen)
+        let next =
+            self.command_count_and_digest_by_entry.get(place).map_or(full, |(next, _)| *next);
+        if self.history_prefix_digest(seen.length) != Some(seen)
             || seen.length < full
             || seen.length > next
         {
@@ -51,7 +52,8 @@ impl<M: StateMachine> SafetyChecker<M> {
     /// `progress.applied`.
     pub fn is_mid_entry(&self, progress: AppliedState) -> bool {
         let place = progress.applied.0 as usize;
-        let full = place.checked_sub(1).map_or(0, |place| self.state_after_entry[place].0);
+        let full =
+            place.checked_sub(1).map_or(0, |place| self.command_count_and_digest_by_entry[place].0);
         progress.command_history.length > full
     }
 
@@ -68,7 +70,7 @@ impl<M: StateMachine> SafetyChecker<M> {
         if let Payload::WallClock(wall) = entry.payload {
             self.reference.on_wall_time(at, wall);
         }
-        self.changed_since_last_command |= self.reference.machine().digest() != before;
+        self.reference_changed_without_command |= self.reference.machine().digest() != before;
         self.session_model.begin(entry);
         let Payload::Batch(items) = &entry.payload else { return Ok(()) };
         for (place, item) in split_origin(items).1.iter().enumerate() {
@@ -77,10 +79,13 @@ impl<M: StateMachine> SafetyChecker<M> {
             at.place = place;
             let number = number_of(command);
             self.reference.apply(at, command, &mut Vec::new());
-            self.changed_since_last_command = false;
+            self.reference_changed_without_command = false;
             self.newly_committed_commands.push(own_part(command));
-            self.history_prefixes.push(self.reference.seen());
-            if self.command_positions.insert(number, self.history_prefixes.len() as u64).is_some()
+            self.history_hash_after_each_command.push(self.reference.seen());
+            if self
+                .history_position_by_command_id
+                .insert(number, self.history_hash_after_each_command.len() as u64)
+                .is_some()
                 && number != OF_TIMER
             {
                 return Err(format!("exactly once: command {number} takes effect twice"));
@@ -94,8 +99,8 @@ impl<M: StateMachine> SafetyChecker<M> {
 
     /// Returns whether the reference state machine has changed since the last command without
     /// executing one, for example because time has passed.
-    pub fn has_changed_since_last_command(&self) -> bool {
-        self.changed_since_last_command
+    pub fn reference_changed_since_last_command(&self) -> bool {
+        self.reference_changed_without_command
     }
 
     /// Returns the commands committed since the last call, in log order, as the workload generated
@@ -116,9 +121,9 @@ impl<M: StateMachine> SafetyChecker<M> {
 
     /// Records that a client was told that the command with this number will never take effect.
     /// Fails if it already has.
-    pub fn on_refused(&mut self, number: u64) -> Result<(), Violation> {
+    pub fn on_command_refused(&mut self, number: u64) -> Result<(), Violation> {
         self.refused_commands.insert(number);
-        match self.command_positions.get(&number) {
+        match self.history_position_by_command_id.get(&number) {
             Some(_) => Err(format!("outcome: {number} was committed, and refused afterwards")),
             None => Ok(()),
         }
@@ -128,7 +133,7 @@ impl<M: StateMachine> SafetyChecker<M> {
     /// operation that starts now must observe all of them, since no quorum follows a leader that
     /// lacks one.
     pub fn committed_command_count(&self) -> u64 {
-        self.history_prefixes.len() as u64
+        self.history_hash_after_each_command.len() as u64
     }
 
     /// Checks the reply to an operation that started when `floor` commands were committed.
@@ -146,23 +151,25 @@ impl<M: StateMachine> SafetyChecker<M> {
     ) -> Result<(), Violation> {
         let (seen, own) = (shown.seen, &shown.own[..]);
         let length = seen.length;
-        if self.history_prefix(length) != Some(seen) {
+        if self.history_prefix_digest(length) != Some(seen) {
             return Err(format!("answer: it shows a list of {length} that never was"));
         }
         let commands = match operation {
             Operation::Command(command) | Operation::Session { command, .. } => {
                 let number = number_of(command);
-                if self.command_positions.get(&number) != Some(&length) {
+                if self.history_position_by_command_id.get(&number) != Some(&length) {
                     return Err(format!("answer: command {number} got another's place"));
                 }
-                if self.history_prefix(length - 1).map(|list| list.then(command, own)) != Some(seen)
+                if self.history_prefix_digest(length - 1).map(|list| list.then(command, own))
+                    != Some(seen)
                 {
                     return Err(format!("answer: command {number} got another's reply"));
                 }
                 1
             }
             Operation::Query(query) => {
-                let comparable = self.reference.seen() == seen && !self.changed_since_last_command;
+                let comparable =
+                    self.reference.seen() == seen && !self.reference_changed_without_command;
                 if comparable && self.reference.ask(query, shown.now) != own {
                     return Err(format!("answer: a query at {length} got another's reply"));
                 }
@@ -180,10 +187,10 @@ impl<M: StateMachine> SafetyChecker<M> {
 
     /// Returns the length and hash of the first `length` commands of the history, or `None` if
     /// fewer are committed.
-    fn history_prefix(&self, length: u64) -> Option<Seen> {
+    fn history_prefix_digest(&self, length: u64) -> Option<Seen> {
         match length {
             0 => Some(Seen::EMPTY),
-            length => self.history_prefixes.get(length as usize - 1).copied(),
+            length => self.history_hash_after_each_command.get(length as usize - 1).copied(),
         }
     }
 }

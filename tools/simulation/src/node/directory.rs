@@ -57,10 +57,10 @@ impl<M: StateMachine> Node<M> {
     /// Checks that the directory knows the start of a peer who is told so.
     pub fn check_recognition(&self, to: NodeId, content: &Content) -> Result<(), Violation> {
         if let Content::HandshakeReply(told) = content
-            && told.missing_incarnation == Boot(0)
+            && told.incarnation_unknown_to_receiver == Boot(0)
             && !self.flips.in_files
             && let Ok(superblock) = Superblock::read(&self.disk.fork())
-            && superblock.known_incarnations.of(to).incarnation < told.incarnation
+            && superblock.known_incarnations.of(to).incarnation < told.receiver_incarnation
         {
             return Err(format!(
                 "promise: the disk of {} does not know the start of {to}",

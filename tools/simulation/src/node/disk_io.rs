@@ -225,7 +225,7 @@ impl<M: StateMachine> Node<M> {
         for _ in 0..jobs {
             let Some(job) = up.queued.pop_front() else { break };
             let write = job.write.clone();
-            match up.rounds.stage(job) {
+            match up.rounds.stage_or_return_if_disk_full(job) {
                 Ok(Some(job)) => {
                     up.queued.push_front(job);
                     up.stalled = true;
@@ -265,13 +265,13 @@ impl<M: StateMachine> Node<M> {
         }
         up.syncing = false;
         up.mailbox.extend(done.last_durable_write.map(Event::Written));
-        up.mailbox.extend(done.space.map(Event::Space));
+        up.mailbox.extend(done.changed_disk_space_status.map(Event::Space));
         up.mailbox.extend(
             done.installed_snapshots
                 .into_iter()
                 .map(|kept| Event::Background(BackgroundEvent::InPlace(kept))),
         );
-        Ok(Some(done.promises))
+        Ok(Some(done.messages_ready_to_send))
     }
 
     /// Whether a write that had waited for disk space was done since the last call.

@@ -101,7 +101,7 @@ impl<W: Workload> World<W> {
         let change = self.nodes[node].take_change();
         let nodes = self.conditions.nodes;
         let node = if node < nodes { node } else { self.member(node) + OLD_TWINS };
-        for replaced in self.checks.on_replaced(node, nodes, &change.replaced) {
+        for replaced in self.checks.on_durable_entries_overwritten(node, nodes, &change.replaced) {
             self.note(|| format!("{replaced} was durable on a majority, and is replaced"));
             self.report.coverage.add(Mark::Figure8);
         }

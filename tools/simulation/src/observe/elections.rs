@@ -81,7 +81,7 @@ impl<W: Workload> World<W> {
                     }
                 }
                 Decision::Became(Role::Leader, lost) => {
-                    self.checks.on_elected((id, turn.run), *lost)?; // deposed in the same turn
+                    self.checks.record_unique_leader_of_term((id, turn.run), *lost)?; // deposed in the same turn
                 }
                 Decision::Mismatched(..) => self.observed.nodes[node].mismatched = Some(term),
                 _ => {}

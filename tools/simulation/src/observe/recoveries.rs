@@ -230,7 +230,8 @@ impl Received {
 
 /// All that a turn sends, at once or after its sync.
 fn contents(turn: &TurnEnd) -> impl Iterator<Item = (NodeId, &Content)> {
-    let parcels = turn.sends.iter().chain(turn.jobs.iter().flat_map(|job| &job.promises));
+    let parcels =
+        turn.sends.iter().chain(turn.jobs.iter().flat_map(|job| &job.messages_after_sync));
     parcels.flat_map(|(to, _, envelopes)| envelopes.iter().map(|it| (*to, &it.content)))
 }
 

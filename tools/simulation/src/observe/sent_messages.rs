@@ -96,7 +96,7 @@ impl<W: Workload> World<W> {
                             ));
                         }
                         // The poll for a write names that as its first copy.
-                        if reads && forward.first_request_id == forward.request_id {
+                        if reads && forward.first_attempt_request_id == forward.request_id {
                             seen.lines.on_copy(forward.request_id, self.now);
                         } else if again && is_of_session(&forward.operations) {
                             self.report.coverage.add(Mark::SessionPlacedAgain);
@@ -115,7 +115,7 @@ impl<W: Workload> World<W> {
                     | Content::SnapshotPartReply(_)
                     | Content::HandshakeRequest(_)
                     | Content::HandshakeReply(_)
-                    | Content::LeadershipOffer(_)
+                    | Content::OfferToLeadWithPriority(_)
                     | Content::DurableIndexesRequest
                     | Content::DurableIndexesReply(_)
                     | Content::DurableCommitPosition(_)
@@ -124,7 +124,7 @@ impl<W: Workload> World<W> {
             }
         }
         for job in &turn.jobs {
-            for (to, _, envelopes) in &job.promises {
+            for (to, _, envelopes) in &job.messages_after_sync {
                 let Some(place) = self.cluster.place(*to) else { continue };
                 for envelope in envelopes {
                     if let Content::Raft { message, .. } = &envelope.content {

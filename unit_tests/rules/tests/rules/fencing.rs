@@ -31,7 +31,10 @@ fn replaced() -> (Cluster, Node) {
 #[track_caller]
 fn assert_counts_as(cluster: &Cluster, generation: u64) {
     let (leader, state) = (&cluster.node(1).raft, cluster.node(3).durable_hard_state());
-    assert_eq!((state.recovering, state.generation), (false, LogIndex(generation)));
+    assert_eq!(
+        (state.recovering_from_data_loss, state.data_directory_generation),
+        (false, LogIndex(generation))
+    );
     assert_eq!(leader.replica.log().latest_fence_index(N3), LogIndex(generation));
     assert_eq!(leader.state().counts_towards_quorum(N3), Some(true));
 }

@@ -71,7 +71,7 @@ fn a_slice_is_limited_in_bytes_and_never_empty() {
         (5, usize::MAX, 0),
         (99, 0, 0),
     ] {
-        let slice: Vec<&Entry> = log.slice(LogIndex(first), bytes).collect();
+        let slice: Vec<&Entry> = log.entries_within_bytes(LogIndex(first), bytes).collect();
         assert_eq!(slice.len(), count, "from {first}, {bytes} bytes");
         let starts_there = slice.first().is_none_or(|entry| entry.position.index.0 == first);
         assert!(starts_there);
@@ -137,11 +137,11 @@ fn entries_that_have_left_the_memory_keep_their_terms() {
         let mut plain = whole.clone();
         plain.compact(LogIndex(base), usize::MAX);
         let mut log = plain.clone();
-        log.evict(LogIndex(last_evicted), 0);
-        assert_eq!((log.last(), log.total_bytes()), (plain.last(), plain.bytes()));
+        log.evict_to_memory_limit(LogIndex(last_evicted), 0);
+        assert_eq!((log.last(), log.total_bytes()), (plain.last(), plain.in_memory_bytes()));
         for (index, term) in (0..8).flat_map(|index| (0..6).map(move |term| (index, term))) {
             assert_eq!(
-                log.entry(LogIndex(index)).is_some(),
+                log.entry_in_memory(LogIndex(index)).is_some(),
                 (last_evicted + 1..=6).contains(&index)
             );
             assert_eq!(
@@ -166,7 +166,7 @@ fn entries_that_a_start_has_left_on_disk_can_be_replaced() {
     for (last_evicted, first) in (0..=6).flat_map(|count| (1..=6).map(move |first| (count, first)))
     {
         let (mut evicted, mut entries) = (EvictedEntries::default(), all.clone());
-        entries.drain(..last_evicted).for_each(|entry| evicted.add_recovered(entry));
+        entries.drain(..last_evicted).for_each(|entry| evicted.add_entry_found_at_startup(entry));
         let (mut log, mut plain) =
             (Log::recovered_with_evicted(None, evicted, entries), whole.clone());
         for log in [&mut log, &mut plain] {

@@ -102,7 +102,7 @@ fn is_answered(cluster: &mut Cluster, input: Input) -> bool {
     let effects = cluster.input(2, input);
     !(effects.immediate_messages.is_empty()
         && effects.messages_after_write.is_empty()
-        && effects.snapshots_to_receive.is_empty())
+        && effects.incoming_snapshots_to_accept.is_empty())
 }
 
 #[test]

@@ -156,7 +156,10 @@ fn a_late_echo_of_a_recovering_node_confirms_no_read() {
         cluster.deliver(None, None);
         (1..=3).for_each(|node| cluster.write_all(node));
     }
-    assert!(!cluster.node(3).durable_hard_state().recovering, "it has everything again");
+    assert!(
+        !cluster.node(3).durable_hard_state().recovering_from_data_loss,
+        "it has everything again"
+    );
     assert_eq!(read_answers(&cluster.input(1, late)), []);
 }
 
@@ -266,7 +269,7 @@ fn log_time_is_slewed_however_often_it_is_read() {
     let mut cluster = Cluster::new(1);
     cluster.elect(1);
     let node = cluster.nodes.get_mut(&NodeId(1)).expect("n1");
-    let (start, log_start) = (cluster.now, node.raft.replica.log().last_time());
+    let (start, log_start) = (cluster.now, node.raft.replica.log().last_entry_time());
     let mut now = start;
     for id in 0..2000 {
         now = now + Micros(50);
@@ -275,7 +278,7 @@ fn log_time_is_slewed_however_often_it_is_read() {
         node.raft.step(propose);
         node.raft.finish_turn();
     }
-    let elapsed = node.raft.replica.log().last_time().0 - log_start.0;
+    let elapsed = node.raft.replica.log().last_entry_time().0 - log_start.0;
     assert_eq!(elapsed, 101_000, "100 ms passed, and one percent of them");
 }
 

@@ -77,7 +77,7 @@ fn the_window_is_limited_in_messages_and_bytes() {
 /// show `others`.
 fn log_time_of_the_no_op(last: u64, wall: u64, others: &[u64]) -> u64 {
     let (node, _) = elected(others.len() as u64 * 2 + 1, last, wall, others);
-    node.raft.replica.log().last_time().0
+    node.raft.replica.log().last_entry_time().0
 }
 
 fn turn(node: &mut Node, now: u64, wall: u64, input: Input) -> Effects {
@@ -147,7 +147,7 @@ fn log_time_of_an_earlier_leader_counts_only_as_far_as_wall_clocks_confirm() {
     node.raft.step(inputs::append_entries(3, 2, LogPosition::ZERO, vec![first], 0));
     node.raft.finish_turn();
     let (node, _) = elect(node, 3, 5_000, &[5_000]);
-    assert_eq!(node.raft.replica.log().last_time(), LogTime(5_000));
+    assert_eq!(node.raft.replica.log().last_entry_time(), LogTime(5_000));
 }
 
 /// Log time follows the leader's monotonic clock, and approaches wall time by at most one percent.
@@ -166,12 +166,12 @@ fn log_time_follows_the_monotonic_clock_within_one_percent() {
     ] {
         let wall = 100_000_000_u64;
         let (mut node, now) = elected(3, 1, wall, &[wall]);
-        let start = node.raft.replica.log().last_time().0;
+        let start = node.raft.replica.log().last_entry_time().0;
         assert_eq!(start, wall);
         let later = wall.checked_add_signed(1_000_000 + offset).expect("a time");
         let propose = Input::Propose { id: RequestId(1), leader_term: None, items: vec![] };
         turn(&mut node, now + 1_000_000, later, propose);
-        let elapsed = node.raft.replica.log().last_time().0 - start;
+        let elapsed = node.raft.replica.log().last_entry_time().0 - start;
         assert_eq!(elapsed, advanced, "wall clock off by {offset} µs");
     }
 }

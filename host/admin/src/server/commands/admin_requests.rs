@@ -43,7 +43,7 @@ fn parse<'a>(
             wanted.contacts.insert(contact);
             wanted.learners.retain(|learner| learner.node != node);
             wanted.learners.insert(match *joins {
-                how if how == NodeKind::Standby.name() => Learner::standby_request(node),
+                how if how == NodeKind::Standby.name() => Learner::new_standby_placeholder(node),
                 _ => Learner { node, joins: *joins == "votes", replaces },
             });
         }

@@ -50,7 +50,7 @@ fn lines(
         let more = match condition {
             DataCondition::Healthy => "",
             DataCondition::DamagedLog => "; its log is damaged",
-            DataCondition::WrongData => "; a majority has shown it to be wrong",
+            DataCondition::DivergedState => "; a majority has shown it to be wrong",
         };
         match witnesses.contains(id) {
             true => format!("node {name}: a witness, without data{more}"),

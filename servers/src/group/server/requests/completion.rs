@@ -13,7 +13,7 @@ use crate::machine::StateMachine;
 impl<M: StateMachine> Server<M> {
     /// Handles a request that is definitely not in the log. A local client's request is dispatched
     /// again. A peer that forwarded the request gets a `NotLeader` reply.
-    pub(in crate::group::server) fn on_not_appended(&mut self, id: RequestId) {
+    pub(in crate::group::server) fn redispatch_or_reject_unappended(&mut self, id: RequestId) {
         let Some(request) = self.requests.pending.get(id) else { return };
         if let Requester::Peer { copy, .. } = request.requester {
             self.requests.pending.remove(id);
