@@ -2,7 +2,6 @@
 //! file that a node could not read. Must never change the file.
 
 use std::fs::File;
-use std::io::Read;
 use std::path::Path;
 
 use console::exit::{self, Failure};

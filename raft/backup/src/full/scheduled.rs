@@ -60,7 +60,7 @@ pub(crate) fn recorded_digest(backup: &Place) -> Result<Option<RecordedDigest>, 
         .map_err(|_| Failure::new(exit::DATA, format!("{file} is damaged")))
 }
 
-/// The settings of [`store`].
+/// The settings of [`store()`].
 #[derive(Clone, Copy)]
 pub struct Settings {
     /// The number of backups of the cluster that stay, including the new one.

@@ -4,8 +4,8 @@
 //!
 //! | files | step |
 //! |---|---|
-//! | [`PENDING`] | quarantine the old data, and rename the file |
-//! | [`UNDER_WAY`] | bootstrap with all listed members, which must have the same state |
+//! | `PENDING` | quarantine the old data, and rename the file |
+//! | `UNDER_WAY` | bootstrap with all listed members, which must have the same state |
 //! | that, and a superblock | remove the file |
 
 use std::collections::BTreeSet;
