@@ -305,7 +305,7 @@ impl Handshake {
             receiver_durable_commit: committed_position_we_held,
             ..
         } = told;
-        if incarnation != self.incarnation {
+        if receiver_incarnation != self.incarnation {
             return None;
         }
         if incarnation_unknown_to_receiver == Boot(0) {
