@@ -331,7 +331,8 @@ pub struct Trust {
     /// The id of the recovery attempt that this message ends, echoed from [`RecoveringReply`].
     pub recovery_id: u64,
     /// The new generation of the node's data directory: the index of the fence entry that the
-    /// leader committed for this recovery. Zero if there is no such entry.
+    /// leader committed for this recovery. That entry makes the cluster ignore all earlier copies of
+    /// the directory. Zero if there is no such entry.
     pub generation: LogIndex,
 }
 

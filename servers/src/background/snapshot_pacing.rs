@@ -12,11 +12,9 @@ const SLICE: u64 = 1_000;
 /// The most that a wait for the next part counts as work, which the network and the other end do.
 pub const LONGEST_GAP: Micros = Micros(5_000);
 /// Ratio of rest to work if somebody waits all the time.
-#[doc(hidden)]
-pub const YIELD: u64 = 7;
+const YIELD: u64 = 7;
 /// The same ratio while a client waits for the work itself, as for a backup.
-#[doc(hidden)]
-pub const YIELD_IF_AWAITED: u64 = 2;
+const YIELD_IF_AWAITED: u64 = 2;
 /// Longest rest, since one step of work may have been long.
 const LONGEST_REST: u64 = 100_000;
 /// Time without any wait after which nobody is expected to feel long steps.

@@ -6,7 +6,7 @@ use states::{DiskReadRange, Fetch};
 
 use crate::machine::{Chunks, DigestSteps};
 use crate::storage::scrub::Found;
-use crate::storage::snapshot_files::{Checkpoint, InPlace, Stored, Taken, Whole};
+use crate::storage::snapshot_files::{Checkpoint, InstalledSnapshot, Stored, Taken, Whole};
 
 /// Work that the driver passes to the background worker.
 pub enum BackgroundTask {
@@ -107,7 +107,7 @@ pub enum BackgroundEvent {
     /// A snapshot was restored and passed to `Server::restored`.
     Restored,
     /// A snapshot is in place.
-    InPlace(InPlace),
+    InstalledSnapshot(InstalledSnapshot),
     /// A deep digest is computed.
     Digested(StateDigest),
     /// The state machine has panicked in a deep digest.

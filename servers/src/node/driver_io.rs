@@ -118,7 +118,7 @@ pub fn release(
     events.extend(
         done.installed_snapshots
             .into_iter()
-            .map(|kept| Event::Background(BackgroundEvent::InPlace(kept))),
+            .map(|kept| Event::Background(BackgroundEvent::InstalledSnapshot(kept))),
     );
     Ok(())
 }

@@ -12,13 +12,11 @@ use crate::group::peers::Heard;
 
 /// Number of failures in a row after which an address that has worked is doubted, too. A node that
 /// restarts is back sooner.
-#[doc(hidden)]
-pub const TRUST: u32 = 20;
+const TRUST: u32 = 20;
 
 /// Number of looks in a row at a node that is heard and does not answer, after which its connections
 /// are made anew. They may lead to a replaced host that still runs, which no failure would show.
-#[doc(hidden)]
-pub const PATIENCE: u32 = 6;
+const PATIENCE: u32 = 6;
 
 /// Number of known nodes from which on no further one is called only because it has told its address.
 const MOST_CALLED: usize = 256;

@@ -48,7 +48,7 @@ pub struct Whole {
 
 /// A snapshot that is in place, and the files that are no longer needed.
 #[derive(Clone, Debug, PartialEq, Eq)]
-pub struct InPlace {
+pub struct InstalledSnapshot {
     /// The snapshot.
     pub whole: Whole,
     /// Files to remove, in this order. Each removal must be durable before the next one, so that a
@@ -409,7 +409,7 @@ impl<D: Disk> SnapshotFiles<D> {
         self.retention.trim(&mut self.disk, drafted)
     }
 
-    /// Retains or removes files that [`InPlace`] names, except snapshots that are held.
+    /// Retains or removes files that [`InstalledSnapshot`] names, except snapshots that are held.
     pub fn retire(&mut self, names: &[String]) -> Result<(), WalError> {
         for name in names {
             match !self.is_held(name) && self.retention.adopt(&mut self.disk, name) {

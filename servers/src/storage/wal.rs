@@ -26,7 +26,7 @@ use crate::storage::format::segment::{Head, SegmentId, segment_length};
 use crate::storage::format::snapshot;
 use crate::storage::manifest::SharedManifest;
 use crate::storage::recovery::{self, Examined, Reach, Segment};
-use crate::storage::snapshot_files::{InPlace, SnapshotFiles, Whole};
+use crate::storage::snapshot_files::{InstalledSnapshot, SnapshotFiles, Whole};
 use crate::storage::write_buffer::Staged;
 use crate::storage::{Cut, Disk, OpenError, Owner, Superblock, WalError};
 
@@ -276,7 +276,7 @@ impl<D: Disk> Wal<D> {
     /// on return. Only the newest snapshot, one fallback snapshot and the log after the fallback
     /// are still needed. Returns the names of the other files for the caller to delete, because
     /// deleting large files would block the writer thread for too long.
-    pub fn install_snapshot(&mut self, whole: Whole) -> Result<InPlace, WalError> {
+    pub fn install_snapshot(&mut self, whole: Whole) -> Result<InstalledSnapshot, WalError> {
         self.sync()?;
         let name = snapshot::name(whole.meta.position);
         self.disk
@@ -303,7 +303,7 @@ impl<D: Disk> Wal<D> {
             obsolete.push(std::mem::replace(present, named.clone()));
         }
         manifest.segments.retain(|id| *id >= self.segments_with_max_index[0].0);
-        Ok(InPlace { whole, obsolete })
+        Ok(InstalledSnapshot { whole, obsolete })
     }
 
     /// Makes all staged batches durable. This takes one write and one fsync, unless a new segment

@@ -18,7 +18,7 @@ pub use self::group_commit::GroupCommit;
 use crate::histogram::Histogram;
 use crate::os::clock::now;
 use crate::os::panics::try_catch;
-use crate::storage::snapshot_files::{InPlace, Whole};
+use crate::storage::snapshot_files::{InstalledSnapshot, Whole};
 use crate::storage::{Disk, KnownIncarnations, Wal, WalError};
 use crate::transport::Lane;
 
@@ -47,7 +47,7 @@ pub struct WriterResults {
     /// The ID of the latest write that became durable. All earlier writes are durable too.
     pub last_durable_write: Option<WriteId>,
     /// The snapshots that were installed, each with the files that it made obsolete.
-    pub installed_snapshots: Vec<InPlace>,
+    pub installed_snapshots: Vec<InstalledSnapshot>,
     /// The new status of the log's free disk space, if it has changed.
     pub changed_disk_space_status: Option<Space>,
 }

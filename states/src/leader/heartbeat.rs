@@ -52,7 +52,7 @@ pub(super) struct HeartbeatRounds {
     fastest_followers: BTreeSet<NodeId>,
     /// When to send the latest round to all followers, if so far it went only to the fastest ones.
     /// `None` if it went to all of them, or if a quorum has acknowledged it.
-    send_to_all_deadline: Option<Time>,
+    extend_round_to_all_at: Option<Time>,
 }
 
 impl HeartbeatRounds {
@@ -68,7 +68,7 @@ impl HeartbeatRounds {
             next_heartbeat: now,
             step_down_deadline: now,
             fastest_followers: BTreeSet::new(),
-            send_to_all_deadline: None,
+            extend_round_to_all_at: None,
         }
     }
 
@@ -82,7 +82,7 @@ impl HeartbeatRounds {
     /// sent to the remaining followers, or the leader must step down for lack of a quorum.
     pub fn deadline(&self) -> Time {
         let next = self.next_heartbeat.min(self.step_down_deadline);
-        self.send_to_all_deadline.map_or(next, |ask_all_at| ask_all_at.min(next))
+        self.extend_round_to_all_at.map_or(next, |ask_all_at| ask_all_at.min(next))
     }
 
     /// Returns the send time of the newest round that a quorum has acknowledged, or `None` if no
@@ -105,7 +105,8 @@ impl HeartbeatRounds {
         now: Time,
     ) -> BTreeSet<NodeId> {
         let is_due = now >= self.next_heartbeat;
-        let must_broadcast = self.send_to_all_deadline.is_some_and(|ask_all_at| now >= ask_all_at);
+        let must_broadcast =
+            self.extend_round_to_all_at.is_some_and(|ask_all_at| now >= ask_all_at);
         if for_reads || is_due {
             self.latest = Round(self.latest.0 + 1);
             self.unconfirmed.push_back((self.latest, now));
@@ -118,11 +119,11 @@ impl HeartbeatRounds {
             && !must_broadcast
             && is_quorum_with_self(replica, &self.fastest_followers)
         {
-            self.send_to_all_deadline.get_or_insert(now + READ_ROUND_BROADCAST_DELAY); // later rounds must not delay it
+            self.extend_round_to_all_at.get_or_insert(now + READ_ROUND_BROADCAST_DELAY); // later rounds must not delay it
             return self.fastest_followers.clone();
         }
         if for_reads || is_due || must_broadcast {
-            self.send_to_all_deadline = None;
+            self.extend_round_to_all_at = None;
             return replica.other_members().into_iter().collect();
         }
         BTreeSet::new()
@@ -132,7 +133,7 @@ impl HeartbeatRounds {
     /// and `peer` is one of them, it may never reply, so the round becomes due for all followers.
     pub fn on_peer_disconnected(&mut self, peer: NodeId, now: Time) {
         if self.fastest_followers.remove(&peer)
-            && let Some(ask_all_at) = &mut self.send_to_all_deadline
+            && let Some(ask_all_at) = &mut self.extend_round_to_all_at
         {
             *ask_all_at = now;
         }
@@ -159,8 +160,8 @@ impl HeartbeatRounds {
             self.confirmed_round_sent_at = at;
         }
         let oldest = self.unconfirmed.front().map(|(_, sent)| *sent + READ_ROUND_BROADCAST_DELAY);
-        self.send_to_all_deadline =
-            self.send_to_all_deadline.zip(oldest).map(|(at, oldest)| at.max(oldest));
+        self.extend_round_to_all_at =
+            self.extend_round_to_all_at.zip(oldest).map(|(at, oldest)| at.max(oldest));
     }
 }
 

@@ -290,8 +290,7 @@ impl<W: Workload> World<W> {
 
     /// Waits for nodes whose disks still hang, or were lost: they are no part of a majority yet.
     /// One that looks stale recovers again if it applies a write of its higher incarnation.
-    #[doc(hidden)]
-    pub fn await_all_counting(&mut self) -> Result<(), Violation> {
+    pub(crate) fn await_all_counting(&mut self) -> Result<(), Violation> {
         self.happen_until(self.under_way_for(), |_| false)?;
         let end = LogIndex(self.longest_log());
         let is_through = |it: &Server<_>| it.applied() >= end && !it.replica().is_recovering();

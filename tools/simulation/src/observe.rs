@@ -234,7 +234,7 @@ impl<W: Workload> World<W> {
                         }
                     }
                 }
-                Event::Background(BackgroundEvent::InPlace(kept)) => {
+                Event::Background(BackgroundEvent::InstalledSnapshot(kept)) => {
                     self.report.coverage.add(Mark::SnapshotTaken);
                     let flies = |server: &Server<_>| {
                         let state = server.state();

@@ -251,7 +251,7 @@ impl<M: StateMachine + Default> Driver<M> {
         self.inbox.extend(
             done.installed_snapshots
                 .into_iter()
-                .map(BackgroundEvent::InPlace)
+                .map(BackgroundEvent::InstalledSnapshot)
                 .map(Event::Background),
         );
         done.messages_ready_to_send

@@ -2,7 +2,7 @@
 
 use messages::{Contact, NodeId};
 use servers::group::peers::Heard;
-use servers::peers::addresses::{Addresses, Configured, PATIENCE, TRUST};
+use servers::peers::addresses::{Addresses, Configured};
 
 const NODE: NodeId = NodeId(2);
 
@@ -33,7 +33,7 @@ fn both_addresses_are_called_in_turn() {
 fn an_address_that_has_worked_outlasts_a_restart_of_its_node() {
     let mut addresses = differing();
     addresses.note_reached(NODE);
-    assert!((1..TRUST).all(|_| addresses.note_failure(NODE).is_none()));
+    assert!((1..20).all(|_| addresses.note_failure(NODE).is_none()));
     assert_eq!(addresses.note_failure(NODE), Some("file:1"));
 }
 
@@ -80,7 +80,7 @@ fn a_node_that_is_heard_and_does_not_answer_is_called_anew() {
     for mut addresses in [listed(), differing()] {
         addresses.note_reached(NODE);
         for last_is_deaf in [false, true] {
-            assert!((1..PATIENCE).all(|_| hear(&mut addresses, NODE, false, true).is_none()));
+            assert!((1..6).all(|_| hear(&mut addresses, NODE, false, true).is_none()));
             let call = hear(&mut addresses, NODE, false, last_is_deaf);
             assert_eq!(call.as_deref(), last_is_deaf.then_some("file:1"));
         }
@@ -91,7 +91,7 @@ fn a_node_that_is_heard_and_does_not_answer_is_called_anew() {
 fn the_time_that_a_connection_took_does_not_count_against_the_answer() {
     let mut addresses = listed();
     for _ in 0..2 {
-        assert!((1..PATIENCE).all(|_| hear(&mut addresses, NODE, false, true).is_none()));
+        assert!((1..6).all(|_| hear(&mut addresses, NODE, false, true).is_none()));
         addresses.note_reached(NODE);
     }
 }

@@ -1,6 +1,6 @@
 //! How background work and clients throttle each other.
 
-use servers::background::snapshot_pacing::{Demand, Pace, YIELD, YIELD_IF_AWAITED};
+use servers::background::snapshot_pacing::{Demand, Pace};
 use states::{Micros, Time};
 
 /// Returns how long a second of work takes if somebody waits for so many percent of the time.
@@ -32,7 +32,7 @@ fn a_log_that_outruns_a_snapshot_is_slowed_down_but_never_stopped_for_long() {
 
 #[test]
 fn work_rests_as_much_as_others_wait() {
-    for (is_awaited, ratio) in [(false, YIELD), (true, YIELD_IF_AWAITED)] {
+    for (is_awaited, ratio) in [(false, 7), (true, 2)] {
         let took = [0, 50, 100].map(|percent| millis(percent, is_awaited));
         assert_eq!(took, [1_000, 1_000 + ratio * 500, 1_000 + ratio * 1_000]);
     }

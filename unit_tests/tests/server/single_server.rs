@@ -5,7 +5,7 @@ use messages::{LogIndex, LogPosition, NodeId};
 use servers::group::api::{Outcome, Token};
 use servers::group::background::{BackgroundEvent, BackgroundTask};
 use servers::group::server::{Event, Server, ServerSettings};
-use servers::storage::snapshot_files::{InPlace, Taken, Whole};
+use servers::storage::snapshot_files::{InstalledSnapshot, Taken, Whole};
 use states::{Micros, Role};
 use unit_tests::counter::Counter;
 use unit_tests::driver::{Driver, Setup};
@@ -105,7 +105,10 @@ impl Alone {
     pub fn received(&mut self, position: LogPosition, size: Option<u64>) {
         let mut whole = receive_snapshot(NodeId(2), position).1.whole.expect("all of it");
         whole.size = size.unwrap_or(whole.size);
-        self.tell(BackgroundEvent::InPlace(InPlace { whole, obsolete: Vec::new() }));
+        self.tell(BackgroundEvent::InstalledSnapshot(InstalledSnapshot {
+            whole,
+            obsolete: Vec::new(),
+        }));
     }
 
     fn tell(&mut self, told: BackgroundEvent) {

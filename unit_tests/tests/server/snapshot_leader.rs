@@ -8,7 +8,7 @@ use messages::{
 };
 use servers::group::background::{BackgroundEvent, BackgroundTask};
 use servers::group::server::{Event, ServerSettings};
-use servers::storage::snapshot_files::InPlace;
+use servers::storage::snapshot_files::InstalledSnapshot;
 use states::{Decision, Micros, Role};
 use unit_tests::counter::Counter;
 use unit_tests::driver::{Driver, peer};
@@ -49,8 +49,8 @@ impl Leading {
         // The test answers all reads of the file, so the size need only be reported.
         let mut whole = receive_snapshot(VOTER, position).1.whole.expect("all of it");
         whole.size = size;
-        let in_place = InPlace { whole, obsolete: Vec::new() };
-        driver.inbox.push(Event::Background(BackgroundEvent::InPlace(in_place)));
+        let in_place = InstalledSnapshot { whole, obsolete: Vec::new() };
+        driver.inbox.push(Event::Background(BackgroundEvent::InstalledSnapshot(in_place)));
         let mut node =
             Leading { driver, sent: Vec::new(), wanted: Vec::new(), decisions: Vec::new() };
         while node.sent.is_empty() {

@@ -16,7 +16,7 @@ const MAX_READ_AHEAD_BYTES: usize = 256 << 10;
 
 /// A read of fewer bytes than this is assumed to have drained the socket, so the batch is submitted
 /// without another read.
-const SOCKET_DRAINED_THRESHOLD: usize = 4 << 10;
+const SHORT_READ_THRESHOLD_BYTES: usize = 4 << 10;
 
 /// Maximum size of one socket read while the client has not authenticated, in bytes.
 const MAX_UNAUTHENTICATED_READ: usize = 1 << 10;
@@ -53,7 +53,7 @@ impl<B: Backend> Connection<B> {
                     return if inbox.bytes() > 0 { Poll::Ready(Ok(())) } else { Poll::Pending };
                 }
                 Poll::Ready(count)
-                    if self.requests.is_empty() || count >= SOCKET_DRAINED_THRESHOLD => {}
+                    if self.requests.is_empty() || count >= SHORT_READ_THRESHOLD_BYTES => {}
                 Poll::Ready(_) | Poll::Pending => break,
             }
         }

@@ -10,7 +10,7 @@ use crate::group::background::BackgroundTask;
 use crate::group::snapshots::{Replicated, meta_at_applied_index};
 use crate::machine::{Chunks, StateMachine};
 use crate::storage::format::snapshot;
-use crate::storage::snapshot_files::{InPlace, Stored, Whole};
+use crate::storage::snapshot_files::{InstalledSnapshot, Stored, Whole};
 
 /// Pause before a snapshot that lacked space is repeated, although none is due.
 const RETRY_WITH_SPACE: Micros = Micros(5_000_000);
@@ -74,7 +74,7 @@ impl<M: StateMachine> Server<M> {
     }
 
     /// Handles a snapshot that the writer has put in place: the log may now be compacted.
-    pub(super) fn on_in_place(&mut self, InPlace { whole, obsolete }: InPlace) {
+    pub(super) fn on_in_place(&mut self, InstalledSnapshot { whole, obsolete }: InstalledSnapshot) {
         self.snapshots.obsolete_files.add(obsolete);
         self.release_notes(whole.meta.position.index);
         if let Some(damaged) = self.snapshots.local.on_installed(&whole) {

@@ -170,7 +170,8 @@ impl Leader {
     }
 
     /// Returns why the leader cannot serve writes at the moment, or `None` if it can. `entry` is
-    /// the index that it is trying to commit.
+    /// the index that it is trying to commit. The cause need not concern that entry: a full disk is
+    /// one, too.
     fn stall_cause(&self, replica: &Replica, entry: LogIndex) -> Option<StallCause> {
         // Check the acknowledgements as well as the commit index, which advances only after the
         // current inputs are handled, or once a previous leader's lease has expired.

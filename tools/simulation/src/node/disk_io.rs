@@ -269,7 +269,7 @@ impl<M: StateMachine> Node<M> {
         up.mailbox.extend(
             done.installed_snapshots
                 .into_iter()
-                .map(|kept| Event::Background(BackgroundEvent::InPlace(kept))),
+                .map(|kept| Event::Background(BackgroundEvent::InstalledSnapshot(kept))),
         );
         Ok(Some(done.messages_ready_to_send))
     }
