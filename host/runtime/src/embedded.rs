@@ -65,6 +65,8 @@ pub(crate) struct Published {
     pub admin: watch::Sender<Option<Arc<Admin>>>,
     /// The node has come as far as it can without the others.
     pub needs_others: watch::Sender<bool>,
+    /// What the node waits for while it has no cluster.
+    pub bootstrap: watch::Sender<Option<String>>,
     pub leadership: watch::Sender<Leadership>,
     pub interrupt: Arc<StartInterrupt>,
 }
@@ -72,14 +74,16 @@ pub(crate) struct Published {
 impl Published {
     pub fn new() -> Published {
         let leadership = Leadership { role: Role::Follower, term: Term(0), leader: None };
-        let (admin, needs_others, interrupt) = Default::default();
-        Published { admin, needs_others, leadership: watch::Sender::new(leadership), interrupt }
+        let (admin, needs_others, bootstrap, interrupt) = Default::default();
+        let leadership = watch::Sender::new(leadership);
+        Published { admin, needs_others, bootstrap, leadership, interrupt }
     }
 
     /// Publishes that the node is not running: clears the admin handle, and reports a follower
     /// without a leader.
     pub fn publish_stopped(&self) {
         self.admin.send_replace(None);
+        self.bootstrap.send_replace(None);
         let term = self.leadership.borrow().term;
         tell(&self.leadership, Leadership { role: Role::Follower, term, leader: None });
     }
@@ -272,7 +276,9 @@ impl Service for EmbeddedService<'_> {
         match stage {
             DriverStage::NeedsOthers => drop(self.published.needs_others.send_replace(true)),
             DriverStage::Stopped => self.published.publish_stopped(),
-            DriverStage::Bootstrap(_) => {}
+            DriverStage::Bootstrap(why) => {
+                self.published.bootstrap.send_replace(Some(why.to_owned()));
+            }
         }
     }
 }

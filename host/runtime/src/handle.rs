@@ -39,6 +39,7 @@ struct RunningState {
     embedded: Arc<Embedded>,
     /// `None` between incarnations. It closes at the end.
     admin: watch::Receiver<Option<Arc<Admin>>>,
+    bootstrap: watch::Receiver<Option<String>>,
     leadership: watch::Receiver<Leadership>,
     end: End,
     stop: Arc<Notify>,
@@ -153,6 +154,28 @@ impl Running {
         self.ended().await.and(Err(Error::new("the node was shut down")))
     }
 
+    /// Returns why [`ready`](Self::ready) would wait or fail at present.
+    pub fn why_not_ready(&self) -> Option<String> {
+        let Some(node) = self.admin() else {
+            let bootstrap = self.0.bootstrap.borrow().clone();
+            return Some(bootstrap.unwrap_or_else(|| "the node is not running".to_owned()));
+        };
+        let why = node.why_not_ready()?;
+        let status = node.mailbox.published().status();
+        // Followers hear only from their leader, so silence means something only without one.
+        let is_silent = |id: &str| {
+            let peer = status.peers.iter().find(|it| format!("{:016x}", it.id.0) == id);
+            let limit = node.settings.names.silent_after;
+            peer.is_some_and(|it| it.heard_ago.is_none_or(|ago| Duration::from_micros(ago) > limit))
+        };
+        let silent = node.cluster().members.into_iter().filter(|member| is_silent(&member.id));
+        let silent = Vec::from_iter(silent.map(|member| member.address));
+        Some(match status.leader.is_none() && !silent.is_empty() {
+            true => format!("{why}; no answer from {}", silent.join(", ")),
+            false => why,
+        })
+    }
+
     /// Waits until the node has ended, and has released its threads, ports and directory.
     ///
     /// # Errors
@@ -176,6 +199,11 @@ impl Running {
     /// Returns the node's configuration.
     pub fn config(&self) -> &Extended {
         &self.0.embedded.config
+    }
+
+    /// Returns the ports at which the node listens.
+    pub fn ports(&self) -> Vec<u16> {
+        stopping_nodes::ports_of(self.config())
     }
 
     /// Returns the name of the application.
@@ -221,6 +249,7 @@ impl RunningState {
         let shared = RunningState {
             embedded: Arc::clone(&embedded),
             admin: published.admin.subscribe(),
+            bootstrap: published.bootstrap.subscribe(),
             leadership: published.leadership.subscribe(),
             end: End { result, thread: Threads::default() },
             stop: Arc::default(),

@@ -32,6 +32,7 @@ type Starting = Pin<Box<dyn Future<Output = Result<Running, Error>> + Send>>;
 #[must_use]
 pub struct Builder<A> {
     application: String,
+    version: u32,
     sources: Sources,
     lease: Option<Duration>,
     source: Option<Source>,
@@ -53,6 +54,7 @@ impl<A: Application> Builder<A> {
     ) -> Builder<A> {
         Builder {
             application: application.to_owned(),
+            version: A::VERSION,
             sources: Sources::default(),
             lease: None,
             source: None,
@@ -289,8 +291,10 @@ impl<A: Application> Builder<A> {
 
     fn configure(&self) -> Result<Embedded, Error> {
         check_application(&self.application).map_err(Error::new)?;
-        if A::VERSION == 0 {
-            return Err(Error::new("Application::VERSION: expected at least 1"));
+        if self.version == 0 {
+            let source =
+                if is_untyped::<A>() { "Builder::version" } else { "Application::VERSION" };
+            return Err(Error::new(format!("{source}: expected at least 1")));
         }
         if self.source.is_some() && self.sources.first_members.is_some() {
             let text = "Builder::migrate_from: cannot be combined with a restore or recovery, \
@@ -304,7 +308,7 @@ impl<A: Application> Builder<A> {
         }
         Ok(Embedded {
             application: self.application.clone(),
-            version: A::VERSION,
+            version: self.version,
             is_untyped: is_untyped::<A>(),
             lease: self.lease,
             source: self.source.as_ref().map(absolute).transpose().map_err(Error::new)?,
@@ -321,6 +325,16 @@ impl<A: Application> Builder<A> {
 }
 
 impl Builder<Untyped> {
+    /// Sets the version of this program, which a typed state machine declares in
+    /// [`Application::VERSION`]. Default: 1.
+    ///
+    /// Call [`Handle::require_version`] before you propose a command that older versions do not
+    /// understand.
+    pub fn version(mut self, version: u32) -> Self {
+        self.version = version;
+        self
+    }
+
     /// Migrates a cluster that was created with the older API, `Node::start`, to the builder.
     /// `members` must be that cluster's original [`Config::members`](crate::Config::members).
     ///

@@ -137,9 +137,7 @@ impl<A: Application> Handle<A> {
                 A::VERSION
             )));
         }
-        if needed > 1 && self.version() < Some(needed) {
-            Box::pin(self.await_version(needed)).await?;
-        }
+        self.require_version(needed).await?;
         let command = codec::command::<A>(command).map_err(ProposeError::Invalid)?;
         let is_too_new = || self.status().is_none_or(|status| status.level < codec::LEVEL);
         if codec::is_exact::<A>(&command) && is_too_new() {
@@ -149,6 +147,20 @@ impl<A: Application> Handle<A> {
             }
         }
         Ok(command)
+    }
+
+    /// Succeeds if the cluster has reached this application version, so that every member
+    /// understands its commands. If all members run it already, this waits until the leader has
+    /// recorded that. Typed commands are checked automatically, see [`Application::version_of`].
+    ///
+    /// # Errors
+    /// Returns [`ProposeError::NotApplied`] while a member runs an older version, or if the cluster
+    /// is unavailable.
+    pub async fn require_version(&self, version: u32) -> Result<(), ProposeError> {
+        if version > 1 && self.version() < Some(version) {
+            Box::pin(self.await_version(version)).await?;
+        }
+        Ok(())
     }
 
     /// Waits for the leader to raise the version, unless a member is known to hold it back.
@@ -214,6 +226,23 @@ impl<A> Handle<A> {
     /// the cluster.
     pub async fn ready(&self) -> Result<(), Error> {
         self.running.ready().await
+    }
+
+    /// Explains why the node is not [`ready`](Self::ready), for example by naming the members that
+    /// it waits for. Returns `None` if it is ready. The text is meant for people, and may change.
+    pub fn why_not_ready(&self) -> Option<String> {
+        self.running.why_not_ready()
+    }
+
+    /// Returns the absolute path of the node's data directory.
+    pub fn data_directory(&self) -> &Path {
+        &self.running.config().data
+    }
+
+    /// Returns the TCP ports that the node listens on: for administration, for replication and, if
+    /// it is enabled, for HTTP.
+    pub fn ports(&self) -> Vec<u16> {
+        self.running.ports()
     }
 
     /// Returns the node's current status, including what it knows about its peers. Returns `None`

@@ -40,14 +40,24 @@ impl Lock {
     /// token. Callers that share a [`Batteries`] client or its clones are served in FIFO order. If
     /// the future is dropped, the lock may stay held until the lease expires.
     pub async fn acquire(&self, lease: Duration) -> Result<Token, Error> {
-        let attempt = || async {
-            if self.holder().await?.is_some() { Ok(None) } else { self.try_acquire(lease).await }
-        };
         loop {
-            if let Some(token) = self.0.wait_for(Duration::MAX, attempt).await? {
+            if let Some(token) = self.acquire_within(lease, Duration::MAX).await? {
                 return Ok(token);
             }
         }
+    }
+
+    /// Like [`acquire`](Self::acquire), but returns `None` if the lock is still held after
+    /// `timeout`. Unlike dropping the future of `acquire`, this never leaves the lock held.
+    pub async fn acquire_within(
+        &self,
+        lease: Duration,
+        timeout: Duration,
+    ) -> Result<Option<Token>, Error> {
+        let attempt = || async {
+            if self.holder().await?.is_some() { Ok(None) } else { self.try_acquire(lease).await }
+        };
+        self.0.wait_for(timeout, attempt).await
     }
 
     /// Renews the lease, so that it expires `lease` from now. Returns `false` if `token` no longer

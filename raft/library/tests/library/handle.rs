@@ -5,12 +5,14 @@ use std::collections::HashMap;
 use bytes::Bytes;
 use library::batteries::{Batteries, Objects};
 use library::{
-    Application, At, Builder, Consistency, Event, Events, MemoryMachine, Node, ProposeError,
+    Application, At, Builder, Consistency, Event, Events, Handle, MemoryMachine, Node, ProposeError,
 };
 use serde::{Deserialize, Serialize};
 use tokio::sync::{mpsc, oneshot};
 
-use crate::cluster::{Site, assert_has, counter, in_time, leader, read, shut_down, until, write};
+use crate::cluster::{
+    Counter, Site, assert_has, counter, in_time, leader, read, ready, shut_down, until, write,
+};
 
 #[derive(Clone, Default, Serialize, Deserialize)]
 struct Files(HashMap<u32, File>);
@@ -197,4 +199,21 @@ fn a_hash_map_passes_the_simulation() {
     );
     let report = simulation.run(1..3).unwrap_or_else(|failed| panic!("{failed}"));
     assert!(report.commits > 100);
+}
+
+#[tokio::test]
+async fn a_node_that_is_not_ready_names_the_missing_members() {
+    let site = Site::new(2);
+    let names_the_other = async |node: &Handle<Counter>| {
+        let look = async || node.why_not_ready().filter(|why| why.contains(&site.address(1)));
+        until("the missing member is named", look).await;
+    };
+    let first = site.start(0, counter()).await;
+    names_the_other(&first).await;
+    let nodes = [first, site.start(1, counter()).await];
+    ready(&nodes).await;
+    until("no reason", async || nodes[0].why_not_ready().is_none().then_some(())).await;
+    shut_down(&nodes).await;
+    assert_eq!(nodes[0].why_not_ready().as_deref(), Some("the node is not running"));
+    names_the_other(&site.start(0, counter()).await).await;
 }

@@ -100,3 +100,11 @@ async fn a_file_has_the_keys_of_the_program_and_setters_take_precedence() {
     assert_eq!(write(&node.unwrap(), 1).await, 1);
     assert!(site.data(0).exists());
 }
+
+#[tokio::test]
+async fn a_node_reports_its_directory_and_ports() {
+    let site = Site::new(1);
+    let node = site.start(0, counter()).await;
+    assert_eq!(node.data_directory(), site.data(0));
+    assert_eq!(node.ports(), [site.port(0), site.port(0) + PEER_OFFSET]);
+}

@@ -2,6 +2,7 @@
 
 use std::time::Duration;
 
+use library::batteries::Objects;
 use library::{
     Application, At, Builder, Consistency, ErrorKind, Handle, MemoryMachine, Node, ProposeError,
 };
@@ -81,6 +82,20 @@ async fn a_new_command_is_refused_until_all_nodes_know_it() {
     for node in &new {
         assert_eq!((read(node).await, node.version()), (200, Some(2)));
     }
+}
+
+#[tokio::test]
+async fn a_machine_on_bytes_gets_its_version_from_the_builder() {
+    let objects = |version| Node::builder_of_bytes("objects", Objects::default).version(version);
+    let site = Site::new(2);
+    assert_has(site.place(0, objects(0)).start().await.unwrap_err(), "Builder::version");
+    let mut nodes = site.start_all(|node| objects(2 - node as u32)).await;
+    assert_eq!(nodes[0].require_version(1).await, Ok(()));
+    assert_has(nodes[0].require_version(2).await.unwrap_err(), "needs version 2");
+    nodes[1].shutdown().await.unwrap();
+    nodes[1] = site.start(1, objects(2)).await;
+    until("version 2", async || nodes[0].require_version(2).await.ok()).await;
+    assert_eq!(nodes[0].version(), Some(2));
 }
 
 #[tokio::test]

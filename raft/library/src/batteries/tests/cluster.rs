@@ -181,9 +181,10 @@ async fn calls_that_wait_write_nothing_and_outlast_the_leader() -> Tested {
     let leader = cluster.leader().await;
     let [one, other] = [1, 2].map(|next| cluster.batteries((leader + next) % 3));
     let (queue, lock) = (one.queue::<u8>("q"), one.lock("x"));
-    let token = other.lock("x").acquire(LONG).await?;
+    let token = other.lock("x").acquire_within(LONG, Duration::ZERO).await?.expect("it is free");
     let last = cluster.node(leader).status().last;
     assert_eq!(queue.pop_within(TIMEOUT).await?, None);
+    assert_eq!(lock.acquire_within(LONG, Duration::from_millis(20)).await?, None);
     assert_eq!(cluster.node(leader).status().last, last);
     let (first, second, next, released) =
         tokio::join!(queue.pop_within(LONG), queue.pop_within(LONG), lock.acquire(LONG), async {
