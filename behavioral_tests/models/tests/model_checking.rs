@@ -67,52 +67,59 @@ fn the_way_to_a_broken_rule_is_a_script_with_the_same_trace() {
 fn no_field_of_a_replica_is_forgotten_in_the_digest() {
     let cluster = rules::Cluster::new(3);
     let text = format!("{:#?}", cluster.node(1).raft.replica);
-    let fields: Vec<&str> = text
-        .lines()
-        .filter(|line| line.starts_with("    ") && !line.starts_with("     "))
-        .filter_map(|line| line.trim().split_once(':').map(|(name, _)| name))
-        .collect();
+    // The state of these extensions is compared field by field, too.
+    let groups = ["last_leader_clock_sample", "fitness", "witness", "data_loss_recovery"];
+    let (mut fields, mut is_in_group) = (Vec::new(), false);
+    for line in text.lines() {
+        let Some((name, _)) = line.trim().split_once(':') else { continue };
+        let depth = (line.len() - line.trim_start().len()) / 4;
+        if depth == 1 {
+            is_in_group = groups.contains(&name);
+        }
+        if depth == 1 + usize::from(is_in_group) {
+            fields.push(name);
+        }
+    }
     let known = [
         "id",
         "config",
-        "now",     // a turn's, and empty between two
-        "wall",    // the same
-        "effects", // the same
+        "now",       // a turn's, and empty between two
+        "wall_time", // the same
+        "effects",   // the same
         "log",
         "commit_index",
-        "matched",
-        // What a node knows of clocks has no effect at the log's first level, at which small
-        // worlds stay.
-        "heard_time",
-        "heard_term",
-        "wrong_clocks",
-        // Only the model of witnesses has one, and its digest includes these.
-        "released",
-        "awaited",
-        "directory_kind",
-        "budget",
+        "match_index",
         "random",
         "hard_state",
-        "run",       // follows from the number of starts
-        "was_empty", // only a fence records it, and these worlds have none
-        // No tail is cut here, and no commit is contradicted.
-        "cut_tail",
-        "loans", // lent entries are left to the simulator
-        "rejects_leader",
-        // Small worlds have no snapshots, no full or slow disks, no lasting losses and no wrong
-        // data, so these never change.
+        // The models have no snapshots, so these never change.
         "snapshot",
-        "space",
+        "retains_log_for_offline_followers",
+        "compactable_index",
+        "pending_log_reset",
+        "last_submitted_hard_state",
+        "pending_vote_write", // follows from the writes under way
+        "next_write_id",
+        // What a node knows of clocks has no effect at the log's first level, at which the models
+        // stay.
+        "last_log_time_sample",
+        "sample_term",
+        "wrong_clocks",
+        // The models have no full or slow disks, no lasting losses and no wrong data.
+        "disk_space",
         "slow_disk",
-        "yields_until",
-        "yield_delay",
-        "stands_back",
-        "pins_for_absent",
-        "covered",
-        "reset",
-        "handed_out",
-        "vote_write", // follows from the writes under way
-        "next_write",
+        "election_backoff_until",
+        "backoff_election_timeouts",
+        "campaigning_disabled",
+        // Only the model of witnesses has one, and its digest includes these.
+        "discard_index",
+        "data_nodes_blocking_writes",
+        "data_directory_node_kind",
+        "storage_budget",
+        "recovery_id",                         // follows from the number of starts
+        "started_with_empty_log",              // only a fence records it, and the models have none
+        "vote_wait_after_tail_truncation",     // no tail is truncated here
+        "peer_catch_ups",                      // left to the simulator
+        "leader_conflicts_with_committed_log", // no commit is contradicted
     ];
     assert_eq!(fields, known);
 }

@@ -56,7 +56,7 @@ fn files_come_in_whole_or_not_at_all() {
 
     file("users.acl", b"user default off\nuser ada on >secret ~* +@all\n");
     let output = import(&cluster, &good).arg("--replace").output().unwrap();
-    assert!(done(&output).contains("good.aof: 2 keys\nusers of "), "{output:?}");
+    assert!(done(&output).contains("good.aof: 2 keys\nusers from "), "{output:?}");
     let mut client = cluster.client(cluster.all()[0]);
     assert_eq!(ask(&mut client, &["auth", "ada", "secret"]), ok());
     assert_eq!(ask(&mut client, &["mget", "own", "k"]), Reply::Array(vec![Reply::Nil, bulk("6")]));

@@ -156,7 +156,7 @@ impl Snapshot<'_, '_, '_> {
             (Some(known @ 1..=NEWEST_OF_REDIS), _) | (_, Some(known @ OF_VALKEY)) => known,
             (Some(newer @ 1..), _) | (_, Some(newer @ OF_VALKEY..)) => {
                 return self.refuse(&format!(
-                    "RDB version {newer} is too new: this program reads versions up to \
+                    "RDB version {newer} is newer than this program supports: it reads up to \
                      {NEWEST_OF_REDIS} (Redis 8.10), and {OF_VALKEY} (Valkey 9.1)"
                 ));
             }

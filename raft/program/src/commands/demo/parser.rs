@@ -345,7 +345,7 @@ mod tests {
             ("at 9 get a", "1 to 3"),
             ("log many", "not 'many'"),
             ("log 0", "1 to 1000"),
-            ("status now", "not 'now'"),
+            ("status now", "unexpected argument 'now'"),
             ("set a \"open", "quote"),
             ("partition", "as in: partition 1 | 2,3"),
             ("partition 1 | | 2", "as in: partition 1 | 2,3"),
