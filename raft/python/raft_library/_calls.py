@@ -1,0 +1,148 @@
+"""Calls that are under way, and the three ways to make one: blocking, asyncio and `submit`."""
+
+import asyncio
+import itertools
+import math
+import threading
+import time
+import weakref
+from collections.abc import Callable, Generator
+from typing import Any, Generic, ParamSpec, TypeVar
+
+from . import _errors, _native
+
+P = ParamSpec("P")
+R = TypeVar("R")
+
+# A blocking call returns to the interpreter this often, in seconds, so that signal handlers run.
+SIGNAL_INTERVAL = 0.05
+
+
+class _Context(threading.local):
+    # The cluster's time while this thread runs a replicated method, and otherwise None.
+    time: float | None = None
+
+
+context = _Context()
+
+
+def refuse_inside_method() -> None:
+    """Prevent a deadlock: the node does nothing else while it runs a method."""
+    if context.time is not None:
+        raise RuntimeError("a replicated method must not use a node; call self.method() instead")
+
+
+class Call(Generic[R]):
+    """A call that is under way. Get its result with `result`, or await it.
+
+    A timeout or a cancellation only ends the wait. The call goes on, and you can wait again.
+    """
+
+    __slots__ = ("_convert", "_pending")
+
+    def __init__(self, pending: _native.Pending, convert: Callable[[Any], R] | None = None) -> None:
+        self._pending = pending
+        self._convert = convert
+
+    def done(self) -> bool:
+        """Return whether `result` would return or raise at once."""
+        return self._pending.wait(0)
+
+    def result(self, timeout: float | None = None) -> R:
+        """Wait for the call, and return its result or raise its exception.
+
+        Raises:
+            TimeoutError: The call has not completed after `timeout` seconds.
+        """
+        end = math.inf if timeout is None else time.monotonic() + timeout
+        while not self._pending.wait(min(SIGNAL_INTERVAL, end - time.monotonic())):
+            refuse_inside_method()
+            if time.monotonic() >= end:
+                raise TimeoutError(f"no result after {timeout} s")
+        return self._unwrap()
+
+    def __await__(self) -> Generator[Any, None, R]:
+        if not self._pending.wait(0):
+            yield from _Waiters.of_running_loop().wait(self._pending)
+        return self._unwrap()
+
+    def _unwrap(self) -> R:
+        outcome = self._pending.outcome()
+        assert outcome is not None
+        kind, content = outcome
+        if kind == "value":
+            value: R = _native.decode(content)
+            return self._convert(value) if self._convert else value
+        if kind == "raised":
+            raise content
+        if kind == "late":
+            error = _errors.OutcomeUnknown("no answer in time; the command may yet be applied")
+            error.call = Call(content, self._convert)
+            raise error
+        raise _errors.BY_NAME[kind](content)
+
+
+class Method(Generic[P, R]):
+    """A method of a replicated object. Calling it blocks until the result is there."""
+
+    __slots__ = ("_submit",)
+
+    def __init__(self, submit: Callable[P, Call[R]]) -> None:
+        self._submit = submit
+
+    def __call__(self, /, *args: P.args, **kwargs: P.kwargs) -> R:
+        """Make the call, and wait for its result."""
+        call = self.submit(*args, **kwargs)
+        try:
+            return call.result()
+        finally:
+            call._pending.abandon()  # after Ctrl-C, stop waiting for a lock or an item
+
+    async def aio(self, /, *args: P.args, **kwargs: P.kwargs) -> R:
+        """Make the call without blocking the event loop."""
+        call = self.submit(*args, **kwargs)
+        try:
+            return await call
+        finally:
+            call._pending.abandon()
+
+    def submit(self, /, *args: P.args, **kwargs: P.kwargs) -> Call[R]:
+        """Start the call, and return at once."""
+        refuse_inside_method()
+        return self._submit(*args, **kwargs)
+
+
+class _Waiters:
+    """The futures of one event loop that wait for calls. One wake-up serves all that are done."""
+
+    def __init__(self) -> None:
+        self._inbox = _native.Inbox()
+        self._tickets = itertools.count()
+        self._futures: dict[int, asyncio.Future[None]] = {}
+
+    @classmethod
+    def of_running_loop(cls) -> "_Waiters":
+        loop = asyncio.get_running_loop()
+        waiters = _waiters.get(loop)
+        if waiters is None:
+            waiters = _waiters[loop] = cls()
+            loop.add_reader(waiters._inbox.fileno(), waiters._wake)
+        return waiters
+
+    def wait(self, pending: _native.Pending) -> Generator[Any, None, None]:
+        ticket = next(self._tickets)
+        future = self._futures[ticket] = asyncio.get_running_loop().create_future()
+        try:
+            pending.subscribe(self._inbox, ticket)
+            yield from future
+        finally:
+            del self._futures[ticket]
+
+    def _wake(self) -> None:
+        for ticket in self._inbox.take():
+            future = self._futures.get(ticket)
+            if future is not None and not future.done():
+                future.set_result(None)
+
+
+_waiters = weakref.WeakKeyDictionary[asyncio.AbstractEventLoop, _Waiters]()

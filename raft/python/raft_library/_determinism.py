@@ -1,0 +1,127 @@
+"""Replays commands in other processes, to find those that would make replicas diverge."""
+
+import contextlib
+import functools
+import hashlib
+import importlib
+import os
+import subprocess
+import sys
+import time
+from collections.abc import Iterator
+from typing import Any, TypeVar, cast
+
+from . import _native
+from ._calls import Call
+from ._replicated import Declared, Proxy, Replicated, Runner
+
+T = TypeVar("T", bound=Replicated)
+
+# A method's name, its encoded arguments and the cluster's time.
+Command = tuple[str, bytes, float]
+# Digests of a command's result and of the state after it, by what they describe.
+Effects = dict[str, bytes]
+
+# The hash seed of each replay, and whether it restores a snapshot before every command.
+REPLAYS = [(1, False), (2, True), (3, False), (4, True)]
+
+
+@contextlib.contextmanager
+def check_determinism(cls: type[T]) -> Iterator[T]:
+    """Provide a local instance for a test, and check afterwards that replicas would agree with it.
+
+    Call its commands and queries as on `node.call`. When the block ends, the commands are replayed
+    in processes with other hash seeds, some of which restore a snapshot before each one. That
+    exposes clocks, random numbers, the order of sets, and state outside the instance. The class
+    must be defined at the top level of an importable module.
+
+    Raises:
+        AssertionError: A replay differs, or a query has changed the state.
+        TypeError: The state has a value that snapshots do not support.
+    """
+    if cls.__module__ == "__main__" or "<locals>" in cls.__qualname__:
+        raise TypeError(f"other processes cannot import {cls.__name__}; move it into a module")
+    runner = Runner(cls)
+    state = runner.create()
+    commands: list[Command] = []
+    expected = [_effects(runner, state, b"")]
+
+    def send(name: str, method: Declared[..., Any], arguments: bytes) -> Call[Any]:
+        now = time.time()
+        if method.writes:
+            result = runner.apply(state, name, arguments, now)
+            commands.append((name, arguments, now))
+            expected.append(_effects(runner, state, result))
+        else:
+            before = runner.snapshot(state)
+            result = runner.query(state, name, arguments, now)
+            if runner.snapshot(state) != before:
+                raise AssertionError(f"the query {name}() has changed the state")
+        return Call(cast(_native.Pending, _Completed(result)))
+
+    yield cast(T, Proxy(cls, send))
+
+    steps = ["__init__()", *(f"call {n}, {each[0]}()," for n, each in enumerate(commands, 1))]
+    for seed, restores in REPLAYS:
+        found = _replay_elsewhere(cls, commands, seed, restores)
+        for step, ours, theirs in zip(steps, expected, found, strict=True):
+            if differing := [key for key in ours | theirs if ours.get(key) != theirs.get(key)]:
+                how = "after a snapshot was restored" if restores else "in another process"
+                raise AssertionError(f"{step} is not deterministic: {differing[0]} differs {how}")
+
+
+class _Completed:
+    """Stands in for the extension's `Pending`, for a call that has run already."""
+
+    def __init__(self, result: object) -> None:
+        self._result = result
+
+    def wait(self, _seconds: float) -> bool:
+        return True
+
+    def outcome(self) -> tuple[str, object]:
+        return "value" if isinstance(self._result, bytes) else "raised", self._result
+
+    def abandon(self) -> None:
+        pass
+
+
+def _effects(runner: Runner, state: Replicated, result: object) -> Effects:
+    parts = {f"self.{key}": _native.encode_state({key: it}) for key, it in vars(state).items()}
+    parts["the state"] = runner.snapshot(state)
+    parts["the result"] = result if isinstance(result, bytes) else type(result).__name__.encode()
+    return {key: hashlib.sha256(part).digest() for key, part in parts.items()}
+
+
+def _replay_elsewhere(
+    cls: type[Replicated], commands: list[Command], seed: int, restores: bool
+) -> list[Effects]:
+    task = [sys.path, cls.__module__, cls.__qualname__, commands, restores]
+    replay = subprocess.run(
+        [sys.executable, "-c", f"import {__name__} as module; module.replay()"],
+        input=_native.encode(task, "task"),
+        env=os.environ | {"PYTHONHASHSEED": str(seed)},
+        capture_output=True,
+        check=False,
+    )
+    if replay.returncode != 0:
+        raise AssertionError(f"the replay has failed:\n{replay.stderr.decode(errors='replace')}")
+    return cast(list[Effects], _native.decode(replay.stdout))
+
+
+def replay() -> None:
+    """Run the task on standard input, and write the effects to standard output."""
+    output = os.fdopen(os.dup(1), "wb")
+    os.dup2(2, 1)  # the class may print
+    sys.path[:], module, name, commands, restores = _native.decode(sys.stdin.buffer.read())
+    cls: Any = functools.reduce(getattr, name.split("."), importlib.import_module(module))
+    runner = Runner(cls)
+    state = runner.create()
+    effects = [_effects(runner, state, b"")]
+    for command in commands:
+        if restores:
+            snapshot, state = runner.snapshot(state), runner.create()
+            runner.restore(state, snapshot)
+        effects.append(_effects(runner, state, runner.apply(state, *command)))
+    with output:
+        output.write(_native.encode(effects, "effects"))

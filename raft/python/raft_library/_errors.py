@@ -1,0 +1,42 @@
+"""The package's exceptions. Each says whether the call has taken effect."""
+
+from typing import TYPE_CHECKING, Any
+
+if TYPE_CHECKING:
+    from ._calls import Call
+
+
+class Error(Exception):
+    """The base class of this package's exceptions."""
+
+
+class Unavailable(Error):
+    """The cluster did not accept the call in time. It has had no effect, and is safe to repeat."""
+
+
+class Stopped(Error):
+    """The node has stopped or failed. The call has had no effect, and later ones fail too."""
+
+
+class OutcomeUnknown(Error):
+    """The call may or may not take effect, at most once. Repeating it could apply it twice.
+
+    Attributes:
+        call: For a command of a running node, the call that completes once the outcome is known.
+            It raises `Unavailable` if the command was not applied. Otherwise `None`.
+    """
+
+    call: "Call[Any] | None" = None
+
+
+class ResultLost(Error):
+    """The command was applied once, but this node has not learned its result."""
+
+
+class LeaseExpired(Error):
+    """The lease of a lock ended inside a `with` block, so another holder may have overlapped."""
+
+
+# The exception for each kind of failure that the extension reports.
+_ALL: list[type[Exception]] = [Error, *Error.__subclasses__(), TypeError, ValueError, OverflowError]
+BY_NAME = {each.__name__: each for each in _ALL}

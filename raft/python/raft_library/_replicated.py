@@ -1,0 +1,248 @@
+"""Declares replicated classes, and runs their methods on a replica."""
+
+import collections
+import contextlib
+import inspect
+import threading
+import traceback
+from collections.abc import Callable
+from typing import Any, ClassVar, Concatenate, Generic, ParamSpec, Protocol, TypeVar, overload
+
+from . import _native
+from ._calls import Call, Method, context
+
+P = ParamSpec("P")
+R = TypeVar("R")
+
+_MUTABLE = (list, dict, set, bytearray, collections.deque)
+
+
+class Declared(Generic[P, R]):
+    """A method that is decorated with `command` or `query`.
+
+    On an instance it is an ordinary method. Its type is that of `node.call.method`, so that type
+    checkers know `aio` and `submit`.
+    """
+
+    def __init__(
+        self, function: Callable[Concatenate[Any, P], R], *, writes: bool, since: int, stale: bool
+    ) -> None:
+        if not inspect.isfunction(function):
+            raise TypeError(f"expected a plain method, not {function!r}")
+        tests = inspect.iscoroutinefunction, inspect.isgeneratorfunction, inspect.isasyncgenfunction
+        if any(test(function) for test in tests):
+            raise TypeError(f"{function.__qualname__} must not be async or a generator")
+        self.function: Any = function
+        self.writes, self.since, self.stale = writes, since, stale
+        self.__doc__ = function.__doc__
+
+    def __get__(self, instance: object, owner: type | None = None) -> Method[P, R]:
+        method: Method[P, R] = self.function.__get__(instance, owner)
+        return method
+
+
+class _Decorator(Protocol):
+    def __call__(self, method: Callable[Concatenate[Any, P], R], /) -> Declared[P, R]: ...
+
+
+@overload
+def command(method: Callable[Concatenate[Any, P], R], /) -> Declared[P, R]: ...
+@overload
+def command(*, since: int = 1) -> _Decorator: ...
+def command(method: Any = None, /, *, since: int = 1) -> Any:
+    """Mark a method that changes the state. Every node runs it, so it must be deterministic.
+
+    Args:
+        since: The version of the class that has introduced the command. Calls raise `Unavailable`
+            until all members run that version.
+    """
+    if method is None:
+        return lambda method: Declared(method, writes=True, since=since, stale=False)
+    return Declared(method, writes=True, since=since, stale=False)
+
+
+@overload
+def query(method: Callable[Concatenate[Any, P], R], /) -> Declared[P, R]: ...
+@overload
+def query(*, stale: bool = False) -> _Decorator: ...
+def query(method: Any = None, /, *, stale: bool = False) -> Any:
+    """Mark a method that only reads the state. It sees every command that has returned anywhere.
+
+    Args:
+        stale: Read this node's state however old it is, even without a majority.
+    """
+    if method is None:
+        return lambda method: Declared(method, writes=False, since=1, stale=stale)
+    return Declared(method, writes=False, since=1, stale=stale)
+
+
+def now() -> float:
+    """Return the cluster's time, in seconds since about the Unix epoch.
+
+    Within a command it is the same on all nodes, and never less than in an earlier command.
+
+    Raises:
+        RuntimeError: No command or query is running.
+    """
+    if context.time is None:
+        raise RuntimeError("now() is only available in a command or a query")
+    return context.time
+
+
+class Replicated:
+    """The base of replicated classes. The attributes of the instance are the replicated state.
+
+    Declare one as `class Seats(Replicated, name="seats", version=1)`. Data directories and backups
+    record the name, which is that of the class by default. `__init__` takes no arguments, and
+    creates the same state on every node.
+    """
+
+    _raft_name: ClassVar[str] = "objects"
+    _raft_version: ClassVar[int] = 1
+    _raft_methods: ClassVar[dict[str, Declared[..., Any]]] = {}
+
+    def __init_subclass__(
+        cls, *, name: str | None = None, version: int | None = None, **kwargs: Any
+    ) -> None:
+        super().__init_subclass__(**kwargs)
+        cls._raft_name = cls.__name__ if name is None else name
+        if version is not None:
+            cls._raft_version = version
+        bases = [base for base in reversed(cls.__mro__) if base is not Replicated]
+        members = {key: value for base in bases for key, value in vars(base).items()}
+        cls._raft_methods = {k: v for k, v in members.items() if isinstance(v, Declared)}
+        for key, value in members.items():
+            _check_member(cls, key, value)
+
+    def __delattr__(self, name: str) -> None:
+        # Restoring a snapshot keeps the attributes that only __init__ has, for upgrades.
+        raise AttributeError(f"cannot delete {name} from the replicated state; set it to None")
+
+
+def _check_member(cls: type[Replicated], key: str, value: object) -> None:
+    where = f"{cls.__name__}.{key}"
+    if inspect.ismemberdescriptor(value):
+        raise TypeError(f"{where} is in __slots__, which snapshots would miss")
+    if isinstance(value, _MUTABLE) and not (key.isupper() or key.startswith(("__", "_raft_"))):
+        raise TypeError(
+            f"{where} is a mutable class attribute, which is not replicated. Create it in "
+            "__init__, or name it in upper case if it is a constant"
+        )
+    if isinstance(value, Declared) and not 1 <= value.since <= cls._raft_version:
+        raise ValueError(f"{where} has since={value.since}, but version={cls._raft_version}")
+
+
+def _is_fatal(error: Exception) -> bool:
+    """Return whether an exception depends on the host, so that other replicas may not raise it."""
+    if isinstance(error, OSError):
+        return error.errno is not None  # `raise PermissionError("not yours")` is ordinary
+    if isinstance(error, ExceptionGroup):
+        return any(_is_fatal(each) for each in error.exceptions)
+    return isinstance(error, MemoryError | RecursionError | ImportError | SystemError)
+
+
+class Runner:
+    """Runs the methods of a class for the extension's state machine.
+
+    `apply` and `query` return the encoded result, or the exception for the caller. If they raise,
+    the node stops.
+    """
+
+    def __init__(self, cls: type[Replicated]) -> None:
+        self.cls = cls
+        self.thread = 0  # the last one that has run a method
+
+    def create(self) -> Replicated:
+        return self.cls()
+
+    def apply(self, state: Replicated, name: str, arguments: bytes, time: float) -> object:
+        method = self.cls._raft_methods.get(name)
+        if method is None or not method.writes:
+            raise LookupError(f"{self.cls.__name__} has no command {name}; run a version that has")
+        args, kwargs = _native.decode(arguments)
+        try:
+            return self._run(method.function, name, (state, *args), kwargs, time)
+        except Exception as error:
+            if _is_fatal(error):
+                raise
+            return _detach(error)
+
+    def query(self, state: Replicated, name: str, arguments: bytes, time: float) -> object:
+        try:
+            args, kwargs = _native.decode(arguments)
+            function = self.cls._raft_methods[name].function
+            return self._run(function, name, (state, *args), kwargs, time)
+        except Exception as error:  # noqa: BLE001 - a query changes nothing, so none is fatal
+            return _detach(error)
+
+    def _run(
+        self, function: Any, name: str, args: tuple[Any, ...], kwargs: dict[str, Any], time: float
+    ) -> bytes:
+        self.thread, context.time = threading.get_ident(), time
+        try:
+            result = function(*args, **kwargs)
+        finally:
+            context.time = None
+        try:
+            return _native.encode(result, "result")
+        except TypeError as error:
+            raise TypeError(f"{name}() has run, but {error}") from None
+
+    def snapshot(self, state: Replicated) -> bytes:
+        # The order in which attributes were created differs after a restore, so it must not count.
+        return _native.encode_state(dict(sorted(vars(state).items())))
+
+    def restore(self, state: Replicated, snapshot: bytes) -> None:
+        vars(state).update(_native.decode(snapshot))
+
+
+def _detach(error: Exception) -> Exception:
+    """Replace the parts of the state that an exception carries with copies, where possible."""
+
+    def copy(value: object) -> Any:
+        with contextlib.suppress(TypeError):
+            return _native.decode(_native.encode(value, "value"))
+        return value
+
+    traceback.clear_frames(error.__traceback__)
+    # A frozen dataclass can be an exception too, and refuses a plain assignment.
+    BaseException.__setattr__(error, "args", tuple(map(copy, error.args)))
+    vars(error).update({name: copy(value) for name, value in vars(error).items()})
+    return error
+
+
+def encode_arguments(name: str, args: tuple[Any, ...], kwargs: dict[str, Any]) -> bytes:
+    """Encode the arguments of a call, or raise a `TypeError` that names the unsupported one."""
+    try:
+        return _native.encode([args, kwargs], f"the arguments of {name}() at ")
+    except TypeError:
+        for key, value in [*enumerate(args, 1), *kwargs.items()]:
+            try:
+                _native.encode(value, f"{name}() argument {key}")
+            except TypeError as precise:
+                raise precise from None
+        raise
+
+
+Send = Callable[[str, Declared[..., Any], bytes], Call[Any]]
+
+
+class Proxy:
+    """Has a `Method` for each command and query of a class, which passes its calls to `send`."""
+
+    def __init__(self, cls: type[Replicated], send: Send) -> None:
+        for name, declared in cls._raft_methods.items():
+            vars(self)[name] = _bind(name, declared, send)
+
+    def __getattr__(self, name: str) -> Any:
+        raise AttributeError(f"{name} is not a @command or @query; the state is private")
+
+    def __setattr__(self, name: str, value: object) -> None:
+        raise AttributeError(f"cannot set {name}: only a @command can change the state")
+
+
+def _bind(name: str, declared: Declared[..., Any], send: Send) -> Method[..., Any]:
+    def submit(*args: Any, **kwargs: Any) -> Call[Any]:
+        return send(name, declared, encode_arguments(name, args, kwargs))
+
+    return Method(submit)

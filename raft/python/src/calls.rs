@@ -1,0 +1,301 @@
+//! Sends the calls of replicated methods to the cluster.
+//!
+//! The calls that arrive while one batch is under way form the next batch. A batch of commands is
+//! one command of a session. So calls are applied once and in order, and share a log entry, a sync
+//! and one acquisition of the GIL.
+//!
+//! The local replica completes the calls when it runs them, with its own exception objects. On a
+//! follower, the leader's reply usually comes first, and then suffices unless a method has raised.
+
+use std::collections::{HashMap, VecDeque};
+use std::hash::{BuildHasher, RandomState};
+use std::sync::{Arc, Mutex};
+use std::time::{Duration, Instant};
+
+use bytes::Bytes;
+use raft::{Consistency, Handle, ProposeError, TypedSession, Untyped};
+use serde::{Deserialize, Serialize};
+use tokio::sync::mpsc::{self, UnboundedReceiver, UnboundedSender};
+
+use crate::pending::{Failure, Outcome, Promise};
+use crate::{lock, pack};
+
+/// The first byte of a batch. MessagePack never uses it, so no request of the batteries has it.
+const BATCH_TAG: u8 = 0xc1;
+/// Maximum size of one call, which leaves room for the batch around it.
+pub const MAX_CALL: usize = raft::MAX_COMMAND - 1024;
+/// A batch runs without interruption, so it is limited to this many calls and bytes.
+const MAX_BATCH: (usize, usize) = (1024, 1 << 20);
+/// Time after which an unused session is replaced, long before the cluster ends it.
+const MAX_IDLE: Duration = Duration::from_secs(600);
+/// Time between two attempts.
+const PAUSE: Duration = Duration::from_millis(20);
+
+#[derive(Clone, Serialize, Deserialize)]
+pub struct Call {
+    pub method: String,
+    pub arguments: Bytes,
+}
+
+/// Calls as the log stores them. The fields must keep their order.
+#[derive(Serialize, Deserialize)]
+pub struct Batch {
+    /// A random number by which the sender recognizes its batch.
+    pub id: u64,
+    pub calls: Vec<Call>,
+}
+
+impl Batch {
+    /// Returns `None` for a request of the batteries.
+    pub fn decode(bytes: &[u8]) -> Option<Result<Batch, rmp_serde::decode::Error>> {
+        bytes.strip_prefix(&[BATCH_TAG]).map(rmp_serde::from_slice)
+    }
+}
+
+/// The encoded result of each command in a batch, unless it has raised or was left out.
+pub type Reply = Vec<Option<Bytes>>;
+
+pub struct Request {
+    pub call: Call,
+    /// The version of the application that has introduced the method.
+    pub since: u32,
+    /// When the caller is told of a failure; `None` once it was told that the outcome is late.
+    pub deadline: Option<Instant>,
+    pub promise: Promise,
+}
+
+/// The batches of this node that are under way, by their ids. Whoever removes one completes it.
+#[derive(Clone, Default)]
+pub struct InFlight(Arc<Mutex<HashMap<u64, Vec<Request>>>>);
+
+impl InFlight {
+    pub fn contains(&self, id: u64) -> bool {
+        lock(&self.0).contains_key(&id)
+    }
+
+    pub fn complete(&self, id: u64, outcomes: impl IntoIterator<Item = Outcome>) {
+        let requests = self.take(id).into_iter();
+        requests.zip(outcomes).for_each(|(request, outcome)| request.promise.fulfill(outcome));
+    }
+
+    pub fn clear(&self) {
+        lock(&self.0).clear();
+    }
+
+    fn take(&self, id: u64) -> Vec<Request> {
+        lock(&self.0).remove(&id).unwrap_or_default()
+    }
+}
+
+/// Each kind of call has a queue of its own, so that none waits for another kind.
+#[derive(Clone, Copy, PartialEq)]
+pub enum Kind {
+    Command,
+    Query,
+    StaleQuery,
+}
+
+/// Sends the calls of one kind, one batch at a time.
+pub struct Sender {
+    kind: Kind,
+    node: Handle<Untyped>,
+    in_flight: InFlight,
+    arrivals: UnboundedReceiver<Request>,
+    queue: VecDeque<Request>,
+    /// The id of the present batch.
+    id: u64,
+    /// The session, and when it was last used.
+    session: Option<(TypedSession<Untyped>, Instant)>,
+}
+
+impl Sender {
+    pub fn spawn(
+        kind: Kind,
+        node: Handle<Untyped>,
+        in_flight: InFlight,
+    ) -> UnboundedSender<Request> {
+        let (requests, arrivals) = mpsc::unbounded_channel();
+        let (queue, id) = (VecDeque::new(), RandomState::new().hash_one(Instant::now()));
+        tokio::spawn(Sender { kind, node, in_flight, arrivals, queue, id, session: None }.run());
+        requests
+    }
+
+    async fn run(mut self) {
+        loop {
+            if self.queue.is_empty() {
+                let Some(request) = self.arrivals.recv().await else { return };
+                self.queue.push_back(request);
+            }
+            let Some(batch) = self.next_batch().await else { continue };
+            let sent = match self.kind {
+                Kind::Command => self.propose(batch).await,
+                Kind::Query | Kind::StaleQuery => self.query(batch).await,
+            };
+            if let Err(cause) = sent {
+                for mut request in self.in_flight.take(self.id).into_iter().rev() {
+                    request.promise.may_have_effect = false;
+                    self.queue.push_front(request);
+                }
+                self.back_off(&cause).await;
+            }
+        }
+    }
+
+    /// Moves the first requests of the queue into flight, and returns their encoded batch.
+    async fn next_batch(&mut self) -> Option<Bytes> {
+        self.receive();
+        let (mut requests, mut size) = (Vec::new(), 0);
+        while requests.len() < MAX_BATCH.0
+            && let Some(mut request) = self.queue.pop_front()
+        {
+            size += request.call.method.len() + request.call.arguments.len();
+            if size > MAX_BATCH.1 && !requests.is_empty() {
+                self.queue.push_front(request);
+                break;
+            }
+            if let Err(cause) = self.node.require_version(request.since).await {
+                request.promise.fulfill(refusal(&self.node, &cause).await);
+                continue;
+            }
+            request.promise.may_have_effect = self.kind == Kind::Command;
+            requests.push(request);
+        }
+        if requests.is_empty() {
+            return None;
+        }
+        self.id = self.id.wrapping_add(1);
+        let calls = requests.iter().map(|request| request.call.clone()).collect();
+        lock(&self.in_flight.0).insert(self.id, requests);
+        Some([&[BATCH_TAG], &pack(&Batch { id: self.id, calls })[..]].concat().into())
+    }
+
+    /// Runs queries on the local replica, which completes them.
+    async fn query(&self, batch: Bytes) -> Result<(), ProposeError> {
+        if self.kind == Kind::Query {
+            self.node.read_barrier().await?;
+        }
+        self.node.query(batch, Consistency::Stale).await.map(drop)
+    }
+
+    /// Completes the batch, or returns an error if it was not applied and never will be.
+    async fn propose(&mut self, batch: Bytes) -> Result<(), ProposeError> {
+        let mut session = match self.session.take() {
+            Some((session, used)) if used.elapsed() < MAX_IDLE => session,
+            _ => self.node.session().await?,
+        };
+        let mut result = session.propose(batch).await;
+        while let Err(ProposeError::Unresolved { number, .. }) = result
+            && self.in_flight.contains(self.id)
+        {
+            self.postpone();
+            match session.outcome(number).await {
+                Ok(Some(reply)) => result = Ok(reply),
+                Ok(None) => result = Err(ProposeError::NotApplied("no answer in time".to_owned())),
+                Err(cause @ (ProposeError::AnswerNotKept | ProposeError::Unknown(_))) => {
+                    result = Err(cause);
+                }
+                Err(cause) if is_permanent(&cause) => break,
+                Err(cause) => self.back_off(&cause).await,
+            }
+        }
+        if !matches!(result, Err(ProposeError::SessionEnded | ProposeError::Unknown(_))) {
+            self.session = Some((session, Instant::now()));
+        }
+        match result {
+            Ok(reply) => self.finish(rmp_serde::from_slice(&reply).unwrap_or_default()).await,
+            Err(ProposeError::AnswerNotKept) => self.finish(Reply::new()).await,
+            Err(ProposeError::Unresolved { .. } | ProposeError::Unknown(_)) => self.give_up().await,
+            Err(cause) => return Err(cause),
+        }
+        Ok(())
+    }
+
+    /// Completes a batch that was applied. Results that the reply lacks come from the local replica.
+    async fn finish(&mut self, reply: Reply) {
+        while (reply.is_empty() || reply.contains(&None)) && self.in_flight.contains(self.id) {
+            match self.node.read_barrier().await {
+                Err(cause) if !is_permanent(&cause) => {
+                    self.postpone();
+                    self.back_off(&cause).await;
+                }
+                _ => break,
+            }
+        }
+        let why = "the command was applied, but this node has stopped or received a snapshot \
+                   before it learned the result or the exception";
+        let lost = || Outcome::Failed(Failure::ResultLost, why.to_owned());
+        let results = reply.into_iter().chain(std::iter::repeat(None));
+        self.in_flight.complete(self.id, results.map(|it| it.map_or_else(lost, Outcome::Value)));
+    }
+
+    /// Completes a batch whose outcome this node will never learn.
+    async fn give_up(&self) {
+        let requests = self.in_flight.take(self.id);
+        if requests.is_empty() {
+            return;
+        }
+        let cause = match tokio::time::timeout(Duration::from_secs(1), self.node.ended()).await {
+            Ok(ended) => stop_cause(ended),
+            Err(_) => "its session has expired".to_owned(),
+        };
+        let why = format!("the command may or may not be applied: {cause}");
+        for request in requests {
+            request.promise.fulfill(Outcome::Failed(Failure::Unknown, why.clone()));
+        }
+    }
+
+    /// Tells the callers of the present batch whose deadlines have passed that it is still open.
+    fn postpone(&self) {
+        let now = Instant::now();
+        for request in lock(&self.in_flight.0).get_mut(&self.id).into_iter().flatten() {
+            if request.deadline.take_if(|deadline| *deadline <= now).is_some() {
+                request.promise.postpone();
+            }
+        }
+    }
+
+    /// Fails the queued requests that cannot wait any longer, and pauses.
+    async fn back_off(&mut self, cause: &ProposeError) {
+        self.receive();
+        let now = Instant::now();
+        for request in std::mem::take(&mut self.queue) {
+            if is_permanent(cause) || request.deadline.is_none_or(|deadline| deadline <= now) {
+                request.promise.fulfill(refusal(&self.node, cause).await);
+            } else {
+                self.queue.push_back(request);
+            }
+        }
+        tokio::time::sleep(PAUSE).await;
+    }
+
+    fn receive(&mut self) {
+        self.queue.extend(std::iter::from_fn(|| self.arrivals.try_recv().ok()));
+    }
+}
+
+fn has_ended(cause: &ProposeError) -> bool {
+    matches!(cause, ProposeError::Stopped | ProposeError::Removed | ProposeError::Outdated)
+}
+
+fn is_permanent(cause: &ProposeError) -> bool {
+    has_ended(cause) || matches!(cause, ProposeError::Witness(_))
+}
+
+/// Describes why a call has had no effect.
+async fn refusal(node: &Handle<Untyped>, cause: &ProposeError) -> Outcome {
+    let why = match cause {
+        _ if has_ended(cause) => {
+            return Outcome::Failed(Failure::Stopped, stop_cause(node.ended().await));
+        }
+        ProposeError::NotApplied(why) | ProposeError::Witness(why) => why,
+        _ => "no answer in time",
+    };
+    Outcome::Failed(Failure::Unavailable, format!("the call has had no effect: {why}"))
+}
+
+pub fn stop_cause(ended: Result<(), raft::Error>) -> String {
+    match ended {
+        Ok(()) => "the node has stopped".to_owned(),
+        Err(error) => format!("the node has stopped: {error}"),
+    }
+}

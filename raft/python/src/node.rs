@@ -1,0 +1,313 @@
+//! A node of the library, whose operations run on a thread of this module.
+
+use std::collections::BTreeMap;
+use std::path::PathBuf;
+use std::sync::atomic::AtomicBool;
+use std::sync::{Arc, Mutex, OnceLock};
+use std::time::{Duration, Instant};
+
+use bytes::Bytes;
+use pyo3::exceptions::PyValueError;
+use pyo3::prelude::*;
+use raft::batteries::Batteries;
+use raft::{Builder, Handle, Role, Untyped};
+use tokio::runtime::Runtime;
+use tokio::sync::Notify;
+use tokio::sync::mpsc::UnboundedSender;
+
+use crate::calls::{self, Call, InFlight, Kind, MAX_CALL, Request, Sender};
+use crate::machine::{Machine, Shared};
+use crate::objects::{Operation, duration};
+use crate::pending::{Failure, Outcome, Owner, Pending, Promise, Stopped};
+use crate::watchdog::Watchdog;
+use crate::{lock, logs};
+
+/// Keeps deadlines within the range of `Instant`.
+const MAX_TIMEOUT: Duration = Duration::from_secs(u32::MAX as u64);
+
+/// The arguments of `raft_library.start`.
+#[derive(FromPyObject)]
+#[pyo3(from_item_all)]
+struct Options {
+    name: String,
+    version: u32,
+    address: Option<String>,
+    members: Option<Vec<String>>,
+    data: Option<PathBuf>,
+    secret: Option<String>,
+    certificates: Option<(PathBuf, PathBuf, PathBuf)>,
+    insecure: bool,
+    restore: Option<PathBuf>,
+    recover: Option<PathBuf>,
+    timeout: f64,
+    settings: BTreeMap<String, String>,
+    debug: bool,
+}
+
+impl Options {
+    fn builder(self, shared: Arc<Shared>) -> Builder<Untyped> {
+        fn given<B, T>(builder: B, value: Option<T>, set: impl FnOnce(B, T) -> B) -> B {
+            match value {
+                Some(value) => set(builder, value),
+                None => builder,
+            }
+        }
+        let factory = move || Machine::new(Arc::clone(&shared));
+        let mut it = raft::Node::builder_of_bytes(&self.name, factory);
+        it = it.version(self.version).environment();
+        it = given(it, self.address, Builder::address);
+        it = given(it, self.members, Builder::members);
+        it = given(it, self.data, Builder::data);
+        it = given(it, self.secret, Builder::secret);
+        it = given(it, self.certificates, |it, (own, key, ca)| it.certificates(own, key, ca));
+        it = given(it, self.insecure.then_some(()), |it, ()| it.insecure());
+        it = given(it, self.restore, Builder::restore);
+        it = given(it, self.recover, Builder::recover);
+        self.settings.iter().fold(it, |it, (key, value)| it.set(key, value))
+    }
+}
+
+/// What exists once the library's node has started.
+struct Started {
+    handle: Handle<Untyped>,
+    batteries: Batteries,
+    /// One for each [`Kind`], in its order.
+    senders: [UnboundedSender<Request>; 3],
+}
+
+struct State {
+    shared: Arc<Shared>,
+    timeout: Duration,
+    started: OnceLock<Started>,
+    stop: Notify,
+}
+
+impl State {
+    /// Runs the node until it is stopped or fails.
+    async fn run(&self, builder: Builder<Untyped>, started: Promise) -> Outcome {
+        let handle = match builder.start().await {
+            Ok(handle) => handle,
+            Err(error) => {
+                started.fulfill(Outcome::Failed(Failure::Other, error.to_string()));
+                return Outcome::of(&());
+            }
+        };
+        self.started.get_or_init(|| Started {
+            batteries: Batteries::with_handle(&handle).with_patience(self.timeout),
+            senders: [Kind::Command, Kind::Query, Kind::StaleQuery]
+                .map(|kind| Sender::spawn(kind, handle.clone(), self.shared.in_flight.clone())),
+            handle: handle.clone(),
+        });
+        started.fulfill(Outcome::of(&()));
+        let ended = tokio::select! {
+            ended = handle.ended() => ended,
+            () = self.stop.notified() => handle.shutdown().await,
+        };
+        match ended {
+            Ok(()) => Outcome::of(&()),
+            failed => Outcome::Failed(Failure::Stopped, calls::stop_cause(failed)),
+        }
+    }
+}
+
+/// The name, the address, whether it votes and whether it leads.
+type Member = (String, String, bool, bool);
+/// Whether the node leads, the term, the cluster's version, the members and the warnings.
+type Status = (bool, u64, u32, Vec<Member>, Vec<(&'static str, String)>);
+
+/// A node. It must not be dropped in a forked child, which `_node.py` sees to.
+#[pyclass(frozen)]
+pub struct Node {
+    state: Arc<State>,
+    owner: Owner,
+    runtime: Mutex<Option<Runtime>>,
+    is_closed: AtomicBool,
+    /// Completes when the node has started, or has failed to.
+    #[pyo3(get)]
+    starting: Py<Pending>,
+    /// Completes when the node has ended.
+    #[pyo3(get)]
+    running: Py<Pending>,
+}
+
+#[pymethods]
+impl Node {
+    #[new]
+    fn new(py: Python<'_>, runner: Py<PyAny>, options: Options) -> PyResult<Node> {
+        logs::install(options.debug);
+        let mut runtime = tokio::runtime::Builder::new_multi_thread();
+        let runtime = runtime.worker_threads(1).thread_name("calls").enable_time().build()?;
+        let shared =
+            Shared { runner, in_flight: InFlight::default(), watchdog: Watchdog::default() };
+        let state = Arc::new(State {
+            shared: Arc::new(shared),
+            timeout: duration(options.timeout).min(MAX_TIMEOUT),
+            started: OnceLock::new(),
+            stop: Notify::new(),
+        });
+        let ((started, starting), (ended, running)) = (Promise::new(), Promise::new());
+        let (builder, own) = (options.builder(Arc::clone(&state.shared)), Arc::clone(&state));
+        runtime.spawn(async move { ended.fulfill(own.run(builder, started).await) });
+        runtime.spawn(state.shared.watchdog.clone().run());
+        Ok(Node {
+            state,
+            owner: Owner::current(),
+            runtime: Mutex::new(Some(runtime)),
+            is_closed: AtomicBool::new(false),
+            starting: Py::new(py, starting)?,
+            running: Py::new(py, running)?,
+        })
+    }
+
+    fn command(&self, method: String, arguments: &[u8], since: u32) -> PyResult<Pending> {
+        self.send(Kind::Command, method, arguments, since)
+    }
+
+    fn query(&self, method: String, arguments: &[u8], stale: bool) -> PyResult<Pending> {
+        self.send(if stale { Kind::StaleQuery } else { Kind::Query }, method, arguments, 1)
+    }
+
+    /// Runs an encoded [`Operation`] on the counter, map, queue or lock with this name.
+    fn operate(&self, name: String, operation: &[u8]) -> PyResult<Pending> {
+        let operation: Operation = rmp_serde::from_slice(operation)
+            .map_err(|error| PyValueError::new_err(format!("invalid argument: {error}")))?;
+        let Started { handle, batteries, .. } = self.started()?;
+        let (handle, batteries) = (handle.clone(), batteries.clone());
+        Ok(self.spawn(operation.writes(), async move {
+            match operation.run(&batteries, &name).await {
+                // The batteries do not tell a stopped node from an unavailable cluster.
+                Outcome::Failed(Failure::Unavailable, _)
+                    if let Ok(ended) =
+                        tokio::time::timeout(Duration::ZERO, handle.ended()).await =>
+                {
+                    Outcome::Failed(Failure::Stopped, calls::stop_cause(ended))
+                }
+                outcome => outcome,
+            }
+        }))
+    }
+
+    fn ready(&self, timeout: Option<f64>) -> PyResult<Pending> {
+        let handle = self.started()?.handle.clone();
+        Ok(self.spawn(false, async move {
+            let timeout = timeout.map_or(Duration::MAX, duration);
+            match tokio::time::timeout(timeout, handle.ready()).await {
+                Ok(Ok(())) => Outcome::of(&()),
+                Ok(Err(_)) => {
+                    Outcome::Failed(Failure::Stopped, calls::stop_cause(handle.ended().await))
+                }
+                Err(_) => handle.why_not_ready().map_or(Outcome::of(&()), |why| {
+                    Outcome::Failed(Failure::Unavailable, format!("the node is not ready: {why}"))
+                }),
+            }
+        }))
+    }
+
+    fn snapshot(&self) -> PyResult<Pending> {
+        self.administer(|handle| async move { handle.snapshot().await.map(drop) })
+    }
+
+    fn backup(&self, file: PathBuf) -> PyResult<Pending> {
+        self.administer(|handle| async move { handle.backup(file).await })
+    }
+
+    fn remove_member(&self, member: String) -> PyResult<Pending> {
+        self.administer(|handle| async move { handle.remove_member(&member).await })
+    }
+
+    fn metrics(&self) -> PyResult<Pending> {
+        self.administer(|handle| async move { handle.metrics().await })
+    }
+
+    fn status(&self) -> PyResult<Option<Status>> {
+        let handle = &self.started()?.handle;
+        Ok(handle.status().zip(handle.version()).map(|(status, version)| {
+            let members = handle.members().into_iter();
+            let members = members.map(|it| (it.name, it.address, it.is_voter, it.is_leader));
+            let warnings = status.troubles.iter().map(|it| (it.kind, it.text.clone()));
+            let is_leader = status.role == Role::Leader;
+            (is_leader, status.term.0, version, members.collect(), warnings.collect())
+        }))
+    }
+
+    /// Returns the data directory and the ports at which the node listens.
+    fn resources(&self) -> PyResult<(PathBuf, Vec<u16>)> {
+        let handle = &self.started()?.handle;
+        Ok((handle.data_directory().to_owned(), handle.ports()))
+    }
+
+    /// Describes the replicated method that has been running for too long, if there is one.
+    fn overdue(&self) -> Option<String> {
+        self.state.shared.watchdog.overdue().map(|(_, activity)| activity)
+    }
+
+    /// Waits for log records. Returns none only after `close`, or if another thread has got them.
+    fn logs(&self, py: Python<'_>) -> Vec<logs::Line> {
+        py.detach(|| logs::wait(&self.is_closed));
+        logs::take()
+    }
+
+    /// Begins to stop the node, which completes `running`.
+    fn stop(&self) {
+        self.state.stop.notify_one();
+    }
+
+    /// Ends this module's thread, and fails all operations that are still under way.
+    fn close(&self, py: Python<'_>) {
+        let runtime = lock(&self.runtime).take();
+        py.detach(|| drop(runtime));
+        self.state.shared.in_flight.clear();
+        logs::close(&self.is_closed);
+    }
+}
+
+impl Node {
+    fn started(&self) -> PyResult<&Started> {
+        self.owner.check()?;
+        self.state.started.get().ok_or_else(|| Stopped::new_err("the node has not started"))
+    }
+
+    fn send(&self, kind: Kind, method: String, arguments: &[u8], since: u32) -> PyResult<Pending> {
+        let size = method.len() + arguments.len();
+        if size > MAX_CALL {
+            let why = format!("the arguments of {method}() take {size} bytes; {MAX_CALL} at most");
+            return Err(PyValueError::new_err(why));
+        }
+        let call = Call { method, arguments: Bytes::copy_from_slice(arguments) };
+        let (deadline, (promise, pending)) = (Instant::now() + self.state.timeout, Promise::new());
+        let request = Request { call, since, deadline: Some(deadline), promise };
+        // After `close`, this drops the promise, which fails the call.
+        drop(self.started()?.senders[kind as usize].send(request));
+        Ok(pending)
+    }
+
+    fn administer<T: serde::Serialize, F>(
+        &self,
+        operation: impl FnOnce(Handle<Untyped>) -> F,
+    ) -> PyResult<Pending>
+    where
+        F: Future<Output = Result<T, raft::Error>> + Send + 'static,
+    {
+        let result = operation(self.started()?.handle.clone());
+        Ok(self.spawn(false, async move {
+            match result.await {
+                Ok(value) => Outcome::of(&value),
+                Err(error) => Outcome::Failed(Failure::Other, error.to_string()),
+            }
+        }))
+    }
+
+    fn spawn(
+        &self,
+        writes: bool,
+        operation: impl Future<Output = Outcome> + Send + 'static,
+    ) -> Pending {
+        let (mut promise, mut pending) = Promise::new();
+        if let Some(runtime) = &*lock(&self.runtime) {
+            promise.may_have_effect = writes;
+            let task = runtime.spawn(async move { promise.fulfill(operation.await) });
+            pending.task = Some(task.abort_handle());
+        }
+        pending
+    }
+}

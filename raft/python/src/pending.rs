@@ -1,0 +1,238 @@
+//! The results of operations that are under way. They are set without the GIL, and a Python thread
+//! or an event loop waits for them.
+
+use std::io::{Read, Write};
+use std::os::fd::AsRawFd;
+use std::os::unix::net::UnixStream;
+use std::sync::{Arc, Condvar, Mutex, OnceLock, PoisonError};
+use std::time::Duration;
+use std::{mem, process};
+
+use bytes::Bytes;
+use pyo3::IntoPyObjectExt;
+use pyo3::prelude::*;
+use pyo3::types::PyBytes;
+use tokio::task::AbortHandle;
+
+use crate::{lock, pack};
+
+pyo3::import_exception!(raft_library._errors, Stopped);
+
+/// How an operation has ended.
+pub enum Outcome {
+    /// An encoded value.
+    Value(Bytes),
+    /// The exception of a replicated method.
+    Raised(Py<PyAny>),
+    Failed(Failure, String),
+    /// The timeout has passed without an outcome. The node keeps asking, and sets this slot.
+    Late(Arc<Slot>),
+}
+
+/// The exceptions of failed operations. `_errors.py` has a class for each.
+#[derive(Clone, Copy)]
+pub enum Failure {
+    Other,
+    Unavailable,
+    Stopped,
+    Unknown,
+    ResultLost,
+    Type,
+    Value,
+    Overflow,
+}
+
+impl Outcome {
+    pub fn of(value: &impl serde::Serialize) -> Outcome {
+        Outcome::Value(pack(value).into())
+    }
+
+    pub fn stopped() -> Outcome {
+        Outcome::Failed(Failure::Stopped, "the node has stopped".to_owned())
+    }
+}
+
+#[derive(Default)]
+pub struct Slot {
+    outcome: OnceLock<Outcome>,
+    /// The event loops that wait, each with the number by which it knows this slot.
+    subscribers: Mutex<Vec<(Py<Inbox>, u64)>>,
+    is_set: Condvar,
+}
+
+impl Slot {
+    fn set(&self, outcome: Outcome) {
+        if self.outcome.set(outcome).is_ok() {
+            let subscribers = mem::take(&mut *lock(&self.subscribers));
+            self.is_set.notify_all();
+            subscribers.iter().for_each(|(inbox, ticket)| inbox.get().deliver(*ticket));
+        }
+    }
+}
+
+/// The duty to set an outcome. Dropping it sets one too, so nobody waits for a node that is gone.
+pub struct Promise {
+    slot: Arc<Slot>,
+    /// The operation may have changed the cluster's state.
+    pub may_have_effect: bool,
+}
+
+impl Promise {
+    pub fn new() -> (Promise, Pending) {
+        let slot = Arc::<Slot>::default();
+        (Promise { slot: Arc::clone(&slot), may_have_effect: false }, Pending::new(slot))
+    }
+
+    pub fn fulfill(self, outcome: Outcome) {
+        self.slot.set(outcome);
+    }
+
+    /// Tells the caller that the outcome is not known yet, and where it will appear.
+    pub fn postpone(&mut self) {
+        let current = mem::take(&mut self.slot);
+        current.set(Outcome::Late(Arc::clone(&self.slot)));
+    }
+}
+
+impl Drop for Promise {
+    fn drop(&mut self) {
+        if self.slot.outcome.get().is_none() {
+            let why = "the node has stopped, and the call may or may not take effect";
+            self.slot.set(match self.may_have_effect {
+                true => Outcome::Failed(Failure::Unknown, why.to_owned()),
+                false => Outcome::stopped(),
+            });
+        }
+    }
+}
+
+/// The process that has the threads behind an object. In a forked child they are missing, and their
+/// locks may be held forever.
+#[derive(Clone, Copy)]
+pub struct Owner(u32);
+
+impl Owner {
+    pub fn current() -> Owner {
+        Owner(process::id())
+    }
+
+    pub fn check(self) -> PyResult<()> {
+        let why = "the node belongs to the parent process, and cannot be used after a fork";
+        if self.0 == process::id() { Ok(()) } else { Err(Stopped::new_err(why)) }
+    }
+}
+
+/// An operation that is under way.
+#[pyclass(frozen)]
+pub struct Pending {
+    slot: Arc<Slot>,
+    owner: Owner,
+    /// The task to abort if the caller gives up.
+    pub task: Option<AbortHandle>,
+}
+
+impl Pending {
+    fn new(slot: Arc<Slot>) -> Pending {
+        Pending { slot, owner: Owner::current(), task: None }
+    }
+}
+
+#[pymethods]
+impl Pending {
+    /// Waits without the GIL, and returns whether there is an outcome.
+    fn wait(&self, py: Python<'_>, seconds: f64) -> PyResult<bool> {
+        let Slot { outcome, subscribers, is_set } = &*self.slot;
+        if outcome.get().is_none() && seconds > 0.0 {
+            self.owner.check()?;
+            let timeout = Duration::try_from_secs_f64(seconds).unwrap_or(Duration::MAX);
+            py.detach(|| {
+                let waited = is_set
+                    .wait_timeout_while(lock(subscribers), timeout, |_| outcome.get().is_none());
+                drop(waited.unwrap_or_else(PoisonError::into_inner));
+            });
+        }
+        Ok(outcome.get().is_some())
+    }
+
+    /// Has `ticket` delivered to the inbox when there is an outcome.
+    fn subscribe(&self, inbox: Py<Inbox>, ticket: u64) -> PyResult<()> {
+        self.owner.check()?;
+        let mut subscribers = lock(&self.slot.subscribers);
+        match self.slot.outcome.get() {
+            Some(_) => inbox.get().deliver(ticket),
+            None => subscribers.push((inbox, ticket)),
+        }
+        Ok(())
+    }
+
+    /// Returns the kind of the outcome and its content, or `None` if there is none yet.
+    fn outcome(&self, py: Python<'_>) -> PyResult<Option<(&'static str, Py<PyAny>)>> {
+        let Some(outcome) = self.slot.outcome.get() else { return Ok(None) };
+        Ok(Some(match outcome {
+            Outcome::Value(bytes) => ("value", PyBytes::new(py, bytes).into_py_any(py)?),
+            Outcome::Raised(exception) => ("raised", exception.clone_ref(py)),
+            Outcome::Late(slot) => {
+                let later = Pending { slot: Arc::clone(slot), owner: self.owner, task: None };
+                ("late", later.into_py_any(py)?)
+            }
+            Outcome::Failed(failure, why) => {
+                let kind = match failure {
+                    Failure::Other => "Error",
+                    Failure::Unavailable => "Unavailable",
+                    Failure::Stopped => "Stopped",
+                    Failure::Unknown => "OutcomeUnknown",
+                    Failure::ResultLost => "ResultLost",
+                    Failure::Type => "TypeError",
+                    Failure::Value => "ValueError",
+                    Failure::Overflow => "OverflowError",
+                };
+                (kind, why.into_py_any(py)?)
+            }
+        }))
+    }
+
+    /// Ends an operation that waits, as for a lock. What it has sent may still take effect.
+    fn abandon(&self) {
+        self.task.iter().filter(|_| self.owner.check().is_ok()).for_each(AbortHandle::abort);
+    }
+}
+
+/// Wakes an event loop through a socket, which is readable while tickets wait.
+#[pyclass(frozen)]
+pub struct Inbox {
+    tickets: Mutex<Vec<u64>>,
+    reader: UnixStream,
+    writer: UnixStream,
+}
+
+impl Inbox {
+    fn deliver(&self, ticket: u64) {
+        let mut tickets = lock(&self.tickets);
+        if tickets.is_empty() {
+            // The socket never holds more than this byte, and both its ends are open.
+            let _ = (&self.writer).write_all(&[0]);
+        }
+        tickets.push(ticket);
+    }
+}
+
+#[pymethods]
+impl Inbox {
+    #[new]
+    fn new() -> PyResult<Inbox> {
+        let (reader, writer) = UnixStream::pair()?;
+        Ok(Inbox { tickets: Mutex::default(), reader, writer })
+    }
+
+    fn fileno(&self) -> i32 {
+        self.reader.as_raw_fd()
+    }
+
+    fn take(&self) -> PyResult<Vec<u64>> {
+        let mut tickets = lock(&self.tickets);
+        if !tickets.is_empty() {
+            (&self.reader).read_exact(&mut [0])?;
+        }
+        Ok(mem::take(&mut tickets))
+    }
+}

@@ -1,0 +1,84 @@
+//! Reports a replicated method that does not return. Its node can then do nothing else.
+
+use std::io::Write;
+use std::sync::{Arc, Mutex};
+use std::time::{Duration, Instant};
+
+use crate::{lock, logs};
+
+/// Time after which a method is reported.
+const LIMIT: Duration = Duration::from_secs(3);
+const INTERVAL: Duration = Duration::from_secs(1);
+
+#[derive(Clone, Default)]
+pub struct Watchdog(Arc<Mutex<Running>>);
+
+/// The method that runs, or that ran last.
+#[derive(Default)]
+struct Running {
+    /// `None` once it has returned.
+    since: Option<Instant>,
+    /// `None` for a query.
+    entry: Option<u64>,
+    method: String,
+}
+
+/// A method is watched until this is dropped.
+pub struct Activity<'a>(&'a Watchdog);
+
+impl Watchdog {
+    pub fn watch(&self, entry: Option<u64>, method: &str) -> Activity<'_> {
+        let mut running = lock(&self.0);
+        (running.since, running.entry) = (Some(Instant::now()), entry);
+        method.clone_into(&mut running.method);
+        Activity(self)
+    }
+
+    /// Returns the start and the description of a method that has exceeded the limit.
+    pub fn overdue(&self) -> Option<(Instant, String)> {
+        let running = lock(&self.0);
+        Some((running.since.filter(|since| since.elapsed() >= LIMIT)?, running.describe()))
+    }
+
+    pub async fn run(self) {
+        let mut reported = None;
+        loop {
+            tokio::time::sleep(INTERVAL).await;
+            let Some((since, activity)) = self.overdue() else { continue };
+            if reported.replace(since) == Some(since) {
+                continue;
+            }
+            let message = format!(
+                "{activity} has not returned after {LIMIT:?}. If it never does, correct the \
+                 method and restart the node"
+            );
+            log::error!("{message}");
+            tokio::time::sleep(INTERVAL).await;
+            // A loop in C code, such as that of a regular expression, never lets `logging` run.
+            if logs::is_stalled(INTERVAL) {
+                let _ = writeln!(std::io::stderr(), "{message}");
+            }
+        }
+    }
+}
+
+impl Running {
+    fn describe(&self) -> String {
+        match self.entry {
+            Some(index) => format!("the command {}() in log entry {index}", self.method),
+            None => format!("the query {}()", self.method),
+        }
+    }
+}
+
+impl Activity<'_> {
+    pub fn describe(&self) -> String {
+        lock(&self.0.0).describe()
+    }
+}
+
+impl Drop for Activity<'_> {
+    fn drop(&mut self) {
+        lock(&self.0.0).since = None;
+    }
+}

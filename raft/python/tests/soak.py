@@ -1,0 +1,195 @@
+"""Kills nodes while their threads and tasks increment counters and compete for a lock.
+
+    python tests/soak.py --seconds 300
+    python tests/soak.py --kills 100 --victim leader
+
+Each node's clients append what they were told to a journal, which is checked at the end.
+"""
+
+import argparse
+import asyncio
+import collections
+import contextlib
+import itertools
+import json
+import math
+import os
+import random
+import signal
+import tempfile
+import threading
+import time
+from dataclasses import dataclass
+from pathlib import Path
+from typing import Any
+
+from harness import TIMEOUT, Process, Site, until
+
+import raft_library as raft
+
+# Seconds between the calls of one client, so that the run leaves CPU time to others.
+PAUSE = 0.005
+
+
+class Ledger(raft.Replicated):
+    def __init__(self) -> None:
+        self.counts: dict[str, int] = {}
+        self.total = 0
+
+    @raft.command
+    def add(self, client: str) -> tuple[int, int]:
+        self.counts[client] = self.counts.get(client, 0) + 1
+        self.total += 1
+        return self.counts[client], self.total
+
+    @raft.query
+    def get_counts(self) -> dict[str, int]:
+        return self.counts
+
+
+class Clients:
+    """The threads and tasks of one process. They stop it at any unexpected exception."""
+
+    def __init__(self, node: raft.Node[Ledger]) -> None:
+        self.node = node
+        self.counter, self.lock = node.counter("counter"), node.lock("lock", lease=0.5)
+        self.journal = os.open("journal", os.O_WRONLY | os.O_APPEND | os.O_CREAT)
+
+    def note(self, *record: object) -> None:
+        os.write(self.journal, f"{json.dumps(record)}\n".encode())
+
+    def in_thread(self, client: str) -> None:
+        while True:
+            self.note("added", client, *self.node.call.add(client))
+            self.note("counting")
+            self.note("counted", self.counter.add(1))
+            start = time.monotonic()
+            with contextlib.suppress(TimeoutError):
+                token = self.lock.acquire(timeout=PAUSE)
+                self.note("locked", token, start, time.monotonic())
+                self.lock.release(token)
+            time.sleep(PAUSE)
+
+    async def in_task(self, client: str) -> None:
+        while True:
+            self.note("added", client, *await self.node.call.add.aio(client))
+            self.note("counting")
+            self.note("counted", await self.counter.add.aio(1))
+            start = time.monotonic()
+            with contextlib.suppress(TimeoutError):
+                token = await self.lock.acquire.aio(timeout=PAUSE)
+                self.note("locked", token, start, time.monotonic())
+                await self.lock.release.aio(token)
+            await asyncio.sleep(PAUSE)
+
+    async def run(self) -> None:
+        names = (f"{os.getpid()}-{time.monotonic_ns()}-{number}" for number in itertools.count())
+        threads = [asyncio.to_thread(self.in_thread, next(names)) for _ in range(2)]
+        await asyncio.gather(*threads, *(self.in_task(next(names)) for _ in range(2)))
+
+
+def serve(options: str) -> None:
+    node = raft.start(Ledger, **json.loads(options), settings={"storage.snapshot": "1MiB"})
+    node.ready()
+    print("ready")
+
+    def watch() -> None:
+        for is_leader, _ in itertools.groupby(iter(leads, None)):
+            print("leads" if is_leader else "follows")
+
+    def leads() -> bool:
+        time.sleep(0.02)
+        return bool((status := node.status()) and status.is_leader)
+
+    threading.Thread(target=watch, daemon=True).start()
+    asyncio.new_event_loop().run_until_complete(Clients(node).run())
+
+
+@dataclass
+class Summary:
+    kills: int
+    increments: int
+    tokens: int
+
+
+def run(
+    directory: Path, *, seconds: float = math.inf, kills: float = math.inf, victim: str = "any"
+) -> Summary:
+    with contextlib.ExitStack() as stack:
+        site = Site(directory, stack)
+        site.size = 3
+
+        def spawn(number: int) -> Process:
+            code = "import sys, soak; soak.serve(sys.argv[1])"
+            return site.run(code, json.dumps(site.options(number)))
+
+        def leaders() -> list[int]:
+            roles = [it.output().rfind("leads\n") > it.output().rfind("follows\n") for it in nodes]
+            return [number for number, leads in enumerate(roles) if leads]
+
+        def kill(number: int) -> None:
+            nodes[number].kill()
+            output = nodes[number].output()
+            assert nodes[number].popen.returncode == -signal.SIGKILL, output
+            assert "Traceback" not in output and "differ" not in output, output
+
+        nodes = [spawn(number) for number in range(3)]
+        end, killed = time.monotonic() + seconds, 0
+        while True:
+            for node in nodes:
+                node.expect("ready\n")
+            time.sleep(random.uniform(0.2, 1))
+            if killed >= kills or time.monotonic() >= end:
+                break
+            some = random.sample(range(3), random.choice([1, 1, 1, 2, 3]))
+            victims = until(leaders) if victim == "leader" else some
+            for number in victims:
+                kill(number)
+            killed += len(victims)
+            time.sleep(random.uniform(0, 0.5))
+            for number in victims:
+                nodes[number] = spawn(number)
+        for number in range(3):
+            kill(number)
+        final = site.cluster(Ledger, timeout=TIMEOUT)[0]
+        counts, counted = final.call.get_counts(), final.counter("counter").get()
+    return Summary(killed, *check(directory / "journal", counts, counted))
+
+
+def check(journal: Path, counts: dict[str, int], counted: int) -> tuple[int, int]:
+    """Return the numbers of acknowledged increments and of tokens."""
+    records: dict[str, list[Any]] = collections.defaultdict(list)
+    for line in journal.read_text().splitlines():
+        kind, *fields = json.loads(line)
+        records[kind].append(fields)
+
+    acknowledged: collections.Counter[str] = collections.Counter()
+    for client, count, _ in records["added"]:
+        acknowledged[client] += 1
+        assert count == acknowledged[client], f"an increment of {client} was lost or doubled"
+    for client in counts | acknowledged:
+        # One more call may have been under way when the client was killed.
+        assert counts.get(client, 0) - acknowledged[client] in (0, 1), client
+    totals = [total for _, _, total in records["added"]]
+    assert len(set(totals)) == len(totals), "two increments have returned the same total"
+
+    values = [value for (value,) in records["counted"]]
+    assert len(set(values)) == len(values), "two increments have returned the same value"
+    assert max(values) <= counted <= len(records["counting"])
+
+    latest_start, last_token = 0.0, 0
+    for token, start, end in sorted(records["locked"]):
+        assert token > last_token and end >= latest_start, f"the token {token} is out of order"
+        latest_start, last_token = max(latest_start, start), token
+    assert records["locked"], "nobody has got the lock"
+    return len(totals) + len(values), len(records["locked"])
+
+
+if __name__ == "__main__":
+    parser = argparse.ArgumentParser(description=__doc__)
+    limit = parser.add_mutually_exclusive_group(required=True)
+    limit.add_argument("--seconds", type=float, default=math.inf)
+    limit.add_argument("--kills", type=int, default=math.inf)
+    parser.add_argument("--victim", choices=["any", "leader"], default="any")
+    with tempfile.TemporaryDirectory() as temporary:
+        print(run(Path(temporary), **vars(parser.parse_args())))

@@ -1,0 +1,120 @@
+"""The counter, the dictionary, the queue and the lock, and the fixture for the server."""
+
+import asyncio
+import queue
+import socket
+from concurrent.futures import ThreadPoolExecutor
+from typing import assert_type
+
+import pytest
+from apps import Job, Store
+from harness import TIMEOUT, Site, until
+
+import raft_library as raft
+from raft_library.testing import Cluster
+
+
+def test_a_counter_needs_no_class(site: Site) -> None:
+    nodes = site.cluster(raft.Replicated)
+    assert [node.counter("visits").add() for node in nodes] == [1, 2, 3]
+    counter = nodes[0].counter("visits")
+    assert assert_type(asyncio.run(counter.add.aio(-5)), int) == counter.get() == -2
+    with pytest.raises(OverflowError):
+        counter.add(-(2**63))
+    with pytest.raises(TypeError, match="must be an int"):
+        counter.add(0.5)  # type: ignore[arg-type]
+    with pytest.raises(TypeError, match="is a counter"):
+        nodes[0].queue("visits").put(1)
+
+
+def test_a_dictionary(node: raft.Node[Store]) -> None:
+    jobs = node.dict("jobs")
+    jobs["b"], jobs["aa"] = Job("b", ["x"]), None
+    assert (jobs.set_if_absent("b", 1), jobs.set_if_absent("c", (1,))) == (False, True)
+    assert jobs.items() == [("aa", None), ("b", Job("b", ["x"])), ("c", (1,))]
+    assert (jobs["aa"], jobs.get("z", 5), "aa" in jobs, "z" in jobs) == (None, 5, True, False)
+    del jobs["aa"]
+    assert (list(jobs), len(jobs), jobs.delete("aa")) == (["b", "c"], 2, False)
+    with pytest.raises(KeyError):
+        jobs["aa"]
+    with pytest.raises(TypeError, match="must be a str"):
+        jobs.get(1)  # type: ignore[arg-type]
+    with pytest.raises(ValueError, match="exceeds"):
+        jobs["large"] = bytes(5 << 20)
+    for call in [jobs.set.submit(str(n), n) for n in range(1500)]:
+        call.result(TIMEOUT)
+    assert len(jobs.items()) == 1502
+
+
+def test_a_queue_gives_each_item_to_one_caller(site: Site) -> None:
+    queues = [node.queue("jobs") for node in site.cluster(Store)]
+    waiting = [each.get.submit() for each in queues]
+    for item in None, 1, 2, 3, 4:
+        queues[0].put(item)
+    assert {call.result(TIMEOUT) for call in waiting} == {None, 1, 2}
+    assert (queues[1].size(), queues[1].get(), queues[2].get(timeout=0)) == (2, 3, 4)
+    with pytest.raises(queue.Empty):
+        queues[0].get(timeout=0.05)
+
+
+def test_a_cancelled_task_stops_waiting_for_an_item(node: raft.Node[Store]) -> None:
+    jobs = node.queue("jobs")
+    with pytest.raises(TimeoutError):
+        asyncio.run(asyncio.wait_for(jobs.get.aio(), 0.1))
+    jobs.put("job")
+    assert jobs.get(timeout=5) == "job"
+
+
+def test_threads_and_tasks_hold_a_lock_one_at_a_time(site: Site) -> None:
+    locks = [node.lock("lock", lease=TIMEOUT) for node in site.cluster(Store)]
+    events: list[int] = []
+
+    def in_thread(number: int) -> None:
+        with locks[number % 3] as token:
+            events.append(token)
+            with pytest.raises(TimeoutError):
+                locks[0].acquire(timeout=0)
+            events.append(token)
+
+    async def in_task(number: int) -> None:
+        async with locks[number % 3] as token:
+            events.append(token)
+            await asyncio.sleep(0.001)
+            events.append(token)
+
+    async def tasks() -> None:
+        await asyncio.gather(*map(in_task, range(10)))
+
+    with ThreadPoolExecutor(4) as pool:
+        threads = pool.map(in_thread, range(10))
+        asyncio.run(tasks())
+        list(threads)
+    assert events == sorted(events)
+    assert len(set(events)) == 20
+
+
+def test_a_lease_ends_unless_it_is_renewed(node: raft.Node[Store]) -> None:
+    brief, long = node.lock("lock", lease=0.05), node.lock("lock", lease=TIMEOUT)
+    second = 0
+    with pytest.raises(raft.LeaseExpired), brief as first:
+        second = long.acquire()
+    assert second > first
+    assert (brief.renew(first), brief.renew(second)) == (False, True)
+    assert long.acquire(timeout=TIMEOUT / 2) > second
+
+
+def redis(port: int, command: str) -> str:
+    with socket.create_connection(("127.0.0.1", port), TIMEOUT) as connection:
+        connection.sendall(f"{command}\r\n".encode())
+        return connection.makefile().readline().strip()
+
+
+def test_the_fixture_runs_a_cluster_that_survives_its_leader(raft_cluster: Cluster) -> None:
+    assert redis(raft_cluster.ports[0], "INCR hits") == ":1"
+    killed = raft_cluster.kill_leader()
+    with pytest.raises(ConnectionRefusedError):
+        redis(killed, "PING")
+    assert redis(raft_cluster.leader(), "INCR hits") == ":2"
+    raft_cluster.restart()
+    raft_cluster.kill_leader()
+    until(lambda: redis(raft_cluster.leader(), "INCRBY hits 0") == ":2")

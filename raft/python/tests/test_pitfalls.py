@@ -1,0 +1,206 @@
+"""Exceptions, divergence, the GIL and upgrades."""
+
+import ctypes
+import re
+import threading
+import time
+import traceback
+
+import apps
+import pytest
+from apps import CorrectedStore, Outside, SoldOut, Store, StoreV2, UndeclaredV2
+from harness import TIMEOUT, Site, leader_first, status, until
+
+import raft_library as raft
+from raft_library.testing import check_determinism
+
+
+def test_an_exception_reaches_the_caller_and_leaves_all_replicas_equal(site: Site) -> None:
+    nodes = site.cluster(Store)
+    for node in nodes:
+        failing, next_one = node.call.add_and_raise.submit("SoldOut"), node.call.add.submit(10)
+        with pytest.raises(SoldOut) as caught:
+            failing.result(TIMEOUT)
+        assert 'raise SoldOut("12A"' in "".join(traceback.format_exception(caught.value))
+        caught.value.taken.append("by the caller")
+        caught.value.args[1].append("by the caller")
+        next_one.result(TIMEOUT)
+    assert [(node.call.get(), node.call.get_items()) for node in nodes] == [(33, [])] * 3
+
+
+def test_an_ordinary_exception_never_stops_a_node(node: raft.Node[Store]) -> None:
+    for kind in ValueError, StopIteration, AssertionError, PermissionError, TimeoutError:
+        with pytest.raises(kind, match="on purpose"):
+            node.call.add_and_raise(kind.__name__)
+    with pytest.raises(TypeError, match="unexpected keyword"):
+        node.call.add(amont=1)  # type: ignore[call-arg]
+    with pytest.raises(TypeError, match="has run, but cannot replicate result: set"):
+        node.call.add_and_return_set()
+    with pytest.raises(KeyError):
+        node.call.lookup("nothing")
+    assert node.call.get() == 6
+
+
+@pytest.mark.parametrize(
+    "name", ["MemoryError", "RecursionError", "ImportError", "SystemExit", "FileNotFoundError"]
+)
+def test_a_fatal_error_names_its_entry_and_corrected_code_recovers(
+    site: Site, node: raft.Node[Store], name: str, caplog: pytest.LogCaptureFixture
+) -> None:
+    node.call.add(10)
+    is_of_system = name == "FileNotFoundError"
+    with pytest.raises(raft.OutcomeUnknown, match=name):
+        node.call.read_file("/nowhere") if is_of_system else node.call.add_and_raise(name)
+    for later in node.wait, node.call.get, node.counter("c").get:
+        with pytest.raises(raft.Stopped, match=rf"\(\) in log entry \d+ has raised {name}"):
+            later()
+    node.stop()
+    assert re.search(
+        rf"log entry \d+ has failed:\nTraceback(?s:.*)apps.py(?s:.*){name}", caplog.text
+    )
+    assert site.start(CorrectedStore).call.get() == (10 if is_of_system else 11)
+
+
+@pytest.mark.parametrize("how", ["in Python", "with the GIL held"])
+def test_an_endless_loop_names_its_entry_and_corrected_code_recovers(site: Site, how: str) -> None:
+    process = site.spawn(f"node.call.spin({how!r})")
+    process.expect("has not returned")
+    assert re.search(r"the command spin\(\) in log entry \d+", process.output())
+    process.kill()
+    assert site.start(CorrectedStore).call.get_items() == [how]
+
+
+def test_a_method_cannot_call_its_node(node: raft.Node[Store]) -> None:
+    apps.nodes[:] = [node]
+    with pytest.raises(RuntimeError, match="must not use a node"):
+        node.call.use_node()
+    assert node.call.get() == 0
+
+
+def test_an_unsupported_state_is_named_and_the_log_is_kept(
+    site: Site, node: raft.Node[Store]
+) -> None:
+    node.call.keep_set(True)
+    with pytest.raises(raft.Error, match=r"self\.by_name\['seen'\]: set"):
+        node.snapshot()
+    assert "self.by_name['seen']" in until(lambda: status(node).warnings.get("snapshot-failed"))
+    node.stop()
+    node = site.start(Store)
+    node.call.keep_set(False)
+    node.snapshot()
+
+
+def test_replicas_that_read_a_clock_are_detected(
+    site: Site, caplog: pytest.LogCaptureFixture
+) -> None:
+    nodes = site.cluster(Store, settings={"storage.verify": "1s"})
+    nodes[0].call.keep_cluster_time()
+    until(lambda: site.tool("verify").returncode == 0)
+    nodes[0].call.keep_local_time()
+    text = until(lambda: next(filter(None, (status(n).warnings.get("differs") for n in nodes)), 0))
+    until(lambda: str(text)[:30] in caplog.text)
+
+
+def test_replicas_that_depend_on_the_order_of_a_set_are_detected(
+    site: Site, monkeypatch: pytest.MonkeyPatch
+) -> None:
+    site.size = 3
+    for number in 1, 2:
+        monkeypatch.setenv("PYTHONHASHSEED", str(number))
+        site.spawn("node.wait()", number, settings={"storage.verify": "1s"})
+    node = site.start(Store, settings={"storage.verify": "1s"})
+    node.call.keep_unique("abcdefghijklmnop")
+    until(lambda: "differ" in site.tool("status").stdout)
+
+
+def test_check_determinism_accepts_a_deterministic_class() -> None:
+    with check_determinism(Store) as store:
+        store.enqueue("job")
+        store.tag("job", "urgent")
+        store.keep_cluster_time()
+        with pytest.raises(SoldOut):
+            store.add_and_raise("SoldOut")
+        assert store.get() == 1
+
+
+def test_check_determinism_names_the_call_and_the_attribute() -> None:
+    with pytest.raises(AssertionError, match=r"call 2, keep_local_time\(\), .*self\.items differs"):
+        with check_determinism(Store) as store:
+            store.add()
+            store.keep_local_time()
+    with pytest.raises(AssertionError, match="keep_unique"), check_determinism(Store) as store:
+        store.keep_unique("abcdefghijklmnop")
+    with pytest.raises(AssertionError, match="query pop"), check_determinism(Store) as store:
+        store.append(1)
+        store.pop()
+    with pytest.raises(AssertionError, match="result differs after a snapshot"):
+        with check_determinism(Outside) as outside:
+            outside.is_untouched()
+
+
+def test_a_thread_that_keeps_the_gil_causes_no_election(site: Site) -> None:
+    site.size = 3
+    # A slower election than by default keeps a busy test machine from causing one.
+    timing = {"raft.election": "1s"}
+    others = [site.spawn("node.wait()", number, settings=timing) for number in (1, 2)]
+    node = site.start(Store, settings=timing | {"node.priority": 1})
+    until(lambda: status(node).is_leader and node.call.add())
+    term = status(node).term
+    for command in False, True:
+        # Without a command the node needs no GIL; with one, its event loop waits for it.
+        calls = [node.call.add.submit() for _ in range(command)]
+        ctypes.PyDLL(None).sleep(4)  # a C function that does not release the GIL
+        for call in calls:
+            call.result(TIMEOUT)
+    assert node.call.add() == 3
+    assert (status(node).is_leader, status(node).term) == (True, term), others[0].output()
+
+
+def test_commands_share_their_waits_for_the_gil(node: raft.Node[Store]) -> None:
+    done = threading.Event()
+
+    def spin() -> None:
+        while not done.is_set():
+            pass
+
+    threading.Thread(target=spin).start()
+    try:
+        start = time.monotonic()
+        calls = [node.call.add.submit() for _ in range(5000)]
+        assert calls[-1].result(TIMEOUT) == 5000
+        assert time.monotonic() - start < 5000 * 0.005 / 2  # Python switches threads every 5 ms
+    finally:
+        done.set()
+
+
+def test_a_new_command_is_refused_until_all_nodes_have_it(site: Site) -> None:
+    old = site.cluster(Store)
+    old[0].call.add(3)
+    new: list[raft.Node[StoreV2]] = []
+    for number, node in enumerate(old):
+        for upgraded in new:
+            with pytest.raises(raft.Unavailable, match="needs version 2"):
+                upgraded.call.double()
+        node.call.add(1)
+        node.snapshot()
+        node.stop()
+        new.append(site.start(StoreV2, number))
+        new[-1].ready(TIMEOUT)
+    until(lambda: status(new[0]).version == 2)
+    assert new[0].call.double() == (12, 1)
+    new[2].call.get()
+    new[2].stop()
+    with pytest.raises(raft.Error, match="version 2"):
+        site.start(Store, 2).wait()
+
+
+def test_a_node_stops_at_a_command_that_it_lacks(site: Site) -> None:
+    site.size = 3
+    new = [site.start(UndeclaredV2, number, settings={"node.priority": 1}) for number in (0, 1)]
+    old = site.start(Store, 2)
+    old.call.add(2)
+    leader_first(new)[0].call.double()
+    with pytest.raises(raft.Stopped, match="has no command double"):
+        old.wait()
+    old.stop()
+    assert site.start(UndeclaredV2, 2).call.get() == 4
