@@ -22,7 +22,7 @@ Command = tuple[str, bytes, float]
 # Digests of a command's result and of the state after it, by what they describe.
 Effects = dict[str, bytes]
 
-# The hash seed of each replay, and whether it restores a snapshot before every command.
+# The hash seed of each replay, and whether it simulates a restart before every command.
 REPLAYS = [(1, False), (2, True), (3, False), (4, True)]
 
 
@@ -31,7 +31,7 @@ def check_determinism(cls: type[T]) -> Iterator[T]:
     """Provide a local instance for a test, and check afterwards that replicas would agree with it.
 
     Call its commands and queries as on `node.call`. When the block ends, the commands are replayed
-    in processes with other hash seeds, some of which restore a snapshot before each one. That
+    in processes with other hash seeds, some of which restart from a snapshot before each one. That
     exposes clocks, random numbers, the order of sets, and state outside the instance. The class
     must be defined at the top level of an importable module.
 
@@ -66,7 +66,7 @@ def check_determinism(cls: type[T]) -> Iterator[T]:
         found = _replay_elsewhere(cls, commands, seed, restores)
         for step, ours, theirs in zip(steps, expected, found, strict=True):
             if differing := [key for key in ours | theirs if ours.get(key) != theirs.get(key)]:
-                how = "after a snapshot was restored" if restores else "in another process"
+                how = "after a restart" if restores else "in another process"
                 raise AssertionError(f"{step} is not deterministic: {differing[0]} differs {how}")
 
 
@@ -98,7 +98,7 @@ def _replay_elsewhere(
 ) -> list[Effects]:
     task = [sys.path, cls.__module__, cls.__qualname__, commands, restores]
     replay = subprocess.run(
-        [sys.executable, "-c", f"import {__name__} as module; module.replay()"],
+        [sys.executable, "-P", "-c", f"import {__name__} as module; module.replay()"],
         input=_native.encode(task, "task"),
         env=os.environ | {"PYTHONHASHSEED": str(seed)},
         capture_output=True,
@@ -118,10 +118,32 @@ def replay() -> None:
     runner = Runner(cls)
     state = runner.create()
     effects = [_effects(runner, state, b"")]
+    snapshot = runner.snapshot(state)
     for command in commands:
         if restores:
-            snapshot, state = runner.snapshot(state), runner.create()
-            runner.restore(state, snapshot)
-        effects.append(_effects(runner, state, runner.apply(state, *command)))
+            effect, snapshot = _apply_after_restart(runner, snapshot, command)
+        else:
+            effect = _effects(runner, state, runner.apply(state, *command))
+        effects.append(effect)
     with output:
         output.write(_native.encode(effects, "effects"))
+
+
+def _apply_after_restart(
+    runner: Runner, snapshot: bytes, command: Command
+) -> tuple[Effects, bytes]:
+    """Apply a command in a fork, so that no global variable remembers the earlier ones."""
+    reader, writer = os.pipe()
+    if (child := os.fork()) == 0:
+        state = runner.create()
+        runner.restore(state, snapshot)
+        effects = _effects(runner, state, runner.apply(state, *command))
+        with open(writer, "wb") as pipe:
+            pipe.write(_native.encode((effects, runner.snapshot(state)), "effects"))
+        os._exit(0)
+    os.close(writer)
+    with open(reader, "rb") as pipe:
+        output = pipe.read()
+    if os.waitpid(child, 0)[1] != 0:
+        sys.exit(f"{command[0]}() has failed after a restart")
+    return cast(tuple[Effects, bytes], _native.decode(output))

@@ -37,6 +37,9 @@ class LeaseExpired(Error):
     """The lease of a lock ended inside a `with` block, so another holder may have overlapped."""
 
 
+for _each in Error, *Error.__subclasses__():
+    _each.__module__ = "raft_library"  # for tracebacks
+
 # The exception for each kind of failure that the extension reports.
 _ALL: list[type[Exception]] = [Error, *Error.__subclasses__(), TypeError, ValueError, OverflowError]
 BY_NAME = {each.__name__: each for each in _ALL}

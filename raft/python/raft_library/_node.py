@@ -171,8 +171,8 @@ class Node(Generic[T]):
                     ctypes.py_object(SystemExit),
                 )
                 ctypes.pythonapi.PyThreadState_SetAsyncExc(thread, exception)
-        self._native.close()
         self._is_closed = True
+        self._native.close()
         if self._log_thread.is_alive() and self._log_thread is not threading.current_thread():
             self._log_thread.join()
         _nodes.discard(self)

@@ -200,7 +200,7 @@ def _detach(error: Exception) -> Exception:
     """Replace the parts of the state that an exception carries with copies, where possible."""
 
     def copy(value: object) -> Any:
-        with contextlib.suppress(TypeError):
+        with contextlib.suppress(Exception):
             return _native.decode(_native.encode(value, "value"))
         return value
 

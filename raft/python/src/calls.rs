@@ -126,7 +126,12 @@ impl Sender {
                 let Some(request) = self.arrivals.recv().await else { return };
                 self.queue.push_back(request);
             }
-            let Some(batch) = self.next_batch().await else { continue };
+            self.receive();
+            if let Err(cause) = self.refuse_new_methods().await {
+                self.back_off(&cause).await;
+                continue;
+            }
+            let Some(batch) = self.next_batch() else { continue };
             let sent = match self.kind {
                 Kind::Command => self.propose(batch).await,
                 Kind::Query | Kind::StaleQuery => self.query(batch).await,
@@ -141,9 +146,24 @@ impl Sender {
         }
     }
 
+    /// Fails the queued calls of methods that not all members have yet.
+    async fn refuse_new_methods(&mut self) -> Result<(), ProposeError> {
+        let needed = self.queue.iter().take(MAX_BATCH.0).map(|request| request.since).max();
+        let reached = |node: &Handle<Untyped>| node.version().unwrap_or(1);
+        let Some(needed) = needed.filter(|needed| *needed > reached(&self.node)) else {
+            return Ok(());
+        };
+        // Unlike a refusal, an unavailable cluster is worth waiting for.
+        self.node.read_barrier().await?;
+        if let Err(cause) = self.node.require_version(needed).await {
+            let reached = reached(&self.node);
+            self.refuse(&cause, |request| request.since > reached).await;
+        }
+        Ok(())
+    }
+
     /// Moves the first requests of the queue into flight, and returns their encoded batch.
-    async fn next_batch(&mut self) -> Option<Bytes> {
-        self.receive();
+    fn next_batch(&mut self) -> Option<Bytes> {
         let (mut requests, mut size) = (Vec::new(), 0);
         while requests.len() < MAX_BATCH.0
             && let Some(mut request) = self.queue.pop_front()
@@ -152,10 +172,6 @@ impl Sender {
             if size > MAX_BATCH.1 && !requests.is_empty() {
                 self.queue.push_front(request);
                 break;
-            }
-            if let Err(cause) = self.node.require_version(request.since).await {
-                request.promise.fulfill(refusal(&self.node, &cause).await);
-                continue;
             }
             request.promise.may_have_effect = self.kind == Kind::Command;
             requests.push(request);
@@ -258,14 +274,18 @@ impl Sender {
     async fn back_off(&mut self, cause: &ProposeError) {
         self.receive();
         let now = Instant::now();
-        for request in std::mem::take(&mut self.queue) {
-            if is_permanent(cause) || request.deadline.is_none_or(|deadline| deadline <= now) {
-                request.promise.fulfill(refusal(&self.node, cause).await);
-            } else {
-                self.queue.push_back(request);
-            }
-        }
+        let is_late = |request: &Request| request.deadline.is_none_or(|deadline| deadline <= now);
+        self.refuse(cause, |request| is_permanent(cause) || is_late(request)).await;
         tokio::time::sleep(PAUSE).await;
+    }
+
+    async fn refuse(&mut self, cause: &ProposeError, is_affected: impl Fn(&Request) -> bool) {
+        let (failure, why) = refusal(&self.node, cause).await;
+        let (refused, kept) = self.queue.drain(..).partition::<VecDeque<_>, _>(is_affected);
+        self.queue = kept;
+        for request in refused {
+            request.promise.fulfill(Outcome::Failed(failure, why.clone()));
+        }
     }
 
     fn receive(&mut self) {
@@ -282,15 +302,13 @@ fn is_permanent(cause: &ProposeError) -> bool {
 }
 
 /// Describes why a call has had no effect.
-async fn refusal(node: &Handle<Untyped>, cause: &ProposeError) -> Outcome {
+async fn refusal(node: &Handle<Untyped>, cause: &ProposeError) -> (Failure, String) {
     let why = match cause {
-        _ if has_ended(cause) => {
-            return Outcome::Failed(Failure::Stopped, stop_cause(node.ended().await));
-        }
+        _ if has_ended(cause) => return (Failure::Stopped, stop_cause(node.ended().await)),
         ProposeError::NotApplied(why) | ProposeError::Witness(why) => why,
         _ => "no answer in time",
     };
-    Outcome::Failed(Failure::Unavailable, format!("the call has had no effect: {why}"))
+    (Failure::Unavailable, format!("the call has had no effect: {why}"))
 }
 
 pub fn stop_cause(ended: Result<(), raft::Error>) -> String {

@@ -1,6 +1,7 @@
 """The replicated classes of the tests, in a module that other processes can import."""
 
 import builtins
+import itertools
 import re
 import time
 from dataclasses import dataclass, field
@@ -170,14 +171,11 @@ class UndeclaredV2(Store, name="store"):
         self.total *= 2
 
 
-class Outside(raft.Replicated):
-    """Depends on the identity of a constant, which a snapshot does not preserve."""
+class Tickets(raft.Replicated):
+    """Keeps state outside the instance, which a snapshot misses."""
 
-    EMPTY: list[int] = []
-
-    def __init__(self) -> None:
-        self.items = self.EMPTY
+    NUMBERS = itertools.count()
 
     @raft.command
-    def is_untouched(self) -> bool:
-        return self.items is self.EMPTY
+    def draw(self) -> int:
+        return next(self.NUMBERS)

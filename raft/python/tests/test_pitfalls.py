@@ -8,7 +8,7 @@ import traceback
 
 import apps
 import pytest
-from apps import CorrectedStore, Outside, SoldOut, Store, StoreV2, UndeclaredV2
+from apps import CorrectedStore, SoldOut, Store, StoreV2, Tickets, UndeclaredV2
 from harness import TIMEOUT, Site, leader_first, status, until
 
 import raft_library as raft
@@ -133,9 +133,10 @@ def test_check_determinism_names_the_call_and_the_attribute() -> None:
     with pytest.raises(AssertionError, match="query pop"), check_determinism(Store) as store:
         store.append(1)
         store.pop()
-    with pytest.raises(AssertionError, match="result differs after a snapshot"):
-        with check_determinism(Outside) as outside:
-            outside.is_untouched()
+    with pytest.raises(AssertionError, match="call 2, draw.* result differs after a restart"):
+        with check_determinism(Tickets) as tickets:
+            tickets.draw()
+            tickets.draw()
 
 
 def test_a_thread_that_keeps_the_gil_causes_no_election(site: Site) -> None:
@@ -192,6 +193,15 @@ def test_a_new_command_is_refused_until_all_nodes_have_it(site: Site) -> None:
     new[2].stop()
     with pytest.raises(raft.Error, match="version 2"):
         site.start(Store, 2).wait()
+
+
+def test_a_new_command_waits_for_a_new_cluster(site: Site) -> None:
+    site.size = 2
+    call = site.start(StoreV2, 0, settings={"client.timeout": "500ms"}).call.double.submit()
+    with pytest.raises(TimeoutError):
+        call.result(2)
+    site.start(StoreV2, 1)
+    assert call.result(TIMEOUT) == (0, 1)
 
 
 def test_a_node_stops_at_a_command_that_it_lacks(site: Site) -> None:

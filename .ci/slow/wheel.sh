@@ -1,0 +1,28 @@
+# paths: raft/python/* docs/python.md
+
+package=$PWD/raft/python
+tools=$PWD/target/linters/bin
+work=$PWD/target/python
+
+step "lints of the Python package"
+lint_python raft/python
+pypi linters -c raft/python/pinned.txt pytest
+env -C "$package" "$tools/mypy" --strict --cache-dir "$work/mypy"
+env -C "$package" cargo fmt --check
+conda tools/licences cargo-deny=0.19.0
+target/tools/licences/bin/cargo-deny --locked --manifest-path "$package/Cargo.toml" \
+    check --config deny.toml --allow license-not-encountered licenses sources
+
+step "the wheel, without optimization"
+rm -rf "$work/dist" "$work/venv"
+pypi python/venv -c raft/python/pinned.txt pytest
+"$work/venv/bin/pip" wheel --no-deps --wheel-dir "$work/dist" \
+    -C profile=dev -C "maturin.build-args=--target-dir '$work/build'" "$package"
+"$work/venv/bin/pip" install --no-index "$work"/dist/*.whl
+
+step "tests of the installed wheel"
+# From another directory, so that nothing imports the package's source.
+env -C "$work" PYTHONDONTWRITEBYTECODE=1 venv/bin/pytest -q -p no:cacheprovider "$package/tests"
+
+defer step "lints of the Python extension"
+defer cargo clippy --manifest-path "$package/Cargo.toml" --target-dir "$work/build" --locked -- -D warnings
