@@ -46,6 +46,11 @@ def build_wheel(
         shutil.rmtree(DATA)
 
 
+def build_sdist(sdist_directory: str, config_settings: dict[str, Any] | None = None) -> str:
+    """Refuse, since the build needs the whole repository."""
+    raise SystemExit("raft-library has no source distribution; build a wheel from a checkout")
+
+
 def cargo(workspace: Path, *arguments: str) -> list[Any]:
     """Run Cargo, and return the JSON objects that it prints."""
     command = ["cargo", "--locked", *arguments]

@@ -252,10 +252,13 @@ def start(
         raise TypeError(f"expected a subclass of Replicated, not {cls!r}")
     if _inherited:
         raise Error("cannot start a node after a fork from a running one; use the spawn method")
+    for name, text in ("address", address), ("secret", secret):
+        if not isinstance(text, str | None):
+            raise TypeError(f"the {name} must be a str, not {type(text).__name__}")
     if restore is not None and recover is not None:
         raise ValueError("pass either restore or recover")
     if not timeout >= 0:
-        raise ValueError(f"the timeout must be a number of seconds, not {timeout}")
+        raise ValueError(f"the timeout must not be negative, but is {timeout}")
     if isinstance(members, str):
         members = [members]  # the library splits it at commas
     options = {

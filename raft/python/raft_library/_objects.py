@@ -24,10 +24,24 @@ class _operation(Generic[P, R]):
         return self if instance is None else Method(self._submit.__get__(instance))  # type: ignore[return-value]
 
 
+def _checked(name: str, value: R, *types: type) -> R:
+    if type(value) not in types:
+        raise TypeError(f"the {name} must be {types[0].__name__}, not {type(value).__name__}")
+    return value
+
+
+def _key(key: str) -> str:
+    return _checked("key", key, str)
+
+
+def _timeout(seconds: float | None) -> float | None:
+    return None if seconds is None else _checked("timeout", seconds, float, int)
+
+
 class _Object:
     def __init__(self, node: _native.Node, name: str) -> None:
         self._node = node
-        self._name = name
+        self._name = _checked("name", name, str)
 
     def __repr__(self) -> str:
         return f"<{type(self).__name__} {self._name!r}>"
@@ -45,9 +59,7 @@ class Counter(_Object):
     @_operation
     def add(self, amount: int = 1) -> Call[int]:
         """Add an amount, which may be negative, and return the new value."""
-        if type(amount) is not int:
-            raise TypeError(f"the amount must be an int, not {type(amount).__name__}")
-        if not -(2**63) <= amount < 2**63:
+        if not -(2**63) <= _checked("amount", amount, int) < 2**63:
             raise OverflowError("the amount does not fit into 64 bits")
         return self._call("CounterAdd", amount)
 
@@ -55,12 +67,6 @@ class Counter(_Object):
     def get(self) -> Call[int]:
         """Return the value."""
         return self._call("CounterGet")
-
-
-def _key(key: str) -> str:
-    if type(key) is not str:
-        raise TypeError(f"the key must be a str, not {type(key).__name__}")
-    return key
 
 
 class Dict(_Object):
@@ -153,7 +159,7 @@ class Queue(_Object):
                 raise queue.Empty
             return _native.decode(item)
 
-        return self._call("QueueGet", timeout, convert=convert)
+        return self._call("QueueGet", _timeout(timeout), convert=convert)
 
     @_operation
     def size(self) -> Call[int]:
@@ -177,7 +183,7 @@ class Lock(_Object):
     """
 
     def __init__(self, node: _native.Node, name: str, lease: float) -> None:
-        if not lease > 0:
+        if not _checked("lease", lease, float, int) > 0:
             raise ValueError(f"the lease must be a positive number of seconds, not {lease}")
         super().__init__(node, name)
         self._lease = lease
@@ -195,17 +201,17 @@ class Lock(_Object):
                 raise TimeoutError(f"the lock {self._name!r} is held")
             return token
 
-        return self._call("LockAcquire", self._lease, timeout, convert=convert)
+        return self._call("LockAcquire", self._lease, _timeout(timeout), convert=convert)
 
     @_operation
     def renew(self, token: int) -> Call[bool]:
         """Start the lease again. Return `False` if the token no longer holds the lock."""
-        return self._call("LockRenew", token, self._lease)
+        return self._call("LockRenew", _checked("token", token, int), self._lease)
 
     @_operation
     def release(self, token: int) -> Call[bool]:
         """Release the lock. Return `False` if the token no longer holds it."""
-        return self._call("LockRelease", token)
+        return self._call("LockRelease", _checked("token", token, int))
 
     def __enter__(self) -> int:
         return self._remember(self.acquire())

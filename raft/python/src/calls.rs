@@ -314,6 +314,11 @@ async fn refusal(node: &Handle<Untyped>, cause: &ProposeError) -> (Failure, Stri
 pub fn stop_cause(ended: Result<(), raft::Error>) -> String {
     match ended {
         Ok(()) => "the node has stopped".to_owned(),
-        Err(error) => format!("the node has stopped: {error}"),
+        Err(error) => {
+            // The machine reports a fatal exception by unwinding, which is no panic to Python users.
+            let cause = error.to_string();
+            let cause = cause.split_once("' panicked: ").map_or(&*cause, |(_, message)| message);
+            format!("the node has stopped: {cause}")
+        }
     }
 }

@@ -21,7 +21,7 @@ def test_a_counter_needs_no_class(site: Site) -> None:
     assert assert_type(asyncio.run(counter.add.aio(-5)), int) == counter.get() == -2
     with pytest.raises(OverflowError):
         counter.add(-(2**63))
-    with pytest.raises(TypeError, match="must be an int"):
+    with pytest.raises(TypeError, match="amount must be int"):
         counter.add(0.5)  # type: ignore[arg-type]
     with pytest.raises(TypeError, match="is a counter"):
         nodes[0].queue("visits").put(1)
@@ -37,7 +37,7 @@ def test_a_dictionary(node: raft.Node[Store]) -> None:
     assert (list(jobs), len(jobs), jobs.delete("aa")) == (["b", "c"], 2, False)
     with pytest.raises(KeyError):
         jobs["aa"]
-    with pytest.raises(TypeError, match="must be a str"):
+    with pytest.raises(TypeError, match="key must be str"):
         jobs.get(1)  # type: ignore[arg-type]
     with pytest.raises(ValueError, match="exceeds"):
         jobs["large"] = bytes(5 << 20)

@@ -52,7 +52,7 @@ def test_a_fatal_error_names_its_entry_and_corrected_code_recovers(
     with pytest.raises(raft.OutcomeUnknown, match=name):
         node.call.read_file("/nowhere") if is_of_system else node.call.add_and_raise(name)
     for later in node.wait, node.call.get, node.counter("c").get:
-        with pytest.raises(raft.Stopped, match=rf"\(\) in log entry \d+ has raised {name}"):
+        with pytest.raises(raft.Stopped, match=rf"stopped: the .* entry \d+ has raised {name}"):
             later()
     node.stop()
     assert re.search(
