@@ -50,6 +50,25 @@ def test_submitted_commands_keep_their_order_across_a_change_of_leader(site: Sit
     assert [call.result(TIMEOUT) for call in calls] == list(range(1, 20_001))
 
 
+def test_results_and_exceptions_survive_a_killed_leader(site: Site) -> None:
+    site.size = 3
+    leader = site.spawn("node.wait()", 0, settings={"node.priority": 1})
+    node, _ = site.start(Store, 1), site.start(Store, 2)
+    until(lambda: status(node).leader == site.addresses[0])
+    # The first call occupies the node, so that the others form one batch. The leader is killed
+    # while it applies that, and the reply is too long for the session to remember.
+    first = node.call.sleep_and_add.submit(0.2)
+    slow, large = node.call.sleep_and_add.submit(2), node.call.add_and_return.submit(10_000)
+    failing = node.call.add_and_raise.submit("ValueError")
+    first.result(TIMEOUT)
+    time.sleep(0.5)
+    leader.kill()
+    assert (slow.result(TIMEOUT), large.result(TIMEOUT)) == (2, (3, bytes(10_000)))
+    with pytest.raises(ValueError, match="on purpose"):
+        failing.result(TIMEOUT)
+    assert node.call.get() == 4
+
+
 def test_large_arguments_and_results_arrive_at_a_follower(site: Site) -> None:
     _, follower, _ = leader_first(site.cluster(Store))
     assert follower.call.add_and_return(5 << 20) == (1, bytes(5 << 20))
@@ -145,7 +164,11 @@ def test_a_backup_or_a_survivor_starts_a_new_cluster(site: Site, tmp_path: Path)
     node.backup(tmp_path / "backup")
     node.call.add(1)
     node.stop()
-    assert site.start(Store, 1, members=None, restore=tmp_path / "backup").call.get() == 5
+    members = [site.addresses[1], site.addresses[3]]
+    with site.start(Store, 1, members=None, restore=tmp_path / "backup") as restored:
+        assert restored.call.get() == 5
+    site.start(Store, 1, members=members)
+    assert site.start(Store, 3, members=members).call.get() == 5  # from the leader's snapshot
     assert site.start(Store, 2, members=None, recover=tmp_path / "data0").call.get() == 6
 
 
