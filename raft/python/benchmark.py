@@ -26,9 +26,9 @@ import raft_library as raft
 from raft_library._cluster import reserve_port
 
 IN_FLIGHT = 10_000
-SECONDS = 1.5
+SECONDS = 1.0
 ROUNDS = 3
-KILLS = 7
+KILLS = 5
 SYSTEMS = ["raft-library", "PySyncObj", "PySyncObj without batching"]
 
 
@@ -264,22 +264,31 @@ def cluster(system: str, parent: str) -> Iterator[Cluster]:
 
 def compare(directory: str) -> None:
     """Measure all systems, and print the figures."""
-    figures: dict[tuple[str, str], list[float]] = collections.defaultdict(list)
-    for _ in range(ROUNDS):
-        for system in SYSTEMS:
-            methods = ["pipelined", "beside_busy_thread"] if "without" not in system else []
-            methods += ["tasks", "snapshot_pause"] if system == "raft-library" else []
-            with cluster(system, directory) as nodes:
-                follower = nodes.leader() + 1
-                figures["blocking at a follower", system].append(nodes.ask(follower, "blocking"))
-                for method in "blocking", *methods:
-                    figures[method, system].append(nodes.ask(nodes.leader(), method))
-    for system in SYSTEMS[0], SYSTEMS[2]:
-        with cluster(system, directory) as nodes:
-            figures["failover", system] = [nodes.failover() for _ in range(KILLS)]
-    for (measure, system), values in sorted(figures.items()):
-        spread = f"({min(values):,.0f} to {max(values):,.0f})"
-        print(f"{measure:24}{system:28}{statistics.median(values):10,.0f} {spread}")
+    with contextlib.ExitStack() as stack:
+        clusters = {system: stack.enter_context(cluster(system, directory)) for system in SYSTEMS}
+
+        def show(
+            title: str,
+            systems: list[str],
+            measure: Callable[[Cluster], float],
+            rounds: int = ROUNDS,
+        ) -> None:
+            rows = [[measure(clusters[system]) for system in systems] for _ in range(rounds)]
+            for system, values in zip(systems, zip(*rows, strict=True), strict=True):
+                spread = f"({min(values):,.0f} to {max(values):,.0f})"
+                print(f"{title:36}{system:28}{statistics.median(values):8,.0f}", spread, flush=True)
+
+        def at_leader(method: str) -> Callable[[Cluster], float]:
+            return lambda nodes: nodes.ask(nodes.leader(), method)
+
+        ours, batching, unbatched = SYSTEMS
+        show("one caller, calls/s", SYSTEMS, at_leader("blocking"))
+        show("at a follower", [ours, unbatched], lambda it: it.ask(it.leader() + 1, "blocking"))
+        show("failover, ms", [ours, unbatched], Cluster.failover, KILLS)
+        show("10,000 in flight, calls/s", [ours, batching], at_leader("pipelined"))
+        show("beside a busy thread", [ours, batching], at_leader("beside_busy_thread"))
+        show("as asyncio tasks", [ours], at_leader("tasks"))
+        show("snapshot of a million keys, ms", [ours], at_leader("snapshot_pause"))
 
 
 if __name__ == "__main__":
