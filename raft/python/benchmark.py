@@ -284,10 +284,10 @@ def compare(directory: str) -> None:
         ours, batching, unbatched = SYSTEMS
         show("one caller, calls/s", SYSTEMS, at_leader("blocking"))
         show("at a follower", [ours, unbatched], lambda it: it.ask(it.leader() + 1, "blocking"))
-        show("failover, ms", [ours, unbatched], Cluster.failover, KILLS)
         show("10,000 in flight, calls/s", [ours, batching], at_leader("pipelined"))
         show("beside a busy thread", [ours, batching], at_leader("beside_busy_thread"))
         show("as asyncio tasks", [ours], at_leader("tasks"))
+        show("failover, ms", [ours, unbatched], Cluster.failover, KILLS)
         show("snapshot of a million keys, ms", [ours], at_leader("snapshot_pause"))
 
 
