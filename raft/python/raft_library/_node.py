@@ -128,7 +128,11 @@ class Node(Generic[T]):
         _wait(self._native.remove_member(member))
 
     def snapshot(self) -> None:
-        """Write a snapshot of the state now. The node also does so as its log grows."""
+        """Write a snapshot of the state now. The node also does so as its log grows.
+
+        Raises:
+            Error: No snapshot was written. The node keeps its log, and goes on serving.
+        """
         refuse_inside_method()
         _wait(self._native.snapshot())
 
@@ -259,13 +263,16 @@ def start(
         raise ValueError("pass either restore or recover")
     if not timeout >= 0:
         raise ValueError(f"the timeout must not be negative, but is {timeout}")
-    if isinstance(members, str):
-        members = [members]  # the library splits it at commas
+    if members is not None:
+        members = [members] if isinstance(members, str) else list(members)  # split at commas later
+        for member in members:
+            if not isinstance(member, str):
+                raise TypeError(f"each member must be a str of the form HOST:PORT, not {member!r}")
     options = {
         "name": cls._raft_name,
         "version": cls._raft_version,
         "address": address,
-        "members": None if members is None else list(members),
+        "members": members,
         "data": data,
         "secret": secret,
         "certificates": None if certificates is None else tuple(certificates),
@@ -290,6 +297,7 @@ def _in_python_terms(message: str) -> str:
     """Replace the names of the Rust builder's methods with those of the arguments of `start`."""
     for rust, python in [
         (" (feature `tls`), or call Builder::insecure", ", or pass insecure=True"),
+        ("directory is missing", "directory is missing; pass data=PATH, or set RAFT_DATA"),
         ("Builder::set:", "settings:"),
         ("Builder::peer_listen", "address"),
         ("Builder::http", "http.listen"),

@@ -2,6 +2,7 @@
 
 import collections
 import contextlib
+import difflib
 import inspect
 import threading
 import traceback
@@ -235,7 +236,9 @@ class Proxy:
             vars(self)[name] = _bind(name, declared, send)
 
     def __getattr__(self, name: str) -> Any:
-        raise AttributeError(f"{name} is not a @command or @query; the state is private")
+        similar = difflib.get_close_matches(name, vars(self), n=1)
+        hint = f"did you mean {similar[0]}?" if similar else "the state is private"
+        raise AttributeError(f"{name} is not a @command or @query; {hint}")
 
     def __setattr__(self, name: str, value: object) -> None:
         raise AttributeError(f"cannot set {name}: only a @command can change the state")

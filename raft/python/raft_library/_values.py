@@ -1,6 +1,7 @@
 """The dataclasses that can be replicated. The extension's codec calls the last three functions."""
 
 import dataclasses
+import enum
 from typing import Any, TypeVar
 
 T = TypeVar("T")
@@ -11,6 +12,11 @@ _field_names: dict[type, tuple[str, ...]] = {}
 _ADVICE = {
     "set": "its order differs between processes; use a dict with the items as keys",
     "frozenset": "its order differs between processes; use a sorted tuple",
+    "Decimal": "use str(value), or an int of the smallest unit",
+    "UUID": "use str(value)",
+    "date": "use value.isoformat()",
+    "datetime": "use value.isoformat() or value.timestamp()",
+    "timedelta": "use value.total_seconds()",
 }
 
 
@@ -37,6 +43,8 @@ def describe(value: Any) -> tuple[str, dict[str, Any], bool] | str:
     if names is None:
         if dataclasses.is_dataclass(cls):
             return f"the dataclass {cls.__name__} needs the decorator @register"
+        if isinstance(value, enum.Enum):
+            return f"{cls.__name__} is not supported: use the member's name or value"
         advice = "use None, bool, int, float, str, bytes, list, tuple, dict or a dataclass"
         return f"{cls.__name__} is not supported: {_ADVICE.get(cls.__name__, advice)}"
     for name in getattr(value, "__dict__", ()):

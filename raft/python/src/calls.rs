@@ -308,6 +308,9 @@ async fn refusal(node: &Handle<Untyped>, cause: &ProposeError) -> (Failure, Stri
         ProposeError::NotApplied(why) | ProposeError::Witness(why) => why,
         _ => "no answer in time",
     };
+    // Before the node is part of a cluster, it knows which members it is waiting for.
+    let waiting = node.status().is_none().then(|| node.why_not_ready()).flatten();
+    let why = waiting.as_deref().unwrap_or(why);
     (Failure::Unavailable, format!("the call has had no effect: {why}"))
 }
 

@@ -115,6 +115,8 @@ def test_a_node_without_a_majority_says_so_and_serves_only_stale_queries(site: S
     alone = site.start(Store, timeout=0)
     with pytest.raises(raft.Unavailable, match=site.addresses[2]):
         alone.ready(timeout=3)
+    with pytest.raises(raft.Unavailable, match=site.addresses[2]):
+        alone.call.add(1)
     assert alone.status() is None
     others = [site.start(Store, number) for number in (1, 2)]
     assert others[0].call.add(7) == 7
@@ -218,7 +220,7 @@ def test_a_wrong_setting_is_named_in_python_terms(site: Site) -> None:
     site.start(Store, 1, members=None)
     cases: list[tuple[dict[str, Any], str]] = [
         ({"address": "7001"}, "^address: '7001'"),
-        ({"data": None}, "^data: the data directory is missing"),
+        ({"data": None}, "^data: the data directory is missing; pass data="),
         ({"settings": {"no.such": 1}}, "^settings: no.such"),
         ({"settings": {"client.listen": "0.0.0.0"}}, "pass insecure=True"),
         ({"address": site.addresses[1], "members": None}, "is in use.*change address"),
@@ -226,6 +228,13 @@ def test_a_wrong_setting_is_named_in_python_terms(site: Site) -> None:
     for options, message in cases:
         with pytest.raises(raft.Error, match=message):
             raft.start(Store, **site.options(0) | options)
+    with pytest.raises(TypeError, match="HOST:PORT, not 7001"):
+        raft.start(Store, **site.options(0) | {"members": [7001]})
+
+
+def test_a_misspelled_method_gets_a_suggestion(node: raft.Node[Store]) -> None:
+    with pytest.raises(AttributeError, match="did you mean append"):
+        node.call.apend(1)  # type: ignore[attr-defined]
 
 
 def test_the_counter_of_the_manual_survives_kills_and_restarts(site: Site) -> None:

@@ -1,6 +1,7 @@
 """Which values are replicated, and how the others are refused."""
 
 import collections
+import decimal
 import contextlib
 import http
 import pickle
@@ -121,7 +122,8 @@ def test_an_unsupported_argument_is_named_and_never_enters_the_log(node: raft.No
         (Job("job", [print]), r"argument 1\.tags\[0\]: builtin_function"),  # type: ignore[list-item]
         ({frozenset(): 1}, r"keys\(\): frozenset"),
         (collections.defaultdict(list), "defaultdict is not supported"),
-        (http.HTTPStatus.OK, "HTTPStatus is not supported"),
+        (http.HTTPStatus.OK, "HTTPStatus is not supported: use the member's name"),
+        (decimal.Decimal(1), r"use str\(value\)"),
         (Unregistered(1), "Unregistered needs the decorator @register"),
         (extended, "cache is not a field of Job"),
         (cycle, "contains itself"),
