@@ -1,8 +1,8 @@
 """Which values are replicated, and how the others are refused."""
 
 import collections
-import decimal
 import contextlib
+import decimal
 import http
 import pickle
 import random
