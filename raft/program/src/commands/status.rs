@@ -169,6 +169,10 @@ fn fill(
             member.applied = own.applied;
             member.last = own.last;
         }
+        // The verdict stops counting such a node before the leader calls it silent.
+        (None, Some(seen)) if is_silent && seen.replicates == Some(false) => {
+            member.role = Some("silent".into());
+        }
         (None, Some(seen)) => member.role = seen.role.clone(),
         (None, None) if is_silent => member.role = Some("silent".into()),
         (None, None) => {}

@@ -358,10 +358,10 @@ mod tests {
             ("slow 1 2h", "at most 60s"),
             ("cut 2 2", "two different nodes"),
             ("cut 2", "1 to 3"),
-            ("heal 1", "not '1'"),
+            ("heal 1", "unexpected argument '1'"),
             ("load", "on or off"),
             ("chaos", "a duration"),
-            ("verify all", "not 'all'"),
+            ("verify all", "unexpected argument 'all'"),
         ] {
             let error = Line::parse(text, 3).expect_err(text);
             assert!(error.contains(part), "{text:?}: {error}");
