@@ -408,7 +408,7 @@ fn nothing_outlives_a_demonstration_that_is_killed_amid_chaos() {
     let mut process = start_and_wait(&[]);
     let parts = Parts::of(&process);
     process.input().write_all(b"isolate 1\nload on\nchaos 1m\n").expect("it reads");
-    process.line_where(|line| line.starts_with("counting "));
+    process.line_where(|line| line.starts_with("incrementing "));
     process.kill();
     parts.must_go();
 }
