@@ -229,7 +229,7 @@ def test_a_wrong_setting_is_named_in_python_terms(site: Site) -> None:
         with pytest.raises(raft.Error, match=message):
             raft.start(Store, **site.options(0) | options)
     with pytest.raises(TypeError, match="HOST:PORT, not 7001"):
-        raft.start(Store, **site.options(0) | {"members": [7001]})
+        raft.start(Store, members=[7001])  # type: ignore[list-item]
 
 
 def test_a_misspelled_method_gets_a_suggestion(node: raft.Node[Store]) -> None:

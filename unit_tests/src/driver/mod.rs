@@ -199,7 +199,7 @@ impl<M: StateMachine + Default> Driver<M> {
         self.turn_with(&|_| false, &|_| {})
     }
 
-    /// Like [`Driver::run_turn`], with a transport that refuses the frames for some peers, and with
+    /// Like [`Driver::turn`], with a transport that refuses the frames for some peers, and with
     /// something that happens before entries are applied.
     pub fn turn_with(
         &mut self,
