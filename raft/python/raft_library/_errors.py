@@ -34,7 +34,7 @@ class ResultLost(Error):
 
 
 class LeaseExpired(Error):
-    """The lease of a lock ended inside a `with` block, so another holder may have overlapped."""
+    """A lock's `with` block has run, but its lease ended, or may have: another holder may overlap."""
 
 
 for _each in Error, *Error.__subclasses__():

@@ -170,6 +170,7 @@ class Node(Generic[T]):
                     logger.error("cannot stop the node, because %s does not return", activity)
                     break
                 interrupts += 1
+                self._runner.is_interrupted = True
                 thread, exception = (
                     ctypes.c_ulong(self._runner.thread),
                     ctypes.py_object(SystemExit),

@@ -1,5 +1,6 @@
 """A counter, a dictionary, a queue and a lock, which the Rust library implements."""
 
+import contextlib
 import contextvars
 import queue
 from collections.abc import Callable, Iterator
@@ -7,7 +8,7 @@ from typing import Any, Concatenate, Generic, ParamSpec, TypeVar
 
 from . import _native
 from ._calls import Call, Method
-from ._errors import LeaseExpired
+from ._errors import LeaseExpired, OutcomeUnknown, Stopped, Unavailable
 
 P = ParamSpec("P")
 R = TypeVar("R")
@@ -179,7 +180,7 @@ class Lock(_Object):
     can lose the lock without noticing, so the protected resource should refuse older tokens.
 
     `with lock as token` and `async with` acquire and release it. They raise `LeaseExpired` at the
-    end if the lease ran out. The lock is not reentrant.
+    end if the lease ran out, or if the release fails. The lock is not reentrant.
     """
 
     def __init__(self, node: _native.Node, name: str, lease: float) -> None:
@@ -217,13 +218,17 @@ class Lock(_Object):
         return self._remember(self.acquire())
 
     def __exit__(self, kind: type[BaseException] | None, *_: object) -> None:
-        self._check(self.release(self._forget()), kind)
+        token = self._forget()
+        with self._releasing(kind):
+            self._check(self.release(token), kind)
 
     async def __aenter__(self) -> int:
         return self._remember(await self.acquire.aio())
 
     async def __aexit__(self, kind: type[BaseException] | None, *_: object) -> None:
-        self._check(await self.release.submit(self._forget()), kind)
+        token = self._forget()
+        with self._releasing(kind):
+            self._check(await self.release.submit(token), kind)
 
     def _remember(self, token: int) -> int:
         _held.set((*_held.get(), (self, token)))
@@ -235,6 +240,16 @@ class Lock(_Object):
             raise RuntimeError("another thread or task has entered this lock's block")
         _held.set(tuple(pair for pair in _held.get() if pair != (self, own[-1])))
         return own[-1]
+
+    @contextlib.contextmanager
+    def _releasing(self, raised: type[BaseException] | None) -> Iterator[None]:
+        """Keep a failed release from saying "no effect", which invites repeating the block."""
+        try:
+            yield
+        except (Unavailable, OutcomeUnknown, Stopped) as error:
+            if raised is None:
+                why = f"the block has run, but the lease on {self._name!r} may have run out"
+                raise LeaseExpired(why) from error
 
     def _check(self, was_held: bool, raised: type[BaseException] | None) -> None:
         if not was_held and raised is None:

@@ -136,7 +136,7 @@ def _check_member(cls: type[Replicated], key: str, value: object) -> None:
 def _is_fatal(error: Exception) -> bool:
     """Return whether an exception depends on the host, so that other replicas may not raise it."""
     if isinstance(error, OSError):
-        return error.errno is not None  # `raise PermissionError("not yours")` is ordinary
+        return isinstance(error.errno, int)  # `PermissionError("not yours", user)` is ordinary
     if isinstance(error, ExceptionGroup):
         return any(_is_fatal(each) for each in error.exceptions)
     return isinstance(error, MemoryError | RecursionError | ImportError | SystemError)
@@ -152,6 +152,7 @@ class Runner:
     def __init__(self, cls: type[Replicated]) -> None:
         self.cls = cls
         self.thread = 0  # the last one that has run a method
+        self.is_interrupted = False
 
     def create(self) -> Replicated:
         return self.cls()
@@ -184,14 +185,24 @@ class Runner:
             result = function(*args, **kwargs)
         finally:
             context.time = None
+            if self.is_interrupted:
+                # The method may have caught the interruption, and skipped a part of its work.
+                raise SystemExit
         try:
             return _native.encode(result, "result")
         except TypeError as error:
             raise TypeError(f"{name}() has run, but {error}") from None
 
-    def snapshot(self, state: Replicated) -> bytes:
+    def encode(self, state: Replicated) -> bytes:
         # The order in which attributes were created differs after a restore, so it must not count.
         return _native.encode_state(dict(sorted(vars(state).items())))
+
+    def snapshot(self, state: Replicated) -> bytes:
+        """Encode the state, and check that it can be read back, since it will replace the log."""
+        encoded = self.encode(state)
+        if _native.encode_state(_native.decode(encoded)) != encoded:
+            raise TypeError("cannot replicate the state: it changes when it is read back")
+        return encoded
 
     def restore(self, state: Replicated, snapshot: bytes) -> None:
         vars(state).update(_native.decode(snapshot))
@@ -215,7 +226,7 @@ def _detach(error: Exception) -> Exception:
 def encode_arguments(name: str, args: tuple[Any, ...], kwargs: dict[str, Any]) -> bytes:
     """Encode the arguments of a call, or raise a `TypeError` that names the unsupported one."""
     try:
-        return _native.encode([args, kwargs], f"the arguments of {name}() at ")
+        encoded = _native.encode([args, kwargs], f"the arguments of {name}() at ")
     except TypeError:
         for key, value in [*enumerate(args, 1), *kwargs.items()]:
             try:
@@ -223,6 +234,8 @@ def encode_arguments(name: str, args: tuple[Any, ...], kwargs: dict[str, Any]) -
             except TypeError as precise:
                 raise precise from None
         raise
+    _native.decode(encoded)  # once it is committed, an unreadable command stops every node
+    return encoded
 
 
 Send = Callable[[str, Declared[..., Any], bytes], Call[Any]]

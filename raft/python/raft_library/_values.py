@@ -28,6 +28,13 @@ def register(cls: type[T]) -> type[T]:
     """
     if "__dataclass_fields__" not in vars(cls):
         raise TypeError(f"{cls.__name__} is not a dataclass; put @register above @dataclass")
+    try:
+        object.__new__(cls)
+    except TypeError as error:
+        raise TypeError(
+            f"{cls.__name__} cannot be replicated, because it is abstract or derives from a "
+            "built-in type such as Exception or dict"
+        ) from error
     known = _by_name.get(cls.__name__, cls)
     if (known.__module__, known.__qualname__) != (cls.__module__, cls.__qualname__):
         raise TypeError(f"{known.__module__} has already registered a class named {cls.__name__}")
@@ -37,11 +44,11 @@ def register(cls: type[T]) -> type[T]:
 
 
 def describe(value: Any) -> tuple[str, dict[str, Any], bool] | str:
-    """Return a dataclass's name, its fields and whether it is mutable, or why it is refused."""
-    cls = type(value)
+    """Return a dataclass's name, its fields and whether a copy differs, or why it is refused."""
+    cls: Any = type(value)
     names = _field_names.get(cls)
     if names is None:
-        if dataclasses.is_dataclass(cls):
+        if dataclasses.is_dataclass(type(value)):
             return f"the dataclass {cls.__name__} needs the decorator @register"
         if isinstance(value, enum.Enum):
             return f"{cls.__name__} is not supported: use the member's name or value"
@@ -51,7 +58,8 @@ def describe(value: Any) -> tuple[str, dict[str, Any], bool] | str:
         if name not in names:
             return f"its attribute {name} is not a field of {cls.__name__}"
     fields = {name: getattr(value, name) for name in names}
-    return cls.__name__, fields, not cls.__dataclass_params__.frozen
+    has_identity = not cls.__dataclass_params__.frozen or cls.__eq__ is object.__eq__
+    return cls.__name__, fields, has_identity
 
 
 def blank(name: str) -> Any:

@@ -87,9 +87,10 @@ impl Machine {
         reply
     }
 
-    fn encode_state(&self) -> Result<Vec<u8>, String> {
+    /// Encodes the state with this method of the runner.
+    fn encode_state(&self, method: &str) -> Result<Vec<u8>, String> {
         Python::attach(|py| {
-            let state = self.shared.runner.call_method1(py, "snapshot", (&self.instance,));
+            let state = self.shared.runner.call_method1(py, method, (&self.instance,));
             let state = state.and_then(|state| Ok(state.extract::<&[u8]>(py)?.to_vec()));
             state.map_err(|error| error.to_string())
         })
@@ -97,7 +98,7 @@ impl Machine {
 
     /// A failure here only causes the warning `digest-failed`.
     fn state_digest(&self) -> u64 {
-        xxh3_64(&self.encode_state().unwrap_or_else(|why| fail(why)))
+        xxh3_64(&self.encode_state("encode").unwrap_or_else(|why| fail(why)))
     }
 }
 
@@ -146,7 +147,7 @@ impl StateMachine for Machine {
     }
 
     fn snapshot(&mut self) -> Box<dyn Chunks> {
-        let state = self.encode_state().map(Bytes::from);
+        let state = self.encode_state("snapshot").map(Bytes::from);
         Box::new(Snapshot { objects: self.objects.snapshot(), state })
     }
 

@@ -1,6 +1,7 @@
 """The replicated classes of the tests, in a module that other processes can import."""
 
 import builtins
+import contextlib
 import itertools
 import re
 import time
@@ -98,6 +99,17 @@ class Store(raft.Replicated, name="store"):
     @raft.command
     def keep_unique(self, text: str) -> None:
         self.items = list(set(text))
+
+    @raft.command
+    def deny(self, user: str) -> None:
+        raise PermissionError("not the owner", user)
+
+    @raft.command
+    def add_despite_interruptions(self) -> int:
+        with contextlib.suppress(BaseException):
+            while True:
+                time.sleep(0.01)
+        return self.add()
 
     @raft.command
     def use_node(self) -> int:

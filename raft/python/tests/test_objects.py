@@ -103,6 +103,22 @@ def test_a_lease_ends_unless_it_is_renewed(node: raft.Node[Store]) -> None:
     assert long.acquire(timeout=TIMEOUT / 2) > second
 
 
+def test_a_failed_release_does_not_claim_that_nothing_happened(node: raft.Node[Store]) -> None:
+    with pytest.raises(raft.LeaseExpired, match="the block has run"):
+        with node.lock("lock", lease=TIMEOUT):
+            node.stop()
+
+
+def test_a_lock_waits_for_a_new_cluster(site: Site) -> None:
+    site.size = 3
+    call = site.start(Store).lock("lock", lease=TIMEOUT).acquire.submit()
+    with pytest.raises(TimeoutError):
+        call.result(4)  # longer than the library waits for its node in one attempt
+    for number in 1, 2:
+        site.start(Store, number)
+    assert call.result(TIMEOUT) > 0
+
+
 def redis(port: int, command: str) -> str:
     with socket.create_connection(("127.0.0.1", port), TIMEOUT) as connection:
         connection.sendall(f"{command}\r\n".encode())

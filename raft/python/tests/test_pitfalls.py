@@ -38,7 +38,17 @@ def test_an_ordinary_exception_never_stops_a_node(node: raft.Node[Store]) -> Non
         node.call.add_and_return_set()
     with pytest.raises(KeyError):
         node.call.lookup("nothing")
+    with pytest.raises(PermissionError, match="ada"):
+        node.call.deny("ada")
     assert node.call.get() == 6
+
+
+def test_a_method_that_catches_its_interruption_has_no_result(node: raft.Node[Store]) -> None:
+    call = node.call.add_despite_interruptions.submit()
+    until(node._native.overdue)
+    node.stop()
+    with pytest.raises(raft.OutcomeUnknown):
+        call.result(TIMEOUT)
 
 
 @pytest.mark.parametrize(

@@ -7,7 +7,7 @@ import http
 import pickle
 import random
 import sys
-from dataclasses import dataclass
+from dataclasses import dataclass, field, make_dataclass
 from typing import Any
 
 import pytest
@@ -69,6 +69,62 @@ def test_a_state_keeps_shared_objects_and_cycles() -> None:
     assert state["cycle"][1]["job"] is state["job"]
     assert state["cycle"][2][0] is state["cycle"]
     assert state["tags"] is state["job"].tags
+
+
+@pytest.mark.parametrize("frozen", [False, True])
+@pytest.mark.parametrize("eq", [False, True])
+@pytest.mark.parametrize("unsafe_hash", [False, True])
+@pytest.mark.parametrize("slots", [False, True])
+def test_every_kind_of_dataclass_is_refused_or_found_again_after_a_restore(
+    frozen: bool, eq: bool, unsafe_hash: bool, slots: bool
+) -> None:
+    fields: Any = [("name", str, ""), ("friends", Any, field(default=None, compare=False))]
+    name = f"User{frozen}{eq}{unsafe_hash}{slots}"
+    user: Any = raft.register(
+        make_dataclass(name, fields, frozen=frozen, eq=eq, unsafe_hash=unsafe_hash, slots=slots)
+    )
+    users = [user("a"), user("b")]
+    state = decode(encode_state({"users": users, "chosen": users[1]}))
+    assert state["users"].index(state["chosen"]) == 1
+    if user.__hash__ is None:
+        return  # Python itself refuses it as a key
+
+    keyed = {"users": users, "ages": {users[0]: 1, (users[1],): 2}}
+    if frozen and eq:
+        state = decode(encode_state(keyed))
+        assert [state["ages"][state["users"][0]], state["ages"][(state["users"][1],)]] == [1, 2]
+    else:
+        with pytest.raises(TypeError, match=r"self\.ages\.keys\(\): a key must be immutable"):
+            encode_state(keyed)
+
+    friends: dict[Any, None] = {}
+    friends[user("c", friends)] = None
+    with pytest.raises(TypeError, match="a key must be immutable"):
+        encode_state({"friends": friends})
+
+
+@pytest.mark.parametrize("base", [Exception, dict, list, str, int, tuple])
+def test_a_dataclass_with_a_built_in_base_is_refused(base: type) -> None:
+    with pytest.raises(TypeError, match="derives from a built-in type"):
+        raft.register(make_dataclass("Derived", [("code", int)], bases=(base,)))
+
+
+@raft.register
+@dataclass(frozen=True)
+class Ticket:
+    """Its number reads as one more than was stored, so no copy equals the original."""
+
+    number: int
+
+    def __getattribute__(self, name: str) -> Any:
+        value = super().__getattribute__(name)
+        return value + 1 if name == "number" else value
+
+
+def test_a_state_that_changes_when_it_is_read_back_gets_no_snapshot(node: raft.Node[Store]) -> None:
+    node.call.append(Ticket(1))
+    with pytest.raises(raft.Error, match="changes when it is read back"):
+        node.snapshot()
 
 
 def test_the_deepest_state_that_is_written_can_be_read() -> None:

@@ -88,7 +88,16 @@ impl Batteries {
     }
 
     pub(super) async fn node(&self) -> Result<Mailbox, Error> {
-        self.shared.route.node().await.ok_or_else(|| Error::unavailable(ProposeError::Stopped))
+        let begun = Instant::now();
+        loop {
+            if let Some(mailbox) = self.shared.route.node().await {
+                return Ok(mailbox);
+            }
+            // This error says whether the node has stopped, or is still waiting for its cluster.
+            if let Err(cause) = self.shared.route.barrier().await {
+                self.pause_or_give_up(begun, cause).await?;
+            }
+        }
     }
 
     pub(super) fn line(&self, name: &Bytes) -> Arc<Semaphore> {

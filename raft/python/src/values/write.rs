@@ -2,6 +2,7 @@
 
 use std::collections::HashMap;
 use std::collections::hash_map::Entry;
+use std::mem;
 
 use pyo3::exceptions::PyTypeError;
 use pyo3::prelude::*;
@@ -14,14 +15,14 @@ use super::{BIG_INTEGER, DATACLASS, MAX_DEPTH, MAX_STATE_DEPTH, REFERENCE, TUPLE
 const SHOWN_STEPS: usize = 8;
 
 pub fn value(value: &Bound<'_, PyAny>, name: &str) -> PyResult<Vec<u8>> {
-    let mut writer = Writer { out: ByteBuf::new(), containers: 0, numbers: None };
+    let mut writer = Writer::default();
     writer.value(value, MAX_DEPTH).map_err(|refusal| refusal.into_error(name))?;
     Ok(writer.out.into_vec())
 }
 
 pub fn state(attributes: &Bound<'_, PyDict>) -> PyResult<Vec<u8>> {
     // The decoder reads the attributes as a dict, which is its first container.
-    let mut writer = Writer { out: ByteBuf::new(), containers: 1, numbers: Some(HashMap::new()) };
+    let mut writer = Writer { containers: 1, numbers: Some(HashMap::new()), ..Writer::default() };
     writer.fields(attributes, MAX_STATE_DEPTH).map_err(|refusal| refusal.into_error("self"))?;
     Ok(writer.out.into_vec())
 }
@@ -65,12 +66,15 @@ impl From<PyErr> for Refusal {
 type Written = Result<(), Refusal>;
 
 /// Writing to a `ByteBuf` cannot fail, so the results of `rmp` are ignored.
+#[derive(Default)]
 struct Writer {
     out: ByteBuf,
     /// Number of lists, dicts and dataclasses so far.
     containers: u32,
-    /// For a state, the numbers of its mutable containers by their addresses.
+    /// For a state, the numbers of the containers that must not be copied, by their addresses.
     numbers: Option<HashMap<usize, u32>>,
+    /// The present value is part of a dict's key.
+    is_in_key: bool,
 }
 
 impl Writer {
@@ -119,8 +123,9 @@ impl Writer {
             if let Ok(why) = described.cast::<PyString>() {
                 return Err(Refusal::new(why.to_string()));
             }
-            let (name, fields, is_mutable): (String, Bound<PyDict>, bool) = described.extract()?;
-            self.once(value, is_mutable, |writer| {
+            let (name, fields, has_identity): (String, Bound<PyDict>, bool) =
+                described.extract()?;
+            self.once(value, has_identity, |writer| {
                 let _ = encode::write_array_len(&mut writer.out, 2);
                 writer.extension(DATACLASS, name.as_bytes())?;
                 writer.fields(&fields, depth)
@@ -132,10 +137,17 @@ impl Writer {
     fn once(
         &mut self,
         container: &Bound<'_, PyAny>,
-        is_mutable: bool,
+        has_identity: bool,
         write: impl FnOnce(&mut Writer) -> Written,
     ) -> Written {
-        if let Some(numbers) = self.numbers.as_mut().filter(|_| is_mutable) {
+        // A key is hashed as soon as it is decoded, when a shared object may still be incomplete.
+        if has_identity && self.is_in_key {
+            return Err(Refusal::new(
+                "a key must be immutable: use scalars, tuples, and dataclasses with frozen=True \
+                 and eq=True",
+            ));
+        }
+        if let Some(numbers) = self.numbers.as_mut().filter(|_| has_identity) {
             match numbers.entry(container.as_ptr().addr()) {
                 Entry::Occupied(earlier) => {
                     let number = earlier.get().to_be_bytes();
@@ -170,7 +182,9 @@ impl Writer {
     ) -> Written {
         let _ = encode::write_map_len(&mut self.out, length(dict.len())?);
         dict.iter().try_for_each(|(key, value)| {
+            let was_in_key = mem::replace(&mut self.is_in_key, true);
             self.value(&key, depth).map_err(|refusal| refusal.inside(".keys()".to_owned()))?;
+            self.is_in_key = was_in_key;
             self.value(&value, depth).map_err(|refusal| refusal.inside(step(&key)))
         })
     }
