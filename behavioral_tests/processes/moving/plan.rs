@@ -106,7 +106,7 @@ fn less_protection_needs_a_flag_and_users_can_come_later() {
         it.ends_with(&["--yes", "--users"], 1, &[&format!("\"app\" {why}")]);
     }
     it.is_as_before();
-    let told = ["\"default\" has further", "config set maxmemory-policy allkeys-lru"];
+    let told = ["\"default\" has additional", "config set maxmemory-policy allkeys-lru"];
     it.ends_with(&["--yes", LONG, "--allow-less-protection"], 0, &told);
     it.ends_with(&["--yes", "--users"], 0, &["now has the users \"default\""]);
     assert!(refuses(it.cluster.ask(1, &["FLUSHALL"]), "NOPERM"));

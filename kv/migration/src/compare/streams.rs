@@ -50,7 +50,10 @@ impl Stream {
             },
             Stream::Consumers(groups) => {
                 for (at, group) in groups.iter().enumerate() {
-                    let [one, other] = replies.map(|replies| names(&replies[at]));
+                    let [one, other] = replies.map(|replies| {
+                        // A replica shows the consumer that holds the entries released by `XNACK`.
+                        Vec::from_iter(names(&replies[at]).into_iter().filter(|it| !it.is_empty()))
+                    });
                     if one != other {
                         return Err(format!("the consumers of its group {} differ", shown(group)));
                     }
