@@ -66,16 +66,9 @@ fn addresses(report: &Report) -> Vec<String> {
     report.members.iter().map(|member| member.client.clone()).filter(|it| !it.is_empty()).collect()
 }
 
-fn neighbour(report: &Report, has_leader: bool, is_at_member: bool) -> Neighbour<'_> {
+fn neighbour(report: &Report, has_leader: bool) -> Neighbour<'_> {
     let Report { cluster, superseded, voters, takeover: summary, .. } = report;
-    Neighbour {
-        cluster: *cluster,
-        superseded,
-        voters: voters.len(),
-        has_leader,
-        is_at_member,
-        summary,
-    }
+    Neighbour { cluster: *cluster, superseded, voters: voters.len(), has_leader, summary }
 }
 
 impl Context {
@@ -212,13 +205,11 @@ impl Context {
         if !self.settings.has_secret {
             return;
         }
-        let at_members = own.members.iter().filter_map(|member| round.answer(&member.client));
-        let answers = at_members.map(|it| (it, true)).chain(round.answers().map(|it| (it, false)));
-        let others = Vec::from_iter(answers.filter_map(|(answer, is_at_member)| match answer {
-            HostAnswer::Report(its) => Some(neighbour(its, its.leader.is_some(), is_at_member)),
+        let others = Vec::from_iter(round.answers().filter_map(|answer| match answer {
+            HostAnswer::Report(its) => Some(neighbour(its, its.leader.is_some())),
             _ => None,
         }));
-        let own = neighbour(own, has_served && own.leader.is_some(), true);
+        let own = neighbour(own, has_served && own.leader.is_some());
         self.mark(self.settings.marks.after_round(own, &others));
     }
 

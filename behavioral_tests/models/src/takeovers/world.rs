@@ -257,7 +257,6 @@ impl World {
                 voters: files.with_role(Role::Voter).count_ones() as usize,
                 has_leader: self.leader_of(other).is_some()
                     && (other != host || self.nodes[host].has_asked),
-                is_at_member: own.members[other].is_some(),
                 summary,
             })
         };

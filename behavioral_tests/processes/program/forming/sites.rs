@@ -130,6 +130,39 @@ fn the_first_site_stops_for_its_successor_and_becomes_its_standby() {
 
 #[test]
 #[ignore = "slow"]
+fn the_old_cluster_can_be_kept_whether_or_not_it_has_seen_its_successor() {
+    for has_seen in [false, true] {
+        let (site, mut second_site, cluster) = Site::two();
+        second_site.drain(..2);
+        site.await_no_leader();
+        site.awaits(2, &["takeover", "--force", "--yes"], |it| it.ends_with("c, d, e vote\n"));
+        let start_first_site = || [0, 1].map(|node| site.start_at_its_site(node));
+        if has_seen {
+            start_first_site().iter_mut().for_each(|node| logs(node, "has superseded this one"));
+        }
+        drop(second_site);
+        (2..5).for_each(|node| fs::remove_dir_all(site.data(node)).expect("a directory"));
+
+        let _first_site = start_first_site();
+        if has_seen {
+            (0..2).for_each(|node| site.await_own_status(node, "has superseded this one"));
+            site.ok(0, "takeover --resume --yes");
+        } else {
+            site.await_key(0);
+            failed(&site.run(0, &["takeover", "--resume", "--yes"]), 1, "there is none to abandon");
+        }
+        site.awaits(0, &["cli", "set", "later", "yes"], |_| true);
+        let _second_site = [2, 3, 4].map(|node| site.start_at_its_site(node));
+        for node in 2..5 {
+            site.awaits(node, &["cli", "get", "later"], |value| value == "yes\n");
+            assert_eq!(site.status(node)["cluster"], cluster);
+        }
+        site.awaits(0, &["member", "list"], |list| list.matches("stands by").count() == 3);
+    }
+}
+
+#[test]
+#[ignore = "slow"]
 fn a_takeover_that_version_0_4_has_begun_is_cancelled_or_finished_from_each_step() {
     let steps = ["one stopped", "all stopped", "chosen", "quarantined", "created", "one told"];
     for step in steps {

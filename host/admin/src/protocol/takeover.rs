@@ -82,11 +82,15 @@ impl State {
                         && (self.heirs.contains(name) || shown == Some(NodeKind::Standby.name()))
                 }
             };
+            // In the middle of a planned takeover, the incoming voters vote too.
+            let is_in_group =
+                details.is_some_and(|it| it.groups.iter().any(|it| it.contains(name)));
             match details
                 .map_or(shown == Some(NodeKind::Witness.name()), |it| it.witnesses.contains(name))
             {
                 false if row.voter => Role::Voter,
                 false if is_standby => Role::Standby,
+                false if is_in_group => Role::Voter,
                 _ => Role::Other,
             }
         };
@@ -122,5 +126,34 @@ impl State {
             free: details.and_then(|it| it.free_bytes),
             size: details.map_or(0, |it| it.size_bytes),
         })
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use serde_json::json;
+
+    use super::*;
+
+    #[test]
+    fn both_sites_vote_in_the_middle_of_a_planned_takeover() {
+        let members = [("a", true), ("d", false), ("learner", false)].map(
+            |(name, voter)| json!({ "name": name, "address": "h:1", "id": name, "voter": voter }),
+        );
+        let state = json!({
+            "status": {
+                "cluster": "1", "node": "d", "role": "", "term": 1, "refused_frames": 0,
+                "members": members,
+            },
+            "heirs": ["d"], "superseded": [], "last": [1, 9], "written_us": 0, "intact": true,
+            "settled": false, "marks": {},
+            "details": {
+                "groups": [["a"], ["d"]], "standbys": [], "witnesses": [], "listed": {},
+                "serves": false, "supported_level": 13, "clock_us": 0, "size_bytes": 0,
+            },
+        });
+        let state: State = serde_json::from_value(state).unwrap();
+        let roles = state.host("h:1", WallTime(0), None).unwrap().members;
+        assert_eq!(Vec::from_iter(roles.into_values()), [Role::Voter, Role::Voter, Role::Other]);
     }
 }

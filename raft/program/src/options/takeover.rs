@@ -32,7 +32,8 @@ pub struct Takeover {
     /// Turns the nodes of a superseded cluster into standbys of the cluster that replaced it
     #[structopt(long, group = "mode")]
     pub rejoin: bool,
-    /// Lets a superseded cluster serve again after the cluster that replaced it has been shut down
+    /// Lets a superseded cluster serve again. First shut down the cluster that replaced it, and
+    /// move its data directories away
     #[structopt(long, group = "mode")]
     pub resume: bool,
     /// Excludes a node, such as an unreachable standby; may be given several times

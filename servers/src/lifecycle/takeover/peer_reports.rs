@@ -18,8 +18,6 @@ pub struct Neighbour<'a> {
     pub voters: usize,
     /// It knows a leader. For the node that decides, also that it has begun to serve.
     pub has_leader: bool,
-    /// It has answered at the address of a member of the deciding node's cluster.
-    pub is_at_member: bool,
     /// What it tells of its marks.
     pub summary: &'a Summary,
 }
@@ -91,8 +89,7 @@ impl Marks {
             return None;
         }
         if other.superseded.contains(&cluster) {
-            // A node with an empty log knows no members.
-            return (other.is_at_member || own.summary.is_tentative).then(|| stop(false));
+            return Some(stop(false));
         }
         // Two groups that each left the other out have taken over. The one that serves already
         // goes on. If both do, all nodes must choose alike.

@@ -28,12 +28,12 @@ fn stop(scene: &Scene) -> Option<Stop> {
 }
 
 #[test]
-fn only_a_successor_with_the_secret_at_a_members_address_stops_a_node() {
+fn only_a_successor_with_the_secret_stops_a_node() {
     let cases = [
         (true, CLUSTER, true, true),
         (false, CLUSTER, true, false),
         (true, ClusterId(9), true, false),
-        (true, CLUSTER, false, false),
+        (true, CLUSTER, false, true), // the new cluster has replaced the hosts that were members
     ];
     for (has_secret, named, is_member, stops) in cases {
         let mut scene = two_sites(has_secret);

@@ -59,11 +59,30 @@ impl View<'_> {
             return Ok(step);
         }
         match self.command.goal {
+            Goal::Resume if !is_unfinished && self.abandoned().is_empty() => {
+                self.refuse_unseen_successor()?;
+                self.await_service()
+            }
             Goal::Resume => self.await_service(),
             _ => Ok(Step::Done(
                 "none of the participating nodes is stopped for a takeover".to_owned(),
             )),
         }
+    }
+
+    /// Fails if silent standbys may hold a successor that no node knows, and so none can abandon.
+    fn refuse_unseen_successor(self) -> Result<(), String> {
+        let mut silent = self.standbys();
+        silent.retain(|name| self.is_included(name) && self.named(name).is_none());
+        if silent.is_empty() {
+            return Ok(());
+        }
+        Err(format!(
+            "no node of this cluster has seen a successor, so there is none to abandon. If {} have \
+             taken over, they will stop this cluster when they start. To keep this cluster, move \
+             their data directories away first",
+            list(&silent)
+        ))
     }
 
     fn await_service(self) -> Decision {
