@@ -2,6 +2,8 @@
 //! commands with a running Redis.
 
 use messages::Level;
+use rand::rngs::StdRng;
+use rand::{RngExt, SeedableRng};
 use servers::machine::StateMachine;
 use store::Store;
 use store::arguments::{self, Arguments};
@@ -111,6 +113,57 @@ fn a_consumer_that_gets_nothing_is_seen_but_not_active_and_changes_no_watched_st
     node.run(read);
     assert!(node.restarted().run("xinfo|consumers|x|g").ends_with("idle :1 $8 inactive :102"));
     assert_eq!(node.query(&watch), version);
+}
+
+/// Compares each claim with `XPENDING`, which does not use the index.
+#[test]
+fn a_claim_takes_the_longest_idle_entries_whatever_has_changed_them() {
+    let (mut node, mut random) = (Node::new(), StdRng::seed_from_u64(1));
+    node.run("eval|for i = 1, 40 do redis.call('xadd', 'x', i, 'f', 'v') end|0");
+    node.run("xgroup|create|x|g|0");
+    node.run("xreadgroup|group|g|a|streams|x|>");
+    let expected_and_claimed = "eval|\
+        local idle, expected, claimed = {}, {}, {} \
+        for _, it in ipairs(redis.call('xpending', 'x', 'g', '-', '+', 99)) do \
+          if it[3] >= 20 and #redis.call('xrange', 'x', it[1], it[1]) > 0 then \
+            table.insert(idle, {it[1], it[3] * 100 - tonumber(it[1]:match('%d+'))}) end end \
+        table.sort(idle, function(a, b) return a[2] > b[2] end) \
+        for i = 1, math.min(3, #idle) do expected[i] = idle[i][1] end \
+        local got = redis.call('xreadgroup', 'group', 'g', 'b', 'count', 3, 'claim', 20, \
+                               'streams', 'x', '>') \
+        for i, it in ipairs(got and got[1][2] or {}) do claimed[i] = it[1] end \
+        return {table.concat(expected, ','), table.concat(claimed, ',')}|0";
+    let mut claims = 0;
+    for _ in 0..300 {
+        let (id, idle) = (random.random_range(1..=40), random.random_range(0..40));
+        match random.random_range(0..30) {
+            0 => drop(node.run(&format!("xdel|x|{id}"))),
+            1 => drop(node.run("xgroup|delconsumer|x|g|b")),
+            2 => drop(node.run("xgroup|setid|x|g|$")),
+            3 => node = node.restarted(),
+            4..8 => drop(node.run(&format!("xack|x|g|{id}"))),
+            8..10 => drop(node.run("xreadgroup|group|g|a|count|2|streams|x|0")),
+            _ => drop(node.run(&format!("xclaim|x|g|a|0|{id}|force|idle|{idle}"))),
+        }
+        let reply = node.run(expected_and_claimed);
+        let lists = Vec::from_iter(reply.split('$').skip(1).map(str::trim));
+        assert!(lists.len() == 2 && lists[0] == lists[1], "{reply}");
+        claims += usize::from(reply.contains("-0"));
+    }
+    assert!(claims > 100, "{claims}");
+}
+
+#[test]
+fn only_the_first_claim_visits_all_pending_entries() {
+    let mut node = Node::new();
+    node.run("eval|for i = 1, 9000 do redis.call('xadd', 'x', i, 'f', 'v') end|0");
+    node.run("xgroup|create|x|g|0");
+    node.run("xreadgroup|group|g|a|streams|x|>");
+    let steps = [(); 2].map(|()| {
+        assert_eq!(node.run("xreadgroup|group|g|b|claim|3600000|streams|x|>"), "*-1");
+        node.store.steps_of_entry()
+    });
+    assert!(steps[1] * 100 < steps[0], "{steps:?}");
 }
 
 #[test]

@@ -1,9 +1,8 @@
 //! The option `CLAIM` of `XREADGROUP`, with which a consumer first takes over idle pending entries.
-//! Nothing orders these by time, so each use visits all pending entries of the group.
+//! Its first use gives the group an index by delivery time, so that later ones visit only the
+//! entries that they take.
 
-use std::collections::BinaryHeap;
-
-use super::pending::idle;
+use super::pending::{idle, idle_since};
 use super::replies::put_id;
 use crate::keyspace::typed::OF_STREAM;
 use crate::keyspace::view::View;
@@ -12,33 +11,40 @@ use crate::memory::stream::{Entry, Id, Stream};
 use crate::protocol::error::Result;
 use crate::protocol::reply;
 
-/// Returns up to `most` pending entries that have been idle for `least_idle` milliseconds, the
-/// longest idle first. Those whose message was deleted are left to `XAUTOCLAIM`.
+/// The pending entries that have been idle for long enough.
+#[derive(Default)]
+pub struct Claimable {
+    /// Those to take over, the longest idle first.
+    pub ids: Vec<Id>,
+    /// Those whose message was deleted. They are left to `XAUTOCLAIM`, and must leave the index,
+    /// or they would wake blocked consumers again and again.
+    pub deleted: Vec<Id>,
+    /// Number of pending entries that the group's new index will have.
+    pub unindexed: usize,
+}
+
+/// Finds up to `most` pending entries that have been idle for `least_idle` milliseconds.
 pub fn claimable(
     view: View,
     (stream, group): (&Stream, Group),
     least_idle: i64,
     most: usize,
-) -> Result<Vec<Id>> {
-    view.afford(stream.count_pending(group, None))?;
-    let mut oldest = BinaryHeap::new();
-    for (id, pending) in stream.pending_among(group, None, Id::ZERO..=Id::MAX) {
-        let rank = (pending.delivered, id);
-        let is_better = oldest.len() < most || oldest.peek().is_some_and(|newest| rank < *newest);
-        if !is_better || idle(view, pending) < least_idle {
-            continue;
+) -> Result<Claimable> {
+    let unindexed = if group.has_index { 0 } else { stream.count_pending(group, None) };
+    view.afford(unindexed * OF_STREAM)?;
+    let mut found = Claimable { unindexed, ..Claimable::default() };
+    for (delivered, id) in stream.pending_by_time(group) {
+        if found.ids.len() == most || idle_since(view, delivered) < least_idle {
+            break;
         }
         view.afford(OF_STREAM)?;
-        oldest.extend(stream.entry(id).map(|_| rank));
-        if oldest.len() > most {
-            oldest.pop();
-        }
-        view.check_gathered(oldest.len())?;
+        if stream.entry(id).is_some() { &mut found.ids } else { &mut found.deleted }.push(id);
+        view.check_gathered(found.ids.len())?;
     }
-    Ok(oldest.into_sorted_vec().into_iter().map(|(_, id)| id).collect())
+    Ok(found)
 }
 
-/// For a blocked consumer, returns how many entries are claimable, up to `most`, and in how many
+/// For a blocked consumer, returns how many entries may be claimable, up to `most`, and in how many
 /// milliseconds the next of the others will be.
 pub fn outlook(
     view: View,
@@ -46,15 +52,18 @@ pub fn outlook(
     least_idle: i64,
     most: usize,
 ) -> (usize, Option<u64>) {
-    let (mut count, mut next) = (0, None);
-    for (id, pending) in stream.pending_among(group, None, Id::ZERO..=Id::MAX) {
-        match least_idle.saturating_sub(idle(view, pending)) {
-            _ if count == most => break,
-            ..=0 => count += usize::from(stream.entry(id).is_some()),
-            left => next = Some(left.unsigned_abs().min(next.unwrap_or(u64::MAX))),
+    if !group.has_index {
+        // A look is not metered, so the consumer's own command has to create the index.
+        return (stream.count_pending(group, None).min(1), None);
+    }
+    let mut count = 0;
+    for (delivered, _) in stream.pending_by_time(group).take(most) {
+        match least_idle.saturating_sub(idle_since(view, delivered)) {
+            ..=0 => count += 1,
+            left => return (count, Some(left.unsigned_abs())),
         }
     }
-    (count, next)
+    (count, None)
 }
 
 /// Appends an entry with its idle time and its earlier deliveries, which are zero for a new one.

@@ -12,7 +12,7 @@ use crate::keyspace::store::Store;
 use crate::keyspace::view::View;
 use crate::memory::deadline::Scale;
 use crate::memory::element::End::Front;
-use crate::memory::stream::groups::{Consumer, Group, OF_PENDING, Pending};
+use crate::memory::stream::groups::{Consumer, Group, Pending};
 use crate::memory::stream::{Excess, Id, Stream};
 use crate::protocol::arguments::Arguments;
 use crate::protocol::categories::{FAST, STREAM};
@@ -138,7 +138,7 @@ impl Release {
         let Release { mut ids, recount, stated, forces } = self;
         let (stream, group) = super::pending::existing(store.view(), key, name)?;
         afford(store.view(), stream, ids.len())?;
-        let bytes = ids.len() * OF_PENDING;
+        let bytes = ids.len() * group.bytes_per_pending();
         store.check_room_to_drain(bytes, if forces { 0 } else { bytes })?;
         let (now, delivered) =
             (store.state.now.millis(Scale::Log), store.state.now.lead().saturating_neg());

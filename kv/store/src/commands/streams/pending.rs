@@ -11,7 +11,7 @@ use crate::keyspace::store::Store;
 use crate::keyspace::typed::OF_STREAM;
 use crate::keyspace::view::View;
 use crate::memory::deadline::Scale;
-use crate::memory::stream::groups::{Consumer, Group, OF_PENDING, Pending};
+use crate::memory::stream::groups::{Consumer, Group, Pending};
 use crate::memory::stream::{Id, Stream};
 use crate::protocol::categories::{FAST, STREAM};
 use crate::protocol::error::Result;
@@ -43,7 +43,11 @@ pub fn one_more(deliveries: u64, level: Level) -> u64 {
 
 /// Returns the milliseconds since an entry's last delivery.
 pub fn idle(view: View, pending: Pending) -> i64 {
-    view.now.millis(Scale::Log).saturating_sub(pending.delivered).max(0)
+    idle_since(view, pending.delivered)
+}
+
+pub fn idle_since(view: View, delivered: i64) -> i64 {
+    view.now.millis(Scale::Log).saturating_sub(delivered).max(0)
 }
 
 fn xack(store: &mut Store, call: &mut Call) -> Result {
@@ -238,7 +242,7 @@ fn xclaim(store: &mut Store, call: &mut Call) -> Result {
 fn check_room(store: &Store, stream: &Stream, group: Group, consumer: &[u8], new: usize) -> Result {
     let of_name = 3 * consumer.len();
     let present = stream.consumer(group, consumer).map_or(0, |_| of_name);
-    store.check_room_to_drain(of_name + new * OF_PENDING, present)
+    store.check_room_to_drain(of_name + new * group.bytes_per_pending(), present)
 }
 
 fn xautoclaim(store: &mut Store, call: &mut Call) -> Result {

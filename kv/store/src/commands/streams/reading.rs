@@ -16,7 +16,7 @@ use crate::keyspace::typed::OF_STREAM;
 use crate::keyspace::view::View;
 use crate::memory::deadline::Scale;
 use crate::memory::element::End::{Back, Front};
-use crate::memory::stream::groups::{Group, OF_PENDING, Pending};
+use crate::memory::stream::groups::{Group, OF_INDEXED, Pending};
 use crate::memory::stream::{Id, Stream};
 use crate::protocol::arguments::Arguments;
 use crate::protocol::categories::{BLOCKING, STREAM};
@@ -188,13 +188,19 @@ fn xreadgroup(store: &mut Store, call: &mut Call) -> Result {
     let (mut deliveries, mut gathered) = (Vec::new(), 0);
     // A key may be named twice: its group as it will be, and the entries that will be pending.
     let (mut earlier, mut claimed_in) = (BTreeMap::new(), BTreeSet::new());
+    let (mut index_updates, mut to_index) = (Vec::new(), 0);
     for (key, id) in reading.sources() {
         let ((stream, group), id) = (group_of(view, key, name)?, id?);
         let (group, fresh) = earlier.entry(key).or_insert((group, Vec::new()));
         let most = reading.count.min(store.state.limits.scratch / size_of::<Id>());
         let claimed = match reading.least_idle.filter(|_| id.is_none()) {
             Some(least_idle) if claimed_in.insert(key) => {
-                Some(claiming::claimable(view, (stream, *group), least_idle, most)?)
+                let found = claiming::claimable(view, (stream, *group), least_idle, most)?;
+                to_index += found.unindexed;
+                if !group.has_index || !found.deleted.is_empty() {
+                    index_updates.push((key, found.deleted));
+                }
+                Some(found.ids)
             }
             repeated => repeated.map(|_| Vec::new()),
         };
@@ -234,13 +240,13 @@ fn xreadgroup(store: &mut Store, call: &mut Call) -> Result {
         }
     }
     let new = deliveries.iter().filter(|(.., each)| reading.is_acknowledged && !each.is_history);
-    let new: usize = new.map(|(.., each)| each.ids.len()).sum();
+    let new: usize = new.map(|(.., each)| each.ids.len() * each.group.bytes_per_pending()).sum();
     let known = earlier
         .iter()
         .filter_map(|(key, (group, _))| view.stream(key).ok()??.consumer(*group, consumer));
     let of_name = 3 * consumer.len();
-    store
-        .check_room_to_drain(new * OF_PENDING + earlier.len() * of_name, known.count() * of_name)?;
+    let needed = new + to_index * OF_INDEXED + earlier.len() * of_name;
+    store.check_room_to_drain(needed, known.count() * of_name)?;
     put_streams(view, call.reply, &deliveries, |reply, stream, delivery| {
         delivery.put(view, reply, stream)
     })?;
@@ -258,6 +264,9 @@ fn xreadgroup(store: &mut Store, call: &mut Call) -> Result {
     for (key, (group, _)) in earlier {
         store.mark_consumer_seen(key, group, consumer);
         replica_effects::deliveries(store, [key, name, consumer], &[], &[]);
+    }
+    for (key, deleted) in index_updates {
+        store.edit_stream(key, |stream| stream.update_index(name, &deleted));
     }
     Ok(())
 }

@@ -7,6 +7,7 @@
 //! | 1, a consumer's number | its name |
 //! | 2, an id | the consumer that has this entry, the time of its delivery, and their count |
 //! | 3, a consumer's number, an id | nothing: the entry is pending for that consumer |
+//! | 4, a time, an id | nothing: the pending entry was delivered then. Only in a group with an index |
 //!
 //! Times are milliseconds of the log time, so they do not move when clocks are set.
 
@@ -23,9 +24,12 @@ const CONSUMERS: u8 = 0;
 const NAMES: u8 = 1;
 const PENDING: u8 = 2;
 const OWNED: u8 = 3;
+const BY_TIME: u8 = 4;
 
 /// Bytes that a pending entry takes, at most.
-pub const OF_PENDING: usize = 160;
+const OF_PENDING: usize = 160;
+/// Bytes that it takes in the index by time, in addition.
+pub const OF_INDEXED: usize = 72;
 
 #[derive(Clone, Copy, Debug)]
 pub struct Group {
@@ -34,6 +38,9 @@ pub struct Group {
     pub last: Id,
     /// How many entries the stream has ever had up to there, if that is known.
     pub read: Option<u64>,
+    /// Whether its pending entries are also ordered by the time of their delivery. The first
+    /// `XREADGROUP CLAIM` creates that index, so other groups do not pay for it.
+    pub has_index: bool,
 }
 
 #[derive(Clone, Copy, Debug)]
@@ -54,8 +61,26 @@ pub struct Pending {
 
 impl Group {
     fn decode(value: &[u8]) -> Group {
-        let [number, millis, sequence, read] = numbers(value);
-        Group { number, last: Id::new(millis, sequence), read: (read < u64::MAX).then_some(read) }
+        let [number, millis, sequence, read, has_index] = numbers(value);
+        let (last, read) = (Id::new(millis, sequence), (read < u64::MAX).then_some(read));
+        Group { number, last, read, has_index: has_index > 0 }
+    }
+
+    fn encode(self) -> Vec<u8> {
+        let [millis, sequence] = self.last.halves();
+        let all = [self.number, millis, sequence, self.read.unwrap_or(u64::MAX), 1];
+        // Without an index, this is the format of the levels below 13.
+        of_numbers(&all[..4 + usize::from(self.has_index)])
+    }
+
+    /// Returns how many bytes a pending entry of this group takes, at most.
+    pub fn bytes_per_pending(self) -> usize {
+        OF_PENDING + if self.has_index { OF_INDEXED } else { 0 }
+    }
+
+    fn key_by_time(self, delivered: i64, id: Id) -> Vec<u8> {
+        // With its sign bit flipped, a time sorts as its bytes do.
+        self.key(&[&[BY_TIME], &(delivered ^ i64::MIN).to_be_bytes(), &id.0.to_be_bytes()])
     }
 
     fn key(self, parts: &[&[u8]]) -> Vec<u8> {
@@ -119,11 +144,43 @@ impl Stream {
 
     /// Gives a group its position, and makes it if there is none.
     pub fn set_group(&mut self, name: &[u8], last: Id, read: Option<u64>) -> Group {
-        let number = self.group(name).map_or_else(|| self.new_number(), |group| group.number);
-        let [millis, sequence] = last.halves();
-        let value = of_numbers(&[number, millis, sequence, read.unwrap_or(u64::MAX)]);
-        self.map.put(&key_of_group(name), &value);
-        Group { number, last, read }
+        let group = match self.group(name) {
+            Some(known) => Group { last, read, ..known },
+            None => Group { number: self.new_number(), last, read, has_index: false },
+        };
+        self.map.put(&key_of_group(name), &group.encode());
+        group
+    }
+
+    /// Gives a group its index by time if it has none, and leaves these pending entries out of it.
+    pub fn update_index(&mut self, name: &[u8], left_out: &[Id]) {
+        let Some(group) = self.group(name) else { return };
+        if !group.has_index {
+            for (delivered, id) in Vec::from_iter(self.pending_by_time(group)) {
+                self.map.put(&group.key_by_time(delivered, id), &[]);
+            }
+            self.map.put(&key_of_group(name), &Group { has_index: true, ..group }.encode());
+        }
+        for &id in left_out {
+            if let Some(pending) = self.pending(group, id) {
+                self.map.delete(&group.key_by_time(pending.delivered, id));
+            }
+        }
+    }
+
+    /// Iterates over the delivery times and ids of pending entries, the earliest first. For a group
+    /// without an index, this sorts all of them.
+    pub fn pending_by_time(&self, group: Group) -> Box<dyn Iterator<Item = (i64, Id)> + '_> {
+        if group.has_index {
+            return Box::new(self.map.behind(&group.key(&[&[BY_TIME]])).map(|each| {
+                let time = each.member.first_chunk().map_or(0, |bytes| i64::from_be_bytes(*bytes));
+                (time ^ i64::MIN, Id::of_key(each.member))
+            }));
+        }
+        let all = self.pending_among(group, None, Id::ZERO..=Id::MAX);
+        let mut all = Vec::from_iter(all.map(|(id, pending)| (pending.delivered, id)));
+        all.sort_unstable();
+        Box::new(all.into_iter())
     }
 
     pub fn remove_group(&mut self, name: &[u8], group: Group) {
@@ -200,15 +257,25 @@ impl Stream {
         let Pending { consumer, delivered, deliveries } = pending;
         let value = of_numbers(&[consumer, delivered as u64, deliveries]);
         if let Some(before) = self.map.replace(&group.key_of(id, None), &value, Pending::decode) {
-            self.map.delete(&group.key_of(id, Some(before.consumer)));
+            self.remove_references(group, id, before);
         }
         self.map.put(&group.key_of(id, Some(consumer)), &[]);
+        if group.has_index {
+            self.map.put(&group.key_by_time(delivered, id), &[]);
+        }
+    }
+
+    fn remove_references(&mut self, group: Group, id: Id, pending: Pending) {
+        self.map.delete(&group.key_of(id, Some(pending.consumer)));
+        if group.has_index {
+            self.map.delete(&group.key_by_time(pending.delivered, id));
+        }
     }
 
     /// Returns whether the entry was pending.
     pub fn acknowledge(&mut self, group: Group, id: Id) -> bool {
         let pending = self.map.take(&group.key_of(id, None), Pending::decode);
-        pending.inspect(|it| self.map.delete(&group.key_of(id, Some(it.consumer)))).is_some()
+        pending.inspect(|it| self.remove_references(group, id, *it)).is_some()
     }
 
     /// Returns whether an entry from this id on may have been deleted.
