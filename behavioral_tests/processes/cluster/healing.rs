@@ -156,6 +156,23 @@ fn a_backup_of_flipped_memory_is_taken_again_from_another_node() {
 }
 
 #[test]
+#[cfg(target_os = "linux")]
+#[ignore = "slow"]
+fn each_of_two_nodes_that_differ_gives_a_backup_of_its_own_data() {
+    let (mut cluster, directory) = (filled(2, &[]), tempfile::tempdir().expect("a folder"));
+    flip_in_memory(&mut cluster, 2);
+    for (node, is_right) in [(1, true), (2, false)] {
+        let file = directory.path().join(node.to_string());
+        let output =
+            run(&cluster, node, &["backup", file.to_str().expect("text"), "--format", "redis"]);
+        let said =
+            String::from_utf8_lossy(&[&output.stdout[..], &output.stderr].concat()).to_string();
+        assert!(output.status.success() && said.contains("unverified"), "{output:?}");
+        assert_eq!(fs::read_to_string(file).expect("commands").contains(VALUE), is_right);
+    }
+}
+
+#[test]
 #[ignore = "slow"]
 fn a_leader_whose_log_rots_heals() {
     let mut cluster = filled(3, &[OFTEN]);

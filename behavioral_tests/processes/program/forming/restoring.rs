@@ -53,6 +53,13 @@ fn a_restore_at_every_start_replaces_only_the_named_cluster() {
     site.ok(0, "cli set kept no");
     drop(nodes);
     assert!(site.ok(0, "restore good --once").contains(&format!("this node holds cluster {old}")));
+    let superblock = site.data(0).join("superblock");
+    let intact = fs::read(&superblock).expect("a superblock");
+    fs::write(&superblock, vec![0; intact.len()]).expect("a file");
+    assert!(site.ok(0, "restore good --once").contains("superblock cannot be read"));
+    fs::remove_file(&superblock).expect("a file");
+    assert!(site.ok(0, "restore good --once").contains("superblock cannot be read"));
+    fs::write(&superblock, intact).expect("a file");
     assert!(!site.files(0).contains("restore-pending"));
 
     let line = format!("restore good --once --replaces {old}");

@@ -47,7 +47,8 @@ pub enum Comparison {
     NotApplicable,
     /// No other node has reported a digest for that entry.
     NoAnswer,
-    /// Other nodes have other data. These are the addresses of the largest group of them.
+    /// Other nodes have other data. These are the addresses of the largest group of them, if it
+    /// outnumbers the nodes that support the backup. In a tie, either side may be the wrong one.
     Differs(Vec<String>),
 }
 
@@ -74,7 +75,10 @@ impl Comparison {
             _ if rivals == 0 => Comparison::NoAnswer,
             _ => {
                 let group = others().filter(|member| member.digest == Some(rival));
-                Comparison::Differs(group.filter_map(|member| member.address.clone()).collect())
+                // The source counts against its own backup if only the file is wrong.
+                let support = report.members.iter().filter(|it| it.digest == Some(rival)).count();
+                let better = group.filter(|_| support > nodes);
+                Comparison::Differs(better.filter_map(|member| member.address.clone()).collect())
             }
         }
     }
@@ -143,10 +147,13 @@ mod tests {
             ("11", verified(2)),
             ("-1-", verified(2)),
             ("112", verified(2)),
-            ("12", differs(&["host1"])),
+            ("12", differs(&[])),
+            ("1-2", differs(&[])),
+            ("11-22", differs(&[])),
+            ("122", differs(&["host1", "host2"])),
             // The file counts, and not the memory that it was written from.
             ("222", differs(&["host1", "host2"])),
-            ("11-22", differs(&["host3", "host4"])),
+            ("22", differs(&["host1"])),
             ("13222", differs(&["host2", "host3", "host4"])),
         ] {
             assert_eq!(Comparison::of(1, "0", &report(digests, false)), expected, "{digests}");

@@ -93,10 +93,13 @@ impl Backup {
     }
 }
 
-/// Fetches a node's snapshot. If other nodes hold different data, it fetches one of theirs instead.
+/// Fetches a node's snapshot. If more nodes hold different data, it fetches one of theirs instead.
 pub fn fetch(cluster: &mut Cluster, target: &Target, request: Request) -> Result<Backup, Failure> {
     let first = fetch_with_retries(cluster, target, request)?;
-    let Comparison::Differs(others) = &first.comparison else { return Ok(first) };
+    let others = match &first.comparison {
+        Comparison::Differs(others) if !others.is_empty() => others,
+        _ => return Ok(first),
+    };
     let Ok(mut others) = Cluster::new(Some(&others.join(","))) else { return Ok(first) };
     drop(first);
     logging::say(&format!(

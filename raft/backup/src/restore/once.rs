@@ -9,15 +9,22 @@ use config::local_node::NodeDirectory;
 use messages::ClusterId;
 use servers::storage::{DirectoryDisk, Superblock};
 
+use super::data_directory::is_data_directory;
+
 /// Maximum time to wait for the members. A node that restores by mistake because none answers in
 /// time only waits: a new cluster needs all members to restore the same state.
 const TIMEOUT: Duration = Duration::from_secs(5);
 
-/// Returns why the node must not restore, if it belongs to a cluster other than `replaces`.
+/// Returns why the node must not restore, unless it is empty or belongs to the cluster `replaces`.
 pub fn reason_to_skip(node: &NodeDirectory, replaces: Option<ClusterId>) -> Option<String> {
     let disk = DirectoryDisk::open_read_only(&node.data).ok();
     let evidence = match disk.and_then(|disk| Superblock::read(&disk).ok()) {
         Some(superblock) => vec![("this node holds".to_owned(), superblock.identity.cluster)],
+        None if is_data_directory(&node.data) => {
+            let why = "nothing is restored: this node has data whose superblock cannot be read. \
+                       Start it to see what is wrong";
+            return Some(why.to_owned());
+        }
         None => {
             let pinned = node.pinned.map(|id| ("cluster.id names".to_owned(), id));
             pinned.into_iter().chain(running_clusters(node)).collect()

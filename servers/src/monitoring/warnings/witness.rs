@@ -84,7 +84,7 @@ pub(super) fn budget(view: &View<'_>) -> Vec<Finding> {
         }];
     }
     let is_data_node = |node: &NodeId| !roles.witnesses.contains(node);
-    let is_missing = |node: &NodeId| !view.status.is_healthy(*node);
+    let is_missing = |node: &NodeId| *node != view.status.id && !view.status.is_healthy(*node);
     if !roles.abandoned.is_empty()
         || quorum::is_quorum(members, |node| is_data_node(&node) && !is_missing(&node))
     {

@@ -56,6 +56,15 @@ pub fn attach_witnesses<'a>(left: Vec<Left<'a>>, say: Say) -> Result<Vec<Left<'a
              recover`, or restore a backup; nothing was changed";
         return if left.is_empty() { Err(Failure::new(exit::DATA, text)) } else { Ok(left) };
     };
+    for witness in witnesses.iter().filter(|witness| witness.last <= newest) {
+        if let Some(damage) = &witness.damage {
+            say(format!(
+                "warning: the log of the witness in {} is damaged, and may have held acknowledged \
+                 writes after {newest}: {damage}",
+                witness.directory.display()
+            ))?;
+        }
+    }
     for mut witness in witnesses.into_iter().filter(|witness| witness.last > newest) {
         let usable = left.iter().filter(|node| !node.is_wrong && node.kind.holds_data());
         let fitting =

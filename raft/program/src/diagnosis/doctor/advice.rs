@@ -68,7 +68,8 @@ pub fn for_warning(warning: &TroubleStatus, evidence: &Evidence) -> String {
              suspect node\" in docs/backups.md."
         ),
         "differs" => "Do not empty a data directory before you know which node is wrong. Take a \
-                      backup from each with `raft backup --format redis`, and compare the sorted files."
+                      backup from each with `raft backup --format redis --no-compare`, and compare \
+                      the sorted files."
             .into(),
         "snapshot-failed" | "digest-failed" => {
             format!("The server log of node {node} shows the disk or state machine error.")
@@ -83,15 +84,18 @@ pub fn for_warning(warning: &TroubleStatus, evidence: &Evidence) -> String {
              If you no longer archive, run `raft archive --forget`."
             .into(),
         "archive-failing" => {
-            "Read the archiver's log. `raft inspect` on the archive shows what can be restored.".into()
+            "Read the archiver's log. `raft inspect` on the archive shows what can be restored."
+                .into()
         }
         "drill-failed" => "Take a new backup, and repeat `raft restore --drill`.".into(),
         "takeover" => "Repeat `raft takeover --force`. Until the new cluster starts serving, you \
              can abort with `raft takeover --cancel`."
             .into(),
-        "superseded" => "Point clients at the new cluster, and run `raft takeover --rejoin`. Keep this \
+        "superseded" => {
+            "Point clients at the new cluster, and run `raft takeover --rejoin`. Keep this \
                          site's files, which may hold writes that the new cluster lacks."
-            .into(),
+                .into()
+        }
         "stale-cluster-id" => {
             format!("Set cluster.id on node {node} to the ID in the message, and restart it.")
         }
@@ -109,9 +113,11 @@ pub fn for_warning(warning: &TroubleStatus, evidence: &Evidence) -> String {
             "Add them to cluster.members on node {node} and restart it, or remove them with `raft \
              member remove`."
         ),
-        "other-cluster" => "Run `raft status` on each listed host to see which cluster it belongs to. \
+        "other-cluster" => {
+            "Run `raft status` on each listed host to see which cluster it belongs to. \
                             Back up both clusters before you empty any data directory."
-            .into(),
+                .into()
+        }
         "moved" => format!(
             "If node {node} has moved, run the command in the message. Otherwise, correct its \
              cluster.members."
@@ -128,9 +134,9 @@ pub fn for_warning(warning: &TroubleStatus, evidence: &Evidence) -> String {
         ),
 
         "witness-filling" | "witness-full" | "one-copy" => for_missing_data_nodes(evidence),
-        "witness-disk-small" => format!(
-            "Free disk space on node {node}, enlarge its volume, or lower its witness.log."
-        ),
+        "witness-disk-small" => {
+            format!("Free disk space on node {node}, enlarge its volume, or lower its witness.log.")
+        }
         "witness-misplaced" => "A cluster can have one witness, and it needs at least two data \
              nodes. Add a data node, or remove a witness with `raft member remove`."
             .into(),
@@ -141,9 +147,11 @@ pub fn for_warning(warning: &TroubleStatus, evidence: &Evidence) -> String {
             "Find the second process that runs as node {node}, on a replaced host or with a copy of \
              its data directory, and stop it now."
         ),
-        "two-pasts" | "diverged" => "Stop all nodes, and copy their data directories before you change \
+        "two-pasts" | "diverged" => {
+            "Stop all nodes, and copy their data directories before you change \
                                      anything. Then follow \"A diverged node\" in docs/backups.md."
-            .into(),
+                .into()
+        }
         "nonsense" => format!(
             "If this persists, save the server logs of nodes {reporter} and {node}, and report a bug."
         ),
