@@ -141,34 +141,31 @@ fn a_leader_whose_memory_flips_under_load_heals_and_no_write_is_lost() {
 #[cfg_attr(not(target_os = "linux"), ignore = "needs /proc")]
 #[cfg_attr(target_os = "linux", ignore = "slow")]
 fn a_backup_of_flipped_memory_is_taken_again_from_another_node() {
-    let (mut cluster, directory) = (filled(3, &[]), tempfile::tempdir().expect("a folder"));
+    let mut cluster = filled(3, &[]);
     let [_, wrong, _] = cluster.roles();
     flip_in_memory(&mut cluster, wrong);
-    let file = directory.path().join("backup");
-    let output =
-        run(&cluster, wrong, &["backup", file.to_str().expect("text"), "--format", "redis"]);
-    let said = String::from_utf8_lossy(&output.stderr);
-    assert!(
-        output.status.success() && said.contains("differs from the data of other"),
-        "{output:?}"
-    );
-    assert!(fs::read_to_string(file).expect("commands").contains(VALUE));
+    let (said, has_value) = back_up(&cluster, wrong);
+    assert!(said.contains("differs from the data of other") && has_value, "{said}");
+}
+
+/// Returns what the command says, and whether the backup has the intact value.
+fn back_up(cluster: &Cluster, node: usize) -> (String, bool) {
+    let file = cluster.folder().join(format!("backup-of-{node}"));
+    let output = run(cluster, node, &["backup", &file.to_string_lossy()]);
+    assert!(output.status.success(), "{output:?}");
+    let said = String::from_utf8_lossy(&[output.stdout, output.stderr].concat()).into_owned();
+    (said, String::from_utf8_lossy(&fs::read(file).expect("a backup")).contains(VALUE))
 }
 
 #[test]
-#[cfg(target_os = "linux")]
-#[ignore = "slow"]
+#[cfg_attr(not(target_os = "linux"), ignore = "needs /proc")]
+#[cfg_attr(target_os = "linux", ignore = "slow")]
 fn each_of_two_nodes_that_differ_gives_a_backup_of_its_own_data() {
-    let (mut cluster, directory) = (filled(2, &[]), tempfile::tempdir().expect("a folder"));
+    let mut cluster = filled(2, &[]);
     flip_in_memory(&mut cluster, 2);
     for (node, is_right) in [(1, true), (2, false)] {
-        let file = directory.path().join(node.to_string());
-        let output =
-            run(&cluster, node, &["backup", file.to_str().expect("text"), "--format", "redis"]);
-        let said =
-            String::from_utf8_lossy(&[&output.stdout[..], &output.stderr].concat()).to_string();
-        assert!(output.status.success() && said.contains("unverified"), "{output:?}");
-        assert_eq!(fs::read_to_string(file).expect("commands").contains(VALUE), is_right);
+        let (said, has_value) = back_up(&cluster, node);
+        assert!(said.contains("unverified") && has_value == is_right, "{node}: {said}");
     }
 }
 
@@ -337,4 +334,8 @@ also_embedded![
     a_wrong_node_that_may_not_heal_serves_nobody_but_votes_also_after_a_start,
     #[cfg(target_os = "linux")]
     two_nodes_that_differ_only_warn,
+    #[cfg(target_os = "linux")]
+    a_backup_of_flipped_memory_is_taken_again_from_another_node,
+    #[cfg(target_os = "linux")]
+    each_of_two_nodes_that_differ_gives_a_backup_of_its_own_data,
 ];

@@ -52,9 +52,10 @@ use crate::{Builder, Node, StateMachine};
 /// | change | what it needs |
 /// |---|---|
 /// | a new query, or a new field in a query or an answer | nothing: each node answers its own queries |
-/// | a new field in the state | `#[serde(default)]`; only commands of a new version may change it |
+/// | a new field in the state | `#[serde(default)]`, with the same default as in a new state; only commands of a new version may change it |
 /// | a new command | a higher [`VERSION`](Self::VERSION), and [`version_of`](Self::version_of) |
-/// | a new field in a command | the same, and `#[serde(default)]` |
+/// | a new named field in a command | the same, and `#[serde(default, skip_serializing_if = "Option::is_none")]`, so that old nodes never see it |
+/// | a new field in a tuple | a new command instead |
 /// | another effect or reply for an existing command | a new command instead, since the log is applied again after a restart |
 ///
 /// This is version 2 of an application, which adds `tag` to a command and `tags` to the state:
@@ -70,9 +71,10 @@ use crate::{Builder, Node, StateMachine};
 /// }
 ///
 /// #[derive(Serialize, Deserialize)]
+/// #[serde(deny_unknown_fields)]
 /// struct Add {
 ///     text: String,
-///     #[serde(default)]
+///     #[serde(default, skip_serializing_if = "Option::is_none")]
 ///     tag: Option<String>,
 /// }
 ///

@@ -244,7 +244,6 @@ impl World {
     }
 
     fn marks_after_round(&self, host: usize) -> Option<Marks> {
-        let own = self.nodes[host].running()?;
         let summary = |node: &Node| {
             node.running().map(|files| node.marks.summary(files.cluster, files.last.index))
         };

@@ -68,12 +68,13 @@ impl Admin {
     pub(crate) async fn begin_stale_backup(&self) -> (Option<Backup>, Reply) {
         match self.refusal_of_stale_backup() {
             Some(refusal) => (None, Reply::Error(refusal)),
-            None => self.take_backup().await,
+            None => self.take_backup(false).await,
         }
     }
 
-    /// Executes `RAFT.BACKUP BEGIN` at an embedded node.
-    pub(crate) async fn begin_backup(&self) -> (Option<Backup>, Reply) {
+    /// Executes `RAFT.BACKUP BEGIN` at an embedded node. With `COMPARE`, the snapshot is taken at a
+    /// deep check.
+    pub(crate) async fn begin_backup(&self, compares: bool) -> (Option<Backup>, Reply) {
         if let Some(refusal) = self.refusal_of_witness() {
             return (None, Reply::Error(refusal));
         }
@@ -85,11 +86,14 @@ impl Admin {
             let text = "TRYAGAIN no backup: no leader for this node to catch up with; ask another";
             return (None, Reply::Error(text.into()));
         }
-        self.take_backup().await
+        self.take_backup(compares).await
     }
 
-    async fn take_backup(&self) -> (Option<Backup>, Reply) {
-        let taken = self.mailbox.backup(self.settings.names.cluster).await;
+    async fn take_backup(&self, compares: bool) -> (Option<Backup>, Reply) {
+        let taken = match compares {
+            true => self.mailbox.checked_backup(self.settings.names.cluster).await,
+            false => self.mailbox.backup(self.settings.names.cluster).await,
+        };
         let backup = taken.as_ref().ok().map(|it| Backup { held: it.clone(), next: 0 });
         let labelled = taken
             .map(|held| held.snapshot)
@@ -109,7 +113,7 @@ impl Admin {
         let target = Target::create(path)?;
         let runtime = runtime::Builder::new_current_thread().enable_time().build();
         let runtime = runtime.map_err(|error| target.failed(&error))?;
-        let mut backup = match runtime.block_on(self.begin_backup()) {
+        let mut backup = match runtime.block_on(self.begin_backup(false)) {
             (_, Reply::Error(why)) => return Err(Failure::new(exit::UNAVAILABLE, why)),
             (backup, _) => backup.expect("there is no error"),
         };

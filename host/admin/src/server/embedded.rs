@@ -4,6 +4,7 @@
 use std::sync::Arc;
 use std::time::Duration;
 
+use messages::LogIndex;
 use servers::net::listen::Listeners;
 use servers::net::socket::Encryption;
 
@@ -90,9 +91,8 @@ impl Admin {
             ("raft.log", [count]) => {
                 commands::log(count, &self.mailbox.log_tail(MOST_ENTRIES).await)
             }
-            // Only the application could compute a backup's digest, so `COMPARE` changes nothing.
             ("raft.backup", [step] | [step, _]) if step.eq_ignore_ascii_case(b"begin") => {
-                let (begun, reply) = self.begin_backup().await;
+                let (begun, reply) = self.begin_backup(arguments.len() > 1).await;
                 *backup = begun;
                 reply
             }
@@ -100,6 +100,12 @@ impl Admin {
                 let (begun, reply) = self.begin_stale_backup().await;
                 *backup = begun;
                 reply
+            }
+            ("raft.backup", [step, index]) if step.eq_ignore_ascii_case(b"digests") => {
+                match str::from_utf8(index).ok().and_then(|digits| digits.parse().ok()) {
+                    Some(index) => self.read_digests(Some(LogIndex(index))).await,
+                    None => self.refusal(),
+                }
             }
             ("raft.backup", [step]) if step.eq_ignore_ascii_case(b"read") => {
                 let part = match backup {

@@ -43,7 +43,7 @@ fn most_common<'a>(members: impl Iterator<Item = &'a MemberDigest>) -> [(u64, us
 pub enum Comparison {
     /// Another node has the same digest, and no other digest has as much support.
     Verified(RecordedDigest),
-    /// The cluster has one data node, or takes no digests that this program could compute.
+    /// The cluster has one data node, or takes no digests.
     NotApplicable,
     /// No other node has reported a digest for that entry.
     NoAnswer,
@@ -62,13 +62,18 @@ impl Comparison {
         }
     }
 
-    /// Judges a backup that has this digest, and was taken at the node `source`.
-    fn of(digest: u64, source: &str, report: &CheckReport) -> Comparison {
+    /// Judges a backup that has this digest, and was taken at the node `source`. Only an
+    /// application can compute the digest of its state, so there the source's report stands in.
+    fn of(digest: Option<u64>, source: &str, report: &CheckReport) -> Comparison {
         let others = || report.members.iter().filter(|member| member.name != source);
+        if others().next().is_none() {
+            return Comparison::NotApplicable;
+        }
+        let reported = || report.members.iter().find(|member| member.name == source)?.digest;
+        let Some(digest) = digest.or_else(reported) else { return Comparison::NoAnswer };
         let nodes = 1 + others().filter(|member| member.digest == Some(digest)).count();
         let [(rival, rivals), _] = most_common(others().filter(|it| it.digest != Some(digest)));
         match report.index {
-            _ if others().next().is_none() => Comparison::NotApplicable,
             Some(index) if nodes > rivals.max(1) => {
                 Comparison::Verified(RecordedDigest { index, digest, nodes })
             }
@@ -86,7 +91,7 @@ impl Comparison {
 
 /// Waits for the other nodes' digests, and compares them with that of the backup. `first` is what its
 /// node has reported so far.
-pub fn compare(source: &mut Cluster, first: &CheckReport, digest: u64) -> Comparison {
+pub fn compare(source: &mut Cluster, first: &CheckReport, digest: Option<u64>) -> Comparison {
     let (deadline, mut report) = (Instant::now() + TIMEOUT, first.clone());
     loop {
         let comparison = Comparison::of(digest, &first.node, &report);
@@ -156,7 +161,18 @@ mod tests {
             ("22", differs(&["host1"])),
             ("13222", differs(&["host2", "host3", "host4"])),
         ] {
-            assert_eq!(Comparison::of(1, "0", &report(digests, false)), expected, "{digests}");
+            assert_eq!(
+                Comparison::of(Some(1), "0", &report(digests, false)),
+                expected,
+                "{digests}"
+            );
+        }
+        for (digests, expected) in [
+            ("11", verified(2)),
+            ("-11", Comparison::NoAnswer),
+            ("211", differs(&["host1", "host2"])),
+        ] {
+            assert_eq!(Comparison::of(None, "0", &report(digests, false)), expected, "{digests}");
         }
     }
 

@@ -19,7 +19,7 @@ use servers::os::clock;
 use servers::storage::backup::{Growth, LooseFile};
 
 use super::comparison::{self, Comparison};
-use crate::formats::content::{Checked, Content, Keys};
+use crate::formats::content::{Checked, Keys};
 use crate::formats::timeline::Cursor;
 use crate::selection::until::time;
 
@@ -144,23 +144,24 @@ fn attempt(cluster: &mut Cluster, target: &Target, request: Request) -> Result<B
     cluster.set_timeout(PART_TIMEOUT);
     let mut content = download(cluster, size, target, request, &mut progress)?;
     progress.begin("comparing the backup with the other nodes");
-    let comparison = match &mut content {
-        Checked::Store(content) if request.compares => compare(cluster, content)?,
-        _ => None,
-    };
+    let comparison = if request.compares { compare(cluster, &mut content)? } else { None };
     let otherwise = if is_stale { Comparison::NoAnswer } else { Comparison::NotApplicable };
     Ok(Backup { content, comparison: comparison.unwrap_or(otherwise), is_stale })
 }
 
 /// Returns `None` if the node is too old for that, or takes no digests.
-fn compare(cluster: &mut Cluster, content: &mut Content) -> Result<Option<Comparison>, Stopped> {
-    let reply = call(cluster, &["DIGESTS", &content.meta.position.index.to_string()])?;
+fn compare(cluster: &mut Cluster, content: &mut Checked) -> Result<Option<Comparison>, Stopped> {
+    let reply = call(cluster, &["DIGESTS", &content.meta().position.index.to_string()])?;
     if is_temporary_refusal(&reply) {
         // It may be about to heal.
         return Err(Stopped::Broken(refused(&reply, cluster.address()).to_string()));
     }
-    let first = comparison::parse(reply);
-    Ok(first.map(|first| comparison::compare(cluster, &first, content.deep_digest())))
+    let Some(first) = comparison::parse(reply) else { return Ok(None) };
+    let digest = match content {
+        Checked::Store(content) => Some(content.deep_digest()),
+        Checked::Foreign(..) => None,
+    };
+    Ok(Some(comparison::compare(cluster, &first, digest)))
 }
 
 fn download(

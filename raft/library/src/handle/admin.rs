@@ -157,7 +157,9 @@ impl<A> Handle<A> {
 
     /// Writes a backup to `file`, for use with [`Builder::restore`](crate::Builder::restore). The
     /// backup includes every command that any node had acknowledged before the call. The file
-    /// appears only once it is complete, verified and synced to disk.
+    /// appears only once it is complete, its checksums are verified, and it is synced to disk.
+    ///
+    /// Unlike `raft backup`, this does not compare the state with that of the other nodes.
     ///
     /// # Errors
     /// Fails if the file exists or cannot be written, there is no leader, or the snapshot fails.

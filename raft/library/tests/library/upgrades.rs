@@ -1,5 +1,6 @@
 //! A rolling upgrade of an application never splits its replicas.
 
+use std::marker::PhantomData;
 use std::time::Duration;
 
 use library::batteries::Objects;
@@ -82,6 +83,69 @@ async fn a_new_command_is_refused_until_all_nodes_know_it() {
     for node in &new {
         assert_eq!((read(node).await, node.version()), (200, Some(2)));
     }
+}
+
+/// A counter whose command gains a field in version 2, as the documentation of `Application` shows.
+#[derive(Clone, Default, Serialize, Deserialize)]
+struct Tagged<C>(u64, #[serde(skip)] PhantomData<C>);
+
+#[derive(Clone, Default, Serialize, Deserialize)]
+#[serde(deny_unknown_fields)]
+struct AddV1 {
+    amount: u64,
+}
+
+#[derive(Clone, Default, Serialize, Deserialize)]
+#[serde(deny_unknown_fields)]
+struct AddV2 {
+    amount: u64,
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    tag: Option<String>,
+}
+
+macro_rules! tagged {
+    ($command:ty, $version:literal, $version_of:expr) => {
+        impl Application for Tagged<$command> {
+            type Command = $command;
+            type Reply = u64;
+            type Query = ();
+            type Answer = u64;
+
+            const VERSION: u32 = $version;
+
+            fn version_of(command: &$command) -> u32 {
+                $version_of(command)
+            }
+        }
+
+        impl MemoryMachine for Tagged<$command> {
+            fn apply(&mut self, _: At, command: $command) -> u64 {
+                self.0 += command.amount;
+                self.0
+            }
+
+            fn query(&self, (): ()) -> u64 {
+                self.0
+            }
+        }
+    };
+}
+tagged!(AddV1, 1, |_| 1);
+tagged!(AddV2, 2, |command: &AddV2| 1 + u32::from(command.tag.is_some()));
+
+#[tokio::test]
+#[ignore = "slow"]
+async fn old_nodes_apply_a_command_without_its_new_field_and_the_upgrade_can_be_undone() {
+    let site = Site::new(3);
+    let first = || Node::builder("tagged", Tagged::<AddV1>::default);
+    let old = site.start_all(|_| first()).await;
+    old[0].shutdown().await.unwrap();
+    let new = site.start(0, Node::builder("tagged", Tagged::<AddV2>::default)).await;
+    in_time(new.ready()).await.unwrap();
+    assert_eq!(write(&new, AddV2 { amount: 5, tag: None }).await, 5);
+    assert_eq!(write(&old[1], AddV1 { amount: 1 }).await, 6);
+    new.shutdown().await.unwrap();
+    assert_eq!(read(&site.start(0, first()).await).await, 6);
 }
 
 #[tokio::test]
