@@ -90,6 +90,25 @@ fn the_verdict_follows_a_lost_node_and_a_full_memory() {
 
 #[test]
 #[ignore = "slow"]
+fn no_node_can_be_stopped_while_another_replays_its_log() {
+    let mut cluster = Cluster::start_new(3, &[("RAFT_STORAGE_SNAPSHOT", "1GiB")]);
+    let [leader, follower, _] = cluster.roles();
+    for _ in 0..100 {
+        cluster.ask(leader, &["EVAL", "for i = 1, 3e6 do end return redis.call('incr', 'n')", "0"]);
+    }
+    let committed = cluster.caught_up();
+    cluster.kill(follower);
+    cluster.start(follower);
+    let words = ["status", "--can-stop", &leader.to_string(), "--at", &cluster.address(leader)];
+    await_some("the leader may stop", || {
+        raft().args(words).output().expect("it runs").status.success().then_some(())
+    });
+    let applied = cluster.status(follower)["members"][follower - 1]["applied"].as_u64();
+    assert!(applied >= Some(committed), "{applied:?} of {committed}");
+}
+
+#[test]
+#[ignore = "slow"]
 fn an_old_copy_of_a_directory_does_not_stay_unnoticed() {
     let mut cluster = Cluster::start_new(3, &[]);
     let leader = cluster.leader();

@@ -82,7 +82,10 @@ fn dropped(text: &str) -> BTreeMap<usize, String> {
 
 /// Returns the names that a line seems to set: its first word, and later words before a `=`.
 fn settings_in(line: &str) -> impl Iterator<Item = &str> {
-    let words = env_file::exported(line).unwrap_or(line).split_whitespace().enumerate();
+    let line = env_file::exported(line).unwrap_or(line);
+    // A line that was copied from a unit file begins like this.
+    let line = line.strip_prefix("Environment=").unwrap_or(line).trim_start_matches(['"', '\'']);
+    let words = line.split_whitespace().enumerate();
     words.filter_map(|(position, word)| {
         let length = word.find(|it: char| !it.is_ascii_alphanumeric() && !"_.".contains(it));
         let (name, rest) = word.split_at(length.unwrap_or(word.len()));

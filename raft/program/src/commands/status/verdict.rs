@@ -54,7 +54,7 @@ pub fn summary(status: &ClusterStatus, health: Option<&Health>) -> String {
 /// # Errors
 /// If it cannot, or if no leader has answered.
 pub fn check_stop(node: &str, ask: impl FnMut() -> Result<View, Failure>) -> anyhow::Result<()> {
-    let (status, health) = fresh_view(ask)?;
+    let ((status, health), committed) = fresh_view(ask)?;
     let member = named(&status, node)?;
     let name = text::plain(&member.name);
     let refuse = |why: &str| {
@@ -63,7 +63,13 @@ pub fn check_stop(node: &str, ask: impl FnMut() -> Result<View, Failure>) -> any
     };
     let Some(health) = health else { return refuse("no leader answers") };
     // Nothing depends on a node that neither the leader nor this command hears.
-    if health.dispensable.contains(&member.name) || member.role.as_deref() == Some("silent") {
+    let is_silent = member.role.as_deref() == Some("silent");
+    if !is_silent
+        && let Some(other) = replaying(&status, committed).find(|it| it.name != member.name)
+    {
+        return refuse(&format!("node {} is still applying its log", text::plain(&other.name)));
+    }
+    if health.dispensable.contains(&member.name) || is_silent {
         health.caveat().iter().try_for_each(|line| print::line(text::plain(line)))?;
         return Ok(print::line(format_args!("node {name} can be stopped"))?);
     }
@@ -74,9 +80,11 @@ pub fn check_stop(node: &str, ask: impl FnMut() -> Result<View, Failure>) -> any
 }
 
 /// Returns a view whose healthy voters were all heard after this call began. A node that the caller has
-/// just stopped would otherwise count for another election timeout or so.
-fn fresh_view(mut ask: impl FnMut() -> Result<View, Failure>) -> Result<View, Failure> {
+/// just stopped would otherwise count for another election timeout or so. Also returns the commit
+/// index at the beginning, and gives the voters time to apply it.
+fn fresh_view(mut ask: impl FnMut() -> Result<View, Failure>) -> Result<(View, u64), Failure> {
     let (began, (first, _)) = (Instant::now(), ask()?);
+    let committed = first.members.iter().filter_map(|it| it.commit).max().unwrap_or(0);
     let is_unheard = |row: &MemberStatus| {
         let is_unchanged = |old: &MemberStatus| old.name == row.name && old.frames == row.frames;
         row.frames.is_some() && first.members.iter().any(is_unchanged)
@@ -84,10 +92,20 @@ fn fresh_view(mut ask: impl FnMut() -> Result<View, Failure>) -> Result<View, Fa
     loop {
         thread::sleep(POLL_INTERVAL);
         let (status, health) = ask()?;
-        let mut healthy =
-            status.members.iter().filter(|it| it.voter && it.replicates == Some(true));
-        if !healthy.any(is_unheard) || began.elapsed() >= FRESH_WITHIN {
-            return Ok((status, health));
+        let is_fresh = !healthy_voters(&status).any(is_unheard)
+            && replaying(&status, committed).next().is_none();
+        if is_fresh || began.elapsed() >= FRESH_WITHIN {
+            return Ok(((status, health), committed));
         }
     }
+}
+
+fn healthy_voters(status: &ClusterStatus) -> impl Iterator<Item = &MemberStatus> {
+    status.members.iter().filter(|it| it.voter && it.replicates == Some(true))
+}
+
+/// Returns the voters that store this index, but have not applied it. After a restart that can take
+/// minutes, and such a node serves nobody if it becomes the leader.
+fn replaying(status: &ClusterStatus, index: u64) -> impl Iterator<Item = &MemberStatus> {
+    healthy_voters(status).filter(move |it| it.applied.is_some_and(|applied| applied < index))
 }
