@@ -163,6 +163,7 @@ fn back_up(cluster: &Cluster, node: usize) -> (String, bool) {
 fn each_of_two_nodes_that_differ_gives_a_backup_of_its_own_data() {
     let mut cluster = filled(2, &[]);
     flip_in_memory(&mut cluster, 2);
+    assert_eq!(cluster.ask(1, &["SET", "after", "the last comparison"]), ok());
     for (node, is_right) in [(1, true), (2, false)] {
         let (said, has_value) = back_up(&cluster, node);
         assert!(said.contains("unverified") && has_value == is_right, "{node}: {said}");

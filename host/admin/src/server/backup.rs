@@ -8,9 +8,12 @@ use std::io::Write;
 use std::path::Path;
 
 use console::exit::{self, Failure};
+use messages::{Operation, SessionId};
 use servers::background::pinned_snapshots::HeldSnapshot;
-use servers::group::api::Snapshot;
+use servers::group::api::{Batch, Outcome, Snapshot};
 use servers::group::health::member_health::Integrity;
+use servers::group::requests::pending::Placement;
+use servers::os::clock;
 use servers::storage::backup::{self, LooseFile};
 use tokio::runtime;
 
@@ -86,7 +89,23 @@ impl Admin {
             let text = "TRYAGAIN no backup: no leader for this node to catch up with; ask another";
             return (None, Reply::Error(text.into()));
         }
+        if compares {
+            self.append_entry_without_effect().await;
+        }
         self.take_backup(compares).await
+    }
+
+    /// Keeps an idle cluster from reusing its last deep check. The client cannot compute the digest
+    /// of an application's backup, so it would miss corruption since that check.
+    async fn append_entry_without_effect(&self) {
+        let operations = vec![Operation::CloseSession(SessionId(0))]; // no session has this id
+        let batch = Batch { arrived: clock::now(), operations, stale: None };
+        // A full disk refuses the entry, but must not prevent the backup.
+        if let Outcome::Done { .. } =
+            self.mailbox.submit_if_serving(&self.standing, batch, Placement::Anywhere).await
+        {
+            self.catch_up().await;
+        }
     }
 
     async fn take_backup(&self, compares: bool) -> (Option<Backup>, Reply) {
