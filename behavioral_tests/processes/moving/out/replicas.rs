@@ -96,6 +96,23 @@ fn a_replica_stays_equal_under_all_writes() {
     stays_equal("", "redis-7.0", 1);
 }
 
+/// The comparison ignores who holds a released entry, so this looks at the replica itself.
+#[test]
+#[ignore = "needs redis-server"]
+fn a_replica_takes_a_released_entry_from_its_consumer() {
+    let (cluster, redis) = (Cluster::start_new(1, &[]), Redis::start(&[]));
+    replicate(&redis, &cluster, 1);
+    for line in ["xgroup create x g 0 mkstream", "xadd x 1 f v", "xreadgroup group g a streams x >"]
+    {
+        cluster.ask(1, &words(line));
+    }
+    assert_eq!(cluster.ask(1, &words("xnack x g fail ids 1 1")), Reply::Integer(1));
+    caught_up(&redis, &cluster, 1);
+    let owners = Reply::Array(vec![Reply::Array(vec![bulk(""), bulk("1")])]);
+    let summary = Reply::Array(vec![Reply::Integer(1), bulk("1-0"), bulk("1-0"), owners]);
+    assert_eq!(ask(&mut redis.client(), &words("xpending x g")), summary);
+}
+
 #[test]
 #[ignore = "needs redis-server"]
 fn a_replica_of_a_follower_ends_equal_with_waiters_eviction_and_kills() {

@@ -66,6 +66,12 @@ impl Stream {
                     // Nor that a consumer has read its pending entries again.
                     let compared =
                         [0, 1, 3].split_at(2 + usize::from(rules.kinship == Kinship::Copy)).0;
+                    // No command lets a replica release an entry whose message was deleted.
+                    let is_released = |entry: &&[Reply]| entry.get(1).map(bytes) == Some(b"");
+                    let compared = |both: [&[Reply]; 2]| match both.iter().any(is_released) {
+                        true => &compared[..1],
+                        false => compared,
+                    };
                     let next = same_entries(replies.map(|replies| &replies[at]), compared, count);
                     let wrong =
                         |id| format!("pending entry {id} of its group {} differs", shown(&group));
@@ -77,7 +83,7 @@ impl Stream {
                 if left.is_empty() { Stream::Entries(b"-".to_vec()) } else { Stream::Pending(left) }
             }
             Stream::Entries(_) => {
-                let next = same_entries(replies.map(|replies| &replies[0]), &[0, 1], count);
+                let next = same_entries(replies.map(|replies| &replies[0]), |_| &[0, 1], count);
                 let next = next.map_err(|id| format!("its entry {id} differs"))?;
                 let Some(next) = next else { return Ok(Step::Equal) };
                 step = Step::NextPart;
@@ -131,14 +137,18 @@ fn names(list: &Reply) -> Vec<Vec<u8>> {
 
 /// Compares some items of each entry; the first is its id. Returns where the next part starts, if
 /// there may be one. The error is the id of an entry that differs.
-fn same_entries(both: [&Reply; 2], compared: &[usize], count: usize) -> Verdict<Option<Vec<u8>>> {
+fn same_entries(
+    both: [&Reply; 2],
+    compared: impl Fn([&[Reply]; 2]) -> &'static [usize],
+    count: usize,
+) -> Verdict<Option<Vec<u8>>> {
     const LAST_ID: &[u8] = b"18446744073709551615-18446744073709551615";
     let [one, other] = both.map(items);
     let id = |entry| items(entry).first().map(bytes).unwrap_or_default();
     for at in 0..one.len().max(other.len()) {
         let entries = [one.get(at), other.get(at)];
         let [one, other] = entries.map(|entry| entry.map(items).unwrap_or_default());
-        if compared.iter().any(|item| one.get(*item) != other.get(*item)) {
+        if compared([one, other]).iter().any(|item| one.get(*item) != other.get(*item)) {
             let entry = entries.into_iter().flatten().next();
             return Err(entry.map(id).unwrap_or_default().escape_ascii().to_string());
         }
