@@ -250,8 +250,8 @@ class Proxy:
 
     def __getattr__(self, name: str) -> Any:
         similar = difflib.get_close_matches(name, vars(self), n=1)
-        hint = f"did you mean {similar[0]}?" if similar else "the state is private"
-        raise AttributeError(f"{name} is not a @command or @query; {hint}")
+        hint = f". Did you mean {similar[0]}?" if similar else ""
+        raise AttributeError(f"{name} is not a @command or @query; the state is private{hint}")
 
     def __setattr__(self, name: str, value: object) -> None:
         raise AttributeError(f"cannot set {name}: only a @command can change the state")

@@ -233,7 +233,7 @@ def test_a_wrong_setting_is_named_in_python_terms(site: Site) -> None:
 
 
 def test_a_misspelled_method_gets_a_suggestion(node: raft.Node[Store]) -> None:
-    with pytest.raises(AttributeError, match="did you mean append"):
+    with pytest.raises(AttributeError, match="Did you mean append"):
         node.call.apend(1)  # type: ignore[attr-defined]
 
 
