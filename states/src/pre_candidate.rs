@@ -208,13 +208,15 @@ impl PreCandidate {
     }
 
     /// Starts an election if a quorum has granted the pre-vote. Remains a pre-candidate otherwise,
-    /// and also while an earlier vote is still being persisted, or if possible data loss makes it
+    /// and also while its term or an earlier vote is still being persisted, or if possible data loss makes it
     /// unsafe for this node to vote for itself.
     fn start_election_if_won(self, replica: &mut Replica) -> State {
         // If this node's vote for another candidate is still being written, that candidate may yet
-        // win, so do not disrupt it with a new term.
+        // win, so do not disrupt it with a new term. The same holds while the term is being written:
+        // with slow disks, the candidate of that term has not even sent its requests yet.
         if self.tally.is_won(replica)
             && !replica.is_writing_vote()
+            && !replica.is_writing_term()
             && !replica.is_vote_unsafe_after_data_loss(replica.log.last())
         {
             return State::Candidate(Candidate::start_election(replica, false));

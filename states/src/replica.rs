@@ -74,6 +74,8 @@ pub struct Replica {
     /// The id of the disk write that contains this node's latest vote, or `None` once that write is
     /// durable.
     pending_vote_write: Option<WriteId>,
+    /// The same for this node's latest term.
+    pending_term_write: Option<WriteId>,
     /// The id that the next disk write will get.
     next_write_id: WriteId,
 
@@ -139,6 +141,7 @@ impl Replica {
             hard_state,
             last_submitted_hard_state: hard_state,
             pending_vote_write: None,
+            pending_term_write: None,
             next_write_id: WriteId(1),
         }
     }
@@ -250,6 +253,7 @@ impl Replica {
     pub(crate) fn adopt_term(&mut self, term: Term) {
         assert!(term > self.hard_state.term, "the term never falls");
         self.hard_state = HardState { term, voted_for: None, ..self.hard_state };
+        self.pending_term_write = Some(self.next_write_id);
         self.match_index = LogIndex(0);
         extensions::on_new_term(self);
         self.record_decision(Decision::NewTerm(term));
@@ -270,10 +274,16 @@ impl Replica {
         self.pending_vote_write.is_some()
     }
 
+    /// Returns whether this node has moved to a term that is not durable yet.
+    pub(crate) fn is_writing_term(&self) -> bool {
+        self.pending_term_write.is_some()
+    }
+
     /// Records that disk write `id` and all earlier writes are durable.
     pub(crate) fn on_write_durable(&mut self, id: WriteId) {
         self.log.on_write_completed(id);
         self.pending_vote_write.take_if(|write| *write <= id);
+        self.pending_term_write.take_if(|write| *write <= id);
     }
 
     /// Appends an entry in the current term and returns its position. If `time` is before the

@@ -98,6 +98,7 @@ fn no_field_of_a_replica_is_forgotten_in_the_digest() {
         "pending_log_reset",
         "last_submitted_hard_state",
         "pending_vote_write", // follows from the writes under way
+        "pending_term_write", // likewise
         "next_write_id",
         // What a node knows of clocks has no effect at the log's first level, at which the models
         // stay.

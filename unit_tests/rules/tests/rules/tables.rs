@@ -98,6 +98,7 @@ fn elected(count: u64, last: u64, wall: u64, others: &[u64]) -> (Node, u64) {
 fn elect(mut node: Node, count: u64, wall: u64, others: &[u64]) -> (Node, u64) {
     let now = node.raft.state().deadline().expect("a voter").0;
     let term = node.raft.replica.term().0 + 1;
+    turn(&mut node, now, wall, Input::WriteDurable(WriteId(1)));
     turn(&mut node, now, wall, Input::Timeout);
     for voter in 2..=count {
         turn(&mut node, now, wall, pre_vote_reply(voter, term - 1, term, true));
