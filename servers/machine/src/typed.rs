@@ -1,7 +1,8 @@
 //! Support that a node needs for the library's typed (serde-based) state machines, beyond the
 //! byte-level [`StateMachine`] trait: timers, large thread stacks, and a marker for lossy replies.
 
-use std::thread;
+use std::sync::LazyLock;
+use std::{fs, thread};
 
 use messages::LogTime;
 
@@ -28,10 +29,23 @@ pub struct Timer {
 /// Returns the stack size, in bytes, for threads that recurse into an application's values, as
 /// serde does. It allows 32 KiB for each nesting level that the library accepts, or is
 /// `RUST_MIN_STACK` if that is larger. Only the pages that are touched use memory.
+///
+/// `ulimit -d` and `ulimit -v` count the untouched pages too. A node has several such threads, so
+/// under these limits each gets only a small share.
 pub fn large_stack() -> usize {
+    static SIZE: LazyLock<usize> = LazyLock::new(|| {
+        let limits = fs::read_to_string("/proc/self/limits").unwrap_or_default();
+        let limit_in = |line: &str| {
+            let rest =
+                line.strip_prefix("Max data size").or(line.strip_prefix("Max address space"));
+            rest?.split_whitespace().next()?.parse().ok()
+        };
+        let lowest = limits.lines().filter_map(limit_in).min().unwrap_or(usize::MAX);
+        (lowest / 64).clamp(2 << 20, 64 << 20)
+    });
     // An explicit size overrides this variable, on which an application may rely.
     let requested = std::env::var("RUST_MIN_STACK").ok().and_then(|size| size.parse().ok());
-    requested.unwrap_or(0).max(64 << 20)
+    requested.unwrap_or(0).max(*SIZE)
 }
 
 /// Returns a builder for a thread with the given name and a stack of [`large_stack`] bytes.
