@@ -84,8 +84,8 @@ pub fn to_proto(term: Term, message: Message) -> PeerMessage {
         // The others are of and for nodes whose directory was made anew, which these do not tell,
         // or for logs of a higher level.
         Message::TimeoutNow
-        | Message::Stamped(_)
-        | Message::Recovering(_)
+        | Message::ReplyWithGeneration(_)
+        | Message::RecoveringReply(_)
         | Message::Remind(_)
         | Message::Fenced(_)
         | Message::Trust(_)
@@ -100,8 +100,8 @@ pub fn to_proto(term: Term, message: Message) -> PeerMessage {
 fn entry_to_proto(entry: Entry) -> proto::Entry {
     let commands = match &entry.payload {
         Payload::NoOp
-        | Payload::Level(_)
-        | Payload::Clock(_)
+        | Payload::RaiseLevel(_)
+        | Payload::WallClock(_)
         | Payload::Members(_)
         | Payload::Roles(_)
         | Payload::Fence { .. } => Vec::new(),
@@ -140,9 +140,9 @@ pub fn from_proto(message: PeerMessage) -> Result<Option<Message>, UnknownOperat
         Kind::RequestVoteReply(it) => Message::RequestVoteReply(RequestVoteReply {
             request_term: Term(it.request_term),
             granted: it.granted,
-            wall,
-            level: Level::FIRST,
-            request_last: LogPosition::ZERO,
+            wall_clock: wall,
+            max_feature_level: Level::FIRST,
+            candidate_last_position: LogPosition::ZERO,
         }),
         Kind::AppendEntries(it) => Message::AppendEntries(AppendEntries {
             previous: position(it.previous_index, it.previous_term),
@@ -163,8 +163,8 @@ pub fn from_proto(message: PeerMessage) -> Result<Option<Message>, UnknownOperat
             Message::Heartbeat(Heartbeat::new(Round(it.round), LogIndex(it.commit)))
         }
         Kind::HeartbeatReply(it) => Message::HeartbeatReply(HeartbeatReply {
-            level: Level::FIRST,
-            wall,
+            max_feature_level: Level::FIRST,
+            wall_clock: wall,
             ..HeartbeatReply::new(Round(it.round), false)
         }),
         Kind::Hello(_) | Kind::Digest(_) | Kind::Snapshot(_) | Kind::SnapshotReply(_) => {

@@ -259,20 +259,20 @@ impl Peers {
                 let mut state = self.state();
                 let incoming = &state.links.entry(to).or_default().incoming;
                 let wanted = incoming.as_ref().filter(|it| it.position() == reply.position);
-                let part = wanted.and_then(|it| it.part(reply.wanted));
+                let part = wanted.and_then(|it| it.part(reply.next_offset));
                 drop(state);
                 part.into_iter().for_each(|part| self.deliver(to, part));
                 Sent::Queued
             }
             // Clients ask the leader themselves, and the log stays at the first level.
             Content::Forward(_)
-            | Content::Introduction(_)
-            | Content::Recognition(_)
-            | Content::Offer(_)
-            | Content::AskHeld
-            | Content::Held(_)
-            | Content::Kept(_)
-            | Content::Health(_)
+            | Content::HandshakeRequest(_)
+            | Content::HandshakeReply(_)
+            | Content::OfferToLeadWithPriority(_)
+            | Content::DurableIndexesRequest
+            | Content::DurableIndexesReply(_)
+            | Content::DurableCommitPosition(_)
+            | Content::HealthReport(_)
             | Content::ForwardReply(_)
             | Content::ForwardReplyPart(_)
             | Content::ForwardReplyAck(_) => Sent::Dropped,
@@ -366,7 +366,7 @@ impl State {
 
 impl Transport for Peers {
     fn send(&mut self, to: NodeId, _: Lane, frame: Vec<u8>) -> Sent {
-        let envelopes = frame::envelopes(&frame.into()).expect("a frame of this node");
+        let envelopes = frame::decode_envelopes(&frame.into()).expect("a frame of this node");
         let sent = envelopes.into_iter().map(|envelope| self.send_content(to, envelope.content));
         sent.max_by_key(|sent| *sent == Sent::Dropped).unwrap_or(Sent::Queued)
     }

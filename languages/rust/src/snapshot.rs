@@ -38,8 +38,8 @@ impl Outgoing {
             self.file.extend_from_slice(&part.bytes);
         }
         let wanted = self.file.len() as u64;
-        let reply = Content::SnapshotPartReply(SnapshotPartReply { position, wanted });
-        if wanted < part.size {
+        let reply = Content::SnapshotPartReply(SnapshotPartReply { position, next_offset: wanted });
+        if wanted < part.file_size {
             return (reply, None);
         }
         let file = std::mem::take(&mut self.file);
@@ -99,6 +99,6 @@ impl Incoming {
         let begin = usize::try_from(offset).ok().filter(|begin| *begin < self.file.len())?;
         let bytes = self.file.slice(begin..self.file.len().min(begin + PART));
         let (term, meta, size) = (self.term, self.meta.clone(), self.file.len() as u64);
-        Some(Content::SnapshotPart(SnapshotPart { term, meta, size, offset, bytes }))
+        Some(Content::SnapshotPart(SnapshotPart { term, meta, file_size: size, offset, bytes }))
     }
 }

@@ -34,6 +34,7 @@ pub struct Timer {
 /// under these limits each gets only a small share.
 pub fn large_stack() -> usize {
     static SIZE: LazyLock<usize> = LazyLock::new(|| {
+        #[allow(clippy::disallowed_methods, reason = "no state depends on the size of a stack")]
         let limits = fs::read_to_string("/proc/self/limits").unwrap_or_default();
         let limit_in = |line: &str| {
             let rest =
