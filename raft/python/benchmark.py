@@ -1,9 +1,10 @@
 """Compares the package with PySyncObj, each on three processes of this host.
 
-    python benchmark.py DIRECTORY
+    PYTHONSAFEPATH=1 python benchmark.py DIRECTORY
 
-Both packages must be installed. The nodes' data goes into DIRECTORY, which should be on a real
-disk. The systems take turns, and each figure is the median of its rounds.
+Both packages must be installed, and the variable keeps Python from importing the source beside
+this file instead. The nodes' data goes into DIRECTORY, which should be on a real disk. The
+systems take turns, and each figure is the median of its rounds.
 """
 
 import argparse
