@@ -95,7 +95,7 @@ fn the_checks_notice_violations() {
                       vote n2 from=n3 term=1 granted=yes";
     let later_win = "timeout n2\npre_vote_reply n2 from=n3 term=1 granted=yes\nwrite n2\n\
                      vote n2 from=n3 term=2 granted=yes";
-    let hears = "heartbeat n2 from=n1 term=1 round=1";
+    let hears = "heartbeat n2 from=n1 term=1 round=1\nwrite n2";
     for (commands, expected) in [
         (forged_win.to_owned(), "Both n1 and n2 were elected in term 1."),
         (format!("{forged_win}\npropose n2 value=2"), "have 2@1, but different logs."),
