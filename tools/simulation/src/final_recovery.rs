@@ -1,6 +1,6 @@
 //! The end of a run: all faults stop, and the cluster must recover without help.
 
-use std::cmp::Reverse;
+use std::cmp::{Ordering, Reverse};
 use std::collections::BTreeMap;
 
 use messages::{Entry, LogIndex};
@@ -110,13 +110,17 @@ impl<W: Workload> World<W> {
         done: impl Fn(&World<W>) -> bool,
     ) -> Result<bool, Violation> {
         let target = self.longest_log();
+        // A follower that discards conflicting entries falls further behind before it catches up.
+        let mut setbacks_left = self.nodes.len() - 1;
         loop {
             let before = self.backlog(target);
             if self.catch_up_until(SETTLE, &done)? {
                 return Ok(true);
             }
-            if self.backlog(target) >= before {
-                return Ok(false);
+            match self.backlog(target).cmp(&before) {
+                Ordering::Less => {}
+                Ordering::Greater if setbacks_left > 0 => setbacks_left -= 1,
+                Ordering::Greater | Ordering::Equal => return Ok(false),
             }
         }
     }
