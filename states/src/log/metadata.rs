@@ -58,6 +58,11 @@ impl Log {
         last.map_or(&self.base_roles, |(_, roles)| roles)
     }
 
+    /// Returns whether an entry after `index` changes the members' roles.
+    pub(crate) fn has_roles_after(&self, index: LogIndex) -> bool {
+        self.roles.last().is_some_and(|(at, _)| *at > index)
+    }
+
     /// Returns the latest recorded offset of wall-clock time from log time (the replicated clock),
     /// in microseconds. It is positive if wall clocks are ahead, and zero if none was recorded.
     pub fn wall_clock_offset(&self) -> i64 {

@@ -163,6 +163,12 @@ impl Leader {
         if replica.log.membership_index() > replica.commit_index {
             return;
         }
+        // Likewise, an uncommitted entry may end an abandonment, even if a later one renews it.
+        if replica.log.has_roles_after(replica.commit_index)
+            && !replica.log.roles_at(replica.commit_index).abandoned.is_empty()
+        {
+            return;
+        }
         let counted =
             self.data_voters(replica).filter(|node| !self.is_abandoned_and_lagging(replica, *node));
         let min_of_remaining =
