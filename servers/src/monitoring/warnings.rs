@@ -90,6 +90,8 @@ pub struct Facts {
     pub awaited_for_version: Vec<NodeId>,
     /// This node has lately stepped down because it made no progress as the leader.
     pub yields: bool,
+    /// The leader, if the requests that this node forwards to it keep timing out.
+    pub unresponsive_leader: Option<NodeId>,
     /// What is known of a witness.
     pub witness: WitnessFacts,
     /// What the members have reported to this node as their leader.
@@ -180,6 +182,7 @@ impl Facts {
             machine: server.machine_warnings(),
             awaited_for_version: server.awaited_for_version(),
             yields: replica.is_in_election_backoff(server.now()),
+            unresponsive_leader: server.unresponsive_leader(),
             witness: WitnessFacts {
                 roles: Arc::clone(replica.log().roles()),
                 budget: server.budget(),

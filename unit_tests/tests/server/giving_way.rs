@@ -172,3 +172,52 @@ fn a_transfer_goes_on_with_another_voter_unless_it_names_one() {
         assert_eq!(bench.server_mut(1).finished_admin_requests(), [(request, result)]);
     }
 }
+
+/// Submits a write at each of these nodes once a second.
+fn write_through(bench: &mut Bench, nodes: &[u64], seconds: u64) {
+    for _ in 0..seconds {
+        for node in nodes {
+            bench.submit(*node, vec![command("a")]);
+        }
+        bench.run_for(1_000);
+    }
+}
+
+/// Loses the requests that are forwarded in the present term.
+fn lose_forwards(bench: &mut Bench) {
+    let present = term(bench, 1);
+    bench.lose(move |it| matches!(it, Content::Forward(copy) if copy.leader_term == present));
+}
+
+#[test]
+fn a_leader_that_gets_no_requests_of_most_voters_gives_way() {
+    for (size, followers) in [(3, &[2, 3][..]), (5, &[2, 3, 5])] {
+        let mut bench = Bench::newest(size);
+        lose_forwards(&mut bench);
+        write_through(&mut bench, followers, 8);
+        assert_eq!(bench.leader_among(&[1]), None);
+        assert_serves(&mut bench);
+    }
+}
+
+#[test]
+fn a_leader_stays_if_only_a_minority_loses_requests() {
+    for (size, followers) in [(3, &[2][..]), (5, &[2, 3])] {
+        let mut bench = Bench::newest(size);
+        let before = term(&bench, 1);
+        lose_forwards(&mut bench);
+        write_through(&mut bench, followers, 60);
+        assert_eq!(term(&bench, 1), before);
+    }
+}
+
+#[test]
+fn a_leader_stays_if_the_requests_of_all_followers_wait_for_their_disks() {
+    let mut bench = Bench::newest(3);
+    let before = term(&bench, 1);
+    bench.slow_disks(&[2, 3]);
+    write_through(&mut bench, &[2, 3], 20);
+    bench.slow_disks(&[]);
+    write_through(&mut bench, &[2, 3], 90);
+    assert_eq!(term(&bench, 1), before);
+}

@@ -340,6 +340,15 @@ fn a_node_whose_entries_were_lost_names_the_network() {
 }
 
 #[test]
+fn a_follower_whose_requests_time_out_names_the_leader_and_the_network() {
+    let mut scene = Scene::follower();
+    scene.facts.unresponsive_leader = Some(SECOND);
+    let told = scene.tells(10);
+    assert!(told.contains("forwarded to node 2 have been timing out"), "{told}");
+    assert!(told.contains("MTU"), "{told}");
+}
+
+#[test]
 fn what_a_follower_waits_for_is_told() {
     for (level, full, waits, expected) in [
         (Level::NEWEST, true, false, "has accepted no writes for 2 s: its disk is full"),

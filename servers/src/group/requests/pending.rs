@@ -212,6 +212,15 @@ impl Request {
         }
     }
 
+    /// Returns whether this node has tried to send the request to the leader, and waits for the reply.
+    pub(crate) fn was_sent_without_reply(&self) -> bool {
+        match self.stage {
+            RequestStage::Forwarded(_) => true,
+            RequestStage::Unplaced { .. } => self.copies > 0,
+            RequestStage::Asked | RequestStage::Appended(_) | RequestStage::ReadAt(..) => false,
+        }
+    }
+
     /// Returns whether the batch may be placed again although an earlier copy may take effect.
     pub fn may_repeat(&self) -> bool {
         (self.repeatable || !self.is_plain) && !matches!(self.placement, Placement::InTerm(_))

@@ -212,10 +212,13 @@ impl<M: StateMachine> Server<M> {
             return;
         };
         self.health.results.on_report(id, &report, self.now);
+        let unresponsive_leader = self.unresponsive_leader();
         let report = HealthReport {
             recently_heard_voters: members
                 .others(id)
-                .filter(|voter| self.hears(*voter, REPORT_GAP))
+                .filter(|voter| {
+                    self.hears(*voter, REPORT_GAP) && Some(*voter) != unresponsive_leader
+                })
                 .collect(),
             sentinel_address: self.settings.sentinel.clone().unwrap_or_default(),
             application_version: self.settings.version,

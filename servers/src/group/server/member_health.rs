@@ -1,9 +1,10 @@
 //! Gathers the [vitals](crate::group::health::member_health) of this node and, at a leader, of all members.
 
+use std::collections::BTreeSet;
 use std::sync::Arc;
 
 use messages::health::DataCondition;
-use messages::{Level, Membership, NodeId};
+use messages::{Learner, Level, Membership, NodeId};
 use states::{Micros, Role, Time, WallTime, quorum};
 
 use super::Server;
@@ -118,9 +119,7 @@ impl<M: StateMachine> Server<M> {
         if !changes_voters {
             return None;
         }
-        // A full disk still takes membership changes, which may be the way to replace it.
-        let evidence = Evidence { full: Vec::new(), ..self.evidence() };
-        let after = Situation::of(&self.status(), evidence)?.with_voters(wanted.voters.clone());
+        let after = self.situation_with(wanted.voters.clone())?;
         if after.can_commit_without(&[]) {
             return None;
         }
@@ -129,6 +128,23 @@ impl<M: StateMachine> Server<M> {
             true => after.broken_links().next().map(|(_, receiver)| receiver),
             false => wanted.voters.iter().copied().find(|voter| !is_healthy(*voter)),
         }
+    }
+
+    /// Returns the situation after a change to these voters, or `None` if this node does not lead.
+    fn situation_with(&self, voters: BTreeSet<NodeId>) -> Option<Situation> {
+        // A full disk still takes membership changes, which may be the way to replace it.
+        let evidence = Evidence { full: Vec::new(), ..self.evidence() };
+        Some(Situation::of(&self.status(), evidence)?.with_voters(voters))
+    }
+
+    /// Returns whether broken links would keep the cluster from committing after this learner's
+    /// automatic promotion. Unhealthy voters do not count here, since the learner may be their remedy.
+    fn has_broken_links_after_promotion(&self, learner: &Learner) -> bool {
+        let mut voters = &self.replica().membership().voters - &learner.replaces;
+        voters.insert(learner.node);
+        self.situation_with(voters).is_some_and(|after| {
+            after.broken_links().next().is_some() && !after.can_commit_without(&[])
+        })
     }
 
     pub(super) fn has_committed_as_leader(&self) -> bool {
@@ -143,9 +159,13 @@ impl<M: StateMachine> Server<M> {
         self.health.new_voters.update(self.raft.replica.membership(), self.now);
         if leads {
             self.health.watermark.advance(self.now, &self.raft.replica);
-            let learners = self.replica().membership().learners.iter().map(|learner| learner.node);
-            let unhealthy = learners.filter(|node| self.is_healthy(*node) != Some(true)).collect();
-            self.raft.defer_promotion(unhealthy);
+            let must_wait = |learner: &&Learner| {
+                self.is_healthy(learner.node) != Some(true)
+                    || (learner.joins && self.has_broken_links_after_promotion(learner))
+            };
+            let learners = self.replica().membership().learners.iter();
+            let deferred = learners.filter(must_wait).map(|learner| learner.node).collect();
+            self.raft.defer_promotion(deferred);
         }
         if self.replica().is_recovering() || self.is_unloaded() {
             self.find(Finding::LacksState);

@@ -59,7 +59,7 @@ pub(super) struct View<'a> {
 
 type Check = fn(&View<'_>) -> Vec<Finding>;
 
-const CHECKS: [Check; 24] = [
+const CHECKS: [Check; 25] = [
     outsider,
     moved,
     no_leader,
@@ -72,6 +72,7 @@ const CHECKS: [Check; 24] = [
     unreached,
     replication::behind,
     replication::entries_lost,
+    replication::requests_lost,
     replication::upgrade_waits,
     recovering,
     lacking,

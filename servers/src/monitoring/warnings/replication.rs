@@ -1,4 +1,4 @@
-//! The checks for entries that do not reach a follower's disk.
+//! The checks for entries that do not reach a follower's disk, and requests that do not reach the leader.
 
 use messages::NodeId;
 
@@ -64,6 +64,23 @@ pub(super) fn entries_lost(view: &View<'_>) -> Vec<Finding> {
         over: "this node can become the leader again".to_owned(),
         ..Finding::new("entries-lost", None, AT_ONCE)
     }]
+}
+
+/// Finds the leader if it does not answer the requests that this node forwards.
+pub(super) fn requests_lost(view: &View<'_>) -> Vec<Finding> {
+    let finding = |leader: NodeId| {
+        let node = view.node(leader);
+        Finding {
+            what: format!("requests forwarded to {node} have been timing out"),
+            why:
+                "its heartbeats arrive, so it is overloaded, the link is too slow, or the network \
+                  is dropping large packets, for example because of a wrong MTU"
+                    .to_owned(),
+            over: format!("requests forwarded to {node} no longer time out"),
+            ..Finding::new("requests-lost", Some(leader), AT_ONCE)
+        }
+    };
+    Vec::from_iter(view.facts.unresponsive_leader.map(finding))
 }
 
 /// Finds the silent members that keep the cluster from moving to the application's new version.

@@ -33,6 +33,10 @@ pub fn for_warning(warning: &TroubleStatus, evidence: &Evidence) -> String {
             "Check the disk of node {node}, its links to all voters, and their MTU, for example with \
              `ping -M do -s 1472 PEER`."
         ),
+        "requests-lost" => format!(
+            "Check the load and the disk of node {node}, and the MTU of the link to it: on the host \
+             of node {reporter}, run `ping -M do -s 1472 PEER`. `raft transfer` chooses another leader."
+        ),
         "restless" => format!(
             "Check the links of node {node} to the other voters, and that all nodes have the same \
              raft.election. `raft why-leader` explains the last election."

@@ -2,7 +2,7 @@
 //! server's tables.
 
 use messages::{Content, ForwardOutcome, ForwardReply, NotAppended};
-use states::RequestId;
+use states::{Micros, RequestId};
 
 use crate::group::api::{BEHIND, Outcome};
 use crate::group::requests::pending::{PeerCopy, Placement, Request, RequestStage, Requester};
@@ -28,6 +28,9 @@ impl<M: StateMachine> Server<M> {
     /// forwarded the request gets no reply, because it has its own timeout.
     pub(in crate::group::server) fn time_out(&mut self, id: RequestId) {
         let request = self.remove_request(id).expect("it waits");
+        if request.was_sent_without_reply() && self.state().has_active_leader(self.replica()) {
+            self.requests.lost_forwards.on_timeout(request.arrived, self.now);
+        }
         if let Requester::Client(token) = request.requester {
             let outcome = match request.stage {
                 RequestStage::ReadAt(..) | RequestStage::Unplaced { .. }
@@ -84,6 +87,11 @@ impl<M: StateMachine> Server<M> {
     ) -> Option<Box<Request>> {
         self.unregister_from_stage(id);
         let request = self.requests.pending.remove(id)?;
+        if matches!(request.requester, Requester::Peer { .. })
+            && self.now >= request.arrived + Micros(self.settings.client_timeout.0 / 2)
+        {
+            self.requests.lost_forwards.doubt_reports(self.now);
+        }
         if request.requester == Requester::Reads {
             for read in self.requests.questions.close(&self.requests.pending, id) {
                 self.requests.pending.set(read, RequestStage::Unplaced { avoid: None });
