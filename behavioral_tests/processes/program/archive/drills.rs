@@ -107,4 +107,46 @@ fn scheduled_backups_without_a_leader_are_unverified_and_leave_the_verified_one(
     assert_eq!(within(place)[..2], verified);
     let report = done(&drill(&cluster, place));
     assert!(report.contains(": 2 keys") && report.contains("could not compare"), "{report}");
+
+    // Not even an unverified backup is deleted for a stale one, which may have older data.
+    let stale = within(place).pop().unwrap();
+    let earlier =
+        stale.with_file_name(format!("{}20200101T000000Z.unverified.raft", prefix(&stale)));
+    fs::rename(stale, &earlier).unwrap();
+    done(&store(&["--allow-stale"]));
+    assert!(earlier.exists());
+}
+
+/// Returns the name of a scheduled backup up to its time.
+fn prefix(backup: &Path) -> &str {
+    &name(backup)[.."raft-0123456789abcdef-".len()]
+}
+
+#[test]
+#[ignore = "slow"]
+fn no_backup_hides_the_archive_or_a_later_backup_from_the_drill() {
+    let (cluster, archive) = (Cluster::start_new(1, &[]), Archive::new());
+    let (mut archiver, place) = (archive.start(&cluster, &[]), archive.0.path());
+    archive.set(&cluster, "archived");
+    archiver.signal(Signal::TERM);
+    assert_eq!(archiver.exit_code(), Some(0));
+    let full = archive.files(".raft").remove(0);
+    done(
+        &raft().args(["backup", "--at", &cluster.address(1), "--to"]).arg(place).output().unwrap(),
+    );
+    let backup = within(place).pop().unwrap();
+    assert_eq!(done(&drill(&cluster, place)).matches("restored ").count(), 2);
+
+    for file in [&full, &backup] {
+        let intact = fs::read(file).unwrap();
+        fs::write(file, &intact[..intact.len() / 2]).unwrap();
+        failed(&drill(&cluster, place), 65, name(file));
+        fs::write(file, intact).unwrap();
+    }
+
+    let future = backup.with_file_name(format!("{}29990101T000000Z.raft", prefix(&backup)));
+    fs::copy(&backup, &future).unwrap();
+    failed(&drill(&cluster, place), 65, "29990101T000000Z.raft is dated in the future");
+    let restored = raft().arg("restore").arg(place).arg("--save").arg(place.join("saved")).output();
+    assert!(done(&restored.unwrap()).contains("warning: the archive ends before"));
 }

@@ -40,6 +40,12 @@ impl Scheduled {
         Some(Scheduled { cluster, time: time.parse().ok()?, is_unverified })
             .filter(|it| it.name() == name)
     }
+
+    /// Returns the cluster's backup that has the latest time in its name.
+    pub fn newest(listing: &Listing, cluster: ClusterId) -> Option<Scheduled> {
+        let all = listing.iter().filter_map(|(name, _)| Scheduled::parse(name));
+        all.filter(|it| it.cluster == cluster).max_by_key(|it| it.time)
+    }
 }
 
 /// Returns the name of the file beside a backup that keeps the other nodes' digest for drills.
@@ -82,8 +88,8 @@ pub fn store(path: &Path, cluster: &mut Cluster, settings: Settings) -> Result<(
     let request =
         Request { name: "the backup", keys: Keys::InFile, room, allows_stale, compares: true };
     let fetched = download::fetch(cluster, &staged, request)?;
-    let (caveats, comparison) = (fetched.caveats(), fetched.comparison);
-    let is_unverified = comparison.doubt().is_some();
+    let (caveats, comparison, is_stale) = (fetched.caveats(), fetched.comparison, fetched.is_stale);
+    let is_unverified = is_stale || comparison.doubt().is_some();
     let new = Scheduled { cluster: fetched.content.cluster(), time, is_unverified };
     drop(fetched.content);
     let size = staged.file().metadata().map_err(|error| staged.failed(&error))?.len();
@@ -101,6 +107,9 @@ pub fn store(path: &Path, cluster: &mut Cluster, settings: Settings) -> Result<(
     }
     print::line(format_args!("stored and checked: {file}"))?;
     caveats.iter().try_for_each(print::line)?;
+    if is_stale {
+        return Ok(()); // earlier backups may have newer data
+    }
     remove(&place, &surplus(&listing, new, settings.keep))
 }
 

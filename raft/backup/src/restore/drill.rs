@@ -1,6 +1,7 @@
-//! `raft restore --drill`: restores the newest backup or archive of a place as a test, and tells the
-//! cluster how that went. Its files have no names, so it leaves nothing behind even if it is killed.
+//! `raft restore --drill`: restores the newest backup and the archive of a place as a test, and tells
+//! the cluster how that went. Its files have no names, so it leaves nothing behind even if it is killed.
 
+use std::collections::BTreeMap;
 use std::io::{BufWriter, Write};
 use std::path::Path;
 use std::time::Instant;
@@ -10,6 +11,7 @@ use client::status;
 use console::exit::{self, Failure};
 use console::progress::Progress;
 use console::text;
+use jiff::{SignedDuration, Timestamp};
 use messages::{ClusterId, LogIndex};
 use servers::storage::backup;
 
@@ -25,9 +27,13 @@ use crate::selection::until::time_here;
 use crate::storage::place::Place;
 use crate::storage::temporary::temporary;
 
-enum Source {
-    Backup(Place),
-    Archive(Place),
+/// How far a backup's time may be ahead of this host's clock.
+const CLOCK_TOLERANCE: SignedDuration = SignedDuration::from_hours(1);
+
+/// What a drill restores. A place can hold both, and users may rely on either.
+struct Sources {
+    backup: Option<Place>,
+    archive: Option<Place>,
 }
 
 /// A drill that has passed.
@@ -43,10 +49,7 @@ pub fn run(path: &Path, at: Option<&str>) -> anyhow::Result<Vec<String>> {
     let status = status::ask(&mut cluster);
     let own =
         status.as_ref().ok().and_then(|it| admin::protocol::report::id(&it.cluster)).map(ClusterId);
-    let result = choose(path, &place, own).and_then(|source| match source {
-        Source::Backup(file) => of_backup(&file),
-        Source::Archive(directory) => of_archive(directory),
-    });
+    let result = choose(path, &place, own).and_then(restore);
     let took = begun.elapsed().as_secs_f64();
     let untold = match (&status, &result) {
         (Err(unreachable), _) => vec![unreachable.to_string()],
@@ -68,30 +71,57 @@ pub fn run(path: &Path, at: Option<&str>) -> anyhow::Result<Vec<String>> {
         .collect())
 }
 
-/// Returns the newest backup or archive of a place. Those of the cluster `own` come first.
-fn choose(path: &Path, place: &Place, own: Option<ClusterId>) -> Result<Source, Failure> {
+/// Returns the newest backup and the archive of one cluster: `own`, or else the one that has stored
+/// something last.
+fn choose(path: &Path, place: &Place, own: Option<ClusterId>) -> Result<Sources, Failure> {
     if path.is_file() || Place::of_remote_backup(path).is_some() {
-        return Ok(Source::Backup(place.clone()));
+        return Ok(Sources { backup: Some(place.clone()), archive: None });
     }
     let listing = place.list()?;
     if has_archive_files(&listing) {
-        return Ok(Source::Archive(place.clone()));
+        return Ok(Sources { backup: None, archive: Some(place.clone()) });
     }
-    let mut found = Vec::new();
+    let (mut times, mut archives) = (Vec::new(), BTreeMap::new());
     for (name, _) in &listing {
         if let Some(Scheduled { cluster, time, .. }) = Scheduled::parse(name) {
-            let time = time.as_microsecond().unsigned_abs();
-            found.push((cluster, time, Source::Backup(place.join(name))));
+            times.push((cluster, time.as_microsecond().unsigned_abs()));
         } else if let Some(history) = History::parse(name)
             && history == History::latest(&listing, history.cluster)
         {
             // An archive that has lost its head must fail the drill, and not be passed over.
             let reach = Head::peek(&place.join(name))?.map_or(u64::MAX, |head| head.reach);
-            found.push((history.cluster, reach, Source::Archive(place.join(name))));
+            times.push((history.cluster, reach));
+            archives.insert(history.cluster, place.join(name));
         }
     }
-    let newest = found.into_iter().max_by_key(|(cluster, time, _)| (Some(*cluster) == own, *time));
-    Ok(newest.ok_or_else(|| bad(format!("{place} holds no backup and no archive")))?.2)
+    let newest = times.into_iter().max_by_key(|(cluster, time)| (Some(*cluster) == own, *time));
+    let (cluster, _) =
+        newest.ok_or_else(|| bad(format!("{place} holds no backup and no archive")))?;
+    let backup = Scheduled::newest(&listing, cluster);
+    // It would pass for the newest until that time, and hide all later backups from the drills.
+    if let Some(backup) = backup.filter(|it| it.time > Timestamp::now() + CLOCK_TOLERANCE) {
+        return Err(bad(format!(
+            "{} is dated in the future, so the newest backup is unknown. Correct the clocks of the \
+             hosts, or delete that file",
+            place.join(&backup.name())
+        )));
+    }
+    let backup = backup.map(|backup| place.join(&backup.name()));
+    Ok(Sources { backup, archive: archives.remove(&cluster) })
+}
+
+fn restore(Sources { backup, archive }: Sources) -> Result<Passed, Failure> {
+    let of_backup = backup.as_ref().map(of_backup).transpose()?;
+    let of_archive = archive.map(of_archive).transpose()?;
+    let both = |first: Passed, second: Passed| Passed {
+        report: format!(
+            "{}
+{}",
+            first.report, second.report
+        ),
+        ..second
+    };
+    Ok(of_backup.into_iter().chain(of_archive).reduce(both).expect("`choose` finds a source"))
 }
 
 fn of_backup(file: &Place) -> Result<Passed, Failure> {
@@ -105,9 +135,7 @@ fn of_backup(file: &Place) -> Result<Passed, Failure> {
     let moment = time_here(Cursor::after(&content.meta).wall());
     let lines = [format!("restored {name}: {}", content.describe()), format!("reached {moment}")];
     let report = [&lines[..], &[verdict(recorded.map(|_| index))]].concat().join("\n");
-    let cluster = content.cluster;
-    std::mem::forget(content); // to free millions of keys one by one would take seconds
-    Ok(Passed { cluster, report })
+    Ok(Passed { cluster: content.cluster, report })
 }
 
 fn of_archive(directory: Place) -> Result<Passed, Failure> {

@@ -12,6 +12,7 @@ use super::archive_reader::Archive;
 use super::state::{State, now};
 use super::{data_directory, recovery};
 use crate::formats::content::{Checked, Content, Keys};
+use crate::full::scheduled::Scheduled;
 use crate::output::{counted, unchanged};
 use crate::selection::keys::Patterns;
 use crate::selection::until::Until;
@@ -29,7 +30,11 @@ pub enum Source {
 /// Opens a path. The keys of a log are always in the store.
 pub fn open(path: &Path, until: Option<Until>, keys: Keys) -> Result<Source, Failure> {
     if let Some(archive) = Archive::find(path).map_err(unchanged)? {
-        return Ok(Source::Raft(archive.replay(until).map_err(unchanged)?.into()));
+        let mut state = archive.replay(until).map_err(unchanged)?;
+        if until.is_none() {
+            state.notes.extend(note_on_newer_backup(path, &state));
+        }
+        return Ok(Source::Raft(state.into()));
     }
     if data_directory::is_data_directory(path) {
         return Ok(Source::Raft(recovery::read(path, until)?.into()));
@@ -55,6 +60,16 @@ pub fn open(path: &Path, until: Option<Until>, keys: Keys) -> Result<Source, Fai
         None => Checked::open(path, keys)?.0,
     };
     Ok(Source::Raft(State::new(checked.of_store(&name)?, name, Vec::new()).into()))
+}
+
+/// Returns a warning if the place of an archive has a scheduled backup from after the archive's end.
+fn note_on_newer_backup(path: &Path, archived: &State) -> Option<String> {
+    let place = Place::new(path).ok()?;
+    let backup = Scheduled::newest(&place.list().ok()?, archived.content.cluster)?;
+    (backup.time.as_microsecond().unsigned_abs() > archived.moment.0).then(|| {
+        let file = place.join(&backup.name());
+        format!("warning: the archive ends before {file} was taken, which may have newer data")
+    })
 }
 
 /// Reads the users that go with the files of a Redis. Fails if a backup has the options for those.

@@ -45,7 +45,7 @@ pub struct Restore {
     /// Writes the result to a backup file, or to standard output for -, without changing any node
     #[structopt(long, value_name = "FILE", conflicts_with_all = &["config", "data"], parse(from_os_str))]
     pub save: Option<PathBuf>,
-    /// Runs a test restore of the newest backup or archive in FILE, and compares it with the
+    /// Runs a test restore of the newest backup and the archive in FILE, and compares with the
     /// cluster's digest, without changing any node
     #[structopt(long, requires = "file", conflicts_with_all = &["members", "config", "data", "save", "supersede", "until", "keys", "users"])]
     pub drill: bool,
