@@ -3,22 +3,25 @@
 
 use std::fs;
 
+use serde_json::json;
+
 use super::{
     IN_THE_LOG, OFTEN, VALUE, assert_nothing_quarantined, fill, flip_in_memory, flip_on_disk,
     local_read, run,
 };
-use crate::common::cluster::{Cluster, await_some, builder, bulk, ok};
+use crate::common::cluster::{Cluster, await_some, builder, bulk, is_refused, ok};
 
 /// Returns a cluster whose leader has wrong data, with that node and the one that has the correct data.
-fn with_wrong_leader() -> (Cluster, usize, usize) {
-    let settings = [OFTEN, ("RAFT_STORAGE_SNAPSHOT", "64KiB"), ("RAFT_STORAGE_SEGMENT", "1MiB")];
-    let mut cluster = Cluster::create(&builder(3, &settings).witness(true));
+fn with_wrong_leader(settings: &[(&'static str, &'static str)]) -> (Cluster, usize, usize) {
+    let small = [OFTEN, ("RAFT_STORAGE_SNAPSHOT", "64KiB"), ("RAFT_STORAGE_SEGMENT", "1MiB")];
+    let mut cluster = Cluster::create(&builder(3, &small).settings(settings).witness(true));
     cluster.start_all();
     fill(&cluster);
     let wrong = cluster.leader();
     let right = 3 - wrong;
     flip_in_memory(&mut cluster, wrong);
-    await_some("the mark", || cluster.data(right).join("disputed-data").exists().then_some(()));
+    let is_marked = |node| cluster.data(node).join("disputed-data").exists();
+    await_some("the marks", || (is_marked(right) && is_marked(wrong)).then_some(()));
     (cluster, wrong, right)
 }
 
@@ -26,7 +29,7 @@ fn with_wrong_leader() -> (Cluster, usize, usize) {
 #[cfg_attr(not(target_os = "linux"), ignore = "needs /proc")]
 #[cfg_attr(target_os = "linux", ignore = "slow")]
 fn a_disputed_node_with_a_damaged_log_keeps_its_files() {
-    let (mut cluster, _, right) = with_wrong_leader();
+    let (mut cluster, _, right) = with_wrong_leader(&[]);
     flip_on_disk(&cluster, right, ".log", IN_THE_LOG);
     cluster.log_where(right, |line| line.contains("keeps its files for now: its data differs"));
     assert_eq!(local_read(&cluster, right, "account"), Some(bulk(VALUE)));
@@ -41,7 +44,7 @@ fn a_disputed_node_with_a_damaged_log_keeps_its_files() {
 #[cfg_attr(not(target_os = "linux"), ignore = "needs /proc")]
 #[cfg_attr(target_os = "linux", ignore = "slow")]
 fn a_disputed_node_installs_no_snapshot_and_can_take_over() {
-    let (mut cluster, wrong, right) = with_wrong_leader();
+    let (mut cluster, wrong, right) = with_wrong_leader(&[]);
     cluster.kill(right);
     for _ in 0..40 {
         assert_eq!(cluster.ask(wrong, &["SET", "filler", &"x".repeat(100_000)]), ok());
@@ -62,6 +65,14 @@ fn a_disputed_node_installs_no_snapshot_and_can_take_over() {
     });
     cluster.log_where(right, |line| line.contains("kept data that differed"));
     assert_eq!(local_read(&cluster, right, "account"), Some(bulk(VALUE)));
+    let has_value = |node, flags: &[&str]| {
+        let words = [&["backup", "-", "--format", "redis", "--no-compare"], flags].concat();
+        let output = run(&cluster, node, &words);
+        output.status.success().then(|| String::from_utf8_lossy(&output.stdout).contains(VALUE))
+    };
+    assert_eq!(has_value(wrong, &["--allow-stale"]), Some(false));
+    assert_eq!(has_value(right, &["--allow-stale"]), Some(true));
+    assert_eq!(has_value(right, &[]), None);
 
     cluster.kill(wrong);
     fs::remove_dir_all(cluster.data(wrong)).expect("its directory");
@@ -70,4 +81,31 @@ fn a_disputed_node_installs_no_snapshot_and_can_take_over() {
     await_some("no mark", || (!cluster.data(right).join("disputed-data").exists()).then_some(()));
     assert_eq!(cluster.ask(wrong, &["GET", "account"]), bulk(VALUE));
     assert_eq!(cluster.ask(wrong, &["GET", "newest"]), bulk("write"));
+}
+
+#[test]
+#[cfg_attr(not(target_os = "linux"), ignore = "needs /proc")]
+#[cfg_attr(target_os = "linux", ignore = "slow")]
+fn a_disputed_node_is_neither_dispensable_nor_abandoned() {
+    let settings = [("RAFT_WITNESS_LOG", "1MiB"), ("RAFT_WITNESS_ABANDON_AFTER", "1s")];
+    let (mut cluster, wrong, right) = with_wrong_leader(&settings);
+    let health = await_some("a verdict that only the witness may stop", || {
+        Some(cluster.status(wrong)["health"].take()).filter(|it| it["dispensable"] == json!(["3"]))
+    });
+    assert_eq!(health["survives"], 0);
+
+    cluster.kill(right);
+    let (mut client, filler) = (cluster.client(wrong), "x".repeat(100_000));
+    let mut is_accepted =
+        || !is_refused(&client.call(&["SET", "filler", &filler]).expect("a reply"));
+    await_some("a full witness", || (!is_accepted()).then_some(()));
+    // The warning takes longer than `abandon_after`.
+    cluster.log_where(wrong, |line| line.contains("has been silent"));
+    assert!(!is_accepted());
+
+    cluster.kill(wrong);
+    fs::remove_dir_all(cluster.data(wrong)).expect("its directory");
+    cluster.start(right);
+    cluster.start_node(wrong).expect("it starts");
+    assert_eq!(cluster.ask(right, &["GET", "account"]), bulk(VALUE));
 }

@@ -62,7 +62,7 @@ pub struct Request<'a> {
     pub room: Room<'a>,
     /// A node without a leader may give what it has applied.
     pub allows_stale: bool,
-    /// It is compared with the other nodes.
+    /// It is compared with the other nodes, and may come from one of them.
     pub compares: bool,
 }
 
@@ -70,7 +70,7 @@ pub struct Request<'a> {
 pub struct Backup {
     pub content: Checked,
     pub comparison: Comparison,
-    /// Its node had no leader, so it may lack acknowledged writes.
+    /// Its node had no leader or was behind, so it may lack acknowledged writes.
     pub is_stale: bool,
 }
 
@@ -83,8 +83,8 @@ impl Backup {
                 (clock::wall().0.saturating_sub(last.0) / 1_000_000) as i64,
             );
             format!(
-                "stale: no leader has answered. The last entry was written at {}, {age:#} ago, and \
-                 writes that were acknowledged since then may be missing",
+                "stale: the node has no leader, or is behind. The last entry was written at {}, {age:#} \
+                 ago, and writes that were acknowledged since then may be missing",
                 time(last)
             )
         });
@@ -215,8 +215,9 @@ fn keep_synced(target: &Target, growth: &Growth) -> Result<(), Failure> {
 fn begin(cluster: &mut Cluster, request: Request) -> Result<(Reply, bool), Stopped> {
     cluster.set_timeout(SNAPSHOT_TIMEOUT);
     let mut begun = begin_current(cluster, request.compares)?;
-    // A follower with a full disk never catches up.
-    if let Reply::Error(text) = &begun
+    // A follower with a full disk never catches up. Without a comparison, only this node's data is wanted.
+    if request.compares
+        && let Reply::Error(text) = &begun
         && text.contains("is behind the leader")
         && let Some(leader) = status::ask_leader(cluster).ok().and_then(|it| it.leader_address)
     {

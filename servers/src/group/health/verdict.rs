@@ -37,6 +37,9 @@ pub struct Evidence {
     pub witnesses: Vec<NodeId>,
     /// The witness drops entries that an abandoned data node lacks.
     pub has_abandoned_node: bool,
+    /// The data voters hold different data. One that stops may never catch up, because it installs no
+    /// snapshot meanwhile.
+    pub is_data_disputed: bool,
     /// The leader has not committed an entry of its own term yet, so it cannot answer reads.
     pub is_leader_new: bool,
     /// The members whose disks are full.
@@ -225,6 +228,10 @@ impl Situation {
     }
 
     fn is_dispensable(&self, node: NodeId) -> bool {
+        let holds_data = !self.evidence.witnesses.contains(&node);
+        if self.evidence.is_data_disputed && holds_data && self.is_reliable_voter(node) {
+            return false;
+        }
         let contributes = self.leader == Some(node) || self.stores(node);
         let others_store = || quorum::is_quorum(&self.membership, |voter| self.stores(voter));
         (!contributes && others_store()) || self.can_commit_without(&[node])
@@ -235,7 +242,7 @@ impl Situation {
             quorum::remaining_fault_tolerance(&self.membership, |voter| self.stores(voter));
         let spare =
             quorum::remaining_fault_tolerance(&self.membership, |voter| self.is_reliable(voter));
-        if spare < 0 {
+        if spare < 0 || self.evidence.is_data_disputed {
             return storing.min(0);
         }
         if self.broken_links().next().is_none() {

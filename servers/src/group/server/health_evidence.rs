@@ -36,6 +36,7 @@ impl<M: StateMachine> Server<M> {
         Evidence {
             witnesses: members.all().filter(|it| self.kind_of(*it) == NodeKind::Witness).collect(),
             has_abandoned_node: !replica.log().roles().abandoned.is_empty(),
+            is_data_disputed: self.is_disputed(),
             is_leader_new: !self.has_committed_as_leader(),
             full: members.all().filter(is_full).collect(),
             unsound: members.all().filter(is_unsound).collect(),
@@ -70,9 +71,16 @@ impl<M: StateMachine> Server<M> {
             return !self.answers(if from == replica.id { to } else { from });
         }
         // Followers send each other nothing but their reports, which some older nodes omit.
-        let should_be_heard = replica.membership().is_voter(from)
-            && !self.health.new_voters.contains(from, self.now)
-            && (self.peers.present_report(from).is_some() || !self.answers(from));
+        let members = replica.membership();
+        let is_listed = match members.is_voter(from) {
+            true => !self.health.new_voters.contains(from, self.now),
+            false => {
+                members.learners.iter().any(|learner| learner.node == from && learner.joins)
+                    && self.state().max_supported_level(to) >= Some(Level::THIRTEENTH)
+            }
+        };
+        let should_be_heard =
+            is_listed && (self.peers.present_report(from).is_some() || !self.answers(from));
         should_be_heard && self.voters_heard_by(to).is_some_and(|heard| !heard.contains(&from))
     }
 }

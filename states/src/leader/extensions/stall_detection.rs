@@ -45,6 +45,8 @@ pub struct PeerObservations {
     pub running_but_unreachable: Vec<NodeId>,
     /// The follower, if any, to which a snapshot transfer is making progress.
     pub receiving_snapshot: Option<NodeId>,
+    /// Whether the data voters hold different data, and no majority shows which is correct.
+    pub is_data_disputed: bool,
 }
 
 /// The state with which a leader detects that it cannot serve writes while other voters could, and

@@ -259,9 +259,12 @@ impl Leader {
                 .map(|progress| progress.last_advanced_at);
             timeout > 0 && since.is_some_and(|since| replica.now >= since + Micros(timeout))
         };
-        roles
-            .abandoned
-            .extend(replica.witness.data_nodes_blocking_writes.iter().filter(has_stalled));
+        // In a dispute, the stalled node may have the only correct data. Once abandoned, it could
+        // never take over.
+        if !self.extensions.stall_detector.observations.is_data_disputed {
+            let blocking = replica.witness.data_nodes_blocking_writes.iter();
+            roles.abandoned.extend(blocking.filter(has_stalled));
+        }
         // Earlier leaders cannot have let the witness discard anything beyond this term's first
         // entry.
         let dropped = replica.witness.discard_index.max(self.no_op_index);
