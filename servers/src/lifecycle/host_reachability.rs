@@ -9,7 +9,7 @@ use states::{Micros, Time};
 use super::HostAnswer;
 
 /// Maximum time that a round waits for a slow host. It covers a slow lookup and a slow connection.
-const LONGEST_WAIT: Micros = Micros(60_000_000);
+pub(super) const LONGEST_WAIT: Micros = Micros(60_000_000);
 
 /// The hosts that were asked, by address.
 #[derive(Debug, Default)]
@@ -70,7 +70,20 @@ impl Hosts {
 
     /// Returns whether the first question to some host may still be answered.
     pub fn is_any_pending(&self, now: Time) -> bool {
-        let is_pending = |host: &Host| matches!(host.last, Outcome::Pending(since) if now < since + LONGEST_WAIT);
-        self.0.values().any(is_pending)
+        self.0.values().any(|host| host.is_pending(now))
+    }
+
+    /// Returns whether a host that has missed a round may only be slow: it has answered before, or no
+    /// question to it has failed yet.
+    pub fn may_answer_later(&self, address: &str, now: Time) -> bool {
+        let may_answer =
+            |host: &Host| host.is_pending(now) || matches!(host.last, Outcome::Answered(_));
+        self.0.get(address).is_some_and(may_answer)
+    }
+}
+
+impl Host {
+    fn is_pending(&self, now: Time) -> bool {
+        matches!(self.last, Outcome::Pending(since) if now < since + LONGEST_WAIT)
     }
 }

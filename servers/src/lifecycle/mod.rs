@@ -260,7 +260,7 @@ impl Lifecycle {
                 || matches!(&self.phase, Phase::IntactDirectory(intact) if intact.has_heard_enough(round))
         };
         let Some(mut round) = context.current_probe_round.take_if(is_over) else { return };
-        round.explain_silence(&context.host_response_times);
+        round.explain_silence(&context.host_response_times, context.now);
         context.schedule_tick_in(PROBE_ROUND_INTERVAL);
         let next = match &mut self.phase {
             Phase::EmptyDirectory(bootstrapper) => {

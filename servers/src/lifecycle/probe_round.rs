@@ -21,6 +21,8 @@ pub(super) struct Round {
     pub cluster: Option<ClusterId>,
     /// The report of this node, if it runs, from before the questions were sent.
     pub own: Option<Report>,
+    /// A host has missed the deadline, but may answer in a later round.
+    pub has_slow_host: bool,
     answers: BTreeMap<String, Option<HostAnswer>>,
     /// Members that are not listed are asked, too.
     asks_members: bool,
@@ -38,8 +40,9 @@ impl Round {
     }
 
     /// Fills in why the hosts that have not answered in time are silent, as far as that is known.
-    pub fn explain_silence(&mut self, hosts: &Hosts) {
+    pub fn explain_silence(&mut self, hosts: &Hosts, now: Time) {
         for (address, answer) in &mut self.answers {
+            self.has_slow_host |= answer.is_none() && hosts.may_answer_later(address, now);
             answer.get_or_insert_with(|| HostAnswer::Silent(hosts.why_silent(address)));
         }
     }
@@ -132,8 +135,15 @@ impl Context {
     pub(super) fn begin_round(&mut self, timeout: Micros, asks_members: bool) {
         self.probe_rounds_started += 1;
         let (cluster, answers, deadline) = (self.cluster, BTreeMap::new(), self.now);
-        self.current_probe_round =
-            Some(Round { cluster, own: None, answers, asks_members, timeout, deadline });
+        self.current_probe_round = Some(Round {
+            cluster,
+            own: None,
+            has_slow_host: false,
+            answers,
+            asks_members,
+            timeout,
+            deadline,
+        });
     }
 
     /// Begins a round that asks the listed hosts, and then the other members that they name.

@@ -7,6 +7,7 @@ use std::collections::{BTreeMap, BTreeSet};
 use messages::{ClusterId, Contact, NodeId};
 use states::{Micros, Time};
 
+use super::host_reachability::LONGEST_WAIT;
 use super::probe_round::Round;
 use super::{
     Action, Context, HostAnswer, ListedHost, Origin, Phase, Report, Service, Standing, Warning,
@@ -180,7 +181,8 @@ impl Running {
     pub fn decide(&mut self, context: &mut Context, round: &Round) -> Option<Phase> {
         context.schedule_tick_in(POLL_INTERVAL);
         let own = round.own.as_ref()?;
-        let has_served = std::mem::replace(&mut self.has_asked, true);
+        let has_served = self.has_asked;
+        self.has_asked |= !self.awaits_slow_successor(context, own, round);
         for report in round.reports() {
             self.unmigrated.retain(|node, _| *node != report.node && report.members_version == 0);
         }
@@ -219,6 +221,15 @@ impl Running {
         }
         context.actions.push(Action::Stop);
         Some(context.request_directory_change_and_reinspect(Action::Quarantine))
+    }
+
+    /// Returns whether this voter must not begin to serve, because a host that may run a successor has
+    /// neither answered nor failed. Its name may be slow to resolve if a name server was lost with the site.
+    fn awaits_slow_successor(&self, context: &Context, own: &Report, round: &Round) -> bool {
+        round.has_slow_host
+            && own.voters.contains(&own.node)
+            && (self.was_warned || context.expects_successor(own))
+            && self.started.is_some_and(|started| context.now < started + LONGEST_WAIT)
     }
 
     /// Publishes the standing if it has changed, and logs a new warning.
@@ -334,7 +345,8 @@ impl Running {
             (Neighbour::Foreign(cluster), None) if own.superseded.contains(cluster) => {
                 let text = format!(
                     "listed host {name} belongs to the cluster that this one has superseded: make it \
-                     a standby with `raft takeover --rejoin --at {}`",
+                     a standby with `raft takeover --rejoin --at {}`. If it is a witness, empty its \
+                     data directory instead",
                     host.address
                 );
                 other(false, text)

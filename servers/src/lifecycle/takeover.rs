@@ -219,10 +219,13 @@ impl Context {
         let marks = &self.settings.marks;
         let text = match marks.stop_of(own.cluster) {
             Some(Stop { successor: Some(successor), .. }) => {
+                let next = match own.witnesses.contains(&own.node) {
+                    true => "a start with an empty data directory",
+                    false => "`raft takeover --rejoin`",
+                };
                 let text = format!(
                     "cluster {:016x} has superseded this one, so this node has stopped, and keeps \
-                     its files. Next, `raft takeover --rejoin` makes it a member there; see \
-                     docs/sites.md",
+                     its files. Next, {next} makes it a member there; see docs/sites.md",
                     successor.0
                 );
                 return Some(("superseded", text));

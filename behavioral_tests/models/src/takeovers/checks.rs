@@ -77,6 +77,18 @@ impl World {
         let is_alone = |one: &usize| servers.iter().all(|it| it == one || !self.reaches(*one, *it));
         let are_apart = servers.iter().all(is_alone);
         self.require(are_apart, "of clusters that reach each other, at most one goes on serving");
+        let ignores_stop = |(server, peer): (usize, usize)| {
+            let (cluster, marks) = (self.files(server).cluster, &self.nodes[peer].marks);
+            let successor = marks.stop_of(cluster).filter(|it| !it.is_for_rival);
+            self.nodes[peer].running().is_some_and(|files| files.cluster == cluster)
+                && self.reaches(server, peer)
+                && successor
+                    .and_then(|it| it.successor)
+                    .is_some_and(|it| !self.abandoned.contains(&it))
+        };
+        let mut pairs = servers.iter().flat_map(|server| HOSTS.map(|peer| (*server, peer)));
+        let stays_stopped = !pairs.any(ignores_stop);
+        self.require(stays_stopped, "a cluster stops with a node that has found its successor");
     }
 
     pub fn check_done(&mut self, operator: &Operator, result: &str) {

@@ -72,6 +72,7 @@ struct Extension {
 struct Takeover {
     tentative: bool,
     stopped: bool,
+    successor: Option<Id>,
     configured_standby: bool,
     abandoned: BTreeSet<Id>,
     sites: Sites,
@@ -144,6 +145,7 @@ pub fn write(
         takeover: Takeover {
             tentative: summary.is_tentative,
             stopped: summary.is_superseded,
+            successor: summary.successor.map(Id::from),
             configured_standby: summary.is_configured_standby,
             abandoned: ids(&summary.abandoned),
             sites: summary.sites,
@@ -219,6 +221,7 @@ pub fn read(json: &[u8]) -> Option<Report> {
         takeover: Summary {
             is_tentative: extension.takeover.tentative,
             is_superseded: extension.takeover.stopped,
+            successor: extension.takeover.successor.map(ClusterId::from),
             is_configured_standby: extension.takeover.configured_standby,
             abandoned: ids(&extension.takeover.abandoned),
             sites: extension.takeover.sites.clone(),

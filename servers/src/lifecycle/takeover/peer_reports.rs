@@ -28,6 +28,10 @@ impl Marks {
         Summary {
             is_tentative: !self.has_entries(cluster, last),
             is_superseded: self.successor_of(cluster).is_some(),
+            successor: self
+                .stop_of(cluster)
+                .filter(|it| !it.is_for_rival)
+                .and_then(|it| it.successor),
             is_configured_standby: false,
             abandoned: self.abandoned_for(cluster).collect(),
             sites: self.sites.clone(),
@@ -35,14 +39,17 @@ impl Marks {
     }
 
     /// Returns the marks after learning from other nodes of the same cluster. So a node that was
-    /// down or has lost its disk follows an operator's `--cancel` or `--resume`, too.
+    /// down or has lost its disk follows an operator's `--cancel` or `--resume` too, and one that
+    /// cannot reach a successor stops as well.
     pub fn after_peers<'a>(
         &self,
         cluster: ClusterId,
         peers: impl IntoIterator<Item = &'a Summary>,
     ) -> Marks {
         let mut next = self.clone();
+        let mut successors = BTreeSet::new();
         for peer in peers {
+            successors.extend(peer.successor);
             next.abandoned.extend(peer.abandoned.iter().map(|other| (cluster, *other)));
             if next.sites == Sites::default() {
                 next.sites.clone_from(&peer.sites);
@@ -58,6 +65,11 @@ impl Marks {
             && stop.successor.map_or(was_cancelled, |it| abandoned.contains(&it))
         {
             next.stop = next.accepted(cluster).map(|_| Stop { successor: None, ..stop });
+        }
+        if next.successor_of(cluster).is_none()
+            && let Some(successor) = successors.difference(&abandoned).next()
+        {
+            next.stop = Some(Stop { cluster, successor: Some(*successor), is_for_rival: false });
         }
         next
     }

@@ -5,7 +5,12 @@ use super::*;
 const SECOND: u64 = 1_000_000;
 
 /// Runs a scene for some seconds, in which the answers of `slow` hosts take `delay` seconds.
-fn pass_with_delay(scene: &mut Scene, seconds: u64, slow: &[(&str, HostAnswer)], delay: u64) {
+pub(super) fn pass_with_delay(
+    scene: &mut Scene,
+    seconds: u64,
+    slow: &[(&str, HostAnswer)],
+    delay: u64,
+) {
     let (mut seen, mut under_way) = (0, VecDeque::new());
     for _ in 0..seconds {
         for action in &scene.actions[seen..] {

@@ -2,6 +2,7 @@
 
 use servers::lifecycle::takeover::{Marks, Request, Stage, Stop, Succession, Summary};
 
+use super::slow_hosts::pass_with_delay;
 use super::*;
 
 mod command;
@@ -60,7 +61,7 @@ fn a_node_asks_its_silent_standbys_before_it_serves() {
     scene.finds_intact();
     scene.pass(1);
     assert_eq!(standing(&scene).0, Service::Pending);
-    scene.pass(3);
+    pass_with_delay(&mut scene, 16, &[("b", HostAnswer::Silent("packets vanish".into()))], 10);
     assert_eq!(standing(&scene).0, Service::Open, "an absent standby blocks nothing");
     scene.answers.insert("b", successor(CLUSTER));
     scene.pass(4);
@@ -73,6 +74,36 @@ fn a_node_asks_its_silent_standbys_before_it_serves() {
     scene.answers.insert("b", successor(CLUSTER));
     scene.pass(10);
     assert_eq!(standing(&scene).0, Service::Open, "an abandoned successor stops nobody");
+}
+
+#[test]
+fn a_node_never_serves_beside_a_successor_that_answers_slowly() {
+    for delay in [5, 10, 15] {
+        let mut scene = two_sites(true);
+        scene.answers.remove("b");
+        scene.finds_intact();
+        pass_with_delay(&mut scene, 4 * delay, &[("b", successor(CLUSTER))], delay);
+        assert_eq!(standing(&scene).0, Service::OtherCluster, "{delay} s");
+        let opens = |it: &Action| matches!(it, Action::Publish(it) if it.service == Service::Open);
+        assert!(!scene.actions.iter().any(opens), "{delay} s");
+    }
+}
+
+#[test]
+fn a_node_stops_with_its_peer_unless_the_successor_is_abandoned() {
+    let own = Stop { cluster: CLUSTER, successor: Some(SUCCESSOR), is_for_rival: false };
+    let stopped = Marks { stop: Some(own), ..Marks::default() }.summary(CLUSTER, LAST.index);
+    let resumed = Summary { abandoned: [SUCCESSOR].into(), ..Summary::default() };
+    let mut scene = two_sites(true);
+    scene.answers.insert("b", HostAnswer::Down);
+    let peer = Report { takeover: stopped.clone(), ..report(A) };
+    scene.answers.insert("a", HostAnswer::Report(peer));
+    scene.finds_intact();
+    scene.pass(1);
+    assert_eq!((stop(&scene), standing(&scene).0), (Some(own), Service::OtherCluster));
+    for marks in [&Marks::default(), &scene.lifecycle.settings().marks] {
+        assert_eq!(marks.after_peers(CLUSTER, [&stopped, &resumed]).stop, None);
+    }
 }
 
 #[test]
