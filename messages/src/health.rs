@@ -73,7 +73,8 @@ pub struct HealthReport {
     /// disabled, or empty for the default port, which is derived from its client address.
     pub sentinel_address: String,
     /// The other voters that the sender has recently heard from; empty from versions before 0.3.0.
-    /// A follower omits its leader if the requests that it forwards keep timing out.
+    /// A follower adds the learners that are to be promoted, and omits its leader if the requests
+    /// that it forwards keep timing out.
     pub recently_heard_voters: Vec<NodeId>,
     /// The version of the application that embeds the sender; zero unless the node was started
     /// through the library's builder.

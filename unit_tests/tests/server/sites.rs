@@ -62,6 +62,19 @@ fn a_detached_standby_keeps_its_log_and_the_leader_tells_its_lag() {
 }
 
 #[test]
+fn a_new_leader_tells_the_lag_of_a_standby_that_is_down() {
+    let mut bench = with_a_standby();
+    bench.run_for(1_000);
+    bench.stop(4);
+    restate(&mut bench);
+    bench.run_for(20_000);
+    bench.server_mut(1).administer(Order::HandOver(Some(NodeId(2))));
+    bench.run_for(1_000);
+    let lag = bench.server(2).self_check().standby_lags[&STANDBY];
+    assert!((20_900_000..=22_100_000).contains(&lag.0), "{lag:?}");
+}
+
+#[test]
 fn a_standby_counts_as_a_holder_only_with_an_entry_of_the_leaders_term() {
     let mut bench = with_a_standby();
     let written = bench.server(4).status().last.index;

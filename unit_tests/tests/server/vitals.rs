@@ -123,19 +123,21 @@ fn a_node_is_ready_when_it_counts_and_has_applied_its_leaders_commit_index() {
 
 #[test]
 fn a_learner_is_promoted_only_when_the_new_voters_reach_each_other() {
-    let mut bench = Bench::newest(3);
-    bench.cut(2, 3);
-    let mut wanted = Membership::of([1, 2].map(NodeId));
-    let learner = Learner { node: NodeId(3), joins: false, replaces: [NodeId(1)].into() };
-    for joins in [false, true] {
-        wanted.learners = [Learner { joins, ..learner.clone() }].into();
-        wanted.version = bench.server(1).status().membership.version;
-        bench.server_mut(1).administer(Order::Change(wanted.clone().into()));
+    for (from, to) in [(2, 3), (3, 2)] {
+        let mut bench = Bench::newest(3);
+        bench.cut(from, to);
+        let mut wanted = Membership::of([1, 2].map(NodeId));
+        let learner = Learner { node: NodeId(3), joins: false, replaces: [NodeId(1)].into() };
+        for joins in [false, true] {
+            wanted.learners = [Learner { joins, ..learner.clone() }].into();
+            wanted.version = bench.server(1).status().membership.version;
+            bench.server_mut(1).administer(Order::Change(wanted.clone().into()));
+            bench.run_for(5_000);
+        }
+        let members = |bench: &Bench| bench.server(2).status().membership;
+        assert_eq!(members(&bench).learners, wanted.learners);
+        bench.heal();
         bench.run_for(5_000);
+        assert_eq!(members(&bench).voters, [2, 3].map(NodeId).into());
     }
-    let members = |bench: &Bench| bench.server(2).status().membership;
-    assert_eq!(members(&bench).learners, wanted.learners);
-    bench.heal();
-    bench.run_for(5_000);
-    assert_eq!(members(&bench).voters, [2, 3].map(NodeId).into());
 }

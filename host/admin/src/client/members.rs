@@ -145,6 +145,12 @@ impl Plan {
             return Err(Failure::new(exit::FAILED, text));
         }
         let MemberStatus { id, name, address, peer, role, .. } = &new.member;
+        // A listed host joins by itself, and may be promoted before the operator gets here.
+        if let Some(old) = old.filter(|old| old != name)
+            && status.members.iter().any(|member| member.id == *id && member.voter)
+        {
+            return Plan::remove(status, &[old.to_owned()]);
+        }
         let kind = NodeKind::of_reported_role(role.as_deref().unwrap_or_default());
         if kind == NodeKind::Standby && (old.is_some() || status.level < Some(Level::TWELFTH.0)) {
             let text = format!(

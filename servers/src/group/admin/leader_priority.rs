@@ -28,6 +28,9 @@ const RETRY: Micros = Micros(60_000_000);
 pub(crate) struct Preference {
     priority: u64,
     next_offer: Time,
+    /// What was committed at the last offer. The node must have applied that before its next one, or
+    /// clients would wait for its replay once it leads.
+    commit_at_offer: LogIndex,
     /// The node was a candidate or the leader in the last turn.
     stood: bool,
     /// The length of the last rest, and its end.
@@ -54,7 +57,13 @@ impl Preference {
     }
 
     /// Returns the leader if an offer is to be sent to it in this turn.
-    pub fn offer(&mut self, now: Time, raft: &Raft, is_fit: bool) -> Option<NodeId> {
+    pub fn offer(
+        &mut self,
+        now: Time,
+        raft: &Raft,
+        applied: LogIndex,
+        is_fit: bool,
+    ) -> Option<NodeId> {
         if self.priority == 0 {
             return None;
         }
@@ -64,10 +73,10 @@ impl Preference {
             self.begin_rest(now);
         }
         let is_able = is_fit && !replica.is_recovering() && replica.log().level() >= Level::TENTH;
-        if stands || !is_able || now < self.next_offer {
+        if stands || !is_able || now < self.next_offer || applied < self.commit_at_offer {
             return None;
         }
-        self.next_offer = now + OFFER_EVERY;
+        (self.next_offer, self.commit_at_offer) = (now + OFFER_EVERY, replica.commit_index());
         state.leader(replica)
     }
 

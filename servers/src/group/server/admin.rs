@@ -52,7 +52,9 @@ impl<M: StateMachine> Server<M> {
             && self.integrity() == Integrity::Intact
             && !self.replica().is_in_election_backoff(self.now)
             && !self.admin.slow_disk.is_in_doubt();
-        if let Some(leader) = self.admin.preference.offer(self.now, &self.raft, is_fit) {
+        if let Some(leader) =
+            self.admin.preference.offer(self.now, &self.raft, self.applier.applied(), is_fit)
+        {
             self.send(leader, Content::OfferToLeadWithPriority(self.settings.priority));
         }
     }

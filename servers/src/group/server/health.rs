@@ -213,9 +213,13 @@ impl<M: StateMachine> Server<M> {
         };
         self.health.results.on_report(id, &report, self.now);
         let unresponsive_leader = self.unresponsive_leader();
+        let leads = self.state().role() == Role::Leader;
+        // The leader must know the links of a learner before it promotes that.
+        let joining = members.learners.iter().filter(|it| it.joins && it.node != id && !leads);
         let report = HealthReport {
             recently_heard_voters: members
                 .others(id)
+                .chain(joining.map(|learner| learner.node))
                 .filter(|voter| {
                     self.hears(*voter, REPORT_GAP) && Some(*voter) != unresponsive_leader
                 })
@@ -224,7 +228,6 @@ impl<M: StateMachine> Server<M> {
             application_version: self.settings.version,
             ..report
         };
-        let leads = self.state().role() == Role::Leader;
         // An older program would drop the heartbeat in the same frame.
         let understands =
             |peer: &NodeId| !leads || self.state().max_supported_level(*peer) >= Some(Level::TENTH);

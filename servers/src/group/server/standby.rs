@@ -3,7 +3,7 @@
 
 use std::collections::BTreeMap;
 
-use messages::NodeId;
+use messages::{LogTime, NodeId};
 use states::Micros;
 
 use super::Server;
@@ -16,7 +16,8 @@ impl<M: StateMachine> Server<M> {
     }
 
     /// Lets a leader note the time of the oldest entry that each standby lacks. If that has left the
-    /// memory or precedes this term, the last time that was noted stays.
+    /// memory or precedes this term, the last time that was noted stays. A new leader begins with
+    /// the time at which it last heard the standby.
     pub(super) fn follow_standbys(&mut self) {
         let (replica, state) = (&self.raft.replica, self.raft.state());
         let lacks_since = &mut self.health.lacks_since;
@@ -26,7 +27,10 @@ impl<M: StateMachine> Server<M> {
             let lacked = state.match_index(*node).unwrap_or_default().next();
             let is_complete = lacked > replica.log().last().index;
             let time = if is_complete { Some(now) } else { replica.log().time_at(lacked) };
-            let since = lacks_since.entry(*node).or_insert(now);
+            let since = lacks_since.entry(*node).or_insert_with(|| {
+                let silence = self.peers.heard(*node).map_or(0, |heard| (self.now - heard).0);
+                LogTime(now.0.saturating_sub(silence))
+            });
             *since = time.unwrap_or_default().max(*since);
         }
     }
