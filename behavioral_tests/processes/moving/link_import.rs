@@ -62,6 +62,13 @@ fn files_come_in_whole_or_not_at_all() {
     assert_eq!(ask(&mut client, &["mget", "own", "k"]), Reply::Array(vec![Reply::Nil, bulk("6")]));
     assert_eq!(ask(&mut client, &["incr", "k"]), Reply::Integer(7));
     refused(&mut import(&cluster, &good), 1, &["NOAUTH", "RAFT_PASSWORD"]);
+
+    file("users.acl", b"user default on nopass ~* +@all\nuser bob on >other ~* +@all\n");
+    let mut as_ada = import(&cluster, &good);
+    as_ada.arg("--replace").envs([("RAFT_USER", "ada"), ("RAFT_PASSWORD", "secret")]);
+    assert!(done(&as_ada.output().unwrap()).contains("default was not imported"));
+    refused(&mut import(&cluster, &good), 1, &["NOAUTH"]);
+    assert_eq!(ask(&mut client, &["auth", "bob", "other"]), ok());
 }
 
 #[test]

@@ -243,6 +243,28 @@ fn when_a_node_dies_behind_the_fence_exactly_one_side_takes_writes() {
 
 #[test]
 #[ignore = "needs redis-server"]
+fn a_switch_that_fails_leaves_the_fence_of_one_that_has_succeeded() {
+    let it = Move::begin(Redis::start(&[]), 1);
+    let (mut second, release) = it.held_at_fence(&[LONG]);
+    it.ends_with(&["--yes", LONG], 0, &["Switched"]);
+    release.send(()).unwrap();
+    ended_with(&mut second, 1, &["The fence stays in place", "not switched"]);
+    assert!(refuses(it.redis.ask(&["SET", "a", "2"]), "NOREPLICAS"));
+}
+
+#[test]
+#[ignore = "needs redis-server"]
+fn a_cancelled_migration_does_not_pass_for_a_switch() {
+    let it = Move::begin(Redis::start(&[]), 1);
+    run(&mut it.redis.client(), &["acl setuser shop on >pw ~* +@all"]);
+    assert_eq!(it.cluster.ask(1, &["RAFT.LINK", "END", "DISCARD"]), ok());
+    it.ends_with(&["--yes", "--users"], 1, &["may have been cancelled"]);
+    it.ends_with(&["--yes"], 1, &["or the migration was cancelled"]);
+    assert_eq!(it.cluster.ask(1, &["ACL", "GETUSER", "shop"]), Reply::Nil);
+}
+
+#[test]
+#[ignore = "needs redis-server"]
 fn it_asks_before_it_changes_anything_and_carries_users_over() {
     let it =
         Move::begin(Redis::start(&["--requirepass", "s3cret", "--min-replicas-max-lag", "0"]), 1);

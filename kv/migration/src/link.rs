@@ -19,6 +19,8 @@ pub use store::link::{Phase, Status};
 const CLUSTER_TIMEOUT: Duration = Duration::from_secs(60);
 /// Maximum time to wait for one reply, before another node is tried.
 const TIMEOUT: Duration = Duration::from_secs(15);
+/// Maximum time to wait for a reply while clients' writes are paused.
+const BRIEF_TIMEOUT: Duration = Duration::from_millis(500);
 /// Time between two tries.
 const PAUSE: Duration = Duration::from_millis(20);
 
@@ -149,6 +151,13 @@ impl Link {
         let foreign =
             || format!("{} reports no migration link; is it a Raft node?", self.cluster.address());
         status.ok_or_else(|| Error::Refused(foreign()))
+    }
+
+    /// Returns the phase of a cluster's link, if a node tells it at the first try and without delay.
+    pub(crate) fn phase_at_once(cluster: Cluster) -> Option<Phase> {
+        let cluster = cluster.with_timeout(BRIEF_TIMEOUT);
+        let mut link = Link { cluster, timeout: Duration::ZERO, has_answered: false };
+        Some(link.status().ok()?.phase)
     }
 
     /// Gives an order that makes the run after `before`. If that is there after a lost reply and

@@ -91,6 +91,13 @@ trait Way {
     /// Makes the master refuse writes.
     fn fence(&mut self) -> anyhow::Result<()>;
 
+    /// Returns whether the master is known to take writes.
+    fn is_unfenced(&mut self) -> bool;
+
+    /// Returns whether the replica is known to take writes. Writes are paused meanwhile, so this must
+    /// not wait long.
+    fn is_open(&mut self) -> bool;
+
     /// Leaves the master as it was before the fence. Returns a sentence about that.
     fn lift(&mut self) -> String;
 
@@ -143,7 +150,14 @@ pub fn switch(server: &Server, at: Option<&str>, options: &Options) -> anyhow::R
     let guards = (Guard::of_old(server)?, Guard::of_ours(&ours)?);
     let (from, to) = if options.back { (guards.1, guards.0) } else { guards };
     let mut access = Access { from, to };
-    if options.users && !options.back && cutover::is_done(server, &ours)? {
+    if options.users && !options.back && cutover::has_ended(server, &ours)? {
+        if !options.fence_by_hand && !cutover::is_fenced(server)? {
+            bail!(
+                "the link has ended, but {server} is not fenced, so the migration may have been \
+                 cancelled. To start over, run raft follow --replace. If the cluster has switched, \
+                 add --fence-by-hand"
+            );
+        }
         let accounts = users::choose(&mut access, options, &user)?;
         if !accounts.is_empty() {
             user.confirm("The cluster has already switched. Migrate the missing users?")?;
@@ -210,7 +224,7 @@ fn guide(
     let tally = match opened.and_then(|tally| way.open().map(|()| tally)) {
         Ok(tally) => tally,
         Err(NotOpened::Surely(error)) => {
-            say(&way.lift());
+            say(&lift_unless_open(way));
             return Err(unswitched(error));
         }
         Err(NotOpened::Perhaps(error, advice)) => {
@@ -222,6 +236,9 @@ fn guide(
     };
     let took = start.elapsed();
     drop(feed);
+    if way.is_unfenced() {
+        bail!("switched, but the fence was lifted meanwhile. {}", fence_again(way));
+    }
     // This may shut out the connections that the switch needs, so it comes last.
     let created = users::create(default, || way.replica());
     tell_unfinished(&tally);
@@ -232,6 +249,30 @@ fn guide(
     let advice = if options.back { "set it with ACL SETUSER" } else { "repeat this with --users" };
     created.with_context(|| format!("switched, but without the default user; {advice}"))?;
     Ok(print::line(format!("Switched. Writes were paused for {}.", seconds(took)))?)
+}
+
+/// Lifts the fence, unless another switch has opened the replica. That one checks the fence after
+/// opening, and this one checks the replica after lifting, so at least one of them notices a race.
+fn lift_unless_open(way: &mut dyn Way) -> String {
+    if way.is_open() {
+        return "The fence stays in place, because the destination accepts writes: another switch \
+                has completed, or the migration was cancelled."
+            .to_owned();
+    }
+    let lifted = way.lift();
+    if way.is_open() && way.is_unfenced() { fence_again(way) } else { lifted }
+}
+
+/// Restores the fence after both sides have accepted writes. Returns what the user has to know.
+fn fence_again(way: &mut dyn Way) -> String {
+    let state = match way.fence() {
+        Ok(()) => "The source is fenced again".to_owned(),
+        Err(error) => format!("The source cannot be fenced again ({error}), so stop its clients"),
+    };
+    format!(
+        "Both sides have accepted writes, perhaps because two switches ran at once. {state}. Look \
+         for its last writes with raft switch --compare."
+    )
 }
 
 /// Does all that comes before the fence.

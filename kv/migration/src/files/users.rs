@@ -13,6 +13,7 @@ use store::Store;
 use super::source::lines;
 use crate::acl_translation::{self, Account};
 use crate::dry_run_store::Rehearsal;
+use crate::inventory::Ours;
 use crate::quoting::shown;
 
 /// The usual name of the file.
@@ -33,6 +34,8 @@ pub struct Users {
     pub requests: Vec<Vec<u8>>,
     /// A sentence for each rule that was added or left out.
     pub notes: Vec<String>,
+    /// Whether the file has a user `default` that needs no password.
+    has_open_default: bool,
 }
 
 impl Users {
@@ -40,7 +43,7 @@ impl Users {
         let (name, lines) = (path.display().to_string(), lines(path)?);
         let (mut requests, mut seen) = (Vec::new(), BTreeSet::new());
         let (mut notes, mut without_channels) = (Vec::new(), Vec::new());
-        let mut rehearsal = Rehearsal::at(Level::NEWEST);
+        let (mut rehearsal, mut has_open_default) = (Rehearsal::at(Level::NEWEST), false);
         for (number, line) in &lines {
             let wrong = |cause: String| {
                 let advice = "correct it, or skip the file with --drop users";
@@ -59,6 +62,7 @@ impl Users {
             notes.extend(account.translate(is_foreign));
             let refused = |error: String| wrong(format!("user {user}: {}", blame(&error, &given)));
             let request = rehearsal.user(&account.request()).map_err(refused)?;
+            has_open_default |= account.is_default() && account.needs_no_password();
             requests.push((account.is_default(), request));
             without_channels.extend((given.has("on") && !given.names_channels()).then_some(given));
         }
@@ -69,7 +73,19 @@ impl Users {
         }
         requests.sort_by_key(|(is_default, _)| *is_default);
         let requests = requests.into_iter().map(|(_, request)| request).collect();
-        Ok(Users { name, requests, notes })
+        Ok(Users { name, requests, notes, has_open_default })
+    }
+
+    /// Leaves out a user `default` that would remove the password of the cluster at these addresses.
+    pub fn keep_password(&mut self, at: Option<&str>) {
+        // A cluster that cannot be asked may have one.
+        if std::mem::take(&mut self.has_open_default)
+            && Ours::at(at).asks_password().unwrap_or(true)
+        {
+            self.requests.pop();
+            let note = "The user default was not imported, since that would remove the password.";
+            self.notes.push(note.to_owned());
+        }
     }
 
     pub(super) fn put_into(&self, store: &mut Store, at: Applied) -> Result<(), Failure> {

@@ -37,13 +37,18 @@ pub fn follows(status: &Status, replication: &Info) -> bool {
     status.position.split(' ').next() == replication.text("master_replid")
 }
 
-/// Returns whether the cluster has switched from this server.
-pub fn is_done(server: &Server, ours: &Ours) -> anyhow::Result<bool> {
+/// Returns whether the link to this server has ended, by a switch or by a cancellation.
+pub fn has_ended(server: &Server, ours: &Ours) -> anyhow::Result<bool> {
     let status = Link::new(ours.cluster()?).status()?;
     let replication = server.info(&mut server.connect()?, "replication")?;
     // An hour after its last replica has left, a master draws a new id.
     let is_source = status.source == server.address() || follows(&status, &replication);
     Ok(status.phase == Phase::Ended && is_source)
+}
+
+/// Returns whether the server has the fence of a switch.
+pub fn is_fenced(server: &Server) -> anyhow::Result<bool> {
+    Ok(server.setting(&mut server.connect()?, FENCE.0)?.is_some_and(|value| value == FENCE.1))
 }
 
 fn check(status: &Status, server: &Server, replication: &Info) -> anyhow::Result<()> {
@@ -61,7 +66,10 @@ fn check(status: &Status, server: &Server, replication: &Info) -> anyhow::Result
         }
         Phase::Broken => bail!("the link to {source} is broken: {}", text::plain(&status.reason)),
         Phase::Ended if follows(status, replication) => {
-            bail!("the cluster has already switched from {server}, and accepts writes")
+            bail!(
+                "the cluster has already switched from {server}, or the migration was cancelled; it \
+                 accepts writes"
+            )
         }
         _ => bail!(
             "the cluster is not following any server; run raft follow first, and leave it running"
@@ -171,7 +179,24 @@ impl Way for Inward {
     }
 
     fn fence(&mut self) -> anyhow::Result<()> {
-        self.set(FENCED).context("the fence cannot be set (see --fence-by-hand)")
+        // Another switch may have lifted a fence that was there when this one began.
+        let set = match self.settings.as_deref() {
+            Some([]) => {
+                let request = request!["CONFIG", "SET", FENCE.0, FENCE.1];
+                requests::ask(&mut self.server.connect()?, request).map(drop)
+            }
+            _ => self.set(FENCED),
+        };
+        set.context("the fence cannot be set (see --fence-by-hand)")
+    }
+
+    fn is_unfenced(&mut self) -> bool {
+        self.settings.is_some() && is_fenced(&self.server).is_ok_and(|is_fenced| !is_fenced)
+    }
+
+    fn is_open(&mut self) -> bool {
+        let phase = self.ours.cluster().ok().and_then(Link::phase_at_once);
+        phase == Some(Phase::Ended)
     }
 
     fn lift(&mut self) -> String {

@@ -298,6 +298,16 @@ impl Way for Outward {
         Ok(self.link.fence()?)
     }
 
+    fn is_unfenced(&mut self) -> bool {
+        self.link.status().is_ok_and(|status| !status.phase.is_open())
+    }
+
+    fn is_open(&mut self) -> bool {
+        let Ok(mut old) = self.server.connect() else { return false };
+        let replication = self.server.info(&mut old, "replication");
+        replication.is_ok_and(|it| it.text("role") == Some("master"))
+    }
+
     fn lift(&mut self) -> String {
         if self.was_fenced {
             return "The cluster stays fenced, as it was before; RAFT.LINK END lifts that."

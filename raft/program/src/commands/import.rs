@@ -36,12 +36,13 @@ pub fn import(options: options::Import) -> anyhow::Result<()> {
         count => format!(": {count} keys"),
     });
     print::text(format_args!("imported {name}{keys}\n{summary}"))?;
-    let Some(users) = users else {
+    let Some(mut users) = users else {
         return Ok(print::line(match is_from_redis {
             true => "no users and no password: Redis stores them in separate files; see --users",
             false => "no users and no settings: use raft restore to restore those too",
         })?);
     };
+    users.keep_password(options.at.as_deref());
     import::add_users(&mut cluster, &users).map_err(|cause| {
         let text =
             format!("the data was imported, but the users from {} may not have been", users.name);
