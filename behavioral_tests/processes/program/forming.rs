@@ -17,7 +17,7 @@ use tempfile::TempDir;
 use tls::testing::CertificateAuthority;
 
 use crate::common::application::{also_embedded, data_address, failure_code, is_embedded, serve};
-use crate::common::cluster::{CALM, await_some};
+use crate::common::cluster::{CALM, Cluster, await_some};
 use crate::common::shape::{Additions, Shape, WITNESS};
 use crate::common::{Ports, Process, TIMEOUT, raft};
 use crate::program::output::{done, failed};
@@ -210,6 +210,21 @@ fn clients_outlast_a_refusing_peer(site: &Site, settings: &[(&str, &str)], refus
     drop(b);
     let _others = [1, 2].map(|node| site.start(node, &[]));
     logs(&mut archiver, "stored a full backup");
+}
+
+#[test]
+fn subcommands_pass_over_a_waiting_node_if_they_have_another_address() {
+    let site = Site { has_password: false, ..Site::new() };
+    let (mut waiting, serving) = (site.start(0, &[]), Cluster::start_new(1, &[]));
+    logs(&mut waiting, "does not answer");
+    let run = |other: &str, words: &[&str]| {
+        let at = format!("{},{other}", site.address(0));
+        raft().env("RAFT_AT", at).args(words).output().expect("it runs")
+    };
+    for words in [&["member", "list"][..], &["cli", "get", "key"]] {
+        done(&run(&serving.address(1), words));
+    }
+    failed(&run(&site.address(1), &["status"]), 69, "is empty");
 }
 
 #[test]

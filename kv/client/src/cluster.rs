@@ -180,6 +180,7 @@ impl Cluster {
                 }
             }
         }
+        let mut first_waiting = None;
         while failures.len() < self.addresses.len() {
             let address = self.addresses[self.next].clone();
             let connected = Client::connect_within(&address, CONNECT_TIMEOUT, self.timeout);
@@ -194,6 +195,12 @@ impl Cluster {
                     self.go_on();
                 }
                 Ok((mut client, reply)) => {
+                    if self.addresses.len() > 1 && waits_to_join(&mut client, &reply) {
+                        failures.push((address.clone(), "it waits to join".to_owned()));
+                        first_waiting.get_or_insert((address, client, reply));
+                        self.go_on();
+                        continue;
+                    }
                     if !self.leaves_witness(&mut client, words, &reply) {
                         self.transaction = queued;
                         return Ok(self.keep(client, reply));
@@ -208,7 +215,9 @@ impl Cluster {
                 Err(error) => return Err(self.unknown(error)),
             }
         }
-        Err(ClusterError::Unreachable(failures))
+        let (address, client, reply) = first_waiting.ok_or(ClusterError::Unreachable(failures))?;
+        self.next = self.addresses.iter().position(|it| *it == address).unwrap_or_default();
+        Ok(self.keep(client, reply))
     }
 
     /// Returns whether a reply is the refusal of a witness. If so, the data nodes that it names are
@@ -256,6 +265,12 @@ impl Cluster {
     fn go_on(&mut self) {
         self.next = (self.next + 1) % self.addresses.len();
     }
+}
+
+/// Returns whether a reply is that of a node that belongs to no cluster yet. Unlike a member without a
+/// leader, such a node refuses even to tell its status, and it cannot have run a script.
+fn waits_to_join(client: &mut Client, reply: &Reply) -> bool {
+    reply.is_unavailable() && client.call(&["RAFT.STATUS"]).is_ok_and(|it| it.is_unavailable())
 }
 
 fn local_addresses() -> Result<String, Failure> {
