@@ -274,7 +274,7 @@ impl Store {
 }
 
 impl View<'_> {
-    /// Answers a query within the limits of its batch, which begins with an empty buffer.
+    /// Answers a query within the limits of its batch, which begins with an empty buffer or an entry.
     #[inline]
     fn ask(self, query: &[u8], reply: &mut Vec<u8>) {
         let (begin, meter) = (reply.len(), self.store.meter());

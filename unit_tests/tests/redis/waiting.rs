@@ -218,6 +218,19 @@ fn a_blocked_claim_wakes_when_an_entry_is_released_or_has_been_idle_long_enough(
 }
 
 #[test]
+fn a_released_entry_belongs_to_no_consumer_that_could_be_deleted() {
+    let server = open_at(Level::THIRTEENTH, |_| {});
+    let mut client = server.connect();
+    let setup = ["xadd s 1-1 f v", "xgroup create s g 0", "xreadgroup group g a streams s >"];
+    setup.into_iter().for_each(|request| drop(client.call(request)));
+    client.call("xnack s g fail ids 1 1-1");
+    client.send(b"*5\r\n$6\r\nxgroup\r\n$11\r\ndelconsumer\r\n$1\r\ns\r\n$1\r\ng\r\n$0\r\n\r\n");
+    assert_eq!(next(&mut client), ":0");
+    client.send(&pipeline("xpending s g"));
+    assert!(next(&mut client).starts_with("*4 :1 "));
+}
+
+#[test]
 fn the_commands_and_the_scores_of_level_13_need_that_level() {
     let setup = ["xgroup create s g 0 mkstream", "zadd z 19.99 book", "set text ab"];
     let cases = [

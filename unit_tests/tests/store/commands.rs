@@ -331,6 +331,19 @@ fn a_pipeline_of_long_values_is_answered_up_to_a_limit() {
 }
 
 #[test]
+fn reads_behind_a_write_are_not_charged_for_earlier_pipelines() {
+    let mut store = Store::new();
+    store.apply(AT, &arguments::encode([&b"set"[..], b"a", &vec![b'x'; 4 << 20]]), &mut Vec::new());
+    for hits in 1..20 {
+        let mut replies = Vec::new();
+        store.advance(AT);
+        store.apply(AT, &request("incr hits"), &mut replies);
+        store.query(&request("get a"), &mut replies);
+        assert!(replies.starts_with(format!(":{hits}\r\n$4194304\r\n").as_bytes()), "{hits}");
+    }
+}
+
+#[test]
 #[ignore = "slow"]
 fn a_snapshot_is_of_its_moment_however_the_store_changes_between_its_chunks() {
     let mut store = Store::new();

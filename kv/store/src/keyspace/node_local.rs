@@ -74,6 +74,8 @@ impl Store {
     pub(crate) fn begin_entry(&mut self, at: Applied) {
         (self.state.now.time, self.local.is_serving) = (at.time, true);
         self.request.begin_entry();
+        // The entry may belong to a pipeline whose reads follow a write.
+        self.local.of_queries.begin_batch();
         self.announce_gap();
     }
 

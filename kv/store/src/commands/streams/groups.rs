@@ -1,5 +1,6 @@
 //! `XGROUP`: makes and removes the groups of a stream, and their consumers.
 
+use super::nack::placeholder;
 use super::replies::{misused, no_group};
 use super::{ids, replica_effects};
 use crate::commands::row::Price::PerArgument;
@@ -114,7 +115,9 @@ fn createconsumer(store: &mut Store, call: &mut Call) -> Result {
 fn delconsumer(store: &mut Store, call: &mut Call) -> Result {
     let [key, name, consumer] = call.arguments.several();
     let (stream, group) = existing(store, key, name)?;
+    let nobody = placeholder(store.view(), stream, group).map(|it| it.number);
     let number = stream.consumer(group, consumer).map(|known| known.number);
+    let number = number.filter(|number| Some(*number) != nobody);
     reply::count(call.reply, number.map_or(0, |_| stream.count_pending(group, number)));
     if let Some(number) = number {
         store.edit_stream(key, |stream| stream.remove_consumer(group, consumer, number));
