@@ -133,6 +133,10 @@ impl StateMachine for BoxedMachine {
         self.0.is_typed()
     }
 
+    fn has_untracked_deadlines(&self) -> bool {
+        self.0.has_untracked_deadlines()
+    }
+
     fn needs_large_stack() -> bool {
         true // the type is unknown, and only the pages that are touched use memory
     }

@@ -142,6 +142,11 @@ impl StateMachine for Machine {
         self.objects.is_due(query, now)
     }
 
+    /// A query of the user's class can compare `now()` with anything.
+    fn has_untracked_deadlines(&self) -> bool {
+        true
+    }
+
     fn fresh(&self) -> Machine {
         Machine::new(Arc::clone(&self.shared))
     }

@@ -225,6 +225,14 @@ pub trait StateMachine: Send {
         false
     }
 
+    /// Returns whether replies to queries may depend on deadlines that [`is_due`](Self::is_due) does not
+    /// know. A linearizable query then gets no later time than that of an entry which it does not see.
+    /// Otherwise it could report a lease as expired while its timely renewal is being committed.
+    #[doc(hidden)]
+    fn has_untracked_deadlines(&self) -> bool {
+        self.is_typed()
+    }
+
     /// Returns whether the machine recurses into an application's values, so that the threads that
     /// run it need a [`typed::large_stack`].
     #[doc(hidden)]

@@ -33,6 +33,7 @@ mod own_snapshots;
 mod pace;
 mod polling;
 mod priorities;
+mod read_times;
 mod removed_nodes;
 mod requests;
 mod sessions;

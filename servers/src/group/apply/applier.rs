@@ -343,7 +343,7 @@ impl<M: StateMachine> Applier<M> {
             if !(has_entry && is_turn_of_entries)
                 && let Some(read) = self.next_read()
             {
-                finished.extend(self.run_read(read, requests, &mut left, now));
+                finished.extend(self.run_read(read, log, requests, &mut left, now));
                 self.is_turn_of_entries =
                     self.overtime.is_raised() && self.interrupted_read.is_none();
                 continue;

@@ -30,7 +30,8 @@ impl<M: StateMachine> Server<M> {
             return None;
         }
         self.requests.lease_reads_left = self.requests.lease_reads_left.checked_sub(1)?;
-        let now = self.raft.log_time()?;
+        let now =
+            self.applier.time_of_read_at(self.applied(), replica.log(), self.raft.log_time()?);
         self.applier.read_at_once(replica.commit_index(), query, now)
     }
 

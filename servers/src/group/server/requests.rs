@@ -278,7 +278,8 @@ impl<M: StateMachine> Server<M> {
             Answer::ReadAt(index) => match request.requester {
                 Requester::Peer { copy, .. } if request.operations.is_empty() => {
                     self.remove_request(id);
-                    let time = self.leader_log_time.unwrap_or_default();
+                    let now = self.leader_log_time.unwrap_or_default();
+                    let time = self.applier.time_of_read_at(index, self.replica().log(), now);
                     self.reply_to_peer(copy, ForwardOutcome::ReadIndex(index, time));
                 }
                 _ => self.read_at(id, index, AsOf::Now, NEVER),

@@ -5,7 +5,7 @@
 
 use bytes::Bytes;
 use messages::{LogIndex, LogTime, Operation};
-use states::RequestId;
+use states::{Log, RequestId};
 
 use super::{Applier, Finished, prefetch};
 use crate::group::requests::pending::{Grouping, Requests};
@@ -63,6 +63,16 @@ impl<M: StateMachine> Applier<M> {
         !self.is_unloaded && index <= if is_busy_reading { commit } else { self.applied }
     }
 
+    /// Returns the time for a linearizable read that sees a leader's log up to `index`. See
+    /// [`StateMachine::has_untracked_deadlines`].
+    pub fn time_of_read_at(&self, index: LogIndex, log: &Log, now: LogTime) -> LogTime {
+        if index >= log.last().index || !self.machine.has_untracked_deadlines() {
+            return now;
+        }
+        // A read never runs at an earlier time than that of the last applied entry.
+        log.time_at(index.next()).unwrap_or_default().min(now)
+    }
+
     /// Returns the next read that may run.
     pub(super) fn next_read(&self) -> Option<ReadKey> {
         if let Some(read) = &self.interrupted_read {
@@ -85,6 +95,7 @@ impl<M: StateMachine> Applier<M> {
     pub(super) fn run_read(
         &mut self,
         key @ (_, id): ReadKey,
+        log: &Log,
         requests: &Requests,
         left: &mut usize,
         now: LogTime,
@@ -98,7 +109,8 @@ impl<M: StateMachine> Applier<M> {
         self.prefetch_reads(requests);
         let as_of = self.reads[&key];
         let time = match as_of {
-            AsOf::Now | AsOf::Heard => Some(now),
+            AsOf::Now => Some(self.time_of_read_at(self.applied, log, now)),
+            AsOf::Heard => Some(now),
             AsOf::Then(time) => Some(time),
             AsOf::Applied => None,
         };
