@@ -160,6 +160,15 @@ pub(crate) fn of_survivor(
         // A lost cluster cannot be upgraded, so its state may use any encoding that it needs.
         found.state.0.raise_level(Level::NEWEST);
     }
+    // A takeover moves the node's files away before it writes the state, so find out now whether it can.
+    let mut chunks = all_chunks(&mut found.state);
+    while chunks.next().is_some() {}
+    if let Some(error) = chunks.take_read_error() {
+        return Err(format!(
+            "the state in {name} cannot be written as a snapshot: {error}. Start this node with a \
+             program that leaves that value out; see \"When snapshots fail\" in docs/typed-machines.md"
+        ));
+    }
     let meta = found.meta.clone();
     let restore = move |disk: &mut DirectoryDisk, identity: &Identity| {
         let mut chunks = all_chunks(&mut found.state);

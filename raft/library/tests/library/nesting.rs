@@ -126,6 +126,20 @@ async fn a_state_beyond_the_limit_fails_its_snapshots_with_a_warning() {
 }
 
 #[tokio::test]
+async fn such_a_state_is_recovered_by_a_program_that_leaves_the_value_out() {
+    let (old, site) = (Site::new(1), Site::new(1));
+    let node = old.start_all(|_| saved(99)).await.remove(0);
+    node.propose(Filter::of_depth(500)).await.map(drop).unwrap_err();
+    node.shutdown().await.unwrap();
+    let recover =
+        async { site.place(0, saved(99).recover(old.data(0))).start().await?.ready().await };
+    let why = in_time(recover).await.unwrap_err().to_string();
+    assert_has(&why, "cannot be written as a snapshot");
+    assert_has(why, "nested too deeply");
+    assert_eq!(read(&site.start(0, saved(0).recover(old.data(0))).await).await, 500);
+}
+
+#[tokio::test]
 async fn a_stored_state_beyond_the_limit_still_opens() {
     let site = Site::new(1);
     let backup = site.directory.path().join("backup");
