@@ -1,9 +1,11 @@
 """Starts and stops nodes, also when the interpreter exits or forks."""
 
+import _thread
 import atexit
 import builtins
 import contextlib
 import ctypes
+import inspect
 import logging
 import os
 import threading
@@ -70,6 +72,9 @@ class Node(Generic[T]):
     """
 
     def __init__(self, cls: type[T], options: Mapping[str, object]) -> None:
+        # The node's native threads and blocking calls would never let other green threads run.
+        if not inspect.isbuiltin(_thread.start_new_thread):
+            raise Error("a node needs real threads, but gevent or eventlet has patched them")
         self._runner = Runner(cls)
         # Report a failing __init__ or an unsupported attribute here, and not at the first snapshot.
         self._runner.snapshot(self._runner.create())

@@ -153,12 +153,20 @@ class Queue(_Object):
 
         Raises:
             queue.Empty: There was no item for `timeout` seconds.
+            TypeError: This program cannot decode the item, and has put it back at the end.
         """
+        put_back: list[Call[None]] = []  # the result can be requested more than once
 
         def convert(item: bytes | None) -> Any:
             if item is None:
                 raise queue.Empty
-            return _native.decode(item)
+            try:
+                return _native.decode(item)
+            except TypeError:
+                if not put_back:
+                    put_back.append(self._call("QueuePut", item))
+                put_back[0].result()
+                raise
 
         return self._call("QueueGet", _timeout(timeout), convert=convert)
 

@@ -1,12 +1,14 @@
 """Declares replicated classes, and runs their methods on a replica."""
 
-import collections
 import contextlib
+import dataclasses
 import difflib
 import inspect
+import itertools
 import threading
 import traceback
-from collections.abc import Callable
+from collections.abc import Callable, MutableMapping, MutableSequence, MutableSet
+from types import SimpleNamespace
 from typing import Any, ClassVar, Concatenate, Generic, ParamSpec, Protocol, TypeVar, overload
 
 from . import _native
@@ -15,7 +17,7 @@ from ._calls import Call, Method, context
 P = ParamSpec("P")
 R = TypeVar("R")
 
-_MUTABLE = (list, dict, set, bytearray, collections.deque)
+_MUTABLE = (MutableSequence, MutableMapping, MutableSet, SimpleNamespace, itertools.count)
 
 
 class Declared(Generic[P, R]):
@@ -112,6 +114,13 @@ class Replicated:
         bases = [base for base in reversed(cls.__mro__) if base is not Replicated]
         members = {key: value for base in bases for key, value in vars(base).items()}
         cls._raft_methods = {k: v for k, v in members.items() if isinstance(v, Declared)}
+        # Unlike a class that is written in Python, a built-in type has a native `__new__`.
+        for base in bases[1:]:
+            if inspect.isbuiltin(vars(base).get("__new__")):
+                raise TypeError(
+                    f"{cls.__name__} derives from {base.__name__}, whose content snapshots would "
+                    "miss. Keep that value in an attribute"
+                )
         for key, value in members.items():
             _check_member(cls, key, value)
 
@@ -124,13 +133,24 @@ def _check_member(cls: type[Replicated], key: str, value: object) -> None:
     where = f"{cls.__name__}.{key}"
     if inspect.ismemberdescriptor(value):
         raise TypeError(f"{where} is in __slots__, which snapshots would miss")
-    if isinstance(value, _MUTABLE) and not (key.isupper() or key.startswith(("__", "_raft_"))):
+    if not (key.isupper() or key.startswith(("__", "_raft_"))) and _is_mutable(value):
         raise TypeError(
             f"{where} is a mutable class attribute, which is not replicated. Create it in "
             "__init__, or name it in upper case if it is a constant"
         )
     if isinstance(value, Declared) and not 1 <= value.since <= cls._raft_version:
         raise ValueError(f"{where} has since={value.since}, but version={cls._raft_version}")
+
+
+def _is_mutable(value: Any) -> bool:
+    """Return whether a value holds data that a command could change in place."""
+    if isinstance(value, tuple):
+        return any(map(_is_mutable, value))
+    cls: Any = type(value)
+    if hasattr(cls, "__dataclass_params__"):
+        fields = (getattr(value, field.name, None) for field in dataclasses.fields(value))
+        return not cls.__dataclass_params__.frozen or any(map(_is_mutable, fields))
+    return isinstance(value, _MUTABLE)
 
 
 def _is_fatal(error: Exception) -> bool:

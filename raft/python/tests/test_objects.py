@@ -4,6 +4,7 @@ import asyncio
 import queue
 import socket
 from concurrent.futures import ThreadPoolExecutor
+from dataclasses import make_dataclass
 from typing import assert_type
 
 import pytest
@@ -55,6 +56,19 @@ def test_a_queue_gives_each_item_to_one_caller(site: Site) -> None:
     assert (queues[1].size(), queues[1].get(), queues[2].get(timeout=0)) == (2, 3, 4)
     with pytest.raises(queue.Empty):
         queues[0].get(timeout=0.05)
+
+
+def test_an_item_that_cannot_be_decoded_stays_in_the_queue(node: raft.Node[Store]) -> None:
+    jobs = node.queue("jobs")
+    newer = raft.register(make_dataclass("Upgraded", ["id", "priority"]))
+    jobs.put(newer(1, 5))
+    raft.register(make_dataclass("Upgraded", ["id"]))
+    call = jobs.get.submit()
+    for _ in range(2):
+        with pytest.raises(TypeError, match="has no field priority"):
+            call.result(TIMEOUT)
+    raft.register(newer)
+    assert (jobs.size(), jobs.get()) == (1, newer(1, 5))
 
 
 def test_a_cancelled_task_stops_waiting_for_an_item(node: raft.Node[Store]) -> None:

@@ -1,9 +1,11 @@
 """Which values are replicated, and how the others are refused."""
 
+import abc
 import collections
 import contextlib
 import decimal
 import http
+import itertools
 import pickle
 import random
 import sys
@@ -219,10 +221,37 @@ def test_an_unsupported_initial_state_is_reported_at_the_start(site: Site) -> No
 def test_state_that_snapshots_would_miss_is_refused() -> None:
     with pytest.raises(TypeError, match="Shared.items is a mutable class attribute"):
         type("Shared", (raft.Replicated,), {"items": []})
+    for value in Job("a", []), ([],), collections.deque(), itertools.count(), bytearray():
+        with pytest.raises(TypeError, match="Shared.value is a mutable class attribute"):
+            type("Shared", (raft.Replicated,), {"value": value})
+    for base in dict, list, set, collections.Counter, collections.deque, random.Random:
+        with pytest.raises(TypeError, match="whose content snapshots would miss"):
+            type("Derived", (raft.Replicated, base), {})
+    type("Plain", (raft.Replicated, abc.ABC), {"limits": (1, "a"), "origin": Point(0, 0)})
     with pytest.raises(TypeError, match="__slots__"):
         type("Slotted", (raft.Replicated,), {"__slots__": ("total",)})
     with pytest.raises(AttributeError, match="cannot delete total"):
         del Store().total
+
+
+def test_shared_objects_are_not_copied_without_end() -> None:
+    tuples: tuple[Any, ...] = ()
+    lists: list[Any] = []
+    for _ in range(60):
+        tuples, lists = (tuples, tuples), [lists, lists]
+    with pytest.raises(TypeError, match="refers to the same objects so often"):
+        encode_state({"tasks": tuples})
+    with pytest.raises(TypeError, match="refers to the same objects so often"):
+        encode(lists, "result")
+    assert len(encode_state({"tasks": lists})) < 1000
+    rows = [((1, 2), (3, 4))] * 200_000
+    assert decode(encode_state({"rows": rows})) == {"rows": rows}
+
+
+def test_a_node_refuses_green_threads(site: Site, monkeypatch: pytest.MonkeyPatch) -> None:
+    monkeypatch.setattr("_thread.start_new_thread", lambda *_: 0)
+    with pytest.raises(raft.Error, match="needs real threads"):
+        site.start(Store)
 
 
 def test_a_wrong_declaration_is_refused() -> None:

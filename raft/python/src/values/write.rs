@@ -1,7 +1,7 @@
 //! Encodes values, and says where in a value an unsupported part is.
 
-use std::collections::HashMap;
 use std::collections::hash_map::Entry;
+use std::collections::{HashMap, HashSet};
 use std::mem;
 
 use pyo3::exceptions::PyTypeError;
@@ -13,6 +13,12 @@ use super::{BIG_INTEGER, DATACLASS, MAX_DEPTH, MAX_STATE_DEPTH, REFERENCE, TUPLE
 
 /// Number of steps that an error shows of the path to a value.
 const SHOWN_STEPS: usize = 8;
+/// Number of containers that are written before shared ones are looked for, which costs time.
+const UNWATCHED_CONTAINERS: usize = 1_000;
+/// Number of times that shared containers may be written again, plus [`COPIES_PER_VALUE`] for each
+/// other value. Without a limit, a few dozen tuples that contain each other would take hours.
+const FREE_COPIES: usize = 100_000;
+const COPIES_PER_VALUE: usize = 16;
 
 pub fn value(value: &Bound<'_, PyAny>, name: &str) -> PyResult<Vec<u8>> {
     let mut writer = Writer::default();
@@ -75,10 +81,40 @@ struct Writer {
     numbers: Option<HashMap<usize, u32>>,
     /// The present value is part of a dict's key.
     is_in_key: bool,
+    sharing: Sharing,
+}
+
+/// Counts how often containers are written again because the value refers to them more than once.
+#[derive(Default)]
+struct Sharing {
+    containers: usize,
+    addresses: HashSet<usize>,
+    copies: usize,
+    /// Number of values that are not within a copy.
+    values: usize,
+    is_in_copy: bool,
+}
+
+impl Sharing {
+    /// Notes a container that is about to be written, and returns whether it was written before.
+    fn is_copy(&mut self, container: &Bound<'_, PyAny>) -> Result<bool, Refusal> {
+        self.containers += 1;
+        let is_copy = self.containers > UNWATCHED_CONTAINERS
+            && !self.addresses.insert(container.as_ptr().addr());
+        self.copies += usize::from(is_copy);
+        if self.copies > FREE_COPIES + COPIES_PER_VALUE * self.values {
+            return Err(Refusal::new(
+                "it refers to the same objects so often that their copies would be huge; link them \
+                 by ids instead",
+            ));
+        }
+        Ok(is_copy)
+    }
 }
 
 impl Writer {
     fn value(&mut self, value: &Bound<'_, PyAny>, depth: usize) -> Written {
+        self.sharing.values += usize::from(!self.sharing.is_in_copy);
         if let Ok(text) = value.cast_exact::<PyString>() {
             let text = text.to_str().map_err(|_| Refusal::new("the str has a lone surrogate"))?;
             let _ = encode::write_str_len(&mut self.out, length(text.len())?);
@@ -101,7 +137,10 @@ impl Writer {
             self.out.as_mut_vec().extend_from_slice(bytes.as_bytes());
         } else {
             let too_deep = || Refusal::new("it is nested too deeply, or contains itself");
+            let is_copy = self.sharing.is_copy(value)?;
+            let was_in_copy = mem::replace(&mut self.sharing.is_in_copy, is_copy);
             self.container(value, depth.checked_sub(1).ok_or_else(too_deep)?)?;
+            self.sharing.is_in_copy = was_in_copy;
         }
         Ok(())
     }
