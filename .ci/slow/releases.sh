@@ -4,13 +4,18 @@
 mapfile -t versions < <(basename -a behavioral_tests/released/*/ | grep -vx "$(newest_release)")
 
 released=
-find_released "${versions[@]}"
+find_released "${versions[@]}" "$(newest_release)"
 
 build
 
 for version in "${versions[@]}"; do
     step "rolling upgrade from $version"
     target/debug/rolling_upgrade --from "$released/$version/raft" --raft target/debug/raft
+done
+
+for shape in witness standbys; do
+    step "rolling upgrade from $(newest_release) with --$shape"
+    target/debug/rolling_upgrade --from "$released/$(newest_release)/raft" --raft target/debug/raft "--$shape"
 done
 
 step "the operator's recipes, starting from 0.1.0"

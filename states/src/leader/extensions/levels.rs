@@ -32,7 +32,7 @@ impl Leader {
     }
 
     /// Handles a request to raise the cluster's feature level. Appends an entry that does so if
-    /// every member, except standbys, supports the new level, and refuses the request otherwise.
+    /// every member, except silent standbys, supports the new level, and refuses the request otherwise.
     pub(crate) fn on_raise_level_request(
         &mut self,
         replica: &mut Replica,
@@ -52,15 +52,19 @@ impl Leader {
     }
 
     /// Returns a refusal that names a member which does not support `level`, or which has not been
-    /// heard from within an election timeout. Returns `None` if there is no such member. Standbys
-    /// are not checked: one that runs an older release just stops receiving entries.
+    /// heard from within an election timeout. Returns `None` if there is no such member. A silent
+    /// standby does not count, since its site may be lost. If it returns with an older release, it
+    /// receives no entries.
     fn level_raise_rejection(&self, replica: &Replica, level: Level) -> Option<Answer> {
-        let mut awaited = self.progress.iter().filter(|(peer, _)| !replica.is_standby(**peer));
-        awaited.find_map(|(peer, progress)| match progress.supported_level_and_report_time() {
-            Some((known, heard)) if replica.now < heard + replica.config.election => {
-                (known < level).then_some(Answer::LevelTooLow(*peer, known))
+        self.progress.iter().find_map(|(peer, progress)| {
+            match progress.supported_level_and_report_time() {
+                Some((known, heard)) if replica.now < heard + replica.config.election => {
+                    (known < level).then_some(Answer::LevelTooLow(*peer, known))
+                }
+                Some(_) | None => {
+                    (!replica.is_standby(*peer)).then_some(Answer::MemberUnresponsive(*peer))
+                }
             }
-            Some(_) | None => Some(Answer::MemberUnresponsive(*peer)),
         })
     }
 }
