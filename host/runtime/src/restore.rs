@@ -145,6 +145,8 @@ pub(crate) fn of_survivor(
     }
     if superblock.known_incarnations.is_suspect() {
         log::warn!("{name} is suspect, so the new cluster may hold wrong data");
+    } else if storage::is_disputed(&disk).map_err(|error| error.to_string())? {
+        log::warn!("{name} is disputed, so the new cluster may hold wrong data");
     }
     let cluster = superblock.identity.cluster;
     let mut found = offline_replay::read(&disk, cluster, machine, None).map_err(describe)?;

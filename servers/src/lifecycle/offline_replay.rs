@@ -11,8 +11,9 @@ use crate::group::apply::sessions::Sessions;
 use crate::group::server::ServerSettings;
 use crate::group::snapshots::{Replicated, meta_at_applied_index, restore};
 use crate::machine::StateMachine;
+use crate::storage::format::snapshot;
 use crate::storage::retention::WithRetained;
-use crate::storage::{self, Disk, Inspection, OpenError, Reach, Verdict};
+use crate::storage::{self, Damage, Disk, Inspection, OpenError, Reach, Verdict};
 
 /// What a stopped node holds.
 pub struct Survivor<M> {
@@ -23,11 +24,12 @@ pub struct Survivor<M> {
 }
 
 /// Reads the directory of a stopped node. `machine` must be new. Entries after `until` are left
-/// out; the directory must reach back to there. A machine on disk works on a temporary copy of its
+/// out. A machine on disk works on a temporary copy of its
 /// database.
 ///
 /// # Errors
-/// If the directory cannot be read, or its log is damaged and `until` is not given.
+/// If the directory cannot be read, does not reach back to `until`, or has a damaged log while
+/// `until` is not given.
 pub fn read<M: StateMachine>(
     disk: &impl Disk,
     cluster: ClusterId,
@@ -39,6 +41,11 @@ pub fn read<M: StateMachine>(
         let is_damaged = matches!(found.verdict, Verdict::Damaged(_));
         if is_damaged || found.snapshot.as_ref().is_some_and(|meta| meta.position.index > until) {
             found = storage::inspect_from(disk, Reach::Index(until))?;
+        }
+        if let Some(meta) = found.snapshot.as_ref().filter(|meta| meta.position.index > until) {
+            let file = disk.describe(&snapshot::name(meta.position));
+            let what = "this is the oldest usable snapshot, and it is later than the wanted entry";
+            return Err(Damage { file, offset: 0, what }.into());
         }
         found.drop_detached_entries();
         found.evicted.remove_after(until);

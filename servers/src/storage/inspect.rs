@@ -8,7 +8,7 @@ use crate::storage::format::snapshot;
 use crate::storage::recovery::{self, Examined, Reach};
 use crate::storage::retention::{self, WithRetained};
 use crate::storage::{
-    Cut, Damage, Disk, Fetcher, OpenError, Options, Superblock, WalError, is_wrong,
+    Cut, Damage, Disk, Fetcher, OpenError, Options, Superblock, WalError, is_disputed, is_wrong,
 };
 
 /// The content of a data directory.
@@ -30,6 +30,8 @@ pub struct Inspection {
     pub verdict: Verdict,
     /// A majority was confirmed to hold other data.
     pub is_wrong: bool,
+    /// The node's data is [disputed](super::DISPUTED_DATA).
+    pub is_disputed: bool,
     /// Why a part of the retained log cannot be used. The node does not need it.
     pub lost_history: Option<String>,
 }
@@ -159,6 +161,7 @@ pub fn inspect_from(disk: &impl Disk, reach: Reach) -> Result<Inspection, OpenEr
         segments,
         verdict,
         is_wrong,
+        is_disputed: is_disputed(disk)?,
         lost_history,
     })
 }

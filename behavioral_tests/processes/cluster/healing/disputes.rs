@@ -10,6 +10,8 @@ use super::{
     local_read, run,
 };
 use crate::common::cluster::{Cluster, await_some, builder, bulk, is_refused, ok};
+use crate::common::raft;
+use crate::program::output::{done, failed};
 
 /// Returns a cluster whose leader has wrong data, with that node and the one that has the correct data.
 fn with_wrong_leader(settings: &[(&'static str, &'static str)]) -> (Cluster, usize, usize) {
@@ -104,6 +106,15 @@ fn a_disputed_node_is_neither_dispensable_nor_abandoned() {
     assert!(!is_accepted());
 
     cluster.kill(wrong);
+    let recover = |nodes: &[usize]| {
+        let from = nodes.iter().flat_map(|node| ["--from".into(), cluster.data(*node)]);
+        raft().args(["recover", "--plan"]).args(from).output().expect("it runs")
+    };
+    failed(&recover(&[wrong, right]), 65, "is disputed");
+    assert!(
+        done(&recover(&[wrong])).contains("is disputed, so the new cluster may hold wrong data")
+    );
+
     fs::remove_dir_all(cluster.data(wrong)).expect("its directory");
     cluster.start(right);
     cluster.start_node(wrong).expect("it starts");

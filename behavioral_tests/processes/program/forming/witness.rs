@@ -290,6 +290,27 @@ fn recovery_takes_the_state_of_a_data_node_and_the_later_entries_of_the_witness(
 
 #[test]
 #[ignore = "slow"]
+fn recovery_refuses_an_entry_that_is_older_than_the_state_of_the_data_node() {
+    let site = Site::new();
+    let forgetful = [("RAFT_STORAGE_SEGMENT", "1MiB"), ("RAFT_STORAGE_RETENTION", "0")];
+    let [a, b] = [0, 1].map(|node| site.start(node, &forgetful));
+    let c = site.start(2, &WITNESS);
+    site.await_status(0, "survives 1 more failure");
+    for _ in 0..3 {
+        site.fill(0, 30);
+        site.set(1, "kept", "yes");
+        site.await_value(1, "kept", "yes");
+        site.awaits(1, &["snapshot", "--at", &site.address(1)], |_| true);
+    }
+    drop(b);
+    site.set(0, "kept", "no");
+    drop((a, c));
+    let words = ["recover", "--from", "b", "--from", "c", "--until", "20", "--save", "saved"];
+    failed(&site.run(0, &words), 65, "no directory has the entry");
+}
+
+#[test]
+#[ignore = "slow"]
 fn an_abandoned_data_node_never_leads_and_recovery_states_the_loss() {
     let site = Site::new();
     let [a, b, c] = site.with_witness(&IMPATIENT);

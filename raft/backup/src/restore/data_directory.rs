@@ -21,6 +21,8 @@ pub fn doubt(inspection: &Inspection) -> Option<&'static str> {
         )
     } else if inspection.is_suspect() {
         Some("suspect: its data differed from that of a majority, and may be wrong")
+    } else if inspection.is_disputed {
+        Some("disputed: its data differed from that of another node, and either may be wrong")
     } else {
         None
     }

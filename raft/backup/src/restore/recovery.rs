@@ -47,6 +47,7 @@ pub struct Left<'a> {
     damage: Option<Damage>,
     is_wrong: bool,
     is_suspect: bool,
+    is_disputed: bool,
     doubt: Option<&'static str>,
     lost_history: Option<String>,
     terms: Terms,
@@ -203,6 +204,7 @@ fn look(directory: &Path, until: Option<Until>) -> Result<Left<'_>, OpenError> {
         damage,
         is_wrong,
         is_suspect,
+        is_disputed: found.is_disputed,
         doubt,
         lost_history,
         terms,
@@ -273,10 +275,21 @@ pub fn choose<'a>(
     until: Option<Until>,
     say: Say,
 ) -> Result<&'a Left<'a>, Failure> {
-    let chosen = most_complete(&without_wrong(left, say)?, until, say)?;
-    if chosen.is_suspect {
+    let usable = without_wrong(left, say)?;
+    let mut disputed = usable.iter().filter(|node| node.is_disputed && node.kind.holds_data());
+    if let (Some(one), Some(other)) = (disputed.next(), disputed.next()) {
+        let (one, other) = (one.directory.display(), other.directory.display());
+        let text = format!(
+            "the data in {one} and {other} is disputed, and nothing shows which is correct; nothing \
+             was changed. Recover each with --save, compare the results, and use the correct one"
+        );
+        return Err(Failure::new(exit::DATA, text));
+    }
+    let chosen = most_complete(&usable, until, say)?;
+    if chosen.is_suspect || chosen.is_disputed {
+        let doubt = if chosen.is_suspect { "suspect" } else { "disputed" };
         say(format!(
-            "warning: {} is suspect, so the new cluster may hold wrong data. To use another \
+            "warning: {} is {doubt}, so the new cluster may hold wrong data. To use another \
              directory, leave this one out",
             chosen.directory.display()
         ))?;

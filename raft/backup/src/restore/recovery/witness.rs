@@ -81,7 +81,10 @@ pub fn attach_witnesses<'a>(left: Vec<Left<'a>>, say: Say) -> Result<Vec<Left<'a
             continue;
         };
         witness.base = Some(Base { directory: node.directory, common: common.index });
-        witness.is_suspect = node.is_suspect;
+        (witness.is_suspect, witness.is_disputed) = (node.is_suspect, node.is_disputed);
+        // The witness's log may reach further back than the state that it continues.
+        let earliest = node.reach.map_or(LogPosition::ZERO, |[(first, _), _]| first);
+        witness.until.take_if(|until| *until < earliest);
         witness.imports.retain(|before| *before >= common);
         witness.imports.splice(..0, node.imports.iter().copied().filter(|before| *before < common));
         say(format!(
