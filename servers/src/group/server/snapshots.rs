@@ -157,6 +157,7 @@ impl<M: StateMachine> Server<M> {
     fn advance_sending(&mut self) {
         let failed = self.snapshots.sending.give_up(self.now, self.raft.state());
         self.step(failed);
+        self.snapshots.sending.prefer_voters(self.raft.replica.membership());
         if self.health.own.withholds_data() {
             let aborted = self.snapshots.sending.abort();
             self.step(aborted);

@@ -1,11 +1,14 @@
 //! Sending snapshots to followers whose next entry is no longer in the log: to one at a time, in
 //! parts, and continued where a connection broke. Must never send anything in a
-//! term that this node does not lead, nor give up a follower that makes progress.
+//! term that this node does not lead, nor give up a follower that makes progress, though a learner may
+//! have to wait for a voter.
 
-use std::collections::VecDeque;
+use std::collections::{BTreeSet, VecDeque};
 
 use bytes::Bytes;
-use messages::{LogPosition, NodeId, SnapshotMeta, SnapshotPart, SnapshotPartReply, Term};
+use messages::{
+    LogPosition, Membership, NodeId, SnapshotMeta, SnapshotPart, SnapshotPartReply, Term,
+};
 use states::{Config, Input, Micros, Raft, State, Time};
 
 use crate::group::api::Filled;
@@ -28,6 +31,8 @@ pub(crate) struct Sending {
     /// Followers that wait for their turn.
     needy: VecDeque<NodeId>,
     transfer: Option<Transfer>,
+    /// Followers whose last transfer has made no progress.
+    stalled: BTreeSet<NodeId>,
     /// Size of a part, in bytes.
     part: u64,
     /// Maximum number of bytes per second; 0 for none.
@@ -64,6 +69,7 @@ impl Sending {
         Sending {
             needy: VecDeque::new(),
             transfer: None,
+            stalled: BTreeSet::new(),
             part,
             rate: settings.snapshot_rate,
             window: (config.window_bytes as u64).clamp(WINDOW.0 * part, WINDOW.1 * part),
@@ -128,7 +134,23 @@ impl Sending {
         self.transfer.take_if(|each| !state.needs_snapshot(each.to));
         let given_up = self.transfer.take_if(|each| now >= each.end_of_timeout(self.silence))?;
         self.needy.retain(|peer| *peer != given_up.to);
+        self.stalled.insert(given_up.to);
         Some(Input::SnapshotFailed(given_up.to))
+    }
+
+    /// Lets a waiting voter go first, since the quorum may need it, while the transfer to a distant
+    /// standby may take hours. The learner continues afterwards. A voter that takes no parts keeps its
+    /// place in the queue, or no learner would ever get a snapshot.
+    pub fn prefer_voters(&mut self, members: &Membership) {
+        self.stalled.retain(|peer| members.is_member(*peer));
+        let is_urgent = |peer: &NodeId| members.is_voter(*peer) && !self.stalled.contains(peer);
+        let Some(place) = self.needy.iter().position(is_urgent) else { return };
+        if let Some(interrupted) = self.transfer.take_if(|each| !members.is_voter(each.to)) {
+            self.add(vec![interrupted.to]);
+        }
+        if self.transfer.is_none() {
+            self.needy.make_contiguous()[..=place].rotate_right(1);
+        }
     }
 
     /// Returns an empty part that begins the next transfer, or continues one after silence. Its
@@ -219,6 +241,9 @@ impl Sending {
         }
         transfer.taken = wanted;
         transfer.sent = transfer.sent.max(wanted);
+        if transfer.has_advanced {
+            self.stalled.remove(&from);
+        }
         accepted
     }
 }
@@ -253,5 +278,44 @@ impl Transfer {
     /// Returns whether another part may be sent before the next reply.
     fn has_room(&self, window: u64) -> bool {
         !self.asked && self.sent < self.size && self.sent < self.taken + window
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use messages::{Level, LogTime};
+
+    use super::*;
+
+    const VOTER: NodeId = NodeId(3);
+    const STANDBYS: [NodeId; 2] = [NodeId(4), NodeId(5)];
+
+    /// Returns the follower that is served once these are added.
+    fn served(sending: &mut Sending, needy: &[NodeId]) -> Option<NodeId> {
+        let meta = SnapshotMeta {
+            position: LogPosition::new(5, 1),
+            time: LogTime(0),
+            membership: Membership::of([1, 2, 3].map(NodeId)).into(),
+            level: Level::NEWEST,
+            wall: 0,
+            fences: Vec::new(),
+            roles: Default::default(),
+        };
+        sending.add(needy.to_vec());
+        sending.prefer_voters(&meta.membership);
+        sending.ask_how_far(Time(0), Term(1), Some((&meta, 1_000)));
+        sending.transfer.as_ref().map(|transfer| transfer.to)
+    }
+
+    #[test]
+    fn a_voter_interrupts_a_learner_unless_it_has_stalled() {
+        let mut sending = Sending::new(&ServerSettings::default(), &Config::default());
+        assert_eq!(served(&mut sending, &STANDBYS), Some(STANDBYS[0]));
+        assert_eq!(served(&mut sending, &[VOTER]), Some(VOTER));
+        assert_eq!(sending.needy, [STANDBYS[1], STANDBYS[0]]);
+
+        sending.transfer = None;
+        sending.stalled.insert(VOTER);
+        assert_eq!(served(&mut sending, &[VOTER]), Some(STANDBYS[1]));
     }
 }
