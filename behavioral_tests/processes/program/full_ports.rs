@@ -64,6 +64,7 @@ fn the_reserve_is_bounded_and_serves_no_application() {
         assert!(matches!(client.call(&["RAFT.STATUS"]), Ok(Reply::Bulk(_))));
         client
     });
+    assert!(matches!(reserved[30].call(&["RAFT.TAKEOVER"]), Ok(Reply::Bulk(_))));
     assert_eq!(login::dialer().status(&address, TIMEOUT), Err(Unanswered::Busy));
     let member = Connector::default().with_secret(&config::Password::new(SECRET.1).unwrap());
     let refused = Client::open_with(&address, TIMEOUT, |_, socket| member.connect(socket));

@@ -48,6 +48,10 @@ pub(super) struct Running {
     /// A round has ended that began when this node answered others. So of two clusters that start
     /// at the same time, at least one finds the other.
     has_asked: bool,
+    /// The last round did not count as that, because a possible successor was slow to answer.
+    awaits_successor: bool,
+    /// Before the node started, another voter was already serving.
+    has_serving_peer: bool,
     /// Before the node started, it has found a cluster that may have replaced its own.
     was_warned: bool,
     /// Its cluster began with an empty state, and so is not one of several restored copies.
@@ -108,6 +112,10 @@ impl Running {
             members_at_start: BTreeSet::new(),
             neighbours: BTreeMap::new(),
             has_asked: false,
+            awaits_successor: false,
+            has_serving_peer: round
+                .reports()
+                .any(|it| it.voters.contains(&it.node) && !it.takeover.is_closed),
             was_warned: context.may_be_replaced(identity.cluster, round),
             began_empty: bootstrap::began_empty(identity),
             next_successor_check: context.now,
@@ -182,7 +190,8 @@ impl Running {
         context.schedule_tick_in(POLL_INTERVAL);
         let own = round.own.as_ref()?;
         let has_served = self.has_asked;
-        self.has_asked |= !self.awaits_slow_successor(context, own, round);
+        self.awaits_successor = !has_served && self.must_await_successor(context, own, round);
+        self.has_asked = !self.awaits_successor;
         for report in round.reports() {
             self.unmigrated.retain(|node, _| *node != report.node && report.members_version == 0);
         }
@@ -225,10 +234,11 @@ impl Running {
 
     /// Returns whether this voter must not begin to serve, because a host that may run a successor has
     /// neither answered nor failed. Its name may be slow to resolve if a name server was lost with the site.
-    fn awaits_slow_successor(&self, context: &Context, own: &Report, round: &Round) -> bool {
+    /// Beside a serving peer, waiting would prevent nothing, and would prolong a rolling restart.
+    fn must_await_successor(&self, context: &Context, own: &Report, round: &Round) -> bool {
         round.has_slow_host
             && own.voters.contains(&own.node)
-            && (self.was_warned || context.expects_successor(own))
+            && (self.was_warned || (context.expects_successor(own) && !self.has_serving_peer))
             && self.started.is_some_and(|started| context.now < started + LONGEST_WAIT)
     }
 
@@ -272,6 +282,11 @@ impl Running {
         let conflicts = others().filter_map(|host| self.conflict(host, own, serves));
         if let Some(Conflict { stops, kind, text }) = conflicts.min_by_key(|it| !it.stops) {
             return (if stops { Service::OtherCluster } else { Service::Open }, Some((kind, text)));
+        }
+        if self.awaits_successor {
+            let text = "a standby's host may run a successor of this cluster, so this node will not \
+                        serve clients until that host has answered, or the attempt has timed out";
+            return (Service::OtherCluster, Some(("other-cluster", text.to_owned())));
         }
         let names = others().map(|host| host.name.as_str());
         let absent = Vec::from_iter(names.filter(|name| !self.seen_members.contains(*name)));

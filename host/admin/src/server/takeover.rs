@@ -56,9 +56,12 @@ impl Admin {
 
     /// Returns what this node tells others of takeovers.
     pub(crate) fn takeover_summary(&self, status: &Status) -> Summary {
-        let summary =
-            self.standing.borrow().marks.summary(self.settings.names.cluster, status.last.index);
-        Summary { is_configured_standby: self.settings.kind == NodeKind::Standby, ..summary }
+        let standing = self.standing.borrow();
+        Summary {
+            is_closed: standing.service != Service::Open,
+            is_configured_standby: self.settings.kind == NodeKind::Standby,
+            ..standing.marks.summary(self.settings.names.cluster, status.last.index)
+        }
     }
 
     fn state(&self, LifecycleSettings { marks, others, .. }: LifecycleSettings) -> State {

@@ -41,7 +41,7 @@ impl Drop for Reserved {
 pub fn allows(command: &str, is_short: bool) -> bool {
     match command.split('|').next().unwrap_or_default() {
         "auth" | "raft.status" | "raft.history" | "raft.member" => true,
-        "raft.record" | "raft.traffic" => true,
+        "raft.record" | "raft.traffic" | "raft.takeover" => true,
         "info" | "config" | "select" | "scan" | "del" | "unlink" | "flushdb" | "flushall" => {
             is_short
         }

@@ -71,9 +71,12 @@ fn swap(options: &Takeover) -> anyhow::Result<()> {
 }
 
 /// Returns the error of a command that has changed nothing. A node that refuses this process's
-/// secret or password looks lost to the decisions, so that is named too.
+/// secret or password, or has no free connection, looks lost to the decisions, so that is named too.
 fn refusal(why: &str, hosts: &Hosts) -> anyhow::Error {
-    let denied = hosts.silent.iter().filter(|(_, why)| matches!(why, Unanswered::Denied { .. }));
+    let denied = hosts
+        .silent
+        .iter()
+        .filter(|(_, why)| matches!(why, Unanswered::Denied { .. } | Unanswered::Busy));
     let denied = String::from_iter(denied.map(|(address, why)| format!(". {address}: {why}")));
     unchanged(Failure::new(exit::FAILED, text::plain(&format!("{why}{denied}")))).into()
 }

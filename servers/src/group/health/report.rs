@@ -73,6 +73,8 @@ pub struct TakeoverSummary {
     pub is_superseded: bool,
     /// That cluster, if it has replaced this node's own, and is not merely a rival.
     pub successor: Option<ClusterId>,
+    /// It does not serve clients, or not yet.
+    pub is_closed: bool,
     /// Its configuration says that it joins as a standby.
     pub is_configured_standby: bool,
     /// The clusters that an operator has abandoned for its own.

@@ -32,6 +32,7 @@ impl Marks {
                 .stop_of(cluster)
                 .filter(|it| !it.is_for_rival)
                 .and_then(|it| it.successor),
+            is_closed: false,
             is_configured_standby: false,
             abandoned: self.abandoned_for(cluster).collect(),
             sites: self.sites.clone(),

@@ -54,6 +54,26 @@ fn only_a_successor_with_the_secret_stops_a_node() {
     }
 }
 
+/// Like [`two_sites`], when all voters have just started.
+fn after_an_outage() -> Scene {
+    let mut scene = two_sites(true);
+    let takeover = Summary { is_closed: true, ..Summary::default() };
+    scene.answers.insert("a", HostAnswer::Report(Report { takeover, ..report(A) }));
+    scene.answers.remove("b");
+    scene.finds_intact();
+    scene
+}
+
+#[test]
+fn after_an_outage_a_node_refuses_clients_until_its_silent_standbys_have_timed_out() {
+    let mut scene = after_an_outage();
+    let silent = [("b", HostAnswer::Silent("packets vanish".into()))];
+    pass_with_delay(&mut scene, 6, &silent, 10);
+    assert_eq!(standing(&scene), (Service::OtherCluster, Some("other-cluster")));
+    pass_with_delay(&mut scene, 14, &silent, 10);
+    assert_eq!(standing(&scene), (Service::Open, None));
+}
+
 #[test]
 fn a_node_asks_its_silent_standbys_before_it_serves() {
     let mut scene = two_sites(true);
@@ -61,7 +81,7 @@ fn a_node_asks_its_silent_standbys_before_it_serves() {
     scene.finds_intact();
     scene.pass(1);
     assert_eq!(standing(&scene).0, Service::Pending);
-    pass_with_delay(&mut scene, 16, &[("b", HostAnswer::Silent("packets vanish".into()))], 10);
+    scene.pass(3);
     assert_eq!(standing(&scene).0, Service::Open, "an absent standby blocks nothing");
     scene.answers.insert("b", successor(CLUSTER));
     scene.pass(4);
@@ -79,11 +99,9 @@ fn a_node_asks_its_silent_standbys_before_it_serves() {
 #[test]
 fn a_node_never_serves_beside_a_successor_that_answers_slowly() {
     for delay in [5, 10, 15] {
-        let mut scene = two_sites(true);
-        scene.answers.remove("b");
-        scene.finds_intact();
+        let mut scene = after_an_outage();
         pass_with_delay(&mut scene, 4 * delay, &[("b", successor(CLUSTER))], delay);
-        assert_eq!(standing(&scene).0, Service::OtherCluster, "{delay} s");
+        assert_eq!(standing(&scene), (Service::OtherCluster, Some("superseded")), "{delay} s");
         let opens = |it: &Action| matches!(it, Action::Publish(it) if it.service == Service::Open);
         assert!(!scene.actions.iter().any(opens), "{delay} s");
     }

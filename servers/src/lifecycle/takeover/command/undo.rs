@@ -61,6 +61,7 @@ impl View<'_> {
         match self.command.goal {
             Goal::Resume if !is_unfinished && self.abandoned().is_empty() => {
                 self.refuse_unseen_successor()?;
+                self.refuse_silent_voters()?;
                 self.await_service()
             }
             Goal::Resume => self.await_service(),
@@ -81,6 +82,22 @@ impl View<'_> {
             "no node of this cluster has seen a successor, so there is none to abandon. If {} have \
              taken over, they will stop this cluster when they start. To keep this cluster, move \
              their data directories away first",
+            list(&silent)
+        ))
+    }
+
+    /// Fails if a silent voter may have stopped for a successor. It would pass that on when it starts.
+    fn refuse_silent_voters(self) -> Result<(), String> {
+        let newest = self.old().max_by_key(|host| host.last);
+        let mut silent = newest.map(|host| host.with_role(Role::Voter)).unwrap_or_default();
+        silent.retain(|name| self.is_included(name) && self.named(name).is_none());
+        if silent.is_empty() {
+            return Ok(());
+        }
+        Err(format!(
+            "no running node has seen a successor, but these voters do not answer, and may have: {}. \
+             Start them, and repeat the command; or empty their data directories, and add --without \
+             for each",
             list(&silent)
         ))
     }

@@ -64,6 +64,13 @@ fn a_takeover_that_would_fail_or_do_harm_is_refused_with_its_cause() {
 }
 
 #[test]
+fn resuming_is_not_done_while_a_silent_voter_may_know_a_successor() {
+    let hosts = standbys();
+    let step = Command::new(Goal::Resume, BTreeSet::new(), &hosts).expect("a cluster").next(&hosts);
+    assert!(matches!(&step, Step::Blocked(why) if why.contains("and may have: a.")), "{step:?}");
+}
+
+#[test]
 fn requests_and_marks_are_read_as_they_were_written_and_cut_ones_do_no_harm() {
     let Step::Order(orders) = force(&standbys()) else { panic!("no plan") };
     let Request::Prepare(plan) = orders[0].1.clone() else { panic!("{orders:?}") };
