@@ -138,6 +138,10 @@ class Dict(_Object):
     def __iter__(self) -> Iterator[str]:
         return (key for key, _ in self.items())
 
+    def keys(self) -> list[str]:
+        """Return the keys. Without this method, `dict(self)` would take each key for a pair."""
+        return list(self)
+
 
 class Queue(_Object):
     """A first-in, first-out queue. Get one from `Node.queue`."""

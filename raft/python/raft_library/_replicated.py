@@ -7,7 +7,7 @@ import inspect
 import itertools
 import threading
 import traceback
-from collections.abc import Callable, MutableMapping, MutableSequence, MutableSet
+from collections.abc import Callable, MutableMapping, MutableSequence, MutableSet, Sequence
 from types import SimpleNamespace
 from typing import Any, ClassVar, Concatenate, Generic, ParamSpec, Protocol, TypeVar, overload
 
@@ -18,6 +18,8 @@ P = ParamSpec("P")
 R = TypeVar("R")
 
 _MUTABLE = (MutableSequence, MutableMapping, MutableSet, SimpleNamespace, itertools.count)
+# Number of ways to call a method that are remembered, since checking one takes longer than a call.
+_REMEMBERED_SHAPES = 64
 
 
 class Declared(Generic[P, R]):
@@ -38,6 +40,19 @@ class Declared(Generic[P, R]):
         self.function: Any = function
         self.writes, self.since, self.stale = writes, since, stale
         self.__doc__ = function.__doc__
+        self._accepted: set[tuple[object, ...]] = set()
+
+    def check_arguments(self, args: Sequence[Any], kwargs: dict[str, Any]) -> None:
+        """Raise a `TypeError` unless the method's parameters accept these arguments."""
+        shape = (len(args), *kwargs)
+        if shape in self._accepted:
+            return
+        try:
+            inspect.signature(self.function, follow_wrapped=False).bind(None, *args, **kwargs)
+        except TypeError as error:
+            raise TypeError(f"{self.function.__name__}(): {error}") from None
+        if len(self._accepted) < _REMEMBERED_SHAPES:
+            self._accepted.add(shape)
 
     def __get__(self, instance: object, owner: type | None = None) -> Method[P, R]:
         method: Method[P, R] = self.function.__get__(instance, owner)
@@ -159,6 +174,11 @@ def _is_fatal(error: Exception) -> bool:
         return isinstance(error.errno, int)  # `PermissionError("not yours", user)` is ordinary
     if isinstance(error, ExceptionGroup):
         return any(_is_fatal(each) for each in error.exceptions)
+    # A restarted node applies its log while the program's modules may still be loading.
+    if isinstance(error, NameError):
+        return not isinstance(error, UnboundLocalError)
+    if isinstance(error, AttributeError):
+        return inspect.ismodule(error.obj)
     return isinstance(error, MemoryError | RecursionError | ImportError | SystemError)
 
 
@@ -187,6 +207,9 @@ class Runner:
         except Exception as error:
             if _is_fatal(error):
                 raise
+            if isinstance(error, TypeError):
+                # The caller's version of the method has accepted these arguments.
+                method.check_arguments(args, kwargs)
             return _detach(error)
 
     def query(self, state: Replicated, name: str, arguments: bytes, time: float) -> object:
@@ -279,6 +302,7 @@ class Proxy:
 
 def _bind(name: str, declared: Declared[..., Any], send: Send) -> Method[..., Any]:
     def submit(*args: Any, **kwargs: Any) -> Call[Any]:
+        declared.check_arguments(args, kwargs)
         return send(name, declared, encode_arguments(name, args, kwargs))
 
     return Method(submit)

@@ -34,6 +34,7 @@ def test_a_dictionary(node: raft.Node[Store]) -> None:
     assert (jobs.set_if_absent("b", 1), jobs.set_if_absent("c", (1,))) == (False, True)
     assert jobs.items() == [("aa", None), ("b", Job("b", ["x"])), ("c", (1,))]
     assert (jobs["aa"], jobs.get("z", 5), "aa" in jobs, "z" in jobs) == (None, 5, True, False)
+    assert dict(jobs) == dict(jobs.items())
     del jobs["aa"]
     assert (list(jobs), len(jobs), jobs.delete("aa")) == (["b", "c"], 2, False)
     with pytest.raises(KeyError):

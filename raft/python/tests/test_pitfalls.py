@@ -5,6 +5,7 @@ import re
 import threading
 import time
 import traceback
+from collections.abc import Callable
 
 import apps
 import pytest
@@ -52,7 +53,15 @@ def test_a_method_that_catches_its_interruption_has_no_result(node: raft.Node[St
 
 
 @pytest.mark.parametrize(
-    "name", ["MemoryError", "RecursionError", "ImportError", "SystemExit", "FileNotFoundError"]
+    "name",
+    [
+        "MemoryError",
+        "RecursionError",
+        "ImportError",
+        "NameError",
+        "SystemExit",
+        "FileNotFoundError",
+    ],
 )
 def test_a_fatal_error_names_its_entry_and_corrected_code_recovers(
     site: Site, node: raft.Node[Store], name: str, caplog: pytest.LogCaptureFixture
@@ -69,6 +78,27 @@ def test_a_fatal_error_names_its_entry_and_corrected_code_recovers(
         rf"log entry \d+ has failed:\nTraceback(?s:.*)apps.py(?s:.*){name}", caplog.text
     )
     assert site.start(CorrectedStore).call.get() == (10 if is_of_system else 11)
+
+
+@pytest.mark.parametrize(
+    "add",
+    [
+        lambda self, amount: defined_later(amount),  # type: ignore[name-defined]  # noqa: F821
+        lambda self, amount: re.defined_later(amount),  # type: ignore[attr-defined]
+        lambda self: None,
+    ],
+    ids=["a missing name", "a module that is still loading", "other parameters"],
+)
+def test_a_program_that_cannot_run_a_logged_command_stops_and_loses_nothing(
+    site: Site, node: raft.Node[Store], add: Callable[..., object]
+) -> None:
+    node.call.add(10)
+    node.stop()
+    incomplete: type[Store] = type("Incomplete", (Store,), {"add": raft.command(add)}, name="store")
+    with pytest.raises(raft.Error, match=r"entry \d+ has raised"):
+        with site.start(incomplete) as restarted:
+            restarted.wait()
+    assert site.start(Store).call.get() == 10
 
 
 @pytest.mark.parametrize("how", ["in Python", "with the GIL held"])
