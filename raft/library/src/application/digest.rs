@@ -8,7 +8,7 @@
 use std::any::type_name;
 
 use serde::de::value::Error;
-use serde::ser::Error as _;
+use serde::ser::{Error as _, SerializeMap as _};
 use serde::{Serialize, Serializer, ser};
 use siphasher::sip::SipHasher13;
 
@@ -157,7 +157,26 @@ impl<const IS_FINGERPRINT: bool> Serializer for Hashing<IS_FINGERPRINT> {
             path.starts_with("&[") || LISTS.iter().any(|list| path.ends_with(list))
         };
         let mut parts = self.parts("seq", "", is_list)?;
-        elements.into_iter().try_for_each(|element| parts.add(&element))?;
+        let mut elements = elements.into_iter().peekable();
+        if elements.peek().is_none() {
+            // No element shows its type.
+            return Ok(self.typed(type_name::<I::Item>(), parts.sum));
+        }
+        elements.try_for_each(|element| parts.add(&element))?;
+        Ok(parts.sum)
+    }
+
+    fn collect_map<K, V, I>(self, entries: I) -> Hashed
+    where
+        K: Serialize,
+        V: Serialize,
+        I: IntoIterator<Item = (K, V)>,
+    {
+        let (mut parts, mut entries) = (self.serialize_map(None)?, entries.into_iter().peekable());
+        if entries.peek().is_none() {
+            return Ok(self.typed(type_name::<(K, V)>(), parts.sum));
+        }
+        entries.try_for_each(|(key, value)| parts.serialize_entry(&key, &value))?;
         Ok(parts.sum)
     }
 

@@ -4,6 +4,7 @@ mod invariants;
 mod model;
 mod snapshots;
 
+use std::collections::HashMap;
 use std::fmt::Debug;
 
 use messages::Level;
@@ -104,6 +105,9 @@ fn what_serde_cannot_read_back_is_refused() {
     refused(Either::<f32, f64>::Second(0.1));
     refused(Either::<f32, f64>::Second(0.5));
     refused(Either::<u8, u64>::Second(5));
+    refused(Either::<Vec<i64>, Vec<String>>::Second(Vec::new()));
+    refused(Either::<HashMap<u8, u8>, HashMap<u8, String>>::Second(HashMap::new()));
+    assert!(encode(&Either::<Vec<i64>, Vec<String>>::First(Vec::new()), Level::NEWEST).is_ok());
     refused(Either::<i64, u64>::Second(5));
     refused(Either::<f64, u64>::Second(5));
     refused(Either::<char, String>::Second("x".into()));

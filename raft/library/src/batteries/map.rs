@@ -69,18 +69,18 @@ impl<K: Value, V: Value> Map<K, V> {
 
     /// Removes a key. Returns whether it was there.
     pub async fn remove(&self, key: &(impl EncodesAs<K> + ?Sized)) -> Result<bool, Error> {
-        self.0.write(Write::Put(encode(key)?, None)).await
+        self.0.write(Write::Put(storable::<K>(key)?, None)).await
     }
 
     /// Returns the value of a key.
     pub async fn get(&self, key: &(impl EncodesAs<K> + ?Sized)) -> Result<Option<V>, Error> {
-        let value: Option<Bytes> = self.0.read(Read::Get(encode(key)?)).await?;
+        let value: Option<Bytes> = self.0.read(Read::Get(storable::<K>(key)?)).await?;
         value.map(decode).transpose()
     }
 
     /// Returns whether a key has a value.
     pub async fn contains_key(&self, key: &(impl EncodesAs<K> + ?Sized)) -> Result<bool, Error> {
-        self.0.read(Read::Contains(encode(key)?)).await
+        self.0.read(Read::Contains(storable::<K>(key)?)).await
     }
 
     /// Returns one page of entries, ordered by their encoded keys. The page starts after the key

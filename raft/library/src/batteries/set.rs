@@ -34,12 +34,12 @@ impl<T: Value> Set<T> {
 
     /// Removes a member. Returns whether it was there.
     pub async fn remove(&self, member: &(impl EncodesAs<T> + ?Sized)) -> Result<bool, Error> {
-        self.0.write(Write::Put(encode(member)?, None)).await
+        self.0.write(Write::Put(storable::<T>(member)?, None)).await
     }
 
     /// Returns whether the set contains `member`.
     pub async fn contains(&self, member: &(impl EncodesAs<T> + ?Sized)) -> Result<bool, Error> {
-        self.0.read(Read::Contains(encode(member)?)).await
+        self.0.read(Read::Contains(storable::<T>(member)?)).await
     }
 
     /// Returns one page of members, ordered by their encoded bytes. The page starts after the

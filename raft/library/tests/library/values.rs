@@ -2,6 +2,7 @@
 
 use std::path::Path;
 
+use library::batteries::{self, Batteries, Objects};
 use library::{
     Application, At, Builder, Consistency, Event, Handle, Level, LogIndex, LogPosition, LogTime,
     MemoryMachine, Node, ProposeError, Term,
@@ -81,6 +82,26 @@ async fn keeps_some_none(site: &Site, node: Handle<Setting>) {
 async fn some_none_survives_commands_replies_events_and_a_restart() {
     let site = Site::new(1);
     keeps_some_none(&site, site.start(0, setting()).await).await;
+}
+
+#[tokio::test]
+async fn batteries_never_take_some_none_for_another_key() {
+    let site = Site::new(1);
+    let nodes = site.start_all(|_| Node::builder_of_bytes("objects", Objects::default)).await;
+    let batteries = Batteries::with_handle(&nodes[0]);
+    let (map, set) = (batteries.map::<Limit, u8>("map"), batteries.set::<Limit>("set"));
+    map.insert(&None, &1).await.unwrap();
+    set.insert(&None).await.unwrap();
+    for refused in [
+        map.get(&Some(None)).await.map(drop),
+        map.contains_key(&Some(None)).await.map(drop),
+        map.remove(&Some(None)).await.map(drop),
+        set.contains(&Some(None)).await.map(drop),
+        set.remove(&Some(None)).await.map(drop),
+    ] {
+        assert!(matches!(refused, Err(batteries::Error::Unencodable(_))), "{refused:?}");
+    }
+    assert_eq!((map.get(&None).await, set.contains(&None).await), (Ok(Some(1)), Ok(true)));
 }
 
 #[tokio::test]
