@@ -9,7 +9,8 @@ mod failure_backpressure;
 mod idle_detection;
 mod obsolete;
 mod receiving;
-mod sending;
+#[doc(hidden)]
+pub mod sending;
 mod witness_snapshots;
 
 use std::collections::BTreeMap;

@@ -2,8 +2,11 @@
 //! the configured rate, and given up without progress. A node never sends parts in a term that it
 //! does not lead. The server runs without threads.
 
+use messages::{NodeId, Term};
 use servers::group::server::ServerSettings;
-use states::Decision;
+use servers::group::snapshots::sending::Sending;
+use states::{Config, Decision, Time};
+use unit_tests::snapshot_files::meta;
 
 use crate::snapshot_leader::{Leading, NEEDY, Wanted};
 
@@ -134,4 +137,27 @@ fn whoever_follows_sends_no_part_that_was_read_while_it_led() {
     leader.turn();
     assert!(leader.term() > led);
     assert_eq!(leader.sent, []);
+}
+
+#[test]
+fn a_voter_interrupts_a_learner_unless_its_own_transfer_has_stalled() {
+    let (meta, standbys) = (meta(Leading::snapshot()), [NodeId(4), NodeId(5)]);
+    let begun = |sending: &mut Sending, needy: &[NodeId]| {
+        sending.add(needy.to_vec());
+        sending.prefer_voters(&meta.membership);
+        sending.ask_how_far(Time(0), Term(1), Some((&meta, 1_000))).map(|(to, _)| to)
+    };
+    let mut sending = Sending::new(&quickly(), &Config::default());
+    assert_eq!(begun(&mut sending, &standbys), Some(standbys[0]));
+    assert_eq!(begun(&mut sending, &[NEEDY]), Some(NEEDY));
+    for standby in [standbys[1], standbys[0]] {
+        sending.abort();
+        assert_eq!(begun(&mut sending, &[]), Some(standby));
+    }
+
+    assert_eq!(begun(&mut sending, &[NEEDY]), Some(NEEDY));
+    let leader = Leading::with_snapshot_of(1_000, quickly());
+    assert!(sending.give_up(Time(60_000_000), leader.state()).is_some());
+    assert_eq!(begun(&mut sending, &[standbys[0]]), Some(standbys[0]));
+    assert_eq!(begun(&mut sending, &[NEEDY]), None);
 }

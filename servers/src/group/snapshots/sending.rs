@@ -27,7 +27,7 @@ const TIMEOUT: u64 = 4;
 const CHECKED: u64 = 32;
 
 /// The followers that need a snapshot, and the present transfer.
-pub(crate) struct Sending {
+pub struct Sending {
     /// Followers that wait for their turn.
     needy: VecDeque<NodeId>,
     transfer: Option<Transfer>,
@@ -64,6 +64,7 @@ struct Transfer {
 }
 
 impl Sending {
+    /// Creates the state of a leader that nobody needs a snapshot from.
     pub fn new(settings: &ServerSettings, config: &Config) -> Sending {
         let part = settings.snapshot_part.max(1);
         Sending {
@@ -89,11 +90,11 @@ impl Sending {
         self.transfer.is_none() && !self.needy.is_empty()
     }
 
-    pub fn has_needy(&self) -> bool {
+    pub(crate) fn has_needy(&self) -> bool {
         !self.needy.is_empty()
     }
 
-    pub fn take_needy(&mut self) -> Vec<NodeId> {
+    pub(crate) fn take_needy(&mut self) -> Vec<NodeId> {
         self.needy.drain(..).collect()
     }
 
@@ -278,44 +279,5 @@ impl Transfer {
     /// Returns whether another part may be sent before the next reply.
     fn has_room(&self, window: u64) -> bool {
         !self.asked && self.sent < self.size && self.sent < self.taken + window
-    }
-}
-
-#[cfg(test)]
-mod tests {
-    use messages::{Level, LogTime};
-
-    use super::*;
-
-    const VOTER: NodeId = NodeId(3);
-    const STANDBYS: [NodeId; 2] = [NodeId(4), NodeId(5)];
-
-    /// Returns the follower that is served once these are added.
-    fn served(sending: &mut Sending, needy: &[NodeId]) -> Option<NodeId> {
-        let meta = SnapshotMeta {
-            position: LogPosition::new(5, 1),
-            time: LogTime(0),
-            membership: Membership::of([1, 2, 3].map(NodeId)).into(),
-            level: Level::NEWEST,
-            wall: 0,
-            fences: Vec::new(),
-            roles: Default::default(),
-        };
-        sending.add(needy.to_vec());
-        sending.prefer_voters(&meta.membership);
-        sending.ask_how_far(Time(0), Term(1), Some((&meta, 1_000)));
-        sending.transfer.as_ref().map(|transfer| transfer.to)
-    }
-
-    #[test]
-    fn a_voter_interrupts_a_learner_unless_it_has_stalled() {
-        let mut sending = Sending::new(&ServerSettings::default(), &Config::default());
-        assert_eq!(served(&mut sending, &STANDBYS), Some(STANDBYS[0]));
-        assert_eq!(served(&mut sending, &[VOTER]), Some(VOTER));
-        assert_eq!(sending.needy, [STANDBYS[1], STANDBYS[0]]);
-
-        sending.transfer = None;
-        sending.stalled.insert(VOTER);
-        assert_eq!(served(&mut sending, &[VOTER]), Some(STANDBYS[1]));
     }
 }
