@@ -5,7 +5,7 @@ import queue
 import socket
 from concurrent.futures import ThreadPoolExecutor
 from dataclasses import make_dataclass
-from typing import assert_type
+from typing import Any, assert_type
 
 import pytest
 from apps import Job, Store
@@ -61,7 +61,7 @@ def test_a_queue_gives_each_item_to_one_caller(site: Site) -> None:
 
 def test_an_item_that_cannot_be_decoded_stays_in_the_queue(node: raft.Node[Store]) -> None:
     jobs = node.queue("jobs")
-    newer = raft.register(make_dataclass("Upgraded", ["id", "priority"]))
+    newer: Any = raft.register(make_dataclass("Upgraded", ["id", "priority"]))
     jobs.put(newer(1, 5))
     raft.register(make_dataclass("Upgraded", ["id"]))
     call = jobs.get.submit()

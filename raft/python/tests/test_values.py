@@ -221,7 +221,8 @@ def test_an_unsupported_initial_state_is_reported_at_the_start(site: Site) -> No
 def test_state_that_snapshots_would_miss_is_refused() -> None:
     with pytest.raises(TypeError, match="Shared.items is a mutable class attribute"):
         type("Shared", (raft.Replicated,), {"items": []})
-    for value in Job("a", []), ([],), collections.deque(), itertools.count(), bytearray():
+    mutable: list[Any] = [Job("a", []), ([],), collections.deque(), itertools.count(), bytearray()]
+    for value in mutable:
         with pytest.raises(TypeError, match="Shared.value is a mutable class attribute"):
             type("Shared", (raft.Replicated,), {"value": value})
     for base in dict, list, set, collections.Counter, collections.deque, random.Random:
