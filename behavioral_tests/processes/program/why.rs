@@ -2,6 +2,7 @@
 //! and gone.
 
 use crate::common::cluster::{Cluster, await_some};
+use crate::common::shape::Shape;
 use crate::program::output::{done, failed, run};
 
 /// Returns what a command says, with all nodes to ask.
@@ -38,6 +39,8 @@ fn each_change_of_the_leader_has_its_reason() {
         let said = says(&cluster, "why-no-leader");
         said.contains("1 of 3 voters answer, and a leader needs the votes of 2").then_some(())
     });
-    assert!(says(&cluster, "why-no-leader").contains("raft recover"));
+    let advice =
+        if Shape::current().standbys() > 0 { "raft takeover --force" } else { "raft recover" };
+    assert!(says(&cluster, "why-no-leader").contains(advice));
     failed(&run(&["why-leader", "--at", &cluster.address(left)]), 69, "no leader");
 }

@@ -47,13 +47,16 @@ fn this_version_and_older_ones_exclude_each_other() {
 }
 
 #[test]
-#[cfg(target_os = "linux")]
-fn an_older_version_is_noticed_although_its_lock_file_was_deleted() {
+fn on_linux_an_older_version_is_noticed_although_its_lock_file_was_deleted() {
     let directory = tempfile::tempdir().unwrap();
     fs::write(directory.path().join(storage::superblock::FILE), "").unwrap();
     let _older = lock_only_the_file(directory.path()).unwrap();
     fs::remove_file(directory.path().join(LOCK)).unwrap();
-    assert_in_use(directory.path());
+    if servers::os::is_linux() {
+        assert_in_use(directory.path());
+    } else {
+        DirectoryDisk::open(directory.path()).expect("only /proc shows the older process");
+    }
 }
 
 #[test]

@@ -91,8 +91,11 @@ fn a_disputed_node_installs_no_snapshot_and_can_take_over() {
 fn a_disputed_node_is_neither_dispensable_nor_abandoned() {
     let settings = [("RAFT_WITNESS_LOG", "1MiB"), ("RAFT_WITNESS_ABANDON_AFTER", "1s")];
     let (mut cluster, wrong, right) = with_wrong_leader(&settings);
-    let health = await_some("a verdict that only the witness may stop", || {
-        Some(cluster.status(wrong)["health"].take()).filter(|it| it["dispensable"] == json!(["3"]))
+    let health = await_some("a verdict that, of the voters, only the witness may stop", || {
+        let health = cluster.status(wrong)["health"].take();
+        let dispensable = health["dispensable"].as_array()?;
+        let may_stop = ["1", "2", "3"].map(|name| dispensable.contains(&json!(name)));
+        (may_stop == [false, false, true]).then_some(health)
     });
     assert_eq!(health["survives"], 0);
 
