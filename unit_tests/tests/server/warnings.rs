@@ -407,6 +407,13 @@ fn a_node_says_itself_that_its_directory_is_old() {
 }
 
 #[test]
+fn a_node_with_a_longer_log_does_not_call_its_directory_old() {
+    let mut scene = Scene::follower();
+    scene.decisions = vec![Decision::Mismatched(SECOND, LogPosition::new(60, 4))];
+    scene.is_quiet(60);
+}
+
+#[test]
 fn a_hanging_disk_of_its_own_is_told_by_whatever_node() {
     for mut scene in [Scene::leader(), Scene::follower()] {
         for round in 0..20 {

@@ -5,7 +5,7 @@
 use std::collections::BTreeSet;
 use std::time::Duration;
 
-use messages::{NodeId, Term};
+use messages::{LogIndex, NodeId, Term};
 use states::{Decision, Micros, Role, Space, Time};
 
 use super::follower_lag::Pace;
@@ -325,7 +325,10 @@ fn recovering(view: &View<'_>) -> Vec<Finding> {
 fn lacking(view: &View<'_>) -> Vec<Finding> {
     // A node with a full disk takes no entries, so it lacks those that a leader has sent ahead.
     let is_unexplained = view.log_rests && view.status.space == Space::Enough;
-    let Some((leader, at)) = view.signs.lacking.filter(|_| is_unexplained) else {
+    // If this log reaches that far with other entries, the leader may be the one with the old copy.
+    let is_beyond_end = |(_, at): &(NodeId, LogIndex)| *at > view.status.last.index;
+    let Some((leader, at)) = view.signs.lacking.filter(|it| is_unexplained && is_beyond_end(it))
+    else {
         return impossible(view);
     };
     let (node, end) = (view.node(leader), view.status.last);
