@@ -220,4 +220,6 @@ fn a_leader_stays_if_the_requests_of_all_followers_wait_for_their_disks() {
     bench.slow_disks(&[]);
     write_through(&mut bench, &[2, 3], 90);
     assert_eq!(term(&bench, 1), before);
+    // A transfer that fails leaves the term unchanged, but holds back writes meanwhile.
+    assert_eq!(bench.server_mut(1).finished_admin_requests(), []);
 }

@@ -29,6 +29,7 @@ mod log;
 mod lost_data;
 mod quorum;
 mod snapshots;
+mod stalls;
 mod tables;
 mod witness;
 
