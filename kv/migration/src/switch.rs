@@ -96,7 +96,7 @@ trait Way {
 
     /// Returns whether the replica is known to take writes. Writes are paused meanwhile, so this must
     /// not wait long.
-    fn is_open(&mut self) -> bool;
+    fn replica_accepts_writes(&mut self) -> bool;
 
     /// Leaves the master as it was before the fence. Returns a sentence about that.
     fn lift(&mut self) -> String;
@@ -254,13 +254,13 @@ fn guide(
 /// Lifts the fence, unless another switch has opened the replica. That one checks the fence after
 /// opening, and this one checks the replica after lifting, so at least one of them notices a race.
 fn lift_unless_open(way: &mut dyn Way) -> String {
-    if way.is_open() {
+    if way.replica_accepts_writes() {
         return "The fence stays in place, because the destination accepts writes: another switch \
                 has completed, or the migration was cancelled."
             .to_owned();
     }
     let lifted = way.lift();
-    if way.is_open() && way.is_unfenced() { fence_again(way) } else { lifted }
+    if way.replica_accepts_writes() && way.is_unfenced() { fence_again(way) } else { lifted }
 }
 
 /// Restores the fence after both sides have accepted writes. Returns what the user has to know.

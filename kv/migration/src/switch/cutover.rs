@@ -194,7 +194,7 @@ impl Way for Inward {
         self.settings.is_some() && is_fenced(&self.server).is_ok_and(|is_fenced| !is_fenced)
     }
 
-    fn is_open(&mut self) -> bool {
+    fn replica_accepts_writes(&mut self) -> bool {
         let phase = self.ours.cluster().ok().and_then(Link::phase_at_once);
         phase == Some(Phase::Ended)
     }

@@ -302,7 +302,7 @@ impl Way for Outward {
         self.link.status().is_ok_and(|status| !status.phase.is_open())
     }
 
-    fn is_open(&mut self) -> bool {
+    fn replica_accepts_writes(&mut self) -> bool {
         let Ok(mut old) = self.server.connect() else { return false };
         let replication = self.server.info(&mut old, "replication");
         replication.is_ok_and(|it| it.text("role") == Some("master"))

@@ -114,11 +114,7 @@ fn restore(Sources { backup, archive }: Sources) -> Result<Passed, Failure> {
     let of_backup = backup.as_ref().map(of_backup).transpose()?;
     let of_archive = archive.map(of_archive).transpose()?;
     let both = |first: Passed, second: Passed| Passed {
-        report: format!(
-            "{}
-{}",
-            first.report, second.report
-        ),
+        report: format!("{}\n{}", first.report, second.report),
         ..second
     };
     Ok(of_backup.into_iter().chain(of_archive).reduce(both).expect("`choose` finds a source"))

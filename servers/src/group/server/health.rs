@@ -214,7 +214,7 @@ impl<M: StateMachine> Server<M> {
         self.health.results.on_report(id, &report, self.now);
         let unresponsive_leader = self.unresponsive_leader();
         let leads = self.state().role() == Role::Leader;
-        // The leader must know the links of a learner before it promotes that.
+        // The leader must know a learner's links before promoting the learner.
         let joining = members.learners.iter().filter(|it| it.joins && it.node != id && !leads);
         let report = HealthReport {
             recently_heard_voters: members
