@@ -100,7 +100,7 @@ lint_python() {
     env -C "$1" "$PWD/target/linters/bin/ruff" format --no-cache --check .
 }
 
-newest_release() { echo 55fd454a; }
+newest_release() { echo 09bffddc; }
 
 build_version() {
     local source=target/released/source
