@@ -109,8 +109,8 @@ class Due(Project):
         self.assertEqual(self.due(), {"deploy"})
 
     def test_a_path_that_does_not_exist_is_an_error(self) -> None:
-        self.write(".ci/slow/api.sh", "# paths: gone\n")
-        self.assertIn("api.sh names gone", self.ci("due", status=1))
+        self.write(".ci/slow/fuzz.sh", "# paths: gone\n")
+        self.assertIn("fuzz.sh names gone", self.ci("due", status=1))
 
     def test_a_committed_failure_is_rejected_even_if_the_file_is_replaced(self) -> None:
         git = ["git", "-c", "user.name=test", "-c", "user.email=test@example.com"]

@@ -5,6 +5,7 @@ tools=$PWD/target/tools/scripts/bin
 "$tools/actionlint" -shellcheck "$tools/shellcheck"
 lint_python .ci
 target/linters/bin/python -m mypy --strict --cache-dir target/mypy .ci/*.py
+target/linters/bin/ruff check --no-cache behavioral_tests
 
 step "tests of .ci"
 .ci/test_run.py

@@ -57,7 +57,7 @@ jobs:
       - uses: actions/cache@v4
         with:
           path: target/released/*/raft
-          key: released-${{ hashFiles('behavioral_tests/released/*/api.txt') }}-${{ github.event_name }}
+          key: released-${{ hashFiles('behavioral_tests/released/*/answers.txt') }}-${{ github.event_name }}
 
       - uses: actions/cache@v4
         with:

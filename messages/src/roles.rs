@@ -105,7 +105,6 @@ impl Learner {
     /// Returns the value that stands for a new standby in a membership change request: a learner
     /// that replaces itself. The leader logs a plain learner instead, and marks the node as a
     /// standby in [`MemberRoles`].
-    #[doc(hidden)]
     pub fn new_standby_placeholder(node: NodeId) -> Learner {
         Learner { node, joins: false, replaces: [node].into() }
     }

@@ -11,20 +11,7 @@
 //! ```
 //!
 #![doc = include_str!("../library/src/overview.md")]
-//!
-//! The deprecated modules are internals of the program.
 
-#![allow(deprecated, reason = "this crate keeps the released names")]
-
-#[macro_use]
-mod forward;
-#[cfg(feature = "program")]
-#[deprecated(
-    since = "0.3.0",
-    note = "an internal of the program; use the library or a Redis client"
-)]
-#[allow(missing_docs, reason = "the inner packages have them")]
-mod parts;
 pub mod store;
 
 #[cfg(feature = "simulation")]
@@ -32,11 +19,6 @@ pub use library::simulation;
 pub use library::{
     Application, At, Builder, Consistency, DiskMachine, Error, Handle, MemoryMachine, Node,
     ProposeError, batteries, consensus, disk, events, monitoring, node, session, testing, untyped,
-};
-#[cfg(feature = "program")]
-pub use parts::{
-    bench, chaos, client, cluster, config, doors, exit, limits, logging, numbered, outlet, print,
-    render, status, units,
 };
 
 // These were released at the root. Globs keep them there without listing each on the first page.

@@ -1,13 +1,6 @@
 //! The key-value store: the state machine that the program `raft` replicates.
 
-#[deprecated(since = "0.3.0", note = "an internal of the store; send commands to `Store` instead")]
-#[allow(missing_docs, reason = "the inner package has them")]
-mod internals;
-
 pub use ::store::{EXPIRED_AN_ENTRY, MAX_REPLY, MAX_VALUE, Store};
-pub use internals::{
-    categories, commands, databases, dump, glob, scope, table, transactions, users,
-};
 
 /// Commands and queries, which are lists of arguments.
 pub mod arguments {

@@ -20,7 +20,6 @@
 
 pub mod background;
 pub mod group;
-#[doc(hidden)]
 pub mod histogram;
 pub mod lifecycle;
 pub mod monitoring;

@@ -235,7 +235,6 @@ impl Log {
     /// Returns the position of the last entry whose index is at most `at.index` and whose term is
     /// at most `at.term`, or the base, which is committed, if there is none. Used after a rejected
     /// AppendEntries to skip entries that cannot match.
-    #[doc(hidden)]
     pub fn last_possible_match(&self, at: LogPosition) -> LogPosition {
         let end =
             self.offset_in_memory(at.index.min(self.last().index)).map_or(0, |place| place + 1);
@@ -321,7 +320,6 @@ impl Log {
 
     /// Evicts the oldest entries from memory until the rest occupy at most `bytes` bytes. Only
     /// durable entries up to `index` are evicted. They remain part of the log, on disk.
-    #[doc(hidden)]
     pub fn evict_to_memory_limit(&mut self, index: LogIndex, bytes: usize) {
         let index = index.min(self.durable_index);
         while self.in_memory_bytes + self.in_memory_item_count * ITEM_OVERHEAD_BYTES > bytes
@@ -378,7 +376,6 @@ impl Log {
 
     /// Returns the entries that have not yet been submitted for writing to disk, and records them
     /// as part of the pending write `id`.
-    #[doc(hidden)]
     pub fn submit_unwritten(&mut self, id: WriteId) -> Vec<Entry> {
         let unwritten =
             self.entries_within_bytes(self.submitted_index.next(), usize::MAX).cloned().collect();
@@ -389,7 +386,6 @@ impl Log {
 
     /// Records that the disk write `id` and all earlier ones have completed, and advances the
     /// durable index accordingly.
-    #[doc(hidden)]
     pub fn on_write_completed(&mut self, id: WriteId) {
         while let Some((_, last)) = self.pending_writes.pop_front_if(|(write, _)| *write <= id) {
             self.durable_index = self.durable_index.max(last);

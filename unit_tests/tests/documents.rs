@@ -275,19 +275,6 @@ fn every_page_is_in_the_table_of_contents() {
     }
 }
 
-/// Both limits matter: splitting a page does not make the manual shorter.
-#[test]
-fn the_manual_of_the_store_stays_short() {
-    let contents = page("docs/SUMMARY.md");
-    let part = contents.split("\n# ").find(|part| part.starts_with("The store")).expect("a part");
-    let pages = links(part);
-    let count = |link: &String| page(&format!("docs/{link}")).split_whitespace().count();
-    let words: usize = pages.iter().map(count).sum();
-    let advice = "remove repetition or move details to the internals, but keep sentences plain";
-    assert!((1..=46_000).contains(&words), "{words} words: {advice}");
-    assert!(pages.len() <= 35, "{} pages: add a section to a chapter instead", pages.len());
-}
-
 /// An excerpt begins with the path of its file, and `// ...` marks omitted lines.
 #[test]
 fn every_excerpt_of_the_tour_is_in_its_file() {

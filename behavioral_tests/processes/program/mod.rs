@@ -27,7 +27,6 @@ mod recover_doubts;
 mod recover_until;
 mod redis_conf;
 mod released;
-mod released_names;
 mod secret;
 mod serve;
 mod shell;

@@ -40,10 +40,8 @@ pub struct NoAddress {
 
 impl Address {
     /// The client port of a member that names none.
-    #[doc(hidden)]
     pub const DEFAULT_PORT: u16 = 7001;
     /// The default port of Redis, and of a standalone node.
-    #[doc(hidden)]
     pub const REDIS_PORT: u16 = 6379;
 
     /// Parses an address to listen at or to connect to.
@@ -72,19 +70,16 @@ impl Address {
 
     /// Like [`list`](Address::list), for new nodes: `NAME=` may stand before each address, and
     /// the port may be missing.
-    #[doc(hidden)]
     pub fn named_list(text: &str) -> Result<Vec<Address>, NoAddress> {
         Address::list_by(text, Address::read_named)
     }
 
     /// Like [`list`](Address::list), with this port for hosts that have none.
-    #[doc(hidden)]
     pub fn list_at(text: &str, port: u16) -> Result<Vec<Address>, NoAddress> {
         Address::list_by(text, |part| Address::read_at(part, port))
     }
 
     /// Like [`read`](Address::read), with this port for a host that has none.
-    #[doc(hidden)]
     pub fn read_at(text: &str, port: u16) -> Result<Address, String> {
         let text = trimmed(text);
         let is_ipv6 = |text: &str| text.parse::<Ipv6Addr>().is_ok();

@@ -14,7 +14,6 @@ use messages::{ClusterId, NodeId};
 use servers::lifecycle::creation::{self, NewNode, Origin};
 use servers::storage;
 
-#[doc(hidden)]
 pub use self::protection::Protection;
 pub use crate::address::{PEER_PORT_OFFSET, SENTINEL_PORT_OFFSET};
 use crate::extended::Extended;
@@ -64,7 +63,6 @@ pub fn restore_cluster(
 }
 
 /// Like [`create_cluster`], or with an origin like [`restore_cluster`], with this protection.
-#[doc(hidden)]
 pub fn create_protected(
     origin: Option<Origin>,
     directory: &Path,
@@ -88,7 +86,6 @@ pub fn create_joining(
 }
 
 /// Like [`create_joining`], with this protection.
-#[doc(hidden)]
 pub fn create_joining_protected(
     directory: &Path,
     cluster: &Existing,

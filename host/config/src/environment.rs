@@ -4,7 +4,6 @@
 use super::Key;
 
 /// The members in one line.
-#[doc(hidden)]
 pub const MEMBERS_VARIABLE: &str = "RAFT_CLUSTER_MEMBERS";
 /// The password with which this program logs in to nodes.
 pub const PASSWORD_VARIABLE: &str = "RAFT_PASSWORD";

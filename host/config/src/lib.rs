@@ -8,12 +8,10 @@ mod address;
 #[cfg(feature = "files")]
 pub mod create;
 mod document;
-#[doc(hidden)]
 pub mod embedded;
 #[cfg(feature = "files")]
 mod env_file;
 mod environment;
-#[doc(hidden)]
 pub mod extended;
 pub mod file;
 mod key;
@@ -21,7 +19,6 @@ mod keys;
 pub mod limits;
 #[cfg(feature = "files")]
 mod loading;
-#[doc(hidden)]
 #[cfg(feature = "files")]
 pub mod local_node;
 mod members;
@@ -30,14 +27,11 @@ mod misspelled_variables;
 #[cfg(feature = "files")]
 mod parsing;
 mod password;
-#[doc(hidden)]
 #[cfg(feature = "files")]
 pub mod redis_conf;
 mod resolution;
-#[doc(hidden)]
 pub mod secret;
 mod standalone;
-#[doc(hidden)]
 #[cfg(feature = "files")]
 pub mod systemd;
 #[cfg(feature = "files")]
@@ -63,7 +57,6 @@ use servers::transport::{self, Network};
 use states::Micros;
 
 pub use address::{Address, NoAddress, PEER_PORT_OFFSET};
-#[doc(hidden)]
 pub use environment::MEMBERS_VARIABLE;
 pub use environment::{PASSWORD_VARIABLE, USER_VARIABLE, unquoted};
 pub use key::Key;
@@ -181,7 +174,6 @@ impl Transport {
     ];
 
     /// Returns a network of this kind. `peers` has the members' addresses by their names.
-    #[doc(hidden)]
     pub fn network(
         self,
         listen: String,
@@ -304,7 +296,6 @@ impl Config {
 
 impl Setting {
     /// Returns whether the value is a password or a secret, and so is not shown.
-    #[doc(hidden)]
     pub fn is_hidden(&self) -> bool {
         self.value == document::quoted(password::HIDDEN)
     }

@@ -91,7 +91,6 @@ pub fn limits(status: &Status, files: Option<Files>, segment: u64, clients: Clie
 }
 
 /// Returns the limits of a node without a server for clients.
-#[doc(hidden)]
 pub fn of_node(status: &Status, files: Option<Files>, segment: u64) -> Vec<Limit> {
     let usage = &status.usage;
     let entries = Some(plural(usage.log_entries, "entry", "entries"));

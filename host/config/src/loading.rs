@@ -49,7 +49,6 @@ pub fn load(file: &Path, flags: &[(&str, String)]) -> Result<Loaded, ConfigError
 
 /// Like [`load`], with all keys, and with warnings. Without a file, the environment has to state
 /// everything.
-#[doc(hidden)]
 pub fn load_extended(
     file: Option<&Path>,
     flags: &[(&str, String)],
@@ -59,7 +58,6 @@ pub fn load_extended(
 
 /// Like [`load_extended`]. All members share an env file, so it is also checked on other hosts.
 /// A line that systemd reads differently is an error in the package's file, and a warning in others.
-#[doc(hidden)]
 pub fn check(file: Option<&Path>) -> Result<(Extended, Loaded, Vec<String>), ConfigError> {
     let mut sources = Sources::open(file)?;
     let given = file.unwrap_or(Path::new(""));

@@ -27,7 +27,6 @@ impl Password {
     }
 
     /// Reads a file that holds a password. The error says what was expected.
-    #[doc(hidden)]
     pub fn from_file(path: &Path) -> Result<Password, String> {
         let text = crate::file::read(path).map_err(|why| format!("a file; it {why}"))?;
         let lines = Vec::from_iter(

@@ -10,7 +10,6 @@ pub mod log_format;
 pub mod logging;
 pub mod outlet;
 pub mod print;
-#[doc(hidden)]
 pub mod progress;
 #[cfg(feature = "process")]
 pub mod signals;

@@ -48,7 +48,6 @@ impl Stop {
     }
 
     /// Returns whether a signal has requested the stop.
-    #[doc(hidden)]
     pub fn is_requested(&self) -> bool {
         *self.requested.borrow()
     }
@@ -60,7 +59,6 @@ pub fn take_over(hangup: Hangup) -> io::Result<Stop> {
 }
 
 /// Like [`take_over`], for a process whose stop may take this long.
-#[doc(hidden)]
 pub fn take_over_within(hangup: Hangup, limit: Duration) -> io::Result<Stop> {
     let (request, requested) = watch::channel(false);
     on_signals(move |runtime, signals| {

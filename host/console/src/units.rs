@@ -48,13 +48,11 @@ pub fn duration(text: &str) -> Result<Duration, String> {
 
 /// Returns whether a [`duration`] has the unit `M`. It stands for minutes here, but for months in
 /// systemd and rclone.
-#[doc(hidden)]
 pub fn is_ambiguous_duration(text: &str) -> bool {
     duration(text).is_ok() && text.split(|it: char| !it.is_alphabetic()).any(|unit| unit == "M")
 }
 
 /// Returns the warning for a [`duration`] with the unit `M`.
-#[doc(hidden)]
 pub fn duration_warning(text: &str) -> Option<String> {
     is_ambiguous_duration(text).then(|| {
         format!(
@@ -82,7 +80,6 @@ fn size_by(text: &str, units: &Units) -> Result<u64, String> {
 }
 
 /// Like [`size`], but `1k`, `1m` and `1g` are powers of 1,000, as in Redis.
-#[doc(hidden)]
 pub fn size_in_redis(text: &[u8]) -> Option<i64> {
     const DECIMAL: &Units = &[(&["k"], 1e3), (&["m"], 1e6), (&["g"], 1e9)];
     let text = str::from_utf8(text).ok()?;
@@ -96,7 +93,6 @@ pub fn size_in_redis(text: &[u8]) -> Option<i64> {
 }
 
 /// Reads a [`duration`] as a number of `unit`s, rounded up.
-#[doc(hidden)]
 pub fn duration_in(unit: Duration, text: &[u8]) -> Option<i64> {
     let text = str::from_utf8(text).ok()?;
     let duration = duration(text).ok()?;

@@ -27,7 +27,6 @@ pub enum ErrorKind {
 }
 
 impl Error {
-    #[doc(hidden)]
     pub fn new(cause: impl fmt::Display) -> Error {
         Error::of_kind(ErrorKind::Other, cause)
     }

@@ -29,7 +29,6 @@ use error_messages::describe;
 pub use node::NodeTls;
 pub use secret::draw;
 pub use stream::{Connector, NO_TLS, Stream};
-#[doc(hidden)]
 pub use stream::{FULL, Foreign, full};
 
 /// The name in the certificate of every node, and of no client. It is never looked up.

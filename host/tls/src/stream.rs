@@ -83,7 +83,6 @@ impl Connector {
     }
 
     /// Returns the connector for a node with these settings, if it has TLS.
-    #[doc(hidden)]
     pub fn of_node(tls: &Tls) -> Result<Option<Connector>, String> {
         let Some(authority) = &tls.authority else { return Ok(None) };
         let own = tls.certificate.as_deref().zip(tls.key.as_deref());
@@ -93,14 +92,12 @@ impl Connector {
     }
 
     /// Returns a connector that also proves this secret.
-    #[doc(hidden)]
     #[must_use]
     pub fn with_secret(self, secret: &Password) -> Connector {
         Connector { secret: Some(Key::of(secret).proof(Connector::PORT).outgoing), ..self }
     }
 
     /// Returns whether it proves a secret, by which its connections are logged in.
-    #[doc(hidden)]
     pub fn has_secret(&self) -> bool {
         self.secret.is_some()
     }
@@ -113,7 +110,6 @@ impl Connector {
 
     /// Like [`connect`](Connector::connect). Also takes a certificate that only names the host of
     /// this `HOST:PORT`.
-    #[doc(hidden)]
     pub fn connect_to(&self, address: &str, socket: TcpStream) -> io::Result<Stream> {
         let mut stream = Stream::from(socket);
         if let Some(certified) = &self.certified {

@@ -72,7 +72,6 @@ impl Cluster {
     }
 
     /// Lets each connection begin in this database, if one is given.
-    #[doc(hidden)]
     pub fn in_database(mut self, database: Option<u8>) -> Cluster {
         match database {
             None => {}
@@ -255,7 +254,6 @@ impl Cluster {
     }
 
     /// Closes the connection, so that the next command tries the next address first.
-    #[doc(hidden)]
     pub fn leave_node(&mut self) {
         self.lost.note(self.holds());
         self.client = None;
@@ -290,7 +288,6 @@ impl ClusterError {
     }
 
     /// Returns whether a node has kept this client out, so that another try is of no use.
-    #[doc(hidden)]
     pub fn is_denial(&self) -> bool {
         self.denial().is_some()
     }

@@ -15,7 +15,6 @@ impl Info {
     }
 
     /// Reads a reply. Returns `None` if it is not a text.
-    #[doc(hidden)]
     pub fn of(reply: &Reply) -> Option<Info> {
         let Reply::Bulk(text) = reply else { return None };
         let text = String::from_utf8_lossy(text);
@@ -34,7 +33,6 @@ impl Info {
     }
 
     /// Returns all fields with their values, in the order of their names.
-    #[doc(hidden)]
     pub fn fields(&self) -> impl Iterator<Item = (&str, &str)> {
         self.0.iter().map(|(name, value)| (name.as_str(), value.as_str()))
     }

@@ -7,14 +7,12 @@
 
 pub mod choices;
 pub mod cluster;
-#[doc(hidden)]
 pub mod info;
 mod local_credentials;
 pub mod login;
 pub mod numbered;
 pub mod render;
 pub mod status;
-#[doc(hidden)]
 pub mod url;
 
 use std::io::{self, BufRead, BufReader, Write};
@@ -102,7 +100,6 @@ impl Client {
     }
 
     /// Connects without logging in, and with a TLS of its own: to a server that is none of ours.
-    #[doc(hidden)]
     pub fn open_with(
         address: &str,
         timeout: Duration,
@@ -134,7 +131,6 @@ impl Client {
     }
 
     /// Lets each later read take any time. Returns a handle by which another thread can end that.
-    #[doc(hidden)]
     pub fn wait_for_ever(&self) -> io::Result<TcpStream> {
         let socket = self.stream.get_ref().socket();
         socket.set_read_timeout(None).and_then(|()| socket.try_clone())
@@ -195,7 +191,6 @@ impl Client {
     }
 
     /// Returns what the server sends, for a connection on which that is no replies.
-    #[doc(hidden)]
     pub fn incoming(&mut self) -> &mut impl BufRead {
         &mut self.stream
     }
@@ -220,14 +215,12 @@ impl Client {
 }
 
 /// Returns whether messages follow the reply to a command.
-#[doc(hidden)]
 pub fn subscribes<W: AsRef<[u8]>>(words: &[W]) -> bool {
     let name = words.first().map(|name| name.as_ref().to_ascii_lowercase());
     matches!(name.as_deref(), Some(b"subscribe" | b"psubscribe" | b"ssubscribe"))
 }
 
 /// Returns how long a command waits, if it does.
-#[doc(hidden)]
 pub fn wait_of<W: AsRef<[u8]>>(words: &[W]) -> Option<Duration> {
     let request = arguments::encode(words.iter().map(AsRef::as_ref));
     let is = |name: &[u8]| words.first().is_some_and(|it| it.as_ref().eq_ignore_ascii_case(name));

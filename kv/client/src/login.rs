@@ -53,13 +53,11 @@ pub fn enable_by_environment() -> Result<(), Failure> {
 }
 
 /// Like [`enable_by_environment`], for a process that has the password or the secret of a node.
-#[doc(hidden)]
 pub fn enable_as_node(own: Option<&Password>, secret: Option<&Password>) -> Result<(), Failure> {
     read_environment(&enabled(), own, secret)
 }
 
 /// Like [`enable_by_environment`], but reads the files again. After a failure, nothing has changed.
-#[doc(hidden)]
 pub fn reload() -> Result<(), Failure> {
     let new = Arc::default();
     read_environment(&new, None, None)?;
@@ -130,7 +128,6 @@ fn set_logins(
 
 /// Lets all later connections log in with these, unless others were preferred before. What is not
 /// given stays as [`enable`] has it.
-#[doc(hidden)]
 pub fn prefer(user: Option<Vec<u8>>, password: Option<Vec<u8>>) {
     for (preferred, given) in [(&USER, user), (&PASSWORD, password)] {
         if let Some(given) = given {
@@ -142,7 +139,6 @@ pub fn prefer(user: Option<Vec<u8>>, password: Option<Vec<u8>>) {
 /// Lets all later connections prove the secret of the node on this host, even if they would be let
 /// in without it. This is for commands that must work without a leader: a restarted node needs one
 /// to learn what other clients may do.
-#[doc(hidden)]
 pub fn prefer_secret() {
     PREFERS_SECRET.get_or_init(|| ());
 }
@@ -199,7 +195,6 @@ pub fn is_denial(text: &str) -> bool {
 }
 
 /// Returns whether a text holds the error for a missing or a wrong password.
-#[doc(hidden)]
 pub fn is_about_password(text: &str) -> bool {
     holds_any(text, &["NOAUTH ", "WRONGPASS "])
 }
@@ -213,7 +208,6 @@ fn holds_any(text: &str, words: &[&str]) -> bool {
 }
 
 /// Returns whether this is the error of a node that requires TLS.
-#[doc(hidden)]
 pub fn is_about_tls(error: &str) -> bool {
     error.ends_with("only TLS.")
 }
@@ -235,7 +229,6 @@ pub(crate) fn denied(error: &str) -> io::Error {
 }
 
 /// Returns a dialer that logs in as this process does.
-#[doc(hidden)]
 pub fn dialer() -> Dialer {
     Dialer::new(explained, |address, set_up, timeout, words| {
         Client::connect_within(address, set_up, timeout).map_err(CallError::NotSent)?.call(words)

@@ -115,7 +115,6 @@ impl Numbered {
     ///
     /// # Errors
     /// If the connection ends.
-    #[doc(hidden)]
     pub fn next_message(&mut self) -> Result<Reply, ClusterError> {
         self.cluster.next_message()
     }

@@ -31,14 +31,12 @@ pub fn ask(cluster: &mut Cluster) -> Result<ClusterStatus, Failure> {
 
 /// Returns the status of a cluster as its leader sees it, with an address at which the leader
 /// answers.
-#[doc(hidden)]
 pub fn ask_leader(cluster: &mut Cluster) -> Result<ClusterStatus, Failure> {
     let first = ask(cluster)?;
     login::dialer().find_leader(Some((cluster.address().to_owned(), first)), cluster.addresses())
 }
 
 /// Asks a cluster for the kinds of its members. The result is empty if no node answers.
-#[doc(hidden)]
 pub fn ask_kinds(cluster: &mut Cluster) -> Kinds {
     match cluster.call(&["RAFT.STATUS"]) {
         Ok(Reply::Bulk(json)) => report::kinds(&json),

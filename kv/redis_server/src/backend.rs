@@ -22,7 +22,6 @@ pub trait Backend: 'static {
 
     /// Like [`submit`](Backend::submit). With `shares`, the node may execute a small request in one
     /// batch with those of other clients, and may answer only the first of several queries.
-    #[doc(hidden)]
     fn submit_as(&self, batch: Batch, _shares: bool) -> impl Future<Output = Outcome> {
         self.submit(batch)
     }
@@ -31,7 +30,6 @@ pub trait Backend: 'static {
     fn status(&self) -> Status;
 
     /// Returns why the cluster cannot rely on this node, for `/readyz`.
-    #[doc(hidden)]
     fn why_not_ready(&self) -> Option<String> {
         None
     }
@@ -51,20 +49,17 @@ pub trait Backend: 'static {
 
     /// Returns the record of the node's last minutes in JSON, from the item with this number on, for
     /// `RAFT.RECORD`, whose reply is nil for `None`.
-    #[doc(hidden)]
     fn record(&self, from: u64) -> Option<String> {
         let _ = from;
         None
     }
 
     /// Returns where the time of requests has gone.
-    #[doc(hidden)]
     fn stages(&self) -> Stages {
         Stages::default()
     }
 
     /// Returns the key of each file with certificates, and when they end, in seconds since 1970.
-    #[doc(hidden)]
     fn certificate_ends(&self) -> Vec<(&'static str, u64)> {
         Vec::new()
     }
@@ -84,7 +79,6 @@ pub trait Backend: 'static {
 
     /// Returns the number of nodes that are known to hold a committed entry on their disks, for
     /// `WAIT`, which asks until they are enough.
-    #[doc(hidden)]
     fn holders(&self, index: LogIndex) -> impl Future<Output = usize> {
         let _ = index;
         std::future::ready(0)
@@ -95,37 +89,31 @@ pub trait Backend: 'static {
     fn snapshot(&self) -> impl Future<Output = Result<Snapshot, NoSnapshot>>;
 
     /// Like [`snapshot`](Backend::snapshot), for `RAFT.BACKUP`, which needs no file.
-    #[doc(hidden)]
     fn backup(&self) -> impl Future<Output = Result<HeldSnapshot, NoSnapshot>> {
         async { self.snapshot().await.map(HeldSnapshot::new) }
     }
 
     /// Like [`backup`](Backend::backup), but at a deep check.
-    #[doc(hidden)]
     fn checked_backup(&self) -> impl Future<Output = Result<HeldSnapshot, NoSnapshot>> {
         self.backup()
     }
 
     /// Returns the error for `RAFT.BACKUP STALE`, if this node must not hand out its data.
-    #[doc(hidden)]
     fn refusal_of_stale_backup(&self) -> Option<String> {
         None
     }
 
     /// Returns the reply to `RAFT.BACKUP DIGESTS`.
-    #[doc(hidden)]
     fn read_digests(&self, _index: Option<LogIndex>) -> impl Future<Output = Reply> {
         std::future::ready(Reply::Error("ERR this node does not compare its data".into()))
     }
 
     /// Passes a request to this node's store alone. Returns whether that was done.
-    #[doc(hidden)]
     fn act_locally(&self, _request: Vec<u8>) -> impl Future<Output = bool> {
         std::future::ready(false)
     }
 
     /// Returns the state of the volume and the retained history.
-    #[doc(hidden)]
     fn disk_usage(&self) -> DiskUsage {
         DiskUsage::default()
     }
@@ -143,38 +131,32 @@ pub trait Backend: 'static {
     }
 
     /// Returns the reply to `RAFT.BACKUP LOG`, which arrived at `asked`.
-    #[doc(hidden)]
     fn read_log(&self, after: Option<LogIndex>, asked: Time) -> impl Future<Output = Reply> {
         let _ = (after, asked);
         std::future::ready(Reply::Error("ERR this server does not hand out its log".into()))
     }
 
     /// Returns the reply to `RAFT.BACKUP REPORT`, or to `RAFT.BACKUP FORGET` if there is no report.
-    #[doc(hidden)]
     fn note_archive(&self, _report: Option<&[u8]>) -> impl Future<Output = Reply> {
         std::future::ready(Reply::Error("ERR this server cannot be archived".into()))
     }
 
     /// Returns the reply to `RAFT.TAKEOVER`.
-    #[doc(hidden)]
     fn take_over(&self, _arguments: &[&[u8]]) -> impl Future<Output = Reply> {
         std::future::ready(Reply::Error("ERR this server takes part in no takeover".into()))
     }
 
     /// Returns the metrics of the cluster's archive, witness and standbys.
-    #[doc(hidden)]
     fn cluster_metrics(&self) -> String {
         String::new()
     }
 
     /// Has all nodes compare their data and read their files, for `RAFT.VERIFY`.
-    #[doc(hidden)]
     fn verify(&self) -> impl Future<Output = Result<Verified, NotVerified>> {
         std::future::ready(Err(NotVerified::Unsupported))
     }
 
     /// Asks the leader to transfer leadership, be it this node or another, for `SENTINEL FAILOVER`.
-    #[doc(hidden)]
     fn ask_for_transfer(&self) {}
 
     /// Raises the log's level to the newest that this program knows, for `RAFT.UPGRADE`.
@@ -183,7 +165,6 @@ pub trait Backend: 'static {
     }
 
     /// Returns the membership changes that the node refuses, for `RAFT.MEMBER` and `RAFT.SET`.
-    #[doc(hidden)]
     fn membership_restrictions(&self) -> MembershipRestrictions {
         MembershipRestrictions::default()
     }

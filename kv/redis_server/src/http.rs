@@ -38,7 +38,6 @@ impl<B: Backend> Http<B> {
     }
 }
 
-#[doc(hidden)]
 impl<B: Backend> Monitored for Http<B> {
     async fn metrics(&self) -> String {
         let needs = [Fetch::Keyspace, Fetch::Files, Fetch::Stages];

@@ -43,19 +43,15 @@ use std::collections::BTreeSet;
 
 use store::commands::Keys;
 
-#[doc(hidden)]
 pub use crate::background::memory_limit::keep_memory_limit;
 pub use backend::Backend;
-#[doc(hidden)]
 pub use catalog::missing_commands::absent_commands;
 use commands::{Kind, SessionCommand};
 pub use handlers::parameters;
-#[doc(hidden)]
 pub use listener::on_memory_sample;
 pub use listener::serve;
 pub use server::RedisServer;
 pub use server::access::Access;
-#[doc(hidden)]
 pub use server::memory_pressure::Measured;
 pub use server::settings::{Member, Settings};
 
@@ -66,7 +62,6 @@ pub fn commands() -> BTreeSet<&'static str> {
 }
 
 /// Checks an `ACL SETUSER` as the server does, and hashes its passwords. The error is the reply.
-#[doc(hidden)]
 pub fn users_for_the_log(request: &[u8]) -> Result<Vec<u8>, Vec<u8>> {
     connection::acl_rules::for_the_log(route_target::classify(request), request)
 }

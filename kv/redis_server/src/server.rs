@@ -202,7 +202,6 @@ impl RedisServer {
     }
 
     /// Lets the node word the refusals that it knows more about.
-    #[doc(hidden)]
     #[must_use]
     pub fn explained_by(
         self,
@@ -212,13 +211,11 @@ impl RedisServer {
     }
 
     /// Returns whether a batch is the server's own read of the users, which logins need.
-    #[doc(hidden)]
     pub fn asks_for_users(&self, batch: &Batch) -> bool {
         batch.operations == self.guard.question(batch.arrived).operations
     }
 
     /// Tells the server its node's memory, and what the configuration says of the limit.
-    #[doc(hidden)]
     #[must_use]
     pub fn on_host(self, host: VoterReport) -> RedisServer {
         self.memory.host.set(Some(host));
@@ -226,7 +223,6 @@ impl RedisServer {
     }
 
     /// Tells the server how many hosts the configuration lists.
-    #[doc(hidden)]
     #[must_use]
     pub fn with_listed(self, listed: usize) -> RedisServer {
         RedisServer { listed, ..self }
@@ -234,7 +230,6 @@ impl RedisServer {
 
     /// Numbers the clients from a random million on. So an id that `CLIENT TRACKING` gets as
     /// `REDIRECT` names no stranger if it is of another node, or of an earlier start.
-    #[doc(hidden)]
     #[must_use]
     pub fn with_unique_ids(self) -> RedisServer {
         self.last_id.set(rand::random_range(1..1_000_000) * 1_000_000);
@@ -243,7 +238,6 @@ impl RedisServer {
 
     /// Gives the server the events of its node's store, without which no client can wait or listen.
     /// `timeout` applies to requests.
-    #[doc(hidden)]
     #[must_use]
     pub fn with_events(mut self, events: Events, timeout: Duration) -> RedisServer {
         let (node, most) = (self.settings.node, self.memory.for_clients());
@@ -253,7 +247,6 @@ impl RedisServer {
     }
 
     /// Tells the server what its node calls itself before clients, and which members are down.
-    #[doc(hidden)]
     #[must_use]
     pub fn appearing(self, mode: ClientMode, presence: watch::Receiver<Presence>) -> RedisServer {
         RedisServer { mode, presence, ..self }
@@ -282,13 +275,11 @@ impl RedisServer {
     }
 
     /// Returns whether the user `default` has a password, or is off.
-    #[doc(hidden)]
     pub fn is_locked_by_users(&self) -> bool {
         self.guard.is_locked_by_users()
     }
 
     /// Returns the warnings about memory and an open link.
-    #[doc(hidden)]
     pub fn warnings(&self) -> [Option<Trouble>; 4] {
         let (memory, now) = (&self.memory, (self.settings.clock)());
         let link = self.link.warning(|| memory.gauge().link, now);
@@ -399,7 +390,6 @@ impl RedisServer {
     }
 
     /// Records whether the leader is another node.
-    #[doc(hidden)]
     pub fn set_replica(&self, is_replica: bool) {
         self.is_replica.set(is_replica);
     }

@@ -200,7 +200,6 @@ impl Capacity {
     }
 
     /// Returns whether a write that adds this many bytes need not wait for eviction.
-    #[doc(hidden)]
     pub fn has_evicted_enough_for(&self, bytes: usize, level: Level) -> bool {
         self.blocking_debt(level) <= Limits::of(self.limit()).overshoot.saturating_sub(bytes)
     }

@@ -14,11 +14,9 @@ pub(crate) mod databases;
 mod dump_restore;
 mod expiry;
 mod field_expiry;
-#[doc(hidden)]
 pub mod floats;
 mod geo;
 mod hashes;
-#[doc(hidden)]
 pub mod hyperloglog;
 mod keys;
 mod lcs;
@@ -40,7 +38,6 @@ pub(crate) mod table;
 mod users;
 mod verbatim_replication;
 
-#[doc(hidden)]
 pub use hyperloglog::registers_of as hyperloglog_registers;
 pub use legacy_table::{Action, Command, Invalid, all, categories, find, may_share_keys, resolve};
 pub use row::takes;

@@ -14,36 +14,28 @@
 //! 7. `state_machine`: entries, queries and snapshots;
 //! 8. `internals`: access for tests.
 
-#[doc(hidden)]
 pub mod capacity;
 pub mod commands;
-#[doc(hidden)]
 pub mod events;
 mod feed;
-#[doc(hidden)]
 pub mod internals;
 mod keyspace;
-#[doc(hidden)]
 pub mod link;
 mod memory;
 mod protocol;
 mod scripts;
 mod staged_requests;
 mod state_machine;
-#[doc(hidden)]
 pub mod subscriptions;
 mod types;
 pub mod users;
 
-#[doc(hidden)]
 pub use keyspace::meter::{BATCH_IS_SPENT, EVICTION_IS_BEHIND, OUT_OF_MEMORY};
 pub use keyspace::store::{EXPIRED_AN_ENTRY, Store};
 pub use memory::table;
 pub use protocol::limits::{MAX_REPLY, MAX_VALUE};
-#[doc(hidden)]
 pub use protocol::limits::{MAX_REQUEST, MAX_UNSTAGED};
 pub use protocol::{arguments, categories, glob, reply, scope};
-#[doc(hidden)]
 pub use state_machine::{
     blocking_queries, event_commands, export, memory_commands, rdb_loading, snapshot_scan, staging,
     subscriber_counts,
@@ -56,7 +48,6 @@ pub mod databases {
 }
 
 /// The rows of the commands, for the server and the tests. Not for users: rows get new fields.
-#[doc(hidden)]
 pub mod rows {
     pub use crate::commands::row::{Invalid, Row};
     pub use crate::commands::scripts::host::EMULATED;

@@ -209,7 +209,6 @@ impl Store {
     ///
     /// # Errors
     /// If the request fails; the text names its command and its key.
-    #[doc(hidden)]
     pub fn replay(&mut self, at: Applied, database: u8, request: Arguments) -> Result<(), String> {
         (self.state.now.time, self.state.revision, self.request.is_applying) =
             (at.time, at.revision(), true);

@@ -16,9 +16,7 @@ pub mod rule;
 pub mod user;
 
 pub use checks::{Attempt, Denial};
-#[doc(hidden)]
 pub use checks::{Claim, Refusal};
-#[doc(hidden)]
 pub use permissions::Permissions;
 pub use registry::{DEFAULT_NAME, Users};
 

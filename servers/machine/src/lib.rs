@@ -3,15 +3,10 @@
 
 #![cfg_attr(docsrs, doc(hidden))] // an internal of `raft-library`
 
-#[doc(hidden)]
 pub mod defrag;
-#[doc(hidden)]
 pub mod disk;
-#[doc(hidden)]
 pub mod disposal;
-#[doc(hidden)]
 pub mod headroom;
-#[doc(hidden)]
 pub mod typed;
 
 use messages::{Level, LogIndex, LogTime};
@@ -180,25 +175,21 @@ pub trait StateMachine: Send {
     /// Returns the machine's first fatal error, or `None` if it has had none. After an error the
     /// node stops, and releases no reply, digest or snapshot of the failed state. Called several
     /// times in each iteration of the event loop.
-    #[doc(hidden)]
     fn failure(&self) -> Option<String> {
         None
     }
 
     /// Called when this machine, restored from a snapshot, becomes the node's active state machine:
     /// at startup, or when it replaces the running one.
-    #[doc(hidden)]
     fn on_installed(&self) {}
 
     /// Called when the node resumes a log entry or an atomic batch of reads that it had paused
     /// partway through to do other work.
-    #[doc(hidden)]
     fn on_resumed(&self) {}
 
     /// Returns a cheap checksum of part of the state, which nodes compare every second, or `None`
     /// if the machine has none. For a given state and [`Level`], the value must be the same in
     /// every version of the program.
-    #[doc(hidden)]
     fn quick_digest(&self) -> Option<u64> {
         None
     }
@@ -212,7 +203,6 @@ pub trait StateMachine: Send {
 
     /// Returns the adapter for a disk-backed state machine, for downcasting, if this machine is or
     /// wraps one. Returns `None` for an in-memory machine.
-    #[doc(hidden)]
     fn on_disk(&mut self) -> Option<&mut dyn std::any::Any> {
         None
     }
@@ -220,7 +210,6 @@ pub trait StateMachine: Send {
     /// Returns whether this machine is the adapter for a [`typed`] state machine, whose commands
     /// and replies are serialized Rust values. Queries to such a machine are always given a log
     /// time, and equal replies may be encoded differently by different versions.
-    #[doc(hidden)]
     fn is_typed(&self) -> bool {
         false
     }
@@ -228,14 +217,12 @@ pub trait StateMachine: Send {
     /// Returns whether replies to queries may depend on deadlines that [`is_due`](Self::is_due) does not
     /// know. A linearizable query then gets no later time than that of an entry which it does not see.
     /// Otherwise it could report a lease as expired while its timely renewal is being committed.
-    #[doc(hidden)]
     fn has_untracked_deadlines(&self) -> bool {
         self.is_typed()
     }
 
     /// Returns whether the machine recurses into an application's values, so that the threads that
     /// run it need a [`typed::large_stack`].
-    #[doc(hidden)]
     fn needs_large_stack() -> bool
     where
         Self: Sized,
@@ -246,18 +233,15 @@ pub trait StateMachine: Send {
     /// Returns the earliest scheduled timer: a command that the leader proposes once its time has
     /// come. Returns `None` if there is no timer, or if the given application version does not know
     /// its command.
-    #[doc(hidden)]
     fn next_timer(&self, _version: u32) -> Option<typed::Timer> {
         None
     }
 
     /// Performs one incremental step of a memory defragmentation pass.
-    #[doc(hidden)]
     fn defragment(&mut self, _: &mut defrag::Pass) {}
 
     /// Handles a node-local request, which does not go through the log. Called between two log
     /// entries. Must not change replicated state.
-    #[doc(hidden)]
     fn act_locally(&mut self, _request: &[u8]) {}
 }
 

@@ -47,7 +47,6 @@ impl Demand {
     }
 
     /// Tells that a client waits for a snapshot, or for a part of one.
-    #[doc(hidden)]
     pub fn note_awaited(&self, now: Time) {
         self.awaited_until.store((now + CALM).0, Relaxed);
     }
@@ -57,14 +56,12 @@ impl Demand {
         self.owed.store(bytes, Relaxed);
     }
 
-    #[doc(hidden)]
     pub fn note_written(&self, bytes: Option<u64>) {
         self.written.store(bytes.unwrap_or(0), Relaxed);
     }
 
     /// Returns whether the log must wait for a snapshot of which so many bytes are due, although
     /// the snapshot is written at full speed.
-    #[doc(hidden)]
     pub fn is_outrun(&self, due: u64) -> bool {
         self.written.load(Relaxed) + FAR_BEHIND < due / 3 * 2
     }
@@ -95,7 +92,6 @@ impl CheckPace {
 
 /// Decides the rests of one thread.
 #[derive(Default)]
-#[doc(hidden)]
 pub struct Pace {
     /// When a rest was last considered, and the time waited until then.
     last: (Time, u64),

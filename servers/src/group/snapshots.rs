@@ -9,7 +9,6 @@ mod failure_backpressure;
 mod idle_detection;
 mod obsolete;
 mod receiving;
-#[doc(hidden)]
 pub mod sending;
 mod witness_snapshots;
 

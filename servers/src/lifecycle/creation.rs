@@ -50,7 +50,6 @@ pub struct SnapshotMeta {
 
 impl SnapshotMeta {
     /// Drops the fences and roles.
-    #[doc(hidden)]
     pub fn of(meta: &messages::SnapshotMeta) -> SnapshotMeta {
         let messages::SnapshotMeta { position, time, level, wall, .. } = *meta;
         SnapshotMeta { position, time, membership: Arc::clone(&meta.membership), level, wall }
@@ -127,7 +126,6 @@ pub fn create_cluster_from(
 
 /// Makes an empty directory that of an initial member whose cluster begins with the state of
 /// another, and replaces the `superseded` ones. All initial members arrive at the same position.
-#[doc(hidden)]
 pub fn create_restored(
     disk: &mut impl Disk,
     identity: &Identity,
@@ -140,7 +138,6 @@ pub fn create_restored(
 
 /// Like [`create_restored`], for the founder of a successor to the cluster `from`. A takeover by
 /// the command of version 0.4.0 has no plan.
-#[doc(hidden)]
 pub fn create_successor(
     disk: &mut impl Disk,
     identity: &Identity,

@@ -35,7 +35,6 @@
 //! [`settings_checks`] validates a node's settings.
 
 mod api;
-#[doc(hidden)]
 pub mod bootstrap;
 pub mod creation;
 pub mod directory;
@@ -49,7 +48,6 @@ mod roles;
 mod runtime_checks;
 pub mod settings_checks;
 mod startup_checks;
-#[doc(hidden)]
 pub mod takeover;
 
 use messages::{ClusterId, LogIndex, Term};

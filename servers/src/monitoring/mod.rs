@@ -6,7 +6,6 @@
 //! - [`failure_detector`]: which members are down, for clients that choose a node;
 //! - [`observer`]: messages and latencies, for the live page and `raft doctor`.
 
-#[doc(hidden)]
 pub mod decision_warnings;
 pub mod election_history;
 pub mod failure_detector;

@@ -75,7 +75,6 @@ impl Published {
     }
 
     /// Returns a receiver that is notified when a member goes down or comes back.
-    #[doc(hidden)]
     pub fn presence(&self) -> watch::Receiver<Presence> {
         self.presence.subscribe()
     }
@@ -96,7 +95,6 @@ impl Published {
     }
 
     /// Returns what the node shows to those who watch. The node's turns wait while the guard is held.
-    #[doc(hidden)]
     pub fn observer(&self) -> MutexGuard<'_, Observer> {
         lock(&self.observer)
     }

@@ -45,13 +45,11 @@ pub trait Encrypted: Send + Sync {
     fn is_member(&self, member: Option<&str>) -> bool;
 
     /// Returns whether the other end has proved the cluster's secret.
-    #[doc(hidden)]
     fn knows_secret(&self) -> bool {
         false
     }
 
     /// Puts an error of the stream into words for people.
-    #[doc(hidden)]
     fn explain(&self, error: io::Error) -> io::Error {
         error
     }
@@ -88,7 +86,6 @@ impl Socket {
     }
 
     /// Like [`Encrypted::is_member`]. A peer that was let in without encryption may be any node.
-    #[doc(hidden)]
     pub fn may_be_member(&self, member: Option<&str>) -> bool {
         match &self.0 {
             Kind::Plain(_) => true,
@@ -97,13 +94,11 @@ impl Socket {
     }
 
     /// Like [`Encrypted::knows_secret`].
-    #[doc(hidden)]
     pub fn knows_secret(&self) -> bool {
         matches!(&self.0, Kind::Encrypted(session, _) if session.knows_secret())
     }
 
     /// Waits for the next byte, and leaves it to be read.
-    #[doc(hidden)]
     pub async fn first_byte(&mut self) -> io::Result<u8> {
         let first = poll_fn(|context| match &mut self.0 {
             Kind::Plain(stream) => {

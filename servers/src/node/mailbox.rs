@@ -95,7 +95,6 @@ impl Mailbox {
     /// Adds the batch at once, so that the future is small. With `shares`, its requests are
     /// independent: a single one may be executed together with others, and of several queries perhaps
     /// only the first ones get replies.
-    #[doc(hidden)]
     pub fn submit_as(
         &self,
         batch: Batch,
@@ -145,20 +144,17 @@ impl Mailbox {
     }
 
     /// Returns the committed entries after an index, or `None` if the server has ended.
-    #[doc(hidden)]
     pub async fn committed(&self, after: Option<LogIndex>) -> Option<Committed> {
         self.ask(|answer| AdminRequest::Committed(after, answer)).await?
     }
 
     /// Returns the number of nodes that are known to hold a committed entry on their disks. A
     /// follower learns more by being asked again.
-    #[doc(hidden)]
     pub async fn holders(&self, index: LogIndex) -> usize {
         self.ask(|answer| AdminRequest::Holders(index, answer)).await.unwrap_or(0)
     }
 
     /// Has the state machine take a step of a pass. Returns the pass unless it is complete.
-    #[doc(hidden)]
     pub async fn defragment(&self, pass: Pass, visits: usize) -> Option<Pass> {
         self.ask(|answer| AdminRequest::Defragment(pass, visits, answer)).await?
     }
@@ -191,7 +187,6 @@ impl Mailbox {
     }
 
     /// Like [`backup`](Mailbox::backup), but at a deep check, whose digests the backup must have.
-    #[doc(hidden)]
     pub async fn checked_backup(&self, cluster: ClusterId) -> Result<HeldSnapshot, SnapshotError> {
         let stopped = SnapshotError::NotTaken(NoSnapshot::Stopped);
         let taken = self.ask(AdminRequest::CheckedExport).await.unwrap_or(Err(stopped));
@@ -199,7 +194,6 @@ impl Mailbox {
     }
 
     /// Returns the digests of the deep check at an index, by default of the newest.
-    #[doc(hidden)]
     pub async fn digests(
         &self,
         index: Option<LogIndex>,
@@ -267,21 +261,18 @@ impl Mailbox {
 
     /// Asks the leader to transfer leadership, be it this node or another. Only
     /// [`leadership`](Published::leadership) tells what comes of that.
-    #[doc(hidden)]
     pub fn ask_for_transfer(&self) {
         lock(&self.shared.queue).admin_requests.push(AdminRequest::Transfer);
         self.wake();
     }
 
     /// Makes the node ignore the others, or ends that. Its status shows when that has taken effect.
-    #[doc(hidden)]
     pub fn detach(&self, is_detached: bool) {
         lock(&self.shared.queue).admin_requests.push(AdminRequest::Detach(is_detached));
         self.wake();
     }
 
     /// Lets the node count as intact again if compaction has removed its damaged segments.
-    #[doc(hidden)]
     pub fn clear_removed_damage(&self) {
         lock(&self.shared.queue).admin_requests.push(AdminRequest::ClearRemovedDamage);
         self.wake();
@@ -291,7 +282,6 @@ impl Mailbox {
     ///
     /// # Errors
     /// If this node does not lead, cannot compare, or stops.
-    #[doc(hidden)]
     pub async fn verify(&self) -> Result<Verified, NotVerified> {
         self.ask(AdminRequest::Verify).await.unwrap_or(Err(NotVerified::Stopped))
     }

@@ -12,17 +12,14 @@
 //!   commands for subscribers.
 
 mod admin;
-#[doc(hidden)]
 pub mod alarm;
 pub mod applied_feed;
-#[doc(hidden)]
 pub mod busy_polling;
 pub mod committed;
 pub mod driver;
 mod driver_io;
 pub mod keep_alive;
 pub mod mailbox;
-#[doc(hidden)]
 pub mod request_batching;
 mod request_gate;
 pub mod server_setup;

@@ -1,11 +1,9 @@
 //! The macros of the crate `log`, with `raft::` before the module's path in each target, so that one
 //! filter of an application matches all packages of the library.
 
-#[doc(hidden)]
 pub use log_facade as facade;
 pub use log_facade::Level;
 
-#[doc(hidden)]
 #[macro_export]
 macro_rules! raft_log {
     ($($message:tt)+) => {
@@ -14,7 +12,6 @@ macro_rules! raft_log {
 }
 pub use raft_log as log;
 
-#[doc(hidden)]
 #[macro_export]
 macro_rules! raft_log_enabled {
     ($level:expr) => {
@@ -23,28 +20,24 @@ macro_rules! raft_log_enabled {
 }
 pub use raft_log_enabled as log_enabled;
 
-#[doc(hidden)]
 #[macro_export]
 macro_rules! raft_error {
     ($($message:tt)+) => { $crate::os::log::log!($crate::os::log::Level::Error, $($message)+) };
 }
 pub use raft_error as error;
 
-#[doc(hidden)]
 #[macro_export]
 macro_rules! raft_warn {
     ($($message:tt)+) => { $crate::os::log::log!($crate::os::log::Level::Warn, $($message)+) };
 }
 pub use raft_warn as warn;
 
-#[doc(hidden)]
 #[macro_export]
 macro_rules! raft_info {
     ($($message:tt)+) => { $crate::os::log::log!($crate::os::log::Level::Info, $($message)+) };
 }
 pub use raft_info as info;
 
-#[doc(hidden)]
 #[macro_export]
 macro_rules! raft_debug {
     ($($message:tt)+) => { $crate::os::log::log!($crate::os::log::Level::Debug, $($message)+) };

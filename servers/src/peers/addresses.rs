@@ -164,7 +164,6 @@ impl Addresses {
         members.contacts.iter().any(|contact| self.is_overruled(contact.node))
     }
 
-    #[doc(hidden)]
     pub fn is_overruled(&self, node: NodeId) -> bool {
         self.nodes.get(&node).is_some_and(|callee| callee.is_overruled)
     }

@@ -17,7 +17,6 @@ use crate::storage::files::disk::Source;
 use crate::storage::format::snapshot::{Encoder, Reader};
 use crate::storage::{Damage, OpenError, WalError};
 
-#[doc(hidden)]
 pub use crate::storage::files::standalone_file::Growth;
 pub use crate::storage::files::standalone_file::LooseFile;
 

@@ -159,20 +159,17 @@ impl WalError {
     }
 
     /// Returns whether the file is an intact snapshot that the state machine does not accept.
-    #[doc(hidden)]
     pub fn is_unreadable(&self) -> bool {
         self.error.get_ref().is_some_and(|error| error.is::<Expected>())
     }
 
     /// Returns the error of a program whose version of the application is below the log's.
-    #[doc(hidden)]
     pub fn outdated(own: u32, needed: u32) -> WalError {
         let program = format!("version {own} of the application");
         WalError::new(program, "run", io::Error::other(MovedTo(needed)))
     }
 
     /// Returns whether this is such an error.
-    #[doc(hidden)]
     pub fn is_outdated(&self) -> bool {
         self.error.get_ref().is_some_and(|error| error.is::<MovedTo>())
     }
@@ -198,7 +195,6 @@ impl WalError {
         is_no_space(&self.error)
     }
 
-    #[doc(hidden)]
     pub fn new(file: String, operation: &'static str, error: io::Error) -> WalError {
         WalError { file, operation, error: Arc::new(error) }
     }

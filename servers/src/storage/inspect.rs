@@ -57,7 +57,6 @@ impl Inspection {
     }
 
     /// Returns the position of the last entry, which the snapshot may cover.
-    #[doc(hidden)]
     pub fn last(&self) -> LogPosition {
         let covered = self.snapshot.as_ref().map(|meta| meta.position);
         self.span().map(|[_, last]| last).or(covered).unwrap_or_default()

@@ -36,23 +36,19 @@ mod segment_reader;
 pub mod snapshot_files;
 pub mod superblock;
 pub mod wal;
-#[doc(hidden)]
 pub mod write_buffer;
 pub mod writer;
 
 pub use error::{Cut, Damage, OpenError, WalError};
 pub use fetcher::Fetcher;
 pub use files::directory::sync as sync_directory;
-#[doc(hidden)]
 pub use files::directory::{make as create_directory, private_directory, private_file};
 pub use files::directory_disk::DirectoryDisk;
 pub use files::disk::Disk;
 pub use files::in_place::needs_room_to_overwrite;
 pub use files::lock::LOCK;
-#[doc(hidden)]
 pub use files::quarantine::quarantine_locked;
 pub use files::quarantine::{is_half_quarantined, quarantine};
-#[doc(hidden)]
 pub use files::unquarantine::{finish_unquarantine, unquarantine};
 pub use identity::{Expected, Identity, Owner};
 pub use inspect::{

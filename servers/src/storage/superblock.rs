@@ -39,7 +39,6 @@ pub struct Superblock {
     generation: u64,
 }
 
-#[doc(hidden)]
 pub const FILE: &str = "superblock";
 pub(in crate::storage) const NEW_FILE: &str = "superblock.new";
 const SLOT: usize = 8192;

@@ -7,7 +7,6 @@
 //! In reading order: [`check`] (any [`Model`]) · `timing` (what must come before what) · `single_object_search`
 //! (the search) · [`kv`] (the model of a key-value store, key by key).
 
-#[doc(hidden)]
 pub mod bits;
 pub mod kv;
 mod report;

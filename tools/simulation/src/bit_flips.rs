@@ -43,7 +43,6 @@ impl<W: Workload> World<W> {
         self.flip_at(node, in_files);
     }
 
-    #[doc(hidden)]
     pub fn flip_at(&mut self, node: usize, in_files: bool) {
         let place = match in_files {
             true => self.nodes[node].rot(&mut self.thief),
@@ -57,7 +56,6 @@ impl<W: Workload> World<W> {
 
     /// Without faults, all that has flipped on disks is found and healed. Then one more bit flips:
     /// if all nodes were right before, they must heal that too.
-    #[doc(hidden)]
     pub fn heal_flips(&mut self) -> Result<(), Violation> {
         // Episodes with a sick minority corrupt only memory, and that has healed.
         if self.conditions.scenario.has_sick_minority && self.are_right() {
@@ -89,7 +87,6 @@ impl<W: Workload> World<W> {
 
     /// Runs until all nodes can have taken part in one check. Until then none is confirmed, and a
     /// node that differs is only suspect. One that is far behind answers only checks of long ago.
-    #[doc(hidden)]
     pub fn let_all_compare(&mut self) -> Result<(), Violation> {
         if self.entries_behind() >= FAR_BEHIND {
             self.heals(|world| world.entries_behind() == 0)?;
@@ -100,7 +97,6 @@ impl<W: Workload> World<W> {
     /// Checks that one flipped bit heals. A node whose snapshot may be a copy of wrong data cannot
     /// testify, so if more than `installed` snapshots were installed, it suffices that all nodes
     /// report the difference ("A suspect node" in `docs/backups.md`).
-    #[doc(hidden)]
     pub fn await_healing(&mut self, installed: u64) -> Result<(), Violation> {
         if self.heals(World::are_right)? {
             return Ok(());

@@ -16,7 +16,6 @@ use crate::world::Report;
 type Draw = Arc<dyn Fn(&mut Chance) -> Vec<u8> + Send + Sync>;
 
 /// The part of a [`Workload`] that draws requests, and learns their answers.
-#[doc(hidden)]
 pub trait Generator: Send + Sync {
     fn duplicate(&self) -> Box<dyn Generator>;
     fn command(&mut self, chance: &mut Chance) -> Vec<u8>;
@@ -51,7 +50,6 @@ impl<M: StateMachine> Simulation<M> {
         Simulation { machine: Arc::new(machine), command: None, query: None, generator: None }
     }
 
-    #[doc(hidden)]
     #[must_use]
     pub fn generated_by(self, generator: impl Generator + 'static) -> Simulation<M> {
         Simulation { generator: Some(Box::new(generator)), ..self }

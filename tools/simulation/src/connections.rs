@@ -111,7 +111,6 @@ impl<W: Workload> World<W> {
 
     /// Cuts the leader off, and lets the others notice at once: they elect another while it may
     /// hold a lease. `is_deaf` says that only the way to the leader is cut.
-    #[doc(hidden)]
     pub fn cut_leader_off(&mut self, is_deaf: bool) {
         let Some(leader) = self.nodes.iter().position(Node::leads) else { return };
         self.report.faults.add(Kind::CutOff);

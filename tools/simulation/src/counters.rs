@@ -79,7 +79,6 @@ impl<K: Named> Tally<K> {
     }
 
     /// What was counted by name alone.
-    #[doc(hidden)]
     pub fn extra(&self) -> &BTreeMap<&'static str, u64> {
         &self.extra
     }

@@ -23,7 +23,6 @@ impl<W: Workload> World<W> {
     }
 
     /// The node's process ends. What it wrote stays in the host's memory.
-    #[doc(hidden)]
     pub fn kill(&mut self, node: usize) -> Result<(), Violation> {
         let had_process = self.nodes[node].process.take().is_some();
         if !self.nodes[node].is_up() {

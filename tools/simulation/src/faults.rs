@@ -156,7 +156,6 @@ impl<W: Workload> World<W> {
     }
 
     /// Ends all partitions, and delivers the frames of stuck links.
-    #[doc(hidden)]
     pub fn repair_links(&mut self) {
         self.network.heal_all();
         for link in self.network.all() {

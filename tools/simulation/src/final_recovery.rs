@@ -77,7 +77,6 @@ impl<W: Workload> World<W> {
     ///
     /// A majority may first have to catch up, at whatever rate the seed drew. So the time counts
     /// from the last progress on the entries that exist now; later entries buy no time.
-    #[doc(hidden)]
     pub fn await_answers(
         &mut self,
         per_client: u64,
@@ -159,7 +158,6 @@ impl<W: Workload> World<W> {
     }
 
     /// Checks that the cluster recovers. Returns false if no intact majority is left for that.
-    #[doc(hidden)]
     pub fn recovers(&mut self) -> Result<bool, Violation> {
         if self.stays_stranded()? {
             return Ok(false);
@@ -225,7 +223,6 @@ impl<W: Workload> World<W> {
     /// Waits until a majority follows a leader, and returns the highest term. This must take at
     /// most ten election timeouts, counted from the last sync and the last frame of the time with
     /// faults: slow frames make nodes believe that they still hear a leader.
-    #[doc(hidden)]
     pub fn await_leader(&mut self) -> Result<u64, Violation> {
         let longest = self.under_way_for() + TIMEOUTS_TO_ELECT * self.conditions.election;
         if !self.happen_until(longest, |world| world.led().is_some())? {
@@ -332,7 +329,6 @@ impl<W: Workload> World<W> {
         Mark::ServedBridge
     }
 
-    #[doc(hidden)]
     pub fn snapshots_installed(&self) -> u64 {
         self.report.coverage.of(Mark::SnapshotInstalled)
     }
@@ -405,7 +401,6 @@ impl<W: Workload> World<W> {
     }
 
     /// Number of entries of the longest log that nodes have not committed, summed over all nodes.
-    #[doc(hidden)]
     pub fn entries_behind(&self) -> u64 {
         let replicas = self.nodes[..self.conditions.nodes].iter().filter_map(Node::replica);
         let last = self.longest_log();
@@ -464,7 +459,6 @@ impl<W: Workload> World<W> {
     }
 
     /// Runs until `done` holds, or for `longest` microseconds. Returns whether `done` holds.
-    #[doc(hidden)]
     pub fn happen_until(
         &mut self,
         longest: u64,

@@ -30,11 +30,9 @@
 
 mod bandwidth;
 mod bit_flips;
-#[doc(hidden)]
 pub mod bootstrap;
 pub mod checks;
 mod client_sessions;
-#[doc(hidden)]
 pub mod clients;
 mod closure_workload;
 mod connections;
@@ -53,7 +51,6 @@ mod figure8;
 mod final_recovery;
 mod hanging_disks;
 mod internal_clients;
-#[doc(hidden)]
 pub mod journal_machine;
 pub mod leader_stickiness;
 mod lifecycle;
@@ -61,9 +58,7 @@ pub mod logged_membership;
 mod lost_disks;
 mod majority_liveness;
 pub mod message_checks;
-#[doc(hidden)]
 pub mod network;
-#[doc(hidden)]
 pub mod node;
 pub mod node_checks;
 mod observe;
@@ -85,7 +80,6 @@ mod turns;
 mod witness;
 pub mod workload;
 pub mod world;
-#[doc(hidden)]
 pub mod write_history;
 
 pub use clients::Outcomes;

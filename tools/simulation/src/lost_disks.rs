@@ -60,7 +60,6 @@ impl<W: Workload> World<W> {
         Ok(())
     }
 
-    #[doc(hidden)]
     pub fn empty_disk(&mut self, node: usize, ends: u64) -> Result<(), Violation> {
         self.report.faults.add(Kind::EmptiedDisk);
         self.end_until(Kind::EmptiedDisk, node, ends)?;

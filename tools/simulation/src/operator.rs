@@ -129,13 +129,11 @@ impl<W: Workload> World<W> {
     }
 
     /// The members as a leader states them.
-    #[doc(hidden)]
     pub fn members(&self) -> Option<Membership> {
         let leader = self.nodes.iter().find(|node| node.leads())?;
         leader.replica().map(|replica| (**replica.membership()).clone())
     }
 
-    #[doc(hidden)]
     pub fn administer(&mut self, mut order: Order) {
         if let Some(leader) = self.nodes.iter().position(Node::leads) {
             if let Order::Change(wanted) = &mut order
@@ -149,7 +147,6 @@ impl<W: Workload> World<W> {
     }
 
     /// Lets all nodes vote again, since the checks at the end of a run expect the same of each.
-    #[doc(hidden)]
     pub fn call_all_back(&mut self) -> Result<(), Violation> {
         self.happen_until(NEXT_TURN, |_| false)?; // a node that was paused may still have an admin request
         if self.all_vote() {

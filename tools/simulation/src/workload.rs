@@ -51,7 +51,6 @@ pub trait Workload {
     }
 
     /// The profile that its seeds run with.
-    #[doc(hidden)]
     fn profile(&self) -> Option<Profile> {
         None
     }
@@ -60,7 +59,6 @@ pub trait Workload {
     ///
     /// # Errors
     /// The property that did not hold.
-    #[doc(hidden)]
     fn inside(&mut self, _: Inside<'_, Self::Machine>) -> Result<Vec<(u64, Batch)>, Violation> {
         Ok(Vec::new())
     }
@@ -69,7 +67,6 @@ pub trait Workload {
     ///
     /// # Errors
     /// The property that did not hold.
-    #[doc(hidden)]
     fn on_own_outcome(&mut self, _tag: u64, _: Outcome) -> Result<(), Violation> {
         Ok(())
     }
@@ -84,7 +81,6 @@ pub trait Workload {
 }
 
 /// A node at the end of a turn.
-#[doc(hidden)]
 pub struct Inside<'a, M> {
     /// Its place in the cluster, and the number of its present start.
     pub node: (usize, u32),

@@ -142,7 +142,6 @@ impl Report {
 
 /// A cluster in the middle of its run.
 pub struct World<W: Workload> {
-    #[doc(hidden)]
     pub now: u64,
     pub(crate) sequence: u64,
     pub(crate) events: BTreeMap<(u64, u64), Event>,
@@ -151,17 +150,13 @@ pub struct World<W: Workload> {
     pub(crate) operator: SplitMix64,
     /// Draws when disks are lost, and the faults of a profile.
     pub(crate) thief: SplitMix64,
-    #[doc(hidden)]
     pub conditions: Conditions,
-    #[doc(hidden)]
     pub cluster: Cluster,
-    #[doc(hidden)]
     pub nodes: Vec<Node<W::Machine>>,
     pub(crate) twins: Option<Twins>,
     /// Two bits for each listed host of another cluster: it is down (0), is busy (1), or answers.
     pub(crate) foreign: u32,
     pub(crate) omissions: Omissions,
-    #[doc(hidden)]
     pub network: Network,
     pub(crate) small_mtus: Vec<SmallMtu>,
     pub(crate) sickness: Sickness,
@@ -176,10 +171,8 @@ pub struct World<W: Workload> {
     pub(crate) stated: Stated,
     pub(crate) observed: Observed,
     /// Nodes that clients send requests to.
-    #[doc(hidden)]
     pub asked: Vec<usize>,
     /// Whether bits still flip.
-    #[doc(hidden)]
     pub flipping: bool,
     /// Whether clients send new requests.
     pub(crate) asking: bool,
@@ -363,7 +356,6 @@ impl<W: Workload> World<W> {
     }
 
     /// Performs the next event.
-    #[doc(hidden)]
     pub fn happen(&mut self) -> Result<(), Violation> {
         let Some(((at, _), event)) = self.events.pop_first() else {
             return Err("liveness: nothing will ever happen again".to_string());

@@ -132,19 +132,16 @@ impl Builder {
     }
 
     /// Sets whether the last node is a witness.
-    #[doc(hidden)]
     pub fn witness(self, has_witness: bool) -> Builder {
         Builder { has_witness, ..self }
     }
 
     /// Returns the number of nodes that the cluster begins with.
-    #[doc(hidden)]
     pub fn size(&self) -> u16 {
         self.nodes
     }
 
     /// Sets the number of nodes that the cluster begins with.
-    #[doc(hidden)]
     pub fn resize(self, nodes: u16) -> Builder {
         Builder { nodes, ..self }
     }

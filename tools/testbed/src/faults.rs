@@ -66,7 +66,6 @@ pub trait Victims {
 
     /// Returns whether a kind of fault can begin now. `node` is the target of a further fault, or
     /// one of those to kill or restart, which is left out if this is refused.
-    #[doc(hidden)]
     fn allows(&self, name: &'static str, node: Option<usize>) -> bool {
         let _ = (name, node);
         true

@@ -22,7 +22,6 @@ pub mod history;
 pub mod links;
 pub mod load;
 pub mod node;
-#[doc(hidden)]
 pub mod os;
 pub mod ports;
 pub mod view;

@@ -154,13 +154,11 @@ impl Links {
 
     /// Tells the id of a node. Its connections then suffer the faults of its own links, even
     /// if it calls the proxies of another node.
-    #[doc(hidden)]
     pub fn identify(&self, node: usize, id: NodeId) {
         self.callers.known().ids.insert(id, node);
     }
 
     /// Tells the process of a node, which does the same for encrypted connections, on Linux.
-    #[doc(hidden)]
     pub fn identify_process(&self, node: usize, pid: u32) {
         self.callers.known().processes.insert(node, pid);
     }
@@ -199,7 +197,6 @@ impl Links {
     }
 
     /// Gives a link a least delay, which stays when it is healed.
-    #[doc(hidden)]
     pub fn set_distance(&mut self, from: usize, to: usize, distance: Duration) {
         self.ends.entry((from, to)).and_modify(|end| end.distance = distance);
         self.change(from, to, |_| {});

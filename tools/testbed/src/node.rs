@@ -87,7 +87,6 @@ impl Node {
     }
 
     /// Returns whether the node is a witness.
-    #[doc(hidden)]
     pub fn is_witness(&self) -> bool {
         self.settings.contains_key(WITNESS)
     }

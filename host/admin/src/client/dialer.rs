@@ -124,7 +124,6 @@ impl Dialer {
 
     /// Returns a clone that waits longer for a connection, for calls that a node repeats until they
     /// succeed.
-    #[doc(hidden)]
     #[must_use]
     pub fn patient(&self) -> Dialer {
         Dialer { set_up: SLOW_CONNECTION, ..self.clone() }

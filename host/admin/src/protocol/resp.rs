@@ -50,13 +50,11 @@ impl Reply {
     }
 
     /// Returns whether the server accepts no more clients. Redis has no error code for that.
-    #[doc(hidden)]
     pub fn is_full(&self) -> bool {
         matches!(self, Reply::Error(text) if text == FULL)
     }
 
     /// Appends the reply as it is sent. Line breaks in a status or an error become spaces.
-    #[doc(hidden)]
     pub fn encode(&self, out: &mut Vec<u8>) {
         match self {
             Reply::Status(text) => put_line('+', text.replace(['\r', '\n'], " "), out),

@@ -189,31 +189,26 @@ fn announce(capacity: &Capacity) {
 
 impl RedisServer {
     /// Tells it that the memory may have changed.
-    #[doc(hidden)]
     pub fn set_host_memory(&self, memory: u64) {
         self.memory.host.update(|host| host.map(|host| VoterReport { memory, ..host }));
     }
 
     /// Returns `used_memory` at the last look.
-    #[doc(hidden)]
     pub fn used_memory(&self) -> u64 {
         self.memory.gauge().used
     }
 
     /// Returns whether the process is near the end of its memory.
-    #[doc(hidden)]
     pub fn is_short_of_memory(&self) -> bool {
         self.memory.pressure.is_on()
     }
 
     /// Returns the limits of the data and of the clients' buffers.
-    #[doc(hidden)]
     pub fn memory_limits(&self) -> [Limit; 2] {
         self.memory.limits(self.held.get())
     }
 
     /// Returns how many bytes of data a new member must be able to hold.
-    #[doc(hidden)]
     pub fn needed_capacity(&self) -> u64 {
         self.memory.needed_capacity()
     }

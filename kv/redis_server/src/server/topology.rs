@@ -83,7 +83,6 @@ impl RedisServer {
 impl RedisServer {
     /// Tells the server whether it is a standalone node that listens at all addresses. Its member's
     /// address is then a loopback address, which only clients on this host can use.
-    #[doc(hidden)]
     #[must_use]
     pub fn lacking_address(self, lacks_address: bool) -> RedisServer {
         RedisServer { lacks_address, ..self }

@@ -53,13 +53,11 @@ pub type Samples = VecDeque<Sample>;
 
 impl RedisServer {
     /// Returns how long clients have waited since the last call.
-    #[doc(hidden)]
     pub fn take_client_latency(&self) -> ClientLatency {
         self.client_latency.take()
     }
 
     /// Lets requests that are read after this time count as having waited since then.
-    #[doc(hidden)]
     pub fn expect_poll_by(&self, due: Time) {
         self.poll_due.set(due);
     }

@@ -6,7 +6,6 @@ use super::RedisServer;
 
 impl RedisServer {
     /// Returns why the store refuses writes, as of the last look at it.
-    #[doc(hidden)]
     pub fn obstacle(&self) -> Option<Obstacle> {
         let gauge = self.memory.gauge();
         if gauge.link.phase.is_open() {

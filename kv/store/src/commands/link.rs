@@ -250,13 +250,11 @@ fn run_complete(store: &mut Store, bytes: &[u8], is_whole: bool, find: Find) -> 
 
 impl Store {
     /// Where the link stands.
-    #[doc(hidden)]
     pub fn link(&self) -> &Status {
         &self.state.link.status
     }
 
     /// Ends an open link, unless the data are half loaded.
-    #[doc(hidden)]
     pub fn end_whole_link(&mut self) {
         if self.state.link.is_open() && !self.state.link.status.is_partial {
             self.state.link.status.phase = Phase::Ended;

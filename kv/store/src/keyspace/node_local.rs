@@ -25,7 +25,6 @@ impl Store {
 
     /// Returns a handle to the events of this store and of those that replace it. From then on they
     /// must be taken.
-    #[doc(hidden)]
     pub fn events(&self) -> Events {
         self.local.events.read()
     }

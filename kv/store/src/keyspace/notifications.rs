@@ -128,7 +128,6 @@ impl Store {
 
     /// Lets the feed refuse all earlier cursors, since a new cluster begins with this store. `now`
     /// is the time of day in milliseconds.
-    #[doc(hidden)]
     pub fn restart_feed(&mut self, now: u64) {
         if self.state.feed.is_on() {
             self.state.feed.restart(now);

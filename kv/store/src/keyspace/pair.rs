@@ -17,7 +17,6 @@ use crate::types::value::Value;
 
 /// A key and its value.
 #[derive(Clone, Debug)]
-#[doc(hidden)]
 pub struct Pair {
     body: Body,
     /// Revision of the command that last changed the pair.

@@ -87,7 +87,6 @@ impl Store {
     }
 
     /// Removes all keys that are not wanted.
-    #[doc(hidden)]
     pub fn retain(&mut self, is_wanted: &dyn Fn(&[u8]) -> bool) {
         for number in 0..DATABASES {
             let keys = self.state.databases.get(number).pairs.iter().map(Pair::key);

@@ -25,7 +25,6 @@ pub type Elements<'a> = Box<dyn Iterator<Item = Element<'a>> + 'a>;
 
 /// A collection with its key. A clone takes constant time.
 #[derive(Clone, Debug)]
-#[doc(hidden)]
 pub struct Collection(Form);
 
 #[derive(Clone, Debug)]

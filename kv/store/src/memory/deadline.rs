@@ -96,7 +96,6 @@ const BY_WALL: u64 = 1 << 63;
 /// The last millisecond since the UNIX epoch in which a key exists. The key expires after it, as in
 /// Redis.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord)]
-#[doc(hidden)]
 pub struct Deadline(NonZeroU64);
 
 impl Deadline {

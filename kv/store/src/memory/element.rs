@@ -7,7 +7,6 @@ use crate::protocol::reply;
 
 /// The type of a collection. Snapshots hold these numbers.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
-#[doc(hidden)]
 pub enum Kind {
     Hash = 0,
     List = 1,
@@ -24,7 +23,6 @@ impl Kind {
 
 /// A field with its value, a member with its score, or a member alone.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
-#[doc(hidden)]
 pub struct Element<'a> {
     pub member: &'a [u8],
     /// In a sorted set, the bytes of the score; in a list or a set, none.

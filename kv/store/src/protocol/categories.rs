@@ -55,13 +55,10 @@ pub const GEO: Categories = known("geo");
 /// Commands on HyperLogLogs.
 pub const HYPERLOGLOG: Categories = known("hyperloglog");
 /// Commands on streams.
-#[doc(hidden)]
 pub const STREAM: Categories = known("stream");
 /// Commands on channels.
-#[doc(hidden)]
 pub const PUBSUB: Categories = known("pubsub");
 /// Commands that may wait.
-#[doc(hidden)]
 pub const BLOCKING: Categories = known("blocking");
 /// Commands for operators.
 pub const ADMIN: Categories = known("admin");

@@ -11,7 +11,6 @@ pub fn matches(pattern: &[u8], text: &[u8]) -> bool {
 
 /// Like [`matches()`], but takes each byte of the pattern that it looks at from `left`, and returns
 /// `None` when that is used up.
-#[doc(hidden)]
 pub fn matches_within(pattern: &[u8], text: &[u8], left: &mut usize) -> Option<bool> {
     if text.is_empty() {
         return Some(pattern.is_empty());

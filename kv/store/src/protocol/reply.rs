@@ -106,7 +106,6 @@ pub(crate) fn keyed(reply: &mut Vec<u8>, pairs: usize) {
 }
 
 /// Appends the header of a message to a subscriber, which is an array in RESP2.
-#[doc(hidden)]
 pub fn push(reply: &mut Vec<u8>, length: usize) {
     header(reply, b'>', length as i64);
 }

@@ -33,7 +33,6 @@ pub fn write(store: &Store, out: &mut impl Write) -> io::Result<usize> {
 }
 
 /// Like [`write()`], but passes each request to `put`, with the number of its database.
-#[doc(hidden)]
 pub fn all_requests<E>(
     store: &Store,
     put: &mut impl FnMut(u8, &[&[u8]]) -> Result<(), E>,
@@ -56,13 +55,11 @@ pub fn all_requests<E>(
 }
 
 /// Iterates in order over the keys that have not expired.
-#[doc(hidden)]
 pub fn keys(store: &Store) -> impl Iterator<Item = Key<'_>> {
     keys_where(store, &|_| true)
 }
 
 /// Like [`keys`], for those with a wanted name.
-#[doc(hidden)]
 pub fn keys_where<'a>(
     store: &'a Store,
     is_wanted: &'a dyn Fn(&[u8]) -> bool,
@@ -75,14 +72,12 @@ pub fn keys_where<'a>(
 }
 
 /// Returns a key, unless it is absent or has expired.
-#[doc(hidden)]
 pub fn key<'a>(store: &'a Store, database: u8, name: &[u8]) -> Option<Key<'a>> {
     let pair = store.view().of_database(database).pair(name)?;
     Some(Key { database, pair, now: store.state.now })
 }
 
 /// A key with its value.
-#[doc(hidden)]
 pub struct Key<'a> {
     pub database: u8,
     pair: &'a Pair,

@@ -153,7 +153,6 @@ pub(super) fn put_reads(store: &Store, reply: &mut Vec<u8>) {
 
 impl Store {
     /// Returns the steps that the requests of the present entry have taken.
-    #[doc(hidden)]
     pub fn steps_of_entry(&self) -> usize {
         self.request.of_entry.earlier_steps()
     }

@@ -46,7 +46,6 @@ impl Store {
     ///
     /// # Errors
     /// The first key that is there already.
-    #[doc(hidden)]
     pub fn adopt<'a>(
         &mut self,
         at: Applied,
@@ -71,7 +70,6 @@ impl Store {
     }
 
     /// Removes all keys and fields that have expired.
-    #[doc(hidden)]
     pub fn remove_expired(&mut self) {
         self.remove_due(usize::MAX);
         self.remove_expired_fields(usize::MAX);

@@ -155,13 +155,11 @@ impl Refusal<'_> {
 
 impl Users {
     /// Returns whether a user may read a key, and so learn that it has changed.
-    #[doc(hidden)]
     pub fn may_read(&self, id: UserId, key: &[u8]) -> bool {
         self.may_access(id, key, Access::READ)
     }
 
     /// Returns whether a user has any right to a key, which suffices for `EXISTS` or `LLEN`.
-    #[doc(hidden)]
     pub fn may_inspect(&self, id: UserId, key: &[u8]) -> bool {
         self.may_access(id, key, Access::NONE)
     }
@@ -172,7 +170,6 @@ impl Users {
     }
 
     /// Returns the rules that decide which keys a user may read.
-    #[doc(hidden)]
     pub fn key_rules(&self, id: UserId) -> Vec<Vec<u8>> {
         self.get(id)
             .iter()
@@ -182,7 +179,6 @@ impl Users {
     }
 
     /// Returns the number of changes so far.
-    #[doc(hidden)]
     pub fn version(&self) -> u64 {
         self.version
     }
@@ -210,7 +206,6 @@ impl Users {
 
     /// Like [`check`](Users::check), and tells channels from keys. Of several selectors, the one
     /// that got furthest gives the reason.
-    #[doc(hidden)]
     pub fn admit<'a>(&self, id: UserId, claim: Claim<'a>) -> Result<(), Refusal<'a>> {
         let user = self.get(id).ok_or(Refusal::Stranger)?;
         let operates = id == UserId::OPERATOR && claim.categories.meets(ADMIN);

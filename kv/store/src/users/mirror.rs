@@ -45,7 +45,6 @@ impl Mirror {
 
     /// Returns whether the log is known to have a level at which a batch's work and replies are
     /// limited.
-    #[doc(hidden)]
     pub fn limits_batches(&self) -> bool {
         self.0.limits_batches.load(Ordering::Acquire)
     }
@@ -88,13 +87,11 @@ impl Mirror {
 
     /// Returns the version of the users in the reply to a [`question`](Mirror::question), or zero if it
     /// has none. Later users have a higher version.
-    #[doc(hidden)]
     pub fn version_in(answer: &[u8]) -> u64 {
         Users::decode(answer).map_or(0, |users| users.version)
     }
 
     /// Presumes that no user can log in, until the cluster has answered.
-    #[doc(hidden)]
     pub fn presume_locked(&self) {
         let all = [(UserId::DEFAULT, Arc::new(User::new(DEFAULT_NAME)))].into();
         self.presume(Arc::new(Users { version: u64::MAX, last: UserId::DEFAULT, all }));

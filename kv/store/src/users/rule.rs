@@ -13,7 +13,6 @@ pub const UNKNOWN_NAME: &str = "Unknown command or category name in ACL";
 pub(super) const SYNTAX: &str = "Syntax error";
 
 /// Maximum number of rules in one request, and so in one selector.
-#[doc(hidden)]
 pub const MOST_WORDS: usize = 1024;
 
 /// The SHA-256 of a password, in lower-case hexadecimal digits.
@@ -49,7 +48,6 @@ pub enum Rule {
 }
 
 /// A word of `ACL SETUSER`. [`Rule`] is released, and can get no further variant.
-#[doc(hidden)]
 #[derive(Clone, Debug)]
 pub enum Change {
     /// A rule for the user itself.

@@ -71,13 +71,11 @@ impl User {
 
     /// Returns the user's own permissions, and then its selectors. One of them must allow a whole
     /// request.
-    #[doc(hidden)]
     pub fn permissions(&self) -> impl Iterator<Item = &Permissions> {
         std::iter::once(&self.own).chain(&self.selectors)
     }
 
     /// Returns whether the user may use a channel. A pattern must be one of the user's own.
-    #[doc(hidden)]
     pub fn may_use(&self, name: &[u8], is_pattern: bool) -> bool {
         self.permissions().any(|permissions| permissions.may_use(name, is_pattern))
     }

@@ -7,7 +7,6 @@
 pub(super) mod leader_priority;
 pub mod levels;
 pub mod requests;
-#[doc(hidden)]
 pub mod slow_disk;
 
 use messages::NodeId;

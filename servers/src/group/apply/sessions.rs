@@ -23,7 +23,6 @@
 //! - `applied_batches`: which batches have taken effect, for those that several leaders got.
 
 pub mod answer;
-#[doc(hidden)]
 pub mod applied_batches;
 mod chunks;
 mod slots;

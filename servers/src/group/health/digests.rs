@@ -16,7 +16,6 @@ use states::{Micros, Time, quorum};
 use crate::group::health::local_state::Finding;
 
 /// Interval of quick checks, and at which reports are repeated.
-#[doc(hidden)]
 pub const TICK: Micros = Micros(1_000_000);
 /// Number of quick checks by which nodes may be apart and are still compared.
 const REMEMBERED: usize = 64;
@@ -80,7 +79,6 @@ struct Peer {
 
 /// The checks and digests of one node, and what the others have reported.
 #[derive(Debug, Default)]
-#[doc(hidden)]
 pub struct Digests {
     /// Interval of deep checks.
     interval: Micros,

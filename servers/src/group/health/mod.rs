@@ -9,11 +9,9 @@
 //! what the lifecycle is told. `backups` lets a backup be compared with other nodes. [`verdict`]
 //! judges the cluster as a whole.
 
-#[doc(hidden)]
 pub mod backups;
 pub mod digests;
 pub(super) mod handshake;
-#[doc(hidden)]
 pub mod local_state;
 pub mod member_health;
 mod new_voters;

@@ -78,7 +78,6 @@ impl DirectoryDisk {
     }
 
     /// Returns a handle for reading a directory that this process has open.
-    #[doc(hidden)]
     pub fn of_running_node(directory: &Path) -> DirectoryDisk {
         DirectoryDisk::unlocked(directory, Arc::default(), None)
     }

@@ -18,7 +18,6 @@ pub struct LooseFile {
 }
 
 /// The size of a file that another thread is still writing.
-#[doc(hidden)]
 #[derive(Debug, Default)]
 pub struct Growth {
     size: Mutex<u64>,
@@ -50,7 +49,6 @@ impl LooseFile {
     }
 
     /// Takes a file that is being written. Reads wait for their bytes.
-    #[doc(hidden)]
     pub fn growing(file: File, display_path: String, growth: Arc<Growth>) -> LooseFile {
         LooseFile { file, display_path, growth: Some(growth), start: 0 }
     }

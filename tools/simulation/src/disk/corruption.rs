@@ -18,7 +18,6 @@ impl SimulatedDisk {
     ///
     /// # Panics
     /// If the file does not exist.
-    #[doc(hidden)]
     pub fn break_sector(&self, name: &str, sector: usize) {
         self.lock().file(name).expect("a file to break").bad_sector = Some(sector);
     }

@@ -128,7 +128,6 @@ impl Plan {
 
     /// Returns the silent voters if the change cannot begin without them. A leader needs a majority of
     /// the future voters that hold the data, so a witness does not help.
-    #[doc(hidden)]
     pub fn awaited_voters(&self, status: &ClusterStatus, kinds: &Kinds) -> Vec<String> {
         let silent = names(status, |it| it.voter && is_silent(it) && self.after.contains(&it.name));
         let holds_data = |name: &String| kinds.get(name).is_none_or(|kind| kind.holds_data());

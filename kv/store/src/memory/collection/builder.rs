@@ -8,7 +8,6 @@ use crate::memory::hasher::hash_key;
 use crate::protocol::scores;
 
 /// A collection that is being made.
-#[doc(hidden)]
 pub struct Builder<'a> {
     pub kind: Kind,
     key: &'a [u8],

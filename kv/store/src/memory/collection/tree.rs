@@ -13,7 +13,6 @@ use crate::memory::element::Element;
 
 /// A tree or a subtree. Only a whole tree can be empty.
 #[derive(Clone, Debug)]
-#[doc(hidden)]
 #[allow(clippy::len_without_is_empty, reason = "public only for tests")]
 pub struct Tree {
     len: usize,

@@ -8,10 +8,8 @@
 //! - `pipe`: turns what a machine writes into chunks.
 
 pub mod engine;
-#[doc(hidden)]
 pub mod metadata;
 mod opening;
-#[doc(hidden)]
 pub mod pipe;
 
 use std::io;

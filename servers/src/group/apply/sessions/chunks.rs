@@ -73,7 +73,6 @@ impl Sessions {
     }
 
     /// Returns the table's share of a deep digest, which is the wrapping sum of all steps.
-    #[doc(hidden)]
     pub fn digest_steps(&self, omits_replies: bool) -> impl Iterator<Item = u64> + Send + use<> {
         let mut chunks = self.chunks(omits_replies);
         std::iter::from_fn(move || chunks.next()).map(|chunk| crc32c::crc32c(&chunk).into())

@@ -1,3 +1,0 @@
-//! Servers for clients.
-
-pub mod resp;
