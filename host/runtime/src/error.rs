@@ -27,6 +27,7 @@ pub enum ErrorKind {
 }
 
 impl Error {
+    /// Creates an error of kind [`ErrorKind::Other`], with `cause` as its message.
     pub fn new(cause: impl fmt::Display) -> Error {
         Error::of_kind(ErrorKind::Other, cause)
     }

@@ -384,7 +384,8 @@ impl Hub {
         else {
             self.next_look = now + PAUSE;
             self.waiters.on_no_look(look, outcome);
-            if matches!(outcome, Outcome::NoLeader { .. } | Outcome::Stopped) {
+            if matches!(outcome, Outcome::NoLeader { .. } | Outcome::Refused(_) | Outcome::Stopped)
+            {
                 self.waiters.end_all(outcome);
                 self.subscribers.on_stale(&mut self.outbox);
             }

@@ -408,7 +408,8 @@ impl<B: Backend> Connection<B> {
             _ if writes => server.statistics.borrow_mut().failed_proposals += 1,
             _ => server.statistics.borrow_mut().failed_reads += 1,
         }
-        if let Outcome::NoLeader { .. } | Outcome::Uncertain { .. } = outcome {
+        if let Outcome::NoLeader { .. } | Outcome::Refused(_) | Outcome::Uncertain { .. } = outcome
+        {
             self.last_outage_failure_at = Some((server.settings.clock)());
         }
         Ok(outcome)

@@ -7,7 +7,7 @@ use std::slice::Iter;
 use bytes::Bytes;
 use config::Unavailable;
 use messages::LogPosition;
-use servers::group::api::{NodeRefusal, Outcome, REFUSED_BY_WITNESS};
+use servers::group::api::{NodeRefusal, Outcome};
 use store::reply::{self, parse_decimal};
 use store::scope;
 
@@ -54,7 +54,8 @@ impl<'a> Replies<'a> {
 
     /// Like [`new`](Self::new), with the errors of a server.
     pub(crate) fn of(outcome: Option<&'a Outcome>, server: &RedisServer) -> Replies<'a> {
-        let refusal = outcome.filter(|it| matches!(**it, Outcome::Busy | REFUSED_BY_WITNESS));
+        let refusal = outcome
+            .filter(|it| matches!(**it, Outcome::Busy | Outcome::Refused(NodeRefusal::Witness)));
         let explanation = refusal.and_then(&server.explain);
         Replies { explanation, ..Replies::with(outcome, server.settings.unavailable) }
     }
@@ -79,15 +80,13 @@ impl<'a> Replies<'a> {
                 None => return Next::Unknown(position),
             },
             Outcome::Uncertain { position } => return Next::Unknown(position),
-            Outcome::NoLeader { .. } if let Some(why) = &self.explanation => {
+            Outcome::Refused(_) if let Some(why) = &self.explanation => {
                 reply::error(out, &format!("{} {why}; not applied", self.unavailable.word()));
             }
             Outcome::Busy if let Some(why) = &self.explanation => {
                 reply::error(out, &format!("TRYAGAIN {why}; not applied, safe to repeat"));
             }
-            Outcome::NoLeader { .. }
-                if let Some(why) = self.outcome.and_then(NodeRefusal::from_outcome) =>
-            {
+            Outcome::Refused(why) => {
                 reply::error(out, &format!("{} {}", self.unavailable.word(), describe(why)));
             }
             Outcome::NoLeader { waited, heard, members } => {

@@ -56,7 +56,9 @@ impl Clients {
                 let replies = replies.into_iter().map(reply).collect();
                 Ok(Replies { replies, leader: String::new() })
             }
-            Outcome::NoLeader { .. } | Outcome::Stopped => Ok(self.not_leader()),
+            Outcome::NoLeader { .. } | Outcome::Refused(_) | Outcome::Stopped => {
+                Ok(self.not_leader())
+            }
             outcome => Err(failure(&outcome)),
         }
     }
@@ -97,7 +99,7 @@ pub(crate) fn failure(outcome: &Outcome) -> Status {
     match outcome {
         Outcome::Busy => Status::resource_exhausted("too much waits; nothing was executed"),
         Outcome::Full => Status::resource_exhausted("a disk is full; nothing was executed"),
-        Outcome::NoLeader { .. } | Outcome::Stopped => {
+        Outcome::NoLeader { .. } | Outcome::Refused(_) | Outcome::Stopped => {
             Status::unavailable("there is no leader; nothing was executed")
         }
         Outcome::Uncertain { .. } | Outcome::Done { .. } => {

@@ -8,7 +8,7 @@ use admin::protocol::witness::HAS_NO_DATA;
 use bytes::Bytes;
 use messages::{LogPosition, Operation};
 use runtime::{ErrorKind, Running};
-use servers::group::api::{ANY_STALENESS, Batch, NodeRefusal, Outcome, REFUSED_BY_WITNESS};
+use servers::group::api::{ANY_STALENESS, Batch, NodeRefusal, Outcome};
 use servers::group::requests::pending::Placement;
 use servers::monitoring::warnings::health::SNAPSHOT_FAILED;
 use servers::node::mailbox::Mailbox;
@@ -88,11 +88,11 @@ async fn submit(
                 _ => ProposeError::Stopped,
             })
         }
-        refusal @ (Outcome::Busy | REFUSED_BY_WITNESS)
+        refusal @ (Outcome::Busy | Outcome::Refused(NodeRefusal::Witness))
             if let Some(why) = running.admin().and_then(|admin| admin.explain(&refusal)) =>
         {
             Err(match refusal {
-                REFUSED_BY_WITNESS => ProposeError::Witness(why),
+                Outcome::Refused(NodeRefusal::Witness) => ProposeError::Witness(why),
                 _ => ProposeError::NotApplied(why),
             })
         }
@@ -131,16 +131,14 @@ fn result(outcome: Outcome) -> Result<(Vec<Bytes>, Option<LogPosition>), Propose
         Outcome::Done { replies, position } => return Ok((replies, position)),
         Outcome::Uncertain { position } => return Err(ProposeError::Unknown(position)),
         Outcome::Stopped => return Err(ProposeError::Stopped),
-        Outcome::NoLeader { .. } if let Some(refusal) = NodeRefusal::from_outcome(&outcome) => {
-            match refusal {
-                NodeRefusal::Behind => "this node has not caught up with the leader",
-                NodeRefusal::Deposed => return Err(ProposeError::Deposed),
-                NodeRefusal::WrongData => "this node's data differs from that of the majority",
-                NodeRefusal::OtherCluster => "the other members belong to another cluster",
-                NodeRefusal::NotAMember => "this node is not a member of the cluster",
-                NodeRefusal::Witness => return Err(ProposeError::Witness(HAS_NO_DATA.to_owned())),
-            }
-        }
+        Outcome::Refused(refusal) => match refusal {
+            NodeRefusal::Behind => "this node has not caught up with the leader",
+            NodeRefusal::Deposed => return Err(ProposeError::Deposed),
+            NodeRefusal::WrongData => "this node's data differs from that of the majority",
+            NodeRefusal::OtherCluster => "the other members belong to another cluster",
+            NodeRefusal::NotAMember => "this node is not a member of the cluster",
+            NodeRefusal::Witness => return Err(ProposeError::Witness(HAS_NO_DATA.to_owned())),
+        },
         Outcome::NoLeader { waited, heard, members } => {
             let waited = Duration::from_micros(waited);
             &format!("no leader for {waited:.1?}; nodes heard: {heard} of {members}")

@@ -56,6 +56,7 @@ impl Demand {
         self.owed.store(bytes, Relaxed);
     }
 
+    /// Records the size of the snapshot that was written, or `None` if there is none.
     pub fn note_written(&self, bytes: Option<u64>) {
         self.written.store(bytes.unwrap_or(0), Relaxed);
     }
@@ -101,6 +102,7 @@ pub struct Pace {
 }
 
 impl Pace {
+    /// Returns whether the last disturbance was long enough ago.
     pub fn is_calm(&self, now: Time) -> bool {
         now >= self.disturbed + CALM
     }

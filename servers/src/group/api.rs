@@ -36,67 +36,27 @@ pub const ANY_STALENESS: Micros = Micros(u64::MAX);
 
 /// A value for [`Batch::stale`] that allows local reads of any staleness, but only while the node
 /// is in contact with a leader, or is the leader and in contact with a majority. Otherwise the
-/// batch is rejected at once with [`BEHIND`].
+/// batch is rejected at once with [`NodeRefusal::Behind`].
 pub const ANY_STALENESS_WITH_LEADER: Micros = Micros(u64::MAX - 1);
 
-/// The outcome with which a node rejects every batch because its data differs from that of a
-/// majority of the nodes.
-pub const WRONG_DATA: Outcome = Outcome::NoLeader { waited: 0, heard: 0, members: 0 };
-
-/// The outcome with which a node rejects a batch because it is not a member of the cluster, for
-/// example after its removal.
-pub const NOT_A_MEMBER: Outcome = Outcome::NoLeader { waited: 0, heard: 1, members: 0 };
-
-/// The outcome with which a node rejects every batch because one of its configured hosts belongs,
-/// or may belong, to a different cluster, which could serve the same clients.
-pub const OTHER_CLUSTER: Outcome = Outcome::NoLeader { waited: 0, heard: 2, members: 0 };
-
-/// The outcome of a batch that may only run while this node is the leader of a given term, if the
-/// node is not, or no longer, that leader.
-pub const DEPOSED: Outcome = Outcome::NoLeader { waited: 0, heard: 3, members: 0 };
-
-/// The outcome of a read that must run on this node, if the node knows a leader but does not catch
-/// up with the log before the timeout. Also the outcome of a rejected [`ANY_STALENESS_WITH_LEADER`] read.
-pub const BEHIND: Outcome = Outcome::NoLeader { waited: 0, heard: 4, members: 0 };
-
-/// The outcome with which a witness rejects a client's batch. A witness votes, but keeps only
-/// recent writes, and so cannot serve clients.
-pub const REFUSED_BY_WITNESS: Outcome = Outcome::NoLeader { waited: 0, heard: 5, members: 0 };
-
-/// A reason why this particular node rejects a batch, other than that it found no leader.
-///
-/// [`Outcome`] is part of the released API and cannot gain variants. Each reason is therefore
-/// encoded as a special value of [`Outcome::NoLeader`], which [`NodeRefusal::from_outcome`] decodes.
+/// The reason why this particular node rejects a batch, which another node might accept.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub enum NodeRefusal {
-    /// The node's data differs from that of a majority. Encoded as [`WRONG_DATA`].
+    /// The node's data differs from that of a majority of the nodes.
     WrongData,
-    /// The node is not a member of the cluster. Encoded as [`NOT_A_MEMBER`].
+    /// The node is not a member of the cluster, for example after its removal.
     NotAMember,
-    /// One of the configured hosts may belong to a different cluster. Encoded as [`OTHER_CLUSTER`].
+    /// One of the configured hosts belongs, or may belong, to a different cluster, which could
+    /// serve the same clients.
     OtherCluster,
-    /// The node is not the leader of the term that the batch requires. Encoded as [`DEPOSED`].
+    /// The batch may only run while this node is the leader of a given term, and it is not, or no
+    /// longer, that leader.
     Deposed,
-    /// The node is not up to date enough for a read that must run locally. Encoded as [`BEHIND`].
+    /// A read must run on this node, which knows a leader but did not catch up with the log before
+    /// the timeout. Also the reason for rejecting an [`ANY_STALENESS_WITH_LEADER`] read.
     Behind,
-    /// The node is a witness, which votes but has no data to serve. Encoded as [`REFUSED_BY_WITNESS`].
+    /// The node is a witness. It votes, but keeps only recent writes, and so cannot serve clients.
     Witness,
-}
-
-impl NodeRefusal {
-    /// Decodes the reason from an outcome. Returns `None` for any other outcome, including an
-    /// ordinary failure to find a leader.
-    pub fn from_outcome(outcome: &Outcome) -> Option<NodeRefusal> {
-        Some(match *outcome {
-            OTHER_CLUSTER => NodeRefusal::OtherCluster,
-            DEPOSED => NodeRefusal::Deposed,
-            BEHIND => NodeRefusal::Behind,
-            REFUSED_BY_WITNESS => NodeRefusal::Witness,
-            Outcome::NoLeader { heard: 0, .. } => NodeRefusal::WrongData,
-            Outcome::NoLeader { members: 0, .. } => NodeRefusal::NotAMember,
-            _ => return None,
-        })
-    }
 }
 
 /// The result of submitting a batch of requests: their replies, or why there are none.
@@ -115,14 +75,13 @@ pub enum Outcome {
         /// How long the batch waited for a leader, in microseconds.
         waited: u64,
         /// Number of nodes that this node has heard from within the last election timeout,
-        /// including itself. Zero means that this node's data differs from a majority's; retry on
-        /// another node.
+        /// including itself.
         heard: usize,
-        /// Number of voters in the cluster. Zero means that this node rejects the batch for a
-        /// reason of its own, such as not being a member, and `heard` is then not a count; retry on
-        /// another node.
+        /// Number of voters in the cluster.
         members: usize,
     },
+    /// The batch was not applied and never will be: this node rejects it for a reason of its own.
+    Refused(NodeRefusal),
     /// The batch was not applied and never will be: the node is overloaded, with too many bytes of
     /// requests already pending.
     Busy,

@@ -2,7 +2,7 @@
 
 use tokio::sync::watch;
 
-use crate::group::api::{Batch, NOT_A_MEMBER, OTHER_CLUSTER, Outcome};
+use crate::group::api::{Batch, NodeRefusal, Outcome};
 use crate::group::requests::pending::Placement;
 use crate::lifecycle::{Service, Standing};
 use crate::node::mailbox::Mailbox;
@@ -30,8 +30,8 @@ impl Mailbox {
         match service {
             Service::Open => None,
             Service::Pending => Some(Outcome::Stopped),
-            Service::Removed => Some(NOT_A_MEMBER),
-            Service::OtherCluster => Some(OTHER_CLUSTER),
+            Service::Removed => Some(Outcome::Refused(NodeRefusal::NotAMember)),
+            Service::OtherCluster => Some(Outcome::Refused(NodeRefusal::OtherCluster)),
         }
     }
 

@@ -164,6 +164,7 @@ impl Addresses {
         members.contacts.iter().any(|contact| self.is_overruled(contact.node))
     }
 
+    /// Returns whether `node` was last reached at its configured address instead of the log's.
     pub fn is_overruled(&self, node: NodeId) -> bool {
         self.nodes.get(&node).is_some_and(|callee| callee.is_overruled)
     }

@@ -195,6 +195,7 @@ impl WalError {
         is_no_space(&self.error)
     }
 
+    /// Creates the error for an `operation` on `file` that failed with `error`.
     pub fn new(file: String, operation: &'static str, error: io::Error) -> WalError {
         WalError { file, operation, error: Arc::new(error) }
     }

@@ -39,6 +39,7 @@ pub struct Superblock {
     generation: u64,
 }
 
+/// Name of the superblock's file in the data directory.
 pub const FILE: &str = "superblock";
 pub(in crate::storage) const NEW_FILE: &str = "superblock.new";
 const SLOT: usize = 8192;

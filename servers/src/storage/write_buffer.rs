@@ -23,6 +23,7 @@ impl Staged {
         &mut self.buffer
     }
 
+    /// Returns the contents of the buffer.
     pub fn bytes(&self) -> &[u8] {
         &self.buffer[self.gap..]
     }

@@ -9,6 +9,7 @@ pub struct Bits {
 }
 
 impl Bits {
+    /// Returns whether `number` is in the set.
     pub fn contains(&self, number: usize) -> bool {
         let Some(word) = (number / 64).checked_sub(self.full as usize) else { return true };
         self.words.get(word).is_some_and(|word| word >> (number % 64) & 1 == 1)

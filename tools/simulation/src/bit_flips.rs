@@ -43,6 +43,7 @@ impl<W: Workload> World<W> {
         self.flip_at(node, in_files);
     }
 
+    /// Flips a bit on `node`: in its files if `in_files` is set, and otherwise in its memory.
     pub fn flip_at(&mut self, node: usize, in_files: bool) {
         let place = match in_files {
             true => self.nodes[node].rot(&mut self.thief),

@@ -132,7 +132,11 @@ impl Numbered {
                 self.lose();
                 Ok(None)
             }
-            Outcome::NoLeader { .. } | Outcome::Busy | Outcome::Full | Outcome::Stopped => {
+            Outcome::NoLeader { .. }
+            | Outcome::Refused(_)
+            | Outcome::Busy
+            | Outcome::Full
+            | Outcome::Stopped => {
                 match &self.pending {
                     Some(pending) if !pending.lost => {
                         checks.on_command_refused(number_of(&pending.command))?;

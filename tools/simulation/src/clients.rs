@@ -62,6 +62,7 @@ pub const AGE: Micros = Micros(100_000);
 
 /// All clients, and the workload that draws their requests.
 pub struct Clients<W> {
+    /// The workload that generates the requests and checks their replies.
     pub workload: W,
     asked: Vec<Option<Asked>>,
     sessions: Vec<Numbered>,
@@ -69,10 +70,12 @@ pub struct Clients<W> {
     moment: u64,
     /// Bytes without meaning in each command.
     pub padding: usize,
+    /// How the requests have ended so far.
     pub outcomes: Outcomes,
 }
 
 impl<W: Workload> Clients<W> {
+    /// Creates `count` idle clients.
     pub fn new(count: usize, workload: W) -> Clients<W> {
         let asked = (0..count).map(|_| None).collect();
         Clients {
@@ -208,7 +211,11 @@ impl<W: Workload> Clients<W> {
     ) -> Result<(), Violation> {
         match outcome {
             Outcome::Done { .. } => self.outcomes.done += 1,
-            Outcome::NoLeader { .. } | Outcome::Busy | Outcome::Full | Outcome::Stopped => {
+            Outcome::NoLeader { .. }
+            | Outcome::Refused(_)
+            | Outcome::Busy
+            | Outcome::Full
+            | Outcome::Stopped => {
                 self.outcomes.refused += 1;
             }
             Outcome::Uncertain { .. } => self.outcomes.uncertain += 1,
@@ -258,7 +265,11 @@ impl<W: Workload> Clients<W> {
                 places = read.iter().map(|shown| shown.seen.length).collect();
                 Answer::Done(read.into_iter().map(|shown| shown.own).collect())
             }
-            Outcome::NoLeader { .. } | Outcome::Busy | Outcome::Full | Outcome::Stopped => {
+            Outcome::NoLeader { .. }
+            | Outcome::Refused(_)
+            | Outcome::Busy
+            | Outcome::Full
+            | Outcome::Stopped => {
                 self.outcomes.refused += 1;
                 Answer::Refused
             }
@@ -302,7 +313,11 @@ pub fn check_outcome<M: servers::machine::StateMachine>(
 ) -> Result<(), Violation> {
     match outcome {
         Outcome::Done { replies, .. } => check_replies(asked, replies, checks),
-        Outcome::NoLeader { .. } | Outcome::Busy | Outcome::Full | Outcome::Stopped => {
+        Outcome::NoLeader { .. }
+        | Outcome::Refused(_)
+        | Outcome::Busy
+        | Outcome::Full
+        | Outcome::Stopped => {
             numbers(asked).try_for_each(|number| checks.on_command_refused(number))
         }
         Outcome::Uncertain { .. } if numbers(asked).next().is_none() => {

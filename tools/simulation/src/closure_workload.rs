@@ -17,9 +17,13 @@ type Draw = Arc<dyn Fn(&mut Chance) -> Vec<u8> + Send + Sync>;
 
 /// The part of a [`Workload`] that draws requests, and learns their answers.
 pub trait Generator: Send + Sync {
+    /// Returns a copy of the generator, for another run.
     fn duplicate(&self) -> Box<dyn Generator>;
+    /// Generates the next command.
     fn command(&mut self, chance: &mut Chance) -> Vec<u8>;
+    /// Generates the next query.
     fn query(&mut self, chance: &mut Chance) -> Vec<u8>;
+    /// Checks a request that has ended.
     fn on_end(&mut self, exchange: Exchange) -> Result<(), Violation>;
 }
 
@@ -50,6 +54,7 @@ impl<M: StateMachine> Simulation<M> {
         Simulation { machine: Arc::new(machine), command: None, query: None, generator: None }
     }
 
+    /// Sets the generator of the clients' requests.
     #[must_use]
     pub fn generated_by(self, generator: impl Generator + 'static) -> Simulation<M> {
         Simulation { generator: Some(Box::new(generator)), ..self }

@@ -329,6 +329,7 @@ impl<W: Workload> World<W> {
         Mark::ServedBridge
     }
 
+    /// Returns how many snapshots the nodes have installed in this run.
     pub fn snapshots_installed(&self) -> u64 {
         self.report.coverage.of(Mark::SnapshotInstalled)
     }

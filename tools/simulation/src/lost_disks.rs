@@ -60,6 +60,7 @@ impl<W: Workload> World<W> {
         Ok(())
     }
 
+    /// Stops `node` until the time `ends`, and discards its files.
     pub fn empty_disk(&mut self, node: usize, ends: u64) -> Result<(), Violation> {
         self.report.faults.add(Kind::EmptiedDisk);
         self.end_until(Kind::EmptiedDisk, node, ends)?;

@@ -111,6 +111,7 @@ impl Network {
         }
     }
 
+    /// Sets the number of hosts on the network.
     pub fn set_hosts(&mut self, hosts: usize) {
         self.hosts = hosts;
     }

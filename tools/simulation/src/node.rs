@@ -132,11 +132,13 @@ pub struct TurnEnd {
     pub inputs: u64,
     /// Frames that may leave at once.
     pub sends: Vec<Parcel>,
+    /// The jobs that the turn has issued.
     pub jobs: Vec<Job>,
     /// Tasks for the background worker.
     pub tasks: Vec<BackgroundTask>,
     /// Outcomes by the number of the client.
     pub replies: Vec<(usize, Outcome)>,
+    /// The decisions that were made in the turn.
     pub decisions: Vec<Decision>,
     /// The node's role after the turn.
     pub role: Role,
@@ -227,6 +229,7 @@ impl<M: StateMachine> Node<M> {
         other.is_up() && newest.is_some_and(|newest| other.incarnation() < *newest)
     }
 
+    /// Submits a batch from `client`. Does nothing if the node is down.
     pub fn take_batch(&mut self, client: usize, batch: Batch) {
         let Some(up) = &mut self.up else { return };
         up.newest = batch.arrived.0;
@@ -369,6 +372,7 @@ impl<M: StateMachine> Node<M> {
         self.up.as_ref().map(|up| &up.server)
     }
 
+    /// Returns the node's server, or `None` if the node is down.
     pub fn server_mut(&mut self) -> Option<&mut Server<Recorder<M>>> {
         self.up.as_mut().map(|up| &mut up.server)
     }
@@ -405,6 +409,7 @@ impl<M: StateMachine> Node<M> {
         self.run
     }
 
+    /// Returns whether the node's process is paused.
     pub fn is_paused(&self) -> bool {
         self.paused.is_some()
     }

@@ -134,6 +134,7 @@ impl<W: Workload> World<W> {
         leader.replica().map(|replica| (**replica.membership()).clone())
     }
 
+    /// Gives an operator's order to the cluster, if it has a leader.
     pub fn administer(&mut self, mut order: Order) {
         if let Some(leader) = self.nodes.iter().position(Node::leads) {
             if let Order::Change(wanted) = &mut order

@@ -84,10 +84,13 @@ pub trait Workload {
 pub struct Inside<'a, M> {
     /// Its place in the cluster, and the number of its present start.
     pub node: (usize, u32),
+    /// The node's server.
     pub server: &'a Server<Recorder<M>>,
+    /// The current time on that server's clock.
     pub now: Time,
     /// Whether clients still send requests.
     pub is_asked: bool,
+    /// The source of random choices.
     pub chance: Chance<'a>,
 }
 

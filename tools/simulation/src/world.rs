@@ -142,6 +142,7 @@ impl Report {
 
 /// A cluster in the middle of its run.
 pub struct World<W: Workload> {
+    /// The simulated time, in microseconds.
     pub now: u64,
     pub(crate) sequence: u64,
     pub(crate) events: BTreeMap<(u64, u64), Event>,
@@ -150,13 +151,17 @@ pub struct World<W: Workload> {
     pub(crate) operator: SplitMix64,
     /// Draws when disks are lost, and the faults of a profile.
     pub(crate) thief: SplitMix64,
+    /// The parameters of this run.
     pub conditions: Conditions,
+    /// The cluster's identity, and the node ids of its hosts.
     pub cluster: Cluster,
+    /// The nodes, indexed by host.
     pub nodes: Vec<Node<W::Machine>>,
     pub(crate) twins: Option<Twins>,
     /// Two bits for each listed host of another cluster: it is down (0), is busy (1), or answers.
     pub(crate) foreign: u32,
     pub(crate) omissions: Omissions,
+    /// The simulated network between the nodes.
     pub network: Network,
     pub(crate) small_mtus: Vec<SmallMtu>,
     pub(crate) sickness: Sickness,

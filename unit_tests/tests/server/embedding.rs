@@ -2,7 +2,7 @@
 //! versions.
 
 use messages::Operation;
-use servers::group::api::{BEHIND, Batch, DEPOSED, Outcome, Token};
+use servers::group::api::{Batch, NodeRefusal, Outcome, Token};
 use servers::group::requests::pending::{Grouping, Placement};
 use servers::group::server::Event;
 
@@ -29,7 +29,10 @@ fn a_deposed_leaders_decision_never_reaches_its_successor() {
     bench.heal();
     bench.run_for(500);
     let late = submit(&mut bench, 1, term, vec![command("late")]);
-    assert_eq!([cut_off, late].map(|token| bench.outcome(token)), [Some(&DEPOSED); 2]);
+    assert_eq!(
+        [cut_off, late].map(|token| bench.outcome(token)),
+        [Some(&Outcome::Refused(NodeRefusal::Deposed)); 2]
+    );
     assert_eq!(bench.machine(1).commands, ["timely"]);
 }
 
@@ -41,7 +44,7 @@ fn a_barrier_waits_for_its_own_node() {
     bench.run_for(10);
     let expired = submit(&mut bench, 3, Placement::Here, Vec::new());
     bench.run_for(15_000);
-    assert_eq!(bench.outcome(expired), Some(&BEHIND));
+    assert_eq!(bench.outcome(expired), Some(&Outcome::Refused(NodeRefusal::Behind)));
     let barrier = submit(&mut bench, 3, Placement::Here, Vec::new());
     bench.run_for(1_000);
     assert_eq!((bench.machine(3).commands.len(), bench.outcome(barrier)), (0, None));

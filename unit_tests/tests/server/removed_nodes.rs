@@ -2,7 +2,7 @@
 
 use messages::{Learner, Membership, NodeId};
 use servers::group::admin::requests::Order;
-use servers::group::api::{NOT_A_MEMBER, Outcome};
+use servers::group::api::{NodeRefusal, Outcome};
 
 use crate::bench::{Bench, command, forwards};
 
@@ -19,7 +19,7 @@ fn a_removed_node_refuses_commands_from_the_moment_it_knows() {
     for _ in ["its leader was just heard", "its leader is silent"] {
         let write = bench.submit(3, vec![command("a")]);
         bench.run_for(3_000);
-        assert_eq!(bench.outcome(write), Some(&NOT_A_MEMBER));
+        assert_eq!(bench.outcome(write), Some(&Outcome::Refused(NodeRefusal::NotAMember)));
     }
     assert_eq!(forwards(&bench), []);
 }
@@ -40,6 +40,6 @@ fn a_learner_keeps_commands_while_it_hears_no_leader() {
     bench.heal();
     bench.run_for(200);
     assert!(matches!(bench.outcome(forwarded), Some(Outcome::Uncertain { .. })));
-    assert!(matches!(bench.outcome(refused), Some(Outcome::NoLeader { .. })));
+    assert_eq!(bench.outcome(refused), Some(&Outcome::Refused(NodeRefusal::NotAMember)));
     assert!(matches!(bench.outcome(delayed), Some(Outcome::Done { .. })));
 }

@@ -2,7 +2,7 @@
 
 use config::limits::Limit;
 use messages::{NodeId, NodeKind, WitnessDiskBudget};
-use servers::group::api::{Outcome, REFUSED_BY_WITNESS};
+use servers::group::api::{NodeRefusal, Outcome};
 use servers::group::health::member_health::SelfCheck;
 use servers::monitoring::warnings::witness::REMEDIES;
 
@@ -54,7 +54,7 @@ impl Admin {
     pub fn explain(&self, outcome: &Outcome) -> Option<String> {
         let (status, check) = self.mailbox.published().checked_status();
         let find = |node| self.settings.names.find(&status, node);
-        if *outcome == REFUSED_BY_WITNESS {
+        if *outcome == Outcome::Refused(NodeRefusal::Witness) {
             let others = status.membership.others(status.id).filter_map(find);
             let place =
                 |it: Name| if it.has_address() { it.client } else { format!("node {}", it.name) };
@@ -72,8 +72,12 @@ impl Admin {
 
     /// Returns the error for a request for the data, if this node is a witness.
     pub(crate) fn refusal_of_witness(&self) -> Option<String> {
-        (!self.settings.kind.holds_data())
-            .then(|| format!("ERR {}", self.explain(&REFUSED_BY_WITNESS).unwrap_or_default()))
+        (!self.settings.kind.holds_data()).then(|| {
+            format!(
+                "ERR {}",
+                self.explain(&Outcome::Refused(NodeRefusal::Witness)).unwrap_or_default()
+            )
+        })
     }
 
     /// Returns the metrics of the witness's budget, if this node knows it.

@@ -7,7 +7,7 @@ use admin::Reply;
 use admin::server::backup::{Backup, Part};
 use messages::{LogIndex, Operation};
 use servers::background::pinned_snapshots::HeldSnapshot;
-use servers::group::api::{Batch, NoSnapshot, Outcome, REFUSED_BY_WITNESS};
+use servers::group::api::{Batch, NoSnapshot, NodeRefusal, Outcome};
 use servers::machine::Applied;
 use states::{Micros, Time};
 use store::arguments::Arguments;
@@ -95,7 +95,9 @@ pub async fn read_log<B: Backend>(
     let asked = (server.settings.clock)();
     match catch_up(backend, server).await {
         // A witness explains there why it has no log to give.
-        Ok(()) | Err(NoBackup::Unread(REFUSED_BY_WITNESS)) => backend.read_log(index, asked).await,
+        Ok(()) | Err(NoBackup::Unread(Outcome::Refused(NodeRefusal::Witness))) => {
+            backend.read_log(index, asked).await
+        }
         Err(_) => Reply::Error("TRYAGAIN this node has no leader, or is behind it".into()),
     }
 }

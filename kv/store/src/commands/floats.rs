@@ -13,6 +13,7 @@ use crate::protocol::error::Result;
 use crate::protocol::key_uses::{CHANGES, key};
 use crate::protocol::{reply, scores};
 
+/// The commands that add floating-point numbers.
 #[rustfmt::skip]
 pub const ROWS: &[Row] = &[
     row("incrbyfloat", 3, NINTH, &[STRING, FAST], key(CHANGES), By(price), "K 0.1")
@@ -33,6 +34,7 @@ const EXPONENT_OF_INTEGERS: u32 = 16383 + 63;
 const OF_DIGIT: usize = 20;
 const SQUARED_DIGITS: usize = 64;
 
+/// Returns the price of an addition, which grows with the length of the numbers.
 pub fn price(bill: Bill) -> usize {
     400 + (bill.lengths().sum::<usize>() + bill.arguments.length()) * 20
 }
@@ -63,11 +65,13 @@ fn exponent(text: &str) -> Option<usize> {
     Some(exponent.parse::<i16>().ok()?.unsigned_abs().into()).filter(|size| *size < 10_000)
 }
 
+/// Returns the sum as text, or an error if it is not finite.
 pub fn sum(one: LongDouble, other: LongDouble) -> Result<String> {
     let sum = (one + other).value;
     Ok(sum.is_finite().then(|| print(sum)).ok_or("ERR increment would produce NaN or Infinity")?)
 }
 
+/// Parses a number as Redis parses a `long double`. Returns `None` if Redis rejects it.
 pub fn parse(bytes: &[u8]) -> Option<LongDouble> {
     let text = str::from_utf8(bytes).ok().filter(|text| text.len() < TOO_LONG)?;
     let roughly = text.parse::<f64>().ok().filter(|number| !number.is_nan())?;

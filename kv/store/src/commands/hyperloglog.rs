@@ -18,6 +18,7 @@ use crate::protocol::key_uses::{INSERTS, READS, Use, key, keys, unlike};
 use crate::protocol::keys::Keys::All;
 use crate::protocol::reply;
 
+/// The HyperLogLog commands.
 #[rustfmt::skip]
 pub const ROWS: &[Row] = &[
     row("pfadd", -2, NINTH, &[HYPERLOGLOG, FAST], key(INSERTS), PerArgument, "p N")

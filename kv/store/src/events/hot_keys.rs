@@ -38,6 +38,7 @@ pub struct HotKeys {
     table: Mutex<Table>,
 }
 
+/// The access counts of the sampled keys.
 #[derive(Debug, Default)]
 pub struct Table {
     keys: HashMap<(u8, u64), Usage>,
@@ -78,6 +79,7 @@ impl Table {
 }
 
 impl HotKeys {
+    /// Locks the table and returns it.
     pub fn table(&self) -> MutexGuard<'_, Table> {
         self.table.lock().unwrap_or_else(PoisonError::into_inner)
     }
@@ -88,6 +90,7 @@ impl HotKeys {
         self.skipped.get().checked_sub(1).map(|left| self.skipped.set(left)).is_none()
     }
 
+    /// Counts one access to each of `keys`, if sampling is on.
     pub fn sample<'a>(&self, database: u8, keys: impl Iterator<Item = &'a [u8]>) {
         let mut table = self.table();
         if table.seconds == 0 {
@@ -101,6 +104,7 @@ impl HotKeys {
         self.skipped.set(random % (2 * table.weight() - 1));
     }
 
+    /// Returns the estimated access frequency of `key`, or `None` if sampling is off.
     pub fn frequency(&self, database: u8, key: &[u8]) -> Option<u64> {
         let table = self.table();
         let usage = table.keys.get(&id(database, key));

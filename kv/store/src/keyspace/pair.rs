@@ -83,6 +83,7 @@ impl Pair {
         Pair { body: Body::new(key, string, None), version: 0 }
     }
 
+    /// Creates a pair from `value`, which contains its key. A short string is stored compactly.
     pub fn holding(value: Value, deadline: Option<Deadline>) -> Pair {
         let short = match &value {
             Value::String(long) => Short::new(long.key(), long.string(), deadline),
@@ -158,6 +159,7 @@ impl Pair {
         if let Body::Short(short) = &self.body { Some(short) } else { None }
     }
 
+    /// Returns the value for modification, unless it is a compactly stored string.
     pub fn held_mut(&mut self) -> Option<&mut Value> {
         if let Form::Value(value) = self.body.form_mut() { Some(value) } else { None }
     }
@@ -170,6 +172,7 @@ impl Pair {
         Some(value)
     }
 
+    /// Returns the key.
     #[inline]
     pub fn key(&self) -> &[u8] {
         match self.body.form() {
@@ -187,6 +190,7 @@ impl Pair {
         }
     }
 
+    /// Sets the time at which the key expires, or removes it.
     pub fn set_deadline(&mut self, deadline: Option<Deadline>) {
         if deadline != self.deadline() {
             self.body = match self.body.form() {
@@ -203,6 +207,7 @@ impl Pair {
             || self.expiring_hash().is_some_and(|hash| hash.is_over(now))
     }
 
+    /// Returns the value if it is a hash whose fields can expire.
     #[inline]
     pub fn expiring_hash(&self) -> Option<&ExpiringHash> {
         if let Value::ExpiringHash(hash) = self.held()? { Some(hash) } else { None }
@@ -225,10 +230,12 @@ impl Pair {
         self.body = Body::of(Value::ExpiringHash(hash).settled(), self.deadline());
     }
 
+    /// Returns the value if it is a [`Collection`].
     pub fn collection(&self) -> Option<&Collection> {
         if let Value::Collection(all) = self.held()? { Some(all) } else { None }
     }
 
+    /// Returns the value if it is a string.
     pub fn as_string(&self) -> Option<&[u8]> {
         match self.body.form() {
             Form::Short(short) => Some(short.string()),

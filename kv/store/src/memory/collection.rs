@@ -34,6 +34,7 @@ enum Form {
 }
 
 impl Collection {
+    /// Creates an empty collection for `key`.
     pub fn new(kind: Kind, key: &[u8]) -> Collection {
         Collection::small(kind, key, 0, &[])
     }
@@ -43,6 +44,7 @@ impl Collection {
         Collection(Form::Packed(Packed::new(kind, false, key, len, encoded)))
     }
 
+    /// Returns a copy of the collection under another key.
     pub fn renamed(&self, key: &[u8]) -> Collection {
         Collection(match &self.0 {
             Form::Packed(packed) => Form::Packed(packed.renamed(key)),
@@ -62,6 +64,7 @@ impl Collection {
         }
     }
 
+    /// Returns whether this is a hash, a list, a set or a sorted set.
     pub fn kind(&self) -> Kind {
         match &self.0 {
             Form::Packed(packed) => packed.kind(),
@@ -69,6 +72,7 @@ impl Collection {
         }
     }
 
+    /// Returns the key under which the collection is stored.
     pub fn key(&self) -> &[u8] {
         match &self.0 {
             Form::Packed(packed) => packed.key(),
@@ -76,6 +80,7 @@ impl Collection {
         }
     }
 
+    /// Returns the number of elements.
     pub fn len(&self) -> usize {
         match &self.0 {
             Form::Packed(packed) => packed.len(),
@@ -83,6 +88,7 @@ impl Collection {
         }
     }
 
+    /// Returns whether the collection has no elements.
     pub fn is_empty(&self) -> bool {
         self.len() == 0
     }
@@ -113,6 +119,7 @@ impl Collection {
         }
     }
 
+    /// Iterates over all elements, from the front.
     pub fn iter(&self) -> Elements<'_> {
         self.elements(0..self.len(), End::Front)
     }
@@ -158,10 +165,12 @@ impl Collection {
         }
     }
 
+    /// Returns whether `member` is in the collection.
     pub fn contains(&self, member: &[u8]) -> bool {
         self.value(member).is_some()
     }
 
+    /// Returns the score of `member` in a sorted set.
     pub fn score(&self, member: &[u8]) -> Option<f64> {
         self.value(member).map(|value| Element { member, value }.score())
     }

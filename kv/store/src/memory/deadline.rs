@@ -106,6 +106,7 @@ impl Deadline {
         NonZeroU64::new(millis | kind).map(Deadline)
     }
 
+    /// Returns the time of the deadline, and the clock by which it is measured.
     pub fn moment(self) -> Moment {
         let scale = if self.0.get() & BY_WALL == 0 { Scale::Log } else { Scale::Wall };
         Moment { millis: (self.0.get() & !BY_WALL) as i64, scale }

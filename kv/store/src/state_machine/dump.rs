@@ -79,12 +79,14 @@ pub fn key<'a>(store: &'a Store, database: u8, name: &[u8]) -> Option<Key<'a>> {
 
 /// A key with its value.
 pub struct Key<'a> {
+    /// Number of the database that contains the key.
     pub database: u8,
     pair: &'a Pair,
     now: Clock,
 }
 
 impl Key<'_> {
+    /// Returns the name of the key.
     pub fn name(&self) -> &[u8] {
         self.pair.key()
     }

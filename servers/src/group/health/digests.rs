@@ -119,6 +119,7 @@ pub struct Digests {
 }
 
 impl Digests {
+    /// Creates the initial state, with `interval` between consistency checks.
     pub fn new(interval: Micros) -> Digests {
         Digests { interval, ..Digests::default() }
     }
@@ -142,6 +143,7 @@ impl Digests {
         heard.map(|(node, peer)| (*node, peer.report.data_condition))
     }
 
+    /// Returns the nodes whose digests differed, each with the index of that check.
     pub fn differing(&self) -> &BTreeMap<NodeId, LogIndex> {
         &self.differing
     }
@@ -285,6 +287,7 @@ impl Digests {
         }
     }
 
+    /// Returns the error with which computing a digest failed, if it did.
     pub fn failure(&self) -> Option<&str> {
         self.failure.as_deref()
     }

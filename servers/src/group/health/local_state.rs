@@ -94,6 +94,7 @@ impl OwnHealth {
         OwnHealth { condition, is_suspect, is_disputed, ..OwnHealth::default() }
     }
 
+    /// Updates the state with `finding`, and returns what the node must do about it.
     pub fn step(&mut self, finding: Finding) -> Vec<Reaction> {
         let (was_suspect, mut reactions) = (self.is_suspect, Vec::new());
         let is_disputed = match finding {
@@ -152,6 +153,7 @@ impl OwnHealth {
         self.condition == DataCondition::DamagedLog && self.damage == Some(DamagedPart::Removed)
     }
 
+    /// Returns the integrity of this node's data, as it is reported to others.
     pub fn integrity(&self) -> Integrity {
         match self.condition {
             _ if self.is_diverged => Integrity::Diverged,

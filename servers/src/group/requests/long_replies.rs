@@ -86,7 +86,7 @@ impl Answers {
             Outcome::Done { replies, .. } => ForwardOutcome::Done(replies),
             Outcome::Busy => ForwardOutcome::NotAppended(NotAppended::Busy),
             Outcome::Full => ForwardOutcome::NotAppended(NotAppended::DiskFull),
-            Outcome::NoLeader { .. } | Outcome::Stopped => {
+            Outcome::NoLeader { .. } | Outcome::Refused(_) | Outcome::Stopped => {
                 ForwardOutcome::NotAppended(NotAppended::NotLeader)
             }
             Outcome::Uncertain { .. } => return None,

@@ -4,7 +4,7 @@
 use messages::{BatchOrigin, Boot, Item, Level, Operation};
 use states::{Input, Replica, RequestId, Time};
 
-use crate::group::api::Outcome;
+use crate::group::api::{NodeRefusal, Outcome};
 use crate::group::peers::Peers;
 use crate::group::requests::pending::{Request, RequestStage, Requester, Requests};
 
@@ -48,10 +48,14 @@ pub fn refused(request: &Request, refusal: Outcome) -> Outcome {
 /// Returns what is certain of a request whose time is over.
 pub fn timed_out(request: &Request, now: Time, replica: &Replica, peers: &Peers) -> Outcome {
     let heard = replica.membership().others(replica.id).filter_map(|peer| peers.heard(peer));
-    let no_leader = || Outcome::NoLeader {
-        waited: (now - request.arrived).0,
-        heard: 1 + heard.filter(|at| now - *at <= replica.config.election).count(),
-        members: replica.membership().voters.len(),
+    let no_leader = || match replica.membership().voters.len() {
+        // A node that is joining has no membership yet.
+        0 => Outcome::Refused(NodeRefusal::NotAMember),
+        members => Outcome::NoLeader {
+            waited: (now - request.arrived).0,
+            heard: 1 + heard.filter(|at| now - *at <= replica.config.election).count(),
+            members,
+        },
     };
     match request.stage {
         RequestStage::Unplaced { .. } if !request.may_still_apply => no_leader(),

@@ -15,10 +15,7 @@ use messages::{
 use states::{Answer, RequestId, Role, Time};
 
 use super::Server;
-use crate::group::api::{
-    ANY_STALENESS_WITH_LEADER, BEHIND, Batch, DEPOSED, NOT_A_MEMBER, Outcome, REFUSED_BY_WITNESS,
-    Token, WRONG_DATA,
-};
+use crate::group::api::{ANY_STALENESS_WITH_LEADER, Batch, NodeRefusal, Outcome, Token};
 use crate::group::apply::applier::{AsOf, Finished};
 use crate::group::requests::forward::Replied;
 use crate::group::requests::pending::{
@@ -44,13 +41,13 @@ impl<M: StateMachine> Server<M> {
             return self.outbox.replies.push((token, Outcome::Stopped));
         }
         if self.replica().is_witness() && (placement != Placement::Leader || stale.is_some()) {
-            return self.outbox.replies.push((token, REFUSED_BY_WITNESS));
+            return self.outbox.replies.push((token, Outcome::Refused(NodeRefusal::Witness)));
         }
         if self.health.own.withholds_data() {
-            return self.outbox.replies.push((token, WRONG_DATA));
+            return self.outbox.replies.push((token, Outcome::Refused(NodeRefusal::WrongData)));
         }
         if self.has_lost_required_leadership(placement) {
-            return self.outbox.replies.push((token, DEPOSED));
+            return self.outbox.replies.push((token, Outcome::Refused(NodeRefusal::Deposed)));
         }
         if stale.is_none()
             && let Some(replies) = self.read_by_lease(&operations)
@@ -60,12 +57,12 @@ impl<M: StateMachine> Server<M> {
         // A removed node no longer receives entries, so it must not answer from its own state.
         let replica = self.replica();
         if !replica.membership().is_member(replica.id) && (stale.is_some() || !self.may_forward()) {
-            return self.outbox.replies.push((token, NOT_A_MEMBER));
+            return self.outbox.replies.push((token, Outcome::Refused(NodeRefusal::NotAMember)));
         }
         if stale == Some(ANY_STALENESS_WITH_LEADER)
             && (!self.state().has_active_leader(replica) || self.is_unloaded())
         {
-            return self.outbox.replies.push((token, BEHIND));
+            return self.outbox.replies.push((token, Outcome::Refused(NodeRefusal::Behind)));
         }
         let expires = arrived + self.settings.client_timeout;
         let mut request = Request::new(Requester::Client(token), operations, arrived, expires);
@@ -203,7 +200,7 @@ impl<M: StateMachine> Server<M> {
             if request.requester == Requester::Reads && (leads || replica.is_recovering()) {
                 self.remove_request(id);
             } else if self.has_lost_required_leadership(request.placement) {
-                self.reply(id, refused(request, DEPOSED));
+                self.reply(id, refused(request, Outcome::Refused(NodeRefusal::Deposed)));
             } else if leads {
                 self.submit_to_raft(id);
             } else if may_run_here(request, replica, self.applier.level()) && !self.is_unloaded() {
@@ -232,7 +229,10 @@ impl<M: StateMachine> Server<M> {
         if self.health.own.withholds_data() {
             return match self.requests.pending[id].requester {
                 Requester::Peer { .. } => self.redispatch_or_reject_unappended(id),
-                _ => self.reply(id, refused(&self.requests.pending[id], WRONG_DATA)),
+                _ => self.reply(
+                    id,
+                    refused(&self.requests.pending[id], Outcome::Refused(NodeRefusal::WrongData)),
+                ),
             };
         }
         let (request, logged) = (&self.requests.pending[id], self.applier.logged());

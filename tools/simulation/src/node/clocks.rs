@@ -38,6 +38,7 @@ impl<M: StateMachine> Node<M> {
         self.world_time(Time(then)).saturating_sub(self.behind)
     }
 
+    /// Returns what the node's clocks show at the simulated time `now`.
     pub fn moment(&self, now: u64) -> Moment {
         moment(self.clock(now), self.wall)
     }

@@ -10,7 +10,9 @@ use states::random::SplitMix64;
 
 /// A cluster's id and members.
 pub struct Cluster {
+    /// The cluster's id.
     pub id: ClusterId,
+    /// The members with which the cluster was created, and their addresses.
     pub initial_members: BTreeMap<NodeId, String>,
     /// The present id of each host.
     ids: Vec<NodeId>,
@@ -60,6 +62,7 @@ impl Cluster {
         self.initial_members.values().position(|name| name == address)
     }
 
+    /// Returns the current node id of each host.
     pub fn ids(&self) -> impl Iterator<Item = NodeId> {
         self.ids.iter().copied()
     }
@@ -74,6 +77,7 @@ impl Cluster {
         self.hosts.get(&id).copied()
     }
 
+    /// Records that the node on `host` now has the id `id`.
     pub fn assign(&mut self, id: NodeId, host: usize) {
         self.ids[host] = id;
         self.hosts.insert(id, host);

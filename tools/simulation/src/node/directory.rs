@@ -83,6 +83,7 @@ impl<M: StateMachine> Node<M> {
         self.promises.on_twin_lost(old, fenced);
     }
 
+    /// Returns whether an older copy of the node's disk has been kept.
     pub fn has_copy(&self) -> bool {
         self.older.is_some()
     }
@@ -109,6 +110,7 @@ impl<M: StateMachine> Node<M> {
         self.informants.filter(|_| self.promises.is_unaware())
     }
 
+    /// Removes `host` from the node's informants.
     pub fn lose_informant(&mut self, host: usize) {
         self.informants = self.informants.map(|informants| informants & !(1 << host));
     }

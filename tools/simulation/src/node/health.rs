@@ -123,6 +123,7 @@ impl<M: StateMachine> Node<M> {
         self.server().map_or(self.flips.has_exited, |server| is_lost(server.integrity()))
     }
 
+    /// Records that the node has exited, and whether its files were damaged at that time.
     pub fn note_exit(&mut self) {
         self.flips.has_exited = self.is_rotten();
     }

@@ -35,9 +35,13 @@ pub(super) const OPTIONS: Options =
 /// Result of a start.
 #[derive(Debug)]
 pub enum Beginning {
-    /// The node runs. `cut`: a torn tail of its log was cut off. `snapshot`: its disk had a
-    /// snapshot.
-    Started { cut: bool, snapshot: bool },
+    /// The node runs.
+    Started {
+        /// Whether a torn tail of its log was cut off.
+        cut: bool,
+        /// Whether its disk had a snapshot.
+        snapshot: bool,
+    },
     /// The disk failed, as the simulator had planned.
     Failed(String),
     /// Its files are damaged, as the simulator had planned.

@@ -193,7 +193,10 @@ impl<W: Workload> World<W> {
                     }
                 }
             }
-            Outcome::NoLeader { .. } | Outcome::Uncertain { .. } | Outcome::Stopped => {}
+            Outcome::NoLeader { .. }
+            | Outcome::Refused(_)
+            | Outcome::Uncertain { .. }
+            | Outcome::Stopped => {}
         }
     }
 }

@@ -6,10 +6,13 @@ use std::ops::Range;
 
 use crate::protocol::error::Result;
 
+/// Number of bits of a hash that select its register.
 pub const INDEX_BITS: u32 = 14;
+/// Number of registers in a HyperLogLog.
 pub const REGISTERS: usize = 1 << INDEX_BITS;
 
 const HEADER: usize = 16;
+/// Size in bytes of the dense encoding: the header, and six bits for each register.
 pub const DENSE_SIZE: usize = HEADER + REGISTERS * 6 / 8;
 const MAX_SPARSE_SIZE: usize = 3000;
 const MAX_SPARSE_VALUE: u8 = 32;
@@ -26,6 +29,7 @@ const VALUES: u8 = 0x80;
 /// A register that is not zero: its index and its value.
 pub type Register = (usize, u8);
 
+/// Returns whether `string` has the dense encoding, or an error if it is not a HyperLogLog.
 pub fn is_dense(string: &[u8]) -> Result<bool> {
     match (string.strip_prefix(b"HYLL"), string.len()) {
         (Some([0, ..]), DENSE_SIZE) => Ok(true),
@@ -41,6 +45,7 @@ fn group(dense: &[u8], index: usize) -> (usize, u32, usize) {
     (at, u32::from_le_bytes([dense[at], dense[at + 1], dense[at + 2], 0]), index % 4 * 6)
 }
 
+/// Returns the value of the register `index` in a densely encoded string.
 pub fn get(dense: &[u8], index: usize) -> u8 {
     let (_, bits, shift) = group(dense, index);
     (bits >> shift & 63) as u8
@@ -101,6 +106,7 @@ pub fn encode(registers: &[Register]) -> Vec<u8> {
     })
 }
 
+/// Returns a header for `encoding`, with the cached cardinality marked as outdated.
 pub fn header(encoding: u8) -> Vec<u8> {
     [&b"HYLL"[..], &[encoding], &[0; 10], &[OUTDATED]].concat()
 }
@@ -144,6 +150,7 @@ pub fn merged(one: &[Register], other: &[Register]) -> Vec<Register> {
 /// A string with raised registers; `None` if all were high enough.
 type Changed = Option<Vec<u8>>;
 
+/// Returns `string` with the registers `added` merged in, or `None` if that changes nothing.
 pub fn rewritten(string: Option<&[u8]>, added: &[Register]) -> Result<Changed> {
     let old = string.map(decode).transpose()?;
     let new = merged(old.as_deref().unwrap_or_default(), added);

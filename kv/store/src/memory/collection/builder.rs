@@ -9,6 +9,7 @@ use crate::protocol::scores;
 
 /// A collection that is being made.
 pub struct Builder<'a> {
+    /// The kind of collection that is being built.
     pub kind: Kind,
     key: &'a [u8],
     /// The elements so far, and their number, until they are too many for the small form.
@@ -16,10 +17,12 @@ pub struct Builder<'a> {
     len: usize,
     /// Has a bit for each of their members, by its hash.
     seen: [u64; 32],
+    /// The collection so far, once it has outgrown the packed form.
     pub large: Option<Collection>,
 }
 
 impl<'a> Builder<'a> {
+    /// Starts an empty collection for `key`.
     pub fn new(kind: Kind, key: &'a [u8]) -> Builder<'a> {
         Builder { kind, key, encoded: Vec::with_capacity(512), len: 0, seen: [0; 32], large: None }
     }
@@ -53,6 +56,7 @@ impl<'a> Builder<'a> {
         true
     }
 
+    /// Returns the collection with all added elements.
     pub fn finish(self) -> Collection {
         let small =
             |encoded: &[u8]| Collection::small(self.kind, self.key, self.len as u8, encoded);

@@ -51,6 +51,7 @@ impl Tree {
         Tree { len, first_tag, node: TreeNode::Branch(Arc::new(children)) }
     }
 
+    /// Returns the number of elements.
     pub fn len(&self) -> usize {
         self.len
     }
@@ -98,6 +99,7 @@ impl Tree {
         }
     }
 
+    /// Returns the element at position `at`, which must exist.
     pub fn get(&self, at: usize) -> Element<'_> {
         let (leaf, within) = self.leaf(at);
         leaf.get(within)
@@ -109,6 +111,7 @@ impl Tree {
         (leaf.tag(within), leaf.get(within).member)
     }
 
+    /// Iterates over the elements at the positions `places`.
     pub fn elements(&self, places: Range<usize>) -> impl DoubleEndedIterator<Item = Element<'_>> {
         let (mut leaf, within) = self.leaf(places.start);
         let mut first = places.start - within;
@@ -177,6 +180,7 @@ impl Tree {
             .map(|place| place.filter(|(leaf, at)| *at < leaf.len()).map(|(leaf, at)| leaf.get(at)))
     }
 
+    /// Inserts `element` with its `tag` at position `at`.
     pub fn insert(&mut self, at: usize, tag: u64, element: Element) {
         self.edit(Way::Place(at), |leaf, at, _| leaf.insert(at, tag, &element.into()));
     }
@@ -270,6 +274,7 @@ impl Tree {
         vec![right]
     }
 
+    /// Removes the elements at the positions `places`.
     pub fn remove(&mut self, places: Range<usize>) {
         if places.len() == self.len {
             *self = Tree::default();

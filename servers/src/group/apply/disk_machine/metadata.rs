@@ -33,7 +33,9 @@ pub(crate) type Replies = VecDeque<(u64, Vec<u8>)>;
 pub struct Record {
     cluster: u64,
     node: u64,
+    /// Position of the last log entry that the database includes.
     pub position: LogPosition,
+    /// The log time at that entry.
     pub time: LogTime,
     /// Links the notes with replies, so that a missing one is noticed.
     previous: LogIndex,
@@ -43,6 +45,7 @@ pub struct Record {
 /// Why a database cannot be used.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub enum Misfit {
+    /// The database is damaged, or does not match the log, for this reason.
     Damaged(&'static str),
     /// A newer program has written a note of this version.
     Version(u8),
@@ -50,14 +53,18 @@ pub enum Misfit {
 
 pub(super) const MISSING: Misfit =
     Misfit::Damaged("the state machine's database is missing or empty");
+/// A note fails its checksum, or cannot be decoded.
 pub const CORRUPT: Misfit = Misfit::Damaged("a note in the database is corrupt");
 const OTHER_CLUSTER: Misfit = Misfit::Damaged("the database belongs to another cluster");
 const OTHER_NODE: Misfit = Misfit::Damaged("the database belongs to another node");
+/// The database lacks entries that the log no longer has.
 pub const BEHIND: Misfit = Misfit::Damaged(
     "the database is behind the checkpoint: it is an older copy, or has lost synced commits",
 );
+/// The database includes entries that the log does not have.
 pub const AHEAD: Misfit =
     Misfit::Damaged("the database has applied an entry that is not in the log");
+/// One of the linked notes is missing.
 pub const INCOMPLETE: Misfit =
     Misfit::Damaged("the database has lost a note that the sessions need");
 
@@ -73,6 +80,7 @@ impl Record {
             .push_back((at.revision(), reply[..reply.len().min(LONGEST_ANSWER + 1)].into()));
     }
 
+    /// Returns the total length of the stored replies, in bytes.
     pub fn size_of_replies(&self) -> usize {
         self.replies.iter().map(|(_, reply)| reply.len()).sum()
     }
@@ -94,6 +102,7 @@ impl Record {
         database.commit(Note::new(own, &self.encode(), key(keep_from)))
     }
 
+    /// Encodes the record as a note, with a version and a checksum.
     pub fn encode(&self) -> Vec<u8> {
         let LogPosition { index, term } = self.position;
         let mut bytes = vec![0, 0, 0, 0, VERSION];
@@ -110,6 +119,7 @@ impl Record {
         bytes
     }
 
+    /// Decodes a note, and verifies its version and checksum.
     pub fn decode(note: &[u8]) -> Result<Record, Misfit> {
         match note.split_first_chunk().filter(|(sum, rest)| **sum == crc32c(rest).to_le_bytes()) {
             Some((_, [VERSION, fields @ ..])) => Record::decode_fields(fields).ok_or(CORRUPT),

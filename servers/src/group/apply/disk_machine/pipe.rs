@@ -28,6 +28,7 @@ struct Running {
 }
 
 impl Pipe {
+    /// Creates a pipe that has not started `source` yet.
     pub fn new(source: Source) -> Pipe {
         Pipe { source: Some(source), running: None, error: None }
     }

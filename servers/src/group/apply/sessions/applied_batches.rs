@@ -65,6 +65,7 @@ impl Start {
 }
 
 impl AppliedBatches {
+    /// Returns whether no node's batches are recorded.
     pub fn is_empty(&self) -> bool {
         self.0.is_empty()
     }
@@ -82,6 +83,7 @@ impl AppliedBatches {
         start.note(origin.batch_number)
     }
 
+    /// Returns the newest incarnation of `node` that is recorded.
     pub fn newest_incarnation(&self, node: NodeId) -> Option<Boot> {
         self.0.get(&node).map(|start| start.incarnation)
     }

@@ -4,7 +4,7 @@
 use messages::{Content, ForwardOutcome, ForwardReply, NotAppended};
 use states::{Micros, RequestId};
 
-use crate::group::api::{BEHIND, Outcome};
+use crate::group::api::{NodeRefusal, Outcome};
 use crate::group::requests::pending::{PeerCopy, Placement, Request, RequestStage, Requester};
 use crate::group::requests::proposals::{refused, timed_out};
 use crate::group::server::Server;
@@ -36,7 +36,7 @@ impl<M: StateMachine> Server<M> {
                 RequestStage::ReadAt(..) | RequestStage::Unplaced { .. }
                     if request.placement == Placement::Here && self.requests.led_by.is_some() =>
                 {
-                    BEHIND
+                    Outcome::Refused(NodeRefusal::Behind)
                 }
                 RequestStage::Unplaced { .. } if self.requests.forwarded.holds_back(&request) => {
                     refused(&request, Outcome::Busy)
