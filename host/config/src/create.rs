@@ -16,7 +16,6 @@ use servers::storage;
 
 pub use self::protection::Protection;
 pub use crate::address::{PEER_PORT_OFFSET, SENTINEL_PORT_OFFSET};
-use crate::extended::Extended;
 use crate::{Address, Config, Member, Transport, Unavailable};
 
 /// A new cluster.
@@ -41,29 +40,10 @@ pub struct CreatedNode {
     pub data: PathBuf,
 }
 
-/// Creates a cluster in a directory, with a node for each address for clients. If this fails, it
+/// Creates a cluster in a directory, with a node for each address for clients. With an `origin`,
+/// the nodes begin with that state, and the directory must be empty or new. If this fails, it
 /// removes what it has created; if it is interrupted, the next call does.
 pub fn create_cluster(
-    directory: &Path,
-    addresses: &[Address],
-    transport: Transport,
-) -> Result<Created, Failure> {
-    create_protected(None, directory, addresses, transport, &Protection::default())
-}
-
-/// Creates a cluster like [`create_cluster`], whose nodes begin with this state. The directory must
-/// be empty or new.
-pub fn restore_cluster(
-    origin: Origin,
-    directory: &Path,
-    addresses: &[Address],
-    transport: Transport,
-) -> Result<Created, Failure> {
-    create_protected(Some(origin), directory, addresses, transport, &Protection::default())
-}
-
-/// Like [`create_cluster`], or with an origin like [`restore_cluster`], with this protection.
-pub fn create_protected(
     origin: Option<Origin>,
     directory: &Path,
     addresses: &[Address],
@@ -78,15 +58,6 @@ pub fn create_protected(
 /// Creates a node that is to join a cluster, at this address for clients. Unless that comes
 /// with a name, it gets the lowest number that is free.
 pub fn create_joining(
-    directory: &Path,
-    cluster: &Existing,
-    address: &Address,
-) -> Result<Created, Failure> {
-    create_joining_protected(directory, cluster, address, &Protection::default())
-}
-
-/// Like [`create_joining`], with this protection.
-pub fn create_joining_protected(
     directory: &Path,
     cluster: &Existing,
     address: &Address,
@@ -247,7 +218,7 @@ fn write_all<'a>(
     beginning: Beginning,
     directory: &Path,
     nodes: &'a [CreatedNode],
-    configure: impl FnOnce(ClusterId) -> Vec<(&'a CreatedNode, Extended)>,
+    configure: impl FnOnce(ClusterId) -> Vec<(&'a CreatedNode, Config)>,
     made: &mut Vec<PathBuf>,
 ) -> Result<ClusterId, Failure> {
     let paths: Vec<&Path> = nodes.iter().flat_map(|node| [&*node.file, &*node.data]).collect();

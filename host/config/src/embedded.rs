@@ -7,11 +7,12 @@ use servers::os::log;
 use servers::storage::identity::by_names;
 
 use crate::document::{Document, Value};
-use crate::extended::Extended;
 use crate::members::{self, line};
 use crate::resolution::Reading;
 use crate::tls::{Mode, Tls};
-use crate::{Address, ConfigError, KEYS, Member, Origin, Transport, environment, password, values};
+use crate::{
+    Address, Config, ConfigError, KEYS, Member, Origin, Transport, environment, password, values,
+};
 
 /// The beginnings of the keys that only `raft serve` uses. Files and variables may have them.
 const OF_THE_PROGRAM: [&str; 10] = [
@@ -78,7 +79,7 @@ pub fn check_application(name: &str) -> Result<(), ConfigError> {
 
 impl Sources {
     /// Returns the configuration, and logs warnings about the sources.
-    pub fn read(&self) -> Result<Extended, ConfigError> {
+    pub fn read(&self) -> Result<Config, ConfigError> {
         let latest_first = || self.values.iter().rev();
         let flags = latest_first().map(Given::flag).collect::<Result<Vec<_>, _>>()?;
         self.read_with(&flags).map_err(|error| {
@@ -90,7 +91,7 @@ impl Sources {
         })
     }
 
-    fn read_with(&self, flags: &[(&str, String)]) -> Result<Extended, ConfigError> {
+    fn read_with(&self, flags: &[(&str, String)]) -> Result<Config, ConfigError> {
         let (file, document) = self.document()?;
         document.warnings.iter().for_each(|warning| log::warn!("{warning}"));
         let variable = |name: &str| self.reads_environment.then(|| environment::variable(name))?;
@@ -142,7 +143,7 @@ impl Sources {
     }
 
     /// Completes the members, and names this node. Returns whether nobody has listed any.
-    fn take_members(&self, config: &mut Extended) -> Result<bool, ConfigError> {
+    fn take_members(&self, config: &mut Config) -> Result<bool, ConfigError> {
         let own =
             self.address.as_ref().map(|address| self.parse("address", address)).transpose()?;
         let mut listed = std::mem::take(&mut config.members);
@@ -194,7 +195,7 @@ impl Sources {
     }
 
     /// Whoever reaches a port can read or replace all data.
-    fn check_exposure(&self, config: &Extended) -> Result<(), ConfigError> {
+    fn check_exposure(&self, config: &Config) -> Result<(), ConfigError> {
         let ports = [
             (&config.client_listen, config.tls.client_certificates),
             (&config.peer_listen, config.tls.peers == Mode::Required),
@@ -228,13 +229,12 @@ impl Given {
 
 /// Makes the paths absolute that a node uses while it runs, since the application may change its
 /// working directory.
-fn fix_paths(config: &mut Extended) -> Result<(), ConfigError> {
-    let Extended { config: base, public_certificate, public_certificate_key, public_key, .. } =
-        config;
-    let Tls { certificate, key, authority, .. } = &mut base.tls;
+fn fix_paths(config: &mut Config) -> Result<(), ConfigError> {
+    let Config { tls, data, public_certificate, public_certificate_key, public_key, .. } = config;
+    let Tls { certificate, key, authority, .. } = tls;
     let files =
         [certificate, key, authority, public_certificate, public_certificate_key, public_key];
-    for path in files.into_iter().flatten().chain([&mut base.data]) {
+    for path in files.into_iter().flatten().chain([data]) {
         *path = std::path::absolute(&*path)
             .map_err(|error| wrong("start", format!("cannot find {}: {error}", path.display())))?;
     }

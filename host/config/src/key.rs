@@ -1,7 +1,7 @@
 //! One key of the configuration, and its names as a flag and as a variable.
 
+use crate::Config;
 use crate::document::Value;
-use crate::extended::Extended;
 
 /// A key of the configuration.
 #[derive(Debug)]
@@ -16,9 +16,9 @@ pub struct Key {
     /// Description in one line.
     pub comment: &'static str,
     /// Stores a value in the configuration, or returns a description of what was expected.
-    pub(super) read: fn(&mut Extended, &Value) -> Result<(), String>,
+    pub(super) read: fn(&mut Config, &Value) -> Result<(), String>,
     /// Returns the value in force, as TOML.
-    pub(super) show: fn(&Extended) -> String,
+    pub(super) show: fn(&Config) -> String,
 }
 
 /// Keys are equal if their names are.

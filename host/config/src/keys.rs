@@ -1,6 +1,6 @@
 //! The keys of the configuration, each with its description and its range. The file, the
 //! environment, the flags, `raft init` and `raft check-config` all use this table. The defaults are
-//! those of [`Extended`].
+//! those of [`Config`].
 
 use std::time::Duration;
 
@@ -8,8 +8,8 @@ use console::units;
 use messages::ClusterId;
 use servers::lifecycle::settings_checks;
 
+use super::config::{ClientMode, POLICIES};
 use super::document::quoted;
-use super::extended::{ClientMode, POLICIES};
 use super::tls::Mode;
 use super::values::{
     NEVER, choice, cluster_id, duration, duration_or_never, listen_address, listen_address_or_off,

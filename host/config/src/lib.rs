@@ -5,6 +5,7 @@
 #![cfg_attr(docsrs, doc(hidden))] // an internal of `raft-library`
 
 mod address;
+mod config;
 #[cfg(feature = "files")]
 pub mod create;
 mod document;
@@ -12,7 +13,6 @@ pub mod embedded;
 #[cfg(feature = "files")]
 mod env_file;
 mod environment;
-pub mod extended;
 pub mod file;
 mod key;
 mod keys;
@@ -44,25 +44,21 @@ mod values;
 
 use std::collections::BTreeMap;
 use std::fmt;
-use std::path::PathBuf;
 use std::str::FromStr;
 use std::sync::Arc;
-use std::time::Duration;
 
 pub use console::log_format::LogFormat;
 pub use log::LevelFilter;
-use messages::ClusterId;
 use servers::net::socket::Encryption;
 use servers::transport::{self, Network};
-use states::Micros;
 
 pub use address::{Address, NoAddress, PEER_PORT_OFFSET};
-pub use environment::MEMBERS_VARIABLE;
-pub use environment::{PASSWORD_VARIABLE, USER_VARIABLE, unquoted};
+pub use config::{ClientMode, Config, POLICIES};
+pub use environment::{MEMBERS_VARIABLE, PASSWORD_VARIABLE, USER_VARIABLE, unquoted};
 pub use key::Key;
 pub use keys::{KEYS, OFF};
 #[cfg(feature = "files")]
-pub use loading::{check, load, load_extended, read};
+pub use loading::{check, load, read};
 #[cfg(feature = "files")]
 pub use misspelled_variables::strangers;
 pub use password::Password;
@@ -71,69 +67,6 @@ pub use template::template;
 pub use unavailable::Unavailable;
 
 use document::Value;
-
-/// The configuration of a node.
-#[derive(Clone, Debug, PartialEq, Eq)]
-pub struct Config {
-    /// The name of this node, which is one of the members.
-    pub name: String,
-    /// The node's data directory.
-    pub data: PathBuf,
-    /// The cluster's id.
-    pub cluster: ClusterId,
-    /// The cluster's initial members, this node included.
-    pub members: Vec<Member>,
-    /// Whether the node takes part again if its data directory is empty.
-    pub readmit: bool,
-    /// Address at which the node accepts peers, `HOST:PORT`.
-    pub peer_listen: String,
-    /// Protocol between the nodes.
-    pub transport: Transport,
-    /// Address at which the node accepts clients, `HOST:PORT`.
-    pub client_listen: String,
-    /// The password that this node asks its clients for.
-    pub password: Option<Password>,
-    /// Whether clients of other hosts are refused while they would need no password.
-    pub protected: bool,
-    /// Maximum time until a request is answered.
-    pub client_timeout: Duration,
-    /// Maximum size of a request, in bytes.
-    pub max_request: u64,
-    /// Maximum number of connected clients.
-    pub max_clients: u64,
-    /// Maximum size of all requests that wait for an answer, in bytes.
-    pub max_waiting: u64,
-    /// Time after which a client that does not read its replies is disconnected.
-    pub stall: Duration,
-    /// First word of the errors while there is no leader.
-    pub unavailable: Unavailable,
-    /// Address at which clients of Redis Sentinel find the leader, `HOST:PORT`, or [`OFF`].
-    pub sentinel: String,
-    /// The name by which they ask for it.
-    pub sentinel_name: String,
-    /// Address of `/metrics`, `/livez` and `/readyz`, `HOST:PORT`, or [`OFF`].
-    pub http_listen: String,
-    /// Encryption.
-    pub tls: tls::Tls,
-    /// Interval of a leader's heartbeats.
-    pub heartbeat: Duration,
-    /// Election timeouts are drawn from `[election, 1.5 × election)`.
-    pub election: Duration,
-    /// Maximum size of the entries that a leader has appended and no majority has stored, in bytes.
-    pub max_uncommitted: u64,
-    /// Maximum size of the entries on their way to one follower, in bytes.
-    pub max_in_flight: u64,
-    /// Size of a file of the log, in bytes.
-    pub segment: u64,
-    /// Minimum growth of the log before a snapshot is taken, in bytes.
-    pub snapshot: u64,
-    /// Maximum rate at which a snapshot is sent, in bytes per second; 0 for none.
-    pub snapshot_rate: u64,
-    /// The log level.
-    pub log_level: LevelFilter,
-    /// The format of log lines.
-    pub log_format: LogFormat,
-}
 
 /// An initial member of the cluster. Its id is not here but in every data directory, next to this
 /// name. So the part of the file that describes the cluster is the same on all nodes, and can be
@@ -201,6 +134,8 @@ pub struct Loaded {
     pub member_lines: Vec<usize>,
     /// Path of the file.
     pub file: String,
+    /// Warnings about the file, the environment and the values.
+    pub warnings: Vec<String>,
 }
 
 /// One value and its origin.
@@ -234,64 +169,6 @@ pub enum Origin {
 pub struct ConfigError {
     place: String,
     text: String,
-}
-
-impl Default for Config {
-    /// All defaults; names, addresses and members are empty.
-    fn default() -> Config {
-        Config {
-            name: String::new(),
-            data: PathBuf::new(),
-            cluster: ClusterId(0),
-            members: Vec::new(),
-            readmit: true,
-            peer_listen: String::new(),
-            transport: Transport::default(),
-            client_listen: String::new(),
-            password: None,
-            protected: false,
-            client_timeout: Duration::from_millis(2_500),
-            max_request: 64 << 20,
-            max_clients: 10_000,
-            max_waiting: 64 << 20,
-            stall: Duration::from_secs(30),
-            unavailable: Unavailable::default(),
-            sentinel: OFF.to_owned(),
-            sentinel_name: "mymaster".to_owned(),
-            http_listen: OFF.to_owned(),
-            tls: tls::Tls::default(),
-            heartbeat: Duration::from_millis(50),
-            election: Duration::from_millis(300),
-            max_uncommitted: 64 << 20,
-            max_in_flight: 4 << 20,
-            segment: 64 << 20,
-            snapshot: 16 << 20,
-            snapshot_rate: 0,
-            log_level: LevelFilter::Info,
-            log_format: LogFormat::Text,
-        }
-    }
-}
-
-impl Config {
-    /// Returns this node's entry among the members.
-    pub fn me(&self) -> Option<&Member> {
-        self.members.iter().find(|member| member.name == self.name)
-    }
-
-    /// Returns the settings of the consensus rules (crate `states`).
-    pub fn rules(&self) -> states::Config {
-        let bytes = |bytes: u64| usize::try_from(bytes).unwrap_or(usize::MAX);
-        states::Config {
-            heartbeat: Micros::from(self.heartbeat),
-            election: Micros::from(self.election),
-            window_bytes: bytes(self.max_in_flight),
-            uncommitted_bytes: bytes(self.max_uncommitted),
-            kept_bytes: bytes(self.snapshot / 4),
-            pinned_bytes: bytes(4 * self.snapshot),
-            ..states::Config::default()
-        }
-    }
 }
 
 impl Setting {

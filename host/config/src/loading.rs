@@ -4,7 +4,6 @@ use std::path::{Path, PathBuf};
 
 use crate::document::Document;
 use crate::env_file::Variables;
-use crate::extended::Extended;
 use crate::local_node::{CONFIG_VARIABLE, DATA_VARIABLE, PACKAGE_SETTINGS};
 use crate::resolution::{PACKAGE_DATA, Reading};
 use crate::{ConfigError, Loaded, Member, environment, members, parsing, strangers, unquoted};
@@ -42,23 +41,15 @@ impl Sources {
 }
 
 /// Reads a file and this process's environment. `flags` are pairs of a flag's name without dashes,
-/// which is a key's [`short`](crate::Key::short), and its value.
-pub fn load(file: &Path, flags: &[(&str, String)]) -> Result<Loaded, ConfigError> {
-    Ok(load_extended(Some(file), flags)?.1)
-}
-
-/// Like [`load`], with all keys, and with warnings. Without a file, the environment has to state
-/// everything.
-pub fn load_extended(
-    file: Option<&Path>,
-    flags: &[(&str, String)],
-) -> Result<(Extended, Loaded, Vec<String>), ConfigError> {
+/// which is a key's [`short`](crate::Key::short), and its value. Without a file, the environment has
+/// to state everything.
+pub fn load(file: Option<&Path>, flags: &[(&str, String)]) -> Result<Loaded, ConfigError> {
     read_here(&Sources::open(file)?, flags, members::line::on_this_host)
 }
 
-/// Like [`load_extended`]. All members share an env file, so it is also checked on other hosts.
+/// Like [`load`]. All members share an env file, so it is also checked on other hosts.
 /// A line that systemd reads differently is an error in the package's file, and a warning in others.
-pub fn check(file: Option<&Path>) -> Result<(Extended, Loaded, Vec<String>), ConfigError> {
+pub fn check(file: Option<&Path>) -> Result<Loaded, ConfigError> {
     let mut sources = Sources::open(file)?;
     let given = file.unwrap_or(Path::new(""));
     for (line, why) in &sources.document.systemd_differences {
@@ -90,13 +81,12 @@ fn read_here(
     sources: &Sources,
     flags: &[(&str, String)],
     own: fn(&[Member]) -> Option<String>,
-) -> Result<(Extended, Loaded, Vec<String>), ConfigError> {
+) -> Result<Loaded, ConfigError> {
     let Sources { file, document, .. } = sources;
     let reading = Reading::of(file, document, |name| sources.variable(name), flags, own)?;
-    let warnings =
-        [document.warnings.clone(), reading.warnings.clone(), strangers(std::env::vars_os())]
-            .concat();
-    Ok((reading.config.clone(), reading.finish(document), warnings))
+    let mut loaded = reading.finish(document);
+    loaded.warnings.extend(strangers(std::env::vars_os()));
+    Ok(loaded)
 }
 
 /// Like [`load`], with the file's text and the environment given by the caller.

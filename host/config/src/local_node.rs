@@ -98,7 +98,7 @@ impl LocalNode {
         reading.take_all(|name| keys.contains(&name), &sources.document, &environment, &flags)?;
         reading.take_members(&sources.document, &environment)?;
         let (kind, pinned) = (reading.config.kind(), reading.config.pinned());
-        let config = reading.config.config;
+        let config = reading.config;
         Ok(NodeDirectory { data: config.data, kind, members: config.members, pinned })
     }
 
@@ -151,6 +151,6 @@ impl LocalNode {
 
     /// Returns the settings of TLS.
     pub fn tls(&self) -> Result<Tls, ConfigError> {
-        Ok(self.read(|name| name.starts_with("tls."))?.config.config.tls)
+        Ok(self.read(|name| name.starts_with("tls."))?.config.tls)
     }
 }

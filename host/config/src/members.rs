@@ -5,7 +5,6 @@ pub(crate) mod line;
 use super::address::PEER_PORT_OFFSET;
 use super::address::are_same;
 use super::document::{Document, Found, MEMBER_KEYS, MemberTable};
-use super::extended::Extended;
 use super::{Address, Config, ConfigError, MEMBERS_VARIABLE, Member, values};
 
 /// Maximum number of members. More would be a mistake, as each write waits for half of them.
@@ -13,7 +12,7 @@ const MOST: usize = 99;
 
 /// Reads the members from the value of their variable, else from the file.
 pub(super) fn read(
-    config: &mut Extended,
+    config: &mut Config,
     document: &Document,
     variable: Option<String>,
 ) -> Result<(), ConfigError> {

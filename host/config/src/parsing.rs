@@ -191,7 +191,7 @@ fn unquoted(line: &str) -> Option<String> {
     {
         return None;
     }
-    let default = known.map(|known| (known.show)(&Config::default().into()));
+    let default = known.map(|known| (known.show)(&Config::default()));
     Some(match default.as_deref() {
         Some("true" | "false") => format!("{key} is either true or false, in lower case"),
         Some(number) if number.parse::<u64>().is_ok() => format!("{key} is a whole number"),

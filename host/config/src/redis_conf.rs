@@ -12,7 +12,6 @@ use console::text::{plain, quoted};
 
 use crate::create::PEER_PORT_OFFSET;
 use crate::document::Value;
-use crate::extended::Extended;
 use crate::file::{self, lines};
 use crate::password::HIDDEN;
 use crate::{Config, KEYS};
@@ -90,7 +89,7 @@ impl Directives {
 /// Returns a key with a value as a line of TOML that names its variable, or what the key takes instead.
 fn setting(name: &str, value: String) -> Result<String, String> {
     let key = KEYS.iter().find(|key| key.name == name).expect("the table names keys");
-    let mut config = Extended::from(Config::default());
+    let mut config = Config::default();
     (key.read)(&mut config, &Value::Given(value))
         .map_err(|taken| format!("{name} takes {taken}"))?;
     Ok(format!("{name} = {}  # {}", (key.show)(&config), key.variable()))

@@ -10,7 +10,6 @@ use console::units;
 
 use crate::address::SENTINEL_PORT_OFFSET;
 use crate::document::{Document, Value};
-use crate::extended::Extended;
 use crate::secret::Secret;
 use crate::{
     Address, Config, ConfigError, KEYS, Key, MEMBERS_VARIABLE, Member, OFF, Origin, Password,
@@ -38,7 +37,7 @@ pub(crate) fn sentinel_beside(client_listen: &str) -> String {
 pub(crate) struct Reading {
     directory: PathBuf,
     file: String,
-    pub config: Extended,
+    pub config: Config,
     /// An application embeds the node, and has its own rule for when it needs a secret.
     pub is_embedded: bool,
     /// One for each of [`KEYS`].
@@ -85,7 +84,7 @@ impl Reading {
         Reading {
             directory: directory.unwrap_or(Path::new("")).to_owned(),
             file: document.file.clone(),
-            config: Config { data: data.into(), ..Config::default() }.into(),
+            config: Config { data: data.into(), ..Config::default() },
             is_embedded: false,
             origins: vec![Origin::Default; KEYS.len()],
             warnings: Vec::new(),
@@ -275,9 +274,9 @@ impl Reading {
 
     pub fn complete_password(&mut self) -> Result<(), ConfigError> {
         let origins = [password::KEY, password::FILE_KEY].map(|name| self.key(name).1);
-        let Extended { config, password_file, .. } = &mut self.config;
-        prefer_variable(origins, &mut config.password, password_file);
-        let read = match (&config.password, password_file) {
+        let Config { password, password_file, .. } = &mut self.config;
+        prefer_variable(origins, password, password_file);
+        let read = match (password, password_file) {
             (_, None) => return Ok(()),
             (None, Some(file)) => Password::from_file(file),
             (Some(_), Some(_)) => Err(format!("\"\", since {} is set", password::KEY)),
@@ -290,7 +289,7 @@ impl Reading {
     pub fn complete_secrets(&mut self) -> Result<(), ConfigError> {
         let [first, second] =
             [secret::FIRST, secret::SECOND].map(|keys| keys.map(|name| self.key(name).1));
-        let Extended { secret, second_secret, .. } = &mut self.config;
+        let Config { secret, second_secret, .. } = &mut self.config;
         prefer_variable(first, &mut secret.value, &mut secret.file);
         prefer_variable(second, &mut second_secret.value, &mut second_secret.file);
         let completed = secret.complete(secret::FIRST).and(second_secret.complete(secret::SECOND));
@@ -383,7 +382,8 @@ impl Reading {
             .map(|(key, origin)| Setting { key: key.name, value: (key.show)(&self.config), origin })
             .collect();
         let member_lines = document.members.iter().map(|member| member.line).collect();
-        Loaded { config: self.config.config, settings, member_lines, file: self.file }
+        let warnings = [document.warnings.clone(), self.warnings].concat();
+        Loaded { config: self.config, settings, member_lines, file: self.file, warnings }
     }
 }
 

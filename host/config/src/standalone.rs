@@ -1,7 +1,6 @@
 //! The defaults of a standalone node: a cluster whose only member is this node.
 
-use crate::extended::Extended;
-use crate::{Address, Member, members};
+use crate::{Address, Config, Member, members};
 
 /// The data directory stores the name, so it must not depend on the host or the port.
 const NAME: &str = "first";
@@ -9,7 +8,7 @@ const NAME: &str = "first";
 const DATA: &str = "raft-data/standalone";
 
 /// Sets the list of members, and the name and the data directory if they are missing.
-pub fn apply_defaults(config: &mut Extended) {
+pub fn apply_defaults(config: &mut Config) {
     if config.name.is_empty() {
         NAME.clone_into(&mut config.name);
     }
@@ -27,7 +26,7 @@ pub fn apply_defaults(config: &mut Extended) {
 
 /// Returns the default addresses for clients and for peers. Protected mode guards the first, and
 /// only a secret can guard the second.
-pub fn listen_addresses(config: &Extended) -> [String; 2] {
+pub fn listen_addresses(config: &Config) -> [String; 2] {
     let client = client_listen(config);
     let port = members::peer_port(client.port());
     let peer =
@@ -35,7 +34,7 @@ pub fn listen_addresses(config: &Extended) -> [String; 2] {
     [client.to_string(), peer.to_string()]
 }
 
-fn client_listen(config: &Extended) -> Address {
+fn client_listen(config: &Config) -> Address {
     let host = if config.client_listen.is_empty() { "0.0.0.0" } else { &config.client_listen };
     Address::read_at(host, Address::REDIS_PORT).expect("the key has checked it")
 }

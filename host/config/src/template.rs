@@ -2,15 +2,14 @@
 
 use super::{Config, KEYS, Key, Password, password, secret};
 use crate::document::quoted;
-use crate::extended::Extended;
 
 /// Returns a configuration as the text of a file, with a comment for each key.
 pub fn template(config: &Config) -> String {
-    text(&config.clone().into(), &[])
+    text(config, &[])
 }
 
 /// Like [`template`], with the password and the secrets themselves.
-pub(crate) fn with_secrets(config: &Extended) -> String {
+pub(crate) fn with_secrets(config: &Config) -> String {
     let exposed = [
         (password::KEY, &config.password),
         (secret::FIRST[0], &config.secret.value),
@@ -19,8 +18,8 @@ pub(crate) fn with_secrets(config: &Extended) -> String {
     text(config, &exposed)
 }
 
-fn text(config: &Extended, exposed: &[(&str, &Option<Password>)]) -> String {
-    let defaults = &Config::default().into();
+fn text(config: &Config, exposed: &[(&str, &Option<Password>)]) -> String {
+    let defaults = &Config::default();
     let mut text = String::from(
         "# A node of a Raft cluster. Start it with: raft serve --config THIS-FILE\n\
          # Precedence: flag of raft serve, environment variable (in brackets), this file, default.\n\
@@ -45,7 +44,7 @@ fn text(config: &Extended, exposed: &[(&str, &Option<Password>)]) -> String {
     text
 }
 
-fn line(key: &Key, value: &str, defaults: &Extended) -> String {
+fn line(key: &Key, value: &str, defaults: &Config) -> String {
     let default = (key.show)(defaults);
     let default = match default.as_str() {
         "\"\"" | "\"0000000000000000\"" => String::new(),

@@ -2,7 +2,7 @@
 
 use std::path::PathBuf;
 
-use crate::extended::Extended;
+use crate::Config;
 
 /// Variables with the files by which subcommands connect over TLS: authority, certificate and key.
 pub const VARIABLES: [&str; 3] = ["RAFT_CACERT", "RAFT_CERT", "RAFT_KEY"];
@@ -80,7 +80,7 @@ impl Tls {
     }
 }
 
-impl Extended {
+impl Config {
     /// Returns the file with the private key of the public certificate, under either of its names.
     pub fn public_certificate_key(&self) -> &Option<PathBuf> {
         if self.public_certificate_key.is_some() {

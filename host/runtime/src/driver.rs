@@ -7,7 +7,7 @@ use std::pin::pin;
 use std::time::Duration;
 
 use admin::server::takeover::{Asked, Requests};
-use config::extended::Extended;
+use config::Config;
 use console::exit::{self, Failure};
 use console::text;
 use messages::ClusterId;
@@ -31,7 +31,7 @@ use crate::{NotStarted, Restore, Security, node_settings, takeover};
 /// What a driver needs to know.
 pub struct DriverSettings {
     /// The node's configuration.
-    pub config: Extended,
+    pub config: Config,
     /// Its secret and certificates.
     pub security: Security,
     /// Whose node it is.

@@ -8,8 +8,7 @@ use std::time::Duration;
 
 use admin::Admin;
 use admin::server::takeover::Requests;
-use config::OFF;
-use config::extended::Extended;
+use config::{Config, OFF};
 use console::exit::{self, Failure};
 use messages::{NodeKind, Term};
 use servers::group::status::Leadership;
@@ -57,7 +56,7 @@ pub struct Embedded {
     /// The state with which it bootstraps a cluster.
     pub source: Option<Source>,
     /// All other settings.
-    pub config: Extended,
+    pub config: Config,
 }
 
 /// What the service tells its handles.
@@ -284,7 +283,7 @@ impl Service for EmbeddedService<'_> {
 }
 
 /// Returns the administrative port, and that for HTTP.
-fn claim_ports(config: &Extended) -> Result<(Claimed, Option<Claimed>), Failure> {
+fn claim_ports(config: &Config) -> Result<(Claimed, Option<Claimed>), Failure> {
     let http = match config.http_listen.as_str() {
         OFF => None,
         address if cfg!(feature = "http") => Some(claim(address, "HTTP", "Builder::http")?),

@@ -6,7 +6,7 @@ use std::sync::{Arc, Once, Weak};
 use std::time::Duration;
 
 use admin::Admin;
-use config::extended::Extended;
+use config::Config;
 use messages::Operation;
 use servers::group::api::{Batch, Outcome};
 use servers::group::requests::pending::Placement;
@@ -197,7 +197,7 @@ impl Running {
     }
 
     /// Returns the node's configuration.
-    pub fn config(&self) -> &Extended {
+    pub fn config(&self) -> &Config {
         &self.0.embedded.config
     }
 

@@ -2,7 +2,7 @@
 
 use std::path::{Path, PathBuf};
 
-use config::extended::Extended;
+use config::Config;
 use rustix::process::{Resource, getrlimit};
 use servers::os::{cgroups, polled_kernel_file};
 
@@ -21,7 +21,7 @@ pub struct Allowance {
 
 impl Allowance {
     /// Returns what a configuration says.
-    pub fn of(config: &Extended) -> Allowance {
+    pub fn of(config: &Config) -> Allowance {
         let host = |member: &config::Member| Some(member.peer.rsplit_once(':')?.0.to_owned());
         let own = config.me().and_then(host);
         Allowance {

@@ -6,7 +6,6 @@ use std::time::Duration;
 use admin::protocol::status::Names;
 use admin::server::takeover::Requests;
 use config::Config;
-use config::extended::Extended;
 use messages::Contact;
 use servers::group::server::ServerSettings;
 use servers::lifecycle::Start;
@@ -43,8 +42,8 @@ pub fn network(config: &Config, start: &Start, security: &Security) -> Network {
 }
 
 /// Returns the settings of a node. Its memory is unlimited unless the configuration is
-/// [fitted](Extended::fitted).
-pub fn node_settings(config: &Extended, start: &Start, network: Network) -> NodeSettings {
+/// [fitted](Config::fitted).
+pub fn node_settings(config: &Config, start: &Start, network: Network) -> NodeSettings {
     let configured = |member: &config::Member| {
         let config::Member { name, client, peer } = member.clone();
         (name, Configured { peer, client })
@@ -85,7 +84,7 @@ pub fn node_settings(config: &Extended, start: &Start, network: Network) -> Node
 
 /// Returns the settings of a node's administration.
 pub fn admin_settings(
-    config: &Extended,
+    config: &Config,
     identity: &Identity,
     security: &Security,
     application: &Application,

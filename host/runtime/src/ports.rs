@@ -2,7 +2,7 @@
 
 use std::io;
 
-use config::extended::Extended;
+use config::Config;
 use console::exit::{self, Failure};
 use servers::net::ephemeral_ports;
 use servers::net::listen::{Claimed, Prepare};
@@ -13,7 +13,7 @@ pub fn port(address: &str) -> u16 {
 }
 
 /// Listens for clients. `prepare` sets the options of the sockets.
-pub fn for_clients(config: &Extended, prepare: Prepare) -> Result<Claimed, Failure> {
+pub fn for_clients(config: &Config, prepare: Prepare) -> Result<Claimed, Failure> {
     claim(
         &config.client_listen,
         prepare,

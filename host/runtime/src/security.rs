@@ -4,7 +4,7 @@
 use std::sync::Arc;
 
 use admin::{Certificates, Dialer};
-use config::extended::Extended;
+use config::Config;
 use console::exit::{self, Failure};
 use servers::net::socket::Encryption;
 
@@ -35,14 +35,14 @@ impl Security {
     }
 
     #[cfg(feature = "tls")]
-    pub(crate) fn from_config(config: &Extended) -> Result<Security, Failure> {
+    pub(crate) fn from_config(config: &Config) -> Result<Security, Failure> {
         let tls = tls::NodeTls::watch_credentials(config)
             .map_err(|why| Failure::new(exit::CONFIGURATION, why))?;
         Ok(tls.map_or_else(Security::plain, Security::from))
     }
 
     #[cfg(not(feature = "tls"))]
-    pub(crate) fn from_config(config: &Extended) -> Result<Security, Failure> {
+    pub(crate) fn from_config(config: &Config) -> Result<Security, Failure> {
         if config.tls.is_on() || config.secret.get().or(config.second_secret.get()).is_some() {
             let why = "cluster.secret and certificates need the Cargo feature `tls`";
             return Err(Failure::new(exit::CONFIGURATION, why));

@@ -4,7 +4,7 @@
 use std::path::{Path, PathBuf};
 use std::sync::{Mutex, MutexGuard, PoisonError};
 
-use config::extended::Extended;
+use config::Config;
 use servers::os::threads::Threads;
 use tokio::sync::watch;
 
@@ -34,12 +34,12 @@ struct Stopping {
 }
 
 /// Returns the ports at which a node listens.
-pub(crate) fn ports_of(config: &Extended) -> Vec<u16> {
+pub(crate) fn ports_of(config: &Config) -> Vec<u16> {
     let addresses = [&config.client_listen, &config.peer_listen, &config.http_listen];
     addresses.into_iter().map(|address| ports::port(address)).filter(|port| *port != 0).collect()
 }
 
-pub(crate) fn add(config: &Extended, end: End) {
+pub(crate) fn add(config: &Config, end: End) {
     let (data, ports) = (real(&config.data), ports_of(config));
     all().push(Stopping { data, ports, end });
 }

@@ -5,7 +5,7 @@
 use std::path::PathBuf;
 use std::sync::Arc;
 
-use config::extended::Extended;
+use config::Config;
 use config::tls::Mode;
 use rustls::client::danger::{HandshakeSignatureValid, ServerCertVerified, ServerCertVerifier};
 use rustls::client::{Resumption, WebPkiServerVerifier, verify_server_name};
@@ -24,7 +24,7 @@ use crate::{describe, name_of};
 
 /// Checks the files of a node, if it uses TLS. Returns a warning if a certificate ends soon. The
 /// error names the file and the cause.
-pub fn check(config: &Extended) -> Result<Option<String>, String> {
+pub fn check(config: &Config) -> Result<Option<String>, String> {
     if !config.tls.is_on() {
         return Ok(None);
     }
@@ -78,7 +78,7 @@ enum Also {
 }
 
 impl Files {
-    pub fn read(config: &Extended) -> Result<Files, String> {
+    pub fn read(config: &Config) -> Result<Files, String> {
         let read = |path: &Option<PathBuf>| Pem::read(&path.clone().unwrap_or_default());
         let pair = |certificate, key| {
             Ok::<_, String>(Pair { certificate: read(certificate)?, key: read(key)? })
@@ -91,7 +91,7 @@ impl Files {
         })
     }
 
-    pub fn credentials(&self, config: &Extended) -> Result<Credentials, String> {
+    pub fn credentials(&self, config: &Config) -> Result<Credentials, String> {
         let Pair { certificate, key } = &self.own;
         let of_nodes =
             WebPkiClientVerifier::builder_with_provider(self.authority.authorities()?, ring())

@@ -4,7 +4,7 @@
 use std::sync::Arc;
 use std::time::Duration;
 
-use config::extended::Extended;
+use config::Config;
 use config::tls::Mode;
 use servers::net::socket::Encryption;
 use servers::os::log;
@@ -34,7 +34,7 @@ pub struct NodeTls {
 impl NodeTls {
     /// Reads the files of a node, now and whenever they change. Returns `None` if the node has
     /// neither a certificate nor a secret. The error names the file and the cause.
-    pub fn watch_credentials(config: &Extended) -> Result<Option<NodeTls>, String> {
+    pub fn watch_credentials(config: &Config) -> Result<Option<NodeTls>, String> {
         let keys = [&config.secret, &config.second_secret].map(|secret| secret.get().map(Key::of));
         let files = config.tls.is_on().then(|| Files::read(config)).transpose()?;
         if files.is_none() && keys.iter().all(Option::is_none) {
@@ -123,7 +123,7 @@ fn encryption(port: &Port) -> Option<Arc<dyn Encryption>> {
 
 /// Takes changed files as soon as they are valid. Warns while those in place are not, and once a
 /// day while a certificate is about to end.
-async fn renew(config: Extended, used: Option<Files>, renewed: watch::Sender<Option<Credentials>>) {
+async fn renew(config: Config, used: Option<Files>, renewed: watch::Sender<Option<Credentials>>) {
     let Some(mut used) = used else { return renewed.closed().await };
     let mut told = [None, None];
     while timeout(RENEWAL, renewed.closed()).await.is_err() {

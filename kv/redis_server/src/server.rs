@@ -30,7 +30,7 @@ use std::time::Duration;
 use admin::protocol::status::Name;
 use admin::server::commands::{self, View};
 use admin::server::record::ClientLatency;
-use config::extended::ClientMode;
+use config::ClientMode;
 use hub::Hub;
 use messages::{Contact, NodeId};
 use servers::group::api::{Batch, Outcome, PeerStatus, Status, Trouble};

@@ -7,7 +7,6 @@ use std::time::Duration;
 
 use anyhow::Context;
 use config::Config;
-use config::extended::Extended;
 use messages::NodeId;
 use runtime::node_settings::node_settings;
 use servers::group::status::Leadership;
@@ -73,15 +72,15 @@ pub fn start(
     let peers = Peers::new(identity.clone(), digests.clone(), fatal_sender);
     let members = identity.members.clone();
     let address = move |leader: NodeId| members.get(&leader).cloned();
-    let mut config = Extended::from(Config {
+    let config = Config {
         data: data.clone(),
         heartbeat: HEARTBEAT,
         election: ELECTION,
         client_timeout: CLIENT_TIMEOUT,
         snapshot_rate: 64 << 20,
+        max_busy: Duration::ZERO, // the protocol has no reply without a call
         ..Config::default()
-    });
-    config.max_busy = Duration::ZERO; // the protocol has no reply without a call
+    };
     let start = Start {
         identity,
         above: creation::present(),

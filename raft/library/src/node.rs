@@ -10,7 +10,6 @@ use std::time::Duration;
 use std::{fmt, io};
 
 use bytes::Bytes;
-use config::extended::Extended;
 use messages::{Level, LogPosition, Operation};
 use servers::group::api::{Snapshot, Status};
 use servers::group::status::Leadership;
@@ -399,14 +398,14 @@ fn open(
     let log = Options::default();
     let start = prepare_hashed(&config.data, identity, &log).map_err(StartError::Storage)?;
     let Config { data, timeout: client_timeout, heartbeat, election, .. } = config;
-    let mut config = Extended::from(config::Config {
+    let config = config::Config {
         data,
         client_timeout,
         heartbeat,
         election,
+        rises: true,
         ..Default::default()
-    });
-    config.rises = true;
+    };
     let mut settings = runtime::node_settings::node_settings(&config, &start, network);
     settings.is_guest = true;
     settings.server.may_be_quarantined = false;

@@ -180,7 +180,13 @@ impl Builder {
     /// Writes the nodes' configuration files and data directories `n1`, `n2`, ... into a directory.
     pub(crate) fn init(&self, directory: &Path, addresses: &[Address]) -> anyhow::Result<()> {
         let Some(program) = &self.program else {
-            create::create_cluster(directory, addresses, self.transport)?;
+            create::create_cluster(
+                None,
+                directory,
+                addresses,
+                self.transport,
+                &Default::default(),
+            )?;
             return Ok(());
         };
         let members: Vec<String> = addresses.iter().map(Address::to_string).collect();

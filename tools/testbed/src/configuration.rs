@@ -67,8 +67,8 @@ mod tests {
         let links = Links::between_all(&targets).expect("ports");
 
         write_behind(&file, 2, &links, &behind).expect("a valid configuration");
-        let written = config::load(&behind, &[]).expect("a valid configuration").config;
-        let mut expected = config::load(&file, &[]).expect("a valid configuration").config;
+        let written = config::load(Some(&behind), &[]).expect("a valid configuration").config;
+        let mut expected = config::load(Some(&file), &[]).expect("a valid configuration").config;
         expected.members[0].peer = links.address(2, 1).to_string();
         expected.members[2].peer = links.address(2, 3).to_string();
         assert_eq!(written, expected);

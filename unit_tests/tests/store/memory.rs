@@ -166,7 +166,7 @@ fn a_configuration_counts_when_it_changes_and_undoes_no_later_setting() {
 
 #[test]
 fn the_configuration_knows_the_same_policies() {
-    let mut names = config::extended::POLICIES;
+    let mut names = config::POLICIES;
     assert_eq!(names[0], Policy::default().name());
     names.sort_unstable();
     let mut known = Vec::from_iter(Policy::names());

@@ -15,8 +15,8 @@ pub fn name(id: NodeId) -> &'static str {
 /// Opens the transport of a node that believes to have the name `own`. It has the place's secret.
 pub fn open(place: &Place, id: NodeId, own: &str, settings: &Tls) -> Box<dyn Transport> {
     let other = if id == A { B } else { A };
-    let config = config::Config { name: own.into(), tls: settings.clone(), ..Default::default() };
-    let mut config = config::extended::Extended::from(config);
+    let mut config =
+        config::Config { name: own.into(), tls: settings.clone(), ..Default::default() };
     if let Place::Tls(.., secret) = place {
         config.secret = secret.clone().into();
     }

@@ -40,10 +40,8 @@ impl Counting {
     /// Prepares clients that trust the authorities of these settings.
     pub fn new(addresses: Vec<SocketAddr>, tls: Tls) -> Counting {
         let config = config::Config { name: "1".into(), tls, ..Default::default() };
-        let connector = tls::NodeTls::watch_credentials(&config.into())
-            .expect("valid")
-            .expect("TLS")
-            .connector();
+        let connector =
+            tls::NodeTls::watch_credentials(&config).expect("valid").expect("TLS").connector();
         let (goes_on, answered, sent) = Default::default();
         let shared = Arc::new(Shared { addresses, connector, goes_on, answered, sent });
         Counting { shared, clients: Vec::new() }

@@ -2,7 +2,7 @@
 
 use std::collections::BTreeMap;
 
-use config::extended::Extended;
+use config::Config;
 use config::tls::Mode;
 
 /// The lock that all members share by their log: the user `default` has a password, or is off.
@@ -21,7 +21,7 @@ const CERTIFICATES: &str = "tls.client_certificates";
 pub type Locks = BTreeMap<String, bool>;
 
 /// Returns what a node with this configuration insists on.
-pub fn of(config: &Extended) -> Locks {
+pub fn of(config: &Config) -> Locks {
     let locks = [
         (PASSWORD, config.password.is_some()),
         (SECRET, config.needs_secret()),

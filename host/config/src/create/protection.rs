@@ -2,7 +2,6 @@
 
 use std::path::Path;
 
-use crate::extended::Extended;
 use crate::local_node::LocalNode;
 use crate::{Config, ConfigError, Password};
 
@@ -23,7 +22,7 @@ pub struct Protection {
 impl Protection {
     /// Takes the protection of the node with this file, as it would be in this environment.
     pub fn like(file: &Path) -> Result<Protection, ConfigError> {
-        crate::load_extended(Some(file), &[]).map(|(config, ..)| config.into())
+        crate::load(Some(file), &[]).map(|loaded| loaded.config.into())
     }
 
     /// Takes what the variables of the keys state.
@@ -37,20 +36,19 @@ impl Protection {
     }
 
     /// Returns a configuration with this protection.
-    pub(super) fn around(&self, config: Config) -> Extended {
+    pub(super) fn around(&self, config: Config) -> Config {
         let (secret, second_secret) =
             (self.secret.clone().into(), self.second_secret.clone().into());
-        let config = Config { password: self.password.clone(), ..config };
-        Extended { secret, second_secret, ..config.into() }
+        Config { password: self.password.clone(), secret, second_secret, ..config }
     }
 }
 
-impl From<Extended> for Protection {
-    fn from(config: Extended) -> Protection {
+impl From<Config> for Protection {
+    fn from(config: Config) -> Protection {
         Protection {
             is_of_a_node: true,
             had_tls: config.tls.is_on(),
-            password: config.config.password,
+            password: config.password,
             secret: config.secret.value,
             second_secret: config.second_secret.value,
         }

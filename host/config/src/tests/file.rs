@@ -82,6 +82,7 @@ fn a_short_file_is_filled_up_with_the_documented_defaults() {
         snapshot_rate: 0,
         log_level: log_level("INFO"),
         log_format: LogFormat::Text,
+        ..Config::default()
     };
     assert_eq!(read(FILE).expect("a good file").config, expected);
 }
@@ -425,7 +426,7 @@ fn a_mistake_in_the_environment_or_a_flag_names_it() {
 
 #[test]
 fn a_file_that_cannot_be_read_says_so() {
-    let error = crate::load(Path::new("/nowhere/n1.toml"), &[]).expect_err("no such file");
+    let error = crate::load(Some(Path::new("/nowhere/n1.toml")), &[]).expect_err("no such file");
     assert_eq!(
         error.to_string(),
         "/nowhere/n1.toml: cannot be read: No such file or directory (os error 2)"
@@ -460,7 +461,7 @@ fn other_nodes_are_told_of_a_sentinel_that_is_not_at_the_usual_place() {
         ("127.0.0.1:7001", "off", "off"),
     ] {
         let text = format!("{FILE}[client]\nlisten = \"{listen}\"\nsentinel = \"{sentinel}\"\n");
-        let config = crate::extended::Extended::from(read(&text).expect("a good file").config);
+        let config = read(&text).expect("a good file").config;
         assert_eq!(config.sentinel_for_others(), told, "{listen} {sentinel}");
     }
 }

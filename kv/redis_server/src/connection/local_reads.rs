@@ -1,6 +1,6 @@
 //! Decides whether a connection that has asked for local reads gets them.
 
-use config::extended::ClientMode;
+use config::ClientMode;
 use servers::group::api::ANY_STALENESS;
 use states::{Micros, Role};
 

@@ -4,7 +4,7 @@
 
 use std::fmt::Write;
 
-use config::extended::ClientMode;
+use config::ClientMode;
 use crc::{CRC_16_XMODEM, Crc};
 use messages::{NodeId, Term};
 use states::Role;

@@ -6,7 +6,7 @@ use std::fmt::Write;
 use std::net::SocketAddr;
 
 use admin::server::metrics::process;
-use config::extended::ClientMode;
+use config::ClientMode;
 use messages::{LogIndex, NodeKind};
 use servers::group::api::Status;
 use states::{Micros, Space};

@@ -4,7 +4,7 @@
 use std::collections::BTreeMap;
 use std::time::Duration;
 
-use config::extended::ClientMode;
+use config::ClientMode;
 use console::units;
 use store::arguments::Arguments;
 use store::capacity::{Policy, Setting};

@@ -1,7 +1,7 @@
 //! `ROLE`, by which clients that were directed to a node check that it leads. Must never reply
 //! `master` on a node that does not lead, unless `client.mode` asks for that.
 
-use config::extended::ClientMode;
+use config::ClientMode;
 use servers::group::api::Status;
 use states::Role;
 use store::reply;

@@ -3,8 +3,8 @@
 use std::net::IpAddr;
 use std::time::Duration;
 
+use config::ClientMode;
 use config::create::SENTINEL_PORT_OFFSET;
-use config::extended::ClientMode;
 use messages::{LogIndex, MembersByKind, NodeId, NodeKind};
 use servers::group::api::Status;
 use servers::monitoring::failure_detector::Presence;

@@ -8,7 +8,7 @@ use std::sync::Arc;
 
 use admin::backup_file::Target;
 use admin::protocol::archives::{self, ArchiveStatus};
-use config::create::{Created, Protection, create_protected};
+use config::create::{self, Created, Protection};
 use config::{Address, Transport};
 use console::exit::Failure;
 use console::logging;
@@ -53,7 +53,7 @@ pub fn create_cluster(
     progress.begin("writing the nodes' data");
     let meta = creation::SnapshotMeta::of(&content.meta);
     let origin = Origin { meta, chunks: &mut || content.chunks() };
-    let cluster = create_protected(Some(origin), directory, members, transport, protection)?;
+    let cluster = create::create_cluster(Some(origin), directory, members, transport, protection)?;
     drop(progress);
     cluster
         .nodes

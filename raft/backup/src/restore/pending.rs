@@ -15,7 +15,7 @@ use std::os::unix::fs::MetadataExt;
 use std::path::Path;
 
 use anyhow::Context;
-use config::extended::Extended;
+use config::Config;
 use console::exit::{self, Failure};
 use messages::{ClusterId, Level, NodeKind};
 use runtime::{Restore, takeover};
@@ -47,7 +47,7 @@ pub struct Pending {
 
 impl Pending {
     /// Goes on with the restore in a node's directory, if there is one, and makes the settings fit.
-    pub fn resume(config: &mut Extended) -> anyhow::Result<Option<Pending>> {
+    pub fn resume(config: &mut Config) -> anyhow::Result<Option<Pending>> {
         let data = &config.data;
         let found = match [PENDING, UNDER_WAY].into_iter().find(|name| data.join(name).exists()) {
             Some(name) => Pending::open(data, name, config.kind(), config.pinned())?,

@@ -29,19 +29,21 @@ pub fn check_config(options: options::CheckConfig) -> anyhow::Result<()> {
         return Ok(print::text(keys.map_err(|why| Failure::new(exit::CONFIGURATION, why))?)?);
     }
     let file = file("check-config", options.file.as_deref(), false)?;
-    let (config, loaded, unknown) = config::check(file.as_deref())
+    let loaded = config::check(file.as_deref())
         .map_err(|error| Failure::new(exit::CONFIGURATION, error.to_string()))?;
-    let ending = tls::check(&config).map_err(|why| Failure::new(exit::CONFIGURATION, why))?;
-    let warnings = ending.into_iter().chain(listen::readable_secrets(&config, &loaded));
-    let advice = (loaded.config.snapshot_rate == FORMER_RATE).then(|| {
+    let config = &loaded.config;
+    let ending = tls::check(config).map_err(|why| Failure::new(exit::CONFIGURATION, why))?;
+    let warnings = ending.into_iter().chain(listen::readable_secrets(&loaded));
+    let advice = (config.snapshot_rate == FORMER_RATE).then(|| {
         "storage.snapshot_rate is set to its former default, at which a backup or a new node takes \
          85 s per GiB; remove the setting so that the rate adapts to the client load"
             .to_owned()
     });
-    for line in warnings.chain(advice).chain(listen::unlisted_addresses(&config)).chain(unknown) {
+    let warnings = warnings.chain(advice).chain(listen::unlisted_addresses(config));
+    for line in warnings.chain(loaded.warnings.iter().cloned()) {
         let _ = writeln!(io::stderr(), "raft: {line}");
     }
-    print::text(effective(&loaded, config.forms_itself))?;
+    print::text(effective(&loaded))?;
     Ok(())
 }
 
@@ -68,7 +70,7 @@ pub fn file(
 }
 
 /// Formats the configuration as TOML, with the source of each value in a comment beside it.
-fn effective(loaded: &Loaded, forms_itself: bool) -> String {
+fn effective(loaded: &Loaded) -> String {
     let mut lines: Vec<(String, String)> = Vec::new();
     for setting in &loaded.settings {
         let origin = setting.origin.place(&loaded.file);
@@ -77,7 +79,7 @@ fn effective(loaded: &Loaded, forms_itself: bool) -> String {
     for (number, member) in loaded.config.members.iter().enumerate() {
         let text =
             format!("member \"{}\": clients {}, peers {}", member.name, member.client, member.peer);
-        let line = loaded.member_lines.get(number).filter(|_| !forms_itself);
+        let line = loaded.member_lines.get(number).filter(|_| !loaded.config.forms_itself);
         let origin =
             line.map_or("cluster.members".into(), |line| format!("{}:{line}", loaded.file));
         lines.push((format!("# {text}"), origin));

@@ -9,7 +9,7 @@ use admin::protocol::report::id;
 use client::cluster::Cluster;
 use client::login;
 use client::status::{self, ClusterStatus, MemberStatus};
-use config::create::{Created, Existing, Protection, create_joining_protected, create_protected};
+use config::create::{Created, Existing, Protection, create_cluster, create_joining};
 use config::{Address, Member};
 use console::exit::{self, Failure};
 use console::print;
@@ -29,7 +29,7 @@ pub fn init(options: options::Init) -> anyhow::Result<()> {
         options::Protection { secure: false, like: None } => Protection::default(),
         asked => protection::of_new_cluster(asked, None)?,
     };
-    let cluster = create_protected(None, &directory, &members, transport, &protection)?;
+    let cluster = create_cluster(None, &directory, &members, transport, &protection)?;
     print::text(report(&directory, &cluster, &protection, |_| false))?;
     listen::warn_of_outgoing_ports(&cluster.nodes);
     Ok(())
@@ -51,8 +51,7 @@ fn join(options: &options::Init, cluster: &str, member: &str) -> anyhow::Result<
              changed";
         return Err(Failure::new(exit::CONFIGURATION, text).into());
     }
-    let Created { nodes, .. } =
-        create_joining_protected(&directory, &cluster, &address[0], &protection)?;
+    let Created { nodes, .. } = create_joining(&directory, &cluster, &address[0], &protection)?;
     // Released versions tell no locks, and a new node knows no users yet.
     let has_used = |variable| std::env::var_os(variable).is_some();
     let was_on = |key: &str| match key {

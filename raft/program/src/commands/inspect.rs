@@ -173,7 +173,7 @@ pub fn inspect(options: options::Inspect) -> anyhow::Result<()> {
 fn meant(path: &Path) -> Option<String> {
     let shown = path.display();
     if path.is_file() {
-        let data = config::load(path, &[]).ok()?.config.data;
+        let data = config::load(Some(path), &[]).ok()?.config.data;
         let data = data.display();
         return Some(format!(
             "{shown} is a configuration file; its data directory is {data}: raft inspect {data}"

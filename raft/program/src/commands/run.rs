@@ -17,7 +17,6 @@ use std::time::Duration;
 
 use anyhow::Context;
 use config::create::PEER_PORT_OFFSET;
-use config::extended::Extended;
 use config::{Config, LevelFilter, Member, Transport};
 use console::exit::{self, Failure};
 use console::logging::{self, LogFormat};
@@ -59,13 +58,17 @@ pub fn run(options: options::Run) -> anyhow::Result<()> {
     let stop = signals::take_over(Hangup::Stop).context("cannot install signal handlers")?;
     let (sender, changes) = unbounded_channel();
     let machine = |store| Watched::new(store, counter::question(), sender);
-    let mut extended = Extended::from(config.clone());
-    extended.rises = true;
-    extended.retention_size = 0;
     let standing = watch::channel(Standing::default()).1;
-    let node =
-        hosting::start_store(extended, &start, standing, &Security::plain(), None, None, machine)
-            .map_err(Failure::from)?;
+    let node = hosting::start_store(
+        config.clone(),
+        &start,
+        standing,
+        &Security::plain(),
+        None,
+        None,
+        machine,
+    )
+    .map_err(Failure::from)?;
     let (outlet, closed) = stdout().context("cannot write to stdout")?;
     outlet.push(first_lines(&options, &config, &node.status()).into_bytes());
     let runtime = tokio::runtime::Builder::new_current_thread().enable_all().build();
@@ -125,6 +128,8 @@ fn config(options: &options::Run, transport: Transport, identity: &Identity) -> 
         client_listen: address(options.port),
         log_level: LevelFilter::Warn, // the lines on stdout report the rest
         log_format: LogFormat::Text,
+        rises: true,
+        retention_size: 0,
         ..Config::default()
     }
 }

@@ -11,7 +11,6 @@ use admin::server::takeover::Requests;
 use anyhow::Context;
 use backup::ownership;
 use backup::restore::pending::{self, Pending};
-use config::extended::Extended;
 use config::{Address, Config, Loaded, PASSWORD_VARIABLE};
 use console::exit::{self, Failure};
 use console::logging;
@@ -36,7 +35,8 @@ pub fn serve(options: options::Serve) -> anyhow::Result<()> {
     if let Some(parent) = options.guarded {
         guard::die_with_parent(parent)?;
     }
-    let (mut config, loaded, warnings) = load(&options)?;
+    let loaded = load(&options)?;
+    let mut config = loaded.config.clone();
     #[cfg(feature = "grpc")]
     if let Some(address) = &options.grpc {
         listen::check_grpc(&config, address)?;
@@ -46,9 +46,9 @@ pub fn serve(options: options::Serve) -> anyhow::Result<()> {
         .map_err(|why| Failure::new(exit::CONFIGURATION, why))?;
     client::login::enable(config.password.as_ref(), tls.as_ref().map(tls::NodeTls::connector));
     logging::start(&config.name, config.log_level, config.log_format);
-    warnings.iter().for_each(|line| log::warn!("{line}"));
+    loaded.warnings.iter().for_each(|line| log::warn!("{line}"));
     warn_of_members(&config);
-    let readable = listen::readable_secrets(&config, &loaded);
+    let readable = listen::readable_secrets(&loaded);
     readable.iter().for_each(|line| log::warn!("{line}"));
     if stop.is_requested() {
         return Ok(());
@@ -147,15 +147,15 @@ impl Service for Store {
     }
 }
 
-fn load(options: &options::Serve) -> Result<(Extended, Loaded, Vec<String>), Failure> {
+fn load(options: &options::Serve) -> Result<Loaded, Failure> {
     let file = check_config::file("serve", options.config.as_deref(), options.standalone)?;
     let read = |flags: &[_]| {
-        config::load_extended(file.as_deref(), flags)
+        config::load(file.as_deref(), flags)
             .map_err(|error| Failure::new(exit::CONFIGURATION, error.to_string()))
     };
     let mut flags = flags(options);
     if let Some(port) = options.port {
-        let (config, ..) = read(&flags)?;
+        let config = read(&flags)?.config;
         if !config.is_standalone {
             let text =
                 format!("--port needs --standalone; in a cluster, list each member as HOST:{port}");
@@ -195,7 +195,7 @@ fn flags(options: &options::Serve) -> Vec<(&'static str, String)> {
     flags.into_iter().filter_map(|(name, value)| Some((name, value.clone()?))).collect()
 }
 
-fn announce(config: &Extended) {
+fn announce(config: &Config) {
     log::info!(
         "ready: raft {}, clients at {}, peers at {}, data in {}",
         super::version(),

@@ -12,7 +12,6 @@ use std::time::Duration;
 
 use admin::protocol::status::Name;
 use admin::server::takeover::Requests;
-use config::extended::Extended;
 use config::{Config, OFF};
 use console::logging;
 use redis_server::http::Http;
@@ -56,7 +55,7 @@ const LAST_CLIENTS: Duration = Duration::from_millis(2);
 /// before. Listens for clients before other nodes can hear of this one. `warning` lasts as long as
 /// the node. `machine` may wrap the store.
 pub fn start_store<M: StateMachine + 'static>(
-    config: Extended,
+    config: Config,
     start: &Start,
     standing: watch::Receiver<Standing>,
     security: &Security,
@@ -117,12 +116,12 @@ pub fn start_store<M: StateMachine + 'static>(
 }
 
 /// Returns how many bytes of data the node's memory allows.
-pub fn capacity(config: &Extended) -> u64 {
+pub fn capacity(config: &Config) -> u64 {
     VoterReport { memory: Allowance::of(config).memory(ram()), ..host(config) }.safe_limit()
 }
 
 /// Returns what the node tells the cluster of its memory. A default states nothing.
-fn host(config: &Extended) -> VoterReport {
+fn host(config: &Config) -> VoterReport {
     let bytes = Some(config.maxmemory).filter(|bytes| *bytes > 0);
     let policy = Policy::named(config.maxmemory_policy.as_bytes()).filter(|policy| policy.evicts());
     VoterReport { memory: config.memory, configured: Setting { bytes, policy } }

@@ -8,7 +8,6 @@ use std::path::Path;
 use std::time::Duration;
 
 use config::create::{CreatedNode, PEER_PORT_OFFSET};
-use config::extended::Extended;
 use config::tls::Mode;
 use config::{Config, Loaded, OFF, Origin, Setting};
 use console::exit::Failure;
@@ -43,7 +42,7 @@ pub fn for_sentinel(config: &Config) -> Option<Claimed> {
 }
 
 /// Logs a warning if other hosts can connect to this node.
-pub fn warn_if_exposed(config: &Extended) {
+pub fn warn_if_exposed(config: &Config) {
     let mut exposed = Vec::new();
     if config.password.is_none()
         && !config.tls.client_certificates
@@ -79,7 +78,7 @@ pub fn warn_if_exposed(config: &Extended) {
 
 /// Returns a warning for each port at which the node listens elsewhere than its entry says, as after
 /// half an edit.
-pub fn unlisted_addresses(config: &Extended) -> Vec<String> {
+pub fn unlisted_addresses(config: &Config) -> Vec<String> {
     let Some(own) = config.me().filter(|_| !config.is_standalone) else { return Vec::new() };
     let differ = |listens: &str, listed: &str| match [listens, listed].map(str::parse::<SocketAddr>)
     {
@@ -100,7 +99,7 @@ pub fn unlisted_addresses(config: &Extended) -> Vec<String> {
 
 /// Returns a warning if the node listens for distant peers at a loopback address. Debian gives one
 /// to the host's own name.
-fn hidden_from_peers(config: &Extended) -> Option<String> {
+fn hidden_from_peers(config: &Config) -> Option<String> {
     let is_distant = |address: &str| {
         let found = dns::resolve_within(address, LOOK_UP);
         found.is_ok_and(|found| found.iter().any(|socket| !socket.ip().is_loopback()))
@@ -116,10 +115,11 @@ fn hidden_from_peers(config: &Extended) -> Option<String> {
 }
 
 /// Returns a warning for each file with a secret, a password or a key that all users can read.
-pub fn readable_secrets(config: &Extended, loaded: &Loaded) -> Vec<String> {
+pub fn readable_secrets(loaded: &Loaded) -> Vec<String> {
+    let config = &loaded.config;
     let in_file =
         |setting: &Setting| setting.is_hidden() && matches!(setting.origin, Origin::File(_));
-    let Extended { secret, second_secret, password_file, .. } = config;
+    let Config { secret, second_secret, password_file, .. } = config;
     let named = [
         &secret.file,
         &second_secret.file,

@@ -100,7 +100,7 @@ pub fn found_in(
     cluster: ClusterId,
 ) -> Option<Protection> {
     let mut configs =
-        files.into_iter().filter_map(|file| Some(config::load_extended(Some(&file), &[]).ok()?.0));
+        files.into_iter().filter_map(|file| Some(config::load(Some(&file), &[]).ok()?.config));
     configs.find(|config| config.cluster == cluster).map(Protection::from)
 }
 

@@ -32,7 +32,7 @@ impl Load {
         let authority = site.authority.as_ref().expect("TLS");
         let tls = authority.settings(authority.member("a"));
         let config = config::Config { name: "a".into(), tls, ..Default::default() };
-        let credentials = tls::NodeTls::watch_credentials(&config.into()).expect("valid");
+        let credentials = tls::NodeTls::watch_credentials(&config).expect("valid");
         let (confirmed, has_ended) = Default::default();
         let connector = credentials.expect("TLS").connector();
         let load = Arc::new(Load { connector, confirmed, has_ended });
