@@ -107,7 +107,6 @@ build_version() {
     step "build of the released version $1"
     git cat-file -e "$1^{commit}" 2>/dev/null ||
         fail "commit $1 is not in this clone. If the clone is shallow, run: git fetch --unshallow"
-    debian g++ # the oldest version compiles libzmq
     rm -rf "$source"
     mkdir -p "$source" "target/released/$1"
     # With the commit's own timestamps, Cargo would reuse what it has built of another version.

@@ -2,7 +2,7 @@
 # paths: docs/backups.md docs/install.md docs/kubernetes.md docs/link.md docs/production.md
 
 released=
-find_released a6e9e4e
+find_released 09bffddc
 build
 
 step "the packages, the image and the chart, as the manual uses them"
@@ -11,4 +11,4 @@ debian debhelper lintian shellcheck debootstrap systemd-container buildah podman
 conda deploy/tools kubernetes-helm=4.2.0 kubernetes-server=1.34.3 kubernetes-client=1.34.3 etcd seaweedfs=4.18 \
     rclone=1.73.3 docker-compose=5.5.1
 lint_python deploy/tests
-PATH=$PATH:$PWD/target/deploy/tools/bin as_root env "RELEASED_RAFT=$released/a6e9e4e/raft" deploy/test target/debug/raft
+PATH=$PATH:$PWD/target/deploy/tools/bin as_root env "RELEASED_RAFT=$released/09bffddc/raft" deploy/test target/debug/raft

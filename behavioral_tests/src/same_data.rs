@@ -76,7 +76,6 @@ fn show(address: &str) -> Result<(u64, Held)> {
     let mut held = Held::new();
     for key in keys {
         let Reply::Bulk(key) = key else { bail!("{address} names a key that is no string") };
-        // Older programs lack `DUMP`, but they have only strings.
         let value = match ask(&mut client, &[b"GET", &key])? {
             Reply::Error(_) => ask(&mut client, &[b"DUMP", &key])?,
             string => string,

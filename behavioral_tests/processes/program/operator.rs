@@ -56,7 +56,7 @@ struct Site {
 }
 
 #[test]
-#[ignore = "needs the program of d0e0c67 in $RELEASED_RAFT; `.ci/run releases` names it. $SEED draws another order"]
+#[ignore = "needs the program of 0.5.0 in $RELEASED_RAFT; `.ci/run releases` names it. $SEED draws another order"]
 fn every_recipe_works_after_any_other() {
     let released = std::env::var("RELEASED_RAFT").expect("$RELEASED_RAFT");
     let seed = std::env::var("SEED").map_or(1, |seed| seed.parse().expect("$SEED is a number"));

@@ -39,7 +39,7 @@ struct Options {
     /// Longest duration of one fault, 1s to 15s
     #[structopt(long, value_name = "DURATION", default_value = "3s", parse(try_from_str = longest))]
     longest: Duration,
-    /// Leaders' lease for reads; older versions know only 0
+    /// Leaders' lease for reads
     #[structopt(long, value_name = "DURATION", default_value = "25ms", parse(try_from_str = argument_parsers::duration))]
     lease: Duration,
     #[structopt(flatten)]

@@ -1,4 +1,4 @@
-//! Checks that a cluster can be upgraded from an older release, as [`rolling_upgrade`] describes.
+//! Checks that a cluster can be upgraded from the last release, as [`rolling_upgrade`] describes.
 //! Exits 1 and keeps the data if a check fails. Builds `raft` first, or takes `--raft PATH`.
 
 use std::path::PathBuf;
@@ -19,7 +19,7 @@ use structopt::clap::AppSettings;
     after_help = "EXAMPLE:\n    rolling_upgrade --from ../old/raft"
 )]
 struct Options {
-    /// The older program `raft`
+    /// The older program `raft`, 0.5.0 or later
     #[structopt(long, value_name = "PATH", parse(from_os_str))]
     from: PathBuf,
     /// Makes the third node a witness

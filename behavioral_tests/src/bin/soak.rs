@@ -25,7 +25,7 @@ struct Options {
     /// How long to run, such as 90m or 48h; Ctrl-C finishes early
     #[structopt(long, value_name = "TIME", default_value = "30m", parse(try_from_str = argument_parsers::duration))]
     duration: Duration,
-    /// Starts on this older `raft`, 0.2.0 or later, and upgrades before the faults
+    /// Starts on this older `raft`, 0.5.0 or later, and upgrades before the faults
     #[structopt(long, value_name = "PATH", parse(from_os_str))]
     from: Option<PathBuf>,
     #[structopt(flatten)]

@@ -23,7 +23,7 @@ pub const LISTS: &str = "lists";
 /// The host of a lost disk starts again, and keeps running beside its replacement.
 pub const OLD_HOSTS: &str = "old hosts";
 
-/// The faults of a careless operator, against which older versions are not safe.
+/// The faults of a careless operator.
 pub const CARELESS: [&str; 2] = [LISTS, OLD_HOSTS];
 /// The faults after which a node has to be refilled.
 pub const LOSSES: [&str; 3] = [DISK_LOST, DAMAGE, MEMBERS];
