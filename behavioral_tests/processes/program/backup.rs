@@ -417,8 +417,8 @@ fn a_backup_that_fails_leaves_no_file() {
     let file = directory.path().join("backup").to_string_lossy().into_owned();
     let at = |address: &str| run(&["backup", &file, "--at", address]);
     failed(&at("127.0.0.1:1"), 69, "no node answers at 127.0.0.1:1");
-    let old = Fake::start(|_| Some("-ERR unknown command 'RAFT.BACKUP'\r\n"));
-    failed(&at(&old.address), 1, "runs an older version; ask an upgraded node");
+    let other = Fake::start(|_| Some("-ERR unknown command 'RAFT.BACKUP'\r\n"));
+    failed(&at(&other.address), 1, "it is not a Raft node");
     let begun = "*3\r\n$3\r\n5@3\r\n:4\r\n$1\r\n1\r\n";
     let sent = AtomicBool::new(false);
     let changed = Fake::start(move |words| match &*words[1] {

@@ -436,6 +436,7 @@ fn check_config_says_where_each_value_comes_from() {
 
 /// Encodes the `RAFT.STATUS` of node 1 in a cluster of three whose other nodes are silent.
 fn said(leader: Option<&str>, role: &str, own: &str) -> Vec<u8> {
+    const VERDICT: &str = r#""health":{"survives":-1,"reason":"without a majority: writes wait"},"#;
     let leader = leader.map_or("null".into(), |name| format!("\"{name}\""));
     let others = ["2", "3"].map(|name| {
         format!(
@@ -443,9 +444,10 @@ fn said(leader: Option<&str>, role: &str, own: &str) -> Vec<u8> {
         )
     });
     let json = format!(
-        r#"{{"cluster":"00000000000000c1","node":"1","role":"{role}","leader":{leader},"leader_address":null,"term":3,"survives":{survives},"refused_frames":0,"members":[{{"name":"1","id":"0","address":"{own}","role":"{role}","voter":true,"match":5,"commit":4,"applied":4,"last":5,"lag_ms":0}},{}]}}"#,
+        r#"{{"cluster":"00000000000000c1","node":"1","role":"{role}","leader":{leader},"leader_address":null,"term":3,"survives":{survives},"refused_frames":0,"lifecycle":{{"takeover":{{}}}},{health}"members":[{{"name":"1","id":"0","address":"{own}","role":"{role}","voter":true,"match":5,"commit":4,"applied":4,"last":5,"lag_ms":0}},{}]}}"#,
         others.join(","),
         survives = if role == "leader" { "-1" } else { "null" },
+        health = if role == "leader" { VERDICT } else { "" },
     );
     format!("${}\r\n{json}\r\n", json.len()).into_bytes()
 }

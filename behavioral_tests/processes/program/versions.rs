@@ -9,8 +9,8 @@ use testbed::view::Info;
 use crate::common::cluster::Cluster;
 use crate::common::raft;
 
-/// What the released versions call themselves.
-const RELEASED: &str = "0.1.0";
+/// The newest released version.
+const RELEASED: &str = "0.5.0";
 
 fn printed(arguments: &[&str]) -> String {
     String::from_utf8(raft().args(arguments).output().expect("it runs").stdout).expect("text")
@@ -50,6 +50,7 @@ fn member(node: &str, cluster: &str, info: String, members: &Arc<OnceLock<Value>
     let members = Arc::clone(members);
     let status = json!({
         "cluster": cluster, "node": node, "role": "follower", "term": 1, "refused_frames": 0,
+        "lifecycle": {"takeover": {}},
     });
     Fake::start(move |words| {
         let mut status = status.clone();
@@ -64,16 +65,49 @@ fn status_shows_the_version_that_each_member_names() {
     let members = Arc::new(OnceLock::new());
     let runs = |version: &str| bulk(&format!("# Server\r\nraft_version:{version}\r\n"));
     let nodes = [
-        member("1", "ours", runs("0.2.0"), &members),
+        member("1", "ours", runs("0.6.0"), &members),
         member("2", "ours", runs(RELEASED), &members),
         member("3", "ours", "-NOPERM no right to INFO\r\n".to_owned(), &members),
-        member("4", "another", runs("0.3.0"), &members),
+        member("4", "another", runs("0.7.0"), &members),
     ];
     let row = |(number, node): (u8, &Fake)| json!({"name": number.to_string(), "id": "0", "address": node.address, "voter": true});
     members.set((1..).zip(&nodes).map(row).collect()).expect("set once");
     let (table, json) = shown(&nodes[0].address, nodes.len());
-    assert_eq!(table, ["0.2.0", RELEASED, "-", "-"]);
-    assert_eq!(json, json!(["0.2.0", RELEASED, null, null]));
+    assert_eq!(table, ["0.6.0", RELEASED, "-", "-"]);
+    assert_eq!(json, json!(["0.6.0", RELEASED, null, null]));
+}
+
+/// Starts a server that answers as a leader of version 0.4.0 does.
+fn outdated_leader() -> Fake {
+    let status = json!({
+        "cluster": "00000000000000c1", "node": "1", "role": "leader", "leader": "1", "term": 1,
+        "level": 12, "refused_frames": 0, "members": [], "lifecycle": {"recovering": false},
+    });
+    Fake::start(move |words| match &*words[0] {
+        "RAFT.STATUS" => Some(bulk(&status.to_string()).into_bytes()),
+        "RAFT.TAKEOVER" => Some(bulk(&json!({"status": status}).to_string()).into_bytes()),
+        _ => Some(b"-ERR wrong number of arguments\r\n".to_vec()),
+    })
+}
+
+const OUTDATED: &str = "runs a version before 0.5.0, which this version cannot work with. Stop all";
+
+#[test]
+fn every_subcommand_names_the_step_to_take_about_an_outdated_node() {
+    let (node, directory) = (outdated_leader(), tempfile::tempdir().expect("a directory"));
+    let backup = directory.path().join("backup").to_string_lossy().into_owned();
+    for command in [
+        &["status"][..],
+        &["doctor"],
+        &["why-leader"],
+        &["upgrade"],
+        &["member", "list"],
+        &["takeover", "--force", "--yes"],
+        &["backup", &backup],
+    ] {
+        let output = super::output::run(&[command, &["--at", &node.address]].concat());
+        super::output::failed(&output, 1, OUTDATED);
+    }
 }
 
 #[test]
@@ -84,7 +118,7 @@ fn an_upgrade_never_goes_to_another_cluster_at_the_address_that_the_leader_state
         let row = json!({"name": "1", "id": "0", "address": stated, "voter": true});
         let status = json!({
             "cluster": "ours", "node": "1", "role": "leader", "leader_address": stated, "term": 1,
-            "refused_frames": 0, "members": vec![row; count],
+            "refused_frames": 0, "members": vec![row; count], "lifecycle": {"takeover": {}},
         });
         let mapped = Fake::start(move |words| match &*words[0] {
             "RAFT.STATUS" => Some(bulk(&status.to_string()).into_bytes()),

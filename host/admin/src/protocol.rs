@@ -14,4 +14,5 @@ pub mod standby;
 pub mod status;
 pub mod takeover;
 pub mod traffic;
+pub mod version;
 pub mod witness;

@@ -70,6 +70,7 @@ pub fn ask(dialer: &Dialer, own: &Application, address: &str, timeout: Duration)
                 Some(answer) => answer,
             }
         }
+        Err(Unanswered::Outdated(outdated)) => HostAnswer::Outdated(outdated.to_string()),
         Err(Unanswered::Down) => HostAnswer::Down,
         Err(Unanswered::Busy) => HostAnswer::Busy,
         Err(Unanswered::Silent(why)) => HostAnswer::Silent(why),

@@ -279,16 +279,6 @@ impl<S: Service> Driver<S> {
                     Fact::Joined(dialer.join(&cluster, &own).map_err(|error| error.to_string()))
                 });
             }
-            Action::LogMembers(leader) => {
-                // The next round shows the result.
-                drop(
-                    self.settings
-                        .security
-                        .dialer
-                        .patient()
-                        .spawn(move |it| it.log_members(&leader)),
-                );
-            }
             Action::Publish(standing) => drop(self.standing.send_replace(standing)),
             Action::Stop => self.stop_node().await?,
             Action::ClearRemovedDamage => {

@@ -53,7 +53,6 @@ struct Peer {
 struct AdmittedCopy {
     incarnation: Boot,
     number: u64,
-    takes_parts: bool,
 }
 
 impl Peers {
@@ -125,20 +124,14 @@ impl Peers {
     /// Returns whether a copy of a batch is new, that is, from the newest incarnation of its sender
     /// and with a higher number than all before it. Remembers the copy.
     pub fn admit(&mut self, from: NodeId, incarnation: Boot, forward: &Forward) -> bool {
-        let Forward { request_id: number, accepts_reply_in_parts: takes_parts, .. } = *forward;
+        let number = forward.request_id;
         let Some(peer) = self.0.get_mut(&from) else { return false };
         let is_new = |seen: &AdmittedCopy| (incarnation, number) > (seen.incarnation, seen.number);
         let is_admitted = number > 0 && peer.copy.as_ref().is_none_or(is_new);
         if is_admitted {
-            peer.copy = Some(AdmittedCopy { incarnation, number, takes_parts });
+            peer.copy = Some(AdmittedCopy { incarnation, number });
         }
         is_admitted
-    }
-
-    /// Returns whether a node accepts long replies in parts.
-    pub fn takes_parts(&self, peer: NodeId) -> bool {
-        let copy = self.0.get(&peer).and_then(|peer| peer.copy.as_ref());
-        copy.is_some_and(|copy| copy.takes_parts)
     }
 
     /// Returns when the peer was last heard.

@@ -170,6 +170,8 @@ pub enum HostAnswer {
     Busy,
     /// It has refused this node's credentials, for this reason.
     Denied(String),
+    /// A node runs there that is too old to be understood. The text says what to do.
+    Outdated(String),
     /// The host has refused the connection, so no node runs there.
     Down,
     /// Nothing is known, for this reason.
@@ -198,8 +200,6 @@ pub enum Action {
     Start(Start),
     /// Ask the leader once to add this node, without waiting for the result.
     Join,
-    /// Ask the leader at this address once to log its members, unless its log states them already.
-    LogMembers(String),
     /// Show this to clients and operators from now on.
     Publish(Standing),
     /// Stop the node, and wait until it has released its directory.

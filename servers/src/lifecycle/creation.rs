@@ -137,7 +137,7 @@ pub fn create_restored(
 }
 
 /// Like [`create_restored`], for the founder of a successor to the cluster `from`. A takeover by
-/// the command of version 0.4.0 has no plan.
+/// the marks that version 0.4.0 wrote have no plan.
 pub fn create_successor(
     disk: &mut impl Disk,
     identity: &Identity,

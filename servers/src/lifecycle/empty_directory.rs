@@ -90,7 +90,9 @@ fn bootstrap(context: &mut Context, bootstrapper: &mut Bootstrapper, mut round: 
             HostAnswer::Empty(offer) => bootstrap::MemberAnswer::Empty(offer.clone()),
             HostAnswer::Busy => silence("it has no free connection"),
             HostAnswer::Down => silence("connection refused"),
-            HostAnswer::Denied(why) | HostAnswer::Silent(why) => silence(why),
+            HostAnswer::Denied(why) | HostAnswer::Outdated(why) | HostAnswer::Silent(why) => {
+                silence(why)
+            }
         };
         Some((host.name.clone(), answer))
     });
@@ -218,9 +220,6 @@ fn replace(context: &mut Context, round: &Round, leader: &Report, node: NodeId) 
         && let Some(why) = roles::refuse_change(name, kind, settings.kind)
     {
         return Verdict::Wait(why);
-    }
-    if leader.supported < Level::NINTH {
-        return Verdict::Wait("the leader runs an older version".to_owned());
     }
     if leader.has_heard(node, Micros(settings.election.0 * 3 / 2)) {
         return Verdict::Wait(format!(

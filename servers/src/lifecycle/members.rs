@@ -1,12 +1,12 @@
-//! The members with which an empty directory is created. Must never take voters from the rows of a
-//! status: up to version 0.3.0, those omit the members that the answering node does not list.
+//! The members with which an empty directory is created. Must never leave out a voter, even one
+//! that the lists of the answering nodes omit.
 
 use std::collections::BTreeMap;
 
-use messages::{Level, NodeId};
+use messages::NodeId;
 
 use super::probe_round::Round;
-use super::{Action, Context, Report, bootstrap};
+use super::{Context, Report};
 use crate::storage::Identity;
 
 /// Returns the reports that describe the same membership as the leader's.
@@ -50,16 +50,10 @@ pub(super) fn of_replacement(
     }
     // No entry states the members, so the directory needs all initial ones.
     let is_named = |voter| identity.members.contains_key(voter);
-    let are_stored = agreeing(round, leader).any(|report| report.has_stored_voters)
-        && agreeing(round, leader).flat_map(|report| &report.voters).all(is_named);
-    if are_stored || bootstrap::began_empty(&identity) {
+    if agreeing(round, leader).flat_map(|report| &report.voters).all(is_named) {
         return Ok(identity);
     }
-    if let Some(contact) = leader.member(leader.node).filter(|_| leader.level >= Level::NINTH) {
-        context.actions.push(Action::LogMembers(contact.client.clone()));
-    }
-    Err("the other nodes run an older version, which may not report all members. If that lasts, \
-         upgrade one of them")
+    Err("the nodes that answer do not know the names of all voters")
 }
 
 impl Context {

@@ -261,12 +261,14 @@ impl Lifecycle {
         round.explain_silence(&context.host_response_times, context.now);
         context.schedule_tick_in(PROBE_ROUND_INTERVAL);
         let next = match &mut self.phase {
-            Phase::EmptyDirectory(bootstrapper) => {
-                empty_directory::decide(context, bootstrapper.as_mut(), round)
-            }
+            Phase::EmptyDirectory(bootstrapper) => context
+                .refuse_outdated(&round, None)
+                .or_else(|| empty_directory::decide(context, bootstrapper.as_mut(), round)),
             Phase::IntactDirectory(intact) => intact.decide(context, &round),
             Phase::Running(running) => running.decide(context, &round),
-            Phase::DamagedDirectory(error) => quarantine::decide(context, error, &round),
+            Phase::DamagedDirectory(error) => context
+                .refuse_outdated(&round, None)
+                .or_else(|| quarantine::decide(context, error, &round)),
             Phase::InspectingDirectory | Phase::Exited => None,
         };
         if let Some(next) = next {

@@ -7,7 +7,7 @@ use messages::{Boot, ClusterId, Contact, Level, NodeId};
 use states::{Micros, Time};
 
 use super::host_reachability::Hosts;
-use super::{Action, Context, HostAnswer, Report};
+use super::{Action, Context, Exit, HostAnswer, Phase, Report};
 use crate::os::log::Level::Warn;
 
 /// Bounds of the time for an answer, unless its host is known to be slower. With TLS and the secret,
@@ -103,6 +103,14 @@ impl Round {
         }
     }
 
+    /// Returns what to do about a host that runs too old a version.
+    pub fn outdated(&self) -> Option<&str> {
+        self.answers().find_map(|answer| match answer {
+            HostAnswer::Outdated(advice) => Some(advice.as_str()),
+            _ => None,
+        })
+    }
+
     pub fn denial(&self) -> Option<&str> {
         self.answers().find_map(|answer| match answer {
             HostAnswer::Denied(why) => Some(why.as_str()),
@@ -129,6 +137,15 @@ impl Context {
     /// Returns the time for the answers of a round.
     pub(super) fn timeout(&self) -> Micros {
         Micros(2 * self.settings.election.0).clamp(TIMEOUTS.0, TIMEOUTS.1)
+    }
+
+    /// Ends the start of a node that has met too old a version: that host may lead this node's cluster,
+    /// or a successor, and its data must not be taken for absent. `own` is the level of this node's
+    /// directory. A cluster at level 13 has left such hosts behind, so they cannot hold it up.
+    pub(super) fn refuse_outdated(&mut self, round: &Round, own: Option<Level>) -> Option<Phase> {
+        let level = round.reports().map(|report| report.level).chain(own).max();
+        let advice = round.outdated().filter(|_| level < Some(Level::THIRTEENTH))?;
+        Some(self.exit(Exit::Refused(advice.to_owned())))
     }
 
     /// Begins a round without questions.

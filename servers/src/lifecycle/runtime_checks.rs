@@ -209,11 +209,19 @@ impl Running {
                     Neighbour::Harmless
                 }
                 (_, Some(HostAnswer::Busy)) if is_new => Neighbour::Busy,
-                (_, Some(HostAnswer::Denied(why))) if is_new => Neighbour::Denying(why.clone()),
+                (_, Some(HostAnswer::Denied(why) | HostAnswer::Outdated(why))) if is_new => {
+                    Neighbour::Denying(why.clone())
+                }
                 // A partition ends no conflict, or both sides would serve.
                 (
                     _,
-                    Some(HostAnswer::Busy | HostAnswer::Denied(_) | HostAnswer::Silent(_)) | None,
+                    Some(
+                        HostAnswer::Busy
+                        | HostAnswer::Denied(_)
+                        | HostAnswer::Outdated(_)
+                        | HostAnswer::Silent(_),
+                    )
+                    | None,
                 ) => continue,
             };
             self.neighbours.insert(name.clone(), neighbour);

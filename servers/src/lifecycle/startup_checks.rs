@@ -55,6 +55,9 @@ impl Intact {
     }
 
     pub fn decide(&mut self, context: &mut Context, round: &Round) -> Option<Phase> {
+        if let Some(exited) = context.refuse_outdated(round, Some(self.found.level)) {
+            return Some(exited);
+        }
         let pause = Micros(HEARTBEATS * context.settings.heartbeat.0);
         self.twin = self.watch_twin(context.now, round, pause);
         let refusal = match context.settings.origin {

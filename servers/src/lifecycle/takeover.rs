@@ -44,7 +44,6 @@ impl Lifecycle {
             cluster: own.cluster,
             last,
             has_leader: own.leader.is_some(),
-            is_standby: !own.heirs.is_empty(),
             is_witness: own.witnesses.contains(&own.node),
             hosts: addresses(own),
         };

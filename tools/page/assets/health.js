@@ -11,14 +11,6 @@ function tolerance(spare) {
   return `${spare === 1 ? "One more node" : `Up to ${spare} nodes`} may fail.`;
 }
 
-/** Versions before 0.5.0 report only how many nodes may fail. */
-function withoutVerdict(leads, { survives }) {
-  if (survives === null) return ["good", "Available.", `${leads}.`];
-  if (survives < 0) return ["bad", "Unavailable.", `${leads}, but no majority accepts its entries.`];
-  const caveat = "Its version checks neither for refused requests nor for broken links.";
-  return [survives ? "good" : "warn", "Available.", `${leads}. ${tolerance(survives)} ${caveat}`];
-}
-
 function ofVerdict(leads, { health, members }) {
   const { writes, reads, reason, survives, copies, broken_links: broken, unverified } = health;
   if (!writes) return ["bad", reads ? "Not accepting writes." : "Unavailable.", `${capital(reason)}. ${leads}.`];
@@ -44,8 +36,8 @@ function ofLeader([leader, ...others]) {
   if (term !== leader.stand.term || marksOf(leader.stand).committed < first) {
     return ["warn", "Elected.", `${leads}. It is available once its first entry is committed.`];
   }
-  if (!isCurrent(leader)) return ["good", "Available.", `${leads}.`];
-  return leader.frame.health ? ofVerdict(leads, leader.frame) : withoutVerdict(leads, leader.frame);
+  if (!isCurrent(leader) || !leader.frame.health) return ["good", "Available.", `${leads}.`];
+  return ofVerdict(leads, leader.frame);
 }
 
 function verdict(view) {

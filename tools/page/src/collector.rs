@@ -175,7 +175,7 @@ impl Collector {
     }
 }
 
-const NO_RECORD: &str = "it runs an older version, which records no events";
+const NO_RECORD: &str = "what answers there records no events";
 
 impl Collected {
     /// Notes that a node is unknown since its last word. Returns whether it is still watched.

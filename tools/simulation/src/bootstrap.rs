@@ -252,7 +252,6 @@ impl World {
             heirs: BTreeSet::new(),
             superseded: BTreeSet::new(),
             takeover: Default::default(),
-            has_stored_voters: true,
             members_version: 0,
             is_changing: false,
             healthy: BTreeSet::new(),

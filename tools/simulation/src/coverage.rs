@@ -237,7 +237,6 @@ pub(crate) const REMOVED: &str = "removal found by asking";
 pub(crate) const YIELDED: &str = "no service beside another cluster";
 pub(crate) const POSTPONED: &str = "replacement waits for the interval";
 pub(crate) const QUARANTINED: &str = "files quarantined";
-pub(crate) const ASKED_TO_LOG: &str = "older leader asked to log the members";
 pub(crate) const REPAIRED: &str = "damaged node emptied by a person";
 
 pub(crate) const LENT_FROM_DISK: &str = "entries lent from disk";

@@ -196,7 +196,6 @@ impl<W: Workload> World<W> {
             Action::Mark(_) | Action::Found(..) | Action::Return(_) => {
                 return Err(format!("lifecycle: {id} acts on a forced takeover that nobody began"));
             }
-            Action::LogMembers(leader) => self.ask_to_log_members(node, &leader),
             Action::Offer(offer, _) => process.offer = Some(offer),
             Action::Join
                 if evidence.was_member || self.cluster.initial_members.contains_key(&id) =>

@@ -130,8 +130,6 @@ pub struct Scenario {
     pub foreign_hosts: usize,
     /// Whether nodes with such a list have the id of their cluster pinned.
     pub is_pinned: bool,
-    /// The hosts that answer questions as version 0.3.0 does, one bit each.
-    pub older_hosts: u32,
     /// Least time between two replacements of a member's directory, in microseconds.
     pub replacement_interval: u64,
     /// Bytes of data that each lane of a link carries in a second, if that is limited.
@@ -402,7 +400,6 @@ impl Profile {
             }
             Profile::Lists => {
                 (scenario.bootstraps, scenario.is_reckless) = (random.random_bool(0.7), false);
-                scenario.older_hosts = [0, random.random(), u32::MAX][random.random_range(0..3)];
                 scenario.interval /= 3;
             }
             Profile::WrongClocks => {

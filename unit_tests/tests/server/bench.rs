@@ -96,14 +96,14 @@ pub fn query(text: &str) -> Operation {
     Operation::Query(Bytes::copy_from_slice(text.as_bytes()))
 }
 
-/// A batch as a node of an older version forwards it, which takes no reply in parts.
+/// A batch as another node forwards it.
 pub fn forward(number: u64, leader_term: Term, operations: Vec<Operation>) -> Content {
     Content::Forward(Forward {
         request_id: number,
         leader_term,
         operations,
         first_attempt_request_id: number,
-        accepts_reply_in_parts: false,
+        accepts_reply_in_parts: true,
         batch_number: number,
         lowest_pending_batch: 0,
         directory_generation: LogIndex(0),

@@ -1,8 +1,6 @@
 //! The initial members reach other nodes in reports and in the log, whatever a list says.
 
-use admin::protocol::report;
 use messages::{ClusterId, NodeId};
-use serde_json::json;
 use servers::storage::Identity;
 
 use crate::bench::Bench;
@@ -36,19 +34,4 @@ fn a_status_has_a_row_for_each_member_whether_listed_or_named_or_not() {
         admin::protocol::status::cluster_status(&Bench::newest(3).server(1).status(), &names);
     let rows = Vec::from_iter(status.members.iter().map(|row| (&*row.name, &*row.address)));
     assert_eq!(rows, [("a", "a:1"), ("b", ""), ("0000000000000003", "")]);
-}
-
-#[test]
-fn a_majority_among_the_rows_of_an_older_leader_counts_only_if_all_voters_have_one() {
-    let row = |id: &str, replicates| {
-        json!({"name": format!("n{id}"), "id": id, "address": id, "voter": true, "match": 1,
-            "replicates": replicates})
-    };
-    for (survives, healthy) in [(0, 2), (-1, 0)] {
-        let reply = json!({"cluster": "7", "node": "n1", "role": "leader", "leader": "n1", "term": 1,
-            "refused_frames": 0, "survives": survives,
-            "members": [row("1", true), row("2", true), row("3", false)]});
-        let report = report::read(reply.to_string().as_bytes()).unwrap();
-        assert_eq!((report.has_stored_voters, report.healthy.len()), (false, healthy));
-    }
 }

@@ -48,7 +48,6 @@ fn report(node: NodeId) -> Report {
         commit: LogIndex(9),
         members: NAMES.map(contact).into(),
         voters: [A, B, C].into(),
-        has_stored_voters: true,
         members_version: 0,
         is_changing: false,
         healthy: [A, B, C].into(),

@@ -2,12 +2,12 @@
 //! leader, whatever its size. Such answers are sent in parts, which may be lost, arrive twice or
 //! find no room.
 
-use messages::{Content, ForwardOutcome};
+use messages::Content;
 use servers::group::api::{Outcome, Token};
 use servers::group::server::ServerSettings;
 use unit_tests::driver::peer::heartbeat;
 
-use crate::bench::{Bench, command, forward, forward_replies, query};
+use crate::bench::{Bench, command, query};
 
 /// The replies of a finished batch.
 fn replies(bench: &Bench, token: Token) -> Vec<String> {
@@ -156,17 +156,4 @@ fn a_change_of_leader_takes_no_answer_away() {
     bench.run_for(1_000);
     assert_ne!(bench.server(1).leadership().term, term);
     assert_eq!(replies(&bench, token), [format!("{text}#1")]);
-}
-
-/// Nodes of older versions do not know parts and get the answer as a whole.
-#[test]
-fn who_takes_no_parts_gets_none() {
-    let mut bench = with_reply_part(100);
-    let text = long("a", 1_000);
-    let term = bench.server(1).leadership().term;
-    bench.deliver(2, 1, vec![forward(1 << 40, term, vec![command(&text)])]);
-    bench.run_for(10);
-    assert!(offsets(&bench).is_empty());
-    let done = ForwardOutcome::Done(vec![format!("{text}#1").into()]);
-    assert_eq!(forward_replies(&bench), [(1 << 40, done)]);
 }

@@ -639,17 +639,3 @@ fn an_answer_to_nothing_is_ignored() {
     bench.run_for(1);
     assert_eq!(bench.outcome(Token(0)), None);
 }
-
-/// A node of an older version accepts no answers in parts. If an answer does not fit into a frame,
-/// a read is refused at once; a write that took effect is not reported as refused.
-#[test]
-fn replies_too_large_for_a_frame_are_not_passed_to_an_older_node() {
-    let mut bench = Bench::elected(3);
-    let (large, term) = ("x".repeat(8 << 20), bench.server(1).replica().term());
-    bench.deliver(2, 1, vec![forward(1 << 40, term, vec![query(&large)])]);
-    bench.deliver(2, 1, vec![forward(2 << 40, term, vec![command("a"), query(&large)])]);
-    bench.run_for(2_500);
-    let busy = ForwardOutcome::NotAppended(NotAppended::Busy);
-    assert_eq!(forward_replies(&bench), [(1 << 40, busy)]);
-    assert_eq!(bench.machine(1).commands, ["a"]);
-}

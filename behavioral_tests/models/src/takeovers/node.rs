@@ -117,7 +117,6 @@ impl Node {
             cluster: files.cluster,
             last: files.last,
             has_leader,
-            is_standby: files.members[place(name)] == Some(Role::Standby),
             is_witness: false,
             hosts: Vec::new(),
         })

@@ -96,7 +96,7 @@ impl World {
             Request::Return { cluster, .. } if self.abandoned.contains(&cluster) => {
                 node.promised = 0
             }
-            Request::Resume { abandoned: Some(abandoned), .. } => {
+            Request::Resume { abandoned, .. } => {
                 if operator.goal == Goal::Cancel && operator.without == 0 {
                     self.cancelled.extend(abandoned.difference(&self.abandoned));
                 }

@@ -18,6 +18,7 @@ use tokio::sync::oneshot;
 pub use self::connecting::connect;
 use crate::protocol::resp::{self, CallError, Reply, reason};
 use crate::protocol::status::ClusterStatus;
+use crate::protocol::version::{self, Outdated};
 
 /// Maximum time to connect, however long the reply may take.
 pub(crate) const SET_UP: Duration = Duration::from_secs(2);
@@ -72,6 +73,8 @@ pub enum Unanswered {
     Silent(String),
     /// It accepts no more connections at the moment.
     Busy,
+    /// It runs, but is too old to be understood.
+    Outdated(Outdated),
     /// It refuses this process. A node that exits during the handshake of the secret looks the same.
     Denied {
         /// The reason, for people.
@@ -164,7 +167,9 @@ impl Dialer {
     /// Returns the JSON with which a node answers `RAFT.STATUS`: its status, or its offer during
     /// bootstrap.
     pub fn status(&self, address: &str, timeout: Duration) -> Result<Vec<u8>, Unanswered> {
-        self.json(address, timeout, "RAFT.STATUS")
+        let json = self.json(address, timeout, "RAFT.STATUS")?;
+        version::check(address, &json).map_err(Unanswered::Outdated)?;
+        Ok(json)
     }
 
     /// Returns the JSON with which a node answers a command.
@@ -186,6 +191,7 @@ impl Dialer {
     /// Asks a node for the status of its cluster.
     pub fn ask(&self, address: &str) -> Result<ClusterStatus, Failure> {
         let json = self.status(address, TIMEOUT).map_err(|why| match why {
+            Unanswered::Outdated(outdated) => outdated.into(),
             Unanswered::Denied { .. } => Failure::new(exit::FAILED, format!("{address}: {why}")),
             _ => Failure::new(exit::UNAVAILABLE, format!("no node answers at {address} ({why})")),
         })?;
@@ -238,6 +244,7 @@ impl fmt::Display for Unanswered {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
         f.write_str(match self {
             Unanswered::Silent(why) | Unanswered::Denied { why, .. } => why,
+            Unanswered::Outdated(outdated) => return outdated.fmt(f),
             Unanswered::Down => "connection refused",
             Unanswered::Busy => "it has reached its max number of clients (client.max_clients)",
         })

@@ -97,10 +97,6 @@ impl Dialer {
             Reply::Bulk(bytes) => {
                 Ok(String::from_utf8_lossy(&bytes).lines().map(text::plain).collect())
             }
-            Reply::Error(error) if error.starts_with("ERR unknown command") => {
-                let text = "the leader runs an older version: start this one on all nodes first";
-                Err(Failure::new(exit::FAILED, text))
-            }
             Reply::Integer(number) => Ok(vec![number.to_string()]),
             reply @ Reply::Error(_) => {
                 let unavailable = reply.is_unavailable();

@@ -75,15 +75,6 @@ impl Dialer {
         };
         Err(Failure::new(exit::FAILED, format!("the node at {address} {why}; upgrade it first")))
     }
-
-    /// Makes the leader at this address log its members, unless its log states them already. The
-    /// leader is moved to its present addresses, since older versions have no command for that.
-    pub fn log_members(&self, leader: &str) -> Result<(), Failure> {
-        let status = self.find_leader(None, &[leader.to_owned()])?;
-        let MemberStatus { name, address, peer, .. } = named(&status, &status.node)?;
-        let peer = peer.as_deref().unwrap_or_default();
-        self.administer(&status, &["RAFT.MEMBER", "MOVE", "0", name, peer, address]).map(drop)
-    }
 }
 
 /// A node that is to be added.
@@ -105,12 +96,7 @@ impl Newcomer {
         let (address, cluster) = (address.to_owned(), status.cluster);
         let is_own = |member: &MemberStatus| member.name == status.node;
         let text = match status.members.into_iter().find(is_own) {
-            Some(member) if member.peer.is_some() => {
-                return Ok(Newcomer { address, cluster, member });
-            }
-            Some(_) => format!(
-                "the node at {address} runs an older version; upgrade it to this version first"
-            ),
+            Some(member) => return Ok(Newcomer { address, cluster, member }),
             // On its way through the log, a new member passes the members before it.
             None if present()?.members.iter().any(is_own) => {
                 format!("the node at {address} is being added or removed; see `raft member list`")
@@ -152,11 +138,8 @@ impl Plan {
             return Plan::remove(status, &[old.to_owned()]);
         }
         let kind = NodeKind::of_reported_role(role.as_deref().unwrap_or_default());
-        if kind == NodeKind::Standby && (old.is_some() || status.level < Some(Level::TWELFTH.0)) {
-            let text = format!(
-                "node {name} is a standby, which needs level {}, and cannot replace a member",
-                Level::TWELFTH
-            );
+        if kind == NodeKind::Standby && old.is_some() {
+            let text = format!("node {name} is a standby, which cannot replace a member");
             return Err(Failure::new(exit::FAILED, text));
         }
         let (peer, votes) = (peer.as_deref().unwrap_or_default(), votes && kind.can_vote());

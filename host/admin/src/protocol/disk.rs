@@ -5,7 +5,7 @@ use servers::storage::retention::DiskUsage;
 
 use crate::protocol::exposition::{Page, seconds};
 
-/// The key `disk` in the reply to `RAFT.STATUS`. Programs before 0.3.0 lack it.
+/// The key `disk` in the reply to `RAFT.STATUS`.
 #[derive(Clone, Copy, Debug, Serialize, Deserialize)]
 pub struct DiskStatus {
     /// Free space, including what the node would free.

@@ -6,10 +6,8 @@ use std::collections::BTreeSet;
 use messages::{Learner, Membership, NodeId};
 use serde::{Deserialize, Serialize};
 use servers::group::health::verdict::{Evidence, Situation, Verdict};
-use servers::monitoring::warnings::disk_space::DISK_FULL;
-use servers::monitoring::warnings::witness::WITNESS_FULL;
 
-use crate::protocol::status::{ClusterStatus, MemberStatus, TroubleStatus};
+use crate::protocol::status::{ClusterStatus, MemberStatus};
 pub use servers::group::health::verdict::Obstacle;
 
 /// A [`Verdict`] in JSON.
@@ -55,47 +53,13 @@ impl Health {
         }
     }
 
-    /// Returns the verdict in a reply to `RAFT.STATUS`. Only leaders give one, from version 0.5.0 on.
+    /// Returns the verdict in a reply to `RAFT.STATUS`. Only leaders give one.
     pub fn read(json: &[u8]) -> Option<Health> {
         #[derive(Deserialize)]
         struct Reply {
             health: Health,
         }
         serde_json::from_slice(json).ok().map(|reply: Reply| reply.health)
-    }
-
-    /// Judges a cluster whose leader gives no verdict, by that leader's status and the warnings of all
-    /// nodes. These say nothing about the links between followers.
-    pub fn infer(leader: &ClusterStatus, warnings: &[&TroubleStatus]) -> Health {
-        let has = |kind: &str| warnings.iter().any(|it| it.kind == kind);
-        let is_memory_full = leader.limits.iter().any(|it| {
-            it.name == "data" && it.then.contains("OOM") && it.limit.is_some() && it.used > it.limit
-        });
-        let obstacles = [
-            (has(WITNESS_FULL), Obstacle::FullWitness),
-            (has("link"), Obstacle::Migration),
-            (has("memory-pressure"), Obstacle::MemoryPressure),
-            (is_memory_full, Obstacle::FullMemory),
-        ];
-        let is_full =
-            |name: &str| warnings.iter().any(|it| it.kind == DISK_FULL && it.node == name);
-        let mut situation = situation(leader, &[]);
-        situation.evidence = Evidence {
-            has_abandoned_node: has("one-copy"),
-            full: nodes(leader, |row| is_full(&row.name)),
-            unreported: nodes(leader, |row| row.name != leader.node),
-            obstacle: obstacles.into_iter().find_map(|(holds, it)| holds.then_some(it)),
-            ..situation.evidence
-        };
-        let mut verdict = situation.verdict();
-        // An older leader omits the rows of voters whose addresses it lacks, but does count them.
-        if let Some(survives) = leader.survives.filter(|it| *it < verdict.survives) {
-            (verdict.survives, verdict.dispensable) = (survives, Vec::new());
-            if survives < 0 {
-                (verdict.obstacle, verdict.copies) = (Some(Obstacle::NoMajority), 0);
-            }
-        }
-        Health::new(verdict, |NodeId(place)| leader.members[place as usize].name.clone())
     }
 
     /// Returns why writes do not work, unless they do or this version does not know the reason.
@@ -128,7 +92,7 @@ impl Health {
     pub fn caveat(&self) -> Option<String> {
         (!self.unverified.is_empty()).then(|| {
             format!(
-                "the links of {} are assumed to work: older versions and new voters do not report them",
+                "the links of {} are assumed to work: they have not been reported yet",
                 list(&self.unverified)
             )
         })

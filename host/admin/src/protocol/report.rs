@@ -1,5 +1,5 @@
-//! The lifecycle's typed [`Report`] within the reply to `RAFT.STATUS`. What the released fields do
-//! not say is under the key `lifecycle`; for programs without it, it is derived from those fields.
+//! The lifecycle's typed [`Report`] within the reply to `RAFT.STATUS`. What the other fields do not
+//! say is under the key `lifecycle`.
 
 use std::collections::{BTreeMap, BTreeSet};
 
@@ -9,7 +9,6 @@ use servers::group::api::Status;
 use servers::group::health::member_health::{Integrity, SelfCheck};
 use servers::lifecycle::takeover::{Sites, Summary};
 use servers::lifecycle::{PeerReport, Report};
-use servers::monitoring::warnings::health::{DAMAGED_LOG, WRONG_DATA};
 use states::Micros;
 
 use crate::protocol::archives::ArchiveStatus;
@@ -17,7 +16,7 @@ use crate::protocol::disk::DiskStatus;
 use crate::protocol::health::Health;
 use crate::protocol::protection::Locks;
 use crate::protocol::standby::{self, Lags};
-use crate::protocol::status::{ClusterStatus, MemberStatus, Name, Names, more_failures};
+use crate::protocol::status::{ClusterStatus, MemberStatus, Name, Names};
 use crate::protocol::takeover::recorded::{Id, ids};
 
 /// The kinds of the members, by name.
@@ -27,7 +26,7 @@ pub type Kinds = BTreeMap<String, NodeKind>;
 struct Reply {
     #[serde(flatten)]
     status: ClusterStatus,
-    lifecycle: Option<Extension>,
+    lifecycle: Extension,
     #[serde(default, skip_serializing_if = "Option::is_none")]
     health: Option<Health>,
     disk: Option<DiskStatus>,
@@ -35,13 +34,12 @@ struct Reply {
     archives: Vec<ArchiveStatus>,
     #[serde(default, skip_serializing_if = "Lags::is_empty")]
     standby_lag_ms: Lags,
-    #[serde(default)]
     protection: Locks,
     #[serde(flatten)]
     embedded: Option<Embedded>,
 }
 
-#[derive(Default, Serialize, Deserialize)]
+#[derive(Serialize, Deserialize)]
 struct Extension {
     #[serde(with = "IntegrityName")]
     integrity: Integrity,
@@ -50,25 +48,22 @@ struct Extension {
     emptied_ago_ms: BTreeMap<String, u64>,
     /// Likewise; in hexadecimal.
     counted_boots: BTreeMap<String, String>,
-    /// The ids of members. Missing up to version 0.3.0.
-    #[serde(default)]
+    /// The ids of members.
     one_way: Vec<String>,
     needed_capacity: u64,
-    /// The ids of the voters, as log or data directory state them. Missing up to version 0.3.0.
-    voters: Option<Vec<String>>,
+    /// The ids of the voters, as log or data directory state them.
+    voters: Vec<String>,
     /// The ids of the witnesses.
     #[serde(default, skip_serializing_if = "Vec::is_empty")]
     witnesses: Vec<String>,
     /// The ids of the clusters that this one has replaced.
     #[serde(default, skip_serializing_if = "BTreeSet::is_empty")]
     superseded: BTreeSet<Id>,
-    /// Missing up to version 0.4.0.
-    #[serde(default)]
     takeover: Takeover,
 }
 
 /// A [`Summary`] in JSON.
-#[derive(Default, Serialize, Deserialize)]
+#[derive(Serialize, Deserialize)]
 struct Takeover {
     tentative: bool,
     stopped: bool,
@@ -133,14 +128,14 @@ pub fn write(
     let hex = |number: u64| format!("{number:016x}");
     let in_ms = |(node, ago): (&NodeId, &Micros)| (hex(node.0), ago.0 / 1_000);
     let in_hex = |(node, incarnation): (&NodeId, &Boot)| (hex(node.0), hex(incarnation.0));
-    let lifecycle = Some(Extension {
+    let lifecycle = Extension {
         integrity: check.integrity,
         recovering: status.forgetful,
         emptied_ago_ms: check.emptied_ago.iter().map(in_ms).collect(),
         counted_boots: check.counted_incarnations.iter().map(in_hex).collect(),
         one_way: check.one_way.iter().map(|node| hex(node.0)).collect(),
         needed_capacity,
-        voters: Some(status.membership.voters.iter().map(|node| hex(node.0)).collect()),
+        voters: status.membership.voters.iter().map(|node| hex(node.0)).collect(),
         witnesses: check.roles.witnesses.iter().map(|node| hex(node.0)).collect(),
         superseded: ids(&check.roles.superseded),
         takeover: Takeover {
@@ -152,7 +147,7 @@ pub fn write(
             abandoned: ids(&summary.abandoned),
             sites: summary.sites,
         },
-    });
+    };
     let standby_lag_ms = standby::lags(&named, status, check);
     let reply = Reply {
         status: named,
@@ -174,9 +169,10 @@ pub fn own(names: &Names, status: &Status, check: SelfCheck) -> Report {
     Report::new(names.cluster, status, check, &known)
 }
 
-/// Reads the reply of any version to `RAFT.STATUS`.
+/// Reads a reply to `RAFT.STATUS`.
 pub fn read(json: &[u8]) -> Option<Report> {
-    let Reply { status, lifecycle, standby_lag_ms, .. } = serde_json::from_slice(json).ok()?;
+    let Reply { status, lifecycle: extension, standby_lag_ms, .. } =
+        serde_json::from_slice(json).ok()?;
     let rows = status.members.iter().map(|row| Some((NodeId(id(&row.id)?), row)));
     let rows: BTreeMap<NodeId, &MemberStatus> = rows.collect::<Option<_>>()?;
     let named = |name: &str| rows.iter().find(|(_, row)| row.name == name).map(|(node, _)| *node);
@@ -186,21 +182,7 @@ pub fn read(json: &[u8]) -> Option<Report> {
     // A node that was removed has no row of its own.
     let node = named(&status.node).unwrap_or_default();
     let own = rows.get(&node);
-    // Older leaders say that every follower replicates for the first two seconds of a term.
-    let commit = own.and_then(|own| own.commit).unwrap_or(0).max(1);
-    let mut healthy: BTreeSet<NodeId> = nodes(&|row| {
-        row.replicates == Some(true) && (lifecycle.is_some() || row.matched >= Some(commit))
-    });
-    let extension = lifecycle.unwrap_or_else(|| Extension::of_older(&status));
-    let voters: BTreeSet<NodeId> = match &extension.voters {
-        Some(stored) => stored.iter().map(|node| id(node).map(NodeId)).collect::<Option<_>>()?,
-        None => nodes(&|row| row.voter),
-    };
-    // `survives` counts all voters, so it exposes a majority that exists only among the rows.
-    let by_rows = more_failures(healthy.intersection(&voters).count(), voters.len());
-    if extension.voters.is_none() && status.survives.is_some_and(|survives| survives < by_rows) {
-        healthy.clear();
-    }
+    let voters = extension.voters.iter().map(|node| id(node).map(NodeId)).collect::<Option<_>>()?;
     let emptied = extension.emptied_ago_ms.iter();
     Some(Report {
         cluster: ClusterId(id(&status.cluster)?),
@@ -229,10 +211,9 @@ pub fn read(json: &[u8]) -> Option<Report> {
             abandoned: ids(&extension.takeover.abandoned),
             sites: extension.takeover.sites.clone(),
         },
-        has_stored_voters: extension.voters.is_some(),
         members_version: status.members_version.unwrap_or(0),
         is_changing: status.changing,
-        healthy,
+        healthy: nodes(&|row| row.replicates == Some(true)),
         peers: rows
             .iter()
             .filter(|(id, _)| **id != node)
@@ -255,18 +236,6 @@ pub fn kinds(json: &[u8]) -> Kinds {
 /// Parses an id or an incarnation, as a status has it.
 pub fn id(text: &str) -> Option<u64> {
     u64::from_str_radix(text, 16).ok()
-}
-
-impl Extension {
-    fn of_older(status: &ClusterStatus) -> Extension {
-        let mut own = status.troubles.iter().filter(|warning| warning.about.is_none());
-        let integrity = own.find_map(|warning| match warning.kind.as_str() {
-            WRONG_DATA => Some(Integrity::WrongData),
-            DAMAGED_LOG => Some(Integrity::DamagedLog),
-            _ => None,
-        });
-        Extension { integrity: integrity.unwrap_or_default(), ..Extension::default() }
-    }
 }
 
 fn contact(node: NodeId, row: &MemberStatus) -> Contact {

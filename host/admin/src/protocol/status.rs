@@ -102,7 +102,7 @@ pub struct ClusterStatus {
     /// Number of further nodes that may fail before writes stop; negative if they have stopped.
     /// Only a leader knows it.
     pub survives: Option<i64>,
-    /// The level by whose rules the node applies the log; missing from versions without levels.
+    /// The level by whose rules the node applies the log.
     #[serde(default)]
     pub level: Option<u64>,
     /// Number of changes of the members since the cluster was created. An admin request to change
@@ -208,12 +208,6 @@ pub struct Transfer {
     pub bytes: u64,
     /// Number of bytes of the whole snapshot.
     pub of: u64,
-}
-
-/// Returns the reply to `RAFT.STATUS`.
-pub fn status_json(status: &Status, names: &Names, limits: Vec<Limit>) -> String {
-    let status = ClusterStatus { limits, ..cluster_status(status, names) };
-    serde_json::to_string(&status).expect("strings and numbers only")
 }
 
 /// Returns the status with names and addresses, without limits.

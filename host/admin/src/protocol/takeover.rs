@@ -6,7 +6,7 @@ pub(crate) mod recorded;
 
 use std::collections::{BTreeMap, BTreeSet};
 
-use messages::{ClusterId, Contact, NodeId, NodeKind};
+use messages::{ClusterId, Contact, NodeId};
 use serde::{Deserialize, Serialize};
 use servers::lifecycle::takeover::Marks;
 use servers::lifecycle::takeover::command::{Host, Role};
@@ -25,7 +25,8 @@ pub const COMMAND: &str = "RAFT.TAKEOVER";
 pub struct State {
     /// The cluster as the node sees it.
     pub status: ClusterStatus,
-    /// The names of the nodes with which it may take over, its own included.
+    /// The names of the nodes with which it may take over, its own included. Only the command of
+    /// 0.5.0 needs them: it refuses a reply without this field.
     pub(crate) heirs: BTreeSet<String>,
     /// The clusters that its own has replaced.
     pub(crate) superseded: BTreeSet<Id>,
@@ -39,8 +40,7 @@ pub struct State {
     pub(crate) settled: bool,
     /// What its directory records.
     pub(crate) marks: Recorded,
-    /// Missing in version 0.4.0.
-    pub(crate) details: Option<Details>,
+    pub(crate) details: Details,
 }
 
 /// See the fields of [`Host`].
@@ -63,7 +63,7 @@ impl State {
     pub fn addresses(&self) -> Vec<String> {
         let Marks { succession, plan, .. } = self.marks.clone().into();
         let members = self.status.members.iter().map(|member| member.address.clone());
-        let listed = self.details.iter().flat_map(|it| it.listed.values().cloned());
+        let listed = self.details.listed.values().cloned();
         let planned = plan.into_iter().flat_map(|plan| plan.voters).map(|voter| voter.client);
         let recorded = succession.into_iter().flat_map(|it| it.hosts).chain(planned);
         members.chain(listed).chain(recorded).filter(|address| !address.is_empty()).collect()
@@ -72,24 +72,14 @@ impl State {
     /// Returns the node as the command's decisions see it. It has answered at `address` and `now`,
     /// and `level` is the highest that any node has reached.
     pub fn host(&self, address: &str, now: WallTime, level: Option<u64>) -> Option<Host> {
-        let (status, details) = (&self.status, self.details.as_ref());
+        let (status, details) = (&self.status, &self.details);
         let role = |row: &MemberStatus| {
-            let (name, shown) = (&row.name, row.role.as_deref());
-            let is_standby = match details {
-                Some(details) => details.standbys.contains(name),
-                None => {
-                    !row.voter
-                        && (self.heirs.contains(name) || shown == Some(NodeKind::Standby.name()))
-                }
-            };
+            let name = &row.name;
             // In the middle of a planned takeover, the incoming voters vote too.
-            let is_in_group =
-                details.is_some_and(|it| it.groups.iter().any(|it| it.contains(name)));
-            match details
-                .map_or(shown == Some(NodeKind::Witness.name()), |it| it.witnesses.contains(name))
-            {
+            let is_in_group = details.groups.iter().any(|group| group.contains(name));
+            match details.witnesses.contains(name) {
                 false if row.voter => Role::Voter,
-                false if is_standby => Role::Standby,
+                false if details.standbys.contains(name) => Role::Standby,
                 false if is_in_group => Role::Voter,
                 _ => Role::Other,
             }
@@ -99,9 +89,7 @@ impl State {
         let own = status.members.iter().find(|row| row.name == status.node);
         let client = own.map(|own| &*own.address).filter(|it| !it.is_empty()).unwrap_or(address);
         let leads = status.role == "leader" && status.survives >= Some(0) && !status.changing;
-        let listed = details.into_iter().flat_map(|it| it.listed.keys()).chain([&status.node]);
-        let heirs = || Vec::from_iter(Some(self.heirs.clone()).filter(|it| !it.is_empty()));
-        let ahead = |it: &Details| it.clock_us.checked_signed_diff(now.0);
+        let listed = details.listed.keys().chain([&status.node]);
         Some(Host {
             contact: Contact {
                 node: NodeId::default(),
@@ -115,16 +103,16 @@ impl State {
             marks: self.marks.clone().into(),
             members: members.iter().map(|row| (row.name.clone(), role(row))).collect(),
             addresses: members.iter().map(|row| row.address.clone()).collect(),
-            groups: details.map_or_else(heirs, |it| it.groups.clone()),
+            groups: details.groups.clone(),
             listed: listed.cloned().collect(),
             leader: status.leader.clone(),
-            serves: leads && details.is_none_or(|it| it.serves),
+            serves: leads && details.serves,
             is_intact: self.intact,
             is_settled: self.settled,
-            is_outdated: details.is_none_or(|it| Some(it.supported_level) < level),
-            clock_ahead: details.and_then(ahead).unwrap_or_default(),
-            free: details.and_then(|it| it.free_bytes),
-            size: details.map_or(0, |it| it.size_bytes),
+            is_outdated: Some(details.supported_level) < level,
+            clock_ahead: details.clock_us.checked_signed_diff(now.0).unwrap_or_default(),
+            free: details.free_bytes,
+            size: details.size_bytes,
         })
     }
 }

@@ -25,7 +25,7 @@ pub struct Second {
     pub slowest: Option<SlowCommand>,
     /// The total time of all slow commands.
     pub slow_time: u64,
-    /// The large requests and replies. Programs before 0.4.0 lack it.
+    /// The large requests and replies.
     pub large: Option<LargeValues>,
 }
 

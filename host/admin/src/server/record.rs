@@ -93,9 +93,7 @@ impl Recorder {
             frame["stages"][name] = json!({ "sum": times.sum, "counts": times.counts() });
         }
         frame["busy"] = (self.stages.busy - before.busy).into();
-        let host = self.meter.take();
-        frame["starved"] = host.starved.into(); // where `raft doctor` of 0.3.0 needs it
-        frame["host"] = json!(host);
+        frame["host"] = json!(self.meter.take());
         sight.observer.links.values_mut().for_each(|link| link.least_round_trip = None);
         self.ring.push(&frame);
     }

@@ -95,7 +95,7 @@ impl Admin {
             intact: matches!(check.integrity, Integrity::Intact),
             settled: check.is_detached && status.durable == status.last.index,
             marks: marks.into(),
-            details: Some(details),
+            details,
             status: named,
         }
     }

@@ -98,9 +98,6 @@ impl Nodes {
             Reply::Error(text) if text == TRIMMED => return Err(Unread::Trimmed),
             Reply::Error(text) if text == SHORT => return Err(Unread::Short),
             Reply::Error(text) if login::is_denial(&text) => Err(Unread::Denied(named(&text)))?,
-            Reply::Error(text) if text.starts_with("ERR unknown") => {
-                Err(Unread::Unavailable(named("archiving needs a Raft node of 0.3.0 or later")))?
-            }
             Reply::Error(text) => Err(Unread::Unavailable(named(&text)))?,
             reply => parse(reply).ok_or_else(|| Unread::Unavailable(named("a corrupt reply")))?,
         };

@@ -35,7 +35,7 @@ impl Reporter {
                 clients.extend(addresses.into_iter().filter_map(|address| {
                     let connect = || Client::connect(&address, CONNECT_TIMEOUT).ok();
                     let mut client = open.remove(&address).or_else(connect)?;
-                    // Older nodes refuse it, and any node warns by itself if it gets none.
+                    // A node warns by itself if it gets none.
                     client.call(&["RAFT.BACKUP", "REPORT", &json]).ok()?;
                     Some((address, client))
                 }));
@@ -101,8 +101,7 @@ fn tell_members(cluster: &Cluster, status: &ClusterStatus, words: &[&str]) -> Ve
     let tell = |address: &str| {
         let mut node = Cluster::new(Some(address)).map_err(|failure| failure.to_string())?;
         match node.call(words).map_err(|error| error.to_string())? {
-            // An older node keeps no reports.
-            Reply::Error(text) if !text.starts_with("ERR unknown") => Err(login::explained(&text)),
+            Reply::Error(text) => Err(login::explained(&text)),
             _ => Ok(()),
         }
     };

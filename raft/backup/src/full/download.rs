@@ -139,7 +139,10 @@ fn attempt(cluster: &mut Cluster, target: &Target, request: Request) -> Result<B
     let mut progress = Progress::default();
     progress.begin("waiting for a snapshot");
     let (begun, is_stale) = begin(cluster, request)?;
-    let size = snapshot_size(&begun).ok_or_else(|| refused(&begun, cluster.address()))?;
+    let Some(size) = snapshot_size(&begun) else {
+        status::check_version(cluster)?;
+        return Err(refused(&begun, cluster.address()).into());
+    };
     (request.room)(size)?;
     cluster.set_timeout(PART_TIMEOUT);
     let mut content = download(cluster, size, target, request, &mut progress)?;
@@ -149,7 +152,7 @@ fn attempt(cluster: &mut Cluster, target: &Target, request: Request) -> Result<B
     Ok(Backup { content, comparison: comparison.unwrap_or(otherwise), is_stale })
 }
 
-/// Returns `None` if the node is too old for that, or takes no digests.
+/// Returns `None` if the node takes no digests.
 fn compare(cluster: &mut Cluster, content: &mut Checked) -> Result<Option<Comparison>, Stopped> {
     let reply = call(cluster, &["DIGESTS", &content.meta().position.index.to_string()])?;
     if is_temporary_refusal(&reply) {
@@ -231,30 +234,16 @@ fn begin(cluster: &mut Cluster, request: Request) -> Result<(Reply, bool), Stopp
     if !is_temporary_refusal(&begun) {
         return Ok((begun, false));
     }
-    let advice = match request.allows_stale.then(|| call(cluster, &["STALE"])).transpose()? {
-        Some(Reply::Error(text)) if text.starts_with("ERR unknown") => {
-            "This node is too old for --allow-stale: run `raft snapshot` there before you stop it"
-        }
-        Some(reply) => return Ok((reply, true)),
-        None => "To back up what this node has applied, use `raft backup --allow-stale`",
-    };
+    if request.allows_stale {
+        return Ok((call(cluster, &["STALE"])?, true));
+    }
+    let advice = "To back up what this node has applied, use `raft backup --allow-stale`";
     let refusal = refused(&begun, cluster.address());
     Err(Failure::new(refusal.code(), format!("{refusal}. {advice}")).into())
 }
 
 fn begin_current(cluster: &mut Cluster, compares: bool) -> Result<Reply, Stopped> {
-    if !compares {
-        return call(cluster, &["BEGIN"]);
-    }
-    match call(cluster, &["BEGIN", "COMPARE"])? {
-        // Before 0.5.0, a node of the store says the first, and an embedded one the second.
-        Reply::Error(text)
-            if ["ERR wrong number", "ERR unknown"].iter().any(|it| text.starts_with(it)) =>
-        {
-            call(cluster, &["BEGIN"])
-        }
-        reply => Ok(reply),
-    }
+    call(cluster, if compares { &["BEGIN", "COMPARE"] } else { &["BEGIN"] })
 }
 
 /// Returns whether a node cannot serve at the moment, as without a leader.
@@ -323,9 +312,5 @@ fn refused(reply: &Reply, address: &str) -> Failure {
 }
 
 fn foreign(address: &str) -> Failure {
-    let text = format!(
-        "{address} makes no backups: it is not a Raft node, or runs an older version; ask an \
-         upgraded node with --at"
-    );
-    Failure::new(exit::FAILED, text)
+    Failure::new(exit::FAILED, format!("{address} makes no backups: it is not a Raft node"))
 }

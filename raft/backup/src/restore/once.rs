@@ -5,6 +5,8 @@
 use std::thread;
 use std::time::Duration;
 
+use admin::Unanswered;
+use admin::protocol::version::Outdated;
 use config::local_node::NodeDirectory;
 use messages::ClusterId;
 use servers::storage::{DirectoryDisk, Superblock};
@@ -27,7 +29,10 @@ pub fn reason_to_skip(node: &NodeDirectory, replaces: Option<ClusterId>) -> Opti
         }
         None => {
             let pinned = node.pinned.map(|id| ("cluster.id names".to_owned(), id));
-            pinned.into_iter().chain(running_clusters(node)).collect()
+            match running_clusters(node) {
+                Ok(running) => pinned.into_iter().chain(running).collect(),
+                Err(outdated) => return Some(format!("nothing is restored: {outdated}")),
+            }
         }
     };
     let (source, ClusterId(id)) = evidence.into_iter().find(|(_, id)| Some(*id) != replaces)?;
@@ -35,13 +40,14 @@ pub fn reason_to_skip(node: &NodeDirectory, replaces: Option<ClusterId>) -> Opti
 }
 
 /// Returns the cluster of each listed member that answers.
-fn running_clusters(node: &NodeDirectory) -> Vec<(String, ClusterId)> {
+fn running_clusters(node: &NodeDirectory) -> Result<Vec<(String, ClusterId)>, Outdated> {
     let ask = |member: &config::Member| {
-        let status = client::login::dialer().status(&member.client, TIMEOUT).ok()?;
-        Some((
-            format!("node {} runs in", member.name),
-            admin::protocol::report::read(&status)?.cluster,
-        ))
+        let status = match client::login::dialer().status(&member.client, TIMEOUT) {
+            Err(Unanswered::Outdated(outdated)) => return Some(Err(outdated)),
+            answer => answer.ok()?,
+        };
+        let cluster = admin::protocol::report::read(&status)?.cluster;
+        Some(Ok((format!("node {} runs in", member.name), cluster)))
     };
     thread::scope(|scope| {
         let asking = Vec::from_iter(node.members.iter().map(|it| scope.spawn(move || ask(it))));

@@ -52,7 +52,7 @@ fn join(options: &options::Init, cluster: &str, member: &str) -> anyhow::Result<
         return Err(Failure::new(exit::CONFIGURATION, text).into());
     }
     let Created { nodes, .. } = create_joining(&directory, &cluster, &address[0], &protection)?;
-    // Released versions tell no locks, and a new node knows no users yet.
+    // A member may have refused to tell its locks, and a new node knows no users yet.
     let has_used = |variable| std::env::var_os(variable).is_some();
     let was_on = |key: &str| match key {
         locks::PASSWORD => has(key) || has_used(config::PASSWORD_VARIABLE),

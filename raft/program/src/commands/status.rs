@@ -187,7 +187,7 @@ fn fill(
     }
 }
 
-/// Released versions name themselves only in `INFO`, for which a user may lack the permission.
+/// A node of the store names its version only in `INFO`, for which a user may lack the permission.
 fn version(client: &mut Client) -> Option<Program> {
     match Info::ask(client, "server").ok()? {
         Some(info) => {
@@ -233,7 +233,7 @@ fn application(versions: &Versions) -> Option<&Embedded> {
     embedded.max_by_key(|it| it.cluster_version)
 }
 
-/// Adds the versions here, because a new field in `MemberStatus` would break its users' code.
+/// Returns the status with what only each member knows of itself, such as its version.
 fn json(status: &ClusterStatus, versions: &Versions) -> serde_json::Result<serde_json::Value> {
     let mut json = serde_json::to_value(status)?;
     for (place, member) in status.members.iter().enumerate() {

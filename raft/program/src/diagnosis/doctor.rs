@@ -91,7 +91,7 @@ fn measure(client: &mut Client, period: Duration) -> Result<Measurements, NoAnsw
     Ok(Measurements { frames, seconds, refusal, archives })
 }
 
-/// Older versions and embedded nodes lack commands, and answer `ERR`. Any other error is kept, and so
+/// Embedded nodes lack `RAFT.TRAFFIC`, and answer `ERR`. Any other error is kept, and so
 /// is that of a full node, which then closes the connection.
 fn unless_refused<T>(
     answer: Result<Vec<T>, NoAnswer>,

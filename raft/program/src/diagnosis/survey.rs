@@ -7,6 +7,7 @@ use std::time::Duration;
 
 use admin::protocol::health::Health;
 use admin::protocol::report::{self, Kinds};
+use admin::protocol::version;
 use client::status::{ClusterStatus, MemberStatus, TroubleStatus};
 use client::{Client, Reply, login};
 use serde::de::DeserializeOwned;
@@ -18,6 +19,8 @@ const TIMEOUT: Duration = Duration::from_secs(1);
 const ERROR: &str = "error";
 /// The kind of warning for a member whose name this host cannot resolve.
 const UNRESOLVED: &str = "unresolved";
+/// The kind of warning for a member that is too old to be understood.
+const OUTDATED: &str = "outdated";
 
 /// What the members have answered.
 pub struct Survey<T> {
@@ -80,22 +83,23 @@ pub fn ask_within<T: Send>(
     let newest = answers.iter().max_by_key(|(status, ..)| (status.term, status.role == "leader"));
     let kinds = newest.map(|(_, json, _)| report::kinds(json)).unwrap_or_default();
     let leaders = answers.iter().filter(|(it, ..)| it.role == "leader" && it.term >= first.term);
-    let health = leaders.max_by_key(|(status, ..)| status.term).map(|(leader, json, _)| {
-        let warnings = answers.iter().flat_map(|(status, ..)| &status.troubles);
-        Health::read(json).unwrap_or_else(|| Health::infer(leader, &Vec::from_iter(warnings)))
-    });
+    let health =
+        leaders.max_by_key(|(status, ..)| status.term).and_then(|(_, json, _)| Health::read(json));
     let answers = answers.into_iter().map(|(status, _, more)| (status, more)).collect();
     Survey { answers, failures, health, kinds }
 }
 
 /// Returns whether a warning is one of the [failures](Survey::failures).
 pub fn is_failure(warning: &TroubleStatus) -> bool {
-    [ERROR, UNRESOLVED].contains(&&*warning.kind)
+    [ERROR, UNRESOLVED, OUTDATED].contains(&&*warning.kind)
 }
 
 /// Formats a warning, or one of the [failures](Survey::failures).
 pub fn line(warning: &TroubleStatus) -> String {
-    let verb = if warning.kind == UNRESOLVED { "was not asked" } else { "says" };
+    let verb = match &*warning.kind {
+        UNRESOLVED | OUTDATED => "was not asked",
+        _ => "says",
+    };
     console::text::plain(&format!("node {} {verb}: {}", warning.node, warning.text))
 }
 
@@ -118,6 +122,7 @@ fn status_at(
     };
     let mut client = Client::connect(address, timeout).map_err(explain)?;
     let json = bulk(&mut client, "RAFT.STATUS")?;
+    version::check(address, &json).map_err(|outdated| Some((OUTDATED, outdated.to_string())))?;
     Ok((serde_json::from_slice(&json).or(Err(None))?, json, client))
 }
 

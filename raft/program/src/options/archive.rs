@@ -36,8 +36,7 @@ pub struct Archive {
     /// Interval between full backups
     #[structopt(long, value_name = "DURATION", default_value = "1d", parse(try_from_str = period))]
     pub full_every: Duration,
-    /// Interval at which new entries are stored. Do not exceed the default while a second archiver
-    /// runs version 0.3.0 [default: 1s in a directory, 5s through rclone]
+    /// Interval at which new entries are stored. [default: 1s in a directory, 5s through rclone]
     #[structopt(long, value_name = "DURATION", parse(try_from_str = period))]
     pub interval: Option<Duration>,
     /// Space to keep free on a local volume [default: 2GiB plus four full backups, but at most a

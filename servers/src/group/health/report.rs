@@ -47,9 +47,6 @@ pub struct Report {
     pub superseded: BTreeSet<ClusterId>,
     /// What the node tells of takeovers.
     pub takeover: TakeoverSummary,
-    /// The voters are those that the node has stored. Older versions report only the members whose
-    /// addresses they know.
-    pub has_stored_voters: bool,
     /// Number of entries so far that state the members, committed or not.
     pub members_version: u64,
     /// The voters are being changed.
@@ -64,7 +61,7 @@ pub struct Report {
     pub needed_capacity: u64,
 }
 
-/// What a node tells others of takeovers. The default stands for version 0.4.0.
+/// What a node tells others of takeovers.
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
 pub struct TakeoverSummary {
     /// It has no entry from a leader of its cluster, which may never come to serve.
@@ -144,7 +141,6 @@ impl Report {
             heirs: check.roles.members_after_forced_takeover(membership, status.id),
             superseded: check.roles.superseded.clone(),
             takeover: TakeoverSummary::default(),
-            has_stored_voters: true,
             members_version: membership.version,
             is_changing: membership.is_joint(),
             healthy: membership.all().filter(|node| status.is_healthy(*node)).collect(),

@@ -14,10 +14,6 @@ use crate::group::requests::forward::SILENT_HEARTBEATS;
 use crate::group::requests::pending::PeerCopy;
 use crate::group::settings::ServerSettings;
 
-/// Maximum size of replies in one frame, in bytes, for a node of an older version, which accepts no
-/// parts.
-const MOST_IN_ONE_FRAME: usize = 7 << 20;
-
 /// Maximum number of replies to one node that have a part under way at the same time. With parts of
 /// the usual size they fill half of the queue that the transport has for a lane.
 const AT_ONCE: usize = 16;
@@ -74,14 +70,7 @@ impl Answers {
 
     /// Returns the reply to another node's batch that leaves in one frame. There is none if it is
     /// added to those that leave in parts, or if nothing certain can be told.
-    pub fn reply(
-        &mut self,
-        copy: PeerCopy,
-        outcome: Outcome,
-        writes: bool,
-        takes_parts: bool,
-        now: Time,
-    ) -> Option<ForwardOutcome> {
+    pub fn reply(&mut self, copy: PeerCopy, outcome: Outcome, now: Time) -> Option<ForwardOutcome> {
         let outcome = match outcome {
             Outcome::Done { replies, .. } => ForwardOutcome::Done(replies),
             Outcome::Busy => ForwardOutcome::NotAppended(NotAppended::Busy),
@@ -91,15 +80,11 @@ impl Answers {
             }
             Outcome::Uncertain { .. } => return None,
         };
-        let size = outcome.size();
-        if size > self.part.min(MOST_IN_ONE_FRAME) && takes_parts {
-            self.add(copy, &outcome, now);
-            None
-        } else if size <= MOST_IN_ONE_FRAME {
-            Some(outcome)
-        } else {
-            (!writes).then_some(ForwardOutcome::NotAppended(NotAppended::Busy))
+        if outcome.size() <= self.part {
+            return Some(outcome);
         }
+        self.add(copy, &outcome, now);
+        None
     }
 
     /// Adds an outcome for the node that sent `copy`, if there is room. Else that node asks again,

@@ -410,7 +410,7 @@ impl<M: StateMachine> Server<M> {
                         self.now,
                     );
                 }
-                Content::ForwardReply(reply) if self.peers.takes_parts(to) => {
+                Content::ForwardReply(reply) => {
                     let copy =
                         PeerCopy { node: to, number: reply.request_id, first: reply.request_id };
                     self.requests.long_replies.add(copy, &reply.outcome, self.now);

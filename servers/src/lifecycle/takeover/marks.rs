@@ -89,13 +89,8 @@ pub enum Request {
     /// Go back to the previous cluster. A node with entries of this one does so only if `is_void`
     /// says that none was committed, or that the operator has abandoned them.
     Return { cluster: ClusterId, is_void: bool },
-    /// Take part in the cluster again, and never stop for the `abandoned` ones. The command of
-    /// version 0.4.0 names none.
-    Resume { cluster: ClusterId, abandoned: Option<BTreeSet<ClusterId>> },
-    /// Stop following without a plan, for the command of version 0.4.0.
-    Stop(ClusterId),
-    /// Create a successor of one voter, for the command of version 0.4.0.
-    FoundAlone { from: ClusterId, to: ClusterId },
+    /// Take part in the cluster again, and never stop for the `abandoned` ones.
+    Resume { cluster: ClusterId, abandoned: BTreeSet<ClusterId> },
 }
 
 impl Request {
@@ -104,11 +99,8 @@ impl Request {
             Request::Prepare(Plan { from, .. })
             | Request::Enter { from, .. }
             | Request::Join { from, .. }
-            | Request::Withdraw { from, .. }
-            | Request::FoundAlone { from, .. } => from,
-            Request::Return { cluster, .. }
-            | Request::Resume { cluster, .. }
-            | Request::Stop(cluster) => cluster,
+            | Request::Withdraw { from, .. } => from,
+            Request::Return { cluster, .. } | Request::Resume { cluster, .. } => cluster,
         }
     }
 }
@@ -124,8 +116,6 @@ pub struct Receiver<'a> {
     pub last: LogPosition,
     /// It knows a leader.
     pub has_leader: bool,
-    /// Its own log makes it a standby.
-    pub is_standby: bool,
     /// It is a witness.
     pub is_witness: bool,
     /// The addresses of its cluster's members.
@@ -200,14 +190,10 @@ impl Marks {
             _ => Ok(Succession { from: cluster, to, votes, stage, left_at: Some(own.last), hosts }),
         };
         match request {
-            Request::Prepare(_) | Request::Stop(_) if own.has_leader && !is_stopped => {
+            Request::Prepare(_) if own.has_leader && !is_stopped => {
                 return Err("this node follows a leader");
             }
             Request::Prepare(plan) => next.accept(plan, own)?,
-            Request::Stop(_) if !own.is_standby && !is_stopped => {
-                return Err("this node is no standby");
-            }
-            Request::Stop(_) => next.freeze(cluster),
             Request::Enter { to, .. } => {
                 let plan = accepted.filter(|plan| plan.to == to).ok_or(OTHER_PLAN)?;
                 if own.last > plan.last || (plan.is_founded_by(own.name) && own.last != plan.last) {
@@ -215,18 +201,6 @@ impl Marks {
                 }
                 next.succession = Some(leave(to, true, Stage::Entering, own.hosts.clone())?);
                 (next.stop, next.sites) = (None, plan.sites.clone());
-            }
-            Request::FoundAlone { to, .. } => {
-                match self.stop_of(cluster) {
-                    None => return Err("this node has not stopped following"),
-                    Some(Stop { successor: Some(_), .. }) => {
-                        return Err("this node's cluster has a successor already");
-                    }
-                    Some(_) if accepted.is_some() => return Err(OTHER_PLAN),
-                    Some(_) => {}
-                }
-                next.succession = Some(leave(to, true, Stage::Entering, own.hosts.clone())?);
-                (next.stop, next.plan) = (None, None);
             }
             Request::Join { up_to: Some(up_to), .. } if own.last > up_to => {
                 return Err("this node has writes that the new cluster lacks");
@@ -248,13 +222,10 @@ impl Marks {
                     next.turn_back(None);
                 }
             }
-            Request::Resume { abandoned: Some(_), .. } if accepted.is_some() => {
+            Request::Resume { .. } if accepted.is_some() => {
                 return Err("a forced takeover has begun meanwhile");
             }
             Request::Resume { abandoned, .. } => {
-                let implied = accepted.map(|plan| plan.to).into_iter();
-                let implied = || implied.chain(self.successor_of(cluster)).collect();
-                let abandoned: BTreeSet<ClusterId> = abandoned.unwrap_or_else(implied);
                 if self.successor_of(cluster).is_some_and(|it| !abandoned.contains(&it)) {
                     return Err("this node has found a successor meanwhile");
                 }
@@ -280,14 +251,10 @@ impl Marks {
         if !self.withdrawn.is_subset(&plan.replaces) {
             return Err(OTHER_PLAN);
         }
-        self.freeze(own.cluster);
+        let frozen = Stop { cluster: own.cluster, successor: None, is_for_rival: false };
+        self.stop = self.stop_of(own.cluster).or(Some(frozen));
         self.plan = Some(plan);
         Ok(())
-    }
-
-    fn freeze(&mut self, cluster: ClusterId) {
-        let frozen = Stop { cluster, successor: None, is_for_rival: false };
-        self.stop = self.stop_of(cluster).or(Some(frozen));
     }
 
     /// Gives up the plan that a node of this cluster has accepted, if there is one.
@@ -317,6 +284,7 @@ impl Marks {
                 Some(match plan.and_then(|plan| plan.identity(name)) {
                     Some(identity) if identity.joined => Move::Enter(identity),
                     Some(identity) => Move::Found(from, identity),
+                    // Version 0.4.0 left such marks without a plan, for a successor of one voter.
                     None => {
                         let node = NodeId(!to.0);
                         let members = BTreeMap::from([(node, name.to_owned())]);

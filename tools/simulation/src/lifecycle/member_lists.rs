@@ -9,16 +9,12 @@ use admin::protocol::report;
 use admin::protocol::status::{Names, cluster_status};
 use messages::{Contact, Membership};
 use rand::RngExt;
-use serde_json::Value;
-use servers::group::admin::requests::Order;
 use servers::group::health::verdict::Situation;
 use servers::lifecycle::{LifecycleSettings, Report};
 use servers::peers::addresses::Configured;
 use servers::storage::Identity;
 
 use crate::checks::Violation;
-use crate::coverage::ASKED_TO_LOG;
-use crate::node::Node;
 use crate::settings::Kind;
 use crate::workload::Workload;
 use crate::world::World;
@@ -83,8 +79,6 @@ impl<W: Workload> World<W> {
                 self.kill(node)?;
             }
         }
-        let short = (0..self.conditions.nodes).filter(|host| self.omissions[*host] != 0);
-        self.conditions.scenario.older_hosts &= !short.fold(0, |hosts, host| hosts | 1 << host);
         self.omissions = Omissions::default();
         Ok(())
     }
@@ -107,18 +101,6 @@ impl<W: Workload> World<W> {
         }
     }
 
-    /// Passes a process's request to the leader at an address, unless the request is lost.
-    pub(super) fn ask_to_log_members(&mut self, node: usize, address: &str) {
-        let leader = self.nodes.iter().position(Node::leads);
-        let leader = leader.filter(|it| self.cluster.address(self.member(*it)) == address);
-        if leader.and_then(|leader| self.crossing((node, leader))).is_some()
-            && let Some(members) = self.members().filter(|members| members.version == 0)
-        {
-            self.report.coverage.add_extra(ASKED_TO_LOG);
-            self.administer(Order::Change(members.into()));
-        }
-    }
-
     /// Returns the report that a running node's own lifecycle gets.
     pub(super) fn own_report(&self, node: usize) -> Option<Report> {
         let (server, names) = (self.nodes[node].server()?, self.names_of(node)?);
@@ -131,7 +113,7 @@ impl<W: Workload> World<W> {
         let (mut status, check) = (server.status(), server.self_check());
         status.survives = Situation::of(&status, server.evidence()).map(|it| it.verdict().survives);
         let named = cluster_status(&status, names);
-        let mut json = report::write(
+        let json = report::write(
             (named, None),
             (&status, &check, Default::default()),
             0,
@@ -140,22 +122,10 @@ impl<W: Workload> World<W> {
             None,
             Vec::new(),
         );
-        if self.conditions.scenario.older_hosts >> self.member(node) & 1 == 1 {
-            json = older_reply(&json);
-        }
         Some(report::read(json.as_bytes()).expect("a node reads the replies of others"))
     }
 
     fn names_of(&self, node: usize) -> Option<&Names> {
         self.nodes[node].process.as_ref()?.names.as_ref()
     }
-}
-
-/// Returns a reply as version 0.3.0 gives it: without the stored voters, and without the members
-/// whose addresses are unknown.
-fn older_reply(json: &str) -> String {
-    let mut reply: Value = serde_json::from_str(json).expect("JSON");
-    reply["lifecycle"].as_object_mut().expect("an object").remove("voters");
-    reply["members"].as_array_mut().expect("an array").retain(|row| row["address"] != "");
-    reply.to_string()
 }

@@ -1,14 +1,11 @@
 //! The members with which an empty directory is created, and lists that omit members.
 
-use servers::storage::identity::by_names;
-
 use super::*;
 
 const D: NodeId = NodeId(4);
 
-/// Turns a report into that of version 0.3.0 on a host whose list omits some members.
-fn make_older(report: &mut Report, omitted: &[NodeId]) {
-    report.has_stored_voters = false;
+/// Turns a report into that of a node whose directory 0.3.0 created with too few members.
+fn omit(report: &mut Report, omitted: &[NodeId]) {
     report.members.retain(|member| !omitted.contains(&member.node));
     report.voters.retain(|voter| !omitted.contains(voter));
 }
@@ -20,41 +17,35 @@ fn add_d(report: &mut Report, address: &str) {
 }
 
 #[test]
-fn a_replacement_takes_the_stored_voters_of_any_node_over_the_rows_of_an_older_leader() {
+fn a_replacement_takes_the_stored_voters_of_any_node_over_those_of_a_leader_with_too_few() {
     let mut scene = Scene::created();
-    make_older(scene.at("a"), &[B]);
+    omit(scene.at("a"), &[B]);
     scene.finds_empty();
     assert_eq!(creation(&scene).unwrap().identity, identity());
 }
 
 #[test]
-fn a_replacement_among_older_nodes_waits_until_the_leader_has_logged_the_members() {
-    let mut scene = Scene::created();
-    ["a", "b"].into_iter().for_each(|host| make_older(scene.at(host), &[]));
-    scene.finds_empty();
-    scene.pass(5);
-    assert!(creation(&scene).is_none() && scene.has_logged("may not report all members"));
-    assert_eq!(last!(scene, Action::LogMembers(leader) => leader.as_str()), Some("a"));
-    scene.at("a").members_version = 1;
-    scene.pass(1);
-    assert!(creation(&scene).unwrap().identity.joined);
+fn a_starting_node_exits_beside_an_outdated_one_whatever_its_directory_holds() {
+    for finds in [Scene::finds_empty, Scene::finds_intact] {
+        for origin in [Origin::Bootstrap(None), Origin::Created(CLUSTER)] {
+            let mut scene = Scene::new(origin);
+            scene.answers.insert("a", HostAnswer::Outdated("stop all nodes".into()));
+            scene.answers.insert("b", HostAnswer::Down);
+            finds(&mut scene);
+            scene.pass(1);
+            assert!(creation(&scene).is_none());
+            let exit = last!(scene, Action::Exit(Exit::Refused(why)) => why.as_str());
+            assert_eq!(exit, Some("stop all nodes"));
+        }
+    }
 }
 
 #[test]
-fn rows_of_an_older_leader_count_if_the_id_of_the_cluster_follows_from_them() {
-    for (listed, is_created) in [(2, false), (3, true)] {
-        let own = by_names(&["a", "b", "c"].map(str::to_owned), "c");
-        let mut scene = Scene::new(Origin::Created(own.cluster));
-        scene.answers.remove("b");
-        let (leader, id) = (scene.at("a"), |name: &str| own.member(name).unwrap());
-        leader.members.iter_mut().for_each(|member| member.node = id(&member.name));
-        (leader.cluster, leader.node, leader.leader) = (own.cluster, id("a"), Some(id("a")));
-        leader.voters = own.members.keys().copied().collect();
-        make_older(leader, &[id("b")][..3 - listed]);
-        scene.finds_empty();
-        scene.pass(10);
-        assert_eq!(creation(&scene).map(|new| &new.identity), is_created.then_some(&own));
-    }
+fn an_outdated_node_does_not_hold_up_a_cluster_that_has_moved_on() {
+    let mut scene = Scene::created();
+    scene.answers.insert("b", HostAnswer::Outdated("stop all nodes".into()));
+    scene.finds_empty();
+    assert_eq!(creation(&scene).unwrap().identity, identity());
 }
 
 #[test]
@@ -70,9 +61,9 @@ fn a_replacement_relies_on_the_log_only_once_the_members_in_it_are_committed() {
 }
 
 #[test]
-fn a_member_that_an_older_leader_omits_does_not_join_a_second_time() {
+fn a_member_that_the_leader_omits_does_not_join_a_second_time() {
     let mut scene = Scene::new(Origin::Bootstrap(None));
-    make_older(scene.at("a"), &[C]);
+    omit(scene.at("a"), &[C]);
     scene.finds_empty();
     scene.pass(5);
     assert!(creation(&scene).is_none() && scene.has_logged("omits this node"));

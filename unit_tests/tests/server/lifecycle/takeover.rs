@@ -89,7 +89,7 @@ fn a_node_asks_its_silent_standbys_before_it_serves() {
     scene.answers.insert("b", HostAnswer::Down);
     scene.pass(10);
     assert_eq!(standing(&scene).0, Service::OtherCluster, "only a person ends the stop");
-    let resume = Request::Resume { cluster: CLUSTER, abandoned: None };
+    let resume = Request::Resume { cluster: CLUSTER, abandoned: [SUCCESSOR].into() };
     scene.actions.extend(scene.lifecycle.request(resume, &scene.own, LAST).unwrap());
     scene.answers.insert("b", successor(CLUSTER));
     scene.pass(10);
@@ -143,20 +143,13 @@ fn a_listed_standby_that_refuses_the_secret_or_has_another_cluster_stops_no_vote
 }
 
 #[test]
-fn only_a_standby_that_has_stopped_without_a_leader_founds_a_successor() {
+fn the_marks_of_a_founder_without_a_plan_lead_to_a_successor_of_one_voter() {
     let mut scene = two_sites(true);
-    scene.finds_intact();
-    let (mut own, found) =
-        (scene.own.clone(), Request::FoundAlone { from: CLUSTER, to: SUCCESSOR });
-    let mut refusal = |request, own: &Report| scene.lifecycle.request(request, own, LAST).err();
-    assert_eq!(refusal(Request::Stop(CLUSTER), &own), Some("this node follows a leader"));
-    own.leader = None;
-    assert_eq!(refusal(Request::Stop(CLUSTER), &own), Some("this node is no standby"));
-    own.heirs = [C].into();
-    assert_eq!(refusal(found.clone(), &own), Some("this node has not stopped following"));
-    assert!(refusal(Request::Stop(SUCCESSOR), &own).is_some());
-    assert_eq!(refusal(Request::Stop(CLUSTER), &own), None);
-    assert_eq!(refusal(found, &own), None);
+    let mut settings = scene.lifecycle.settings().clone();
+    let (from, to, stage, hosts) = (CLUSTER, SUCCESSOR, Stage::Entering, Vec::new());
+    settings.marks.succession =
+        Some(Succession { from, to, votes: true, stage, left_at: None, hosts });
+    scene.lifecycle = Lifecycle::new(settings);
 
     // The mark changes before a node runs, or an emptied directory would found the cluster again.
     scene.finds_empty();

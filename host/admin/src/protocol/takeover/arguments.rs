@@ -7,9 +7,8 @@ use super::recorded::{Id, RecordedPlan, pair, position};
 use crate::protocol::report;
 
 pub(crate) const USAGE: &str = "ERR expected PREPARE plan, ENTER OLD NEW, WITHDRAW OLD NEW, RETURN \
-                                NEW [void], RESUME OLD [abandon [id ...]], JOIN OLD NEW \
-                                voter|standby [upto term index] [address ...], STOP OLD, or FOUND \
-                                OLD [address ...]";
+                                NEW [void], RESUME OLD abandon [id ...], or JOIN OLD NEW \
+                                voter|standby [upto term index] [address ...]";
 
 /// Returns the arguments for a request.
 pub fn write(request: Request) -> Vec<String> {
@@ -29,8 +28,7 @@ pub fn write(request: Request) -> Vec<String> {
                 .concat()
         }
         Request::Resume { cluster, abandoned } => {
-            let abandoned = abandoned.map(|ids| step("abandon", &Vec::from_iter(ids)));
-            [step("RESUME", &[cluster]), abandoned.unwrap_or_default()].concat()
+            [step("RESUME", &[cluster]), step("abandon", &Vec::from_iter(abandoned))].concat()
         }
         Request::Join { from, to, votes, up_to, hosts } => {
             let part = if votes { "voter" } else { "standby" };
@@ -39,8 +37,6 @@ pub fn write(request: Request) -> Vec<String> {
                 .map(|(term, index)| vec!["upto".to_owned(), term.to_string(), index.to_string()]);
             [step("JOIN", &[from, to]), step(part, &[]), limit.unwrap_or_default(), hosts].concat()
         }
-        Request::Stop(cluster) => step("STOP", &[cluster]),
-        Request::FoundAlone { from, .. } => step("FOUND", &[from]),
     }
 }
 
@@ -56,9 +52,8 @@ pub fn read(step: &str, arguments: &[&str]) -> Option<Request> {
         ("enter", [to]) => Request::Enter { from, to: id(to)? },
         ("withdraw", [to]) => Request::Withdraw { from, to: id(to)? },
         ("return", [] | ["void"]) => Request::Return { cluster: from, is_void: !rest.is_empty() },
-        ("resume", []) => Request::Resume { cluster: from, abandoned: None },
         ("resume", ["abandon", ids @ ..]) => {
-            let abandoned = Some(ids.iter().map(id).collect::<Option<_>>()?);
+            let abandoned = ids.iter().map(id).collect::<Option<_>>()?;
             Request::Resume { cluster: from, abandoned }
         }
         ("join", [to, part @ ("voter" | "standby"), rest @ ..]) => {
@@ -72,9 +67,6 @@ pub fn read(step: &str, arguments: &[&str]) -> Option<Request> {
             let hosts = hosts.iter().map(|host| (*host).to_owned()).collect();
             Request::Join { from, to: id(to)?, votes: *part == "voter", up_to, hosts }
         }
-        ("stop", []) => Request::Stop(from),
-        // The addresses are those of the node's members, which it knows itself.
-        ("found", _) => Request::FoundAlone { from, to: ClusterId(rand::random()) },
         _ => return None,
     })
 }

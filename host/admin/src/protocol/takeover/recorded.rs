@@ -1,5 +1,5 @@
-//! The marks of a takeover in JSON, for the data directory and for `RAFT.TAKEOVER`. Version 0.4.0
-//! reads the same files and replies, so its fields keep their meaning.
+//! The marks of a takeover in JSON, for the data directory and for `RAFT.TAKEOVER`. The files of
+//! every release must stay readable, so no field changes its meaning.
 
 use std::collections::BTreeSet;
 
@@ -73,7 +73,7 @@ struct RecordedSuccession {
     to: Id,
     part: Part,
     hosts: Vec<String>,
-    /// Missing in version 0.4.0.
+    /// Missing in files that version 0.4.0 wrote.
     stage: Option<RecordedStage>,
     left_at: Option<(u64, u64)>,
 }

@@ -81,7 +81,7 @@ pub struct Felt {
     /// The longest time.
     pub longest: u64,
     /// The p99 of reads or of writes, whichever is higher. A pipeline counts once, so that neither it
-    /// nor a mass of reads hides those who wait. Programs before 0.4.0 lack it.
+    /// nor a mass of reads hides those who wait.
     pub tail: Option<u64>,
 }
 

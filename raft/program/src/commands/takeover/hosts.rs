@@ -37,10 +37,21 @@ pub struct Hosts {
 }
 
 fn ask(address: &str) -> Result<Answer, Unanswered> {
-    let json = login::dialer().json(address, TIMEOUT, COMMAND)?;
-    let state = serde_json::from_slice(&json)
-        .map_err(|_| Unanswered::Silent("it does not belong to a cluster yet".to_owned()))?;
-    Ok(Answer { address: address.to_owned(), state, received: clock::wall() })
+    let dialer = login::dialer();
+    let why = match dialer.json(address, TIMEOUT, COMMAND) {
+        Ok(json) => match serde_json::from_slice(&json) {
+            Ok(state) => {
+                return Ok(Answer { address: address.to_owned(), state, received: clock::wall() });
+            }
+            Err(_) => "it does not belong to a cluster yet".to_owned(),
+        },
+        Err(Unanswered::Silent(why)) if why.starts_with("ERR") => why,
+        Err(unanswered) => return Err(unanswered),
+    };
+    match dialer.status(address, TIMEOUT) {
+        Err(outdated @ Unanswered::Outdated(_)) => Err(outdated),
+        _ => Err(Unanswered::Silent(why)),
+    }
 }
 
 impl Hosts {
@@ -53,6 +64,11 @@ impl Hosts {
             asked.extend(next);
             let named = hosts.answers.iter().flat_map(|answer| answer.state.addresses());
             next = BTreeSet::from_iter(named).difference(&asked).cloned().collect();
+        }
+        for (_, why) in &hosts.silent {
+            if let Unanswered::Outdated(outdated) = why {
+                return Err(outdated.clone().into());
+            }
         }
         if !hosts.answers.is_empty() {
             return Ok(hosts);

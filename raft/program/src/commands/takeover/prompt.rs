@@ -48,7 +48,6 @@ pub fn explain(orders: &[(String, Request)], hosts: &Hosts) -> Vec<(Consent, Vec
                      those writes are lost";
                 (Consent::GiveUp, vec![line.to_owned()])
             }
-            Request::Stop(_) | Request::FoundAlone { .. } => return None,
         })
     };
     orders.iter().filter_map(explain).collect()

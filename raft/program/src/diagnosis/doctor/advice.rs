@@ -49,6 +49,7 @@ pub fn for_warning(warning: &TroubleStatus, evidence: &Evidence) -> String {
             "Node {node} is running, but refuses this command. Check the address, the password and \
              the TLS settings that the command uses, and the node's server log."
         ),
+        "outdated" => "Stop all nodes, then start them with this version.".into(),
         "unresolved" => format!(
             "Node {node} may be fine. Add its name to DNS on this host, or run `raft doctor` on a \
              member's host."
@@ -288,8 +289,8 @@ fn for_missing_data_nodes(evidence: &Evidence) -> String {
 
 fn for_outdated_directory(node: &str) -> String {
     format!(
-        "Node {node} was started from an old copy of its data directory. Upgrade it if it runs an \
-         older version; otherwise restart it while the other nodes are running."
+        "Node {node} was started from an old copy of its data directory. Restart it \
+         while the other nodes are running."
     )
 }
 

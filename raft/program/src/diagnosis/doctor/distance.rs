@@ -23,15 +23,14 @@ pub fn round_trip(evidence: &Evidence, leader: &str, peer: &str, frame: &Frame) 
     // A lack of CPU is no explanation while another follower answers much faster.
     let stands_out = frame.links.iter().filter_map(|it| it.least).any(|it| it < trip / 4);
     let delay = |it: &Frame| {
-        let host = it.host();
+        let host = it.host;
         let stopped = host.throttled.max(host.paused.saturating_sub(host.starved));
         let is_saturated = host.ran.max(it.busy) + stopped >= SATURATED;
         let is_starved = host.starved >= STARVED && !stands_out;
-        match it.host {
-            _ if !is_saturated && !is_starved => 0,
-            None => trip,
-            Some(host) if is_saturated => 2 * host.lag,
-            Some(host) => host.lag / 2,
+        match (is_saturated, is_starved) {
+            (true, _) => 2 * host.lag,
+            (false, true) => host.lag / 2,
+            (false, false) => 0,
         }
     };
     let ends = evidence.nodes.iter().filter(|node| [leader, peer].contains(&node.name()));

@@ -86,7 +86,7 @@ pub struct Measurements {
     pub archives: Vec<ArchiveStatus>,
 }
 
-/// One second of a node's record. Older versions lack some of its parts.
+/// One second of a node's record.
 #[derive(Default, Deserialize)]
 #[serde(default)]
 pub struct Frame {
@@ -100,18 +100,12 @@ pub struct Frame {
     pub heartbeat: Option<u64>,
     pub felt: Felt,
     pub stages: Stages,
-    pub host: Option<Host>,
-    /// How long the node's turns took, and how long it has waited for a processor. These overlap.
+    pub host: Host,
+    /// How long the node's turns took.
     pub busy: u64,
-    pub starved: u64,
 }
 
 impl Frame {
-    /// Returns what is known of the host.
-    pub fn host(&self) -> Host {
-        self.host.unwrap_or(Host { ran: self.busy, starved: self.starved, ..Host::default() })
-    }
-
     pub fn least_trip(&self, peer: &str) -> Option<u64> {
         self.links.iter().find(|link| link.name == peer)?.least
     }
@@ -123,7 +117,7 @@ impl Frame {
 
     /// Returns how long a stage took, apart from a pause of the whole process.
     pub fn own_time(&self, stage: &StageHistogram) -> u64 {
-        stage.high().saturating_sub(self.host().pause * 3 / 2)
+        stage.high().saturating_sub(self.host.pause * 3 / 2)
     }
 }
 

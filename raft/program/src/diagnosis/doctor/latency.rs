@@ -125,7 +125,7 @@ impl<'a> Latency<'a> {
         // Each may include the time of those before it.
         const STAGES: [Stage; 5] = [
             ("apply", |it| it.own_time(&it.stages.apply)),
-            ("socket", |it| it.host().lag),
+            ("socket", |it| it.host.lag),
             ("sync", |it| it.stages.sync.high()),
             ("queue", |it| it.stages.queue.high()),
             ("replication", |it| it.stages.replication.high()),

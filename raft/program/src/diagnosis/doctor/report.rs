@@ -204,12 +204,8 @@ fn blind_spot(node: &ExaminedNode) -> Option<String> {
     let (name, measured) = (node.name(), &node.measured);
     match &measured.refusal {
         Some(error) => Some(format!("Node {name} was not fully examined: {error}")),
-        None if measured.frames.is_empty() && measured.seconds.is_empty() => {
-            Some(format!("Node {name} runs an older version, so only its warnings were examined."))
-        }
-        None if measured.frames.iter().any(|it| it.host.is_none()) => Some(format!(
-            "Node {name} runs an older version, which does not measure socket queueing, CPU \
-             quotas, packet loss or large values."
+        None if measured.frames.is_empty() && measured.seconds.is_empty() => Some(format!(
+            "Node {name} has no measurements yet, so only its warnings were examined."
         )),
         None => None,
     }

@@ -27,8 +27,8 @@ fn cluster(fill: impl Fn(&str, &mut Frame, &mut Second)) -> Evidence {
         });
         let status: ClusterStatus = serde_json::from_value(status).unwrap();
         let measured = (0..20).map(|second| {
-            let (ago, host) = (second * SECOND, Some(Host::default()));
-            let mut frame = Frame { ago, felt: felt(4), host, ..Frame::default() };
+            let ago = second * SECOND;
+            let mut frame = Frame { ago, felt: felt(4), ..Frame::default() };
             frame.stand.leader = Some("a".into());
             let mut second = Second {
                 ago,
@@ -103,7 +103,7 @@ fn patterns_and_hiccups_are_only_notes_while_latency_is_good() {
     let evidence = cluster(|_, frame, second| {
         let millis = if frame.ago.is_multiple_of(4 * SECOND) { 120 } else { 9 };
         (frame.stages.sync, frame.felt) = (stage(millis), felt(millis));
-        frame.host = Some(Host { ran: SECOND, ..Host::default() });
+        frame.host = Host { ran: SECOND, ..Host::default() };
         second.client = pipelining(SECOND);
         second.key = Some(HotKey { accesses: 9_000, ..HotKey::default() });
     });
@@ -122,8 +122,6 @@ fn waiting_clients_fail_even_without_a_cause() {
     let rare_stalls =
         at_b(|it| it.felt.longest = if it.ago % (7 * SECOND) == 0 { 300_000 } else { 0 });
     check(&rare_stalls, &["slow-requests"], "Too slow on node b for 3 s");
-    let old_version = at_b(|it| (it.felt, it.host) = (Felt { tail: None, ..felt(70) }, None));
-    check(&old_version, &["slow-requests"], "Node b runs an older version");
 }
 
 #[test]
@@ -161,7 +159,7 @@ fn a_pause_is_named_by_its_reason_and_is_no_slow_disk() {
             cluster(|node, frame, _| {
                 frame.felt = felt(100);
                 if node == "b" {
-                    (frame.host, frame.stages.sync) = (Some(host), stage(millis));
+                    (frame.host, frame.stages.sync) = (host, stage(millis));
                 }
             })
         };
@@ -195,7 +193,7 @@ fn late_heartbeats_are_blamed_on_the_link_only_beyond_the_nodes_own_delay() {
             let (client, took) = ((node == "b").then(|| "h:9".to_owned()), SECOND / 10);
             second.slowest = Some(SlowCommand { name: "evalsha".into(), took, client });
             (second.slow_time, frame.felt) = (SECOND, felt(trip));
-            frame.host = Some(Host { ran: SECOND, lag: took, ..Host::default() });
+            frame.host = Host { ran: SECOND, lag: took, ..Host::default() };
         })
     };
     check(
@@ -211,7 +209,7 @@ fn retransmissions_count_by_their_share_or_if_nothing_else_explains_a_wait() {
     let losing = |segments, sync| {
         cluster(|_, frame, _| {
             (frame.felt, frame.stages.sync) = (felt(300), stage(sync));
-            frame.host = Some(Host { segments, retransmitted: 8, ..Host::default() });
+            frame.host = Host { segments, retransmitted: 8, ..Host::default() };
         })
     };
     check(&losing(92, 200), &["slow-disk", "packet-loss"], "8.0% at node a");
@@ -225,7 +223,7 @@ fn the_few_retransmissions_to_a_stalled_node_are_no_packet_loss() {
         cluster(|name, frame, _| {
             let host = if name == "c" { paused(400, 800) } else { Host::default() };
             frame.felt = felt(400);
-            frame.host = Some(Host { segments: 100, retransmitted, ..host });
+            frame.host = Host { segments: 100, retransmitted, ..host };
         })
     };
     check(&stalling(2), &["paused"], "node c was paused");
@@ -268,7 +266,7 @@ fn a_symptom_is_reported_if_nothing_explains_it() {
             fill(frame, second);
         })
     };
-    let busy = slow(|frame, _| frame.host = Some(Host { ran: SECOND, ..Host::default() }));
+    let busy = slow(|frame, _| frame.host = Host { ran: SECOND, ..Host::default() });
     check(&busy, &["overload"], "busy 100%");
     check(&slow(|_, it| it.client = pipelining(SECOND)), &["flooding-client"], "CLIENT KILL ID 7");
     check(&slow(|it, _| it.stages.replication = stage(500)), &["slow-replication"], "bandwidth");
@@ -276,7 +274,7 @@ fn a_symptom_is_reported_if_nothing_explains_it() {
 }
 
 #[test]
-fn each_problem_is_named_once_and_an_old_node_is_not_called_examined() {
+fn each_problem_is_named_once_and_a_node_without_measurements_is_not_called_examined() {
     let mut evidence = cluster(|_, _, _| {});
     evidence.nodes[1].measured = Measurements::default();
     check(&evidence, &[], "could not be measured");
@@ -286,7 +284,7 @@ fn each_problem_is_named_once_and_an_old_node_is_not_called_examined() {
         warn(&mut evidence, node, "memory", None);
     }
     warn(&mut evidence, 1, "of-a-later-version", None);
-    check(&evidence, &["silent", "memory", "of-a-later-version"], "Node b runs an older version");
+    check(&evidence, &["silent", "memory", "of-a-later-version"], "Node b has no measurements yet");
 }
 
 #[test]

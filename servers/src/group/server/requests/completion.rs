@@ -53,10 +53,7 @@ impl<M: StateMachine> Server<M> {
         match request.requester {
             Requester::Client(token) => self.outbox.replies.push((token, outcome)),
             Requester::Peer { copy, .. } => {
-                let (writes, parts) = (request.writes, self.peers.takes_parts(copy.node));
-                if let Some(short) =
-                    self.requests.long_replies.reply(copy, outcome, writes, parts, self.now)
-                {
+                if let Some(short) = self.requests.long_replies.reply(copy, outcome, self.now) {
                     self.reply_to_peer(copy, short);
                 }
             }

@@ -201,7 +201,7 @@ impl View<'_> {
                     to.0
                 ));
             }
-            let (up_to, hosts) = (began.filter(|_| !host.is_outdated), leader.addresses.clone());
+            let (up_to, hosts) = (began, leader.addresses.clone());
             Ok((name.to_owned(), Request::Join { from, to, votes: true, up_to, hosts }))
         };
         match orders(outside.iter().map(join).collect::<Result<Vec<_>, _>>()?) {
@@ -215,7 +215,7 @@ impl View<'_> {
         let from = self.command.cluster;
         match self.plan_of(successor) {
             Some(plan) => (plan.from == from).then_some(plan.last),
-            // Version 0.4.0 has made no plans, and its first voter is the founder.
+            // The marks that 0.4.0 wrote have no plan, and their first voter is the founder.
             None => {
                 let moves = self.of(successor).filter_map(|host| host.marks.succession.as_ref());
                 moves.filter(|it| it.from == from && it.votes).filter_map(|it| it.left_at).max()

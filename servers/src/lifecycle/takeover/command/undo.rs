@@ -46,11 +46,10 @@ impl View<'_> {
         let is_unfinished = old.clone().any(Host::is_stopped) || !self.command.ordered.is_empty();
         let is_due = |host: &&Host| {
             let knows = abandoned.iter().all(|it| host.marks.abandoned.contains(&(cluster, *it)));
-            host.is_stopped() || (is_unfinished && !knows && !host.is_outdated)
+            host.is_stopped() || (is_unfinished && !knows)
         };
         let resume = |host: &Host| {
-            let abandoned = (!host.is_outdated).then(|| abandoned.clone());
-            (host.name().to_owned(), Request::Resume { cluster, abandoned })
+            (host.name().to_owned(), Request::Resume { cluster, abandoned: abandoned.clone() })
         };
         // The stopped nodes come last, so that a repeated command finds something left to do.
         let (stopped, running): (Vec<_>, Vec<_>) =

@@ -81,11 +81,10 @@ fn requests_and_marks_are_read_as_they_were_written_and_cut_ones_do_no_harm() {
         Request::Withdraw { from, to },
         Request::Return { cluster: to, is_void: true },
         Request::Return { cluster: to, is_void: false },
-        Request::Resume { cluster: from, abandoned: None },
-        Request::Resume { cluster: from, abandoned: Some([to].into()) },
+        Request::Resume { cluster: from, abandoned: [].into() },
+        Request::Resume { cluster: from, abandoned: [to].into() },
         Request::Join { from, to, votes: true, up_to: Some(LAST), hosts: hosts.clone() },
         Request::Join { from, to, votes: false, up_to: None, hosts: hosts.clone() },
-        Request::Stop(from),
     ];
     for request in requests {
         let words = arguments::write(request.clone());

@@ -30,7 +30,7 @@ enum Pause {
 
 /// Returns why the node's thread did not run, if that lasted.
 fn pause(frame: &Frame) -> Option<Pause> {
-    let Host { pause, paused, throttled, faults, starved, .. } = frame.host();
+    let Host { pause, paused, throttled, faults, starved, .. } = frame.host;
     match () {
         () if pause < PAUSE => None,
         () if 2 * throttled >= paused => Some(Pause::Throttled),
@@ -41,12 +41,12 @@ fn pause(frame: &Frame) -> Option<Pause> {
 }
 
 fn is_throttled(frame: &Frame) -> bool {
-    frame.host().throttled >= THROTTLED || pause(frame) == Some(Pause::Throttled)
+    frame.host.throttled >= THROTTLED || pause(frame) == Some(Pause::Throttled)
 }
 
 pub fn throttled(search: &Search) -> Option<Finding> {
     let seen = search.in_frames(|node, frame| {
-        let share = percent(frame.per_second(frame.host().throttled));
+        let share = percent(frame.per_second(frame.host.throttled));
         is_throttled(frame).then(|| (share, format!("node {node} for {share}% of the time")))
     });
     let advice = "Raise or remove the CPU limit of its container or service.";
@@ -55,7 +55,7 @@ pub fn throttled(search: &Search) -> Option<Finding> {
 
 pub fn paging(search: &Search) -> Option<Finding> {
     let seen = search.in_frames(|node, frame| {
-        let faults = frame.per_second(frame.host().faults);
+        let faults = frame.per_second(frame.host.faults);
         let text = || format!("node {node} pages memory in from disk {faults} times per second");
         (pause(frame)? == Pause::Paging).then(|| (faults, text()))
     });
@@ -65,7 +65,7 @@ pub fn paging(search: &Search) -> Option<Finding> {
 
 pub fn paused(search: &Search) -> Option<Finding> {
     let seen = search.in_frames(|node, frame| {
-        let longest = frame.host().pause;
+        let longest = frame.host.pause;
         let text = || format!("node {node} was paused for {} at a time", time(longest));
         (pause(frame)? == Pause::Stopped).then(|| (longest, text()))
     });
@@ -89,8 +89,7 @@ pub fn overload(search: &Search) -> Option<Finding> {
 
 fn lacks_cpu(search: &Search, holds: impl Fn(&Frame, u64, u64) -> bool) -> Option<Finding> {
     let seen = search.in_frames(|node, frame| {
-        let [ran, starved] =
-            [frame.host().ran, frame.host().starved].map(|it| frame.per_second(it));
+        let [ran, starved] = [frame.host.ran, frame.host.starved].map(|it| frame.per_second(it));
         let (busy, waits) = (percent(ran), percent(starved));
         let text = || format!("node {node} (busy {busy}%, waiting for a CPU {waits}%)");
         (!is_throttled(frame) && holds(frame, ran, starved)).then(|| (ran + starved, text()))
@@ -109,7 +108,7 @@ pub fn slow_disk(search: &Search) -> Option<Finding> {
         });
         let (sync, writing) =
             (&frame.stages.sync, written.flatten().max().unwrap_or(0) / DISK_RATE);
-        let (mean, excuse) = (sync.mean()?, frame.host().pause * 3 / 2);
+        let (mean, excuse) = (sync.mean()?, frame.host.pause * 3 / 2);
         if mean >= SLOW_SYNC + excuse + writing / sync.count() {
             return Some((mean, format!("{} on node {node}", time(mean))));
         }

@@ -20,7 +20,7 @@ pub fn packet_loss(search: &Search) -> Option<Finding> {
     let stalls = search.found.iter().filter(|it| STALLS.contains(&&*it.kind));
     retransmissions(search, |frame, lost, all| {
         let is_stalled = stalls.clone().any(|it| it.period.contains(frame.ago));
-        let percent = if is_stalled || frame.host().starved >= SECOND / 2 { 3 } else { 1 };
+        let percent = if is_stalled || frame.host.starved >= SECOND / 2 { 3 } else { 1 };
         lost >= 2 && 100 * lost >= percent * all
     })
 }
@@ -35,7 +35,7 @@ pub fn some_loss(search: &Search) -> Option<Finding> {
 
 fn retransmissions(search: &Search, holds: impl Fn(&Frame, u64, u64) -> bool) -> Option<Finding> {
     let seen = search.in_frames(|node, frame| {
-        let Host { segments, retransmitted: lost, .. } = frame.host();
+        let Host { segments, retransmitted: lost, .. } = frame.host;
         let all = segments + lost;
         let share = 100.0 * lost as f64 / all as f64;
         let text = || format!("{share:.1}% at node {node}");
