@@ -268,10 +268,8 @@ fn every_page_is_in_the_table_of_contents() {
     for page in
         files(".md").iter().filter(|it| it.starts_with(&docs) && !it.ends_with("SUMMARY.md"))
     {
-        // Released programs name some pages that now only lead to another.
-        let has_moved = fs::read_to_string(page).expect("a page").starts_with("# Moved\n");
         let is_listed = listed.iter().any(|link| docs.join(link) == *page);
-        assert!(is_listed != has_moved, "{}", page.display());
+        assert!(is_listed, "{}", page.display());
     }
 }
 

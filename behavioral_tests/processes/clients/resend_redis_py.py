@@ -1,6 +1,6 @@
 """Calls incr() once through redis-py on a server that closes the connection instead of replying.
 
-Arguments: `defaults` or `advised` (without retries, as docs/failover.md advises), and a port.
+Arguments: `defaults` or `advised` (without retries, as docs/clients.md advises), and a port.
 """
 
 import sys

@@ -351,7 +351,7 @@ impl RedisServer {
         let mut peers = status().peers;
         peers.retain(|peer| self.kind_of(peer.id).can_vote());
         let own = usize::from(self.kind().can_vote());
-        // Zero nodes heard would stand for wrong data.
+        // The count includes this node, so it is at least one, also on a node that does not vote.
         let (heard, members) = ((own + self.heard(&peers).count()).max(1), own + peers.len());
         let Micros(waited) = (self.settings.clock)() - since;
         (2 * heard <= members).then_some(Outcome::NoLeader { waited, heard, members })

@@ -1,6 +1,5 @@
 //! All commands of the store, and the lookup by name.
-// A file below has a table `ROWS` and its handlers; `table` lists these tables. What is public here
-// comes from `released`.
+// A file below has a table `ROWS` and its handlers; `table` lists these tables.
 
 mod bitfield;
 mod bits;
@@ -20,7 +19,6 @@ mod hashes;
 pub mod hyperloglog;
 mod keys;
 mod lcs;
-mod legacy_table;
 pub(crate) mod link;
 mod lists;
 mod random_elements;
@@ -39,7 +37,6 @@ mod users;
 mod verbatim_replication;
 
 pub use hyperloglog::registers_of as hyperloglog_registers;
-pub use legacy_table::{Action, Command, Invalid, all, categories, find, may_share_keys, resolve};
 pub use row::takes;
 pub use table::keys_of;
 

@@ -47,12 +47,10 @@ pub mod databases {
     pub use crate::commands::databases::{KEYSPACE, number};
 }
 
-/// The rows of the commands, for the server and the tests. Not for users: rows get new fields.
+/// The rows of the commands, for the server and the tests.
 pub mod rows {
     pub use crate::commands::row::{Invalid, Row};
     pub use crate::commands::scripts::host::EMULATED;
     pub use crate::commands::table::{all, find, resolve, runnable};
-    pub use crate::protocol::key_uses::{
-        Among, KeyUses, NO_KEY, NO_KEYS, READS, Use, WATCHED, keys,
-    };
+    pub use crate::protocol::key_uses::{KeyUses, NO_KEY, NO_KEYS, READS, Use, WATCHED, keys};
 }

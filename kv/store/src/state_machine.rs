@@ -298,7 +298,7 @@ impl View<'_> {
             transaction.query_in(view, reply);
             self.store.stopwatch().after_transaction(begun, self.store.meter().steps());
         } else if let Some(keys) = request.behind_name(transactions::WATCH) {
-            transactions::put_versions_in(view, keys, reply);
+            transactions::put_versions(view, keys, reply);
         } else if let Some(version) = mirror::known_version(&request) {
             mirror::answer(&self.store.state.users, version, reply);
         } else if let Some(lines) = request.behind_name(blocking_queries::LOOK) {

@@ -15,7 +15,6 @@ pub(crate) mod registry;
 pub mod rule;
 pub mod user;
 
-pub use checks::{Attempt, Denial};
 pub use checks::{Claim, Refusal};
 pub use permissions::Permissions;
 pub use registry::{DEFAULT_NAME, Users};

@@ -76,12 +76,6 @@ impl Inspection {
         Fetcher::up_to(self.segments.last().map(|segment| segment.sequence))
     }
 
-    /// Returns the position of the snapshot, with what the wall clocks showed then.
-    pub fn moment_of_snapshot(&self) -> Option<(LogPosition, WallTime)> {
-        let meta = self.snapshot.as_ref()?;
-        Some((meta.position, WallTime(meta.time.0.saturating_add_signed(meta.wall_ahead()))))
-    }
-
     /// Shows each entry after the snapshot, with what the wall clocks showed then.
     ///
     /// # Errors

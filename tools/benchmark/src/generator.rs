@@ -136,15 +136,6 @@ impl Generator {
         Ok((succeeded, self.findings))
     }
 
-    /// Keeps up the load until a request succeeds. Returns when that was, or `None` if none does
-    /// within `timeout`.
-    pub fn first_success(mut self, timeout: Duration) -> io::Result<Option<Instant>> {
-        self.began = Instant::now();
-        self.findings.window = 0..nanos(timeout);
-        self.keep_up(self.findings.window.end, |findings| findings.operations > 0)?;
-        Ok((self.findings.operations > 0).then(Instant::now))
-    }
-
     fn run(&mut self, stop: &AtomicBool) -> io::Result<()> {
         let processes = &self.load.processes.clone();
         let is_stopped = |_: &Findings| stop.load(Ordering::Relaxed);

@@ -44,7 +44,6 @@ use console::exit::{self, Failure};
 use console::signals;
 use servers::net::dns;
 
-pub use self::growth::loads::{disk_rate, idle_connections};
 pub use self::options::{Bench, Load};
 pub use self::samples::Sample;
 

@@ -1,7 +1,7 @@
 //! Reads that run where their client is, though another node leads: they see what was answered to
 //! anybody before, or are no older than their client allows.
 
-use servers::group::api::{ANY_STALENESS_WITH_LEADER, Outcome};
+use servers::group::api::{ANY_STALENESS_WITH_LEADER, NodeRefusal, Outcome};
 use states::Micros;
 
 use crate::bench::{Bench, command, every_forward, forwards, query};
@@ -174,6 +174,6 @@ fn a_node_that_is_cut_off_refuses_a_peek() {
         let late = bench.submit_aged(node, ANY_STALENESS_WITH_LEADER, vec![query("x")]);
         bench.run_for(1);
         assert_eq!(done(bench.outcome(early)), ["x=0"]);
-        assert!(matches!(bench.outcome(late), Some(Outcome::NoLeader { .. })));
+        assert_eq!(bench.outcome(late), Some(&Outcome::Refused(NodeRefusal::Behind)));
     }
 }

@@ -40,6 +40,6 @@ fn a_learner_keeps_commands_while_it_hears_no_leader() {
     bench.heal();
     bench.run_for(200);
     assert!(matches!(bench.outcome(forwarded), Some(Outcome::Uncertain { .. })));
-    assert_eq!(bench.outcome(refused), Some(&Outcome::Refused(NodeRefusal::NotAMember)));
+    assert!(matches!(bench.outcome(refused), Some(Outcome::NoLeader { .. })));
     assert!(matches!(bench.outcome(delayed), Some(Outcome::Done { .. })));
 }

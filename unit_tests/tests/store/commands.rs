@@ -142,33 +142,6 @@ fn each_example_is_a_request_for_its_row() {
     }
 }
 
-/// Users of the crate may call the action of a command themselves.
-#[test]
-fn the_action_of_each_released_command_is_that_of_its_row() {
-    let at = Applied { index: LogIndex(0), place: 0, time: LogTime(0) };
-    let [mut by_action, mut by_entry] = [(); 2].map(|()| Store::new());
-    by_action.raise_level(Level::NINTH);
-    by_entry.raise_level(Level::NINTH);
-    let mut writes = 0;
-    // Without an entry, a store has no common seed to draw from.
-    let is_repeatable = |row: &&rows::Row| !["spop", "eval"].contains(&row.name);
-    for row in rows::runnable().filter(|row| row.level <= Level::NINTH).filter(is_repeatable) {
-        let words = row.example(&mut |_| 0);
-        let request = arguments::encode(words.iter().map(Vec::as_slice));
-        let all = arguments::Arguments::again(&request);
-        let (command, mut rest) = commands::resolve(all, Level::NINTH).expect("a command");
-        assert_eq!((command.name, commands::categories(command)), (row.name, row.categories()));
-        if let commands::Action::Write(action) = command.action {
-            let (mut reply, mut expected) = (Vec::new(), Vec::new());
-            action(&mut by_action, &mut rest, &mut reply);
-            by_entry.apply(at, &request, &mut expected);
-            assert_eq!(reply.escape_ascii().to_string(), expected.escape_ascii().to_string());
-            writes += 1;
-        }
-    }
-    assert!(writes > 80 && by_action.digest() == by_entry.digest(), "{writes} writes");
-}
-
 #[test]
 fn keys_are_told_from_other_arguments() {
     let keys = |line| Some(commands::keys_of(&request(line))?.collect::<Vec<_>>().concat());

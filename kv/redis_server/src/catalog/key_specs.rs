@@ -2,7 +2,7 @@
 
 use store::commands::Keys;
 use store::reply;
-use store::rows::{Among, KeyUses, READS, Use};
+use store::rows::{KeyUses, READS, Use};
 
 use super::rows::Row;
 
@@ -33,16 +33,21 @@ use KeyPositions::{Behind, Counted, CountedPairs, Range, Streams, Unknown};
 
 const END: i64 = -1;
 
-/// Returns the places of the keys that no option introduces. `at` is the word after the name.
-fn places(keys: Keys, at: i64) -> Vec<KeyPositions> {
+/// Returns the places of the keys that no option introduces.
+fn places(row: &Row) -> Vec<KeyPositions> {
+    // The word after the name.
+    let at = row.name.split('|').count() as i64;
     let range = |first, last| Range { first, last, step: 1 };
-    match keys {
+    match row.keys.places {
         Keys::None | Keys::Unnamed => vec![],
         Keys::First | Keys::Sort | Keys::Radius => vec![range(at, at)],
         Keys::Two => vec![range(at, at + 1)],
         Keys::Rest => vec![range(at + 1, END)],
         Keys::All => vec![range(at, END)],
         Keys::Pairs => vec![Range { first: at, last: END, step: 2 }],
+        Keys::AllButLast => vec![range(at, END - 1)],
+        Keys::CountedPairs => vec![CountedPairs],
+        Keys::Streams => vec![Streams(i64::from(-row.arity) - 3)],
         Keys::Counted => vec![Counted(at)],
         Keys::FirstAndCounted => vec![range(at, at), Counted(at + 1)],
         Keys::Declared => vec![Counted(at + 1)],
@@ -51,12 +56,7 @@ fn places(keys: Keys, at: i64) -> Vec<KeyPositions> {
 
 pub fn of(row: &Row) -> Vec<KeySpec> {
     let KeyUses { places: keys, first: of_first, others: of_others, .. } = row.keys;
-    let mut places = match row.keys.among {
-        Among::All => places(keys, row.name.split('|').count() as i64),
-        Among::AllButLast => vec![Range { first: 1, last: END - 1, step: 1 }],
-        Among::CountedPairs => vec![CountedPairs],
-        Among::Streams => vec![Streams(i64::from(-row.arity) - 3)],
-    };
+    let mut places = places(row);
     if let [Range { first, last, step }] = places[..]
         && first != last
         && of_first != of_others

@@ -4,7 +4,7 @@
 use messages::Level;
 use store::arguments::{self, Arguments};
 use store::reply;
-use store::users::rule::{self, Change, Grant, MOST_WORDS, Rule, UNKNOWN_NAME};
+use store::users::rule::{self, Grant, MOST_WORDS, Rule, UNKNOWN_NAME};
 
 use crate::catalog::missing_commands;
 use crate::commands;
@@ -31,7 +31,7 @@ pub fn for_the_log(slot: Slot, request: &[u8]) -> Result<Vec<u8>, Vec<u8>> {
             reply::error_bytes(&mut error, &quoting(begin, first, "."));
             return Err(error);
         };
-        match Change::parse(&word, Level::NEWEST).and_then(check_commands) {
+        match Rule::parse(&word, Level::NEWEST).and_then(check_commands) {
             Ok(rules) => count += rules.max(1),
             Err(reason) => {
                 rule::refuse(&word, reason, &mut error);
@@ -68,11 +68,11 @@ fn hashed(word: &[u8]) -> Vec<u8> {
 }
 
 /// Checks the commands that a word names. Returns the number of its rules.
-fn check_commands(change: Change) -> Result<usize, &'static str> {
-    let rules = match change {
-        Change::Rule(rule) => vec![rule],
-        Change::Selector(rules) => rules,
-        Change::NoSelectors => Vec::new(),
+fn check_commands(word: Rule) -> Result<usize, &'static str> {
+    let rules = match word {
+        Rule::Selector(rules) => rules,
+        Rule::NoSelectors => Vec::new(),
+        rule => vec![rule],
     };
     let count = rules.len();
     rules.into_iter().try_for_each(check_command).map(|()| count)

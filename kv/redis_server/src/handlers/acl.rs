@@ -2,7 +2,7 @@
 //! `catalog::permissions` those that ask about commands.
 
 use store::reply::{self, NOT_AN_INTEGER};
-use store::users::{Denial, Permissions};
+use store::users::{Permissions, Refusal};
 
 use crate::connection_state::{Call, ConnectionState};
 use crate::replies;
@@ -40,7 +40,7 @@ pub fn too_many_arguments(name: &str, out: &mut Vec<u8>) {
 pub fn whoami(state: &mut ConnectionState, call: Call) {
     match state.login.name() {
         Some(name) => reply::bulk(call.out, &name),
-        None => Denial::Stranger.put(call.out),
+        None => Refusal::Stranger.put(call.out),
     }
 }
 

@@ -13,17 +13,16 @@ use crate::memory::element::Kind::{self, List, SortedSet};
 use crate::protocol::arguments::Arguments;
 use crate::protocol::categories::{BLOCKING, FAST, LIST, SORTED_SET};
 use crate::protocol::error::Result;
-use crate::protocol::key_uses::Among::AllButLast;
-use crate::protocol::key_uses::{INSERTS, TAKES, all_of, keys, unlike};
-use crate::protocol::keys::Keys::{Declared, Two};
+use crate::protocol::key_uses::{INSERTS, TAKES, keys, unlike};
+use crate::protocol::keys::Keys::{AllButLast, Declared, Two};
 use crate::protocol::numbers::timeout_in_seconds;
 use crate::protocol::{reply, scores};
 
 #[rustfmt::skip]
 pub const ROWS: &[Row] = &[
-    row("blpop", -3, TENTH, &[LIST, BLOCKING], all_of(AllButLast, TAKES), PerArgument, "m l 0.001")
+    row("blpop", -3, TENTH, &[LIST, BLOCKING], keys(AllButLast, TAKES), PerArgument, "m l 0.001")
         .writes(pop),
-    row("brpop", -3, TENTH, &[LIST, BLOCKING], all_of(AllButLast, TAKES), PerArgument, "l 0.001")
+    row("brpop", -3, TENTH, &[LIST, BLOCKING], keys(AllButLast, TAKES), PerArgument, "l 0.001")
         .writes(pop),
     row("blmove", 6, TENTH, &[LIST, BLOCKING], unlike(Two, TAKES, INSERTS), PerArgument, "l m left right 0.001")
         .grows(pop),
@@ -31,9 +30,9 @@ pub const ROWS: &[Row] = &[
         .grows(pop),
     row("blmpop", -5, TENTH, &[LIST, BLOCKING], keys(Declared, TAKES), PerArgument, "0.001 2 m l left count N")
         .writes(pop_several),
-    row("bzpopmin", -3, TENTH, &[SORTED_SET, FAST, BLOCKING], all_of(AllButLast, TAKES), PerArgument, "y z 0.001")
+    row("bzpopmin", -3, TENTH, &[SORTED_SET, FAST, BLOCKING], keys(AllButLast, TAKES), PerArgument, "y z 0.001")
         .writes(pop),
-    row("bzpopmax", -3, TENTH, &[SORTED_SET, FAST, BLOCKING], all_of(AllButLast, TAKES), PerArgument, "z 0.001")
+    row("bzpopmax", -3, TENTH, &[SORTED_SET, FAST, BLOCKING], keys(AllButLast, TAKES), PerArgument, "z 0.001")
         .writes(pop),
     row("bzmpop", -5, TENTH, &[SORTED_SET, BLOCKING], keys(Declared, TAKES), PerArgument, "0.001 2 y z max")
         .writes(pop_several),
@@ -52,7 +51,7 @@ pub struct BlockingPopArgs<'a> {
 impl<'a> BlockingPopArgs<'a> {
     pub fn parse(row: &Row, mut rest: Arguments<'a>) -> Result<BlockingPopArgs<'a>> {
         let kind = if row.stated.meets(LIST) { List } else { SortedSet };
-        let (mut keys, mut count, mut target) = (row.keys.within(rest.clone()), 1, None);
+        let (mut keys, mut count, mut target) = (row.keys.places.within(rest.clone()), 1, None);
         let mut timeout = rest.clone().last().unwrap_or_default();
         let mut end = if matches!(row.name, "blpop" | "bzpopmin") { Front } else { Back };
         if row.keys.places == Declared {

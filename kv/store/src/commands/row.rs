@@ -28,7 +28,6 @@ pub const THIRTEENTH: Level = Level::THIRTEENTH;
 
 /// A command, or a subcommand. The function `row` begins one.
 #[derive(Clone, Copy, Debug)]
-#[non_exhaustive]
 pub struct Row {
     /// The name in lower case, as error replies print it; `command|subcommand` for a subcommand.
     pub name: &'static str,
@@ -201,16 +200,6 @@ pub fn takes(arity: i32, count: usize) -> bool {
     if arity < 0 { count >= least } else { count == least }
 }
 
-/// Adds the categories that follow from those that a row states.
-pub fn completed(stated: Categories, name: &str, is_write: bool) -> Categories {
-    let access = match is_write {
-        _ if stated.meets(ADMIN.and(SCRIPTING).and(PUBSUB)) || name.ends_with("|help") => NONE,
-        true => WRITE,
-        false => READ,
-    };
-    stated.and(access).completed()
-}
-
 impl Row {
     pub(crate) const fn with(self, subcommands: &'static [Row]) -> Row {
         Row { subcommands, ..self }
@@ -267,9 +256,16 @@ impl Row {
         !matches!(self.price, Price::Forbidden)
     }
 
-    /// Returns all categories.
+    /// Returns the stated categories, and those that follow from them.
     pub fn categories(&self) -> Categories {
-        completed(self.stated, self.name, self.is_write())
+        let is_neither =
+            self.stated.meets(ADMIN.and(SCRIPTING).and(PUBSUB)) || self.name.ends_with("|help");
+        let access = match self.is_write() {
+            _ if is_neither => NONE,
+            true => WRITE,
+            false => READ,
+        };
+        self.stated.and(access).completed()
     }
 
     /// Returns what a request with these arguments after the name needs the right to.
@@ -313,21 +309,15 @@ pub enum Invalid {
 
 impl Invalid {
     /// Appends the error for the request.
-    pub fn put(self, request: Arguments, reply: &mut Vec<u8>) {
+    pub fn put(self, mut request: Arguments, reply: &mut Vec<u8>) {
         match self {
             Invalid::Unknown => reply::unknown_command(reply, request),
-            Invalid::For(row) => refuse(row.name, row.arity, request, reply),
+            Invalid::For(row) if takes(row.arity, request.len()) => {
+                request.next();
+                reply::unknown_subcommand(reply, &row.name.to_uppercase(), request.shift());
+            }
+            Invalid::For(row) => reply::wrong_arity(reply, row.name),
         }
-    }
-}
-
-/// Appends the error for a request with a wrong number of arguments or an unknown subcommand.
-pub fn refuse(name: &str, arity: i32, mut request: Arguments, reply: &mut Vec<u8>) {
-    if takes(arity, request.len()) {
-        request.next();
-        reply::unknown_subcommand(reply, &name.to_uppercase(), request.shift());
-    } else {
-        reply::wrong_arity(reply, name);
     }
 }
 

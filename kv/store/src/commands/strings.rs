@@ -13,10 +13,9 @@ use crate::protocol::arguments::Arguments;
 use crate::protocol::categories::{FAST, STRING};
 use crate::protocol::error::{Error, Result};
 use crate::protocol::key_uses::{
-    Among, CHANGES, CREATES, INSERTS, INSPECTS, KeyUses, READS, REPLACES, TAKES, UPDATES, Use, key,
-    key_by, keys,
+    CHANGES, CREATES, INSERTS, INSPECTS, READS, REPLACES, TAKES, UPDATES, Use, key, key_by, keys,
 };
-use crate::protocol::keys::Keys::{All, Pairs};
+use crate::protocol::keys::Keys::{All, CountedPairs, Pairs};
 use crate::protocol::limits::{FIRST_MAX_VALUE, MAX_VALUE};
 use crate::protocol::numbers::{at_least, integer};
 use crate::protocol::reply::{self, DECIMAL, SYNTAX_ERROR};
@@ -48,7 +47,7 @@ pub const ROWS: &[Row] = &[
         .tells("set").grows(mset),
     row("msetnx", -3, FIRST, &[STRING], keys(Pairs, CREATES), Free, "K N K N")
         .tells("set").grows(msetnx),
-    row("msetex", -4, TENTH, &[STRING], OF_MSETEX, Free, "2 K N K N ex 100000 | 1 K N xx keepttl")
+    row("msetex", -4, TENTH, &[STRING], keys(CountedPairs, REPLACES), Free, "2 K N K N ex 100000 | 1 K N xx keepttl")
         .tells("set").grows(msetex),
     row("incr", 2, FIRST, &[STRING, FAST], key(CHANGES), Free, "counter")
         .tells("incrby").grows(|store, call| step(store, call, 1)),
@@ -59,8 +58,6 @@ pub const ROWS: &[Row] = &[
     row("decrby", 3, FIRST, &[STRING, FAST], key(CHANGES), Free, "counter N")
         .tells("incrby").grows(decrby),
 ];
-
-const OF_MSETEX: KeyUses = KeyUses { among: Among::CountedPairs, ..keys(Pairs, REPLACES) };
 
 pub const TOO_LONG: &str = "ERR string exceeds maximum allowed size (proto-max-bulk-len)";
 pub const OVERFLOW: &str = "ERR increment or decrement would overflow";

@@ -116,7 +116,7 @@ pub fn keys_of(query: &[u8]) -> Option<impl Iterator<Item = &[u8]>> {
     Scope::take(&mut request);
     let named = find(request.clone().shift())?;
     let (row, arguments) = resolve(request, Level::NEWEST).unwrap_or((named, Arguments::none()));
-    row.keys.places.of(row.keys.within(arguments))
+    row.keys.places.of(arguments)
 }
 
 /// All commands.

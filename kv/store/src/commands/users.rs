@@ -13,7 +13,7 @@ use crate::protocol::key_uses::NO_KEYS;
 use crate::protocol::reply;
 use crate::protocol::user_id::UserId;
 use crate::users::registry::{DEFAULT_NAME, Users};
-use crate::users::rule::{self, Change};
+use crate::users::rule::{self, Rule};
 use crate::users::user::User;
 
 pub const ROWS: &[Row] = &[container("acl", NINTH, &[ADMIN], ACL)];
@@ -41,7 +41,7 @@ fn setuser(store: &mut Store, call: &mut Call) -> Result {
         }
     };
     for word in &mut call.arguments {
-        let changed = Change::parse(word, store.state.level).and_then(|change| user.change(change));
+        let changed = Rule::parse(word, store.state.level).and_then(|rule| user.change(rule));
         changed.map_err(|reason| rule::refusal(word, reason))?;
     }
     users.all.insert(id, Arc::new(user));

@@ -35,14 +35,6 @@ impl<'a> Arguments<'a> {
         first.is_some_and(|first| first.eq_ignore_ascii_case(name))
     }
 
-    /// Returns the first argument after the name, if `bytes` begin like a request. Decodes no more
-    /// than that.
-    pub fn first_behind_name(mut bytes: &[u8]) -> Option<&[u8]> {
-        take_number(&mut bytes)?;
-        take_argument(&mut bytes)?;
-        take_argument(&mut bytes)
-    }
-
     /// An empty list of arguments.
     pub fn none() -> Arguments<'a> {
         Arguments { left: 0, rest: &[] }
@@ -92,12 +84,6 @@ impl<'a> Arguments<'a> {
     pub fn encode(&self, out: &mut Vec<u8>) {
         put_number(out, self.left);
         out.extend_from_slice(self.rest);
-    }
-
-    /// Old name of [`encode`](Self::encode).
-    #[deprecated(note = "call `encode`")]
-    pub fn spell(&self, out: &mut Vec<u8>) {
-        self.encode(out);
     }
 
     /// Returns the next argument, or an empty one if there is none because the arity was not

@@ -2,7 +2,6 @@
 
 use crate::protocol::arguments::Arguments;
 use crate::protocol::keys::Keys;
-use crate::protocol::reply;
 
 /// The flags of a key.
 pub type Use = &'static [&'static str];
@@ -31,27 +30,11 @@ pub const CREATES: Use = &["OW", "insert"];
 /// Is the name of a shard's channel, which Redis places like a key.
 pub const NO_KEY: Use = &["not_key"];
 
-/// The arguments among which the [places](KeyUses::places) of keys count. [`Keys`] is released,
-/// and can get no further variant.
-#[derive(Clone, Copy, Debug, PartialEq, Eq)]
-pub enum Among {
-    /// All after the name.
-    All,
-    /// All but the last, which is a time-out.
-    AllButLast,
-    /// The first half of those behind `STREAMS`.
-    Streams,
-    /// As many pairs behind the first as that says.
-    CountedPairs,
-}
-
 /// The keys of a command, and what it may do with them.
 #[derive(Clone, Copy, Debug)]
 pub struct KeyUses {
     /// The arguments that are keys.
     pub places: Keys,
-    /// The arguments among which they count.
-    pub among: Among,
     /// The use of the first key.
     pub first: Use,
     /// The use of all further keys.
@@ -79,7 +62,7 @@ pub const fn keys(places: Keys, used: Use) -> KeyUses {
 
 /// The first key is used in one way, and the others in another.
 pub const fn unlike(places: Keys, first: Use, others: Use) -> KeyUses {
-    KeyUses { places, among: Among::All, first, others, by_options: None }
+    KeyUses { places, first, others, by_options: None }
 }
 
 /// The first argument is the only key, and options decide its use.
@@ -87,37 +70,7 @@ pub const fn key_by(options: fn(Arguments) -> Use) -> KeyUses {
     KeyUses { by_options: Some(options), ..key(&["RW", "access", "update", "variable_flags"]) }
 }
 
-/// All of some arguments are keys that are used alike.
-pub const fn all_of(among: Among, used: Use) -> KeyUses {
-    KeyUses { among, ..keys(Keys::All, used) }
-}
-
 impl KeyUses {
-    /// Returns those of the arguments after the name among which the places count.
-    #[inline]
-    pub fn within<'a>(&self, mut arguments: Arguments<'a>) -> Arguments<'a> {
-        match self.among {
-            Among::All => arguments,
-            Among::AllButLast => arguments.first(arguments.len().saturating_sub(1)),
-            Among::CountedPairs => {
-                let count = reply::parse_decimal(arguments.shift());
-                let count = count.filter(|count| (0..=arguments.len() as i64 / 2).contains(count));
-                arguments.first(2 * count.unwrap_or(0) as usize)
-            }
-            Among::Streams => {
-                while let Some(option) = arguments.next() {
-                    match &option.to_ascii_uppercase()[..] {
-                        b"STREAMS" => break,
-                        b"BLOCK" | b"COUNT" => _ = arguments.next(),
-                        b"GROUP" => _ = arguments.nth(1),
-                        _ => {}
-                    }
-                }
-                arguments.first(arguments.len() / 2)
-            }
-        }
-    }
-
     /// Returns the use of the first key and that of the others, in a request with these arguments
     /// after the name.
     pub fn uses(&self, arguments: Arguments) -> [Use; 2] {
@@ -126,6 +79,6 @@ impl KeyUses {
 
     /// Returns the keys among the arguments after the name.
     pub fn named<'a>(&self, arguments: Arguments<'a>) -> impl Iterator<Item = &'a [u8]> + use<'a> {
-        self.places.named(self.within(arguments))
+        self.places.named(arguments)
     }
 }

@@ -16,8 +16,14 @@ pub enum Keys {
     Rest,
     /// All.
     All,
+    /// All but the last, which is a timeout.
+    AllButLast,
     /// The first, the third and so on, each with its value behind it.
     Pairs,
+    /// As many pairs of a key and its value as the first says, behind that.
+    CountedPairs,
+    /// The first half of those behind `STREAMS`.
+    Streams,
     /// None, but the command acts on all keys of the store.
     Unnamed,
     /// As many behind the second as that says; but a script may act on any other key, too.
@@ -43,6 +49,7 @@ impl Keys {
     /// Returns the keys among the arguments after the name, whether or not the command acts on
     /// others.
     pub fn named(self, arguments: Arguments<'_>) -> impl Iterator<Item = &[u8]> {
+        let arguments = self.within(arguments);
         let counted = |at: usize| {
             let count = arguments.clone().nth(at).and_then(reply::parse_decimal);
             let count =
@@ -57,8 +64,8 @@ impl Keys {
             Keys::First => (0, 1, 1),
             Keys::Two => (0, 2, 1),
             Keys::Rest => (1, arguments.len(), 1),
-            Keys::All => (0, arguments.len(), 1),
-            Keys::Pairs => (0, arguments.len(), 2),
+            Keys::All | Keys::AllButLast | Keys::Streams => (0, arguments.len(), 1),
+            Keys::Pairs | Keys::CountedPairs => (0, arguments.len(), 2),
             Keys::Counted => counted(0),
             Keys::Declared | Keys::FirstAndCounted => counted(1),
             Keys::Sort => stored(1),
@@ -69,6 +76,32 @@ impl Keys {
             .clone()
             .take(has_first.into())
             .chain(arguments.skip(skipped).take(count).step_by(step))
+    }
+
+    /// Narrows the arguments after the name to the list of keys, where options, a count or a
+    /// timeout surround it. For other kinds of keys, returns all arguments.
+    #[inline]
+    pub(crate) fn within(self, mut arguments: Arguments<'_>) -> Arguments<'_> {
+        match self {
+            Keys::AllButLast => arguments.first(arguments.len().saturating_sub(1)),
+            Keys::CountedPairs => {
+                let count = reply::parse_decimal(arguments.shift());
+                let count = count.filter(|count| (0..=arguments.len() as i64 / 2).contains(count));
+                arguments.first(2 * count.unwrap_or(0) as usize)
+            }
+            Keys::Streams => {
+                while let Some(option) = arguments.next() {
+                    match &option.to_ascii_uppercase()[..] {
+                        b"STREAMS" => break,
+                        b"BLOCK" | b"COUNT" => _ = arguments.next(),
+                        b"GROUP" => _ = arguments.nth(1),
+                        _ => {}
+                    }
+                }
+                arguments.first(arguments.len() / 2)
+            }
+            _ => arguments,
+        }
     }
 }
 

@@ -201,11 +201,7 @@ pub fn revision_of_absent(version: &[u8]) -> Option<u64> {
 }
 
 /// Replies with an array of the keys' versions, as [`encode`] expects them.
-pub fn put_versions(store: &Store, keys: Arguments, reply: &mut Vec<u8>) {
-    put_versions_in(store.view(), keys, reply);
-}
-
-pub(crate) fn put_versions_in(view: View, keys: Arguments, reply: &mut Vec<u8>) {
+pub(crate) fn put_versions(view: View, keys: Arguments, reply: &mut Vec<u8>) {
     if let Err(denial) = check_watch(view, keys.clone()) {
         return denial.put(reply);
     }
@@ -282,10 +278,4 @@ fn is_unchanged(view: View, key: &[u8], version: &[u8]) -> Option<bool> {
             pair.is_some_and(|pair| pair.version.max(swapped) == version)
         }
     })
-}
-
-/// Old name of [`encode`].
-#[deprecated(note = "call `encode`")]
-pub fn spell<'a>(watched: Vec<&'a [u8]>, commands: impl Iterator<Item = &'a [u8]>) -> Vec<u8> {
-    encode(watched, commands)
 }

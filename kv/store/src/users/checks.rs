@@ -11,22 +11,7 @@ use crate::users::permissions::Permissions;
 use crate::users::registry::Users;
 use crate::users::rule::Access;
 
-/// A request, as far as permissions depend on it.
-#[derive(Clone, Debug)]
-pub struct Attempt<'a> {
-    /// The name of the command or subcommand.
-    pub name: &'static str,
-    /// All its categories.
-    pub categories: Categories,
-    /// The arguments that are keys.
-    pub keys: Keys,
-    /// Whether it may change the keys.
-    pub writes: bool,
-    /// The arguments after the name.
-    pub arguments: Arguments<'a>,
-}
-
-/// An [`Attempt`], which is released and can get no further field, with what each key needs.
+/// A request, as far as permissions depend on it: its command, and the access that its keys need.
 #[derive(Clone, Debug)]
 pub struct Claim<'a> {
     /// The name of the command or subcommand.
@@ -49,14 +34,7 @@ impl<'a> Claim<'a> {
         arguments: Arguments<'a>,
     ) -> Claim<'a> {
         let needed = keys.uses(arguments.clone()).map(Access::of);
-        Claim {
-            name,
-            arguments: keys.within(arguments),
-            categories,
-            keys: keys.places,
-            needed,
-            also_writes: false,
-        }
+        Claim { name, arguments, categories, keys: keys.places, needed, also_writes: false }
     }
 
     /// As before level 10: all keys are read, and a command that writes may change them all.
@@ -78,7 +56,9 @@ impl<'a> Claim<'a> {
     ) -> Result<(), (usize, Refusal<'a>)> {
         let Claim { name, categories, keys, needed, .. } = *self;
         let arguments = self.arguments.clone();
-        let may_run = |categories| permissions.may_run(name, categories, arguments.clone().shift());
+        // Rules of the form `+command|word` are matched against this argument.
+        let first = keys.within(arguments.clone()).shift();
+        let may_run = |categories| permissions.may_run(name, categories, first);
         if !(is_granted || (may_run(categories) && (!self.also_writes || may_run(WRITE)))) {
             return Err((0, Refusal::Command(name)));
         }
@@ -101,29 +81,6 @@ impl<'a> Claim<'a> {
 }
 
 /// The reason why a request is not executed.
-#[derive(Clone, Copy, Debug, PartialEq, Eq)]
-pub enum Denial<'a> {
-    /// The client has to log in, or its user was deleted.
-    Stranger,
-    /// The user may not run this command.
-    Command(&'static str),
-    /// The user may not access this key.
-    Key(&'a [u8]),
-}
-
-impl Denial<'_> {
-    /// Appends the error.
-    pub fn put(self, out: &mut Vec<u8>) {
-        match self {
-            Denial::Stranger => Refusal::Stranger,
-            Denial::Command(name) => Refusal::Command(name),
-            Denial::Key(key) => Refusal::Key(key),
-        }
-        .put(out);
-    }
-}
-
-/// A [`Denial`], which is released and can get no further variant, or the lack of a channel.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub enum Refusal<'a> {
     /// The client has to log in, or its user was deleted.
@@ -186,26 +143,7 @@ impl Users {
     /// Checks a request of a user.
     ///
     /// # Errors
-    /// If it must not be executed.
-    pub fn check<'a>(&self, id: UserId, attempt: Attempt<'a>) -> Result<(), Denial<'a>> {
-        let Attempt { name, categories, keys, writes, arguments } = attempt;
-        let claim = Claim {
-            name,
-            arguments,
-            categories,
-            keys,
-            needed: [Access::NONE; 2],
-            also_writes: false,
-        };
-        self.admit(id, claim.roughly(writes)).map_err(|refusal| match refusal {
-            Refusal::Stranger => Denial::Stranger,
-            Refusal::Command(name) => Denial::Command(name),
-            Refusal::Key(name) | Refusal::Channel(name) => Denial::Key(name),
-        })
-    }
-
-    /// Like [`check`](Users::check), and tells channels from keys. Of several selectors, the one
-    /// that got furthest gives the reason.
+    /// If it must not be executed. Of several selectors, the one that got furthest gives the reason.
     pub fn admit<'a>(&self, id: UserId, claim: Claim<'a>) -> Result<(), Refusal<'a>> {
         let user = self.get(id).ok_or(Refusal::Stranger)?;
         let operates = id == UserId::OPERATOR && claim.categories.meets(ADMIN);

@@ -8,7 +8,7 @@ use siphasher::sip::SipHasher13;
 
 use crate::protocol::arguments::{self, Arguments};
 use crate::protocol::user_id::UserId;
-use crate::users::rule::Change;
+use crate::users::rule::Rule;
 use crate::users::user::User;
 
 /// The name of the user that always exists.
@@ -81,7 +81,7 @@ impl Users {
         for part in parts {
             let mut words = Arguments::decode(part)?;
             let (id, mut user) = (id(words.next()?)?, User::new(words.next()?));
-            words.try_for_each(|word| user.change(Change::parse(word, Level::NEWEST)?)).ok()?;
+            words.try_for_each(|word| user.change(Rule::parse(word, Level::NEWEST)?)).ok()?;
             users.all.insert(id, Arc::new(user));
         }
         Some(users)

@@ -18,7 +18,7 @@ pub const MOST_WORDS: usize = 1024;
 /// The SHA-256 of a password, in lower-case hexadecimal digits.
 pub type PasswordHash = [u8; 64];
 
-/// One change of a user.
+/// One change of a user: a word of `ACL SETUSER`.
 #[derive(Clone, Debug)]
 pub enum Rule {
     /// An empty word, or one about a feature that needs no setting here.
@@ -45,14 +45,7 @@ pub enum Rule {
     AllCommands(bool),
     /// `+name` or `-name`.
     Commands(Grant),
-}
-
-/// A word of `ACL SETUSER`. [`Rule`] is released, and can get no further variant.
-#[derive(Clone, Debug)]
-pub enum Change {
-    /// A rule for the user itself.
-    Rule(Rule),
-    /// Rules in parentheses.
+    /// Rules in parentheses, each about commands, keys or channels.
     Selector(Vec<Rule>),
     /// `clearselectors`.
     NoSelectors,
@@ -105,19 +98,19 @@ pub struct Grant {
     pub category: Option<Categories>,
 }
 
-impl Change {
+impl Rule {
     /// Parses a word as a level does. A selector is one word, with blanks between its rules.
     ///
     /// # Errors
     /// The reason why it is no rule.
-    pub fn parse(word: &[u8], level: Level) -> Result<Change, &'static str> {
+    pub fn parse(word: &[u8], level: Level) -> Result<Rule, &'static str> {
         match word {
             [b'(', inner @ .., b')'] if level >= Level::TENTH => {
                 let words = inner.split(|byte| *byte == b' ').filter(|word| !word.is_empty());
                 if words.clone().nth(MOST_WORDS).is_some() {
                     return Err("The selector has too many rules");
                 }
-                let of_permissions = |word| match Rule::parse(word)? {
+                let of_permissions = |word| match Rule::parse_plain(word)? {
                     rule @ (Rule::Keys(_)
                     | Rule::NoKeys
                     | Rule::Channels(_)
@@ -126,31 +119,24 @@ impl Change {
                     | Rule::Commands(_)) => Ok(rule),
                     _ => Err(SYNTAX),
                 };
-                words.map(of_permissions).collect::<Result<_, _>>().map(Change::Selector)
+                words.map(of_permissions).collect::<Result<_, _>>().map(Rule::Selector)
             }
-            _ if word.eq_ignore_ascii_case(b"clearselectors") => Ok(Change::NoSelectors),
+            _ if word.eq_ignore_ascii_case(b"clearselectors") => Ok(Rule::NoSelectors),
             // Sessions keep replies, so those of level 9 stay as its program gives them.
             [b'(', ..] if level < Level::TENTH => Err("Selectors are not supported"),
-            _ => match Rule::parse(word)? {
+            _ => match Rule::parse_plain(word)? {
                 Rule::Keys(keys) if keys.access == Access::WRITE && level < Level::TENTH => {
                     Err("Keys that may be written but not read are not supported")
                 }
-                rule => Ok(Change::Rule(rule)),
+                rule => Ok(rule),
             },
         }
     }
-}
 
-impl Rule {
-    /// Parses a word.
-    ///
-    /// # Errors
-    /// The reason why it is no rule.
-    pub fn parse(word: &[u8]) -> Result<Rule, &'static str> {
+    /// Parses a word that is not about selectors.
+    fn parse_plain(word: &[u8]) -> Result<Rule, &'static str> {
         Ok(match &word.to_ascii_lowercase()[..] {
-            b"" | b"sanitize-payload" | b"skip-sanitize-payload" | b"clearselectors" => {
-                Rule::Nothing
-            }
+            b"" | b"sanitize-payload" | b"skip-sanitize-payload" => Rule::Nothing,
             b"reset" => Rule::Reset,
             b"on" => Rule::On(true),
             b"off" => Rule::On(false),

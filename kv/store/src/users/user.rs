@@ -1,7 +1,7 @@
 //! One user: passwords, and permissions for commands, keys and channels.
 
 use crate::users::permissions::Permissions;
-use crate::users::rule::{Change, PasswordHash, Rule};
+use crate::users::rule::{PasswordHash, Rule};
 
 /// Maximum number of passwords, patterns, rules for commands and selectors of one user.
 const MOST_RULES: usize = 1000;
@@ -33,16 +33,8 @@ impl User {
     }
 
     /// Applies a word of `ACL SETUSER`. After an error the user must not be used.
-    pub(crate) fn change(&mut self, change: Change) -> Result<(), &'static str> {
-        match change {
-            Change::Rule(rule) => self.apply(rule)?,
-            Change::Selector(rules) => {
-                let mut selector = Permissions::default();
-                rules.into_iter().try_for_each(|rule| selector.apply(rule))?;
-                self.selectors.push(selector);
-            }
-            Change::NoSelectors => self.selectors.clear(),
-        }
+    pub(crate) fn change(&mut self, rule: Rule) -> Result<(), &'static str> {
+        self.apply(rule)?;
         let permissions: usize = self.permissions().map(Permissions::count).sum();
         let count = self.passwords.len() + self.selectors.len() + permissions;
         if count > MOST_RULES { Err("A user has at most 1000 rules") } else { Ok(()) }
@@ -64,6 +56,12 @@ impl User {
                 let missing = "The password you are trying to remove from the user does not exist";
                 self.passwords.remove(place.ok_or(missing)?);
             }
+            Rule::Selector(rules) => {
+                let mut selector = Permissions::default();
+                rules.into_iter().try_for_each(|rule| selector.apply(rule))?;
+                self.selectors.push(selector);
+            }
+            Rule::NoSelectors => self.selectors.clear(),
             of_permissions => self.own.apply(of_permissions)?,
         }
         Ok(())

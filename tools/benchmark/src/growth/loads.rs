@@ -38,7 +38,7 @@ pub fn size(bed: &mut Bed<'_>, size: u64) -> anyhow::Result<()> {
 
 /// Returns how many bytes per second a file in this directory takes, if they are appended in chunks
 /// of 1 MiB that are each synced.
-pub fn disk_rate(directory: &Path, time: Duration) -> io::Result<f64> {
+fn disk_rate(directory: &Path, time: Duration) -> io::Result<f64> {
     let chunk: Vec<u8> = (0..1 << 20).map(|number| (number % 251) as u8).collect();
     let mut file = tempfile::tempfile_in(directory)?;
     let mut write = || file.write_all(&chunk).and_then(|()| file.sync_data());
@@ -99,7 +99,7 @@ pub fn idle(bed: &mut Bed<'_>, count: u64) -> anyhow::Result<()> {
 
 /// Opens `count` connections that the server has answered once, and makes sure that this process
 /// can open `others` more.
-pub fn idle_connections(
+fn idle_connections(
     address: SocketAddr,
     count: usize,
     others: usize,

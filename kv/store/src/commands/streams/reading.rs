@@ -21,16 +21,17 @@ use crate::memory::stream::{Id, Stream};
 use crate::protocol::arguments::Arguments;
 use crate::protocol::categories::{BLOCKING, STREAM};
 use crate::protocol::error::Result;
-use crate::protocol::key_uses::{Among, READS, all_of};
+use crate::protocol::key_uses::{READS, keys};
+use crate::protocol::keys::Keys;
 use crate::protocol::numbers::{integer, timeout_in_millis};
 use crate::protocol::reply::{self, SYNTAX_ERROR};
 
 #[rustfmt::skip]
 pub const ROWS: &[Row] = &[
-    row("xread", -4, TENTH, &[STREAM, BLOCKING], all_of(Among::Streams, READS), PerArgument,
+    row("xread", -4, TENTH, &[STREAM, BLOCKING], keys(Keys::Streams, READS), PerArgument,
         "count N streams x N | block 1 streams x w $ 0")
         .reads(xread),
-    row("xreadgroup", -7, TENTH, &[STREAM, BLOCKING], all_of(Among::Streams, READS), PerArgument,
+    row("xreadgroup", -7, TENTH, &[STREAM, BLOCKING], keys(Keys::Streams, READS), PerArgument,
         "group g K count N streams x > | group g K streams x 0 | group g K block 1 noack streams x >")
         .unpublished().writes(xreadgroup),
 ];
