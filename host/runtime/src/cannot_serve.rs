@@ -64,9 +64,9 @@ async fn find(embedded: &Embedded, admin: Arc<Admin>) -> Option<Error> {
 /// Returns the highest version of the application that one of these hosts has applied in a cluster.
 fn cluster_version(dialer: &Dialer, cluster: ClusterId, hosts: &[String]) -> Option<u32> {
     let version = |host: &String| {
-        let json = dialer.status(host, TIMEOUT).ok()?;
-        report::read(&json).filter(|report| report.cluster == cluster)?;
-        Some(report::embedded(&json)?.cluster_version)
+        let status = serde_json::from_slice(&dialer.status(host, TIMEOUT).ok()?).ok()?;
+        report::of(&status).filter(|report| report.cluster == cluster)?;
+        Some(status.embedded?.cluster_version)
     };
     hosts.iter().filter_map(version).max()
 }

@@ -1,9 +1,7 @@
 //! The status of a node and its peers, which is the reply to `RAFT.STATUS`.
 
-use admin::protocol::report::{self, Kinds};
 pub use admin::protocol::status::{
-    ClusterStatus, MemberStatus, Name, Names, Transfer, TroubleStatus, cluster_status,
-    more_failures,
+    ClusterStatus, MemberStatus, Name, Names, Transfer, TroubleStatus,
 };
 use admin::protocol::version;
 use console::exit::{self, Failure};
@@ -48,13 +46,5 @@ pub fn check_version(cluster: &mut Cluster) -> Result<(), Failure> {
     match cluster.call(&["RAFT.STATUS"]) {
         Ok(Reply::Bulk(json)) => Ok(version::check(cluster.address(), &json)?),
         Ok(_) | Err(_) => Ok(()),
-    }
-}
-
-/// Asks a cluster for the kinds of its members. The result is empty if no node answers.
-pub fn ask_kinds(cluster: &mut Cluster) -> Kinds {
-    match cluster.call(&["RAFT.STATUS"]) {
-        Ok(Reply::Bulk(json)) => report::kinds(&json),
-        Ok(_) | Err(_) => Kinds::new(),
     }
 }

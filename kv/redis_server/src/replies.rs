@@ -39,25 +39,15 @@ pub enum Next<'a> {
 
 impl<'a> Replies<'a> {
     /// Begins with the reply to the first operation.
-    pub fn new(outcome: Option<&'a Outcome>) -> Replies<'a> {
-        Replies::with(outcome, Unavailable::default())
-    }
-
-    /// Like [`new`](Self::new), with the first word of errors while no node leads.
-    pub fn with(outcome: Option<&'a Outcome>, unavailable: Unavailable) -> Replies<'a> {
-        let done = match outcome {
-            Some(Outcome::Done { replies, .. }) => replies.iter(),
-            _ => [].iter(),
-        };
-        Replies { outcome, unavailable, explanation: None, done }
-    }
-
-    /// Like [`new`](Self::new), with the errors of a server.
     pub(crate) fn of(outcome: Option<&'a Outcome>, server: &RedisServer) -> Replies<'a> {
         let refusal = outcome
             .filter(|it| matches!(**it, Outcome::Busy | Outcome::Refused(NodeRefusal::Witness)));
         let explanation = refusal.and_then(&server.explain);
-        Replies { explanation, ..Replies::with(outcome, server.settings.unavailable) }
+        let done = match outcome {
+            Some(Outcome::Done { replies, .. }) => replies.iter(),
+            _ => [].iter(),
+        };
+        Replies { outcome, unavailable: server.settings.unavailable, explanation, done }
     }
 
     /// Returns the reply to the next operation, which `asked` describes. If there is none, returns

@@ -295,7 +295,7 @@ impl View<'_> {
         let view = View { scope, ..self };
         if let Some(transaction) = Transaction::of(&request) {
             let begun = self.store.stopwatch().restart();
-            transaction.query_in(view, reply);
+            transaction.query(view, reply);
             self.store.stopwatch().after_transaction(begun, self.store.meter().steps());
         } else if let Some(keys) = request.behind_name(transactions::WATCH) {
             transactions::put_versions(view, keys, reply);

@@ -6,7 +6,9 @@ use std::path::{Path, PathBuf};
 use std::sync::Arc;
 use std::{io, slice};
 
-use messages::{Boot, ClusterId, Level, LogIndex, LogPosition, LogTime, Membership, NodeId, Term};
+use messages::{
+    Boot, ClusterId, Level, LogIndex, LogPosition, Membership, NodeId, SnapshotMeta, Term,
+};
 use rand::Rng;
 
 use crate::lifecycle::takeover::Plan;
@@ -36,35 +38,11 @@ pub struct Origin<'a> {
     pub chunks: &'a mut dyn FnMut() -> Box<dyn Chunks>,
 }
 
-/// A [`messages::SnapshotMeta`] without the fences and roles, which concern only the old members. Its name
-/// and fields are released API.
-#[derive(Clone, Debug, PartialEq, Eq, Hash)]
-#[expect(missing_docs, reason = "as in the other type")]
-pub struct SnapshotMeta {
-    pub position: LogPosition,
-    pub time: LogTime,
-    pub membership: Arc<Membership>,
-    pub level: Level,
-    pub wall: u64,
-}
-
-impl SnapshotMeta {
-    /// Drops the fences and roles.
-    pub fn of(meta: &messages::SnapshotMeta) -> SnapshotMeta {
-        let messages::SnapshotMeta { position, time, level, wall, .. } = *meta;
-        SnapshotMeta { position, time, membership: Arc::clone(&meta.membership), level, wall }
-    }
-
-    /// See [`messages::SnapshotMeta::wall_ahead`].
-    pub fn wall_ahead(&self) -> i64 {
-        self.for_members(Arc::clone(&self.membership)).wall_ahead()
-    }
-
-    fn for_members(&self, membership: Arc<Membership>) -> messages::SnapshotMeta {
-        let SnapshotMeta { position, time, level, wall, .. } = *self;
-        let (fences, roles) = Default::default();
-        messages::SnapshotMeta { position, time, membership, level, wall, fences, roles }
-    }
+/// Returns the metadata of another cluster's snapshot for a cluster with new members. Drops the
+/// fences and roles, which concern only the old members.
+fn for_members(meta: &SnapshotMeta, members: Membership) -> SnapshotMeta {
+    let (fences, roles) = Default::default();
+    SnapshotMeta { membership: members.into(), fences, roles, ..*meta }
 }
 
 /// Minimum number of positions between a backup and the cluster that begins with it; up to as many
@@ -118,7 +96,7 @@ pub fn create_cluster_from(
         identities.push(identity);
     }
     if let (Some(Origin { meta, chunks }), Some(first)) = (origin, identities.first()) {
-        let meta = meta.for_members(first.membership().into());
+        let meta = for_members(&meta, first.membership());
         fill(&mut disks, &identities, &meta, &mut *chunks(), options)?;
     }
     Ok(identities)
@@ -129,7 +107,7 @@ pub fn create_cluster_from(
 pub fn create_restored(
     disk: &mut impl Disk,
     identity: &Identity,
-    meta: &messages::SnapshotMeta,
+    meta: &SnapshotMeta,
     chunks: &mut dyn Chunks,
     superseded: BTreeSet<ClusterId>,
 ) -> Result<(), OpenError> {
@@ -141,7 +119,7 @@ pub fn create_restored(
 pub fn create_successor(
     disk: &mut impl Disk,
     identity: &Identity,
-    meta: &messages::SnapshotMeta,
+    meta: &SnapshotMeta,
     chunks: &mut dyn Chunks,
     (from, plan): (ClusterId, Option<&Plan>),
 ) -> Result<(), OpenError> {
@@ -158,11 +136,11 @@ pub fn create_successor(
 fn create_with_state(
     disk: &mut impl Disk,
     (identity, members): (&Identity, Membership),
-    meta: &messages::SnapshotMeta,
+    meta: &SnapshotMeta,
     chunks: &mut dyn Chunks,
     superseded: BTreeSet<ClusterId>,
 ) -> Result<(), OpenError> {
-    let mut meta = SnapshotMeta::of(meta).for_members(members.into());
+    let mut meta = for_members(meta, members);
     Arc::make_mut(&mut meta.roles).superseded = superseded;
     meta.position.index = restored_index(meta.position.index, identity.cluster);
     fill(slice::from_mut(disk), slice::from_ref(identity), &meta, chunks, &Options::default())
@@ -190,7 +168,7 @@ pub(super) fn remove_interrupted_restore(disk: &mut impl Disk) -> Result<(), Ope
 fn fill(
     disks: &mut [impl Disk],
     identities: &[Identity],
-    meta: &messages::SnapshotMeta,
+    meta: &SnapshotMeta,
     chunks: &mut dyn Chunks,
     options: &Options,
 ) -> Result<(), OpenError> {

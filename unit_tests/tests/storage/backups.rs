@@ -106,10 +106,7 @@ fn a_cluster_that_begins_with_a_state_has_ids_and_positions_of_its_own() {
             vec![FenceRecord { node: NodeId(2), index: LogIndex(3), emptied_at: LogTime(9) }];
         let meta = SnapshotMeta { level: Level::NINTH, fences, ..meta(at(5, 3)) };
         let mut chunks = || one_chunk(b"state".to_vec());
-        let origin = Origin {
-            meta: servers::lifecycle::creation::SnapshotMeta::of(&meta),
-            chunks: &mut chunks,
-        };
+        let origin = Origin { meta: meta.clone(), chunks: &mut chunks };
         let options = Options::default();
         let identities =
             create_cluster_from(Some(origin), &initial_members, &options).expect("room");

@@ -54,14 +54,16 @@ impl Dialer {
     /// Fails if the embedded node at this address is known to run a program that is too old for the
     /// cluster. As a member it would stop, and hold back the next version.
     pub fn check_program(&self, address: &str, cluster: &ClusterStatus) -> Result<(), Failure> {
-        let ask = |address| self.status(address, SET_UP).unwrap_or_default();
-        let json = ask(address);
-        let (Some(new), Some(leader)) = (report::embedded(&json), &cluster.leader_address) else {
+        let ask = |address| {
+            serde_json::from_slice::<ClusterStatus>(&self.status(address, SET_UP).ok()?).ok()
+        };
+        let Some(own) = ask(address) else { return Ok(()) };
+        let (Some(new), Some(leader)) = (&own.embedded, &cluster.leader_address) else {
             return Ok(());
         };
-        let needed = report::embedded(&ask(leader)).map_or(0, |it| it.cluster_version);
+        let needed = ask(leader).and_then(|it| it.embedded).map_or(0, |it| it.cluster_version);
         // A node without a row of its own seems to support only the first level.
-        let supported = report::read(&json).map(|it| it.supported).filter(|it| *it > Level::FIRST);
+        let supported = report::of(&own).map(|it| it.supported).filter(|it| *it > Level::FIRST);
         let why = match (new.application_version, supported, cluster.level) {
             (own, ..) if own < needed => {
                 format!(

@@ -5,7 +5,7 @@ use console::exit::{self, Failure};
 use super::dialer::{Dialer, TIMEOUT};
 use super::members::{Plan, named};
 use crate::protocol::report;
-use crate::protocol::standby::{HAS_JOINING, HAS_NONE, HAS_WITNESS, Standbys};
+use crate::protocol::standby::{HAS_JOINING, HAS_NONE, HAS_WITNESS};
 use crate::protocol::status::ClusterStatus;
 
 impl Dialer {
@@ -49,8 +49,9 @@ impl Dialer {
                 format!("the leader, at {leader}, does not answer: {why}"),
             )
         })?;
-        let (Standbys { lags }, now) =
-            (serde_json::from_slice(&json).unwrap_or_default(), report::read(&json));
+        let status = serde_json::from_slice::<ClusterStatus>(&json).ok();
+        let now = status.as_ref().and_then(report::of);
+        let lags = status.map(|it| it.standby_lag_ms).unwrap_or_default();
         if now.as_ref().is_some_and(|now| !now.witnesses.is_empty()) {
             return Err(Failure::new(exit::FAILED, HAS_WITNESS));
         }

@@ -6,7 +6,7 @@ use servers::storage::retention::DiskUsage;
 use crate::protocol::exposition::{Page, seconds};
 
 /// The key `disk` in the reply to `RAFT.STATUS`.
-#[derive(Clone, Copy, Debug, Serialize, Deserialize)]
+#[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize, Deserialize)]
 pub struct DiskStatus {
     /// Free space, including what the node would free.
     pub available_bytes: Option<u64>,

@@ -53,15 +53,6 @@ impl Health {
         }
     }
 
-    /// Returns the verdict in a reply to `RAFT.STATUS`. Only leaders give one.
-    pub fn read(json: &[u8]) -> Option<Health> {
-        #[derive(Deserialize)]
-        struct Reply {
-            health: Health,
-        }
-        serde_json::from_slice(json).ok().map(|reply: Reply| reply.health)
-    }
-
     /// Returns why writes do not work, unless they do or this version does not know the reason.
     pub fn obstacle(&self) -> Option<Obstacle> {
         Obstacle::ALL.into_iter().find(|it| Some(it.name()) == self.obstacle.as_deref())

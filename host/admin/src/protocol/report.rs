@@ -11,36 +11,16 @@ use servers::lifecycle::takeover::{Sites, Summary};
 use servers::lifecycle::{PeerReport, Report};
 use states::Micros;
 
-use crate::protocol::archives::ArchiveStatus;
-use crate::protocol::disk::DiskStatus;
-use crate::protocol::health::Health;
-use crate::protocol::protection::Locks;
-use crate::protocol::standby::{self, Lags};
+use crate::protocol::standby;
 use crate::protocol::status::{ClusterStatus, MemberStatus, Name, Names};
 use crate::protocol::takeover::recorded::{Id, ids};
 
 /// The kinds of the members, by name.
 pub type Kinds = BTreeMap<String, NodeKind>;
 
-#[derive(Serialize, Deserialize)]
-struct Reply {
-    #[serde(flatten)]
-    status: ClusterStatus,
-    lifecycle: Extension,
-    #[serde(default, skip_serializing_if = "Option::is_none")]
-    health: Option<Health>,
-    disk: Option<DiskStatus>,
-    #[serde(default, skip_serializing_if = "Vec::is_empty")]
-    archives: Vec<ArchiveStatus>,
-    #[serde(default, skip_serializing_if = "Lags::is_empty")]
-    standby_lag_ms: Lags,
-    protection: Locks,
-    #[serde(flatten)]
-    embedded: Option<Embedded>,
-}
-
-#[derive(Serialize, Deserialize)]
-struct Extension {
+/// The key `lifecycle` in the reply to `RAFT.STATUS`.
+#[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
+pub struct Lifecycle {
     #[serde(with = "IntegrityName")]
     integrity: Integrity,
     recovering: bool,
@@ -63,7 +43,7 @@ struct Extension {
 }
 
 /// A [`Summary`] in JSON.
-#[derive(Serialize, Deserialize)]
+#[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
 struct Takeover {
     tentative: bool,
     stopped: bool,
@@ -86,25 +66,8 @@ enum IntegrityName {
     Diverged,
 }
 
-/// What an embedded node adds to its status. The store has none of it.
-#[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
-pub struct Embedded {
-    /// The application's name.
-    pub application: String,
-    /// The application's version in this node's program.
-    pub application_version: u32,
-    /// The application's version in the log, as far as this node has applied it.
-    pub cluster_version: u32,
-    /// The library's version.
-    pub raft_version: String,
-}
-
-/// Returns what an embedded node has added to its reply to `RAFT.STATUS`.
-pub fn embedded(json: &[u8]) -> Option<Embedded> {
-    serde_json::from_slice(json).ok()
-}
-
-/// Returns the application in a reply to `RAFT.STATUS`, or `None` for the store.
+/// Returns the application in a reply to `RAFT.STATUS`, or `None` for the store. The reply may also
+/// be the offer of a node that has no cluster yet.
 pub fn application(json: &[u8]) -> Option<String> {
     Some(
         serde_json::from_slice::<serde_json::Value>(json)
@@ -115,20 +78,16 @@ pub fn application(json: &[u8]) -> Option<String> {
     )
 }
 
-/// Returns the reply to `RAFT.STATUS`.
+/// Returns the reply to `RAFT.STATUS`: `named`, completed with the standbys and the lifecycle.
 pub fn write(
-    (named, health): (ClusterStatus, Option<Health>),
+    named: ClusterStatus,
     (status, check, summary): (&Status, &SelfCheck, Summary),
     needed_capacity: u64,
-    protection: Locks,
-    embedded: Option<Embedded>,
-    disk: Option<DiskStatus>,
-    archives: Vec<ArchiveStatus>,
 ) -> String {
     let hex = |number: u64| format!("{number:016x}");
     let in_ms = |(node, ago): (&NodeId, &Micros)| (hex(node.0), ago.0 / 1_000);
     let in_hex = |(node, incarnation): (&NodeId, &Boot)| (hex(node.0), hex(incarnation.0));
-    let lifecycle = Extension {
+    let lifecycle = Lifecycle {
         integrity: check.integrity,
         recovering: status.forgetful,
         emptied_ago_ms: check.emptied_ago.iter().map(in_ms).collect(),
@@ -149,16 +108,7 @@ pub fn write(
         },
     };
     let standby_lag_ms = standby::lags(&named, status, check);
-    let reply = Reply {
-        status: named,
-        lifecycle,
-        health,
-        disk,
-        archives,
-        standby_lag_ms,
-        protection,
-        embedded,
-    };
+    let reply = ClusterStatus { lifecycle: Some(lifecycle), standby_lag_ms, ..named };
     serde_json::to_string(&reply).expect("strings and numbers only")
 }
 
@@ -171,8 +121,12 @@ pub fn own(names: &Names, status: &Status, check: SelfCheck) -> Report {
 
 /// Reads a reply to `RAFT.STATUS`.
 pub fn read(json: &[u8]) -> Option<Report> {
-    let Reply { status, lifecycle: extension, standby_lag_ms, .. } =
-        serde_json::from_slice(json).ok()?;
+    of(&serde_json::from_slice(json).ok()?)
+}
+
+/// Returns the report that a node's status contains.
+pub fn of(status: &ClusterStatus) -> Option<Report> {
+    let lifecycle = status.lifecycle.as_ref()?;
     let rows = status.members.iter().map(|row| Some((NodeId(id(&row.id)?), row)));
     let rows: BTreeMap<NodeId, &MemberStatus> = rows.collect::<Option<_>>()?;
     let named = |name: &str| rows.iter().find(|(_, row)| row.name == name).map(|(node, _)| *node);
@@ -182,8 +136,8 @@ pub fn read(json: &[u8]) -> Option<Report> {
     // A node that was removed has no row of its own.
     let node = named(&status.node).unwrap_or_default();
     let own = rows.get(&node);
-    let voters = extension.voters.iter().map(|node| id(node).map(NodeId)).collect::<Option<_>>()?;
-    let emptied = extension.emptied_ago_ms.iter();
+    let voters = lifecycle.voters.iter().map(|node| id(node).map(NodeId)).collect::<Option<_>>()?;
+    let emptied = lifecycle.emptied_ago_ms.iter();
     Some(Report {
         cluster: ClusterId(id(&status.cluster)?),
         node,
@@ -191,25 +145,25 @@ pub fn read(json: &[u8]) -> Option<Report> {
         leader: status.leader.as_deref().and_then(named),
         level: status.level.map_or(Level::FIRST, Level),
         supported: own.and_then(|own| own.level).map_or(Level::FIRST, Level),
-        integrity: extension.integrity,
+        integrity: lifecycle.integrity,
         is_disputed: false,
-        is_recovering: extension.recovering,
+        is_recovering: lifecycle.recovering,
         last: LogIndex(own.and_then(|own| own.last).unwrap_or(0)),
         commit: LogIndex(own.and_then(|own| own.commit).unwrap_or(0)),
         members: rows.iter().map(|(node, row)| contact(*node, row)).collect(),
         voters,
-        witnesses: nodes(&|row| extension.witnesses.contains(&row.id)),
-        standbys: nodes(&|row| standby_lag_ms.contains_key(&row.name)),
+        witnesses: nodes(&|row| lifecycle.witnesses.contains(&row.id)),
+        standbys: nodes(&|row| status.standby_lag_ms.contains_key(&row.name)),
         heirs: BTreeSet::new(),
-        superseded: ids(&extension.superseded),
+        superseded: ids(&lifecycle.superseded),
         takeover: Summary {
-            is_tentative: extension.takeover.tentative,
-            is_superseded: extension.takeover.stopped,
-            successor: extension.takeover.successor.map(ClusterId::from),
-            is_closed: extension.takeover.closed,
-            is_configured_standby: extension.takeover.configured_standby,
-            abandoned: ids(&extension.takeover.abandoned),
-            sites: extension.takeover.sites.clone(),
+            is_tentative: lifecycle.takeover.tentative,
+            is_superseded: lifecycle.takeover.stopped,
+            successor: lifecycle.takeover.successor.map(ClusterId::from),
+            is_closed: lifecycle.takeover.closed,
+            is_configured_standby: lifecycle.takeover.configured_standby,
+            abandoned: ids(&lifecycle.takeover.abandoned),
+            sites: lifecycle.takeover.sites.clone(),
         },
         members_version: status.members_version.unwrap_or(0),
         is_changing: status.changing,
@@ -217,20 +171,13 @@ pub fn read(json: &[u8]) -> Option<Report> {
         peers: rows
             .iter()
             .filter(|(id, _)| **id != node)
-            .map(|(id, row)| (*id, peer(row, &extension)))
+            .map(|(id, row)| (*id, peer(row, lifecycle)))
             .collect(),
         emptied_ago: emptied
             .filter_map(|(node, ms)| Some((NodeId(id(node)?), span(*ms))))
             .collect(),
-        needed_capacity: extension.needed_capacity,
+        needed_capacity: lifecycle.needed_capacity,
     })
-}
-
-/// Returns the kind of each member in a reply to `RAFT.STATUS`, by the member's name. Unlike the
-/// role in a member's row, it is also known while the member is silent.
-pub fn kinds(json: &[u8]) -> Kinds {
-    let Some(report) = read(json) else { return Kinds::new() };
-    report.members.iter().map(|member| (member.name.clone(), report.kind_of(member.node))).collect()
 }
 
 /// Parses an id or an incarnation, as a status has it.
@@ -244,9 +191,9 @@ fn contact(node: NodeId, row: &MemberStatus) -> Contact {
     Contact { node, name, peer, client: row.address.clone() }
 }
 
-fn peer(row: &MemberStatus, extension: &Extension) -> PeerReport {
+fn peer(row: &MemberStatus, lifecycle: &Lifecycle) -> PeerReport {
     PeerReport {
-        counted_incarnation: extension
+        counted_incarnation: lifecycle
             .counted_boots
             .get(&row.id)
             .and_then(|incarnation| id(incarnation))
@@ -254,7 +201,7 @@ fn peer(row: &MemberStatus, extension: &Extension) -> PeerReport {
         incarnation: row.boot.as_deref().and_then(id).map(Boot),
         heard_ago: row.lag_ms.map(span),
         frames: row.frames.unwrap_or(0),
-        is_one_way: extension.one_way.contains(&row.id),
+        is_one_way: lifecycle.one_way.contains(&row.id),
     }
 }
 

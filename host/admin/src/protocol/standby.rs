@@ -3,7 +3,6 @@
 use std::collections::{BTreeMap, BTreeSet};
 
 use messages::NodeId;
-use serde::Deserialize;
 use servers::group::api::Status;
 use servers::group::health::member_health::SelfCheck;
 
@@ -23,14 +22,6 @@ pub(crate) const HAS_JOINING: &str = "a node is still being added as a voter: wa
 
 /// The names of the standbys. A leader tells by how many milliseconds each is behind.
 pub type Lags = BTreeMap<String, Option<u64>>;
-
-/// The part of the reply to `RAFT.STATUS` that is about standbys.
-#[derive(Default, Deserialize)]
-pub struct Standbys {
-    /// The standbys.
-    #[serde(default, rename = "standby_lag_ms")]
-    pub lags: Lags,
-}
 
 /// Returns the rows of these members.
 pub(crate) fn rows<'a>(

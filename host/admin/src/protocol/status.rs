@@ -10,7 +10,12 @@ use serde::{Deserialize, Serialize};
 use servers::group::api::{Status, Trouble, WrongClock};
 use states::Role;
 
-pub use servers::group::status::more_failures;
+use crate::protocol::archives::ArchiveStatus;
+use crate::protocol::disk::DiskStatus;
+use crate::protocol::health::Health;
+use crate::protocol::protection::Locks;
+use crate::protocol::report::{self, Kinds, Lifecycle};
+use crate::protocol::standby::Lags;
 
 /// Names and addresses that complete a node's status.
 #[derive(Clone, Debug, PartialEq, Eq)]
@@ -130,6 +135,49 @@ pub struct ClusterStatus {
     #[serde(default)]
     #[doc(alias = "warnings")]
     pub troubles: Vec<TroubleStatus>,
+    /// What other nodes need to know to bootstrap, heal and take over; see [`report::of`].
+    #[serde(skip_serializing_if = "Option::is_none")]
+    pub lifecycle: Option<Lifecycle>,
+    /// The verdict on the cluster. Only a leader gives one.
+    #[serde(skip_serializing_if = "Option::is_none")]
+    pub health: Option<Health>,
+    /// The node's free disk space and retained history.
+    #[serde(skip_serializing_if = "Option::is_none")]
+    pub disk: Option<DiskStatus>,
+    /// What archivers have reported to the node.
+    #[serde(default, skip_serializing_if = "Vec::is_empty")]
+    pub archives: Vec<ArchiveStatus>,
+    /// The standbys.
+    #[serde(default, skip_serializing_if = "Lags::is_empty")]
+    pub standby_lag_ms: Lags,
+    /// The kinds of protection that the node requires.
+    #[serde(default, skip_serializing_if = "Locks::is_empty")]
+    pub protection: Locks,
+    /// The application of an embedded node; `None` for the store.
+    #[serde(flatten)]
+    pub embedded: Option<Embedded>,
+}
+
+impl ClusterStatus {
+    /// Returns the kind of each member, by the member's name. Unlike the role in a member's row, it
+    /// is also known while the member is silent.
+    pub fn kinds(&self) -> Kinds {
+        let Some(report) = report::of(self) else { return Kinds::new() };
+        report.members.iter().map(|it| (it.name.clone(), report.kind_of(it.node))).collect()
+    }
+}
+
+/// What an embedded node adds to its status.
+#[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
+pub struct Embedded {
+    /// The application's name.
+    pub application: String,
+    /// The application's version in this node's program.
+    pub application_version: u32,
+    /// The application's version in the log, as far as this node has applied it.
+    pub cluster_version: u32,
+    /// The library's version.
+    pub raft_version: String,
 }
 
 /// A lasting problem.
@@ -210,7 +258,8 @@ pub struct Transfer {
     pub of: u64,
 }
 
-/// Returns the status with names and addresses, without limits.
+/// Returns the status with names and addresses. The caller adds the fields that `status` cannot
+/// supply, such as the limits.
 pub fn cluster_status(status: &Status, names: &Names) -> ClusterStatus {
     let own = names.find(status, status.id);
     let leader = status.leader.and_then(|leader| names.find(status, leader));
@@ -232,6 +281,13 @@ pub fn cluster_status(status: &Status, names: &Names) -> ClusterStatus {
         members: members.iter().map(|member| row(member, status, names)).collect(),
         limits: Vec::new(),
         troubles: status.troubles.iter().map(|each| warning(each, status, names)).collect(),
+        lifecycle: None,
+        health: None,
+        disk: None,
+        archives: Vec::new(),
+        standby_lag_ms: Lags::new(),
+        protection: Locks::new(),
+        embedded: None,
     }
 }
 

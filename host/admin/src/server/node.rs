@@ -27,8 +27,8 @@ use crate::client::dialer::Dialer;
 use crate::protocol::health::Obstacle;
 use crate::protocol::history::history_json;
 use crate::protocol::protection::{self, Locks};
-use crate::protocol::report::{self, Embedded};
-use crate::protocol::status::{self, ClusterStatus, Names};
+use crate::protocol::report;
+use crate::protocol::status::{self, ClusterStatus, Embedded, Names};
 use crate::server::archives::Archives;
 use crate::server::commands::{self, AdministeredNode, MembershipRestrictions, View};
 use crate::server::metrics;
@@ -181,15 +181,15 @@ impl Admin {
         let (_, check) = self.mailbox.published().checked_status();
         let mut locks = self.settings.locks.clone();
         locks.insert(protection::USERS.to_owned(), is_locked_by_users);
-        report::write(
-            (self.named(&status, limits), self.health(obstacle)),
-            (&status, &check, self.takeover_summary(&status)),
-            needed_capacity,
-            locks,
-            self.embedded(),
-            Some(self.mailbox.published().disk_usage().into()),
-            self.archives().all(),
-        )
+        let named = ClusterStatus {
+            health: self.health(obstacle),
+            disk: Some(self.mailbox.published().disk_usage().into()),
+            archives: self.archives().all(),
+            protection: locks,
+            embedded: self.embedded(),
+            ..self.named(&status, limits)
+        };
+        report::write(named, (&status, &check, self.takeover_summary(&status)), needed_capacity)
     }
 
     /// Returns the reply to `RAFT.HISTORY`.

@@ -19,9 +19,8 @@ pub(crate) use self::host::watch_lag;
 pub use self::ring::Ring;
 use crate::protocol::archives::ArchiveStatus;
 use crate::protocol::health::Health;
-use crate::protocol::report::Embedded;
 use crate::protocol::standby::Lags;
-use crate::protocol::status::{ClusterStatus, MemberStatus};
+use crate::protocol::status::{ClusterStatus, Embedded, MemberStatus};
 
 /// Maximum size of the record, in bytes.
 const MOST_BYTES: usize = 2 << 20;

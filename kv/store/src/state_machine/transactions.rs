@@ -54,11 +54,6 @@ pub struct Transaction<'a> {
 }
 
 impl<'a> Transaction<'a> {
-    /// Decodes a transaction; `None` for any other request.
-    pub fn decode(bytes: &'a [u8]) -> Option<Transaction<'a>> {
-        Transaction::of(&Arguments::decode(bytes)?)
-    }
-
     /// Returns the transaction that a request is, without its scope: each command has its own.
     #[inline]
     pub fn of(request: &Arguments<'a>) -> Option<Transaction<'a>> {
@@ -99,11 +94,7 @@ impl<'a> Transaction<'a> {
     }
 
     /// Executes a transaction that only reads.
-    pub fn query(self, store: &Store, reply: &mut Vec<u8>) {
-        self.query_in(store.view(), reply);
-    }
-
-    pub(crate) fn query_in(self, view: View, reply: &mut Vec<u8>) {
+    pub(crate) fn query(self, view: View, reply: &mut Vec<u8>) {
         let (begin, held) = (reply.len(), view.store.meter().held());
         if self.begin(view, reply) {
             for command in self.commands {
@@ -182,11 +173,6 @@ fn discard(reason: &Error, begin: usize, reply: &mut Vec<u8>) {
     reply.truncate(begin);
     let text = [b"EXECABORT Transaction discarded because of: ", reason.text()].concat();
     reply::error_bytes(reply, &text);
-}
-
-/// Returns the keys whose versions a query asks for; `None` for any other query.
-pub fn watched_keys(query: &[u8]) -> Option<Arguments<'_>> {
-    Arguments::decode(query)?.behind_name(WATCH)
 }
 
 /// Returns a query for the versions of keys.

@@ -13,7 +13,7 @@ use config::{Address, Transport};
 use console::exit::Failure;
 use console::logging;
 use console::progress::Progress;
-use servers::lifecycle::creation::{self, Origin};
+use servers::lifecycle::creation::Origin;
 use servers::storage::backup;
 
 use super::state::now;
@@ -51,8 +51,7 @@ pub fn create_cluster(
     }
     let mut progress = Progress::default();
     progress.begin("writing the nodes' data");
-    let meta = creation::SnapshotMeta::of(&content.meta);
-    let origin = Origin { meta, chunks: &mut || content.chunks() };
+    let origin = Origin { meta: content.meta.clone(), chunks: &mut || content.chunks() };
     let cluster = create::create_cluster(Some(origin), directory, members, transport, protection)?;
     drop(progress);
     cluster

@@ -9,7 +9,6 @@ use std::time::{Duration, Instant};
 use std::{mem, thread};
 
 use admin::client::members::{Newcomer, Plan, named};
-use admin::protocol::health::Health;
 use client::cluster::Cluster;
 use client::login;
 use client::status::{self, ClusterStatus, MemberStatus};
@@ -53,8 +52,7 @@ pub fn member(options: Member) -> anyhow::Result<()> {
 
 fn list(options: &MemberList) -> anyhow::Result<()> {
     let status = status::ask_leader(&mut Cluster::new(options.at.as_deref())?)?;
-    let leader = status.leader_address.as_deref().or(options.at.as_deref());
-    let kinds = status::ask_kinds(&mut Cluster::new(leader)?);
+    let kinds = status.kinds();
     let mut table = Table::new();
     table.load_style(presets::NOTHING);
     table.set_header(["node", "clients at", "nodes at", "part", "entries"]);
@@ -119,10 +117,8 @@ pub(super) fn carry_out(
     status: &ClusterStatus,
     plan: &Plan,
 ) -> anyhow::Result<()> {
-    let leader = status.leader_address.as_deref().unwrap_or_default();
-    let json = login::dialer().status(leader, RETRY_TIMEOUT).unwrap_or_default();
     // Without a verdict, the plan assumes that all links work. The leader checks the change again.
-    print::text(plan.text(status, &Health::read(&json).unwrap_or_default()))?;
+    print::text(plan.text(status, &status.health.clone().unwrap_or_default()))?;
     if !is_confirmed(change)? {
         return Ok(());
     }

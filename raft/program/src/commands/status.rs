@@ -9,12 +9,13 @@ use std::thread;
 use std::time::Duration;
 
 use admin::protocol::archives::ArchiveStatus;
+use admin::protocol::disk::DiskStatus;
 use admin::protocol::health::Health;
-use admin::protocol::report::Embedded;
-use admin::protocol::standby::{Lags, Standbys};
+use admin::protocol::protection::Locks;
+use admin::protocol::status::Embedded;
+use client::Client;
 use client::cluster::Cluster;
 use client::status::{self, ClusterStatus, MemberStatus};
-use client::{Client, login};
 use comfy_table::{CellAlignment, Table, presets};
 use config::limits::Limit;
 use console::exit::{self, Failure};
@@ -23,21 +24,17 @@ use jiff::{SignedDuration, Timestamp};
 use messages::{Level, NodeKind};
 use testbed::view::Info;
 
-use crate::diagnosis::summary::{Recovery, archive_lines, newest_reports, warnings};
+use crate::diagnosis::summary::{archive_lines, newest_reports, warnings};
 use crate::diagnosis::survey::{self, Survey};
 use crate::node::protection;
 use crate::options;
 use crate::terminal::screen;
 
-/// Maximum time for the leader to tell the lag of its standbys.
-const LAG_TIMEOUT: Duration = Duration::from_secs(2);
-
 /// The program of each member, by the member's name. Only the member itself knows it.
 type Versions = BTreeMap<String, Program>;
 
 enum Program {
-    /// The store, in this version.
-    Store(String, Recovery),
+    Store { version: String, disk: Option<DiskStatus>, archives: Vec<ArchiveStatus> },
     Embedded(Embedded),
 }
 
@@ -80,7 +77,7 @@ fn show(cluster: &mut Cluster, options: &options::Status) -> anyhow::Result<()> 
         (whole_view(asked.clone(), cluster.address()), open.join().unwrap_or_default())
     });
     status.troubles.extend(open);
-    let (lags, kinds) = (standby_lags(&status), status::ask_kinds(cluster));
+    let (lags, kinds) = (&status.standby_lag_ms, status.kinds());
     let kind_of = |member: &MemberStatus| kinds.get(&member.name).copied();
     if options.output == "json" {
         let mut json = json(&status, &versions)?;
@@ -112,17 +109,6 @@ fn show(cluster: &mut Cluster, options: &options::Status) -> anyhow::Result<()> 
     }
 }
 
-/// Asks the leader how far its standbys are behind, if it may have any.
-fn standby_lags(status: &ClusterStatus) -> Lags {
-    let ask = |leader: &String| {
-        let json = login::dialer().status(leader, LAG_TIMEOUT).ok()?;
-        serde_json::from_slice::<Standbys>(&json).ok()
-    };
-    let leader =
-        status.leader_address.as_ref().filter(|_| status.members.iter().any(|it| !it.voter));
-    leader.and_then(ask).unwrap_or_default().lags
-}
-
 /// Completes the status of the node that answered: adds each member's own report on its role and
 /// its log, and the leader's report on the followers. Also returns the leader's verdict.
 fn whole_view(
@@ -133,7 +119,9 @@ fn whole_view(
         survey::ask(&status, address, |client| Ok(version(client)));
     let ours: Vec<&ClusterStatus> = answers.iter().map(|(status, _)| status).collect();
     let leader = ours.iter().filter(|answer| answer.role == "leader").max_by_key(|a| a.term);
-    if let Some(leader) = leader.filter(|leader| leader.term >= status.term) {
+    let current = leader.filter(|leader| leader.term >= status.term);
+    status.standby_lag_ms = current.map(|it| it.standby_lag_ms.clone()).unwrap_or_default();
+    if let Some(leader) = current {
         status.leader = Some(leader.node.clone());
         status.leader_address = leader.leader_address.clone();
         status.term = leader.term;
@@ -151,9 +139,12 @@ fn whole_view(
     }
     status.troubles = warnings(leader.copied(), &ours, &status);
     status.troubles.extend(failures);
-    let version =
-        |(status, version): (ClusterStatus, Option<Program>)| Some((status.node, version?));
-    (status, answers.into_iter().filter_map(version).collect(), health)
+    let program = |(answer, version): (ClusterStatus, Option<String>)| {
+        let ClusterStatus { node, embedded, disk, archives, .. } = answer;
+        let store = || Some(Program::Store { version: version?, disk, archives });
+        Some((node, embedded.map(Program::Embedded).or_else(store)?))
+    };
+    (status, answers.into_iter().filter_map(program).collect(), health)
 }
 
 fn fill(
@@ -188,18 +179,13 @@ fn fill(
 }
 
 /// A node of the store names its version only in `INFO`, for which a user may lack the permission.
-fn version(client: &mut Client) -> Option<Program> {
-    match Info::ask(client, "server").ok()? {
-        Some(info) => {
-            Some(Program::Store(info.text("raft_version")?.to_owned(), Recovery::ask(client)))
-        }
-        None => survey::json(client, "RAFT.STATUS").ok().map(Program::Embedded),
-    }
+fn version(client: &mut Client) -> Option<String> {
+    Some(Info::ask(client, "server").ok()??.text("raft_version")?.to_owned())
 }
 
 fn archives(versions: &Versions) -> impl Iterator<Item = &ArchiveStatus> {
     versions.values().flat_map(|program| match program {
-        Program::Store(_, recovery) => &recovery.archives[..],
+        Program::Store { archives, .. } => &archives[..],
         Program::Embedded(_) => &[],
     })
 }
@@ -207,7 +193,7 @@ fn archives(versions: &Versions) -> impl Iterator<Item = &ArchiveStatus> {
 /// Returns a line about the member whose history reaches back furthest.
 fn reach(versions: &Versions) -> Option<String> {
     let reaches = versions.iter().filter_map(|(name, program)| {
-        let Program::Store(_, Recovery { disk: Some(disk), .. }) = program else { return None };
+        let Program::Store { disk: Some(disk), .. } = program else { return None };
         Some((disk.recoverable_from_index?, name, disk))
     });
     let (_, name, disk) = reaches.min_by_key(|(index, ..)| *index)?;
@@ -227,7 +213,7 @@ fn reach(versions: &Versions) -> Option<String> {
 /// Returns what the most advanced member says of its application.
 fn application(versions: &Versions) -> Option<&Embedded> {
     let embedded = versions.values().filter_map(|program| match program {
-        Program::Store(..) => None,
+        Program::Store { .. } => None,
         Program::Embedded(embedded) => Some(embedded),
     });
     embedded.max_by_key(|it| it.cluster_version)
@@ -235,12 +221,15 @@ fn application(versions: &Versions) -> Option<&Embedded> {
 
 /// Returns the status with what only each member knows of itself, such as its version.
 fn json(status: &ClusterStatus, versions: &Versions) -> serde_json::Result<serde_json::Value> {
-    let mut json = serde_json::to_value(status)?;
+    // These fields describe only the node that happened to answer.
+    let (lifecycle, disk, protection, embedded) = (None, None, Locks::new(), None);
+    let common = ClusterStatus { lifecycle, disk, protection, embedded, ..status.clone() };
+    let mut json = serde_json::to_value(common)?;
     for (place, member) in status.members.iter().enumerate() {
         let row = &mut json["members"][place];
         row["version"] = match versions.get(&member.name) {
             None => serde_json::Value::Null,
-            Some(Program::Store(version, Recovery { disk, .. })) => {
+            Some(Program::Store { version, disk, .. }) => {
                 row["disk"] = serde_json::to_value(disk)?;
                 version.as_str().into()
             }
@@ -277,7 +266,7 @@ fn table(status: &ClusterStatus, versions: &Versions, health: Option<&Health>) -
             member.lag_ms.map_or("-".into(), |lag| format!("{lag} ms ago")),
             match versions.get(&member.name) {
                 None => "-".into(),
-                Some(Program::Store(version, _)) => text::plain(version),
+                Some(Program::Store { version, .. }) => text::plain(version),
                 Some(Program::Embedded(it)) => {
                     text::plain(&format!("{} (raft {})", it.application_version, it.raft_version))
                 }

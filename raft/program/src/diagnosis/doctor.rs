@@ -22,7 +22,6 @@ use serde_json::Value;
 
 use self::evidence::{Evidence, ExaminedNode, Frame, Measurements};
 use super::elections;
-use super::summary::Recovery;
 use super::survey::{self, NoAnswer, Survey};
 
 /// Maximum time to wait for a reply. A node that runs long commands must not look dead.
@@ -82,13 +81,13 @@ fn gather(first: ClusterStatus, address: &str, period: Duration, timeout: Durati
 }
 
 fn measure(client: &mut Client, period: Duration) -> Result<Measurements, NoAnswer> {
-    let (archives, mut refusal) = (Recovery::ask(client).archives, None);
+    let mut refusal = None;
     let traffic = survey::json(client, &format!("RAFT.TRAFFIC {}", period.as_secs()));
     let mut seconds: Vec<Second> = unless_refused(traffic, &mut refusal)?;
     let mut frames = unless_refused(frames(client, period), &mut refusal)?;
     seconds.retain(|it| Duration::from_micros(it.ago) <= period);
     frames.retain(|it| Duration::from_micros(it.ago) <= period);
-    Ok(Measurements { frames, seconds, refusal, archives })
+    Ok(Measurements { frames, seconds, refusal })
 }
 
 /// Embedded nodes lack `RAFT.TRAFFIC`, and answer `ERR`. Any other error is kept, and so

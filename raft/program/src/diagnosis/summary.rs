@@ -3,32 +3,13 @@
 use std::cmp::Reverse;
 
 use admin::protocol::archives::{self, ArchiveStatus};
-use admin::protocol::disk::DiskStatus;
 use backup::selection::until::time;
-use client::Client;
 use client::status::{ClusterStatus, TroubleStatus};
 use console::text;
-use serde::Deserialize;
 use states::WallTime;
-
-use super::survey;
 
 /// The kinds of warnings that all nodes report alike.
 const OF_CLUSTER: [&str; 3] = ["link", archives::SILENT, archives::FAILING];
-
-/// What a node's status says of the ways to recover its data.
-#[derive(Default, Deserialize)]
-pub struct Recovery {
-    pub disk: Option<DiskStatus>,
-    #[serde(default)]
-    pub archives: Vec<ArchiveStatus>,
-}
-
-impl Recovery {
-    pub fn ask(client: &mut Client) -> Recovery {
-        survey::json(client, "RAFT.STATUS").unwrap_or_default()
-    }
-}
 
 /// Returns the problems that any node reports, each once. The leader's reports come first, so other
 /// nodes' reports on the same problem are left out.

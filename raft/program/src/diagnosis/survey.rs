@@ -6,7 +6,7 @@ use std::thread;
 use std::time::Duration;
 
 use admin::protocol::health::Health;
-use admin::protocol::report::{self, Kinds};
+use admin::protocol::report::Kinds;
 use admin::protocol::version;
 use client::status::{ClusterStatus, MemberStatus, TroubleStatus};
 use client::{Client, Reply, login};
@@ -55,14 +55,14 @@ pub fn ask_within<T: Send>(
         // Through a tunnel or in protected mode, a node may answer only where it was found.
         let found = (member.name == first.node).then(|| status_at(address).ok()).flatten();
         let found = found.filter(|(status, ..)| status.node == member.name);
-        let (status, json, mut client) = found.map_or_else(|| status_at(&member.address), Ok)?;
+        let (status, mut client) = found.map_or_else(|| status_at(&member.address), Ok)?;
         if status.cluster != first.cluster {
             return Err(Some((
                 ERROR,
                 format!("{} belongs to another cluster, {}", member.address, status.cluster),
             )));
         }
-        Ok((status, json, more(&mut client)?))
+        Ok((status, more(&mut client)?))
     };
     let (mut answers, mut failures) = (Vec::new(), Vec::new());
     thread::scope(|scope| {
@@ -81,11 +81,11 @@ pub fn ask_within<T: Send>(
         }
     });
     let newest = answers.iter().max_by_key(|(status, ..)| (status.term, status.role == "leader"));
-    let kinds = newest.map(|(_, json, _)| report::kinds(json)).unwrap_or_default();
+    let kinds = newest.map(|(status, _)| status.kinds()).unwrap_or_default();
     let leaders = answers.iter().filter(|(it, ..)| it.role == "leader" && it.term >= first.term);
-    let health =
-        leaders.max_by_key(|(status, ..)| status.term).and_then(|(_, json, _)| Health::read(json));
-    let answers = answers.into_iter().map(|(status, _, more)| (status, more)).collect();
+    let health = leaders
+        .max_by_key(|(status, ..)| status.term)
+        .and_then(|(status, _)| status.health.clone());
     Survey { answers, failures, health, kinds }
 }
 
@@ -106,11 +106,8 @@ pub fn line(warning: &TroubleStatus) -> String {
 /// The kind and the text of a failure, if there is more to say than that the node is silent.
 pub type NoAnswer = Option<(&'static str, String)>;
 
-/// Returns a node's status, also as the JSON with all further fields, and the open connection.
-fn status_at(
-    address: &str,
-    timeout: Duration,
-) -> Result<(ClusterStatus, Vec<u8>, Client), NoAnswer> {
+/// Returns a node's status and the open connection.
+fn status_at(address: &str, timeout: Duration) -> Result<(ClusterStatus, Client), NoAnswer> {
     let explain = |error: io::Error| match error.kind() {
         ErrorKind::PermissionDenied | ErrorKind::ResourceBusy if error.raw_os_error().is_none() => {
             Some((ERROR, error.to_string()))
@@ -123,7 +120,7 @@ fn status_at(
     let mut client = Client::connect(address, timeout).map_err(explain)?;
     let json = bulk(&mut client, "RAFT.STATUS")?;
     version::check(address, &json).map_err(|outdated| Some((OUTDATED, outdated.to_string())))?;
-    Ok((serde_json::from_slice(&json).or(Err(None))?, json, client))
+    Ok((serde_json::from_slice(&json).or(Err(None))?, client))
 }
 
 /// Sends a command whose reply is JSON. Spaces separate its words.

@@ -17,8 +17,6 @@ use crate::options;
 
 /// Maximum time to wait for a member's reply.
 const TIMEOUT: Duration = Duration::from_secs(1);
-/// The field of `RAFT.STATUS` that has a node's [`Locks`].
-const FIELD: &str = "protection";
 
 /// Asks a node of this cluster for its locks. A refusal tells of one, too.
 pub fn ask(address: &str, cluster: &str) -> Locks {
@@ -27,9 +25,9 @@ pub fn ask(address: &str, cluster: &str) -> Locks {
         .and_then(|mut client| client.call(&["RAFT.STATUS"]).map_err(|error| error.to_string()));
     let (key, is_on) = match reply {
         Ok(Reply::Bulk(json)) => {
-            let status: serde_json::Value = serde_json::from_slice(&json).unwrap_or_default();
-            let locks = serde_json::from_value(status[FIELD].clone()).ok();
-            return locks.filter(|_| status["cluster"] == cluster).unwrap_or_default();
+            let status = serde_json::from_slice::<ClusterStatus>(&json).ok();
+            let ours = status.filter(|status| status.cluster == cluster);
+            return ours.map(|status| status.protection).unwrap_or_default();
         }
         Ok(Reply::Error(text)) | Err(text) if login::is_about_password(&text) => (PASSWORD, true),
         Ok(Reply::Error(text)) | Err(text) if text.contains("only TLS") => (TLS_CLIENTS, true),

@@ -90,7 +90,8 @@ impl Integrity {
     }
 }
 
-/// What a node knows besides its [`Status`](crate::group::api::Status), whose fields are fixed.
+/// What a node knows besides its [`Status`](crate::group::api::Status). Applications that embed a
+/// node see that type, but not this one.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct SelfCheck {
     /// What the node has found out about its data and files.

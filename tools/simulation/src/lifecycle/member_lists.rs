@@ -4,7 +4,6 @@
 use std::collections::BTreeMap;
 use std::time::Duration;
 
-use admin::protocol::protection::Locks;
 use admin::protocol::report;
 use admin::protocol::status::{Names, cluster_status};
 use messages::{Contact, Membership};
@@ -113,15 +112,7 @@ impl<W: Workload> World<W> {
         let (mut status, check) = (server.status(), server.self_check());
         status.survives = Situation::of(&status, server.evidence()).map(|it| it.verdict().survives);
         let named = cluster_status(&status, names);
-        let json = report::write(
-            (named, None),
-            (&status, &check, Default::default()),
-            0,
-            Locks::new(),
-            None,
-            None,
-            Vec::new(),
-        );
+        let json = report::write(named, (&status, &check, Default::default()), 0);
         Some(report::read(json.as_bytes()).expect("a node reads the replies of others"))
     }
 

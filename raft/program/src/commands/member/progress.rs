@@ -37,7 +37,7 @@ pub fn until_it_ends(before: &ClusterStatus, plan: &Plan) -> anyhow::Result<()> 
         }
         let joins = |member: &&MemberStatus| member.change.as_deref() == Some("joins");
         let Some(new) = status.members.iter().find(joins) else { continue };
-        let awaited = plan.awaited_voters(&status, &status::ask_kinds(&mut cluster));
+        let awaited = plan.awaited_voters(&status, &status.kinds());
         blocked_since = blocked_since.or(Some(Instant::now())).filter(|_| !awaited.is_empty());
         if blocked_since.is_some_and(|since| since.elapsed() >= RETRY_TIMEOUT) {
             let text = format!(

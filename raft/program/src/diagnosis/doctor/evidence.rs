@@ -2,7 +2,6 @@
 
 use std::time::Duration;
 
-use admin::protocol::archives::ArchiveStatus;
 use admin::protocol::health::Health;
 use admin::protocol::report::Kinds;
 use admin::protocol::traffic::Second;
@@ -83,7 +82,6 @@ pub struct Measurements {
     pub seconds: Vec<Second>,
     /// The error with which the node has refused some of them.
     pub refusal: Option<String>,
-    pub archives: Vec<ArchiveStatus>,
 }
 
 /// One second of a node's record.

@@ -51,7 +51,7 @@ fn dated(Finding { cause, period, .. }: &Finding) -> String {
 
 pub fn of(evidence: &Evidence) -> Diagnosis {
     let Evidence { status, nodes, failures, .. } = evidence;
-    let archives = summary::archive_lines(nodes.iter().flat_map(|node| &node.measured.archives));
+    let archives = summary::archive_lines(nodes.iter().flat_map(|node| &node.status.archives));
     let latency = Latency::of(evidence);
     if let Some(why) = &evidence.why_no_leader {
         let findings = vec![Finding::new("no-leader", "requests wait for a leader.".into(), why)];
