@@ -44,6 +44,7 @@ use console::exit::{self, Failure};
 use console::signals;
 use servers::net::dns;
 
+pub use self::growth::loads::idle_connections;
 pub use self::options::{Bench, Load};
 pub use self::samples::Sample;
 

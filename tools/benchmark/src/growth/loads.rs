@@ -99,7 +99,7 @@ pub fn idle(bed: &mut Bed<'_>, count: u64) -> anyhow::Result<()> {
 
 /// Opens `count` connections that the server has answered once, and makes sure that this process
 /// can open `others` more.
-fn idle_connections(
+pub fn idle_connections(
     address: SocketAddr,
     count: usize,
     others: usize,
