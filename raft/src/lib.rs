@@ -17,10 +17,8 @@ pub mod store;
 #[cfg(feature = "simulation")]
 pub use library::simulation;
 pub use library::{
-    Application, At, Builder, Consistency, DiskMachine, Error, Handle, MemoryMachine, Node,
-    ProposeError, batteries, consensus, disk, events, monitoring, node, session, testing, untyped,
+    Application, At, Builder, Chunks, Consistency, DigestSteps, DiskMachine, Error, ErrorKind,
+    Event, Events, Handle, Leader, Level, LogIndex, LogTime, MAX_COMMAND, MemoryMachine, Node,
+    Note, ProposeError, Role, StateMachine, SyncJob, TypedSession, Unreadable, Untyped, batteries,
+    consensus, disk, events, monitoring, one_chunk, session, testing, untyped,
 };
-
-// These were released at the root. Globs keep them there without listing each on the first page.
-#[doc(no_inline)]
-pub use self::{consensus::*, disk::*, events::*, monitoring::*, node::*, session::*, untyped::*};

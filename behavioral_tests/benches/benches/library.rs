@@ -1,5 +1,5 @@
 //! The library as its users have it: three nodes in one process, each with its node and writer
-//! thread, frames through memory, callers on one thread more. A write is a command of 64 bytes,
+//! thread, frames over loopback TCP, callers on one thread more. A write is a command of 64 bytes,
 //! proposed to the leader and applied by a machine that only counts.
 //!
 //! A node's log is a directory. `in_memory` puts it on `/dev/shm`, where a sync costs next to
@@ -11,8 +11,8 @@ use std::sync::Arc;
 use benches::samples;
 use divan::Bencher;
 use divan::counter::ItemsCount;
-use library::testing::{self, Cluster};
-use library::{At, Chunks, StateMachine, Unreadable, one_chunk};
+use library::testing::{self, TypedCluster};
+use library::{At, Chunks, StateMachine, Unreadable, Untyped, one_chunk};
 use tokio::runtime::{self, Runtime};
 use tokio::task::JoinSet;
 
@@ -77,9 +77,9 @@ fn propose(bencher: Bencher, directory: &Path, callers: usize) {
 
 /// Runs `callers` callers, each with `each` writes in a row. Reports what spoilt the sample: an
 /// election, as when the host is busy, or a write without a reply.
-fn sample(runtime: &Runtime, cluster: &Arc<Cluster>, callers: usize, each: usize) {
+fn sample(runtime: &Runtime, cluster: &Arc<TypedCluster<Untyped>>, callers: usize, each: usize) {
     runtime.block_on(async {
-        let term = cluster.leader().await.status().term;
+        let term = cluster.leader().await.watch_role().borrow().term;
         let mut tasks = JoinSet::new();
         for _ in 0..callers {
             let cluster = Arc::clone(cluster);
@@ -95,7 +95,7 @@ fn sample(runtime: &Runtime, cluster: &Arc<Cluster>, callers: usize, each: usize
         while let Some(done) = tasks.join_next().await {
             done.expect("no panic");
         }
-        let now = cluster.leader().await.status().term;
+        let now = cluster.leader().await.watch_role().borrow().term;
         if now != term {
             eprintln!("an election: term {now} after {term}");
         }

@@ -2,11 +2,11 @@
 
 use std::collections::BTreeMap;
 use std::fs;
-use std::path::PathBuf;
+use std::path::{Path, PathBuf};
 use std::process::Command;
 
 use library::batteries::{Batteries, Objects};
-use library::{Builder, Config, Handle, Node, StateMachine, Untyped};
+use library::{Builder, Handle, Node, Untyped};
 use serde_json::Value;
 use tempfile::TempDir;
 use tls::testing::CertificateAuthority;
@@ -53,13 +53,16 @@ impl Site {
             nodes.push(adjust(name, builder).start().await.unwrap());
         }
         await_some("a leader", || nodes[0].status()?.leader);
-        Batteries::with_handle(&nodes[0]).counter("private").add(1).await.unwrap();
+        Batteries::new(&nodes[0]).counter("visits").add(1).await.unwrap();
         nodes
     }
 
-    async fn start_unnamed(&self, machine: impl StateMachine + 'static) -> Node {
-        let config = Config::new(self.address(0), [self.address(0)], self.path("n0"));
-        Node::start_over_tcp(config, machine).await.unwrap()
+    /// Makes `n0` a directory that `Node::start` of 0.5.0 wrote.
+    fn of_node_start(name: &str) -> Site {
+        let all = Path::new(env!("CARGO_MANIFEST_DIR")).join("../behavioral_tests/node_start");
+        let site = Site::new();
+        super::released::restore_data(&all.join(name), &site.path("n0"));
+        site
     }
 
     fn tool(&self, line: &str) -> Command {
@@ -84,7 +87,7 @@ impl Site {
             assert_eq!(fails(&mut self.tool(line), owner), Some(65), "{line}");
         }
         let (_, said) = outcome(&mut self.tool("inspect n0"));
-        assert!(said.contains(owner) && !said.contains("private"), "{said}");
+        assert!(said.contains(owner) && !said.contains("visits"), "{said}");
         for snapshot in before.keys().filter(|path| path.extension() == Some("snap".as_ref())) {
             fails(self.tool("inspect").arg(snapshot), "another application");
             fails(
@@ -118,7 +121,7 @@ fn administer(tool: impl Fn(&str) -> Command) {
     }
     let is_named = |data: &Value| data["now"][1]["application"]["name"] == "objects";
     let data = Page::start(&mut tool("web")).when("another node's application", is_named);
-    assert!(!data.to_string().contains("private"));
+    assert!(!data.to_string().contains("visits"));
 }
 
 #[tokio::test]
@@ -194,16 +197,10 @@ async fn the_tools_of_the_store_refuse_an_application() {
     fails(&mut site.tool("inspect backup"), "is damaged");
 }
 
-#[tokio::test]
-async fn a_directory_of_node_start_is_refused_even_without_its_identity() {
-    for has_snapshot in [false, true] {
-        let site = Site::new();
-        let node = site.start_unnamed(Objects::default()).await;
-        Batteries::new(&node).counter("private").add(1).await.unwrap();
-        if has_snapshot {
-            node.snapshot().await.unwrap();
-        }
-        node.shutdown().await.unwrap();
+#[test]
+fn a_directory_of_node_start_is_refused_even_without_its_identity() {
+    for name in ["objects-log", "objects-snapshot"] {
+        let site = Site::of_node_start(name);
         site.assert_refused("Node::start");
         assert!(succeeds(&mut site.tool("inspect n0")).contains("intact"));
         fs::remove_file(site.path("n0/superblock")).unwrap();
@@ -211,14 +208,9 @@ async fn a_directory_of_node_start_is_refused_even_without_its_identity() {
     }
 }
 
-#[tokio::test]
-async fn a_store_that_node_start_has_run_is_recovered() {
-    let site = Site::new();
-    let node = site.start_unnamed(raft::store::Store::new()).await;
-    node.propose(raft::store::arguments::encode(["SET", "a", "1"].map(str::as_bytes)))
-        .await
-        .unwrap();
-    node.shutdown().await.unwrap();
+#[test]
+fn a_store_that_node_start_has_run_is_recovered() {
+    let site = Site::of_node_start("store");
     assert!(
         succeeds(&mut site.tool("recover --from n0 new --members a:7001")).contains(": 1 key ")
     );

@@ -21,17 +21,22 @@ fn versions() -> Vec<PathBuf> {
     paths.into_iter().filter(|path| path.is_dir()).collect()
 }
 
-/// Restores a version's configuration and data in `directory`, with other ports. Returns the
-/// configuration file.
-fn restore(version: &Path, directory: &Path, ports: &Ports) -> PathBuf {
-    fs::create_dir(directory.join("n1")).expect("an empty folder");
-    for line in fs::read_to_string(version.join("lengths.txt")).expect("lengths").lines() {
+/// Restores the data directory that is stored in `stored` as the new directory `data`.
+pub fn restore_data(stored: &Path, data: &Path) {
+    fs::create_dir(data).expect("an empty folder");
+    for line in fs::read_to_string(stored.join("lengths.txt")).expect("lengths").lines() {
         let (name, length) = line.split_once(' ').expect("a name and a length");
-        let path = directory.join("n1").join(name);
-        fs::copy(version.join("n1").join(name), &path).expect("a copy");
+        let path = data.join(name);
+        fs::copy(stored.join("n1").join(name), &path).expect("a copy");
         let file = File::options().write(true).open(path).expect("just copied");
         file.set_len(length.parse().expect("a number")).expect("room for zeros");
     }
+}
+
+/// Restores a version's configuration and data in `directory`, with other ports. Returns the
+/// configuration file.
+fn restore(version: &Path, directory: &Path, ports: &Ports) -> PathBuf {
+    restore_data(version, &directory.join("n1"));
     let text = fs::read_to_string(version.join("n1.toml")).expect("a configuration");
     let [client, peer] = [ports.port(0), ports.port(0) + 10_000].map(|port| port.to_string());
     let file = directory.join("n1.toml");

@@ -51,11 +51,6 @@ impl StateMachine for BoxedMachine {
         self.0.prefetch(commands);
     }
 
-    #[allow(deprecated, reason = "machines that implement the old name go on working")]
-    fn foresee(&self, commands: &[&[u8]]) {
-        self.0.foresee(commands);
-    }
-
     fn advance(&mut self, at: Applied) {
         self.0.advance(at);
     }
@@ -70,11 +65,6 @@ impl StateMachine for BoxedMachine {
 
     fn is_due(&self, query: &[u8], now: LogTime) -> bool {
         self.0.is_due(query, now)
-    }
-
-    #[allow(deprecated, reason = "machines that implement the old name go on working")]
-    fn may_change(&self, command: &[u8], query: &[u8]) -> bool {
-        self.0.may_change(command, query)
     }
 
     fn query(&self, query: &[u8], reply: &mut Vec<u8>) {

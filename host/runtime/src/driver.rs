@@ -36,7 +36,7 @@ pub struct DriverSettings {
     pub security: Security,
     /// Whose node it is.
     pub application: Application,
-    /// It may take over a directory of `RunningNode::start`.
+    /// It may take over a directory of `Node::start` of 0.5.0 or earlier.
     pub migrates: bool,
     /// The operator has told it to ask the cluster at these addresses for membership.
     pub join: Option<Vec<String>>,
@@ -397,8 +397,7 @@ impl<S: Service> Driver<S> {
         let (standing, requests) = (self.standing.subscribe(), self.requests.0.clone());
         match self.service.start_node(&self.settings, start, standing, requests) {
             Ok(node) => {
-                // Only now, so that `RunningNode::start` still opens a directory whose migration
-                // has failed.
+                // Only now, so that a failed migration leaves the directory as it was.
                 self.mark(&mut unlocked)?;
                 self.node = Some(node);
             }

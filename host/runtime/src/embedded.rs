@@ -45,11 +45,11 @@ pub struct Embedded {
     pub application: String,
     /// The version of this program.
     pub version: u32,
-    /// Its machine takes commands as bytes, like those of `RunningNode::start`.
+    /// Its machine takes commands as bytes, so it may continue a directory of `Node::start`.
     pub is_untyped: bool,
     /// The lease that the node sets for the cluster while it leads.
     pub lease: Option<Duration>,
-    /// The cluster was created by `RunningNode::start`.
+    /// The cluster was created by `Node::start` of 0.5.0 or earlier.
     pub migrates: bool,
     /// A new node does not ask for membership.
     pub waits_to_be_added: bool,

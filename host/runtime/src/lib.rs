@@ -28,7 +28,6 @@ pub mod stopping_nodes;
 pub mod takeover;
 mod witness_machine;
 
-pub use boxed_machine::BoxedMachine;
 pub use driver::{Driver, DriverSettings, DriverStage, Service};
 pub use embedded::Embedded;
 pub use error::{Error, ErrorKind, NotStarted};

@@ -45,7 +45,7 @@ pub(crate) fn add(config: &Config, end: End) {
 }
 
 /// Waits for the stopping nodes that have one of these directories or ports.
-pub async fn wait_for(directories: &[&Path], ports: &[u16]) {
+pub(crate) async fn wait_for(directories: &[&Path], ports: &[u16]) {
     let directories = Vec::from_iter(directories.iter().map(|directory| real(directory)));
     let is_in_the_way = |node: &Stopping| {
         directories.contains(&node.data) || node.ports.iter().any(|port| ports.contains(port))

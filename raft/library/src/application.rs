@@ -26,7 +26,7 @@ pub use self::disk::DiskMachine;
 pub(crate) use self::host::Host;
 pub(crate) use self::memory::InMemory;
 pub use self::memory::MemoryMachine;
-use crate::{Builder, Node, StateMachine};
+use crate::{Builder, StateMachine};
 
 /// Defines the command, reply, query and answer types of a state machine, and its version.
 /// Implement it together with [`MemoryMachine`] or [`DiskMachine`].
@@ -145,7 +145,12 @@ impl Application for Untyped {
     type Answer = Bytes;
 }
 
-/// # Starting a node
+/// The library's entry point: [`Node::builder`] configures and starts a node, which you then use
+/// through its [`Handle`](crate::Handle). There are no values of this type.
+#[derive(Debug)]
+#[non_exhaustive]
+pub struct Node;
+
 impl Node {
     /// Returns a builder for a node whose state machine is kept in memory. This is the usual way to
     /// start a node: set at least its [`address`](Builder::address) and [`data`](Builder::data)

@@ -3,7 +3,7 @@
 //!
 //! Start every node with `Node::builder_of_bytes("name", Objects::default)`, create a [`Batteries`]
 //! client from its handle, and look up objects by name:
-//! `Batteries::with_handle(&node).counter("visits").add(1).await?`.
+//! `Batteries::new(&node).counter("visits").add(1).await?`.
 //!
 //! Writes take effect exactly once, even across leader changes, and reads are linearizable. Every
 //! call can fail with an [`Error`], which says whether the call had an effect. `docs/batteries.md`

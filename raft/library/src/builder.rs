@@ -104,9 +104,9 @@ impl<A: Application> Builder<A> {
     /// Bootstraps a new cluster from the data directory of a stopped node, to recover from the
     /// permanent loss of a majority. Otherwise works like [`restore`](Self::restore).
     ///
-    /// `directory` is not modified, and may also come from the older API, `Node::start`. Its whole
-    /// log is applied, including commands that were never acknowledged. Commands that only other
-    /// nodes had stored are lost.
+    /// `directory` is not modified, and may also come from `Node::start` of 0.5.0 or earlier. Its
+    /// whole log is applied, including commands that were never acknowledged. Commands that only
+    /// other nodes had stored are lost.
     pub fn recover(mut self, directory: impl Into<PathBuf>) -> Self {
         self.source = Some(Source::Survivor(directory.into()));
         self
@@ -178,8 +178,8 @@ impl<A: Application> Builder<A> {
         self.with("http", "http.listen", address.into())
     }
 
-    /// Uses the ZeroMQ protocol for replication instead of plain TCP, as `Node::start` does. All
-    /// nodes must use the same transport.
+    /// Uses the ZeroMQ protocol for replication instead of plain TCP. All nodes must use the same
+    /// transport.
     #[cfg(feature = "zeromq")]
     pub fn zeromq(self) -> Self {
         self.with("zeromq", "peer.transport", "zeromq")
@@ -335,8 +335,8 @@ impl Builder<Untyped> {
         self
     }
 
-    /// Migrates a cluster that was created with the older API, `Node::start`, to the builder.
-    /// `members` must be that cluster's original [`Config::members`](crate::Config::members).
+    /// Continues a cluster that `Node::start` or `start_over_tcp` of version 0.5.0 or earlier has
+    /// created. `members` must be the addresses with which it was created.
     ///
     /// Every node of the cluster must make this call, including nodes that join later. The original
     /// members keep their ports for replication. Their administrative port is that port + 10000, or

@@ -1,4 +1,4 @@
-//! The handle through which an application uses a node that was started with the builder.
+//! The handle through which an application uses a running node.
 
 mod admin;
 mod events;
@@ -22,10 +22,9 @@ pub use self::events::{Event, Events};
 pub use self::leader::Leader;
 pub use self::session::TypedSession;
 use crate::application::codec;
+use crate::monitoring::{Leadership, Snapshot, Status};
 use crate::route::{self, Route};
-use crate::{
-    Application, Consistency, Error, ErrorKind, Leadership, ProposeError, Snapshot, Status,
-};
+use crate::{Application, Consistency, Error, ErrorKind, ProposeError};
 
 /// A handle to a running node, used to propose commands, run queries and administer the cluster. It
 /// works on any async runtime, and stays valid while the node heals (replaces corrupted data with a
@@ -98,7 +97,7 @@ impl<A: Application> Handle<A> {
         placement: Placement,
     ) -> Result<A::Reply, ProposeError> {
         let command = self.admit(command).await?;
-        // A machine that was written for `Node::start` may rely on an index for each command.
+        // A machine that works on bytes may rely on an index for each command.
         let shares = !codec::is_untyped::<A>();
         match route::propose(&self.running, command, placement, shares).await? {
             (reply, None) => Self::foreign_reply(&reply), // the leader has made it
@@ -138,15 +137,7 @@ impl<A: Application> Handle<A> {
             )));
         }
         self.require_version(needed).await?;
-        let command = codec::command::<A>(command).map_err(ProposeError::Invalid)?;
-        let is_too_new = || self.status().is_none_or(|status| status.level < codec::LEVEL);
-        if codec::is_exact::<A>(&command) && is_too_new() {
-            let node = Box::pin(self.caught_up()).await?;
-            if node.published().status().level < codec::LEVEL {
-                return Err(ProposeError::Invalid(codec::needs_upgrade::<A::Command>()));
-            }
-        }
-        Ok(command)
+        codec::command::<A>(command).map_err(ProposeError::Invalid)
     }
 
     /// Succeeds if the cluster has reached this application version, so that every member
@@ -194,7 +185,7 @@ impl<A> Handle<A> {
     }
 
     pub(crate) fn route(&self, placement: Placement) -> Route {
-        Route::Runtime(self.running.clone(), placement)
+        Route { running: self.running.clone(), placement }
     }
 
     /// Waits until this node has applied every command that any node had acknowledged before the

@@ -14,26 +14,29 @@
 
 mod application;
 pub mod batteries;
+mod blocking;
 mod builder;
 mod handle;
-pub mod node;
+mod request;
 mod route;
 pub mod session;
 #[cfg(feature = "simulation")]
 pub mod simulation;
 pub mod testing;
 
-pub use application::{Application, DiskMachine, MemoryMachine};
+pub use application::{Application, DiskMachine, MemoryMachine, Node};
 pub use builder::Builder;
 pub use handle::Handle;
-#[doc(inline)]
-pub use node::{Consistency, Node, ProposeError};
+pub use request::{Consistency, MAX_COMMAND, ProposeError};
 pub use runtime::Error;
 pub use servers::machine::Applied as At;
 
-// These were released at the root. Globs keep them there without listing each on the first page.
-#[doc(no_inline)]
-pub use self::{consensus::*, disk::*, events::*, monitoring::*, node::*, session::*, untyped::*};
+pub use self::consensus::{Level, LogIndex, LogTime};
+pub use self::disk::{Note, SyncJob};
+pub use self::events::{Event, Events, Leader};
+pub use self::monitoring::{ErrorKind, Role};
+pub use self::session::TypedSession;
+pub use self::untyped::{Chunks, DigestSteps, StateMachine, Unreadable, Untyped, one_chunk};
 
 /// Log positions, terms, log time and node ids.
 pub mod consensus {
@@ -70,8 +73,6 @@ pub mod monitoring {
 /// Implement [`StateMachine`], and start it with [`Node::builder_of_bytes`].
 pub mod untyped {
     pub use servers::machine::{Chunks, DigestSteps, StateMachine, Unreadable, one_chunk};
-    #[allow(deprecated, reason = "old names go on working")]
-    pub use servers::machine::{Pieces, one_piece};
 
     pub use crate::application::Untyped;
 }

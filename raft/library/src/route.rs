@@ -14,29 +14,20 @@ use servers::monitoring::warnings::health::SNAPSHOT_FAILED;
 use servers::node::mailbox::Mailbox;
 use servers::os::clock::now;
 
-use crate::node::{MAX_COMMAND, ProposeError};
+use crate::{MAX_COMMAND, ProposeError};
 
+/// The way to whichever node a runtime has at the time.
 #[derive(Clone, Debug)]
-pub enum Route {
-    /// To a node of `Node::start`.
-    Direct(Mailbox),
-    /// To whichever node a runtime has at the time.
-    Runtime(Running, Placement),
+pub struct Route {
+    pub running: Running,
+    pub placement: Placement,
 }
 
-// Released types that hold a route have these traits. A caller's panic leaves nothing half done here.
+// Lets callers use the batteries inside `catch_unwind`. A panic leaves nothing half done here.
 impl UnwindSafe for Route {}
 impl RefUnwindSafe for Route {}
 
 impl Route {
-    /// Returns the node that runs at present, or soon.
-    pub async fn node(&self) -> Option<Mailbox> {
-        match self {
-            Route::Direct(mailbox) => Some(mailbox.clone()),
-            Route::Runtime(running, _) => running.node().await,
-        }
-    }
-
     pub async fn submit(
         &self,
         operation: Operation,
@@ -52,13 +43,7 @@ impl Route {
 
     async fn send(&self, operations: Vec<Operation>, stale: bool) -> Result<Outcome, ProposeError> {
         let batch = Batch { arrived: now(), operations, stale: stale.then_some(ANY_STALENESS) };
-        match self {
-            Route::Direct(mailbox) => match mailbox.submit(batch).await {
-                Outcome::Busy if let Some(refusal) = failing_snapshots(mailbox) => Err(refusal),
-                outcome => Ok(outcome),
-            },
-            Route::Runtime(running, placement) => submit(running, batch, *placement, false).await,
-        }
+        submit(&self.running, batch, self.placement, false).await
     }
 }
 

@@ -66,18 +66,13 @@ use crate::{Application, DiskMachine, MemoryMachine, StateMachine};
 
 pub use simulation::checks::Violation;
 pub use simulation::counters::{Named, Tally};
-pub use simulation::coverage::{BATCH, Mark, NOT_YET};
-#[doc(hidden)]
+pub use simulation::coverage::{BATCH, Mark};
 pub use simulation::profiles::Profile;
 pub use simulation::seeds::{Failed, FailedSeed, STEPS, Seeds, kinds, nodes, running};
 pub use simulation::settings::Kind;
 pub use simulation::shrink::shrink;
 pub use simulation::trace::take as take_trace;
-#[doc(hidden)]
-pub use simulation::workload::Inside;
-#[allow(deprecated, reason = "old names go on working")]
-pub use simulation::workload::Judged;
-pub use simulation::workload::{Answer, Checked, Exchange, Request, Workload};
+pub use simulation::workload::{Answer, Checked, Exchange, Inside, Request, Workload};
 pub use simulation::{Chance, Failure, Outcomes, Plan, Report, Simulation, run, run_traced};
 
 /// Creates a simulation of a [`MemoryMachine`]. `factory` returns the initial state. The simulated

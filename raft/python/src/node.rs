@@ -93,7 +93,7 @@ impl State {
             }
         };
         self.started.get_or_init(|| Started {
-            batteries: Batteries::with_handle(&handle).with_patience(self.timeout),
+            batteries: Batteries::new(&handle).with_patience(self.timeout),
             senders: [Kind::Command, Kind::Query, Kind::StaleQuery]
                 .map(|kind| Sender::spawn(kind, handle.clone(), self.shared.in_flight.clone())),
             handle: handle.clone(),

@@ -46,12 +46,6 @@ impl Applied {
     pub fn index_of(revision: u64) -> LogIndex {
         LogIndex(revision / MAX_COMMANDS_PER_ENTRY)
     }
-
-    /// The old name of [`revision`](Applied::revision).
-    #[deprecated(note = "call `revision`")]
-    pub fn stamp(self) -> u64 {
-        self.revision()
-    }
 }
 
 /// A deterministic state machine: the same commands in the same order lead to the same state and
@@ -82,14 +76,7 @@ pub trait StateMachine: Send {
     /// Hints which commands and queries will probably run next, at most [`MAX_PREFETCH`] of them. A
     /// machine whose data exceeds the CPU caches can prefetch the data for all of them together, so
     /// that it waits for memory once instead of once per command. Must not change any state.
-    fn prefetch(&self, commands: &[&[u8]]) {
-        #[allow(deprecated, reason = "machines that implement the old name go on working")]
-        self.foresee(commands);
-    }
-
-    /// The old name of [`prefetch`](StateMachine::prefetch).
-    #[deprecated(note = "implement `prefetch`")]
-    fn foresee(&self, _commands: &[&[u8]]) {}
+    fn prefetch(&self, _commands: &[&[u8]]) {}
 
     /// Advances the machine's clock to the timestamp of a committed entry. Called before the
     /// entry's commands are applied, even if it has none. Make changes that depend only on time
@@ -118,13 +105,6 @@ pub trait StateMachine: Send {
     /// entry that advances the clock. For such a read, `now` is the leader's log time.
     fn is_due(&self, _query: &[u8], now: LogTime) -> bool {
         self.next_due().is_some_and(|due| due <= now)
-    }
-
-    /// Returns whether a command could change the reply to a query. This method is never called,
-    /// because all reads wait until a new leader has committed an entry.
-    #[deprecated(note = "it is never called; remove your implementation")]
-    fn may_change(&self, _command: &[u8], _query: &[u8]) -> bool {
-        true
     }
 
     /// Answers a query and changes nothing; appends the reply to `reply`.
@@ -274,15 +254,6 @@ pub fn one_chunk(bytes: Vec<u8>) -> Box<dyn Chunks> {
     }
 
     Box::new(One(Some(bytes)))
-}
-
-/// The old name of [`Chunks`].
-pub use Chunks as Pieces;
-
-/// The old name of [`one_chunk`].
-#[deprecated(note = "call `one_chunk`")]
-pub fn one_piece(bytes: Vec<u8>) -> Box<dyn Chunks> {
-    one_chunk(bytes)
 }
 
 /// The error that a state machine returns if it cannot restore a snapshot chunk. The string

@@ -9,13 +9,11 @@ use messages::LogTime;
 use crate::StateMachine;
 
 /// The prefix that marks a reply which would decode to a different value than the state machine
-/// returned. This happens only below feature level 12, which introduces the lossless encoding.
+/// returned. This happens only when an entry below feature level 12 is applied again.
 ///
 /// The prefix is followed by the reply as older versions encode it, which is what sessions must
-/// cache. The client receives only the prefix, as an error message.
-pub const ALTERED: &[u8] =
-    b"\xc1the reply would change on its way. Values such as Some(None) need \
-    level 12: upgrade all nodes, then call `Handle::raise_level` or run `raft upgrade`";
+/// cache. Subscribers to events see the prefix, as an error message.
+pub const ALTERED: &[u8] = b"\xc1an entry below level 12 cannot keep a reply such as Some(None)";
 
 /// A command scheduled by the state machine, which the leader proposes once it is due.
 #[derive(Debug)]

@@ -32,7 +32,7 @@
 //!
 //! All drivers share the operations on a data directory: [`directory`] performs the actions,
 //! [`creation`] fills a new directory, and [`offline_replay`] reads the directory of a stopped node.
-//! [`settings_checks`] validates a node's settings.
+//! [`settings_checks`] has the limits of a node's times.
 
 mod api;
 pub mod bootstrap;

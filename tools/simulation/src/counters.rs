@@ -24,7 +24,6 @@ macro_rules! named {
         #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord, Hash)]
         pub enum $type { $($(#[$inner])* $value,)* }
 
-        #[allow(deprecated, reason = "old names go on working")]
         impl $crate::counters::Named for $type {
             const ALL: &'static [$type] = &[$($type::$value,)*];
             fn place(self) -> usize {

@@ -144,9 +144,6 @@ named! {
         ReadWaited = "read waited for the term's no-op entry",
         /// A leader answered a read before any other node could have answered the leader.
         ReadByLease = "read answered by a lease",
-        /// Never reached: no read is answered before its leader has committed an entry.
-        #[deprecated(note = "it is never reached")]
-        ReadInherited = "read inherited after an election",
         /// A read depended on something that is due by the leader's time, but not by the log's, and
         /// waited for a no-op entry.
         ReadHeld = "read waited for the time to be told",
@@ -209,13 +206,6 @@ named! {
 
 /// Situations that only a state machine reaches in which something is due at some time.
 pub const OF_TIME: [Mark; 2] = [Mark::ReadHeld, Mark::Aged];
-
-/// A situation that cannot come up, and is kept for code that names it.
-#[allow(deprecated, reason = "old names go on working")]
-pub(crate) const RETIRED: Mark = Mark::ReadInherited;
-
-/// Situations that need a missing feature, and that feature: none at present.
-pub const NOT_YET: [(&str, &str); 0] = [];
 
 /// A seed had so many outages that it committed too little before they ended.
 pub(crate) const STARVED: &str = "too few commits under faults";

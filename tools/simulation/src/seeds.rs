@@ -16,7 +16,7 @@ use servers::machine::StateMachine;
 use servers::machine::typed::large_thread;
 
 use crate::counters::Named;
-use crate::coverage::{BATCH, Mark, OF_TIME, RETIRED, STARVED, STRANDED};
+use crate::coverage::{BATCH, Mark, OF_TIME, STARVED, STRANDED};
 use crate::profiles::Profile;
 use crate::settings::Kind;
 use crate::shrink::shrink;
@@ -35,13 +35,11 @@ struct Allowance {
     starved: (u64, &'static str),
 }
 
-const IN_MEMORY: Allowance = Allowance {
-    impossible: &[RETIRED],
-    starved: (3, "97 % of seeds that commit enough under faults"),
-};
+const IN_MEMORY: Allowance =
+    Allowance { impossible: &[], starved: (3, "97 % of seeds that commit enough under faults") };
 /// Such a machine applies whole entries, has nothing due by time, and waits for its own node's disk.
 const ON_DISK: Allowance = Allowance {
-    impossible: &[RETIRED, Mark::InParts, Mark::ReadHeld, Mark::Aged],
+    impossible: &[Mark::InParts, Mark::ReadHeld, Mark::Aged],
     starved: (4, "96 % of seeds that commit enough under faults"),
 };
 
@@ -218,15 +216,6 @@ impl Seeds {
             return Ok(total);
         }
         Err(Failed::Missed(missed, Box::new(total)))
-    }
-
-    /// The old name of [`check_coverage`](Self::check_coverage).
-    ///
-    /// # Errors
-    /// The faults and situations that never came up.
-    #[deprecated(note = "call `check_coverage`")]
-    pub fn judge(&self, total: Report) -> Result<Report, Failed> {
-        self.check_coverage(total)
     }
 }
 

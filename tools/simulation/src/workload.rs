@@ -103,10 +103,6 @@ pub struct Checked {
     pub undecided: u64,
 }
 
-/// The old name of [`Checked`].
-#[deprecated(note = "write `Checked`")]
-pub type Judged = Checked;
-
 /// One batch of a client, and its answer. Times are logical: they only rise, and no two are equal.
 #[derive(Clone, Debug)]
 pub struct Exchange {

@@ -151,33 +151,3 @@ fn what_a_table_says_is_likely_is_there() {
     }
     assert!(right > 3_800, "{right} of 4000");
 }
-
-/// Machines written for earlier versions implement `foresee`, the old name of `prefetch`.
-#[test]
-fn a_machine_that_implements_the_old_name_is_told_as_well() {
-    struct Old(RefCell<usize>);
-
-    impl StateMachine for Old {
-        fn apply(&mut self, _: Applied, _: &[u8], _: &mut Vec<u8>) {}
-        fn foresee(&self, commands: &[&[u8]]) {
-            *self.0.borrow_mut() += commands.len();
-        }
-        fn query(&self, _: &[u8], _: &mut Vec<u8>) {}
-        fn fresh(&self) -> Old {
-            Old(RefCell::default())
-        }
-        fn snapshot(&mut self) -> Box<dyn Chunks> {
-            one_chunk(Vec::new())
-        }
-        fn restore(&mut self, _: &[u8]) -> Result<(), Unreadable> {
-            Ok(())
-        }
-        fn digest(&self) -> u64 {
-            0
-        }
-    }
-
-    let mut applier = Applier::new((Old(RefCell::default()), Sessions::default()), None);
-    applier.apply(&log_of(&[2, 3]), &Requests::new(0), LogIndex(2), 100, LogTime(0));
-    assert_eq!(*applier.machine().0.borrow(), 5);
-}

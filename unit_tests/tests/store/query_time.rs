@@ -44,12 +44,12 @@ impl StateMachine for Hourglass {
 #[tokio::test]
 async fn a_query_is_answered_by_the_time_at_which_it_runs() {
     let cluster = library::testing::cluster(3, Hourglass::default()).await.expect("a cluster");
-    cluster.leader().await.propose("begin").await.expect("applied");
+    cluster.leader().await.propose("begin".into()).await.expect("applied");
     let mut last = vec![0; cluster.nodes.len()];
     for _ in 0..3 {
         tokio::time::sleep(Duration::from_millis(20)).await;
         for (node, last) in cluster.nodes.iter().zip(&mut last) {
-            let reply = node.query("", Consistency::Linearizable).await.expect("answered");
+            let reply = node.query("".into(), Consistency::Linearizable).await.expect("answered");
             let passed: u64 = std::str::from_utf8(&reply).unwrap().parse().unwrap();
             assert!(passed >= *last + 19_000, "{passed} µs after {last}"); // log time may run slow
             *last = passed;

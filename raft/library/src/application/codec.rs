@@ -19,20 +19,17 @@ use super::digest::fingerprint;
 use super::fields::Fields;
 use super::nesting::{MAX_DECODED_DEPTH, MAX_DEPTH, SHALLOW, on_large_stack};
 use super::{Application, Untyped, exact};
-use crate::node::MAX_COMMAND;
+use crate::MAX_COMMAND;
 
-/// The level from which the log and snapshots may have the exact encoding, and timers fire.
-pub const LEVEL: Level = Level::TWELFTH;
+/// The level from which replies may have the exact encoding. Sessions store replies, so an entry of
+/// a lower level must get the same bytes whenever it is applied again.
+const EXACT_REPLIES: Level = Level::TWELFTH;
 
 /// Begins all that is not MessagePack, which never uses this byte. The rest is an error message,
-/// unless its first byte is one of the next three, which UTF-8 never uses.
+/// unless its first byte is [`EXACT`], which UTF-8 never uses.
 const OTHER: u8 = 0xc1;
 /// The exact encoding follows.
 const EXACT: u8 = 0xff;
-/// A query of release 0.4.0 follows. Its node answers it by itself if the leader refuses.
-const FORWARDED_QUERY: u8 = 0xfe;
-/// A query follows, which the node that was asked answers.
-const OWN_QUERY: u8 = 0xfd;
 
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub enum Encoding {
@@ -76,17 +73,16 @@ pub fn check<T: Serialize + DeserializeOwned>(sent: u64, bytes: &[u8]) -> Result
 
 /// Appends a value in the first encoding that keeps it. A command that cannot be decoded would stop
 /// all nodes, and again at each start.
-pub fn append<T>(value: &T, level: Level, out: &mut Vec<u8>) -> Result<(), String>
+pub fn append<T>(value: &T, out: &mut Vec<u8>) -> Result<(), String>
 where
     T: Serialize + DeserializeOwned,
 {
-    append_within(value, MAX_DEPTH, level, out)
+    append_within(value, MAX_DEPTH, out)
 }
 
 fn append_within<T: Serialize + DeserializeOwned>(
     value: &T,
     max_depth: usize,
-    level: Level,
     out: &mut Vec<u8>,
 ) -> Result<(), String> {
     // A `Deserialize` that asserts an invariant would otherwise end all nodes at the same entry.
@@ -96,24 +92,13 @@ fn append_within<T: Serialize + DeserializeOwned>(
             out.truncate(begin);
             encoding.write(value, out).and_then(|()| check::<T>(sent, &out[begin..]))
         };
-        attempt(Encoding::MessagePack).or_else(|_| {
-            attempt(Encoding::Exact)?;
-            if level < LEVEL { Err(needs_upgrade::<T>()) } else { Ok(()) }
-        })
+        attempt(Encoding::MessagePack).or_else(|_| attempt(Encoding::Exact))
     });
     appended.unwrap_or_else(|panic| Err(cannot_encode::<T>(panic.0)))
 }
 
-/// Returns whether an encoded command needs [`LEVEL`].
-pub fn is_exact<A: Application>(command: &[u8]) -> bool {
-    !is_untyped::<A>() && command.starts_with(&[OTHER, EXACT])
-}
-
-pub fn needs_upgrade<T>() -> String {
-    cannot_encode::<T>(format_args!(
-        "values such as Some(None) need level {LEVEL}: upgrade all nodes, then call \
-         `Handle::raise_level` or run `raft upgrade`"
-    ))
+pub fn is_exact(bytes: &[u8]) -> bool {
+    bytes.starts_with(&[OTHER, EXACT])
 }
 
 /// Returns the bytes of an untyped command or query.
@@ -123,28 +108,27 @@ fn untyped<A: Application>(value: &dyn Any) -> Option<Bytes> {
 
 /// Encodes a command, on any thread.
 pub fn command<A: Application>(command: A::Command) -> Result<Bytes, String> {
-    untyped::<A>(&command).map_or_else(|| request(command, &[]), Ok)
+    untyped::<A>(&command).map_or_else(|| request(command), Ok)
 }
 
-/// Encodes a query, on any thread. It is never stored, and so needs no level.
+/// Encodes a query, on any thread.
 pub fn query<A: Application>(query: A::Query) -> Result<Bytes, String> {
-    untyped::<A>(&query).map_or_else(|| request(query, &[OTHER, OWN_QUERY]), Ok)
+    untyped::<A>(&query).map_or_else(|| request(query), Ok)
 }
 
 /// Takes the value, since dropping it recurses too.
-fn request<T: Serialize + DeserializeOwned + Send>(value: T, head: &[u8]) -> Result<Bytes, String> {
-    encode(&value, SHALLOW, head)
-        .or_else(|_| on_large_stack(move || encode(&value, MAX_DEPTH, head)))
+fn request<T: Serialize + DeserializeOwned + Send>(value: T) -> Result<Bytes, String> {
+    encode(&value, SHALLOW)
+        .or_else(|_| on_large_stack(move || encode(&value, MAX_DEPTH)))
         .map(Bytes::from)
 }
 
-fn encode<T>(value: &T, max_depth: usize, head: &[u8]) -> Result<Vec<u8>, String>
+fn encode<T>(value: &T, max_depth: usize) -> Result<Vec<u8>, String>
 where
     T: Serialize + DeserializeOwned,
 {
     let mut bytes = Vec::with_capacity(128);
-    bytes.extend_from_slice(head);
-    append_within(value, max_depth, LEVEL, &mut bytes).map(|()| bytes)
+    append_within(value, max_depth, &mut bytes).map(|()| bytes)
 }
 
 /// Decodes a value, on any thread.
@@ -164,7 +148,7 @@ pub fn foreign_reply<A: Application>(bytes: &[u8]) -> Result<A::Reply, String> {
     }
     with_stack_for(bytes, || {
         let (reply, mut own) = (read(bytes)?, Vec::with_capacity(bytes.len()));
-        let encoding = if is_exact::<A>(bytes) { Encoding::Exact } else { Encoding::MessagePack };
+        let encoding = if is_exact(bytes) { Encoding::Exact } else { Encoding::MessagePack };
         encoding.write(&reply, &mut own)?;
         if own == bytes {
             return Ok(reply);
@@ -220,7 +204,7 @@ pub fn committed<A: Application>(at: crate::At, command: &[u8]) -> Result<A::Com
 /// Appends a reply, or else the reason why there is none.
 pub fn reply<A: Application>(reply: &A::Reply, level: Level, out: &mut Vec<u8>) {
     let begin = out.len();
-    let written = match level < LEVEL {
+    let written = match level < EXACT_REPLIES {
         true => fingerprint(reply, MAX_DEPTH).map_err(cannot_encode::<A::Reply>).and_then(|sent| {
             Encoding::MessagePack.write(reply, out)?;
             if check::<A::Reply>(sent, &out[begin..]).is_err() {
@@ -228,7 +212,7 @@ pub fn reply<A: Application>(reply: &A::Reply, level: Level, out: &mut Vec<u8>) 
             }
             Ok(())
         }),
-        false => append(reply, level, out),
+        false => append(reply, out),
     };
     written.unwrap_or_else(|why| fail(&why, begin, out));
 }
@@ -239,16 +223,9 @@ pub fn answer<A: Application, E>(
     out: &mut Vec<u8>,
     run: impl FnOnce(A::Query) -> Result<A::Answer, E>,
 ) -> Result<(), E> {
-    let (query, level) = match query {
-        [OTHER, OWN_QUERY, query @ ..] => (read(query), LEVEL),
-        [OTHER, FORWARDED_QUERY, ..] => {
-            (Err("the answer may have another type in the asking program".to_owned()), LEVEL)
-        }
-        _ => (read(query), Level::ELEVENTH), // from a node of 0.3.0
-    };
     let begin = out.len();
-    let written = match query {
-        Ok(query) => append(&run(query)?, level, out),
+    let written = match read(query) {
+        Ok(query) => append(&run(query)?, out),
         Err(why) => Err(why),
     };
     written.unwrap_or_else(|why| fail(&why, begin, out));
@@ -261,13 +238,9 @@ fn fail(why: &str, begin: usize, out: &mut Vec<u8>) {
     out.extend_from_slice(why.as_bytes());
 }
 
-/// Encodes a machine's timer for a cluster at this level and version.
-pub fn timer<A: Application>(
-    (due, command): (LogTime, A::Command),
-    (level, version): (Level, u32),
-) -> Option<Timer> {
-    let encoded = match encode(&command, MAX_DEPTH, &[]) {
-        _ if level < LEVEL => Err(format!("timers need level {LEVEL}; run `raft upgrade`")),
+/// Encodes a machine's timer for a cluster at this version.
+pub fn timer<A: Application>((due, command): (LogTime, A::Command), version: u32) -> Option<Timer> {
+    let encoded = match encode(&command, MAX_DEPTH) {
         Ok(bytes) if bytes.len() > MAX_COMMAND => Err("its command is too large".to_owned()),
         encoded => encoded,
     };

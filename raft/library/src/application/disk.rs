@@ -136,7 +136,7 @@ impl<M: DiskMachine> DiskStateMachine for Typed<M> {
     fn next_timer(&self, version: u32) -> io::Result<Option<Timer>> {
         self.machine.with(|machine| {
             let timer = machine.next_timer()?;
-            Ok(timer.and_then(|it| codec::timer::<M>(it, (self.host.level, version))))
+            Ok(timer.and_then(|it| codec::timer::<M>(it, version)))
         })
     }
 

@@ -1,18 +1,18 @@
 //! The context in which a typed state machine is called: the Tokio runtime that its code can use,
-//! and the feature level that determines how its values are encoded.
+//! and the feature level that determines how its replies are encoded.
 
 use messages::Level;
 use tokio::runtime::Handle;
 
 #[derive(Clone)]
 pub struct Host {
-    /// The level by whose rules the machine's values are encoded.
+    /// The level by whose rules the machine's replies are encoded.
     pub level: Level,
     runtime: Option<Handle>,
 }
 
 impl Host {
-    /// A node of the builder, whose factory is called in the runtime of its lifecycle.
+    /// A real node, whose factory is called in the runtime of its lifecycle.
     pub fn node() -> Host {
         Host { level: Level::FIRST, runtime: Handle::try_current().ok() }
     }

@@ -142,7 +142,7 @@ impl<M: MemoryMachine> StateMachine for InMemory<M> {
     }
 
     fn next_timer(&self, version: u32) -> Option<Timer> {
-        self.state.with(|state| codec::timer::<M>(state.next_timer()?, (self.host.level, version)))
+        self.state.with(|state| codec::timer::<M>(state.next_timer()?, version))
     }
 
     fn fresh(&self) -> InMemory<M> {
@@ -150,7 +150,7 @@ impl<M: MemoryMachine> StateMachine for InMemory<M> {
     }
 
     fn snapshot(&mut self) -> Box<dyn Chunks> {
-        Box::new(Snapshot::new(self.state.clone(), self.host.level))
+        Box::new(Snapshot::new(self.state.clone()))
     }
 
     fn restore(&mut self, chunk: &[u8]) -> Result<(), Unreadable> {

@@ -8,7 +8,6 @@
 use std::io;
 
 use bytes::Bytes;
-use messages::Level;
 use servers::group::apply::disk_machine::pipe::Pipe;
 
 use super::codec::{self, Encoding};
@@ -28,7 +27,6 @@ const MAX_UNVERIFIED_DEPTH: usize = MAX_DECODED_DEPTH / 2;
 /// A copy of the state, which is serialized when its first chunk is wanted.
 pub struct Snapshot<M> {
     state: Option<Hosted<M>>,
-    level: Level,
     /// The bytes that follow `rest`, if the snapshot is not verified.
     stream: Option<Pipe>,
     rest: Bytes,
@@ -36,15 +34,15 @@ pub struct Snapshot<M> {
 }
 
 impl<M: MemoryMachine> Snapshot<M> {
-    pub fn new(state: Hosted<M>, level: Level) -> Snapshot<M> {
-        Snapshot { state: Some(state), level, stream: None, rest: Bytes::new(), error: None }
+    pub fn new(state: Hosted<M>) -> Snapshot<M> {
+        Snapshot { state: Some(state), stream: None, rest: Bytes::new(), error: None }
     }
 
     fn encode(&mut self, state: Hosted<M>) {
         // Without a comparison, only the exact encoding is known to keep values such as `Some(None)`.
-        if M::VERIFY_SNAPSHOTS || self.level < codec::LEVEL {
+        if M::VERIFY_SNAPSHOTS {
             let mut bytes = Vec::new();
-            match state.consume(|state| codec::append(&state, self.level, &mut bytes)) {
+            match state.consume(|state| codec::append(&state, &mut bytes)) {
                 Ok(()) => self.rest = bytes.into(),
                 Err(why) => self.error = Some(io::Error::other(why)),
             }

@@ -28,9 +28,9 @@ impl Application for Typed {
     type Answer = Value;
 }
 
-fn encode<T: Serialize + DeserializeOwned>(value: &T, level: Level) -> Result<Vec<u8>, String> {
+fn encode<T: Serialize + DeserializeOwned>(value: &T) -> Result<Vec<u8>, String> {
     let mut bytes = Vec::new();
-    codec::append(value, level, &mut bytes).map(|()| bytes)
+    codec::append(value, &mut bytes).map(|()| bytes)
 }
 
 fn decode<T: DeserializeOwned>(bytes: &[u8]) -> Result<T, String> {
@@ -51,8 +51,8 @@ fn values() -> impl Iterator<Item = Value> {
 fn every_value_of_the_data_model_arrives() {
     let mut exact = 0;
     for value in values() {
-        let bytes = encode(&value, Level::TWELFTH).unwrap_or_else(|why| panic!("{value:?}: {why}"));
-        exact += u64::from(codec::is_exact::<Typed>(&bytes));
+        let bytes = encode(&value).unwrap_or_else(|why| panic!("{value:?}: {why}"));
+        exact += u64::from(codec::is_exact(&bytes));
         assert_eq!(decode(&exactly(&value)).as_ref(), Ok(&value));
         assert_eq!(decode(&bytes).as_ref(), Ok(&value));
         assert_eq!(codec::foreign_reply::<Typed>(&bytes).as_ref(), Ok(&value));
@@ -65,14 +65,11 @@ fn every_value_of_the_data_model_arrives() {
 }
 
 #[test]
-fn below_level_12_a_value_has_its_old_bytes_or_is_refused() {
+fn below_level_12_a_reply_keeps_its_old_bytes() {
     for value in values() {
         let old = rmp_serde::to_vec_named(&value).unwrap();
         let is_kept = rmp_serde::from_slice::<Value>(&old).is_ok_and(|it| it == value);
-        match encode(&value, Level::ELEVENTH) {
-            Ok(bytes) => assert!(is_kept && bytes == old, "{value:?}"),
-            Err(why) => assert!(!is_kept && why.contains("raft upgrade"), "{value:?}: {why}"),
-        }
+        assert!(!is_kept || encode(&value).as_ref() == Ok(&old), "{value:?}");
         let mut reply = Vec::new();
         codec::reply::<Typed>(&value, Level::ELEVENTH, &mut reply);
         let mark = if is_kept { &[] } else { servers::machine::typed::ALTERED };
@@ -100,14 +97,14 @@ fn what_serde_cannot_read_back_is_refused() {
 
     #[track_caller]
     fn refused<T: Debug + Serialize + DeserializeOwned>(value: T) {
-        assert!(encode(&value, Level::NEWEST).is_err(), "{value:?}");
+        assert!(encode(&value).is_err(), "{value:?}");
     }
     refused(Either::<f32, f64>::Second(0.1));
     refused(Either::<f32, f64>::Second(0.5));
     refused(Either::<u8, u64>::Second(5));
     refused(Either::<Vec<i64>, Vec<String>>::Second(Vec::new()));
     refused(Either::<HashMap<u8, u8>, HashMap<u8, String>>::Second(HashMap::new()));
-    assert!(encode(&Either::<Vec<i64>, Vec<String>>::First(Vec::new()), Level::NEWEST).is_ok());
+    assert!(encode(&Either::<Vec<i64>, Vec<String>>::First(Vec::new())).is_ok());
     refused(Either::<i64, u64>::Second(5));
     refused(Either::<f64, u64>::Second(5));
     refused(Either::<char, String>::Second("x".into()));
@@ -117,7 +114,7 @@ fn what_serde_cannot_read_back_is_refused() {
     refused(vec![Either::<u8, Meters>::Second(Meters(1))]);
     refused(Unread(1, 2));
     refused(Buffered::Wide { number: u128::MAX });
-    assert!(encode(&Either::<u8, u64>::Second(500), Level::NEWEST).is_ok());
+    assert!(encode(&Either::<u8, u64>::Second(500)).is_ok());
 }
 
 #[test]

@@ -12,9 +12,10 @@ use servers::node::mailbox::Mailbox;
 use tokio::sync::Semaphore;
 
 use super::Error;
-use crate::node::run_blocking;
+use crate::blocking::run_blocking;
 use crate::route::Route;
-use crate::{Handle, Node, Outcome, ProposeError, Session, Untyped};
+use crate::session::{Outcome, Session};
+use crate::{Handle, ProposeError, Untyped};
 
 /// Maximum number of writes under way. Each takes a session, and too many would end others.
 const MAX_WRITES: usize = 64;
@@ -46,21 +47,11 @@ struct ClientState {
 }
 
 impl Batteries {
-    /// Creates a client for a node of the older API, `Node::start`. The node's state machine must
-    /// be [`Objects`](super::Objects). The node does not have to be the leader.
-    pub fn new(node: &Node) -> Batteries {
-        Batteries::over(node.route())
-    }
-
-    /// Creates a client for a node that was started with [`Node::builder_of_bytes`]. The node's
-    /// state machine must be [`Objects`](super::Objects). The node does not have to be the leader.
-    pub fn with_handle(node: &Handle<Untyped>) -> Batteries {
-        Batteries::over(node.route(Placement::Anywhere))
-    }
-
-    fn over(route: Route) -> Batteries {
+    /// Creates a client for a node whose state machine is [`Objects`](super::Objects). The node does
+    /// not have to be the leader.
+    pub fn new(node: &Handle<Untyped>) -> Batteries {
         let shared = ClientState {
-            route,
+            route: node.route(Placement::Anywhere),
             writes: Semaphore::new(MAX_WRITES),
             idle: Mutex::default(),
             lines: Mutex::default(),
@@ -70,7 +61,7 @@ impl Batteries {
 
     /// Sets the retry timeout: how long a call keeps retrying while the cluster is unavailable.
     /// Default: 10 s. Each attempt can take up to the node's request timeout,
-    /// [`Config::timeout`](crate::Config::timeout).
+    /// [`Builder::timeout`](crate::Builder::timeout).
     #[must_use]
     #[doc(alias = "with_timeout")]
     pub fn with_patience(self, timeout: Duration) -> Batteries {
@@ -90,7 +81,7 @@ impl Batteries {
     pub(super) async fn node(&self) -> Result<Mailbox, Error> {
         let begun = Instant::now();
         loop {
-            if let Some(mailbox) = self.shared.route.node().await {
+            if let Some(mailbox) = self.shared.route.running.node().await {
                 return Ok(mailbox);
             }
             // This error says whether the node has stopped, or is still waiting for its cluster.
@@ -125,7 +116,7 @@ impl Batteries {
         let mut session = self.session(begun).await?;
         let reply = loop {
             let cause = match session.propose(command.clone()).await {
-                Ok(applied) => break applied.reply,
+                Ok(reply) => break reply,
                 Err(cause @ ProposeError::Unresolved { number, .. }) => {
                     match self.resolve(&mut session, number, begun).await? {
                         Some(reply) => break reply,

@@ -47,9 +47,8 @@ pub enum Error {
         /// The value, in MessagePack.
         bytes: Vec<u8>,
     },
-    /// The state machine did not understand the request: it is not [`Objects`](super::Objects), or
-    /// its version is too old for this operation. If it is a different state machine, the effect of
-    /// the request is unknown.
+    /// The state machine did not understand the request: it is not [`Objects`](super::Objects) of
+    /// this version. The effect of the request is unknown.
     NotUnderstood,
     /// The cluster did not accept the request before the timeout, or the node has stopped. Contains
     /// the reason. A stopped node fails all further calls, so use another node.
@@ -58,8 +57,8 @@ pub enum Error {
     /// calls fail. Use a node that stores data.
     Witness,
     /// The write **may have taken effect**, or may still take effect later, but at most once. To
-    /// find out, call [`Node::resume_session`](crate::Node::resume_session) on any node, and then
-    /// [`Session::outcome`](crate::Session::outcome).
+    /// find out, call [`Handle::resume_session`](crate::Handle::resume_session) on any node, and
+    /// then [`TypedSession::outcome`](crate::TypedSession::outcome).
     Unresolved {
         /// The session's id.
         session: u64,

@@ -61,8 +61,6 @@ impl<T: Value> Queue<T> {
     /// empty. Unless the item is [acknowledged](Queue::acknowledge) with the returned receipt
     /// before the lease expires, it returns to the front of the queue, so it is not lost if the
     /// consumer crashes.
-    ///
-    /// Requires the cluster's [feature level](crate::Handle::raise_level) to be at least 10.
     pub async fn take(
         &self,
         lease: Duration,

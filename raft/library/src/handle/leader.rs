@@ -5,7 +5,8 @@ use std::future::pending;
 use servers::group::requests::pending::Placement;
 use servers::node::mailbox::Mailbox;
 
-use crate::{Application, Handle, ProposeError, Role, Term};
+use crate::consensus::Term;
+use crate::{Application, Handle, ProposeError, Role};
 
 /// A handle to this node's leadership in one specific term. It is passed to the task of
 /// [`Handle::while_leading`], and can propose commands only in that term.

@@ -2,10 +2,33 @@
 
 use servers::group::requests::pending::Placement;
 
-use crate::{Application, Handle, Outcome, ProposeError, Session};
+use crate::session::{Outcome, Session};
+use crate::{Application, Handle, ProposeError};
 
-/// A client session for exactly-once commands, created by [`Handle::session`]. It works like
-/// [`Session`], but uses the application's command and reply types instead of bytes.
+/// A client session for exactly-once commands, created by [`Handle::session`]. It numbers its
+/// commands, so that the cluster can detect duplicates.
+///
+/// A session handles one command at a time; open several to propose concurrently. It expires after
+/// an hour without use. If the cluster has more than 10,000 sessions, the least recently used one
+/// is evicted.
+///
+/// ```no_run
+/// # extern crate library as raft;
+/// use raft::{Handle, ProposeError, Untyped};
+///
+/// async fn pay(node: &Handle<Untyped>) -> Result<(), ProposeError> {
+///     let mut session = node.session().await?;
+///     let reply = match session.propose("pay 5".into()).await {
+///         Err(ProposeError::Unresolved { number, .. }) => session.outcome(number).await?,
+///         result => Some(result?),
+///     };
+///     match reply {
+///         Some(reply) => println!("paid: {reply:?}"),
+///         None => println!("not paid, and never will be"),
+///     }
+///     Ok(())
+/// }
+/// ```
 #[derive(Debug)]
 pub struct TypedSession<A> {
     handle: Handle<A>,
@@ -47,14 +70,17 @@ impl<A: Application> TypedSession<A> {
     /// Proposes a command, waits until it is applied, and returns the reply. The command is applied
     /// at most once, even if it has to be resent to a new leader.
     ///
+    /// The future may be dropped. If [`last_number`](Self::last_number) has increased by then, it
+    /// is the command's sequence number, and [`outcome`](Self::outcome) tells whether the command
+    /// was applied. If it has not increased, the command was not applied.
+    ///
     /// # Errors
     /// See [`ProposeError`]. After [`ProposeError::Unresolved`], call [`outcome`](Self::outcome) to
-    /// find out whether the command was applied. [`Session::propose`] explains what to do if the
-    /// future is dropped.
+    /// find out whether the command was applied.
     pub async fn propose(&mut self, command: A::Command) -> Result<A::Reply, ProposeError> {
         let command = self.handle.admit(command).await?;
         // A resumed session may get a reply that an earlier version has remembered.
-        Handle::<A>::foreign_reply(&self.session.propose(command).await?.reply)
+        Handle::<A>::foreign_reply(&self.session.propose(command).await?)
     }
 
     /// Looks up the outcome of the command with the sequence number `number`. Returns its reply if
@@ -64,7 +90,8 @@ impl<A: Application> TypedSession<A> {
     /// Returns [`ProposeError::AnswerNotKept`] if the command was applied but its reply was larger
     /// than 4 KiB, and [`ProposeError::Unknown`] if the session has ended or 64 or more commands
     /// have followed. Errors from an unavailable cluster mean that this lookup failed, and say
-    /// nothing about the command: retry the lookup.
+    /// nothing about the command: retry the lookup. Returns [`ProposeError::Invalid`] if `number` is
+    /// far above the sequence numbers used so far.
     pub async fn outcome(&mut self, number: u64) -> Result<Option<A::Reply>, ProposeError> {
         match self.session.outcome(number).await? {
             Outcome::Applied(Some(reply)) => Handle::<A>::foreign_reply(&reply).map(Some),

@@ -6,13 +6,14 @@ use std::path::{Path, PathBuf};
 
 use admin::Dialer;
 use library::batteries::{Batteries, Objects};
-use library::{Application, Builder, Config, Node};
+use library::{Application, Builder, Node};
 use messages::{ClusterId, LogPosition};
 use servers::lifecycle::bootstrap::{Bootstrapper, MemberAnswer, Step};
 use servers::storage::{DirectoryDisk, WRONG_DATA};
 
 use crate::cluster::{
-    Counter, Site, assert_has, counter, in_time, read, ready, shut_down, until, write,
+    Counter, Site, assert_has, copy_node_start, counter, in_time, read, ready, shut_down, until,
+    write,
 };
 use crate::on_disk::vault::vault;
 
@@ -178,14 +179,11 @@ async fn a_foreign_or_damaged_source_is_refused() {
 #[tokio::test]
 async fn a_directory_of_node_start_is_recovered_by_its_own_machine() {
     let (old, site) = (Site::new(1), Site::new(1));
-    let config = Config::new(old.address(0), old.members(), old.data(0));
-    let node = Node::start_over_tcp(config, Objects::default()).await.unwrap();
-    Batteries::new(&node).counter("visits").add(3).await.unwrap();
-    node.shutdown().await.unwrap();
+    copy_node_start("objects-log", &old.data(0));
     assert_has(refusal(&site, counter().recover(old.data(0))).await, "builder_of_bytes");
     let builder = |_| Node::builder_of_bytes("objects", Objects::default).recover(old.data(0));
     let nodes = site.start_all(builder).await;
-    assert_eq!(Batteries::with_handle(&nodes[0]).counter("visits").get().await.unwrap(), 3);
+    assert_eq!(Batteries::new(&nodes[0]).counter("visits").get().await.unwrap(), 3);
 }
 
 /// Two such nodes could otherwise elect a leader that has nothing.

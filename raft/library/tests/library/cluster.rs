@@ -1,7 +1,8 @@
-//! Ports, directories and a machine for clusters of the builder in this process.
+//! Ports, directories and a machine for clusters in this process.
 
+use std::fs::{self, File};
 use std::net::{Ipv4Addr, TcpListener, UdpSocket};
-use std::path::PathBuf;
+use std::path::{Path, PathBuf};
 use std::time::Duration;
 
 use library::{
@@ -14,6 +15,7 @@ use tempfile::TempDir;
 const TIMEOUT: Duration = Duration::from_secs(30);
 /// Distance from a node's address to its port for replication.
 pub const PEER_OFFSET: u16 = 10_000;
+const NODE_START_PORTS: [u16; 3] = [22_765, 22_766, 22_767];
 
 #[derive(Clone, Default, Serialize, Deserialize)]
 pub struct Counter(pub u64);
@@ -50,14 +52,24 @@ pub struct Site {
 
 impl Site {
     pub fn new(listed: usize) -> Site {
-        let is_free = |port| TcpListener::bind((Ipv4Addr::LOCALHOST, port)).is_ok();
-        let claim = |port| {
-            let lock = UdpSocket::bind((Ipv4Addr::LOCALHOST, port)).ok()?;
-            (is_free(port) && is_free(port + PEER_OFFSET)).then_some((port, lock))
-        };
         // Above those of the test bed, and with the peers' ports below the ephemeral ones.
-        let ports = (22_001..22_768).filter_map(claim).take(5).collect();
+        let ports = (22_001..NODE_START_PORTS[0]).filter_map(claim).take(5).collect();
         Site { listed, directory: tempfile::tempdir().unwrap(), ports }
+    }
+
+    /// Gives the first three nodes the addresses of the stored directories of `Node::start`, from
+    /// which their ids are derived. Waits while another test has them.
+    pub async fn of_node_start() -> Site {
+        let mut site = Site::new(3);
+        for (place, port) in site.ports.iter_mut().zip(NODE_START_PORTS) {
+            *place = loop {
+                match claim(port) {
+                    Some(claimed) => break claimed,
+                    None => tokio::time::sleep(Duration::from_millis(50)).await,
+                }
+            };
+        }
+        site
     }
 
     pub fn port(&self, node: usize) -> u16 {
@@ -96,6 +108,24 @@ impl Site {
         }
         ready(&nodes).await;
         nodes
+    }
+}
+
+fn claim(port: u16) -> Option<(u16, UdpSocket)> {
+    let is_free = |port| TcpListener::bind((Ipv4Addr::LOCALHOST, port)).is_ok();
+    let lock = UdpSocket::bind((Ipv4Addr::LOCALHOST, port)).ok()?;
+    (is_free(port) && is_free(port + PEER_OFFSET)).then_some((port, lock))
+}
+
+/// Creates `data` as a copy of a directory that `Node::start` of 0.5.0 wrote.
+pub fn copy_node_start(name: &str, data: &Path) {
+    let all = Path::new(env!("CARGO_MANIFEST_DIR")).join("../../behavioral_tests/node_start");
+    fs::create_dir(data).unwrap();
+    for line in fs::read_to_string(all.join(name).join("lengths.txt")).unwrap().lines() {
+        let (file, length) = line.split_once(' ').unwrap();
+        fs::copy(all.join(name).join("n1").join(file), data.join(file)).unwrap();
+        let copy = File::options().write(true).open(data.join(file)).unwrap();
+        copy.set_len(length.parse().unwrap()).unwrap();
     }
 }
 

@@ -1,4 +1,4 @@
-//! What an application learns when its state machine, its disk or its settings fail.
+//! What an application learns when its state machine or its disk fails.
 
 mod rig;
 
@@ -7,22 +7,21 @@ use std::time::Duration;
 
 use library::Consistency::{Linearizable, Stale};
 use library::batteries::{Batteries, Objects};
-use library::{Config, NoSnapshot, Node, ProposeError, Role};
+use library::{Handle, Node, ProposeError, Role, Untyped};
 
 use self::rig::{Faults, Rig, Tape, read, warned, warning};
-use crate::cluster::{assert_has, in_time, leader, ready, until};
+use crate::cluster::{Site, assert_has, in_time, leader, ready, until};
 
-async fn assert_ended(node: &Node, why: &str) {
+async fn assert_ended(node: &Handle<Untyped>, why: &str) {
     assert_has(in_time(node.ended()).await.unwrap_err(), why);
-    assert_has(warning(node, "stopped").unwrap(), why);
-    let (status, watched) = (node.status(), *node.watch_role().borrow());
-    assert_eq!((status.role, status.leader, status.survives), (Role::Follower, None, None));
+    assert_eq!(node.status(), None);
+    let watched = *node.watch_role().borrow();
     assert_eq!((watched.role, watched.leader), (Role::Follower, None));
     in_time(async {
-        assert_eq!(node.propose("x").await, Err(ProposeError::Stopped));
-        assert_eq!(node.query("", Stale).await, Err(ProposeError::Stopped));
-        assert_eq!(node.resume_session(1, 0).propose("x").await, Err(ProposeError::Stopped));
-        assert_eq!(node.snapshot().await, Err(NoSnapshot::Stopped));
+        assert_eq!(node.propose("x".into()).await, Err(ProposeError::Stopped));
+        assert_eq!(node.query("".into(), Stale).await, Err(ProposeError::Stopped));
+        assert_eq!(node.resume_session(1, 0).propose("x".into()).await, Err(ProposeError::Stopped));
+        node.snapshot().await.unwrap_err();
         node.raise_level().await.unwrap_err();
     })
     .await;
@@ -32,12 +31,12 @@ async fn assert_ended(node: &Node, why: &str) {
 async fn a_failure_in_any_method_ends_the_node_and_frees_its_port_and_directory() {
     let rig = Rig::new(1);
     let mut node = rig.start(0).await.unwrap();
-    node.propose("abc").await.unwrap();
+    node.propose("abc".into()).await.unwrap();
     for place in ["apply", "advance", "next_due", "query", "snapshot", "chunk", "drop of chunks"] {
         rig.faults.set(&[place, "drop"]);
-        drop(in_time(node.propose("")).await);
-        drop(in_time(node.query("", Linearizable)).await);
-        assert_eq!(in_time(node.snapshot()).await, Err(NoSnapshot::Stopped), "{place}");
+        drop(in_time(node.propose("".into())).await);
+        drop(in_time(node.query("".into(), Linearizable)).await);
+        assert!(in_time(node.snapshot()).await.is_err(), "{place}");
         assert_ended(&node, &format!("planted in {place}")).await;
         rig.faults.set(&[]);
         let ended = std::mem::replace(&mut node, rig.start(0).await.unwrap());
@@ -52,8 +51,9 @@ async fn the_write_at_which_a_machine_fails_has_an_unknown_outcome() {
         let rig = Rig::new(1);
         let node = rig.start(0).await.unwrap();
         rig.faults.set(&[place]);
-        assert!(matches!(in_time(node.propose("a")).await, Err(ProposeError::Unknown(_))));
-        assert_eq!(node.status().role, Role::Follower, "before the caller is told");
+        assert!(matches!(in_time(node.propose("a".into())).await, Err(ProposeError::Unknown(_))));
+        let role = node.status().map(|status| status.role);
+        assert_ne!(role, Some(Role::Leader), "before the caller is told");
         assert_ended(&node, place).await;
         rig.faults.set(&[]);
         assert_eq!(read(&rig.start(0).await.unwrap()).await, "a");
@@ -64,8 +64,8 @@ async fn the_write_at_which_a_machine_fails_has_an_unknown_outcome() {
 async fn a_failed_disk_ends_the_node() {
     let rig = Rig::new(1);
     let node = rig.start(0).await.unwrap();
-    node.propose("a").await.unwrap();
-    fs::rename(rig.config(0).data, rig.config(0).data.with_extension("gone")).unwrap();
+    node.propose("a".into()).await.unwrap();
+    fs::rename(rig.site.data(0), rig.site.data(0).with_extension("gone")).unwrap();
     in_time(node.snapshot()).await.unwrap_err();
     assert_ended(&node, "No such file").await;
 }
@@ -75,20 +75,20 @@ async fn a_stop_withdraws_the_role_and_reports_a_panic_in_drop() {
     for places in [&[][..], &["drop"]] {
         let rig = Rig::new(1);
         let node = rig.start(0).await.unwrap();
-        node.propose("a").await.unwrap();
-        let (role, ended) = (node.watch_role(), node.ended());
+        node.propose("a".into()).await.unwrap();
+        let role = node.watch_role();
         assert_eq!(role.borrow().role, Role::Leader);
         rig.faults.set(places);
         assert_eq!(in_time(node.shutdown()).await.is_ok(), places.is_empty());
-        assert_eq!(in_time(ended).await.is_ok(), places.is_empty());
+        assert_eq!(in_time(node.ended()).await.is_ok(), places.is_empty());
         assert_eq!(role.borrow().role, Role::Follower);
     }
 }
 
 #[tokio::test]
 async fn calls_that_wait_for_a_lock_or_an_item_fail_when_the_node_ends() {
-    let (rig, hour) = (Rig::new(1), Duration::from_secs(3600));
-    let node = Node::start_over_tcp(rig.config(0), Objects::default()).await.unwrap();
+    let (site, hour) = (Site::new(1), Duration::from_secs(3600));
+    let node = site.start(0, Node::builder_of_bytes("objects", Objects::default)).await;
     let batteries = Batteries::new(&node);
     let (lock, queue) = (batteries.lock("lock"), batteries.queue::<u8>("queue"));
     lock.acquire(hour).await.unwrap();
@@ -105,7 +105,7 @@ async fn calls_that_wait_for_a_lock_or_an_item_fail_when_the_node_ends() {
 #[tokio::test]
 async fn a_start_that_fails_names_the_cause_and_erases_nothing() {
     let rig = Rig::with_snapshots(1).await;
-    rig.start(0).await.unwrap().propose("d").await.unwrap();
+    rig.start(0).await.unwrap().propose("d".into()).await.unwrap();
     for (places, cause) in [
         (&["restore"][..], "planted in restore"),
         (&["restore", "drop"], "planted in"),
@@ -125,16 +125,14 @@ async fn a_start_that_fails_names_the_cause_and_erases_nothing() {
 async fn a_failed_snapshot_is_discarded_reported_and_retried() {
     let rig = Rig::new(1);
     let node = rig.start(0).await.unwrap();
-    node.propose("abc").await.unwrap();
+    node.propose("abc".into()).await.unwrap();
     rig.faults.set(&["read error"]);
-    in_time(node.snapshot()).await.unwrap_err();
+    let failure = in_time(node.snapshot()).await.unwrap_err();
+    assert_has(failure, "the state machine has failed: planted in read error");
     assert_has(warned(&node, "snapshot-failed").await, "planted in read error");
-    assert_eq!(node.status().snapshot, None);
+    assert_eq!(node.status().unwrap().snapshot, None);
     rig.faults.set(&[]);
-    until("a snapshot", async || {
-        node.status().snapshot.filter(|_| node.status().troubles.is_empty())
-    })
-    .await;
+    until("a snapshot", async || node.status().filter(|it| it.troubles.is_empty())?.snapshot).await;
     node.shutdown().await.unwrap();
     assert_eq!(rig.snapshots().len(), 1);
     assert_eq!(read(&rig.start(0).await.unwrap()).await, "abc");
@@ -145,7 +143,7 @@ async fn a_failed_snapshot_is_discarded_reported_and_retried() {
 async fn a_follower_reports_why_it_cannot_install_a_snapshot() {
     let rig = Rig::with_snapshots(3).await;
     let _others = (rig.start(1).await.unwrap(), rig.start(2).await.unwrap());
-    fs::remove_dir_all(rig.config(0).data).unwrap();
+    fs::remove_dir_all(rig.site.data(0)).unwrap();
     for place in ["fresh", "restore", "write error"] {
         rig.faults.set(&[place]);
         assert_ended(&rig.start(0).await.unwrap(), &format!("planted in {place}")).await;
@@ -168,14 +166,16 @@ async fn a_replica_that_differs_stays_healthy_unless_its_digest_is_stable() {
         assert_has(warned(node, "differs").await, "Both keep serving");
     }
     assert_eq!(read(&nodes[0]).await, "???");
-    until("all are healthy", async || nodes.iter().find(|node| node.status().survives == Some(1)))
-        .await;
+    until("all are healthy", async || {
+        nodes.iter().find(|node| node.status().unwrap().survives == Some(1))
+    })
+    .await;
 
     nodes.remove(0).shutdown().await.unwrap();
     rig.faults.set(&["wrong data", "stable"]);
     let node = rig.start(0).await.unwrap();
     warned(&node, "suspect-data").await;
-    node.query("", Stale).await.unwrap_err();
+    node.query("".into(), Stale).await.unwrap_err();
 }
 
 #[tokio::test]
@@ -186,13 +186,13 @@ async fn a_panic_in_a_digest_only_warns() {
         rig.faults.set(&[place]);
         let node = rig.start(0).await.unwrap();
         assert_has(warned(&node, "digest-failed").await, &format!("planted in {place}"));
-        node.propose("a").await.unwrap();
+        node.propose("a".into()).await.unwrap();
     }
 }
 
 #[tokio::test]
 #[ignore = "slow"]
-async fn a_node_of_the_builder_ends_and_does_not_heal_when_its_machine_fails() {
+async fn a_node_ends_and_does_not_heal_when_its_machine_fails() {
     let rig = Rig::new(3);
     let builder = |node| {
         let faults = if node == 0 { rig.faults.clone() } else { Faults::default() };
@@ -235,43 +235,4 @@ async fn writes_go_on_while_the_first_leader_cannot_take_snapshots() {
         until("a write", async || nodes[first].propose(command.clone()).await.ok()).await;
     }
     assert_ne!(leader(&nodes).await, first);
-}
-
-#[tokio::test]
-async fn settings_that_cannot_work_are_refused_before_anything_is_written() {
-    let rig = Rig::new(2);
-    let usual = || rig.config(0);
-    let with = |other: &str| Config { members: vec![usual().listen, other.into()], ..usual() };
-    for (config, cause) in [
-        (Config { timeout: Duration::ZERO, ..usual() }, "timeout: expected 50ms to 600s"),
-        (Config { election: Duration::ZERO, ..usual() }, "election: expected"),
-        (Config { election: Duration::MAX, ..usual() }, "election: expected"),
-        (Config { heartbeat: Duration::MAX, ..usual() }, "heartbeat: expected"),
-        (with("127.0.0.1"), "host:port"),
-        (with("127.0.0.1:0"), "port 0"),
-    ] {
-        assert_has(Node::start_over_tcp(config, Tape::new(&rig.faults)).await.unwrap_err(), cause);
-        assert!(!usual().data.exists());
-    }
-}
-
-#[tokio::test]
-async fn settings_that_are_only_unwise_still_serve() {
-    let rig = Rig::new(1);
-    let usual = || rig.config(0);
-    for config in [
-        Config { timeout: Duration::MAX, ..usual() },
-        Config { heartbeat: Duration::from_secs(1), ..usual() },
-        Config { heartbeat: Duration::ZERO, ..usual() },
-        Config { election: Duration::ZERO, ..usual() },
-        Config { members: vec![usual().listen; 2], ..usual() },
-    ] {
-        let Config { heartbeat, election, timeout, members, .. } = &config;
-        assert_ne!(
-            servers::lifecycle::settings_checks::flaws(*heartbeat, *election, *timeout, members),
-            []
-        );
-        let node = Node::start_over_tcp(config, Tape::new(&rig.faults)).await.unwrap();
-        in_time(node.propose("a")).await.unwrap();
-    }
 }

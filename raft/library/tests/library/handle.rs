@@ -184,7 +184,7 @@ async fn the_leaders_task_ends_with_its_term_and_sees_all_earlier_commands() {
 async fn batteries_work_on_a_node_of_the_builder() {
     let site = Site::new(1);
     let nodes = site.start_all(|_| Node::builder_of_bytes("objects", Objects::default)).await;
-    assert_eq!(Batteries::with_handle(&nodes[0]).counter("visits").add(2).await, Ok(2));
+    assert_eq!(Batteries::new(&nodes[0]).counter("visits").add(2).await, Ok(2));
 }
 
 #[cfg(feature = "simulation")]

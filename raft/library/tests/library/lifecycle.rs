@@ -1,4 +1,4 @@
-//! How nodes of the builder bootstrap, join, heal and end, and whose directories they refuse.
+//! How nodes bootstrap, join, heal and end, and whose directories they refuse.
 
 use std::collections::BTreeMap;
 use std::fs;
@@ -8,10 +8,12 @@ use std::sync::atomic::{AtomicUsize, Ordering::SeqCst};
 use std::time::Duration;
 
 use library::batteries::Objects;
-use library::{Config, Handle, Node, ProposeError};
+use library::{Handle, Node, ProposeError};
 use servers::lifecycle::creation::{NewNode, create_cluster};
 
-use crate::cluster::{Counter, Site, assert_has, counter, in_time, read, ready, until, write};
+use crate::cluster::{
+    Counter, Site, assert_has, copy_node_start, counter, in_time, read, ready, until, write,
+};
 
 pub async fn await_voters<A>(node: &Handle<A>, count: usize) {
     let has_them = || node.status().filter(|it| it.membership.voters.len() == count);
@@ -112,14 +114,10 @@ async fn a_panic_of_the_factory_is_an_error_of_the_start() {
 #[tokio::test]
 async fn the_directory_of_another_application_is_left_untouched() {
     let site = Site::new(1);
-    let old = |data| {
-        let config = Config::new(site.address(0), site.members(), data);
-        Node::start_over_tcp(config, Objects::default())
-    };
     write(&site.start(0, Node::builder("other", Counter::default)).await, 1).await;
     let store = NewNode { name: "1".to_owned(), directory: site.data(1) };
     create_cluster(&[store], &Default::default()).unwrap();
-    drop(old(site.data(2)).await.unwrap());
+    copy_node_start("objects-log", &site.data(2));
     for (number, owner) in ["\"other\"", "the key-value store", "migrate_from"].iter().enumerate() {
         let data = site.data(number);
         fs::write(data.join("part.unfinished"), "its owner would remove this").unwrap();
@@ -129,7 +127,6 @@ async fn the_directory_of_another_application_is_left_untouched() {
             let untyped = Node::builder_of_bytes("counter", Objects::default);
             let migrating = site.place(0, untyped.migrate_from(site.members())).data(&data);
             assert_has(migrating.start().await.unwrap_err(), owner);
-            assert_has(old(data.clone()).await.unwrap_err(), "belongs to");
         }
         assert!(contents(&data) == before, "{owner}");
     }

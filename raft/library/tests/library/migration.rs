@@ -1,11 +1,11 @@
-//! A cluster of `Node::start` moves to the builder, node by node.
+//! The builder continues clusters of `Node::start`, from directories that 0.5.0 wrote.
 
 use library::batteries::Objects;
 use library::{
-    At, Builder, Chunks, Config, Handle, Node, StateMachine, Unreadable, Untyped, one_chunk,
+    At, Builder, Chunks, Handle, Level, Node, StateMachine, Unreadable, Untyped, one_chunk,
 };
 
-use crate::cluster::{Site, assert_has, in_time, read, ready, until, write};
+use crate::cluster::{Site, assert_has, copy_node_start, read, ready, until, write};
 use crate::lifecycle::{await_voters, damage};
 
 /// All commands in a row.
@@ -43,69 +43,79 @@ fn builder(site: &Site) -> Builder<Untyped> {
     Node::builder_of_bytes("text", Text::default).migrate_from(&site.members()[..3])
 }
 
-async fn start_old(site: &Site) -> [Node; 3] {
-    let start = async |node| {
-        let config = Config::new(site.address(node), site.members(), site.data(node));
-        Node::start_over_tcp(config, Text::default()).await.unwrap()
-    };
-    let nodes = [start(0).await, start(1).await, start(2).await];
-    let has_begun = |node: &Node| node.status().level == library::Level::NEWEST;
-    until("a cluster", async || nodes.iter().all(has_begun).then_some(())).await;
-    nodes[0].propose("old").await.unwrap();
-    nodes
+/// Returns the stopped cluster whose first `nodes` nodes have stored `old` at this level.
+async fn stored(level: u8, nodes: usize) -> Site {
+    let site = Site::of_node_start().await;
+    for node in 0..nodes {
+        copy_node_start(&format!("text-level-{level}-node-{node}"), &site.data(node));
+    }
+    site
 }
 
-async fn migrate(site: &Site, number: usize, old: Node) -> Handle<Untyped> {
-    let id = old.status().id;
-    old.shutdown().await.unwrap();
-    let node = site.start(number, builder(site).priority(1)).await;
-    in_time(node.ready()).await.unwrap();
-    assert_eq!(node.status().unwrap().id, id);
-    write(&node, "+".into()).await;
-    node
+async fn start_two(site: &Site) -> Vec<Handle<Untyped>> {
+    vec![site.start(0, builder(site)).await, site.start(1, builder(site)).await]
 }
 
 #[tokio::test]
 #[ignore = "slow"]
 async fn members_change_once_all_have_migrated_and_then_nodes_heal() {
-    let mut site = Site::new(3);
-    let [a, b, c] = start_old(&site).await;
-    let mut nodes = vec![migrate(&site, 0, a).await, migrate(&site, 1, b).await];
-    crate::cluster::leader(&nodes).await;
+    let mut site = stored(13, 3).await;
+    let mut nodes = start_two(&site).await;
+    write(&nodes[0], "+".into()).await;
     site.listed = 4;
     let new = site.start(3, builder(&site)).await;
     let refusal = nodes[0].remove_member(&site.address(2)).await.unwrap_err();
     assert_has(refusal, &format!("have not reported so: {}", site.address(2)));
-    assert_eq!(c.status().membership.version, 0);
+    assert_eq!(nodes[0].status().unwrap().membership.version, 0);
 
-    nodes.extend([migrate(&site, 2, c).await, new]);
+    nodes.extend([site.start(2, builder(&site)).await, new]);
     await_voters(&nodes[0], 4).await;
     damage(&site.data(1)).await;
     ready(&nodes).await;
     nodes[3].remove_member(&site.address(0)).await.unwrap();
     for node in &nodes[1..] {
-        assert_eq!(read(node).await, "old+++");
+        assert_eq!(read(node).await, "old+");
+    }
+}
+
+#[tokio::test]
+#[ignore = "slow"]
+async fn a_cluster_at_level_1_keeps_its_data_and_rises() {
+    let site = stored(1, 2).await;
+    let mut nodes = start_two(&site).await;
+    write(&nodes[0], "+".into()).await;
+    nodes.push(site.start(2, builder(&site)).await);
+    for node in &nodes {
+        assert_eq!(read(node).await, "old+");
+        until("the rise", async || node.status().filter(|it| it.level >= Level::THIRTEENTH)).await;
     }
 }
 
 #[tokio::test]
 #[ignore = "slow"]
 async fn a_migrated_cluster_removes_a_lost_node_after_a_restart() {
-    let site = Site::new(3);
-    drop(start_old(&site).await);
+    let site = stored(13, 3).await;
     let nodes = site.start_all(|_| builder(&site)).await;
     until("the record", async || nodes[0].status().filter(|it| it.membership.version > 0)).await;
     drop(nodes);
-    let nodes = [site.start(0, builder(&site)).await, site.start(1, builder(&site)).await];
-    nodes[0].remove_member(&site.address(2)).await.unwrap();
+    start_two(&site).await[0].remove_member(&site.address(2)).await.unwrap();
 }
 
 #[tokio::test]
+#[ignore = "slow"]
+async fn emptied_directories_do_not_form_a_new_cluster() {
+    let site = stored(13, 1).await;
+    let empty = [site.start(1, builder(&site)).await, site.start(2, builder(&site)).await];
+    for node in &empty {
+        let refused = node.propose("new".into()).await;
+        assert!(matches!(refused, Err(library::ProposeError::NotApplied(_))), "{refused:?}");
+    }
+}
+
+#[tokio::test]
+#[ignore = "slow"]
 async fn a_failed_migration_leaves_the_directory_to_its_cluster() {
-    let site = Site::new(3);
-    let old = start_old(&site).await;
-    until("a snapshot", async || old[0].snapshot().await.ok()).await;
-    drop(old);
+    let site = stored(13, 3).await;
     for first in [&[][..], &["localhost"]] {
         let wrong = site.place(0, builder(&site).migrate_from(first));
         assert_has(wrong.start().await.unwrap_err(), "Builder::migrate_from");
@@ -114,7 +124,8 @@ async fn a_failed_migration_leaves_the_directory_to_its_cluster() {
     assert_has(site.place(0, other).start().await.unwrap_err(), "Nothing was changed");
     let wrong = site.place(0, builder(&site).migrate_from(&site.members()[..2]));
     assert_has(wrong.start().await.unwrap_err(), "was expected");
-    start_old(&site).await;
+    let nodes = site.start_all(|_| builder(&site)).await;
+    assert_eq!(read(&nodes[0]).await, "old");
 }
 
 #[tokio::test]
@@ -122,11 +133,8 @@ async fn a_failed_migration_leaves_the_directory_to_its_cluster() {
 #[cfg(feature = "tls")]
 async fn a_migrated_cluster_gets_a_secret_and_readmits_an_emptied_node() {
     const SECRET: &str = "the secret of a migrated cluster";
-    let site = Site::new(3);
-    let mut nodes = Vec::new();
-    for (number, old) in start_old(&site).await.into_iter().enumerate() {
-        nodes.push(migrate(&site, number, old).await);
-    }
+    let site = stored(13, 3).await;
+    let mut nodes = site.start_all(|_| builder(&site)).await;
     for (round, number) in (0..9).map(|step| (step / 3, step % 3)) {
         let builder = match round {
             0 => builder(&site).second_secret(SECRET),
@@ -139,6 +147,6 @@ async fn a_migrated_cluster_gets_a_secret_and_readmits_an_emptied_node() {
         }
         nodes[number] = site.start(number, builder).await;
         ready(&nodes).await;
-        assert_eq!(read(&nodes[number]).await, "old+++");
+        assert_eq!(read(&nodes[number]).await, "old");
     }
 }

@@ -152,7 +152,7 @@ async fn a_stored_state_beyond_the_limit_still_opens() {
 async fn batteries_refuse_deep_values() {
     let site = Site::new(1);
     let nodes = site.start_all(|_| Node::builder_of_bytes("objects", Objects::default)).await;
-    let queue = Batteries::with_handle(&nodes[0]).queue::<Filter>("filters");
+    let queue = Batteries::new(&nodes[0]).queue::<Filter>("filters");
     queue.push(&Filter::of_depth(256)).await.unwrap();
     let refused = queue.push(&Filter::of_depth(257)).await;
     let Err(Error::Unencodable(why)) = refused else { panic!("{refused:?}") };

@@ -32,7 +32,7 @@ async fn batteries_give_up_at_a_witness() {
     let (site, objects) = (Site::new(3), || Node::builder_of_bytes("objects", Objects::default));
     let nodes =
         site.start_all(|node| if node == 2 { objects().witness() } else { objects() }).await;
-    let counter = Batteries::with_handle(&nodes[2]).counter("visits");
+    let counter = Batteries::new(&nodes[2]).counter("visits");
     assert_eq!(counter.add(1).await, Err(batteries::Error::Witness));
     assert_eq!(counter.get().await, Err(batteries::Error::Witness));
 }

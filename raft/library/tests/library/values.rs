@@ -1,16 +1,16 @@
-//! Values that MessagePack would change, on real nodes at this level and that of 0.3.0.
+//! Values that MessagePack would change, on real nodes.
 
 use std::path::Path;
 
 use library::batteries::{self, Batteries, Objects};
 use library::{
-    Application, At, Builder, Consistency, Event, Handle, Level, LogIndex, LogPosition, LogTime,
-    MemoryMachine, Node, ProposeError, Term,
+    Application, At, Builder, Consistency, Event, Handle, Level, LogIndex, LogTime, MemoryMachine,
+    Node,
 };
-use messages::{ClusterId, Membership, NodeId, SnapshotMeta};
+use messages::{ClusterId, LogPosition, Membership, NodeId, SnapshotMeta, Term};
 use serde::{Deserialize, Serialize};
 
-use crate::cluster::{Site, assert_has, in_time, read};
+use crate::cluster::{Site, in_time, read};
 
 type Limit = Option<Option<u8>>;
 
@@ -47,7 +47,7 @@ fn setting() -> Builder<Setting> {
     Node::builder("setting", Setting::default)
 }
 
-/// Writes a backup as 0.3.0 does, so that a cluster restored from it is at level 11.
+/// Writes a backup as 0.3.0 does, at level 11.
 pub fn old_backup(file: &Path, state: Vec<u8>) {
     let meta = SnapshotMeta {
         position: LogPosition { term: Term(1), index: LogIndex(5) },
@@ -88,7 +88,7 @@ async fn some_none_survives_commands_replies_events_and_a_restart() {
 async fn batteries_never_take_some_none_for_another_key() {
     let site = Site::new(1);
     let nodes = site.start_all(|_| Node::builder_of_bytes("objects", Objects::default)).await;
-    let batteries = Batteries::with_handle(&nodes[0]);
+    let batteries = Batteries::new(&nodes[0]);
     let (map, set) = (batteries.map::<Limit, u8>("map"), batteries.set::<Limit>("set"));
     map.insert(&None, &1).await.unwrap();
     set.insert(&None).await.unwrap();
@@ -105,7 +105,7 @@ async fn batteries_never_take_some_none_for_another_key() {
 }
 
 #[tokio::test]
-async fn at_level_11_it_is_refused_until_the_upgrade() {
+async fn a_cluster_restored_from_level_11_keeps_some_none() {
     let site = Site::new(1);
     let backup = site.directory.path().join("backup");
     old_backup(&backup, rmp_serde::to_vec_named(&Setting(Some(Some(3)))).unwrap());
@@ -113,31 +113,6 @@ async fn at_level_11_it_is_refused_until_the_upgrade() {
     assert_eq!(read(&node).await, Some(Some(3)));
     assert_eq!(node.query(Some(None), Consistency::Linearizable).await, Ok(Some(None)));
 
-    let refused = node.propose(Command::Set(Some(None))).await;
-    assert!(
-        matches!(&refused, Err(ProposeError::Invalid(why)) if why.contains("raft upgrade")),
-        "{refused:?}"
-    );
-    let mut session = node.session().await.unwrap();
-    for applied in [node.propose(Command::Clear).await, session.propose(Command::Clear).await] {
-        let Err(ProposeError::UnreadableReply(why)) = applied else { panic!("{applied:?}") };
-        assert!(why.ends_with("`raft upgrade`"), "{why}");
-    }
-    assert_eq!(session.outcome(1).await, Ok(Some(None)), "it remembers what 0.3.0 does");
-    assert_has(node.snapshot().await.unwrap_err(), "raft upgrade");
-
     node.raise_level().await.unwrap();
     keeps_some_none(&site, node).await;
-}
-
-#[tokio::test]
-async fn a_lost_cluster_at_level_11_is_recovered_with_it() {
-    let (old, site) = (Site::new(1), Site::new(1));
-    let backup = old.directory.path().join("backup");
-    old_backup(&backup, rmp_serde::to_vec_named(&Setting(None)).unwrap());
-    let node = old.start(0, setting().restore(backup)).await;
-    read(&node).await;
-    node.propose(Command::Clear).await.unwrap_err();
-    drop(node);
-    assert_eq!(read(&site.start(0, setting().recover(old.data(0))).await).await, Some(None));
 }

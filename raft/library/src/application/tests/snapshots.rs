@@ -4,7 +4,6 @@ use std::collections::BTreeMap;
 use std::fmt::Debug;
 
 use bytes::Bytes;
-use messages::Level;
 use serde::de::DeserializeOwned;
 use serde::{Deserialize, Serialize};
 
@@ -13,7 +12,7 @@ use super::model::{Draw, Value};
 use crate::application::{Host, InMemory};
 use crate::{Application, At, MemoryMachine, StateMachine};
 
-/// Release 0.4.0 checked states above this size in parts.
+/// The size of a state that takes many chunks.
 const LARGE: usize = 16 << 20;
 
 trait State: Clone + Debug + PartialEq + Serialize + DeserializeOwned + Send + 'static {}
@@ -51,12 +50,10 @@ impl<T: State, const VERIFIES: bool> MemoryMachine for Holder<T, VERIFIES> {
 
 /// Takes a snapshot and restores it. Panics if that gives another state. Returns the most memory that
 /// this thread took for the snapshot.
-fn round_trip<T: State, const VERIFIES: bool>(state: &T, level: Level) -> Result<usize, String> {
+fn round_trip<T: State, const VERIFIES: bool>(state: &T) -> Result<usize, String> {
     let machine = |held: Option<&T>, expected: Option<&T>| {
         let [held, expected] = [held, expected].map(|it| it.cloned().map(|it| (it,)));
-        let mut machine = InMemory::new(Holder::<T, VERIFIES> { held, expected }, Host::node());
-        machine.raise_level(level);
-        machine
+        InMemory::new(Holder::<T, VERIFIES> { held, expected }, Host::node())
     };
     let (mut chunks, mut restored) =
         (machine(Some(state), None).snapshot(), machine(None, Some(state)));
@@ -73,8 +70,8 @@ fn round_trip<T: State, const VERIFIES: bool>(state: &T, level: Level) -> Result
     Ok(peak as usize)
 }
 
-fn survives<T: State>(state: &T, level: Level) -> Result<usize, String> {
-    round_trip::<T, true>(state, level)
+fn survives<T: State>(state: &T) -> Result<usize, String> {
+    round_trip::<T, true>(state)
 }
 
 /// Returns a large state that holds this value.
@@ -86,10 +83,10 @@ fn large<T>(value: T) -> (Vec<Bytes>, T) {
 fn every_value_of_the_data_model_survives() {
     let values: Vec<Value> = (0..300).map(|seed| Draw(seed).value(4)).collect();
     for value in &values {
-        survives(value, Level::TWELFTH).unwrap();
-        round_trip::<_, false>(value, Level::TWELFTH).unwrap();
+        survives(value).unwrap();
+        round_trip::<_, false>(value).unwrap();
     }
-    survives(&large(values), Level::TWELFTH).unwrap();
+    survives(&large(values)).unwrap();
 }
 
 #[test]
@@ -97,28 +94,20 @@ fn a_snapshot_fails_exactly_if_deserialize_would_reject_or_change_the_state() {
     let mut seen = BTreeMap::new();
     for seed in 0..600 {
         let (state, is_valid) = Constrained::draw(&mut Draw(seed));
-        let result = survives(&state, Level::NEWEST);
+        let result = survives(&state);
         assert_eq!(result.is_ok(), is_valid, "seed {seed}: {state:?}: {result:?}");
         seen.insert((state.kind(), is_valid), state);
     }
     assert_eq!(seen.len(), 2 * Constrained::KINDS as usize);
     for ((_, is_valid), state) in seen {
-        let result = survives(&large(state.clone()), Level::NEWEST);
+        let result = survives(&large(state.clone()));
         assert_eq!(result.is_ok(), is_valid, "in a large state: {state:?}: {result:?}");
     }
 }
 
 #[test]
-fn below_level_12_a_state_that_needs_the_exact_encoding_fails() {
-    let (state, level) = (Some(None::<u8>), Level::ELEVENTH);
-    for failed in [survives(&state, level), round_trip::<_, false>(&state, level)] {
-        assert!(failed.as_ref().is_err_and(|why| why.contains("raft upgrade")), "{failed:?}");
-    }
-}
-
-#[test]
 fn an_unverified_snapshot_is_streamed() {
-    let peak = round_trip::<_, false>(&large(Some(None::<u8>)), Level::TWELFTH).unwrap();
+    let peak = round_trip::<_, false>(&large(Some(None::<u8>))).unwrap();
     assert!(peak < LARGE / 10, "{peak}");
 }
 
@@ -131,9 +120,7 @@ fn an_unverified_snapshot_is_never_too_deep_to_be_read() {
     }
     let take = |depth| {
         let chain = (0..depth).fold(Chain::End, |next, _| Chain::Link { next: next.into() });
-        crate::application::nesting::on_large_stack(|| {
-            round_trip::<_, false>(&chain, Level::NEWEST)
-        })
+        crate::application::nesting::on_large_stack(|| round_trip::<_, false>(&chain))
     };
     take(509).unwrap(); // the holder takes three levels
     assert!(take(510).unwrap_err().contains("nested too deeply"));

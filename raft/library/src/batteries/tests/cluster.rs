@@ -2,65 +2,47 @@
 
 use std::time::{Duration, Instant};
 
-use servers::transport::memory::Hub;
-use tempfile::TempDir;
 use tokio::task::JoinSet;
 use tokio::time::sleep;
 
 use super::Tested;
 use crate::batteries::{Batteries, Error, Kind, MAX_NAME, MAX_VALUE, Objects};
-use crate::{Config, Node, Role};
+use crate::testing::{TypedCluster, typed_cluster};
+use crate::{Handle, Node, Role, Untyped};
 
 const TIMEOUT: Duration = Duration::from_millis(500);
 /// Longer than anything takes on a busy machine.
 const LONG: Duration = Duration::from_secs(60);
 const MOMENT: Duration = Duration::from_millis(5);
 
-struct Cluster {
-    nodes: Vec<Option<Node>>,
-    hub: Hub,
-    data: TempDir,
-}
+struct Cluster(TypedCluster<Untyped>);
 
 impl Cluster {
     async fn of(size: usize) -> Cluster {
-        let nodes = (0..size).map(|_| None).collect();
-        let mut cluster =
-            Cluster { nodes, hub: Hub::new(), data: TempDir::new().expect("a folder") };
-        for number in 0..size {
-            cluster.start(number).await;
-        }
-        cluster.leader().await;
-        while cluster.nodes.iter().flatten().any(|node| node.status().forgetful) {
-            sleep(MOMENT).await;
-        }
-        cluster
+        let builder = || Node::builder_of_bytes("objects", Objects::default).timeout(TIMEOUT);
+        Cluster(typed_cluster(size, builder).await.expect("it starts"))
     }
 
     async fn start(&mut self, number: usize) {
-        let (own, members) = (number.to_string(), (0..self.nodes.len()).map(|n| n.to_string()));
-        let mut config = Config::new(&own, members, self.data.path().join(&own));
-        config.timeout = TIMEOUT;
-        let node = Node::start_over(config, Objects::default(), self.hub.network()).await;
-        self.nodes[number] = Some(node.expect("it starts"));
+        self.0.restart(number).await.expect("it starts");
     }
 
-    async fn stop(&mut self, number: usize) {
-        self.nodes[number].take().expect("it runs").shutdown().await.expect("a healthy disk");
+    async fn stop(&self, number: usize) {
+        self.node(number).shutdown().await.expect("a healthy disk");
     }
 
     async fn leader(&self) -> usize {
-        let leads = |node: &Node| node.status().role == Role::Leader;
+        let leads = |node: &Handle<_>| node.status().is_some_and(|it| it.role == Role::Leader);
         loop {
-            match self.nodes.iter().position(|node| node.as_ref().is_some_and(leads)) {
+            match self.0.nodes.iter().position(leads) {
                 Some(number) => return number,
                 None => sleep(MOMENT).await,
             }
         }
     }
 
-    fn node(&self, number: usize) -> &Node {
-        self.nodes[number].as_ref().expect("it runs")
+    fn node(&self, number: usize) -> &Handle<Untyped> {
+        &self.0.nodes[number]
     }
 
     fn batteries(&self, number: usize) -> Batteries {
@@ -70,7 +52,7 @@ impl Cluster {
 
 #[tokio::test]
 async fn the_loss_of_the_leader_loses_and_repeats_nothing() -> Tested {
-    let mut cluster = Cluster::of(3).await;
+    let cluster = Cluster::of(3).await;
     let leader = cluster.leader().await;
     let batteries = cluster.batteries((leader + 1) % 3);
     let token = cluster.batteries(leader).lock("lock").try_acquire(Duration::MAX).await?;
@@ -177,15 +159,15 @@ async fn a_lease_ends_while_nobody_writes() -> Tested {
 
 #[tokio::test]
 async fn calls_that_wait_write_nothing_and_outlast_the_leader() -> Tested {
-    let mut cluster = Cluster::of(3).await;
+    let cluster = Cluster::of(3).await;
     let leader = cluster.leader().await;
     let [one, other] = [1, 2].map(|next| cluster.batteries((leader + next) % 3));
     let (queue, lock) = (one.queue::<u8>("q"), one.lock("x"));
     let token = other.lock("x").acquire_within(LONG, Duration::ZERO).await?.expect("it is free");
-    let last = cluster.node(leader).status().last;
+    let last = cluster.node(leader).status().expect("it runs").last;
     assert_eq!(queue.pop_within(TIMEOUT).await?, None);
     assert_eq!(lock.acquire_within(LONG, Duration::from_millis(20)).await?, None);
-    assert_eq!(cluster.node(leader).status().last, last);
+    assert_eq!(cluster.node(leader).status().expect("it runs").last, last);
     let (first, second, next, released) =
         tokio::join!(queue.pop_within(LONG), queue.pop_within(LONG), lock.acquire(LONG), async {
             cluster.stop(leader).await;
@@ -211,30 +193,13 @@ async fn a_taken_item_returns_unless_it_is_acknowledged_in_time() -> Tested {
 }
 
 #[tokio::test]
-async fn a_new_cluster_rises_when_all_have_met_also_after_snapshots_and_restarts() -> Tested {
-    let (nodes, data) = (vec![None, None, None], TempDir::new().expect("a folder"));
-    let mut cluster = Cluster { nodes, hub: Hub::new(), data };
-    for _ in 0..2 {
-        cluster.start(0).await;
-        cluster.start(1).await;
-        for number in [0, 1] {
-            let queue = cluster.batteries(number).queue::<u8>("q");
-            queue.push(&1).await?;
-            assert_eq!(queue.take(LONG, LONG).await, Err(Error::NotUnderstood));
-            cluster.node(number).snapshot().await.expect("room");
-        }
-        cluster.stop(0).await;
-        cluster.stop(1).await;
+async fn a_new_test_cluster_can_do_without_any_node_at_once() -> Tested {
+    for lost in 0..3 {
+        let cluster = crate::testing::cluster(3, Objects::default()).await?;
+        cluster.nodes[lost].shutdown().await?;
+        assert_eq!(Batteries::new(cluster.leader().await).counter("c").add(1).await?, 1);
+        cluster.shutdown().await;
     }
-    for number in 0..3 {
-        cluster.start(number).await;
-    }
-    let end = std::time::Instant::now() + LONG;
-    while cluster.node(2).status().level < messages::Level::NEWEST {
-        assert!(std::time::Instant::now() < end, "the level never rises");
-        sleep(MOMENT).await;
-    }
-    assert!(cluster.batteries(2).queue::<u8>("q").take(LONG, LONG).await?.is_some());
     Ok(())
 }
 

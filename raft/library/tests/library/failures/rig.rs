@@ -1,14 +1,14 @@
-//! A state machine with faults that a test switches on, and nodes of `Node::start` that run it.
+//! A state machine with faults that a test switches on, and nodes that run it.
 
 use std::sync::{Arc, Mutex};
 use std::time::Duration;
 use std::{fs, io};
 
 use library::{
-    At, Chunks, Config, DigestSteps, Level, LogTime, Node, StartError, StateMachine, Unreadable,
+    At, Chunks, DigestSteps, Error, Handle, LogTime, Node, StateMachine, Unreadable, Untyped,
 };
 
-use crate::cluster::{Site, until};
+use crate::cluster::{Site, ready, shut_down, until};
 
 /// The places at which a machine and its copies fail.
 #[derive(Clone, Default)]
@@ -130,25 +130,19 @@ impl Rig {
         Rig { faults: Faults::default(), site: Site::new(nodes) }
     }
 
-    pub fn config(&self, node: usize) -> Config {
-        let config =
-            Config::new(self.site.address(node), self.site.members(), self.site.data(node));
-        Config { timeout: Duration::from_secs(20), ..config }
+    pub async fn start(&self, node: usize) -> Result<Handle<Untyped>, Error> {
+        let faults = if node == 0 { self.faults.clone() } else { Faults::default() };
+        let builder = Node::builder_of_bytes("tape", move || Tape::new(&faults));
+        self.site.place(node, builder.timeout(Duration::from_secs(20))).start().await
     }
 
-    pub async fn start(&self, node: usize) -> Result<Node, StartError> {
-        let faults = if node == 0 { &self.faults } else { &Faults::default() };
-        Node::start_over_tcp(self.config(node), Tape::new(faults)).await
-    }
-
-    /// Starts all nodes, and waits until each counts.
-    pub async fn start_all(&self) -> Vec<Node> {
+    /// Starts all nodes, and waits until each is ready.
+    pub async fn start_all(&self) -> Vec<Handle<Untyped>> {
         let mut nodes = Vec::new();
         for node in 0..self.site.listed {
             nodes.push(self.start(node).await.unwrap());
         }
-        let counts = |node: &Node| !node.status().forgetful && node.status().level == Level::NEWEST;
-        until("all count", async || nodes.iter().all(counts).then_some(())).await;
+        ready(&nodes).await;
         nodes
     }
 
@@ -156,30 +150,31 @@ impl Rig {
     pub async fn with_snapshots(nodes: usize) -> Rig {
         let rig = Rig::new(nodes);
         let nodes = rig.start_all().await;
-        nodes[0].propose("abc").await.unwrap();
+        nodes[0].propose("abc".into()).await.unwrap();
         for node in &nodes {
             assert_eq!(read(node).await, "abc");
             node.snapshot().await.unwrap();
         }
+        shut_down(&nodes).await;
         rig
     }
 
     /// The names of node 0's snapshots, unfinished ones included.
     pub fn snapshots(&self) -> Vec<String> {
-        let files = fs::read_dir(self.config(0).data).unwrap();
+        let files = fs::read_dir(self.site.data(0)).unwrap();
         let names = files.map(|file| file.unwrap().file_name().into_string().unwrap());
         names.filter(|name| name.contains("snapshot")).collect()
     }
 }
 
-pub async fn warned(node: &Node, kind: &str) -> String {
+pub async fn warned(node: &Handle<Untyped>, kind: &str) -> String {
     until(kind, async || warning(node, kind)).await
 }
 
-pub fn warning(node: &Node, kind: &str) -> Option<String> {
-    node.status().troubles.iter().find(|it| it.kind == kind).map(|it| it.text.clone())
+pub fn warning(node: &Handle<Untyped>, kind: &str) -> Option<String> {
+    node.status()?.troubles.iter().find(|it| it.kind == kind).map(|it| it.text.clone())
 }
 
-pub async fn read(node: &Node) -> bytes::Bytes {
-    node.query("", library::Consistency::Linearizable).await.unwrap()
+pub async fn read(node: &Handle<Untyped>) -> bytes::Bytes {
+    node.query("".into(), library::Consistency::Linearizable).await.unwrap()
 }
