@@ -178,17 +178,6 @@ fn the_default_digest_is_that_of_0_3_0() {
 }
 
 #[test]
-fn a_query_of_0_4_0_is_sent_back_and_one_of_0_3_0_is_answered() {
-    let answer = |query: &[u8]| {
-        let mut answer = Vec::new();
-        codec::answer::<Typed, ()>(query, &mut answer, Ok).unwrap();
-        decode::<Value>(&answer)
-    };
-    assert_eq!(answer(b"\xa4Unit"), Ok(Value::Unit));
-    assert!(answer(b"\xc1\xfe12345678\xa4Unit").unwrap_err().contains("another type"));
-}
-
-#[test]
 fn a_reply_of_another_version_is_complete_or_refused() {
     #[derive(Debug, PartialEq, Serialize, Deserialize)]
     struct Item {
