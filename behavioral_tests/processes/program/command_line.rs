@@ -406,7 +406,6 @@ fn check_config_says_where_each_value_comes_from() {
         ("tls.client_certificates = false", "default".into()),
         ("tls.public_certificate = \"\"", "default".into()),
         ("tls.public_certificate_key = \"\"", "default".into()),
-        ("tls.public_key = \"\"", "default".into()),
         ("raft.heartbeat = \"50ms\"", "default".into()),
         ("raft.election = \"300ms\"", "default".into()),
         ("raft.max_busy = \"10s\"", "default".into()),

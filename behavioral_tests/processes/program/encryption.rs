@@ -166,8 +166,10 @@ fn a_node_does_not_start_with_files_that_others_would_refuse() {
     }
     let mut check = raft();
     check.arg("check-config").arg(&file);
-    let text = fs::read_to_string(own(&cluster, 1)).unwrap().replace("-\n-", "--");
-    fs::write(own(&cluster, 1), format!("\u{feff}{}", text.replace('\n', " \r\n  "))).unwrap();
+    let text = fs::read_to_string(own(&cluster, 1)).unwrap();
+    fs::write(own(&cluster, 1), format!("{}{text}", text.trim_end())).unwrap();
+    fails(&mut check, "must be at the start of a line");
+    fs::write(own(&cluster, 1), format!("\u{feff}{}", text.replace('\n', " \r\n"))).unwrap();
     succeeds(&mut check);
 
     check.env("RAFT_TLS_CLIENT_CERTIFICATES", "true");

@@ -89,7 +89,7 @@ fn an_env_file_is_checked_on_any_host() {
 
 #[test]
 fn an_env_file_is_checked_together_with_the_file_that_it_names() {
-    let variables = "RAFT_CONFIG=raft.toml\nRAFT_CLIENT_MAX_CLIENTS=7\nexport RAFT_PRIORITY=3";
+    let variables = "RAFT_CONFIG=raft.toml\nRAFT_CLIENT_MAX_CLIENTS=7\nRAFT_PRIORTY=3";
     let file = "node.standalone = true\nclient = { password = 'hush', max_clients = 9 }";
     let output = check(&[("raft.env", variables), ("raft.toml", file)]);
     assert!(output.status.success(), "{output:?}");
@@ -98,7 +98,7 @@ fn an_env_file_is_checked_together_with_the_file_that_it_names() {
         "client.password = \"(hidden)\"",
         "client.max_clients = 7 ",
         "node.data = \"/var/lib/raft\"",
-        "raft.env:3: if a service reads this file, systemd would ignore RAFT_PRIORITY",
+        "raft.env: environment RAFT_PRIORTY: unknown variable",
     ] {
         assert!(said.contains(line), "no {line}: {said}");
     }

@@ -16,10 +16,8 @@ pub const SENTINEL_PORT_OFFSET: u16 = 20_000;
 
 /// Description of a valid address, for errors.
 const FORM: &str = "HOST:PORT, such as \"127.0.0.1:7001\"";
-
-/// Invisible characters that Rust does not count as whitespace. They can slip in when text is
-/// copied.
-const INVISIBLE: [char; 2] = ['\u{200b}', '\u{feff}'];
+const IPV4_FORM: &str =
+    "an IPv4 address (four numbers from 0 to 255, without leading zeros) or a host name";
 
 /// An address `HOST:PORT`, as it was typed, but without surrounding blanks.
 #[derive(Clone, Debug, PartialEq, Eq)]
@@ -49,7 +47,7 @@ impl Address {
     /// # Errors
     /// A description of what was expected.
     pub fn read(text: &str) -> Result<Address, String> {
-        let text = trimmed(text);
+        let text = text.trim();
         if let Some((scheme, _)) = text.split_once("://") {
             return Err(format!("HOST:PORT without \"{scheme}://\""));
         }
@@ -81,7 +79,7 @@ impl Address {
 
     /// Like [`read`](Address::read), with this port for a host that has none.
     pub fn read_at(text: &str, port: u16) -> Result<Address, String> {
-        let text = trimmed(text);
+        let text = text.trim();
         let is_ipv6 = |text: &str| text.parse::<Ipv6Addr>().is_ok();
         match text.rsplit_once(':') {
             None if text.bytes().all(|byte| byte.is_ascii_digit()) => Address::read(text),
@@ -154,7 +152,8 @@ impl Address {
         Address { host: self.host.clone(), port, name: None }
     }
 
-    /// Refuses an address at which a node can listen, but which other hosts cannot connect to.
+    /// Refuses an address at which a node can listen, but which other hosts cannot connect to, and
+    /// an IPv4 address in an unusual form, which may hide such an address.
     ///
     /// # Errors
     /// A description of what was expected.
@@ -165,6 +164,7 @@ impl Address {
                  only in client.listen and peer.listen",
                 self.host
             )),
+            None if is_numeric(&self.host) => Err(IPV4_FORM.to_owned()),
             _ => Ok(self),
         }
     }
@@ -187,7 +187,7 @@ impl Address {
     pub(crate) fn ip(&self) -> Option<IpAddr> {
         match bracketed(&self.host) {
             Some(inner) => inner.parse().ok().map(IpAddr::V6),
-            None => short_ipv4(&self.host).map(IpAddr::V4),
+            None => self.host.parse().ok(),
         }
     }
 }
@@ -195,10 +195,6 @@ impl Address {
 /// Returns whether two addresses, which were validated before, are the same.
 pub(super) fn are_same(one: &str, other: &str) -> bool {
     matches!((Address::read(one), Address::read(other)), (Ok(one), Ok(other)) if one.is_same(&other))
-}
-
-fn trimmed(text: &str) -> &str {
-    text.trim_matches(|c: char| c.is_whitespace() || INVISIBLE.contains(&c))
 }
 
 fn split(text: &str) -> Result<(&str, &str), String> {
@@ -239,11 +235,10 @@ fn check_host(host: &str, port: u16) -> Result<(), String> {
     if let Some(odd) = host.chars().find(|c| !(c.is_alphanumeric() || "-_.".contains(*c))) {
         return Err(format!("{FORM}: {odd:?} is not allowed in a host name"));
     }
-    // No host name ends in a number, so this one could never be resolved.
-    let last = host.trim_end_matches('.').rsplit('.').next().unwrap_or_default();
-    let is_number = !last.is_empty() && last.bytes().all(|byte| byte.is_ascii_digit());
-    if is_number && short_ipv4(host).is_none() {
-        return Err("an IPv4 address (four numbers from 0 to 255) or a host name".to_owned());
+    // Generated files may have a form such as 127.1, which is left to the system's resolver.
+    let mut parts = host.splitn(4, '.');
+    if is_numeric(host) && !parts.all(|part| part.parse::<u8>().is_ok()) {
+        return Err(IPV4_FORM.to_owned());
     }
     Ok(())
 }
@@ -252,22 +247,10 @@ fn bracketed(host: &str) -> Option<&str> {
     host.strip_prefix('[')?.strip_suffix(']')
 }
 
-/// Parses an IPv4 address as the system's resolver does: `127.1` is `127.0.0.1`, `0` is `0.0.0.0`,
-/// and a number that begins with 0 is octal (inet_aton(3)).
-fn short_ipv4(host: &str) -> Option<Ipv4Addr> {
-    let number = |part: &str| match part.strip_prefix('0') {
-        Some(octal) if !octal.is_empty() => u32::from_str_radix(octal, 8).ok(),
-        _ if part.starts_with('+') => None,
-        _ => part.parse().ok(),
-    };
-    let parts = host.split('.').map(number).collect::<Option<Vec<u32>>>()?;
-    let (last, before) = parts.split_last()?;
-    if before.len() > 3 || before.iter().any(|part| *part > 255) {
-        return None;
-    }
-    let free = 32 - 8 * before.len();
-    let high = before.iter().enumerate().map(|(place, part)| part << (24 - 8 * place)).sum::<u32>();
-    (u64::from(*last) < 1 << free).then(|| Ipv4Addr::from(high | last))
+/// Returns whether a host is meant as an IPv4 address. No host name ends in a number.
+fn is_numeric(host: &str) -> bool {
+    let last = host.trim_end_matches('.').rsplit('.').next().unwrap_or_default();
+    !last.is_empty() && last.bytes().all(|byte| byte.is_ascii_digit())
 }
 
 impl fmt::Display for Address {

@@ -126,8 +126,6 @@ pub struct Config {
     pub public_certificate: Option<PathBuf>,
     /// The file with its private key.
     pub public_certificate_key: Option<PathBuf>,
-    /// The same under its older name.
-    pub public_key: Option<PathBuf>,
     /// The file that holds the password.
     pub password_file: Option<PathBuf>,
     /// Interval at which all data is compared and all files are read again; zero for never.
@@ -196,7 +194,6 @@ impl Default for Config {
             second_secret: Secret::default(),
             public_certificate: None,
             public_certificate_key: None,
-            public_key: None,
             password_file: None,
             verify: VERIFY_EVERY,
             retention: Duration::from_secs(3_600),

@@ -18,9 +18,6 @@ pub(super) struct Document {
     /// All variables of such a file.
     #[cfg(feature = "files")]
     pub variables: crate::env_file::Variables,
-    /// What systemd would read differently in it, by line.
-    #[cfg(feature = "files")]
-    pub systemd_differences: std::collections::BTreeMap<usize, String>,
     pub warnings: Vec<String>,
 }
 

@@ -100,7 +100,6 @@ impl Sources {
         // These defaults depend on Cargo features, and on the package of the program.
         (reading.config.transport, reading.config.data) = (Transport::Tcp, PathBuf::new());
         reading.take_all(applies, &document, &variable, flags)?;
-        reading.warnings.iter().for_each(|warning| log::warn!("{warning}"));
         if let Some(data) = &self.data {
             reading.config.data.clone_from(data);
         }
@@ -230,10 +229,9 @@ impl Given {
 /// Makes the paths absolute that a node uses while it runs, since the application may change its
 /// working directory.
 fn fix_paths(config: &mut Config) -> Result<(), ConfigError> {
-    let Config { tls, data, public_certificate, public_certificate_key, public_key, .. } = config;
+    let Config { tls, data, public_certificate, public_certificate_key, .. } = config;
     let Tls { certificate, key, authority, .. } = tls;
-    let files =
-        [certificate, key, authority, public_certificate, public_certificate_key, public_key];
+    let files = [certificate, key, authority, public_certificate, public_certificate_key];
     for path in files.into_iter().flatten().chain([data]) {
         *path = std::path::absolute(&*path)
             .map_err(|error| wrong("start", format!("cannot find {}: {error}", path.display())))?;

@@ -1,7 +1,7 @@
 //! One key of the configuration, and its names as a flag and as a variable.
 
-use crate::Config;
-use crate::document::Value;
+use crate::document::{Value, quoted};
+use crate::{Config, values};
 
 /// A key of the configuration.
 #[derive(Debug)]
@@ -45,4 +45,25 @@ impl Key {
     pub fn variable(&self) -> String {
         format!("RAFT_{}", self.short.to_uppercase().replace('-', "_"))
     }
+}
+
+/// The files that `raft init` wrote up to 0.5.0 have this key, with an empty value.
+pub(crate) const RETIRED: &Key = &Key {
+    name: "tls.public_key",
+    short: "tls-public-key",
+    required: false,
+    comment: "",
+    read: |_, value| match values::text(value) {
+        Some("") => Ok(()),
+        _ => Err("no value; rename this key to tls.public_certificate_key \
+                  (RAFT_TLS_PUBLIC_CERTIFICATE_KEY)"
+            .to_owned()),
+    },
+    show: |_| quoted(""),
+};
+
+/// Returns the keys that a file may have.
+#[cfg(feature = "files")]
+pub(crate) fn accepted() -> impl Iterator<Item = &'static Key> {
+    crate::KEYS.iter().chain([RETIRED])
 }

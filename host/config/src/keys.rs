@@ -335,14 +335,6 @@ pub static KEYS: &[Key] = &[
         show: |config| show_file(config.public_certificate_key.as_ref()),
     },
     Key {
-        name: "tls.public_key",
-        short: "tls-public-key",
-        required: false,
-        comment: "the older name of tls.public_certificate_key",
-        read: |config, value| set(&mut config.public_key, optional_file(value)),
-        show: |config| show_file(config.public_key.as_ref()),
-    },
-    Key {
         name: "raft.heartbeat",
         short: "heartbeat",
         required: false,

@@ -134,7 +134,7 @@ pub struct Loaded {
     pub member_lines: Vec<usize>,
     /// Path of the file.
     pub file: String,
-    /// Warnings about the file, the environment and the values.
+    /// Warnings about unknown variables.
     pub warnings: Vec<String>,
 }
 

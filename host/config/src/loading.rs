@@ -6,7 +6,9 @@ use crate::document::Document;
 use crate::env_file::Variables;
 use crate::local_node::{CONFIG_VARIABLE, DATA_VARIABLE, PACKAGE_SETTINGS};
 use crate::resolution::{PACKAGE_DATA, Reading};
-use crate::{ConfigError, Loaded, Member, environment, members, parsing, strangers, unquoted};
+use crate::{
+    ConfigError, Loaded, Member, environment, members, parsing, strangers, systemd, unquoted,
+};
 
 /// A configuration file, and the env file that has named it, if any.
 #[derive(Default)]
@@ -30,7 +32,6 @@ impl Sources {
         service.entry(DATA_VARIABLE.to_owned()).or_insert((PACKAGE_DATA.to_owned(), 0));
         let mut document = Document::open(Some(&file))?;
         document.warnings.extend(given.warnings);
-        document.systemd_differences = given.systemd_differences;
         Ok(Sources { file, document, service })
     }
 
@@ -48,16 +49,11 @@ pub fn load(file: Option<&Path>, flags: &[(&str, String)]) -> Result<Loaded, Con
 }
 
 /// Like [`load`]. All members share an env file, so it is also checked on other hosts.
-/// A line that systemd reads differently is an error in the package's file, and a warning in others.
 pub fn check(file: Option<&Path>) -> Result<Loaded, ConfigError> {
     let mut sources = Sources::open(file)?;
-    let given = file.unwrap_or(Path::new(""));
-    for (line, why) in &sources.document.systemd_differences {
-        let place = format!("{}:{line}", given.display());
-        if is_of_package(given) {
-            return Err(ConfigError::new(place, why));
-        }
-        sources.document.warnings.push(format!("{place}: if a service reads this file, {why}"));
+    // Unlike this program, systemd loses the line after a byte order mark.
+    if let Some(file) = file.filter(|file| is_of_package(file)) {
+        systemd::require_no_dropped_line(file)?;
     }
     match read_here(&sources, &[], members::line::on_this_host) {
         Err(_) if sources.document.is_env_file => {

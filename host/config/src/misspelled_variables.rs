@@ -24,7 +24,7 @@ pub fn strangers(variables: impl Iterator<Item = (OsString, OsString)>) -> Vec<S
         [AT, MEMBERS_VARIABLE, PASSWORD_VARIABLE, USER_VARIABLE].contains(&name)
             || [CONFIG_VARIABLE, PASSWORD_FILE_VARIABLE].contains(&name)
             || super::tls::VARIABLES.contains(&name)
-            || KEYS.iter().any(|key| key.variable() == name)
+            || super::key::accepted().any(|key| key.variable() == name)
     };
     let strange = |(name, value): &(String, String)| {
         has_prefix(name) && !ours(name) && !is_of_orchestrator(name, value)

@@ -8,7 +8,7 @@ use toml::Spanned;
 use toml::de::{DeTable, DeValue};
 
 use super::document::{Document, Found, MEMBER_KEYS, MemberTable, Value};
-use super::{Config, ConfigError, KEYS, Key, env_file, file};
+use super::{Config, ConfigError, KEYS, Key, env_file, file, key};
 
 /// Name of the members' tables.
 const MEMBERS: &str = "cluster.members";
@@ -69,7 +69,7 @@ impl Walk<'_> {
             let name = format!("{prefix}{}", key.get_ref());
             if name == MEMBERS {
                 self.members(value);
-            } else if KEYS.iter().any(|known| known.name == name) {
+            } else if key::accepted().any(|known| known.name == name) {
                 let found = self.found(name, key.span(), value);
                 self.document.settings.push(found);
             } else if let (DeValue::Table(inner), true) = (value.get_ref(), is_section(&name)) {

@@ -29,14 +29,7 @@ impl Password {
     /// Reads a file that holds a password. The error says what was expected.
     pub fn from_file(path: &Path) -> Result<Password, String> {
         let text = crate::file::read(path).map_err(|why| format!("a file; it {why}"))?;
-        let lines = Vec::from_iter(
-            text.trim_start_matches('\u{feff}').lines().filter(|line| !line.trim().is_empty()),
-        );
-        if lines.iter().any(|line| line.trim() != *line) {
-            return Err("a password without leading or trailing spaces, which would be ambiguous"
-                .to_owned());
-        }
-        read(&Value::Given(lines.join("\n")))
+        read(&Value::Given(text))
             .map_err(|_| format!("a file with one line of at most {LONGEST} bytes"))?
             .ok_or_else(|| "a file that contains a password; it is empty".to_owned())
     }

@@ -6,14 +6,12 @@ use std::time::Duration;
 
 use servers::net::dns;
 
-use console::units;
-
 use crate::address::SENTINEL_PORT_OFFSET;
 use crate::document::{Document, Value};
 use crate::secret::Secret;
 use crate::{
     Address, Config, ConfigError, KEYS, Key, MEMBERS_VARIABLE, Member, OFF, Origin, Password,
-    Unavailable, address, environment, members, password, secret, standalone, values,
+    Unavailable, address, environment, key, members, password, secret, standalone,
 };
 #[cfg(feature = "files")]
 use crate::{Loaded, Setting};
@@ -42,8 +40,6 @@ pub(crate) struct Reading {
     pub is_embedded: bool,
     /// One for each of [`KEYS`].
     origins: Vec<Origin>,
-    /// About values that may not mean what the user thinks.
-    pub warnings: Vec<String>,
 }
 
 impl Reading {
@@ -87,7 +83,6 @@ impl Reading {
             config: Config { data: data.into(), ..Config::default() },
             is_embedded: false,
             origins: vec![Origin::Default; KEYS.len()],
-            warnings: Vec::new(),
         }
     }
 
@@ -101,6 +96,9 @@ impl Reading {
     ) -> Result<(), ConfigError> {
         for (position, key) in KEYS.iter().enumerate().filter(|(_, key)| wanted(key.name)) {
             self.origins[position] = self.take(key, document, environment, flags)?;
+        }
+        if wanted(key::RETIRED.name) {
+            self.take(key::RETIRED, document, environment, flags)?;
         }
         Ok(())
     }
@@ -146,13 +144,6 @@ impl Reading {
         (key.read)(&mut self.config, &value).map_err(|expected| {
             ConfigError::value(origin.place(&self.file), key.name, &value, &expected)
         })?;
-        if let Some(text) = values::text(&value)
-            && let Some(warning) = units::duration_warning(text)
-            // The same text may be a size or a name.
-            && units::duration(text).is_ok_and(|it| (key.show)(&self.config).trim_matches('"') == units::duration_text(it))
-        {
-            self.warnings.push(format!("{}: {warning}", key.name));
-        }
         let path = match key.name {
             "node.data" => Some(&mut self.config.data),
             "tls.certificate" => self.config.tls.certificate.as_mut(),
@@ -161,7 +152,6 @@ impl Reading {
             "tls.public_certificate" => self.config.public_certificate.as_mut(),
             "tls.public_certificate_key" => self.config.public_certificate_key.as_mut(),
             password::FILE_KEY => self.config.password_file.as_mut(),
-            "tls.public_key" => self.config.public_key.as_mut(),
             "cluster.secret_file" => self.config.secret.file.as_mut(),
             "cluster.second_secret_file" => self.config.second_secret.file.as_mut(),
             _ => None,
@@ -382,7 +372,7 @@ impl Reading {
             .map(|(key, origin)| Setting { key: key.name, value: (key.show)(&self.config), origin })
             .collect();
         let member_lines = document.members.iter().map(|member| member.line).collect();
-        let warnings = [document.warnings.clone(), self.warnings].concat();
+        let warnings = document.warnings.clone();
         Loaded { config: self.config, settings, member_lines, file: self.file, warnings }
     }
 }

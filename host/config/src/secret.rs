@@ -87,7 +87,8 @@ impl Secret {
 }
 
 /// Drops what depends on where a secret is kept, so that it is the same in a variable and in any
-/// file: a byte order mark, line ends, and the blanks and quotes around it.
+/// file: a byte order mark, line ends, and the blanks and quotes around it. This must never change,
+/// or the nodes of two versions would not accept each other during an upgrade.
 fn without_layout(text: &str) -> Option<Password> {
     let lines = text.trim_start_matches('\u{feff}').split(['\r', '\n']).map(str::trim);
     Password::new(unquoted(&lines.collect::<String>())?.trim())

@@ -1,151 +1,174 @@
-//! Finds the lines of an env file that systemd reads differently from this program. The package's
-//! units get their settings through `EnvironmentFile=`, and systemd skips what it does not
-//! understand, so a node could otherwise start without its password. Messages never repeat a value.
+//! The grammar of env files, which is that of `EnvironmentFile=` in systemd.exec(5). systemd skips
+//! what it does not understand, so a node could start without its password; this parser refuses
+//! such lines. Messages never repeat a value.
 
-use std::collections::BTreeMap;
+use std::fmt::Display;
 use std::fs;
 use std::io::ErrorKind;
-use std::iter::Peekable;
 use std::path::Path;
 use std::str::Chars;
 
-use crate::{ConfigError, KEYS, env_file, file, misspelled_variables, unquoted};
+use crate::{ConfigError, KEYS, misspelled_variables};
 
-/// The prefixes of the variables that the units use, besides this program's own.
+/// The prefixes of the variables that the package's units use, besides this program's own.
 const OTHER_PREFIXES: [&str; 7] =
     ["OPTIONS", "ARCHIVE_", "AWS_", "BACKUP_", "FOLLOW_", "RCLONE_", "REDIS_"];
+const LINE_ENDS: [char; 2] = ['\n', '\r'];
+const BLANKS: [char; 2] = [' ', '\t'];
+const COMMENTS: [char; 2] = ['#', ';'];
+
+const ONE_PER_LINE: &str =
+    "write one NAME=VALUE on each line, with a name such as RAFT_CLIENT_PASSWORD";
+const CONTINUED: &str =
+    "it continues an earlier line, which has an open quote or ends with a backslash";
 
 /// A variable as systemd passes it to a service.
-#[derive(Debug, PartialEq, Eq)]
-pub(crate) struct Assignment {
+#[derive(Debug)]
+pub(crate) struct Assignment<'a> {
     pub line: usize,
-    pub name: String,
+    pub name: &'a str,
     pub value: String,
+    /// The value with its quotes and backslashes.
+    pub written: &'a str,
 }
 
-/// Fails if systemd would drop a setting of this file. Anything else passes, so that a service which
-/// starts with all its settings keeps starting. The unit decides whether the file must exist.
-pub fn require_no_dropped_setting(path: &Path) -> Result<(), ConfigError> {
-    let text = match (file::read(path), fs::read(path)) {
-        (Ok(text), _) => text,
-        (_, Err(error)) if error.kind() == ErrorKind::NotFound => return Ok(()),
+/// Fails if systemd would drop a line of this file. The unit decides whether the file must exist.
+pub fn require_no_dropped_line(path: &Path) -> Result<(), ConfigError> {
+    match fs::read(path) {
         // systemd accepts comments in any 8-bit encoding.
-        (_, Ok(bytes)) if !bytes.contains(&0) => String::from_utf8_lossy(&bytes).into_owned(),
-        (Err(why), _) => return Err(ConfigError::new(path.display(), why)),
-    };
-    match dropped(&text).pop_first() {
-        Some((line, why)) => Err(ConfigError::new(format!("{}:{line}", path.display()), why)),
-        None => Ok(()),
+        Ok(bytes) => parse(path.display(), &String::from_utf8_lossy(&bytes)).map(drop),
+        Err(error) if error.kind() == ErrorKind::NotFound => Ok(()),
+        Err(error) => Err(ConfigError::new(path.display(), format!("cannot be read: {error}"))),
     }
 }
 
-/// Returns a message for each line on which systemd disagrees with `variables`, this program's
-/// reading of the text.
-pub(crate) fn differences(text: &str, variables: &env_file::Variables) -> BTreeMap<usize, String> {
-    let mut found = dropped(text);
-    for Assignment { line, name, value } in assignments(text) {
-        let Some((own, _)) = variables.get(&name).filter(|(_, last)| *last == line) else {
-            continue;
-        };
-        if misspelled_variables::has_prefix(&name) && unquoted(own) != unquoted(&value) {
-            let why = format!(
-                "systemd reads a different value for {name}, because it interprets backslashes and \
-                 quotes; put the whole value in single quotes, and any comment on its own line"
-            );
-            found.entry(line).or_insert(why);
-        }
-    }
-    found
-}
-
-/// Returns a message for each line with a setting that systemd does not pass on.
-fn dropped(text: &str) -> BTreeMap<usize, String> {
-    let assigned = BTreeMap::from_iter(assignments(text).into_iter().map(|it| (it.line, it.name)));
-    let reason = |(number, line): (usize, &str)| {
-        let assigned = assigned.get(&number).map(String::as_str);
-        let mut settings = settings_in(line).peekable();
-        settings.next_if(|first| Some(*first) == assigned);
-        let name = settings.next()?;
-        let why = if number == 1 && text.starts_with('\u{feff}') {
-            "save the file as UTF-8 without a byte order mark"
-        } else if env_file::exported(line).is_some() {
-            "remove `export`, and write one NAME=VALUE on each line"
-        } else if assigned.is_none() && env_file::name_and_value(line).is_ok() {
-            "it continues an earlier line, which has an open quote or ends with a backslash"
-        } else {
-            "write one NAME=VALUE on each line, with a name such as RAFT_CLIENT_PASSWORD"
-        };
-        Some((number, format!("systemd would ignore {name}: {why}")))
+/// Returns the assignments of a text in their order, or an error for the first line that is lost.
+pub(crate) fn parse(file: impl Display, text: &str) -> Result<Vec<Assignment<'_>>, ConfigError> {
+    let lost = |line: usize, name: Option<&str>, why: &str| {
+        let text = format!("systemd would ignore {}: {why}", name.unwrap_or("this line"));
+        ConfigError::new(format!("{file}:{line}"), text)
     };
-    file::lines(text).filter(|(_, line)| !line.starts_with(';')).filter_map(reason).collect()
-}
-
-/// Returns the names that a line seems to set: its first word, and later words before a `=`.
-fn settings_in(line: &str) -> impl Iterator<Item = &str> {
-    let line = env_file::exported(line).unwrap_or(line);
-    // A line that was copied from a unit file begins like this.
-    let line = line.strip_prefix("Environment=").unwrap_or(line).trim_start_matches(['"', '\'']);
-    let words = line.split_whitespace().enumerate();
-    words.filter_map(|(position, word)| {
-        let length = word.find(|it: char| !it.is_ascii_alphanumeric() && !"_.".contains(it));
-        let (name, rest) = word.split_at(length.unwrap_or(word.len()));
-        let is_setting = misspelled_variables::has_prefix(name)
-            || OTHER_PREFIXES.iter().any(|prefix| name.starts_with(prefix))
-            || KEYS.iter().any(|key| key.name == name);
-        (is_setting && (position == 0 || rest.starts_with('='))).then_some(name)
-    })
-}
-
-/// Reads a text by the rules of `EnvironmentFile=` in systemd.exec(5).
-pub(crate) fn assignments(text: &str) -> Vec<Assignment> {
-    let mut scanner = Scanner { letters: text.chars().peekable(), line: 1 };
-    let mut found = Vec::new();
-    while let Some(first) = scanner.next() {
-        match first {
-            ' ' | '\t' | '\n' => {}
+    let mut scanner = Scanner { rest: text.chars(), line: 1 };
+    let mut assignments = Vec::new();
+    while let Some(start) = scanner.next_statement() {
+        let line = scanner.line;
+        let first_line = start.split(LINE_ENDS).next().unwrap_or_default();
+        let is_comment = start.trim_start_matches('\u{feff}').starts_with(COMMENTS);
+        if is_comment {
             // Before systemd 254, a backslash also continues a comment.
-            '#' | ';' => drop(scanner.bare_value()),
-            _ => found.extend(scanner.assignment(first)),
+            scanner.bare_value();
+        } else if first_line.trim_start_matches('\u{feff}').is_empty() {
+            scanner.next();
+        } else {
+            let Some(assignment) = scanner.assignment() else {
+                return Err(lost(line, settings_in(first_line).next(), advice(first_line)));
+            };
+            if let Some(second) = assigned_in(assignment.written.lines().next().unwrap_or("")) {
+                return Err(lost(line, Some(second), ONE_PER_LINE));
+            }
+            assignments.push(assignment);
+        }
+        for (line, continued) in (line..).zip(scanner.read_since(start).lines()).skip(1) {
+            let continued = continued.trim();
+            let name = settings_in(continued).next();
+            let is_remark = continued.is_empty() || continued.starts_with(COMMENTS);
+            if !is_remark && (is_comment || name.is_some()) {
+                return Err(lost(line, name, CONTINUED));
+            }
         }
     }
-    found
+    Ok(assignments)
+}
+
+/// Returns the rest of a line that begins with `export`.
+pub(crate) fn exported(line: &str) -> Option<&str> {
+    line.strip_prefix("export").filter(|rest| rest.starts_with(BLANKS)).map(str::trim)
+}
+
+fn advice(line: &str) -> &'static str {
+    if line.starts_with('\u{feff}') {
+        "save the file as UTF-8 without a byte order mark"
+    } else if exported(line).is_some() {
+        "remove `export`, and write one NAME=VALUE on each line"
+    } else {
+        ONE_PER_LINE
+    }
+}
+
+fn is_in_name(letter: char) -> bool {
+    letter.is_ascii_alphanumeric() || letter == '_'
+}
+
+fn is_setting(name: &str) -> bool {
+    misspelled_variables::has_prefix(name)
+        || OTHER_PREFIXES.iter().any(|prefix| name.starts_with(prefix))
+        || KEYS.iter().any(|key| key.name == name)
+}
+
+/// Returns the names of settings before the first `=` of a line. Other words may be a password.
+fn settings_in(line: &str) -> impl Iterator<Item = &str> {
+    let names = line.split('=').next().unwrap_or_default();
+    names.split(|letter| !is_in_name(letter) && letter != '.').filter(|name| is_setting(name))
+}
+
+/// Returns a setting that is assigned after the first word of a value, as a shell allows.
+fn assigned_in(value: &str) -> Option<&str> {
+    let mut names = value.split(BLANKS).skip(1).filter_map(|word| Some(word.split_once('=')?.0));
+    names.find(|name| is_setting(name))
 }
 
 struct Scanner<'a> {
-    letters: Peekable<Chars<'a>>,
+    rest: Chars<'a>,
     line: usize,
 }
 
-impl Scanner<'_> {
+impl<'a> Scanner<'a> {
     fn next(&mut self) -> Option<char> {
-        let letter = self.letters.next()?;
+        let letter = self.rest.next()?;
         self.line += usize::from(letter == '\n');
         Some(letter)
     }
 
-    /// Returns the next letter, unless it is `end`, which is skipped.
-    fn next_before(&mut self, end: char) -> Option<char> {
-        self.next().filter(|letter| *letter != end)
+    fn next_of(&mut self, letters: &[char]) -> Option<char> {
+        if self.rest.as_str().starts_with(letters) { self.next() } else { None }
     }
 
-    fn assignment(&mut self, first: char) -> Option<Assignment> {
-        let (line, mut name) = (self.line, String::from(first));
-        while let Some(letter) = Some(self.next_before('\n')?).filter(|letter| *letter != '=') {
-            name.push(letter);
+    /// Returns the next letter, unless it is one of `ends`, which is skipped.
+    fn next_before(&mut self, ends: &[char]) -> Option<char> {
+        self.next().filter(|letter| !ends.contains(letter))
+    }
+
+    /// Returns what was read since the rest of the text was `start`.
+    fn read_since(&self, start: &'a str) -> &'a str {
+        &start[..start.len() - self.rest.as_str().len()]
+    }
+
+    /// Skips blank space, and returns the rest of the text if there is any.
+    fn next_statement(&mut self) -> Option<&'a str> {
+        while self.next_of(&BLANKS).or_else(|| self.next_of(&LINE_ENDS)).is_some() {}
+        Some(self.rest.as_str()).filter(|rest| !rest.is_empty())
+    }
+
+    fn assignment(&mut self) -> Option<Assignment<'a>> {
+        let (name, start) = self.rest.as_str().split_once('=')?;
+        let name = name.trim_end_matches(BLANKS);
+        let begins_well = name.starts_with(|first: char| !first.is_ascii_digit());
+        if !begins_well || !name.chars().all(is_in_name) {
+            return None;
         }
-        let (name, value) = (name.trim_end_matches([' ', '\t']), self.value());
-        let is_valid = name.chars().all(|letter| letter.is_ascii_alphanumeric() || letter == '_');
-        (is_valid && !first.is_ascii_digit()).then(|| Assignment { line, name: name.into(), value })
+        self.rest = start.chars();
+        let (line, value) = (self.line, self.value());
+        Some(Assignment { line, name, value, written: self.read_since(start).trim() })
     }
 
     /// A value is any number of quoted parts, and then the rest of the line.
     fn value(&mut self) -> String {
         let mut value = String::new();
-        while let Some(opening) = self.letters.next_if(|letter| " \t'\"".contains(*letter)) {
-            if opening.is_whitespace() {
+        while let Some(opening) = self.next_of(&[' ', '\t', '\'', '"']) {
+            if BLANKS.contains(&opening) {
                 continue;
             }
-            while let Some(letter) = self.next_before(opening) {
+            while let Some(letter) = self.next_before(&[opening]) {
                 match (opening, letter) {
                     ('"', '\\') => match self.next() {
                         None | Some('\n') => {}
@@ -161,9 +184,9 @@ impl Scanner<'_> {
 
     fn bare_value(&mut self) -> String {
         let (mut value, mut length) = (String::new(), 0);
-        while let Some(letter) = self.next_before('\n') {
-            value.extend(if letter == '\\' { self.next_before('\n') } else { Some(letter) });
-            if !matches!(letter, ' ' | '\t') {
+        while let Some(letter) = self.next_before(&LINE_ENDS) {
+            value.extend(if letter == '\\' { self.next_before(&LINE_ENDS) } else { Some(letter) });
+            if !BLANKS.contains(&letter) {
                 length = value.len();
             }
         }

@@ -81,27 +81,15 @@ impl Tls {
 }
 
 impl Config {
-    /// Returns the file with the private key of the public certificate, under either of its names.
-    pub fn public_certificate_key(&self) -> &Option<PathBuf> {
-        if self.public_certificate_key.is_some() {
-            &self.public_certificate_key
-        } else {
-            &self.public_key
-        }
-    }
-
     /// Like [`Tls::contradiction`], for the certificate that applications get.
     pub(super) fn public_contradiction(&self) -> Option<(&'static str, &'static str)> {
-        if self.public_key.is_some() && self.public_key != *self.public_certificate_key() {
-            return Some(("tls.public_key", "\"\", since tls.public_certificate_key is set"));
-        }
-        let key =
-            if self.public_key.is_some() { "tls.public_key" } else { "tls.public_certificate_key" };
-        match (&self.public_certificate, self.public_certificate_key()) {
+        match (&self.public_certificate, &self.public_certificate_key) {
             (Some(_), None) => {
                 Some(("tls.public_certificate", "tls.public_certificate_key to be set as well"))
             }
-            (None, Some(_)) => Some((key, "tls.public_certificate to be set as well")),
+            (None, Some(_)) => {
+                Some(("tls.public_certificate_key", "tls.public_certificate to be set as well"))
+            }
             (Some(_), Some(_)) if self.tls.clients == Mode::Off => {
                 Some(("tls.public_certificate", "\"\", since tls.clients is \"off\""))
             }

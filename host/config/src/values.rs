@@ -62,8 +62,11 @@ pub(super) fn listen_address_or_off(value: &Value) -> Result<String, String> {
 }
 
 pub(super) fn duration(value: &Value, range: RangeInclusive<Duration>) -> Result<Duration, String> {
-    let duration = text(value).and_then(|text| units::duration(text).ok());
-    duration.filter(|duration| range.contains(duration)).ok_or_else(|| {
+    let duration = units::duration(text(value).unwrap_or_default());
+    if duration.as_ref().is_err_and(|expected| expected == units::UNAMBIGUOUS_UNIT) {
+        return duration;
+    }
+    duration.ok().filter(|duration| range.contains(duration)).ok_or_else(|| {
         let [least, most] = [*range.start(), *range.end()].map(units::duration_text);
         let is_number = value.to_string().trim_matches('"').parse::<f64>().is_ok();
         let lacks = if is_number { ", with its unit" } else { "" };

@@ -1,5 +1,5 @@
 //! Durations and sizes as people write them: `50ms`, `2.5 s`, `64MiB`, `1048576`. A duration
-//! without a unit is refused, except zero.
+//! without a unit is refused, except zero, and so is one with the unit `M`.
 
 use std::time::Duration;
 
@@ -25,6 +25,10 @@ const SIZES: &Units = &[
     (&["t", "tb", "ti", "tib"], (1_u64 << 40) as f64),
 ];
 
+/// What is expected in place of the unit `M`, which systemd and rclone take for months.
+pub const UNAMBIGUOUS_UNIT: &str =
+    "min for minutes, or days such as 30d, since M could mean minutes or months";
+
 /// Reads `50ms`, `2.5 s`, `1m30s`, `250us` or `0`; rounds to microseconds, which is what
 /// [`duration_text`] prints.
 pub fn duration(text: &str) -> Result<Duration, String> {
@@ -39,27 +43,14 @@ pub fn duration(text: &str) -> Result<Duration, String> {
             break;
         }
     }
+    if text.split(|it: char| !it.is_alphabetic()).any(|unit| unit == "M") {
+        return Err(UNAMBIGUOUS_UNIT.into());
+    }
     let micros = (seconds * 1e6).round();
     if micros > (1_u64 << 53) as f64 {
         return Err("a shorter duration".into());
     }
     Ok(Duration::from_micros(micros as u64))
-}
-
-/// Returns whether a [`duration`] has the unit `M`. It stands for minutes here, but for months in
-/// systemd and rclone.
-pub fn is_ambiguous_duration(text: &str) -> bool {
-    duration(text).is_ok() && text.split(|it: char| !it.is_alphabetic()).any(|unit| unit == "M")
-}
-
-/// Returns the warning for a [`duration`] with the unit `M`.
-pub fn duration_warning(text: &str) -> Option<String> {
-    is_ambiguous_duration(text).then(|| {
-        format!(
-            "the M in {:?} is read as minutes; write min for minutes, or 30d for a month",
-            text.trim()
-        )
-    })
 }
 
 /// Reads `64MiB`, `512 kb`, `0.1GB`, `4Gi`, `1M` or a number of bytes; rounds down to bytes.
@@ -96,7 +87,6 @@ pub fn size_in_redis(text: &[u8]) -> Option<i64> {
 pub fn duration_in(unit: Duration, text: &[u8]) -> Option<i64> {
     let text = str::from_utf8(text).ok()?;
     let duration = duration(text).ok()?;
-    duration_warning(text).inspect(|warning| log::warn!("{warning}"));
     duration.as_micros().div_ceil(unit.as_micros()).try_into().ok()
 }
 
@@ -163,8 +153,11 @@ mod tests {
         {
             for text in [format!("2{first}3{second}"), format!(" 2 {first} 3.0 {second}\n")] {
                 let micros = ((2.0 * one + 3.0 * other) * 1e6).round() as u64;
-                assert_eq!(duration(&text), Ok(Duration::from_micros(micros)), "{text}");
-                assert_eq!(is_ambiguous_duration(&text), first == "M" || second == "M", "{text}");
+                let expected = match first == "M" || second == "M" {
+                    true => Err(UNAMBIGUOUS_UNIT.to_owned()),
+                    false => Ok(Duration::from_micros(micros)),
+                };
+                assert_eq!(duration(&text), expected, "{text}");
                 for stray in [" ago", " 5", " -1h", " month", "!"] {
                     assert!(duration(&format!("{text}{stray}")).is_err(), "{text}{stray}");
                 }

@@ -83,7 +83,7 @@ impl Files {
         let pair = |certificate, key| {
             Ok::<_, String>(Pair { certificate: read(certificate)?, key: read(key)? })
         };
-        let key = config.public_certificate_key();
+        let key = &config.public_certificate_key;
         Ok(Files {
             own: pair(&config.tls.certificate, &config.tls.key)?,
             public: key.is_some().then(|| pair(&config.public_certificate, key)).transpose()?,

@@ -2,13 +2,9 @@
 //! so nothing else would tell before connections fail.
 
 use std::path::{Path, PathBuf};
-use std::time::Duration;
 
 use jiff::Timestamp;
-use rustls::client::verify_server_cert_signed_by_trust_anchor;
 use rustls::pki_types::{CertificateDer, UnixTime};
-use rustls::server::ParsedCertificate;
-use rustls::{CertificateError, Error, RootCertStore};
 use servers::group::api::Trouble;
 
 const DAY: u64 = 24 * 60 * 60;
@@ -23,22 +19,11 @@ pub(crate) struct Validity {
 }
 
 impl Validity {
-    /// rustls tells these dates only when it refuses a certificate for them, which is the first thing
-    /// that it checks.
     pub fn of(certificate: &CertificateDer) -> Option<Validity> {
-        let parsed = ParsedCertificate::try_from(certificate).ok()?;
-        let violated_at = |time| {
-            let (nobody, time) = (RootCertStore::empty(), UnixTime::since_unix_epoch(time));
-            match verify_server_cert_signed_by_trust_anchor(&parsed, &nobody, &[], time, &[]) {
-                Err(Error::InvalidCertificate(
-                    CertificateError::ExpiredContext { not_after: limit, .. }
-                    | CertificateError::NotValidYetContext { not_before: limit, .. },
-                )) => Some(limit.as_secs()),
-                _ => None,
-            }
-        };
-        let first = violated_at(Duration::ZERO).unwrap_or(0);
-        Some(Validity { first, last: violated_at(Duration::MAX)? })
+        let (_, parsed) = x509_parser::parse_x509_certificate(certificate).ok()?;
+        let dates = [parsed.validity().not_before, parsed.validity().not_after];
+        let [first, last] = dates.map(|date| u64::try_from(date.timestamp()).unwrap_or(0));
+        Some(Validity { first, last })
     }
 
     /// Returns when a renewal is overdue. cert-manager and ACME clients renew with a third of the

@@ -1,4 +1,4 @@
-//! Reads certificates and keys as people save them. Errors name the file, and never quote it.
+//! Reads certificates and keys from PEM files. Errors name the file, and never quote it.
 
 use std::fmt::Display;
 use std::path::{Path, PathBuf};
@@ -16,18 +16,22 @@ pub struct Pem {
 }
 
 impl Pem {
-    /// Reads a file, without the blanks and byte order marks that pasting and joining files leave.
+    /// Reads a file, without byte order marks, of which joined files may have several.
     pub fn read(path: &Path) -> Result<Pem, String> {
         let text = config::file::read(path);
         let text = text.map_err(|why| format!("the PEM file {} {why}", path.display()))?;
-        let text = text.replace('\u{feff}', "").replace("----------", "-----\n-----");
-        let text = text.lines().flat_map(|line| [line.trim(), "\n"]).collect();
-        Ok(Pem { path: path.to_owned(), text })
+        Ok(Pem { path: path.to_owned(), text: text.replace('\u{feff}', "") })
     }
 
     /// Returns the certificates, at least one.
     pub fn certificates(&self) -> Result<Vec<CertificateDer<'static>>, String> {
+        // rustls skips a section whose first line is indented, or joined to the line before.
+        let lines = self.text.lines().filter(|line| !line.starts_with('#'));
+        let begun = lines.filter(|line| line.contains("-----BEGIN CERTIFICATE-----")).count();
         match Result::<Vec<_>, _>::from_iter(CertificateDer::pem_slice_iter(self.text.as_bytes())) {
+            Ok(found) if found.len() < begun => {
+                Err(self.blame("each -----BEGIN CERTIFICATE----- must be at the start of a line"))
+            }
             Ok(found) if !found.is_empty() => Ok(found),
             Ok(_) => Err(self.blame("expected -----BEGIN CERTIFICATE-----")),
             Err(_) => Err(self.blame("it is damaged or truncated")),

@@ -356,7 +356,7 @@ pub struct CheckConfig {
     /// environment
     #[structopt(value_name = "FILE", parse(from_os_str))]
     pub file: Option<PathBuf>,
-    /// Only checks that FILE has no setting that systemd would ignore; the services run this check
+    /// Only checks that FILE has no line that systemd would ignore; the services run this check
     /// at startup
     #[structopt(long, requires = "file")]
     pub systemd: bool,

@@ -36,8 +36,7 @@ fn other_value(key: &str) -> &'static str {
         | "tls.key"
         | "tls.authority"
         | "tls.public_certificate"
-        | "tls.public_certificate_key"
-        | "tls.public_key" => r#""some/path""#,
+        | "tls.public_certificate_key" => r#""some/path""#,
         "client.timeout"
         | "client.stall"
         | "raft.heartbeat"

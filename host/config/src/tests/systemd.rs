@@ -3,12 +3,12 @@
 use std::fs;
 
 use crate::env_file;
-use crate::systemd::{assignments, require_no_dropped_setting};
+use crate::systemd::{parse, require_no_dropped_line};
 
 fn at_start(text: &[u8]) -> Result<(), String> {
     let file = tempfile::NamedTempFile::new().expect("a file");
     fs::write(&file, text).expect("a file");
-    require_no_dropped_setting(file.path()).map_err(|error| error.to_string())
+    require_no_dropped_line(file.path()).map_err(|error| error.to_string())
 }
 
 #[test]
@@ -23,8 +23,9 @@ fn values_follow_the_rules_of_systemd() {
         ("a\\\nb", "ab"),
         ("'a\nB=b", "a\nB=b"),
     ] {
-        let found = assignments(&format!("; c\n\n A ={written}"));
-        let found = Vec::from_iter(found.iter().map(|it| (it.line, &*it.name, &*it.value)));
+        let text = format!("; c\r\n\n A ={written}");
+        let found = parse("f", &text).expect(written);
+        let found = Vec::from_iter(found.iter().map(|it| (it.line, it.name, &*it.value)));
         assert_eq!(found, [(3, "A", value)], "{written}");
     }
 }
@@ -48,7 +49,11 @@ fn a_service_does_not_start_without_a_setting_of_its_file() {
         ("RAFT_NAME='a\r\nRAFT_CLIENT_PASSWORD=hush\r\n", "an open quote"),
         ("OPTIONS=a \\\nRAFT_CLIENT_PASSWORD=hush", "ends with a backslash"),
         ("# in C:\\\nRAFT_CLIENT_PASSWORD=hush", "ends with a backslash"),
-        ("R\0A\0F\0T\0", "UTF-16"),
+        ("export EDITOR=hush", "ignore this line: remove `export`"),
+        ("A=1\r\nset -a", ":2: systemd would ignore this line"),
+        ("1A=hush", "ignore this line"),
+        ("=hush", "ignore this line"),
+        ("# in C:\\\nA=hush", ":2: systemd would ignore this line"),
     ] {
         let error = at_start(text.as_bytes()).expect_err(text);
         assert!(error.contains(cause) && !error.contains("hush"), "{text}: {error}");
@@ -60,24 +65,25 @@ fn a_service_that_gets_all_its_settings_starts() {
     for text in [
         &b"# caf\xe9\nRAFT_CLIENT_PASSWORD=$a\\b\r\n"[..],
         b"RAFT_CLUSTER_MEMBERS=a,\\\n  b,c\n  RAFT_NAME = a",
-        b"set -a\nexport EDITOR=vi\n# export RAFT_NAME=a\n; RAFT_NAME: a",
+        b"RCLONE_KEY='a\nb==\n'\n# export RAFT_NAME=a\n; RAFT_NAME: a",
+        b"\xef\xbb\xbf\r\nRAFT_NAME=a",
         b"\xef\xbb\xbf# settings\nRAFT_NAME=a",
     ] {
         assert_eq!(at_start(text), Ok(()), "{}", text.escape_ascii());
     }
-    assert!(require_no_dropped_setting("/missing/backup.env".as_ref()).is_ok());
+    assert!(require_no_dropped_line("/missing/backup.env".as_ref()).is_ok());
 }
 
 #[test]
-fn a_value_that_systemd_changes_is_reported() {
-    let differs = |value: &str| {
-        let document = env_file::parse("f", &format!("RAFT_CLIENT_PASSWORD={value}")).expect(value);
-        !document.systemd_differences.is_empty()
+fn an_ambiguous_value_is_refused() {
+    let is_refused = |value: &str| {
+        let parsed = env_file::parse("f", &format!("RAFT_CLIENT_PASSWORD={value}"));
+        parsed.is_err_and(|error| error.text().contains("ambiguous"))
     };
     for value in [r"a\b", r#""a\"b""#, "'a' # b", "'a", r#""a"b"#] {
-        assert!(differs(value), "{value}");
+        assert!(is_refused(value), "{value}");
     }
-    for value in ["a #b", r"'a\b'", r#""a b""#, "it's", "", "a\\b\nRAFT_CLIENT_PASSWORD=c"] {
-        assert!(!differs(value), "{value}");
+    for value in ["a #b", r"'a\b'", r#""a b""#, "it's", "", "'$a'"] {
+        assert!(!is_refused(value), "{value}");
     }
 }

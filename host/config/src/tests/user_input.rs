@@ -52,8 +52,8 @@ fn an_env_file_means_the_same_however_it_is_saved() {
     assert_eq!((clean.snapshot, &clean.password), (4 << 30, &Password::new("a #b")));
     for text in [
         "\u{feff}RAFT_STANDALONE = Yes\r\n\r\n; a\r\nRAFT_STORAGE_SNAPSHOT='4Gi'\r\nRAFT_CLIENT_PASSWORD=\"a #b\"",
-        "# a\nOPTIONS=\nRAFT_STANDALONE=0\n\
-         export RAFT_STANDALONE=true RAFT_STORAGE_SNAPSHOT=4096Mi RAFT_CLIENT_PASSWORD='a #b' # it's $5",
+        "# a\nOPTIONS=\nRAFT_STANDALONE=0\nRAFT_STANDALONE=true\n  RAFT_STORAGE_SNAPSHOT=4096M \n\
+         RAFT_CLIENT_PASSWORD='a #b'\n# it's $5",
     ] {
         assert_eq!(read(text).as_ref(), Ok(&clean), "{text}");
     }
@@ -66,12 +66,11 @@ fn a_password_file_has_one_line_and_never_leaves_the_node_open() {
         std::fs::write(&file, text).expect("a file");
         standalone(&format!("RAFT_CLIENT_PASSWORD_FILE={}", file.path().display()))
     };
-    for text in ["a b", "a b\n", "\u{feff}\r\na b\r\n\r\n"] {
+    for text in ["a b", "a b\n", "\u{feff}a b\r\n\r\n"] {
         assert_eq!(with(text).expect(text).password, Password::new("a b"));
     }
-    for (text, cause) in
-        [("\n", "it is empty"), ("a\nb", "one line"), ("a \n", "spaces"), ("a\0b\0", "UTF-16")]
-    {
+    assert_eq!(with(" a \n").expect("spaces count").password, Password::new(" a "));
+    for (text, cause) in [("\n", "it is empty"), ("a\nb", "one line"), ("a\0b\0", "one line")] {
         assert!(with(text).expect_err(text).contains(cause), "{text}");
     }
 }
@@ -84,22 +83,49 @@ fn mistakes_name_their_cause_and_no_password() {
         ("RAFT_HTTP_LISTEN=true", "f:2: http.listen = \"true\": expected HOST:PORT"),
         ("RAFT_HTTP_LISTEN=9001", "the host is missing"),
         ("RAFT_HTTP_LISTEN=::1:9001", "in brackets"),
-        ("RAFT_CLIENT_PASSWORD: hush==", "expected NAME=VALUE"),
-        ("client.password = 'hush'", "expected NAME=VALUE"),
-        ("RAFT_MEMORY=4Gi RAFT_CLIENT_PASSWORD=hush", "one variable per line"),
+        ("RAFT_CLIENT_PASSWORD: hush==", "one NAME=VALUE"),
+        ("client.password = 'hush'", "one NAME=VALUE"),
+        ("RAFT_MEMORY=4Gi RAFT_CLIENT_PASSWORD=hush", "one NAME=VALUE"),
         ("RAFT_CLUSTER_SECRET=$(openssl rand -hex 32)", "not expanded"),
-        ("export RAFT_CLIENT_PASSWORD=a$hush", "not expanded"),
+        ("export RAFT_CLIENT_PASSWORD=hush", "remove `export`"),
+        ("RAFT_CLIENT_PASSWORD=\"$hush\"", "not expanded"),
+        ("RAFT_STORAGE_RETENTION=1M", "M could mean minutes or months"),
         ("RAFT_CLIENT_SENTINEL=none", "expected HOST:PORT"),
         ("RAFT_CLIENT_LISTEN=a:50000\nRAFT_CLIENT_SENTINEL=a", "the port is missing"),
-        ("RAFT_CLIENT_PASSWORD hush", "f:2: expected NAME=VALUE"),
+        ("RAFT_CLIENT_PASSWORD hush", "f:2: systemd would ignore RAFT_CLIENT_PASSWORD"),
         ("RAFT_CLIENT_PASSWORD=hush\nRAFT_CLIENT_PASSWORD_FILE=p", "since client.password is set"),
         ("RAFT_CLIENT_PASSWORD_FILE=missing", "cannot be read"),
-        (
-            "RAFT_TLS_PUBLIC_KEY=a\nRAFT_TLS_PUBLIC_CERTIFICATE_KEY=b",
-            "since tls.public_certificate_key is set",
-        ),
+        ("RAFT_TLS_PUBLIC_KEY=a", "rename this key to tls.public_certificate_key"),
     ] {
         let error = standalone(more).expect_err(more);
         assert!(error.contains(cause) && !error.contains("hush"), "{error}");
     }
+}
+
+#[test]
+fn the_retired_key_of_generated_files_is_accepted_only_when_empty() {
+    let with = |value: &str| read(&format!("node.standalone = true\n[tls]\npublic_key = {value}"));
+    assert_eq!(with("''"), Ok(read("node.standalone = true").expect("valid")));
+    let error = with("'public.key'").expect_err("it is set");
+    assert!(error.starts_with("f:3: ") && error.contains("rename this key"), "{error}");
+}
+
+#[test]
+fn a_secret_is_the_same_however_its_file_is_saved() {
+    let file = tempfile::NamedTempFile::new().expect("a file");
+    let with = |bytes: &[u8]| {
+        std::fs::write(&file, bytes).expect("a file");
+        standalone(&format!("RAFT_CLUSTER_SECRET_FILE={}", file.path().display()))
+    };
+    for text in [
+        "0123456789abcdef0123",
+        "\u{feff}0123456789abcdef0123\r\n",
+        " '0123456789abcdef0123' \n\n",
+        "0123456789\nabcdef0123\r",
+    ] {
+        let secret = with(text.as_bytes()).expect(text).secret;
+        assert_eq!(secret.get(), Password::new("0123456789abcdef0123").as_ref(), "{text}");
+    }
+    let error = with(b"\xff\xfe0\x001\x00").expect_err("UTF-16");
+    assert!(error.contains("save it as plain text in UTF-8"), "{error}");
 }

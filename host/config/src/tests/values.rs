@@ -118,11 +118,20 @@ fn addresses_that_nobody_could_use_are_refused_with_their_cause() {
 /// Such files are still read; only `raft init` refuses these addresses.
 #[test]
 fn others_cannot_call_every_address_of_a_machine() {
-    for text in ["0.0.0.0:7001", "[::]:7001", "[::ffff:0.0.0.0]:7001", "0:7001", "0.0:7001"] {
+    for text in ["0.0.0.0:7001", "[::]:7001", "[::ffff:0.0.0.0]:7001"] {
         assert!(in_force("client.listen", &format!("{text:?}")).is_ok(), "{text} to listen at");
         assert!(read(&FILE.replace("127.0.0.1:7001", text)).is_ok(), "{text} in an old file");
         let refused = Address::read(text).expect(text).callable().expect_err(text);
         assert!(refused.contains("an address that other hosts can reach; "), "{refused}");
+    }
+}
+
+#[test]
+fn an_unusual_ipv4_address_loads_from_a_file_but_is_refused_for_a_new_member() {
+    for text in ["127.1:7001", "0:7001", "010.0.0.1:7001"] {
+        assert!(read(&FILE.replace("127.0.0.1:7001", text)).is_ok(), "{text}");
+        let refused = Address::read(text).expect(text).callable().expect_err(text);
+        assert!(refused.contains("four numbers"), "{refused}");
     }
 }
 
@@ -132,7 +141,6 @@ fn one_place_is_one_however_it_is_spelled() {
     for (one, other) in [
         ("Node1:7001", "node1.:7001"),
         ("localhost:7001", "127.0.0.1:7001"),
-        ("127.1:7001", "127.0.0.1:7001"),
         ("[::1]:7001", "[0:0:0:0:0:0:0:1]:7001"),
         ("[::ffff:10.0.0.1]:7001", "10.0.0.1:7001"),
     ] {

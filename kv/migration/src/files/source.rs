@@ -102,19 +102,16 @@ fn peek(mut input: impl Read + 'static) -> io::Result<(Vec<u8>, Box<dyn BufRead>
     Ok((head.clone(), Box::new(BufReader::with_capacity(READ, Cursor::new(head).chain(input)))))
 }
 
-/// Returns the lines of a short text with their numbers, without empty ones and comments.
+/// Returns the lines of a short text with their numbers, without empty ones and comments. They are
+/// bytes, since the key patterns and passwords of an ACL file need not be UTF-8.
 pub fn lines(path: &Path) -> Result<Vec<(usize, Vec<u8>)>, Failure> {
     const LONGEST: u64 = 16 << 20;
     let ((file, name), mut text) = (open(path)?, Vec::new());
     file.take(LONGEST + 1).read_to_end(&mut text).map_err(|error| unreadable(&name, &error))?;
-    let refuse = |cause| Err(Failure::new(exit::DATA, format!("cannot read {name}: {cause}")));
     if text.len() as u64 > LONGEST {
-        return refuse("it exceeds 16 MiB");
-    } else if text.contains(&0) {
-        return refuse("it is not UTF-8 text; if it is UTF-16, convert it to UTF-8");
+        return Err(Failure::new(exit::DATA, format!("cannot read {name}: it exceeds 16 MiB")));
     }
     let text = text.strip_prefix("\u{feff}".as_bytes()).unwrap_or(&text);
-    let end = if text.contains(&b'\n') { b'\n' } else { b'\r' };
-    let all = (1..).zip(text.split(|byte| *byte == end).map(|line| line.trim_ascii().to_vec()));
+    let all = (1..).zip(text.split(|byte| *byte == b'\n').map(|line| line.trim_ascii().to_vec()));
     Ok(all.filter(|(_, line)| !matches!(line[..], [] | [b'#', ..])).collect())
 }

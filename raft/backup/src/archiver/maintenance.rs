@@ -14,7 +14,7 @@ use states::WallTime;
 use super::continuity::{Follower, Unstored};
 use super::environment::{Fetched, Task, World};
 use super::retention::{self, Pruning};
-use super::settings::{Plan, Retention};
+use super::settings::Plan;
 use crate::formats::catalog::{Catalog, Kind, Piece, Stored};
 use crate::formats::content::Keys;
 use crate::formats::digest::RecordedDigest;
@@ -214,9 +214,7 @@ impl Chores {
     }
 
     fn plan_pruning(&self, catalog: &Catalog, follower: &Follower, here: WallTime) -> Pruning {
-        let Retention::For(keep) = self.plan.keep else {
-            return Pruning::of(catalog, &self.fulls, |_| false, 0);
-        };
+        let keep = self.plan.keep;
         let count = keep.div_duration_f64(self.plan.full_every) as usize;
         let is_old = |full| self.is_old(full, keep, follower, here);
         let pruning = Pruning::of(catalog, &self.fulls, is_old, count);
@@ -340,11 +338,6 @@ impl Chores {
         {
             (self.needs_backup, self.has_repeated_backup) = (true, true);
         }
-    }
-
-    /// Returns whether `--keep` was not understood.
-    pub fn keeps_everything(&self) -> bool {
-        self.plan.keep == Retention::Ambiguous
     }
 
     /// Drops the staged backup, so that another one is taken.

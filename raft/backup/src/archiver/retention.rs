@@ -5,23 +5,11 @@ use std::time::Duration;
 
 use states::WallTime;
 
-use super::settings::Retention;
 use crate::formats::catalog::{Catalog, Kind, Piece};
 use crate::formats::full_backups::{FullBackups, Quality};
 use crate::selection::until::time_here;
 
-/// Why nothing is pruned with [`Retention::Ambiguous`].
-pub const AMBIGUOUS: &str = "old files are not deleted, because the M of --keep could mean minutes or \
-                             months. Give days, as in 30d, or minutes, as in 30min";
-
-/// Logs how `--keep` was understood.
-pub fn log_plan(keep: Retention, now: WallTime) {
-    match keep {
-        Retention::For(period) => log::info!("{}", describe(period, now)),
-        Retention::Ambiguous => log::warn!("{AMBIGUOUS}"),
-    }
-}
-
+/// Says how `--keep` was understood.
 pub fn describe(keep: Duration, now: WallTime) -> String {
     let horizon = WallTime(now.0.saturating_sub(keep.as_micros() as u64));
     format!("--keep requires every moment since {}", time_here(horizon))

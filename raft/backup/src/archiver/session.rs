@@ -136,7 +136,7 @@ impl Session {
         }
         let after = head.log.as_ref().map(|it| format!(", resuming after {}", it.mark().position));
         log::info!("archiving to {place}{}", after.unwrap_or_default());
-        retention::log_plan(plan.keep, world.wall());
+        log::info!("{}", retention::describe(plan.keep, world.wall()));
         Ok(Session {
             history,
             place,
@@ -398,7 +398,6 @@ impl Session {
             (self.follower.is_in_gap, "the nodes no longer have the next entries"),
             (*is_broken, "files are lost, and a new full backup is not done yet"),
             (*is_disputed, "the newest full backup is unverified, since the nodes' data differed"),
-            (self.chores.keeps_everything(), retention::AMBIGUOUS),
         ];
         let states = states.map(|(holds, text)| holds.then(|| text.to_owned()));
         ArchiveStatus {

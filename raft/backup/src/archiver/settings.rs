@@ -6,22 +6,13 @@ use std::time::Duration;
 #[derive(Clone, Copy, Debug)]
 pub struct Plan {
     /// How far back a restore must be possible.
-    pub keep: Retention,
+    pub keep: Duration,
     /// Interval between full backups.
     pub full_every: Duration,
     /// Interval at which new entries are stored, unless it is the [default](Plan::interval()).
     pub interval: Option<Duration>,
     /// Bytes that stay free on a local volume, unless that is the default.
     pub reserve: Option<u64>,
-}
-
-/// How far back an archive reaches.
-#[derive(Clone, Copy, Debug, PartialEq, Eq)]
-pub enum Retention {
-    /// Every moment of this period stays restorable.
-    For(Duration),
-    /// The unit could mean minutes or months, so nothing is pruned.
-    Ambiguous,
 }
 
 impl Plan {

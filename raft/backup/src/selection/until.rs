@@ -1,16 +1,13 @@
 //! The moment up to which a log is replayed.
 
-mod dates;
-mod weekdays;
-mod zones;
-
 use std::fmt;
 use std::str::FromStr;
 
 use console::exit::Failure;
-use console::{argument_parsers, logging, print, units};
+use console::{logging, print, units};
 use jiff::Timestamp;
-use jiff::tz::TimeZone;
+use jiff::fmt::temporal::DateTimeParser;
+use jiff::tz::{Disambiguation, TimeZone};
 use messages::{LogIndex, LogPosition, Term};
 use servers::os::clock;
 use states::WallTime;
@@ -71,11 +68,12 @@ impl Until {
         } else if let Some((span, suffix)) = text.split_at_checked(text.len().saturating_sub(3))
             && suffix.eq_ignore_ascii_case("ago")
         {
-            let span = argument_parsers::duration(span)
-                .map_err(|_| "expected a relative time such as 10 minutes ago")?;
+            let span = units::duration(span).map_err(|expected| {
+                format!("expected a relative time such as 10 minutes ago, with {expected}")
+            })?;
             now.0.saturating_sub(span.as_micros() as u64)
         } else {
-            dates::parse(text)?.as_microsecond().max(0).unsigned_abs()
+            timestamp(text)?.as_microsecond().max(0).unsigned_abs()
         };
         Ok(Until::Time(WallTime(micros)))
     }
@@ -97,6 +95,33 @@ impl fmt::Display for Until {
             Until::Time(at) => f.write_str(&time(at)),
         }
     }
+}
+
+/// Parses a time in ISO 8601, whose zone may also follow after a space. Abbreviations such as `CST`
+/// are refused, since many have several meanings.
+fn timestamp(text: &str) -> Result<Timestamp, String> {
+    const PARSER: DateTimeParser = DateTimeParser::new().disambiguation(Disambiguation::Reject);
+    const EXPECTED: &str = "expected a position such as 41@3 or 41, or a time with its zone, such as \
+        2027-01-31T14:05:00Z, '2027-01-31 15:05 +0100', '2027-01-31 15:05 Europe/Berlin', the \
+        output of `date -Iseconds`, @1801404300 or '10 minutes ago'";
+    // jiff would take a day in a region for its midnight.
+    if !text.contains(':') {
+        return Err(EXPECTED.to_owned());
+    }
+    let text = match text.rsplit_once(' ') {
+        Some((time, "UTC" | "utc")) => format!("{time}Z"),
+        Some((time, offset)) if offset.starts_with(['+', '-']) => format!("{time}{offset}"),
+        Some((time, region)) if region.contains('/') && !region.ends_with(']') => {
+            format!("{time}[{region}]")
+        }
+        _ => text.to_owned(),
+    };
+    if text.ends_with(']') {
+        // A timestamp would ignore the region, even if the offset contradicts it.
+        let zoned = PARSER.parse_zoned(&text).map_err(|error| format!("{EXPECTED}: {error}"))?;
+        return Ok(zoned.timestamp());
+    }
+    PARSER.parse_timestamp(&text).map_err(|_| EXPECTED.to_owned())
 }
 
 /// Formats a time as `--until` takes it.
@@ -132,28 +157,10 @@ mod tests {
             " '2026-01-01 00:00 utc'\r\n",
             "2026-01-01T01:00:00,000000000+01:00",
             "2026-01-01 01:00:00 +0100",
-            "2026-01-01 01:00:00.000 +0100 CET",
-            "2026-01-01 00:00:00 GMT",
-            "2026/01/01 05:30:00 +05:30 IST",
-            "Thu 2026-01-01 09:00:00 JST",
-            "Thu Jan  1 00:00:00 UTC 2026",
-            "Thu Jan  1 12:00:00 AM UTC 2026",
-            "Wed 31 Dec 2025 07:00:00 PM EST",
-            "Wed Dec 31 21:00:00 -03 2025",
-            "Thu Jan  1 12:00:00 PM +12 2026",
-            "Do 1. Jan 01:00:00 CET 2026",
-            "Thu, 01 Jan 2026 01:00:00 +0100",
-            "Thu Jan 01 2026 01:00:00 GMT+0100 (Central European Standard Time)",
-            "December 31, 2025 at 7:00\u{202f}PM EST",
-            "2026-01-01 1:00 a.m. +0100",
-            "Dec 31, 2025 at 7:00 P.M. -05:00",
+            "2025-12-31 19:00 -05:00",
+            "2026-01-01 01:00:00+01:00",
             "2026-01-01 01:00 Europe/Berlin",
             "2026-01-01T01:00:00+01:00[Europe/Berlin]",
-            "2026-01-01 08:00:00 +0800 SGT",
-            "2026-01-01 05:45:00 +0545 +0545",
-            "2026-01-01 01:00 UTC +01:00",
-            "Thu, 01 Jan 2026 01:00:00 +0100 (CET)",
-            "Thu Jan 01 2026 01:00:00 GMT+0100 (Mitteleuropäische Normalzeit)",
             "@1767225600",
             "@1767225600.000",
             "90 minutes ago",
@@ -168,30 +175,23 @@ mod tests {
     #[test]
     fn doubtful_times_are_refused_with_the_cause() {
         for (text, cause) in [
-            ("2026-01-01 00:00", "needs a time zone"),
-            ("Thu Jan  1 00:00:00 2026", "needs a time zone"),
-            ("Thu Jan  1 00:00:00 IST 2026", "IST is ambiguous"),
-            ("Thu Jan  1 00:00:00 CST 2026", "CST is ambiguous"),
-            ("Thu Jan  1 00:00:00 XYZ 2026", "\"XYZ\" is no"),
-            ("2026-01-01 00:00 GMT+1", "\"GMT+1\" is no"),
-            ("Fri Jan  1 00:00:00 UTC 2026", "is a Thursday"),
-            ("Feb 30 00:00:00 UTC 2026", "invalid date"),
-            ("Jan 1 13:00 AM UTC 2026", "invalid date"),
-            ("2026-01-01 00:00 UTC CET", "contradict"),
+            ("2026-01-01 00:00", "with its zone"),
+            ("2026-01-01 Europe/Berlin", "with its zone"),
+            ("2026-01-01 00:00 CST", "with its zone"),
+            ("2026-07-01 00:00 CET", "with its zone"),
+            ("Thu Jan  1 00:00:00 UTC 2026", "date -Iseconds"),
+            ("2026-02-30 00:00 UTC", "expected a position"),
             ("01/02/2026 00:00 UTC", "expected a position"),
-            ("Jan 1 00:00:00 UTC", "expected a position"),
-            ("@1767225600000", "Unix timestamp"),
-            ("10 ago", "such as 10 minutes ago"),
-            ("2026-01-01 2:05p +0100", "\"p\" is no"),
-            ("2026-01-01 00:00 EST +0100", "contradict"),
-            ("2026-01-01 00:00 +0100 UTC", "contradict"),
-            ("2026-07-01 00:00 +0100 Europe/Berlin", "contradict"),
+            ("2026-01-01 02:05 p.m. +0100", "expected a position"),
+            ("2026-01-01 00:00 +0100 UTC", "expected a position"),
             ("2026-01-01T00:00+01:00[America/New_York]", "offset"),
-            ("Thu Jan 01 2026 01:00:00 GMT+0100 (Eastern Standard Time)", "contradict"),
             ("2026-10-25 02:30 Europe/Berlin", "ambiguous"),
-            ("Mi 1. Jan 01:00:00 CET 2026", "is a Thursday"),
+            ("2026-03-29 02:30 Europe/Berlin", "ambiguous"),
+            ("@1767225600000", "Unix timestamp"),
             ("@1767225600m", "Unix timestamp"),
             ("@1h30", "Unix timestamp"),
+            ("10 ago", "such as 10 minutes ago"),
+            ("1M ago", "minutes or months"),
             ("yesterday", "expected a position"),
         ] {
             assert!(parse(text).is_err_and(|it| it.contains(cause)), "{text}: {:?}", parse(text));
@@ -205,11 +205,9 @@ mod tests {
         fn a_generated_spelling_gives_its_moment_and_no_stray_word_is_dropped(
             minutes in 0..20_000_000_i64,
             (zone, offset) in select(&[
-                ("UTC", 0), ("+0100", 60), ("-03:30", -210), ("GMT+0545", 345), ("EST", -300),
-                ("+0900 JST", 540), ("-0600 (CST)", -360),
+                ("UTC", 0), ("+0100", 60), ("-03:30", -210), ("+09", 540), ("Asia/Tokyo", 540),
             ][..]),
-            date in select(&["%Y-%m-%d", "%Y/%m/%d", "%a %b %e %Y", "%A, %-d %B %Y", "%b %-d, %Y at"][..]),
-            clock in select(&["%H:%M", "%H:%M:%S", "%-I:%M %p", "%I:%M:%S%P", "%-H:%M:%S.000"][..]),
+            clock in select(&["%H:%M", "%H:%M:%S", "%H:%M:%S.000"][..]),
             stray in select(&[
                 "-1h", "+1", "yesterday", "tomorrow", "ago", "noon", "q", "x", "NZDT", "+0700", "(PM)",
                 "(1 hour earlier)", "(yesterday)", "(", "17", "2020", "10:00", "pm am", "Asia/Kabul",
@@ -218,11 +216,10 @@ mod tests {
         ) {
             let micros = NEW_YEAR + minutes.unsigned_abs() * 60_000_000;
             let local = Timestamp::from_microsecond(micros as i64 + offset * 60_000_000).unwrap();
-            let mut words = Vec::from([date, clock, zone].map(|it| local.strftime(it).to_string()));
+            let mut words = Vec::from(["%Y-%m-%d", clock, zone].map(|it| local.strftime(it).to_string()));
             prop_assert_eq!(parse(&words.join(" ")), Ok(Until::Time(WallTime(micros))));
             words.insert(place, stray.to_owned());
-            let is_valid = (zone, stray, place) == ("UTC", "+0700", 3); // it spells UTC+0700
-            prop_assert!(is_valid || parse(&words.join(" ")).is_err(), "{:?}", words);
+            prop_assert!(parse(&words.join(" ")).is_err(), "{:?}", words);
         }
 
         #[test]

@@ -2,7 +2,6 @@
 
 use std::path::PathBuf;
 
-use backup::archiver::settings::{Plan, Retention};
 use backup::full::comparison::Comparison;
 use backup::restore::archive_reader::Archive;
 
@@ -66,18 +65,4 @@ fn the_newest_verified_backup_outlives_its_retention_until_there_is_another() {
     with(|site| site.cluster.comparison = Comparison::NotApplicable);
     run_for(40);
     assert!(fulls()[0] > verified);
-}
-
-#[test]
-fn an_ambiguous_retention_prunes_nothing_and_is_reported() {
-    site::begin(0, Plan { keep: Retention::Ambiguous, ..plan(1, 10) });
-    run_for(8);
-    let first = fulls().remove(0);
-    run_for(200);
-    assert!(fulls()[0] == first && fulls().len() > 10);
-    let status = with(|site| {
-        let now = std::time::Duration::from_micros(site.cluster.now);
-        site.archivers.values().flatten().find_map(|archiver| archiver.status(now))
-    });
-    assert!(status.unwrap().problem.unwrap().contains("minutes or months"));
 }

@@ -10,7 +10,7 @@ use std::ops::Range;
 use std::path::{Path, PathBuf};
 use std::time::Duration;
 
-use backup::archiver::settings::{Plan, Retention};
+use backup::archiver::settings::Plan;
 use backup::formats::timeline::Cursor;
 use backup::restore::archive_reader::Archive;
 use backup::selection::until::Until;
@@ -25,7 +25,7 @@ use crate::site::{FAULTS, READER, tick, with};
 
 fn plan(keep: u64, full_every: u64) -> Plan {
     let [keep, full_every] = [keep, full_every].map(Duration::from_secs);
-    Plan { keep: Retention::For(keep), full_every, interval: None, reserve: Some(0) }
+    Plan { keep, full_every, interval: None, reserve: Some(0) }
 }
 
 fn run_for(seconds: u64) {

@@ -18,7 +18,7 @@ const FORMER_RATE: u64 = 12 << 20;
 /// Runs the subcommand.
 pub fn check_config(options: options::CheckConfig) -> anyhow::Result<()> {
     if let Some(file) = options.file.as_deref().filter(|_| options.systemd) {
-        let checked = config::systemd::require_no_dropped_setting(file);
+        let checked = config::systemd::require_no_dropped_line(file);
         return Ok(checked.map_err(|error| Failure::new(exit::CONFIGURATION, error.to_string()))?);
     }
     // A pipe can be read only once.

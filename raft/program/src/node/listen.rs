@@ -125,7 +125,7 @@ pub fn readable_secrets(loaded: &Loaded) -> Vec<String> {
         &second_secret.file,
         password_file,
         &config.tls.key,
-        config.public_certificate_key(),
+        &config.public_certificate_key,
     ];
     let files = named.into_iter().filter_map(Option::as_deref);
     let files = files.chain(loaded.settings.iter().any(in_file).then_some(Path::new(&loaded.file)));

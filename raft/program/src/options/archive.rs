@@ -3,7 +3,6 @@
 use std::path::PathBuf;
 use std::time::Duration;
 
-use backup::archiver::settings::Retention;
 use console::{argument_parsers, units};
 use structopt::StructOpt;
 
@@ -31,8 +30,8 @@ pub struct Archive {
     #[structopt(long, conflicts_with_all = &["place", "metrics"])]
     pub forget: bool,
     /// How far back a restore must be possible; older files are deleted
-    #[structopt(long, value_name = "DURATION", default_value = "7d", parse(try_from_str = retention))]
-    pub keep: Retention,
+    #[structopt(long, value_name = "DURATION", default_value = "7d", parse(try_from_str = period))]
+    pub keep: Duration,
     /// Interval between full backups
     #[structopt(long, value_name = "DURATION", default_value = "1d", parse(try_from_str = period))]
     pub full_every: Duration,
@@ -49,14 +48,9 @@ pub(super) fn size(text: &str) -> Result<u64, String> {
     units::size(text).map_err(|what| format!("expected {what}"))
 }
 
-fn retention(text: &str) -> Result<Retention, &'static str> {
-    match units::is_ambiguous_duration(text) {
-        true => Ok(Retention::Ambiguous),
-        false => period(text).map(Retention::For),
+fn period(text: &str) -> Result<Duration, String> {
+    match argument_parsers::duration(text)? {
+        period if period.as_secs() > 0 => Ok(period),
+        _ => Err("expected a duration of at least 1s, such as 12h or 7d".to_owned()),
     }
-}
-
-fn period(text: &str) -> Result<Duration, &'static str> {
-    let period = argument_parsers::duration(text).ok().filter(|period| period.as_secs() > 0);
-    period.ok_or("expected a duration of at least 1s, such as 12h or 7d")
 }

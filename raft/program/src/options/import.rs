@@ -45,7 +45,7 @@ pub struct Import {
     #[structopt(long, requires = "keys")]
     pub keep_ttl: bool,
     /// Replays a log only up to this entry or time: 83001, 2027-01-31T14:05:00Z, @1801404300,
-    /// '10 minutes ago', or the output of `date`
+    /// '10 minutes ago', or the output of `date -Iseconds`
     #[structopt(long, value_name = "TIME|INDEX")]
     pub until: Option<Until>,
     /// Deletes all keys and functions in the cluster first. FILE is verified beforehand, unless it

@@ -64,7 +64,7 @@ pub struct Restore {
     #[structopt(long, value_name = "ID", requires = "once", parse(try_from_str = cluster_id))]
     pub replaces: Option<ClusterId>,
     /// Replays a log only up to this entry or time: 83001, 2027-01-31T14:05:00Z, @1801404300,
-    /// '10 minutes ago', or the output of `date`
+    /// '10 minutes ago', or the output of `date -Iseconds`
     #[structopt(long, value_name = "TIME|INDEX")]
     pub until: Option<Until>,
     /// Includes only the keys that match this pattern, as in KEYS; may be given several times

@@ -16,29 +16,12 @@ pub fn width() -> usize {
 
 /// Breaks lines that are too wide at a space, and indents what follows.
 pub fn wrapped(text: &str, width: usize) -> String {
-    let mut wrapped = String::new();
-    for (number, line) in text.split('\n').enumerate() {
-        if number > 0 {
-            wrapped.push('\n');
-        }
-        let mut rest = line;
-        let mut room = width;
-        while rest.chars().count() > room {
-            let blanks = rest.char_indices().filter(|(_, c)| *c == ' ').map(|(at, _)| at);
-            let blanks = blanks.filter(|at| !rest[..*at].trim().is_empty());
-            // A word that is longer than a line stays whole.
-            let fits = |at: &usize| rest[..*at].chars().count() <= room;
-            let Some(cut) = blanks.clone().take_while(fits).last().or(blanks.clone().next()) else {
-                break;
-            };
-            wrapped.push_str(rest[..cut].trim_end());
-            wrapped.push_str("\n  ");
-            rest = rest[cut..].trim_start();
-            room = width - 2;
-        }
-        wrapped.push_str(rest);
-    }
-    wrapped
+    // Paths, addresses and flags must stay whole, so that they can be copied.
+    let options = textwrap::Options::new(width)
+        .subsequent_indent("  ")
+        .break_words(false)
+        .word_splitter(textwrap::WordSplitter::NoHyphenation);
+    Vec::from_iter(text.split('\n').map(|line| textwrap::fill(line, &options))).join("\n")
 }
 
 #[cfg(test)]
@@ -53,6 +36,7 @@ mod tests {
             ("one twofour", "one\n  twofour"),
             ("longerthanall one", "longerthanall\n  one"),
             ("a\n\nb·b c·c d·d e", "a\n\nb·b c·c\n  d·d e"),
+            ("a --dry-run", "a\n  --dry-run"),
             ("", ""),
         ] {
             assert_eq!(wrapped(text, 8), expected, "{text:?}");
