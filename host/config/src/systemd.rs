@@ -66,6 +66,10 @@ pub(crate) fn parse(file: impl Display, text: &str) -> Result<Vec<Assignment<'_>
             if let Some(second) = assigned_in(assignment.written.lines().next().unwrap_or("")) {
                 return Err(lost(line, Some(second), ONE_PER_LINE));
             }
+            // The line was copied from a unit file.
+            if assignment.name == "Environment" {
+                return Err(lost(line, settings_in(assignment.written).next(), ONE_PER_LINE));
+            }
             assignments.push(assignment);
         }
         for (line, continued) in (line..).zip(scanner.read_since(start).lines()).skip(1) {
