@@ -286,7 +286,7 @@ fn applications_get_the_public_certificate_and_subcommands_the_nodes_own() {
         cluster.node(1).command().get_envs().filter_map(|(name, value)| Some((name, value?))),
     );
     assert!(check.env("RAFT_TLS_PUBLIC_CERTIFICATE_KEY", &file).output().unwrap().status.success());
-    cluster.set(1, "RAFT_TLS_PUBLIC_KEY", &file);
+    cluster.set(1, "RAFT_TLS_PUBLIC_CERTIFICATE_KEY", &file);
     cluster.start_all();
     strict_client(&cluster, &public.file());
     succeeds(&mut tool(&cluster, 1, &ours.file(), "cli ping"));

@@ -121,7 +121,10 @@ fn timestamp(text: &str) -> Result<Timestamp, String> {
         let zoned = PARSER.parse_zoned(&text).map_err(|error| format!("{EXPECTED}: {error}"))?;
         return Ok(zoned.timestamp());
     }
-    PARSER.parse_timestamp(&text).map_err(|_| EXPECTED.to_owned())
+    PARSER.parse_timestamp(&text).map_err(|_| match PARSER.parse_datetime(&text) {
+        Ok(time) => format!("the time needs a time zone, such as {time}Z for UTC, or {time}+01:00"),
+        Err(_) => EXPECTED.to_owned(),
+    })
 }
 
 /// Formats a time as `--until` takes it.
@@ -175,7 +178,7 @@ mod tests {
     #[test]
     fn doubtful_times_are_refused_with_the_cause() {
         for (text, cause) in [
-            ("2026-01-01 00:00", "with its zone"),
+            ("2026-01-01 00:00", "needs a time zone"),
             ("2026-01-01 Europe/Berlin", "with its zone"),
             ("2026-01-01 00:00 CST", "with its zone"),
             ("2026-07-01 00:00 CET", "with its zone"),
