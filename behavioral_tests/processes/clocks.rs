@@ -1,16 +1,12 @@
 //! Real nodes whose wall clocks are wrong and later corrected. This needs libfaketime, so the tests
 //! only run with `--ignored`.
 
-use std::fs;
-use std::path::Path;
 use std::time::{SystemTime, UNIX_EPOCH};
 
 use behavioral_tests::chaos::clock::Clock;
 use client::Reply;
-use messages::Level;
-use servers::storage::{DirectoryDisk, Superblock};
 
-use crate::common::cluster::{Cluster, await_some, bulk, ok};
+use crate::common::cluster::{Cluster, await_some, ok};
 
 const DAY: f64 = 86_400.0;
 
@@ -103,56 +99,4 @@ fn times_that_were_set_under_wrong_clocks_come_right_with_them() {
     clocks.set(0.0);
     clocks.await_ttl("moment", 900);
     clocks.await_ttl("span", 1000);
-}
-
-/// Gives a new data directory the level that the first version gave it.
-fn lower_to_level_1(data: &Path) {
-    // Elsewhere, since a child that another test forks would keep the directory's lock.
-    let scratch = tempfile::tempdir().unwrap();
-    let (original, copy) = (data.join("superblock"), scratch.path().join("superblock"));
-    fs::copy(&original, &copy).unwrap();
-    let mut disk = DirectoryDisk::open(scratch.path()).unwrap();
-    let Superblock { identity, began, .. } = Superblock::read(&disk).unwrap();
-    fs::remove_file(&copy).unwrap();
-    Superblock::create(&mut disk, &identity, Level::FIRST, began).unwrap();
-    fs::copy(copy, original).unwrap();
-}
-
-fn elect(cluster: &Cluster, node: usize) {
-    await_some("a transfer", || {
-        let order = ["RAFT.TRANSFER", &node.to_string()];
-        cluster.client(cluster.leader()).call(&order).expect("a reply");
-        (cluster.leader() == node).then_some(())
-    });
-}
-
-#[test]
-#[ignore = "needs faketime"]
-fn a_restart_brings_back_an_emptied_node_that_a_peer_rejects_at_level_1() {
-    let (witness, emptied) = (1, 5);
-    let cluster = Cluster::bootstrap(5, &[]);
-    cluster.all().into_iter().for_each(|node| lower_to_level_1(&cluster.data(node)));
-    let mut clocks = Clocks::start_in(cluster, &[0.0, 0.0, 0.0, 0.0, DAY]);
-    elect(&clocks.cluster, witness);
-    assert_eq!(clocks.cluster.ask(emptied, &["SET", "before", "1"]), ok());
-    clocks.cluster.kill_at_once(&[2, 3, 4, emptied]);
-    clocks.set(0.0);
-
-    // Only the paused node remembers the incarnation whose clock was ahead.
-    let cluster = &mut clocks.cluster;
-    cluster.pause(witness);
-    fs::remove_dir_all(cluster.data(emptied)).unwrap();
-    fs::create_dir(cluster.data(emptied)).unwrap();
-    cluster.start_all();
-    cluster.caught_up();
-    cluster.resume(witness);
-    elect(cluster, witness);
-    cluster.log_where(witness, |line| line.contains("a later incarnation of it is known"));
-
-    cluster.kill(emptied);
-    cluster.start(emptied);
-    cluster.caught_up();
-    assert_eq!(cluster.ask(emptied, &["GET", "before"]), bulk("1"));
-    assert_eq!(cluster.ask(emptied, &["SET", "after", "1"]), ok());
-    assert_eq!(cluster.info(emptied).number("raft_level"), 1);
 }

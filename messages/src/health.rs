@@ -2,7 +2,7 @@
 //! The leader requests a digest (checksum) of the state at some log index, and the nodes compare
 //! their results. Requires [`Level::TENTH`](crate::Level::TENTH).
 
-use crate::{LogIndex, NodeId};
+use crate::{LogIndex, LogTime, NodeId};
 
 /// How thoroughly a consistency check examines a node's data.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord, Hash)]
@@ -50,6 +50,21 @@ pub enum DataCondition {
     DivergedState,
 }
 
+/// Whether a node agrees that the cluster raises its level by itself.
+#[derive(Clone, Copy, Debug, Default, PartialEq, Eq, Hash)]
+pub enum UpgradeConsent {
+    /// The node has nothing to say: it does not know the log time yet, the log already has the
+    /// highest level that it supports, or it runs version 0.5.0.
+    #[default]
+    Unknown,
+    /// The node agrees from this log time on.
+    From(LogTime),
+    /// The node's configuration turns automatic upgrades off.
+    HeldBySetting,
+    /// An archiver of an older version reports to the node.
+    HeldByArchiver,
+}
+
 /// The health report that a node periodically sends to all other members. Each report replaces the
 /// sender's previous one.
 #[derive(Clone, Debug, Default, PartialEq, Eq, Hash)]
@@ -72,13 +87,15 @@ pub struct HealthReport {
     /// The address at which the sender serves Redis Sentinel clients: `host:port`, `off` if
     /// disabled, or empty for the default port, which is derived from its client address.
     pub sentinel_address: String,
-    /// The other voters that the sender has recently heard from; empty from versions before 0.3.0.
+    /// The other voters that the sender has recently heard from.
     /// A follower adds the learners that are to be promoted, and omits its leader if the requests
     /// that it forwards keep timing out.
     pub recently_heard_voters: Vec<NodeId>,
     /// The version of the application that embeds the sender; zero unless the node was started
     /// through the library's builder.
     pub application_version: u32,
+    /// Whether the sender agrees that the cluster raises its level by itself.
+    pub upgrade_consent: UpgradeConsent,
 }
 
 impl ConsistencyCheck {

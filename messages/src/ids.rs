@@ -68,8 +68,6 @@ number! {
     CommandNumber
 }
 
-/// The number of seconds in an hour.
-const SECONDS_PER_HOUR: u64 = 3_600;
 /// The cap on the UNIX time, in seconds, from which an incarnation number is derived (in 2097). It
 /// leaves room to increment the counter even if the clock is set absurdly far ahead.
 const MAX_INCARNATION_UNIX_SECONDS: u64 = 0xF000_0000;
@@ -87,31 +85,6 @@ impl Boot {
         Boot(
             ((now / 1_000_000).min(MAX_INCARNATION_UNIX_SECONDS) << 32) | ((now % 1_000_000) << 12),
         )
-    }
-
-    /// Returns this incarnation number with its lowest bit set if the node's data directory was
-    /// found empty less than an hour before it, and cleared otherwise. `began` is the incarnation
-    /// number assigned when the directory was found empty, or zero if it never was.
-    #[must_use]
-    pub fn marked(self, began: Boot) -> Boot {
-        let was_just_emptied =
-            began != Boot(0) && self.seconds_since(began).is_some_and(|ago| ago < SECONDS_PER_HOUR);
-        Boot((self.0 & !1) | u64::from(was_just_emptied))
-    }
-
-    /// Detects a recent disk loss. If this incarnation is [marked](Boot::marked) as having started
-    /// within an hour of its data directory being found empty, and is itself within an hour of
-    /// `now`, returns how many seconds before `now` it started. Otherwise returns `None`.
-    pub fn emptied_before(self, now: Boot) -> Option<u64> {
-        // Rapid restarts can push the counter ahead of the clock, hence the absolute difference.
-        let is_recent = (now.0 >> 32).abs_diff(self.0 >> 32) < SECONDS_PER_HOUR;
-        (is_recent && self.0 & 1 == 1).then(|| now.seconds_since(self).unwrap_or(0))
-    }
-
-    /// Returns the difference between two incarnations' counters, which is in seconds if they were
-    /// derived from the clock. Returns `None` if the counter of `earlier` is the higher one.
-    fn seconds_since(self, earlier: Boot) -> Option<u64> {
-        (self.0 >> 32).checked_sub(earlier.0 >> 32)
     }
 }
 

@@ -12,7 +12,7 @@ pub struct Level(pub u64);
 
 impl Level {
     /// Feature level 1, which is assumed for a log that records no level and for a node that
-    /// reports none.
+    /// reports none. It is also the plain protocol of the nodes in other languages.
     pub const FIRST: Level = Level(1);
 
     /// Feature level 9, introduced by version 0.1.0 (commit d0e0c67). `docs/levels.md` lists the
@@ -31,23 +31,15 @@ impl Level {
     /// Feature level 13, introduced by version 0.5.0.
     pub const THIRTEENTH: Level = Level(13);
 
-    /// The highest feature level that this binary supports.
-    pub const NEWEST: Level = Level::THIRTEENTH;
+    /// Feature level 14, introduced by version 0.6.0.
+    pub const FOURTEENTH: Level = Level(14);
 
-    /// A compatibility alias of [`Level::NINTH`]. No release used level 2.
-    pub const SECOND: Level = Level::NINTH;
-    /// A compatibility alias of [`Level::NINTH`]. No release used level 3.
-    pub const THIRD: Level = Level::NINTH;
-    /// A compatibility alias of [`Level::NINTH`]. No release used level 4.
-    pub const FOURTH: Level = Level::NINTH;
-    /// A compatibility alias of [`Level::NINTH`]. No release used level 5.
-    pub const FIFTH: Level = Level::NINTH;
-    /// A compatibility alias of [`Level::NINTH`]. No release used level 6.
-    pub const SIXTH: Level = Level::NINTH;
-    /// A compatibility alias of [`Level::NINTH`]. No release used level 7.
-    pub const SEVENTH: Level = Level::NINTH;
-    /// A compatibility alias of [`Level::NINTH`]. No release used level 8.
-    pub const EIGHTH: Level = Level::NINTH;
+    /// The lowest feature level at which this binary serves clients. It replays entries of any
+    /// level, but as a leader it first raises a lower level to this one.
+    pub const OLDEST_SERVED: Level = Level::THIRTEENTH;
+
+    /// The highest feature level that this binary supports.
+    pub const NEWEST: Level = Level::FOURTEENTH;
 }
 
 impl Default for Level {

@@ -34,6 +34,9 @@ pub struct Config {
     /// The level (version of the rules for applying entries) with which a new cluster starts. Only
     /// used by a leader whose log is empty.
     pub first_level: Level,
+    /// The lowest level at which this node leads. A new leader raises a lower level to this one with
+    /// the first entry of its term.
+    pub min_level: Level,
 }
 
 impl Default for Config {
@@ -48,6 +51,16 @@ impl Default for Config {
             kept_bytes: 4 << 20,
             pinned_bytes: 64 << 20,
             first_level: Level::FIRST,
+            min_level: Level::FIRST,
         }
+    }
+}
+
+impl Config {
+    /// Returns whether the node speaks only the plain protocol of level 1, as the nodes in other
+    /// languages do. Such a node sends none of the messages and entries of later levels, and its
+    /// cluster never leaves level 1.
+    pub fn is_plain_protocol(&self) -> bool {
+        self.first_level.max(self.min_level) == Level::FIRST
     }
 }

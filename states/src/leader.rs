@@ -104,7 +104,8 @@ impl Leader {
         };
         // "having each leader commit a blank no-op entry into the log at the start of its term"
         // (paper, section 8).
-        leader.append(replica, levels::first_entry_payload(replica));
+        let first_entry = levels::first_entry_payload(replica);
+        leader.append(replica, first_entry);
         leader.no_op_time = replica.log.last_entry_time();
         leader.compare_wall_clocks(replica); // a provisional time must precede the term's first TTL
         leader
@@ -308,7 +309,6 @@ impl Leader {
     fn append(&mut self, replica: &mut Replica, payload: Payload) -> messages::LogPosition {
         let time = self.extensions.log_clock.read(replica.now, replica.wall_time);
         let position = replica.append(time, payload);
-        self.extensions.log_clock.set_feature_level(replica.log.level());
         let entry = replica.log.entry_in_memory(position.index).expect("the entry just appended");
         self.uncommitted_or_unsynced_bytes += entry.size();
         position

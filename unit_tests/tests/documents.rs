@@ -130,12 +130,9 @@ fn commands(fits: impl Fn(&Row) -> bool) -> String {
 
 #[test]
 fn only_one_page_tells_users_of_levels() {
-    let (early, recent) = ("docs/internals/levels.md", "docs/levels.md");
-    let early_levels = [Level::FIRST, Level::TENTH].map(|level| (level, early));
-    let recent_levels = [Level::TWELFTH, Level::THIRTEENTH].map(|level| (level, recent));
-    for (level, page) in early_levels.into_iter().chain(recent_levels) {
+    for level in [Level::FIRST, Level::TENTH, Level::TWELFTH, Level::THIRTEENTH] {
         let listed = commands(|command| command.level == level) + "\n";
-        holds_table(page, &format!("level {level}"), &listed);
+        holds_table("docs/internals/levels.md", &format!("level {level}"), &listed);
     }
     let knowing =
         ["levels", "architecture", "design", "wire", "testing"].map(|name| format!("{name}.md"));

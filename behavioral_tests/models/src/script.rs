@@ -62,7 +62,7 @@ fn opening(setting: &Setting) -> String {
     let (voters, election) = (setting.voters, setting.election.0);
     let heartbeat = setting.heartbeat.0;
     let clocks = if setting.election > Micros(0) { "# in µs, not ms:\n" } else { "" };
-    let first_level = if setting.changes { " first_level=9" } else { "" };
+    let first_level = if setting.changes { " first_level=13" } else { "" };
     let strangers = voters + 1..=setting.nodes();
     let strangers: String = strangers.map(|node| format!("(add n{node})\n")).collect();
     format!(

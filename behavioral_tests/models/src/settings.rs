@@ -127,7 +127,7 @@ impl Setting {
     }
 
     pub(crate) fn config(&self) -> Config {
-        let first_level = if self.changes { Level::NINTH } else { Level::FIRST };
+        let first_level = if self.changes { Level::OLDEST_SERVED } else { Level::FIRST };
         let (election, heartbeat) = (self.election, self.heartbeat);
         Config { election, heartbeat, first_level, ..Config::default() }
     }

@@ -1,5 +1,5 @@
-//! Opens the data of released versions, which must give the same replies as then, both at its old
-//! level and after `raft upgrade`. `behavioral_tests/released/make.py` creates the directory of a
+//! Opens the data of released versions, which must give the same replies as then, both at
+//! first and after `raft upgrade`. `behavioral_tests/released/make.py` creates the directory of a
 //! new version.
 
 use std::fs::{self, File};
@@ -97,13 +97,6 @@ fn level(at: SocketAddr) -> u64 {
     info(at).number("raft_level")
 }
 
-fn check_version_of_redis(at: SocketAddr, version: &str) {
-    let mut client = Client::connect(&at.to_string(), TIMEOUT).expect("it serves");
-    assert_eq!(Info::ask(&mut client).text("redis_version"), version);
-    let Reply::Array(hello) = ask(&mut client, &["HELLO"]) else { panic!("a list") };
-    assert_eq!(hello[2..4], ["version", version].map(bulk));
-}
-
 #[test]
 fn directories_of_released_versions_answer_as_they_did() {
     for version in versions() {
@@ -113,13 +106,11 @@ fn directories_of_released_versions_answer_as_they_did() {
         let address = ports.address(0);
         let mut node = serve(&file, address);
         check_answers(&version, address);
-        let is_older = level(address) < Level::TENTH.0;
-        check_version_of_redis(address, if is_older { "7.0.15" } else { "7.4.7" });
+        assert_eq!(level(address), Level::OLDEST_SERVED.0);
         let upgraded = upgrade(address);
         assert!(upgraded.status.success(), "{}", said(&upgraded));
         assert_eq!(level(address), Level::NEWEST.0, "{}", said(&upgraded));
         check_answers(&version, address);
-        check_version_of_redis(address, "7.4.7");
         // After the restart the data must be read from a snapshot of the new level.
         assert!(raft().args(["snapshot", "--at", &address.to_string()]).status().is_ok());
         node.kill();
@@ -131,7 +122,7 @@ fn directories_of_released_versions_answer_as_they_did() {
 
 #[test]
 #[ignore = "slow"]
-fn large_requests_need_the_upgrade_and_a_file_without_the_old_limit() {
+fn large_requests_need_a_file_without_the_old_limit() {
     let version = versions().into_iter().find(|it| it.ends_with("a6e9e4e")).expect("0.2.0");
     let (ports, directory) = (Ports::claim(10).unwrap(), tempfile::tempdir().unwrap());
     let (file, address) = (restore(&version, directory.path(), &ports), ports.address(0));
@@ -142,17 +133,15 @@ fn large_requests_need_the_upgrade_and_a_file_without_the_old_limit() {
     assert!(set(&mut serve(&file, address)).contains("(client.max_request): 16.0 MiB"));
     fs::write(&file, fs::read_to_string(&file).unwrap().replace("max_request =", "#")).unwrap();
     let mut node = serve(&file, address);
-    assert!(set(&mut node).contains("(until `raft upgrade`): 16.0 MiB"));
-    assert!(upgrade(address).status.success());
     assert_eq!(set(&mut node), "Status(\"OK\")");
 }
 
 #[test]
-fn a_new_cluster_of_raft_run_rises_once_every_member_is_heard() {
+fn a_new_cluster_of_raft_run_begins_at_the_newest_level() {
     let (ports, directory) =
         (Ports::claim(10).expect("free ports"), tempfile::tempdir().expect("a folder"));
     let run = |own: u16| -> Command {
-        let mut command = raft(); // clusters that `raft run` creates start at level 1
+        let mut command = raft();
         command.arg("run").arg(ports.port(own).to_string());
         command
             .args((0..3).filter(|other| *other != own).map(|other| ports.port(other).to_string()));
@@ -162,19 +151,10 @@ fn a_new_cluster_of_raft_run_rises_once_every_member_is_heard() {
     let mut nodes: Vec<Process> = (0..2).map(|own| Process::start(&mut run(own))).collect();
     let mut client = client(ports.address(0), &mut nodes[0]);
     assert_eq!(client.call(&["SET", "a", "1"]).expect("an answer"), Reply::Status("OK".into()));
-
-    let refused = upgrade(ports.address(1));
-    let missing = ports.port(2).to_string();
-    assert!(
-        !refused.status.success() && said(&refused).contains("cannot be rolled back"),
-        "{refused:?}"
-    );
-    assert!(said(&refused).contains(&missing), "it names the missing node: {}", said(&refused));
-    assert_eq!(level(ports.address(0)), 1);
+    assert_eq!(level(ports.address(0)), Level::NEWEST.0);
+    assert_eq!(ask(&mut client, &["HSET", "h", "a", "2"]), Reply::Integer(1));
 
     nodes.push(Process::start(&mut run(2)));
-    await_some("the newest level", || (level(ports.address(0)) == Level::NEWEST.0).then_some(()));
-    assert_eq!(ask(&mut client, &["HSET", "h", "a", "2"]), Reply::Integer(1));
     assert_eq!(ask(&mut self::client(ports.address(2), &mut nodes[2]), &["GET", "a"]), bulk("1"));
     let again = upgrade(ports.address(2));
     assert!(again.status.success() && said(&again).contains("already"), "{}", said(&again));
@@ -209,4 +189,43 @@ fn a_password_needs_no_upgrade_and_holds_through_one() {
             assert!(!fails(line), "{line}");
         }
     }
+}
+
+#[test]
+#[ignore = "slow"]
+fn the_level_rises_by_itself_unless_a_setting_or_an_older_archiver_holds_it_back() {
+    let version = versions().into_iter().find(|it| it.ends_with("09bffddc")).expect("0.5.0");
+    let (ports, directory) = (Ports::claim(10).unwrap(), tempfile::tempdir().unwrap());
+    let (file, address) = (restore(&version, directory.path(), &ports), ports.address(0));
+    let serve_with = |delay: &str| {
+        let mut command = raft();
+        command.env("RAFT_CLUSTER_AUTO_UPGRADE", delay).args(["serve", "--config"]).arg(&file);
+        Process::start(&mut command)
+    };
+    let status = |options: &[&str]| {
+        said(&raft().args(["status", "--at", &address.to_string()]).args(options).output().unwrap())
+    };
+    let await_status = |text: &str| await_some(text, || status(&[]).contains(text).then_some(()));
+
+    let mut node = serve(&file, address);
+    await_status("rises by itself in 24 h 0 min");
+    node.kill();
+    let mut node = serve_with("never");
+    await_status("node 1 has cluster.auto_upgrade");
+
+    let json: serde_json::Value = serde_json::from_str(&status(&["-o", "json"])).unwrap();
+    let report_of_0_5_0 = serde_json::json!({
+        "cluster": json["cluster"], "place": "/archive", "restorable_us": null, "problem": null,
+        "cannot_delete": false,
+    });
+    let report = ["RAFT.BACKUP", "REPORT", &report_of_0_5_0.to_string()];
+    assert_eq!(ask(&mut client(address, &mut node), &report), Reply::Status("OK".into()));
+    node.kill();
+    let mut node = serve_with("1ms");
+    await_status("an archiver that runs an older version");
+    assert_eq!(level(address), Level::OLDEST_SERVED.0);
+
+    ask(&mut client(address, &mut node), &["RAFT.BACKUP", "FORGET"]);
+    await_some("the newest level", || (level(address) == Level::NEWEST.0).then_some(()));
+    check_answers(&version, address);
 }

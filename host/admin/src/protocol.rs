@@ -14,5 +14,6 @@ pub mod standby;
 pub mod status;
 pub mod takeover;
 pub mod traffic;
+pub mod upgrade;
 pub mod version;
 pub mod witness;

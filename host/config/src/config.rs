@@ -3,7 +3,7 @@
 use std::path::PathBuf;
 use std::time::Duration;
 
-use messages::{ClusterId, NodeKind};
+use messages::{ClusterId, Level, NodeKind};
 use servers::group::server::WITNESS_LOG;
 use servers::node::start::VERIFY_EVERY;
 use states::Micros;
@@ -110,8 +110,9 @@ pub struct Config {
     pub memory: u64,
     /// Of the voters that keep up, the one with the highest priority leads.
     pub priority: u64,
-    /// A cluster that this node bootstraps reaches the newest level by itself. No key sets this.
-    pub rises: bool,
+    /// How long this node must have run a new version before the cluster raises its level by itself.
+    /// `None` holds the level back.
+    pub auto_upgrade: Option<Duration>,
     /// Maximum time for which a busy node is waited for.
     pub max_busy: Duration,
     /// The cluster's limit for data, in bytes; 0 if the memory of the voters decides.
@@ -186,7 +187,7 @@ impl Default for Config {
             log_format: LogFormat::Text,
             memory: 0,
             priority: 0,
-            rises: false,
+            auto_upgrade: Some(Duration::from_secs(24 * 60 * 60)),
             max_busy: Duration::from_secs(10),
             maxmemory: 0,
             maxmemory_policy: POLICIES[0],
@@ -225,6 +226,7 @@ impl Config {
             uncommitted_bytes: bytes(self.max_uncommitted),
             kept_bytes: bytes(self.snapshot / 4),
             pinned_bytes: bytes(4 * self.snapshot),
+            min_level: Level::OLDEST_SERVED,
             ..states::Config::default()
         }
     }

@@ -155,7 +155,7 @@ impl Sources {
             if first.iter().any(|member| Address::read(member).is_err()) {
                 return Err(wrong("migrate_from", "expected HOST:PORT for each member"));
             }
-            (config.cluster, config.rises) = (by_names(first, &first[0]).cluster, true);
+            config.cluster = by_names(first, &first[0]).cluster;
             if listed.is_empty() {
                 listed = parsed;
             }

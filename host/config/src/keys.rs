@@ -91,6 +91,15 @@ pub static KEYS: &[Key] = &[
         show: |config| quoted(&format!("{:016x}", config.cluster.0)),
     },
     Key {
+        name: "cluster.auto_upgrade",
+        short: "auto-upgrade",
+        required: false,
+        comment: "raise the cluster's level, which rules out a rollback, once every member has run \
+                  a new version this long; \"never\": wait for `raft upgrade`",
+        read: |config, value| set(&mut config.auto_upgrade, duration_or_never(value)),
+        show: |config| config.auto_upgrade.map_or_else(|| quoted(NEVER), show_duration),
+    },
+    Key {
         name: "cluster.readmit",
         short: "cluster-readmit",
         required: false,

@@ -3,6 +3,7 @@
 use std::sync::Arc;
 use std::time::Duration;
 
+use admin::protocol::archives::ArchiveStatus;
 use admin::protocol::status::Names;
 use admin::server::takeover::Requests;
 use config::Config;
@@ -67,7 +68,9 @@ pub fn node_settings(config: &Config, start: &Start, network: Network) -> NodeSe
             log_bytes: if_limited(config.memory / 8),
             unloads_from: if_limited(LARGE_SNAPSHOT),
             snapshot_rate: config.snapshot_rate,
-            rises: config.rises,
+            auto_upgrade: config.auto_upgrade.map(Micros::from),
+            has_outdated_archiver: ArchiveStatus::stored_in(&config.data)
+                .is_some_and(|report| report.is_outdated()),
             priority: config.priority,
             verify_every: Micros::from(config.verify),
             kind: config.kind().data_directory_kind(),

@@ -275,6 +275,9 @@ fn describe(refusal: NodeRefusal) -> &'static str {
             "a listed host may serve another cluster; not applied. See `raft status`"
         }
         NodeRefusal::Witness => "this node is a witness, and has no data; not applied",
+        NodeRefusal::LevelTooLow => {
+            "the cluster's level is too low for this version; not applied. Run `raft upgrade`"
+        }
         // Only the library sends batches that are bound to a term or to a node.
         NodeRefusal::NotAMember | NodeRefusal::Deposed | NodeRefusal::Behind => {
             "this node is no member of the cluster; not applied, safe to repeat at another"

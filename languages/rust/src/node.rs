@@ -7,7 +7,7 @@ use std::time::Duration;
 
 use anyhow::Context;
 use config::Config;
-use messages::NodeId;
+use messages::{Level, NodeId};
 use runtime::node_settings::node_settings;
 use servers::group::status::Leadership;
 use servers::lifecycle::{Start, creation};
@@ -89,6 +89,7 @@ pub fn start(
         members: Vec::new(),
     };
     let mut node = node_settings(&config, &start, peers.network());
+    node.config.min_level = Level::FIRST; // the plain protocol of `languages/raft.proto`
     node.on_leadership = Box::new(move |now| {
         on_leadership(now, now.leader.and_then(&address).as_deref());
     });

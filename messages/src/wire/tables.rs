@@ -6,7 +6,9 @@
 //! their defaults.
 
 use super::*;
-use crate::health::{CheckDepth, ConsistencyCheck, DataCondition, HealthReport, StateDigest};
+use crate::health::{
+    CheckDepth, ConsistencyCheck, DataCondition, HealthReport, StateDigest, UpgradeConsent,
+};
 use crate::message::{
     AppendEntries, AppendEntriesReply, AppendOutcome, Heartbeat, HeartbeatReply, LentEntries,
     Message, PreVote, PreVoteReply, RecoveringReply, ReplyWithGeneration, RequestVote,
@@ -77,8 +79,8 @@ kinds! { Content {
         (HandshakeReply(HandshakeReply { receiver_incarnation: incarnation, incarnation_unknown_to_receiver: missing, receiver_durable_commit: kept, receiver_last_counted_generation: generation, min_generation_to_supersede: fence, no_later_incarnation_in_quorum: is_harmless }))
     10 [position] (DurableCommitPosition(position))
     11 [priority] (OfferToLeadWithPriority(priority))
-    12 [checks, digests, is_confirmed, condition, wants_check, is_checking, sentinel = String::new(); heard, version]
-        (HealthReport(HealthReport { requested_checks: checks, digests, is_data_verified_by_peers: is_confirmed, data_condition: condition, wants_deep_check: wants_check, is_deep_check_running: is_checking, sentinel_address: sentinel, recently_heard_voters: heard, application_version: version }))
+    12 [checks, digests, is_confirmed, condition, wants_check, is_checking, sentinel = String::new(); heard, version; consent]
+        (HealthReport(HealthReport { requested_checks: checks, digests, is_data_verified_by_peers: is_confirmed, data_condition: condition, wants_deep_check: wants_check, is_deep_check_running: is_checking, sentinel_address: sentinel, recently_heard_voters: heard, application_version: version, upgrade_consent: consent }))
     13 [] (DurableIndexesRequest)
     14 [held] (DurableIndexesReply(held))
 } }
@@ -97,6 +99,13 @@ kinds! { DataCondition {
     1 [] (Healthy)
     2 [] (DamagedLog)
     3 [] (DivergedState)
+} }
+
+kinds! { UpgradeConsent {
+    1 [] (Unknown)
+    2 [time] (From(time))
+    3 [] (HeldBySetting)
+    4 [] (HeldByArchiver)
 } }
 
 kinds! { Operation {

@@ -60,7 +60,8 @@ pub mod events {
 pub mod monitoring {
     pub use runtime::ErrorKind;
     pub use servers::group::api::{
-        Filled, PeerStatus, Snapshot, Status, Trouble, Usage, WrongClock,
+        Filled, PeerStatus, PendingUpgrade, Snapshot, Status, Trouble, UpgradeBlocker, Usage,
+        WrongClock,
     };
     pub use servers::group::status::Leadership;
     pub use states::Role;

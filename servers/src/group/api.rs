@@ -10,6 +10,8 @@ use states::{Micros, Role, Space, Time};
 
 pub use messages::WrongClock;
 
+pub use crate::group::admin::auto_upgrade::{PendingUpgrade, UpgradeBlocker};
+
 /// An opaque id that matches a submitted batch with its outcome. The caller chooses it, and the
 /// server returns it unchanged.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq, PartialOrd, Ord, Hash)]
@@ -57,6 +59,8 @@ pub enum NodeRefusal {
     Behind,
     /// The node is a witness. It votes, but keeps only recent writes, and so cannot serve clients.
     Witness,
+    /// The leader runs an older version, and keeps the cluster below [`Level::OLDEST_SERVED`].
+    LevelTooLow,
 }
 
 /// The result of submitting a batch of requests: their replies, or why there are none.
@@ -217,6 +221,9 @@ pub struct Status {
     /// The cluster's feature level at this node's applied index: the version of the rules by which
     /// log entries are applied.
     pub level: Level,
+    /// What remains to happen before the cluster raises its level by itself. `None` unless this node
+    /// leads, and supports a higher level.
+    pub upgrade: Option<PendingUpgrade>,
     /// The node's active warnings: problems that have persisted for some time.
     #[doc(alias = "warnings")]
     pub troubles: Arc<[Trouble]>,

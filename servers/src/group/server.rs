@@ -14,6 +14,7 @@ mod events;
 mod health;
 mod health_evidence;
 mod incarnation;
+mod levels;
 mod member_health;
 mod memory;
 mod on_disk;
@@ -33,8 +34,8 @@ use states::{Effects, Input, Raft, Replica, Role, Time, WallTime, Write};
 
 pub use self::events::Event;
 use self::read_only_turns::Routine;
+use crate::group::admin::AdminTables;
 use crate::group::admin::requests::{ADMIN_REQUEST, Order};
-use crate::group::admin::{AdminTables, levels};
 use crate::group::api::Outcome;
 use crate::group::apply::applier::{Applier, Change};
 use crate::group::apply::replay::Replay;
@@ -121,7 +122,7 @@ impl<M: StateMachine> Server<M> {
             startup_log_replay: Replay::new(settings.resident_bytes),
             snapshots,
             health,
-            admin: AdminTables::new(settings.priority, now),
+            admin: AdminTables::new(&settings, now),
             peers: Peers::default(),
             outbox: Outbox::default(),
             bookkeeping_schedule: Routine::default(),
@@ -186,11 +187,10 @@ impl<M: StateMachine> Server<M> {
     }
 
     /// Does the rarely needed work that must come before new requests: after a rollback of the data
-    /// directory, after a snapshot restore, in a new cluster, and during an application upgrade.
+    /// directory, after a snapshot restore, and during an application upgrade.
     fn advance_recovery_and_upgrades(&mut self) {
         self.exceed_logged_incarnation();
         self.install_if_unloaded();
-        self.raise_first_level();
         self.raise_version();
     }
 
@@ -218,6 +218,7 @@ impl<M: StateMachine> Server<M> {
         );
         self.send_long_reply_parts();
         if self.take_bookkeeping() {
+            self.update_upgrade_consent();
             self.look_after_health();
             self.update_vitals();
             self.update_observations();
@@ -344,11 +345,6 @@ impl<M: StateMachine> Server<M> {
         trace::received(&self.raft.replica, self.state(), &input);
         self.raft.step(input);
         self.note_divergence();
-        if self.settings.rises
-            && let Some(record) = levels::bootstrap_input(&self.raft)
-        {
-            self.raft.step(record);
-        }
     }
 
     /// Carries out the effects that Raft produced in this event loop iteration, mostly by queueing

@@ -74,13 +74,15 @@ pub struct ServerSettings {
     pub first_members: Vec<NodeId>,
     /// Limits that decide when sessions end. They must be the same on all nodes, for ever.
     pub sessions: Limits,
-    /// A cluster that such a node bootstraps reaches the newest level by itself.
-    pub rises: bool,
+    /// How long this node must have supported the newest level before the cluster raises its level by
+    /// itself. `None` holds the level back.
+    pub auto_upgrade: Option<Micros>,
+    /// The last archiver that has reported to this node cannot read entries of the newest level.
+    pub has_outdated_archiver: bool,
     /// Of the voters that keep up, the one with the highest priority is to lead.
     pub priority: u64,
     /// What the node tells the others of its port for clients of Redis Sentinel: see
-    /// [`HealthReport::sentinel_address`](messages::health::HealthReport::sentinel_address). With that, it reports once a
-    /// second even if it compares no data.
+    /// [`HealthReport::sentinel_address`](messages::health::HealthReport::sentinel_address).
     pub sentinel: Option<String>,
     /// See [`HealthReport::application_version`](messages::health::HealthReport::application_version).
     pub version: u32,
@@ -116,7 +118,8 @@ impl Default for ServerSettings {
             address: String::new(),
             first_members: Vec::new(),
             sessions: Limits::default(),
-            rises: false,
+            auto_upgrade: None,
+            has_outdated_archiver: false,
             priority: 0,
             sentinel: None,
             version: 0,

@@ -114,8 +114,8 @@ pub fn create_restored(
     create_with_state(disk, (identity, identity.membership()), meta, chunks, superseded)
 }
 
-/// Like [`create_restored`], for the founder of a successor to the cluster `from`. A takeover by
-/// the marks that version 0.4.0 wrote have no plan.
+/// Like [`create_restored`], for the founder of a successor to the cluster `from`. The marks that
+/// version 0.4.0 wrote have no plan.
 pub fn create_successor(
     disk: &mut impl Disk,
     identity: &Identity,

@@ -70,7 +70,6 @@ pub fn inspect(
     }
     let Superblock { identity, first_level, incarnation, began, known_incarnations, .. } =
         superblock;
-    let level = first_level.max(known_incarnations.level());
     let is_suspect = (known_incarnations.is_suspect() || storage::is_disputed(disk)?)
         && !storage::is_wrong(disk)?;
     let contradicts_list = if settings.is_standalone {
@@ -84,7 +83,7 @@ pub fn inspect(
     let is_replacement = began != Boot(0);
     Ok(Directory::Intact(Found {
         identity,
-        level,
+        level: first_level.max(known_incarnations.level()),
         incarnation,
         kind,
         is_replacement,

@@ -25,8 +25,9 @@ enum Verdict {
 pub(super) fn enter(context: &mut Context, bootstrapper: Option<Bootstrapper>) -> Phase {
     match (&context.settings.origin, &bootstrapper) {
         (Origin::Hashed(identity), _) => {
-            let (identity, level) = (identity.clone(), Level::FIRST);
-            let replaces = Some(context.clock_bound(level).max(Boot(HEAD_START)));
+            let (identity, level) = (identity.clone(), Level::NEWEST);
+            // No peer is asked for this node's earlier incarnations, so the clock must exceed them.
+            let replaces = Some(Boot::at(context.wall_time.0).max(Boot(HEAD_START)));
             return context.request_directory_change_and_reinspect(Action::Create(Creation {
                 identity,
                 level,
@@ -172,17 +173,17 @@ fn come_back(context: &mut Context, round: &Round) -> Verdict {
 }
 
 fn join(context: &Context, round: &Round, leader: &Report, node: NodeId) -> Verdict {
+    if leader.level < Level::OLDEST_SERVED {
+        return wait_for_upgrade(leader);
+    }
     let settings = &context.settings;
     if context.was_member {
         let why = "it was removed from the cluster. Stop it for good, or restart it to join again";
         return Verdict::Wait(why.to_owned());
     }
-    let refusal = match settings.kind {
-        NodeKind::Data => None,
-        NodeKind::Witness => roles::refuse_witness(leader, node),
-        NodeKind::Standby => roles::refuse_level(NodeKind::Standby, leader),
-    };
-    if let Some(why) = refusal {
+    if settings.kind == NodeKind::Witness
+        && let Some(why) = roles::refuse_witness(leader, node)
+    {
         return Verdict::Wait(why);
     }
     if settings.kind.holds_data() && leader.needed_capacity > settings.capacity {
@@ -202,6 +203,9 @@ fn join(context: &Context, round: &Round, leader: &Report, node: NodeId) -> Verd
 
 /// Decides whether this directory takes the place of the one that a member has lost.
 fn replace(context: &mut Context, round: &Round, leader: &Report, node: NodeId) -> Verdict {
+    if leader.level < Level::OLDEST_SERVED {
+        return wait_for_upgrade(leader);
+    }
     if leader.member(node).is_none() {
         return Verdict::Wait("the leader's cluster.members omits this node".to_owned());
     }
@@ -226,7 +230,7 @@ fn replace(context: &mut Context, round: &Round, leader: &Report, node: NodeId) 
             "until just now, another process was running as node {name}"
         ));
     }
-    if context.was_just_replaced(round, leader, node) {
+    if context.was_just_replaced(leader, node) {
         let why = "its directory was empty within the last hour, too. Check the disk; after an \
                    hour this node is readmitted";
         return Verdict::Wait(why.to_owned());
@@ -235,17 +239,22 @@ fn replace(context: &mut Context, round: &Round, leader: &Report, node: NodeId) 
         Ok(identity) => identity,
         Err(why) => return Verdict::Wait(why.to_owned()),
     };
-    let newest = round.newest_incarnation(node);
-    let above = match context.clock_bound(leader.level) {
-        Boot(0) => Boot(newest.0.saturating_add(HEAD_START)),
-        clock => clock.max(newest),
-    };
+    let above = Boot(round.newest_incarnation(node).0.saturating_add(HEAD_START));
     let text = format!(
         "{} was empty: the cluster is readmitting this node. It will vote once it has caught up",
         context.settings.directory
     );
     let creation = Creation { identity, level: leader.level, replaces: Some(above) };
     Verdict::Create(creation, Action::Log(Warn, text))
+}
+
+/// At a lower level, the leader could neither record a new member's role nor fence a lost directory.
+fn wait_for_upgrade(leader: &Report) -> Verdict {
+    Verdict::Wait(format!(
+        "the cluster is at level {}, and this version needs level {}: run `raft upgrade`",
+        leader.level,
+        Level::OLDEST_SERVED
+    ))
 }
 
 fn missing(context: &Context) -> OpenError {

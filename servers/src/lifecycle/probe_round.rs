@@ -144,7 +144,7 @@ impl Context {
     /// directory. A cluster at level 13 has left such hosts behind, so they cannot hold it up.
     pub(super) fn refuse_outdated(&mut self, round: &Round, own: Option<Level>) -> Option<Phase> {
         let level = round.reports().map(|report| report.level).chain(own).max();
-        let advice = round.outdated().filter(|_| level < Some(Level::THIRTEENTH))?;
+        let advice = round.outdated().filter(|_| level < Some(Level::OLDEST_SERVED))?;
         Some(self.exit(Exit::Refused(advice.to_owned())))
     }
 
@@ -242,19 +242,8 @@ impl Context {
         }
     }
 
-    /// Returns the clock as a lower bound for incarnations. Below level 11, peers may run programs that
-    /// drop the frames of an older incarnation without telling it which one to exceed.
-    pub(super) fn clock_bound(&self, level: Level) -> Boot {
-        if level < Level::ELEVENTH { Boot::at(self.wall_time.0) } else { Boot(0) }
-    }
-
     /// Returns whether a member has come back with an empty directory too recently to do so again.
-    pub(super) fn was_just_replaced(&self, round: &Round, leader: &Report, node: NodeId) -> bool {
-        let by_clock = round.newest_incarnation(node).emptied_before(Boot::at(self.wall_time.0));
-        let ago = match leader.level < Level::ELEVENTH {
-            true => by_clock.map(|seconds| Micros(seconds * 1_000_000)),
-            false => leader.emptied_ago.get(&node).copied(),
-        };
-        ago.is_some_and(|ago| ago < self.settings.replacement_interval)
+    pub(super) fn was_just_replaced(&self, leader: &Report, node: NodeId) -> bool {
+        leader.emptied_ago.get(&node).is_some_and(|ago| *ago < self.settings.replacement_interval)
     }
 }

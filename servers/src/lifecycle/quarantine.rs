@@ -75,7 +75,7 @@ pub(super) fn blocker(context: &Context, round: &Round) -> Option<Blocker> {
         )
     } else if leader.is_changing {
         "a membership change is in progress".to_owned()
-    } else if context.was_just_replaced(round, leader, own.node) {
+    } else if context.was_just_replaced(leader, own.node) {
         "it already started from an empty directory within the last hour. Check its disk and its \
          memory"
             .to_owned()

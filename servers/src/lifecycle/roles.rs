@@ -1,7 +1,7 @@
 //! Whether a node may take part as a witness, a standby or a data node. Must never let an edited setting
 //! change a member's role: a former witness would have an empty state and a log that wins elections.
 
-use messages::{Level, NodeId, NodeKind};
+use messages::{NodeId, NodeKind};
 use states::quorum::witness_rule_violation;
 
 use super::Report;
@@ -21,24 +21,9 @@ pub(super) fn refuse_change(name: &str, present: NodeKind, wanted: NodeKind) -> 
 
 /// Returns why a node cannot become a witness of this leader's cluster, if that is so.
 pub(super) fn refuse_witness(leader: &Report, node: NodeId) -> Option<String> {
-    if let Some(why) = refuse_level(NodeKind::Witness, leader) {
-        return Some(why);
-    }
     let voters = leader.voters.iter().copied().chain([node]).collect();
     let why = witness_rule_violation(&voters, |voter| {
         voter == node || leader.witnesses.contains(&voter)
     })?;
     Some(format!("{why}; correct that first, with `raft member`"))
-}
-
-/// Returns why a cluster cannot have a member of this kind yet, if that is so.
-pub(super) fn refuse_level(kind: NodeKind, leader: &Report) -> Option<String> {
-    (leader.level < Level::TWELFTH).then(|| {
-        format!(
-            "a {kind} needs level {}, and the cluster is at level {}: run this version on all nodes, \
-             then `raft upgrade`",
-            Level::TWELFTH,
-            leader.level
-        )
-    })
 }

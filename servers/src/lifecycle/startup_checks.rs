@@ -4,7 +4,7 @@
 
 use std::collections::BTreeSet;
 
-use messages::{Level, NodeKind, Term};
+use messages::{NodeKind, Term};
 use states::{Micros, Time};
 
 use super::probe_round::Round;
@@ -77,7 +77,7 @@ impl Intact {
     }
 
     fn start(&self, context: &mut Context, round: &Round) -> Phase {
-        let Found { identity, level, incarnation, .. } = self.found.clone();
+        let Found { identity, incarnation, .. } = self.found.clone();
         let is_rolled_back = round.has_counted_after(identity.node, incarnation);
         if is_rolled_back {
             let text = format!(
@@ -87,13 +87,9 @@ impl Intact {
             );
             context.actions.push(Action::Log(Warn, text));
         }
-        let level = round.reports().map(|report| report.level).fold(level, Level::max);
-        // With fences, the peers decide whether it may exceed a later incarnation, which may be that
-        // of its replacement.
-        let above = match level < Level::ELEVENTH {
-            true => round.newest_incarnation(identity.node).max(context.clock_bound(level)),
-            false => incarnation,
-        };
+        // The peers decide whether it may exceed a later incarnation, which may be that of its
+        // replacement.
+        let above = incarnation;
         let members = round.leader().map(|leader| leader.members.clone());
         let members = members.unwrap_or_else(|| context.planned_members(identity.cluster));
         context.learn_from_peers(identity.cluster, round);

@@ -98,8 +98,7 @@ impl Context {
             None => {}
             Some(Move::Found(from, identity)) => self.actions.push(Action::Found(from, identity)),
             Some(Move::Enter(identity)) => {
-                // A cluster with standbys has at least this level.
-                let creation = Creation { identity, level: Level::TWELFTH, replaces: None };
+                let creation = Creation { identity, level: Level::OLDEST_SERVED, replaces: None };
                 self.actions.extend([Action::Quarantine, Action::Create(creation)]);
             }
             Some(Move::Quarantine) => self.actions.push(Action::Quarantine),

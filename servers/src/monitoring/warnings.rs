@@ -88,6 +88,8 @@ pub struct Facts {
     pub machine: MachineWarnings,
     /// The silent members for which this leader waits before it raises the application's version.
     pub awaited_for_version: Vec<NodeId>,
+    /// The leader runs an older version, and keeps the level too low for this node to serve.
+    pub is_level_too_low: bool,
     /// This node has lately stepped down because it made no progress as the leader.
     pub yields: bool,
     /// The leader, if the requests that this node forwards to it keep timing out.
@@ -181,6 +183,7 @@ impl Facts {
             is_disputed: server.is_disputed(),
             machine: server.machine_warnings(),
             awaited_for_version: server.awaited_for_version(),
+            is_level_too_low: server.follows_below_min_level(),
             yields: replica.is_in_election_backoff(server.now()),
             unresponsive_leader: server.unresponsive_leader(),
             witness: WitnessFacts {

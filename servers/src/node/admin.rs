@@ -49,6 +49,8 @@ pub enum AdminRequest {
     Transfer,
     /// See [`Server::detach`].
     Detach(bool),
+    /// See [`Server::set_outdated_archiver`].
+    OutdatedArchiver(bool),
     /// See [`Server::clear_removed_damage`].
     ClearRemovedDamage,
     /// A deep check of all nodes.
@@ -122,6 +124,7 @@ impl OpenAdminRequests {
             }
             AdminRequest::Transfer => server.ask_for_transfer(),
             AdminRequest::Detach(is_detached) => server.detach(is_detached),
+            AdminRequest::OutdatedArchiver(exists) => server.set_outdated_archiver(exists),
             AdminRequest::ClearRemovedDamage => server.clear_removed_damage(),
             AdminRequest::Verify(to) => match server.verify() {
                 Ok(asked) => self.checks.push((asked, to)),

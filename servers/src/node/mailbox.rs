@@ -272,6 +272,12 @@ impl Mailbox {
         self.wake();
     }
 
+    /// Tells the node whether an archiver of an older version holds the automatic upgrade back.
+    pub fn set_outdated_archiver(&self, exists: bool) {
+        lock(&self.shared.queue).admin_requests.push(AdminRequest::OutdatedArchiver(exists));
+        self.wake();
+    }
+
     /// Lets the node count as intact again if compaction has removed its damaged segments.
     pub fn clear_removed_damage(&self) {
         lock(&self.shared.queue).admin_requests.push(AdminRequest::ClearRemovedDamage);

@@ -1,11 +1,11 @@
 //! The incarnations that a data directory knows: those of its own node, and the newest one of each
 //! other node. By them an older copy of a directory is recognized, even if the whole cluster was
-//! stopped meanwhile. Also whether the cluster was bootstrapped to reach the newest level by
-//! itself, which level it has reached, and whether the node's data is suspect.
+//! stopped meanwhile. Also which level the cluster has reached, since when the node supports a
+//! higher one, and whether the node's data is suspect.
 
 use std::collections::BTreeMap;
 
-use messages::{Boot, HandshakeRequest, Level, LogIndex, LogPosition, NodeId, Term};
+use messages::{Boot, HandshakeRequest, Level, LogIndex, LogPosition, LogTime, NodeId, Term};
 
 /// Maximum number of the node's own incarnations that are kept. Another node that has met none of
 /// them since is out of date itself.
@@ -22,12 +22,12 @@ pub struct KnownIncarnations {
     /// What incarnations before this one have promised is taken for forgotten.
     forgotten: Boot,
     others: BTreeMap<NodeId, LastIncarnation>,
-    /// An entry that announces a rise of the log's level is committed. Kept here because a
-    /// snapshot, which may replace that entry, does not record it.
-    rises: bool,
     is_suspect: bool,
     /// The highest level that the node has applied; 0 if unknown.
     level: u64,
+    /// The highest level that the node's program supports, and the log time since which it does;
+    /// zeros if unknown. An older program does not write these, so a rollback clears them.
+    support: (u64, LogTime),
 }
 
 /// What is known of another node.
@@ -143,13 +143,19 @@ impl KnownIncarnations {
         self.others.values().map(|last| last.kept)
     }
 
-    /// Remembers that the level is to rise. Returns whether that is news.
-    pub(crate) fn note_rising(&mut self) -> bool {
-        !std::mem::replace(&mut self.rises, true)
+    /// Remembers that the node supports `level` from `now` on, unless it did before. Returns whether
+    /// that is news.
+    pub fn note_support(&mut self, Level(level): Level, now: LogTime) -> bool {
+        let is_news = self.support.0 != level;
+        if is_news {
+            self.support = (level, now);
+        }
+        is_news
     }
 
-    pub(crate) fn rises(&self) -> bool {
-        self.rises
+    /// Returns the log time since which the node supports the level that was noted last.
+    pub fn supported_since(&self) -> LogTime {
+        self.support.1
     }
 
     /// Remembers an applied level. Returns whether that is news.
@@ -186,7 +192,7 @@ impl KnownIncarnations {
     /// Encodes as much as fits into `room` numbers: all own incarnations or nothing, and the newest
     /// incarnations of others.
     pub(in crate::storage) fn encode(&self, room: usize) -> Vec<u64> {
-        let Some(room) = room.checked_sub(MAX_OWN + 6) else { return Vec::new() };
+        let Some(room) = room.checked_sub(MAX_OWN + 8) else { return Vec::new() };
         let mut words = vec![self.forgotten.0, self.own.len() as u64];
         words.extend(self.own.iter().map(|incarnation| incarnation.0));
         let mut others: Vec<_> = self.others.iter().collect();
@@ -196,8 +202,10 @@ impl KnownIncarnations {
         for (node, LastIncarnation { incarnation, kept, .. }) in &others {
             words.extend([node.0, incarnation.0, kept.term.0, kept.index.0]);
         }
-        words.extend([self.rises.into(), self.is_suspect.into(), self.level]);
+        // The first of these words is no longer used.
+        words.extend([0, self.is_suspect.into(), self.level]);
         words.extend(others.iter().map(|(_, last)| last.generation.0));
+        words.extend([self.support.0, self.support.1.0]);
         words
     }
 
@@ -213,11 +221,12 @@ impl KnownIncarnations {
             (node, incarnation, kept)
         });
         let others = Vec::from_iter(others);
-        let (rises, is_suspect, level) = (next() == 1, next() == 1, next());
+        let (_unused, is_suspect, level) = (next(), next() == 1, next());
         let complete = |(node, incarnation, kept)| {
             (node, LastIncarnation { incarnation, generation: LogIndex(next()), kept })
         };
         let others = others.into_iter().map(complete).collect();
-        KnownIncarnations { own, forgotten, others, rises, is_suspect, level }
+        let support = (next(), LogTime(next()));
+        KnownIncarnations { own, forgotten, others, is_suspect, level, support }
     }
 }

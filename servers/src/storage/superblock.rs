@@ -210,9 +210,8 @@ impl Superblock {
         random: u32,
     ) -> Result<Superblock, OpenError> {
         let floor = self.incarnation.max(present);
-        // If an absurd clock has exhausted the counter, the lower half rises, above the mark.
-        let incarnation =
-            floor.next(random).max(Boot(floor.0.saturating_add(2))).marked(self.began);
+        // If an absurd clock has exhausted the counter, the lower half rises.
+        let incarnation = floor.next(random).max(Boot(floor.0.saturating_add(1)));
         let mut next = Superblock { incarnation, ..self.clone() };
         next.known_incarnations.add(incarnation);
         self.write_again(disk)?;

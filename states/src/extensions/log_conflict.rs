@@ -9,7 +9,7 @@
 //!   stale, because a node can know that an entry is committed without knowing the term in which
 //!   that happened ([`Replica::init_commit_index`]).
 
-use messages::{Level, LogIndex, LogPosition, Message, NodeId, TermStart};
+use messages::{LogIndex, LogPosition, Message, NodeId, TermStart};
 
 use crate::{Decision, Replica};
 
@@ -33,9 +33,8 @@ impl Replica {
             let entries = append.entries.iter().map(|entry| entry.position);
             let overlap = entries.take_while(|position| position.index <= self.commit_index);
             let mut positions = std::iter::once(append.previous).chain(overlap);
-            // The first feature level is also the protocol for implementations in other languages.
-            // It refuses only the conflicting append, and does not reject the leader.
-            if self.log.level() > Level::FIRST
+            // The plain protocol refuses only the conflicting append, and does not reject the leader.
+            if !self.config.is_plain_protocol()
                 && let Some(first) =
                     positions.find(|position| self.conflicts_with_committed(*position))
             {
@@ -59,9 +58,8 @@ impl Replica {
         from: NodeId,
         position: LogPosition,
     ) -> bool {
-        // The first feature level is also the protocol for implementations in other languages. It
-        // skips a snapshot that ends at or before the commit index without checking it.
-        let is_skipped = self.log.level() == Level::FIRST && position.index <= self.commit_index;
+        // The plain protocol skips a snapshot that ends at or before the commit index unchecked.
+        let is_skipped = self.config.is_plain_protocol() && position.index <= self.commit_index;
         if !is_skipped && self.conflicts_with_committed(position) {
             self.reject_leader_and_maybe_halt(true);
         }

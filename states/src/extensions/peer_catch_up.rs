@@ -40,7 +40,7 @@
 //! was restored from an older copy without anyone noticing.
 
 use messages::{
-    AppendEntries, AppendOutcome, Entry, LentEntries, Level, LogIndex, LogPosition, Message, NodeId,
+    AppendEntries, AppendOutcome, Entry, LentEntries, LogIndex, LogPosition, Message, NodeId,
 };
 
 use crate::follower::merge_entries_into_log;
@@ -92,10 +92,10 @@ impl InFlightBatch {
     }
 }
 
-/// Asks a peer for any entries beyond the end of this node's log. Does nothing below feature level
-/// 9, or if this node may not start elections.
+/// Asks a peer for any entries beyond the end of this node's log. Does nothing in the plain
+/// protocol, or if this node may not start elections.
 pub(crate) fn request_missing_entries(replica: &mut Replica, node: NodeId) {
-    if replica.log.level() >= Level::NINTH && replica.may_campaign() {
+    if !replica.config.is_plain_protocol() && replica.may_campaign() {
         replica.send(node, Message::AskForEntries(replica.log.last()));
     }
 }
@@ -160,7 +160,7 @@ pub(crate) fn forget_batch_in_flight(replica: &mut Replica, borrower: NodeId) {
 fn send_next_batch(replica: &mut Replica, to: NodeId, after: LogPosition) {
     forget_batch_in_flight(replica, to);
     let previous = replica.log.last_possible_match(after);
-    if replica.log.level() < Level::NINTH
+    if replica.config.is_plain_protocol()
         || !replica.membership().is_member(to)
         || previous.index > after.index
     {

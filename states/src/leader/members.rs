@@ -10,7 +10,7 @@ mod stalled;
 use std::collections::BTreeSet;
 use std::sync::Arc;
 
-use messages::{Learner, Level, LogIndex, MAX_LEASE_MICROS, Membership, NodeId, Payload};
+use messages::{Learner, LogIndex, MAX_LEASE_MICROS, Membership, NodeId, Payload};
 
 use self::stalled::StalledJointConfig;
 use super::Leader;
@@ -69,7 +69,7 @@ impl Leader {
         wanted: Arc<Membership>,
     ) -> Answer {
         let present = replica.membership();
-        if replica.log.level() < Level::NINTH {
+        if replica.config.is_plain_protocol() {
             return Answer::LevelTooLow(replica.id, replica.log.level());
         }
         if wanted.version != present.version {

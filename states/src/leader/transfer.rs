@@ -47,8 +47,8 @@ impl Leader {
         replica: &mut Replica,
         to: Option<NodeId>,
     ) -> Answer {
-        if let Some(refusal) = self.reject_transfer_if_unsupported(replica) {
-            return refusal;
+        if replica.config.is_plain_protocol() {
+            return Answer::LevelTooLow(replica.id, Level::FIRST);
         }
         let successor = match to {
             Some(to) => replica
@@ -91,19 +91,6 @@ impl Leader {
     pub(super) fn can_campaign(&self, replica: &Replica, voter: NodeId) -> bool {
         self.kind_of(replica, voter).can_lead()
             && !self.extensions.stall_detector.observations.cannot_lead.contains(&voter)
-    }
-
-    /// Returns an answer that rejects a leadership transfer if some voter's software does not
-    /// support transfers, or its version is unknown. The answer names that voter. Once the log has
-    /// reached feature level 9, all participating nodes support them.
-    fn reject_transfer_if_unsupported(&self, replica: &Replica) -> Option<Answer> {
-        if replica.log.level() >= Level::NINTH {
-            return None;
-        }
-        replica.other_voters().into_iter().find_map(|peer| match self.max_supported_level(peer) {
-            Some(level) => (level < Level::NINTH).then_some(Answer::LevelTooLow(peer, level)),
-            None => Some(Answer::MemberUnresponsive(peer)),
-        })
     }
 
     /// Returns whether a peer is eligible as the target of a leadership transfer: it can campaign,

@@ -15,6 +15,12 @@ impl Log {
         self.feature_level_changes.last().map_or(self.base_feature_level, |(_, level)| *level)
     }
 
+    /// Returns the feature level in effect at `index`, or at the base if that is later.
+    pub(crate) fn level_at(&self, index: LogIndex) -> Level {
+        let last = self.feature_level_changes.iter().rfind(|(at, _)| *at <= index);
+        last.map_or(self.base_feature_level, |(_, level)| *level)
+    }
+
     /// Sets the membership in effect before the first entry to the cluster's initial members. For
     /// use on a log without a snapshot, which would otherwise supply that membership.
     pub(crate) fn set_initial_members(&mut self, initial_members: Membership) {

@@ -2,7 +2,6 @@
 //! liveness. It may protect safety only in a case that `docs/guarantees.md` puts outside the
 //! promise. Guards know everything, so they must never take a decision for a node.
 
-use messages::Level;
 use states::Log;
 
 use crate::network::LinkId;
@@ -28,18 +27,13 @@ impl<W: Workload> World<W> {
         match fault {
             // Safety: an empty node without a pinned id joins whichever cluster answers it.
             Fault::Empty | Fault::Rot if scenario.foreign_hosts > 0 && !scenario.is_pinned => false,
-            // Safety: below the tenth level, nodes do not compare their data.
-            Fault::Flip if scenario.has_hashed_ids => self.has_fences(),
-            Fault::Flip => self.conditions.first_level >= Level::TENTH,
             Fault::Empty | Fault::Corrupt | Fault::Rot | Fault::BadSector => may_lose(),
             // Safety: a majority of wrong clocks looks like time that has passed.
             Fault::MinorityClock => node < (self.conditions.nodes - 1) / 2,
-            Fault::Replace => self.twins.is_none() && self.has_fences() && may_lose(),
+            Fault::Replace => self.twins.is_none() && may_lose(),
             // With hashed ids, the initial directory is an empty one.
             Fault::Redeploy if scenario.has_hashed_ids => false,
-            // Safety: below the ninth level, nodes do not remember each other's starts.
-            Fault::Redeploy => self.conditions.first_level >= Level::NINTH && may_lose(),
-            Fault::RollBack => may_lose(),
+            Fault::Redeploy | Fault::RollBack => may_lose(),
             // Hosts with different lists bootstrap no cluster.
             Fault::EditList => !self.is_unformed(),
             Fault::Pause => self.nodes[node].is_awake(),
@@ -47,12 +41,6 @@ impl<W: Workload> World<W> {
             Fault::LongIsolation => !self.is_unformed() && self.is_dispensable(0),
             _ => true,
         }
-    }
-
-    /// Safety: below level 11, the old host must stay off after a replacement.
-    fn has_fences(&self) -> bool {
-        let mut servers = self.nodes.iter().filter_map(Node::server);
-        servers.any(|server| server.status().level >= Level::ELEVENTH)
     }
 
     /// Safety: with hashed ids, a majority of empty nodes looks like a new cluster.
@@ -81,16 +69,6 @@ impl<W: Workload> World<W> {
     /// exchanges frames only with nodes whose disks can tell.
     pub(crate) fn lacks_informant(&self, (from, to): LinkId) -> bool {
         self.nodes[from].deceives(to) || self.nodes[to].deceives(from)
-    }
-
-    /// Liveness: whether a node must be restarted, since a peer drops its frames. Below the ninth
-    /// level, no message tells it which incarnation to exceed.
-    pub(crate) fn is_rejected(&self, node: usize) -> bool {
-        let first = self.conditions.first_level;
-        let is_mute = |peer: &Node<_>| {
-            peer.replica().is_some_and(|its| its.log().level().max(first) < Level::NINTH)
-        };
-        self.nodes.iter().any(|peer| is_mute(peer) && peer.rejects(&self.nodes[node]))
     }
 
     /// Liveness: whether the other intact members are a majority by the logs of all running nodes.

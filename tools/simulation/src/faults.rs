@@ -2,7 +2,6 @@
 //! that fail.
 
 use rand::RngExt;
-use servers::group::admin::requests::Order;
 
 use crate::checks::Violation;
 use crate::network::{LinkId, Room};
@@ -40,12 +39,7 @@ impl<W: Workload> World<W> {
             }
             Kind::Pause => self.pause(node),
             Kind::WallJump => self.nodes[node].set_wall(&mut self.random),
-            Kind::Raise => {
-                if let Some(leader) = self.nodes.iter().position(Node::leads) {
-                    self.nodes[leader].administer(Order::RaiseLevel);
-                    self.wake(leader);
-                }
-            }
+            Kind::Raise => return self.upgrade(ends),
             // Half of the disk errors during a snapshot come between its rename and the sync of its
             // directory.
             Kind::DiskError

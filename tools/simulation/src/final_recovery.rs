@@ -188,6 +188,10 @@ impl<W: Workload> World<W> {
         }
         (self.flipping, self.foreign) = (false, 0);
         self.correct_lists()?;
+        // An empty node waits until the cluster has left the older program.
+        if self.conditions.scenario.profile.is_some() && self.runs_older_program() {
+            self.upgrade(self.now)?;
+        }
         let is_planned =
             |event: &Event| matches!(event, Event::Shutdown { .. } | Event::Unthrottle { .. });
         while self.events.values().any(is_planned) {
@@ -201,7 +205,6 @@ impl<W: Workload> World<W> {
             if self.nodes[node].informants() == Some(0) {
                 self.empty_disk(node, self.now)?;
             }
-            self.restart_if_rejected(node)?;
             self.nodes[node].repair_disk();
             self.resume(node)?;
             self.begin_sync(node)?; // checks for disk space

@@ -178,10 +178,9 @@ impl<W: Workload> World<W> {
             if self.now > end {
                 if let Some(copy) = self.nodes.iter().position(|it| it.informants() == Some(0)) {
                     self.empty_disk(copy, self.now)?;
-                } else if !has_helped && self.needs_person() {
+                } else if !has_helped && self.nodes.iter().any(Node::is_unwell) {
                     has_helped = true;
                     self.unblock_healing()?;
-                    (0..self.nodes.len()).try_for_each(|node| self.restart_if_rejected(node))?;
                 } else {
                     return Err("liveness: a minute without trouble, and some do not vote".into());
                 }
@@ -189,19 +188,6 @@ impl<W: Workload> World<W> {
             }
         }
         self.ask_again();
-        Ok(())
-    }
-
-    /// A node may become rejected after the faults, by a late frame of its lost disk.
-    fn needs_person(&self) -> bool {
-        (0..self.nodes.len()).any(|node| self.nodes[node].is_unwell() || self.is_rejected(node))
-    }
-
-    pub(crate) fn restart_if_rejected(&mut self, node: usize) -> Result<(), Violation> {
-        if self.is_rejected(node) {
-            self.report.coverage.add_extra("rejected node restarted by a person");
-            self.kill(node)?;
-        }
         Ok(())
     }
 

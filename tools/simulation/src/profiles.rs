@@ -34,9 +34,10 @@ named! {
         Divergence = "divergence",
         /// Disks are lost during membership changes.
         Membership = "membership",
-        /// Disks are lost while the level is raised.
+        /// An older program's cluster restarts with this one, and nodes crash and lose disks while the
+        /// level is raised.
         Upgrade = "upgrade",
-        /// Nodes with hashed ids raise the level by themselves, and lose disks.
+        /// Nodes with hashed ids lose disks.
         HashedIds = "hashed-ids",
         /// Nodes with priorities shut down, are throttled, and lose disks.
         Priorities = "priorities",
@@ -251,7 +252,8 @@ impl Profile {
             Profile::SmallMtu => &[Lagging],
             Profile::Priorities => &[Forwarded, Elected],
             Profile::Membership => &[Changing, Distrusted, Readmitted],
-            Profile::Upgrade | Profile::HashedIds => &[Raising, Distrusted, Elected],
+            Profile::Upgrade => &[Raising, Distrusted, Elected],
+            Profile::HashedIds => &[Distrusted, Elected],
             Profile::Bootstrap => &[Elected, Readmitted],
             Profile::Foreign | Profile::Outages => &[Elected],
             Profile::Joins => &[Changing, Quarantined],
@@ -307,6 +309,7 @@ impl Profile {
         let mut conditions = Conditions {
             nodes: [3, 3, 3, 4, 5, 5][random.random_range(0..6)],
             first_level: Level::NEWEST,
+            min_level: Level::OLDEST_SERVED,
             clients: random.random_range(2..5),
             batch: drawn.batch.min(3),
             think: 200_000,
@@ -359,8 +362,8 @@ impl Profile {
                 scenario.interval *= 4; // timed faults would often leave no leader to forward to
             }
             Profile::Upgrade => {
-                let levels = [Level::FIRST, Level::NINTH, Level::TENTH];
-                conditions.first_level = levels[random.random_range(0..levels.len())];
+                let levels = [Level::FIRST, Level::NINTH, Level::TENTH, Level::TWELFTH];
+                conditions.begin_at(levels[random.random_range(0..levels.len())]);
             }
             Profile::Refills => {
                 (conditions.nodes, scenario.is_reckless) = (3, false);
@@ -448,7 +451,6 @@ impl Profile {
                 (conditions.snapshot_bytes, conditions.kept_bytes) = (1_000, 0);
             }
             Profile::Divergence => scenario.interval *= 2,
-            Profile::Clocks if random.random_bool(0.6) => conditions.first_level = Level::TENTH,
             Profile::HashedIds | Profile::HashedDamage => scenario.has_hashed_ids = true,
             Profile::Bootstrap | Profile::Joins => {
                 (scenario.bootstraps, scenario.is_reckless) = (true, false)

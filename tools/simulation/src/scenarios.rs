@@ -1,6 +1,7 @@
 //! Injects the faults of a profile, at random moments and right after events whose windows last
 //! only milliseconds. Must never follow a fixed schedule.
 
+use messages::Level;
 use messages::{Content, Payload};
 use rand::RngExt;
 use servers::group::admin::requests::Order;
@@ -234,9 +235,24 @@ impl<W: Workload> World<W> {
                 self.nodes[node].fail_disk(self.thief.random_range(0..8))
             }
             Fault::FailDisk => {}
-            Fault::Raise => self.administer(Order::RaiseLevel),
+            Fault::Raise => self.upgrade(soon)?,
         }
         Ok(())
+    }
+
+    pub(crate) fn runs_older_program(&self) -> bool {
+        self.conditions.min_level < Level::OLDEST_SERVED
+    }
+
+    /// Asks the leader to raise the level. A cluster of an older program stops instead, and its nodes
+    /// start with this one from `ends` on.
+    pub(crate) fn upgrade(&mut self, ends: u64) -> Result<(), Violation> {
+        if !self.runs_older_program() {
+            self.administer(Order::RaiseLevel);
+            return Ok(());
+        }
+        self.conditions.min_level = Level::OLDEST_SERVED;
+        self.black_out(ends)
     }
 
     /// Crashes all nodes. They start again one by one, from `ends` on.

@@ -80,7 +80,7 @@ named! {
         Drift = "clock-drift",
         /// A wall clock is set wrong.
         WallJump = "wall-jump",
-        /// The log's level is raised.
+        /// The log's level is raised. Nodes of an older program first restart together with this one.
         Raise = "level-raised",
         /// A leader is asked to change the members.
         Change = "members-changed",
@@ -163,6 +163,11 @@ pub struct Conditions {
     pub nodes: usize,
     /// The log's level when the cluster is created.
     pub first_level: Level,
+    /// The lowest level at which the nodes' program leads. Until [`Kind::Raise`] replaces the program,
+    /// that may be an older one.
+    pub min_level: Level,
+    /// How long each node must support the newest level before the leader raises the level by itself.
+    pub auto_upgrade: Option<Micros>,
     /// Clients, each with one batch at a time.
     pub clients: usize,
     /// Maximum number of operations in a batch.
@@ -287,10 +292,13 @@ impl Conditions {
         let (earlier_incarnations, corruption) = (seldom(3_000), seldom(200));
         let damage = seldom(10_000);
         let (sessions, session_limits) = sessions(random.clone());
+        let (first_level, auto_upgrade) = levels(random.clone());
         Conditions {
             sessions,
             session_limits,
-            first_level: first_level(random.clone()),
+            first_level,
+            min_level: first_level.min(Level::OLDEST_SERVED),
+            auto_upgrade,
             nodes: [1, 2, 3, 3, 3, 3, 3, 3, 4, 5, 5, 5, 6, 7][random.random_range(0..14)],
             clients: random.random_range(1..8),
             batch: [1, 5, 20][random.random_range(0..3)],
@@ -382,8 +390,14 @@ impl Conditions {
         self.verify_every = random.random_range(1_000_000..5_000_000);
         if self.nodes >= 3 && random.random_bool(0.7) {
             self.flip_every = random.random_range(1_000_000..6_000_000);
-            (self.first_level, self.changes, self.older_disks) = (Level::NEWEST, false, false);
+            (self.changes, self.older_disks) = (false, false);
+            self.begin_at(Level::NEWEST);
         }
+    }
+
+    /// Lets a program whose highest level is `level` create the cluster.
+    pub fn begin_at(&mut self, level: Level) {
+        (self.first_level, self.min_level) = (level, level.min(Level::OLDEST_SERVED));
     }
 
     /// Draws when snapshots are taken, and how they are sent. There are none if disks are damaged,
@@ -512,15 +526,11 @@ fn sessions(mut random: SplitMix64) -> (u32, Limits) {
     (often, limits)
 }
 
-/// Draws the level at which the cluster is created: the newest, or one that it is upgraded from.
-fn first_level(mut random: SplitMix64) -> Level {
-    match random.random_bool(0.5) {
-        true => Level::FIRST,
-        false if random.random_bool(0.3) => Level::NINTH,
-        false if random.random_bool(0.3) => Level::ELEVENTH,
-        false if random.random_bool(0.3) => Level::TWELFTH,
-        false => Level::NEWEST,
-    }
+/// Draws the level at which the cluster is created, and the delay of its automatic upgrade.
+fn levels(mut random: SplitMix64) -> (Level, Option<Micros>) {
+    let levels = [Level::FIRST, Level::OLDEST_SERVED, Level::NEWEST];
+    let delay = Micros(random.random_range(0..5_000_000));
+    (levels[random.random_range(0..levels.len())], random.random_bool(0.5).then_some(delay))
 }
 
 /// Draws weights: each kind is present with this chance, otherwise its weight is zero.

@@ -74,12 +74,17 @@ impl<M: StateMachine + Default> Cluster<M> {
 
     /// Like [`Cluster::elected`], with these settings.
     pub fn with_settings(size: u64, settings: ServerSettings) -> Cluster<M> {
-        Cluster::favoring_node_1(size, Level::FIRST, &settings).elect()
+        Cluster::at_level(size, Level::FIRST, &settings)
     }
 
     /// Like [`Cluster::elected`], for a cluster that begins at the newest level.
     pub fn newest(size: u64) -> Cluster<M> {
-        Cluster::favoring_node_1(size, Level::NEWEST, &ServerSettings::default()).elect()
+        Cluster::at_level(size, Level::NEWEST, &ServerSettings::default())
+    }
+
+    /// Like [`Cluster::with_settings`], for a cluster that begins at this level.
+    pub fn at_level(size: u64, level: Level, settings: &ServerSettings) -> Cluster<M> {
+        Cluster::favoring_node_1(size, level, settings).elect()
     }
 
     /// Like [`Cluster::newest`], for two data nodes and a witness, which is node 3.

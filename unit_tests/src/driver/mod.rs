@@ -51,15 +51,25 @@ pub struct Setup {
     /// The configuration of the rules.
     pub config: Config,
     /// The server's settings. An incarnation other than zero replaces the one that the data
-    /// directory counts. The known incarnations always replace those on the disk, so a node
-    /// performs no handshake unless a test adds one.
+    /// directory counts. The known incarnations replace those on the disk, so a node performs no
+    /// handshake unless a test adds one.
     pub settings: ServerSettings,
+    /// Keeps the known incarnations of the disk instead, as a real node does.
+    pub reads_known_incarnations: bool,
 }
 
 impl Setup {
     /// Node 1 of a cluster of this size.
     pub fn new(size: u64, settings: ServerSettings) -> Setup {
-        Setup { id: 1, size, seed: 1, skew: 0, config: Config::default(), settings }
+        Setup {
+            id: 1,
+            size,
+            seed: 1,
+            skew: 0,
+            config: Config::default(),
+            settings,
+            reads_known_incarnations: false,
+        }
     }
 
     /// Returns a disk with an empty data directory for this node.
@@ -143,9 +153,11 @@ impl<M: StateMachine + Default> Driver<M> {
             opened.incarnation = settings.incarnation;
         }
         opened.kind = settings.kind.data_directory_kind();
-        opened.known_incarnations = settings.known_incarnations.clone();
-        if opened.known_incarnations.introduction().is_some() {
-            opened.known_incarnations.add(opened.incarnation);
+        if !setup.reads_known_incarnations {
+            opened.known_incarnations = settings.known_incarnations.clone();
+            if opened.known_incarnations.introduction().is_some() {
+                opened.known_incarnations.add(opened.incarnation);
+            }
         }
         let moment = (now, setup.wall(now));
         let LoadedServer { server, wal, .. } = load_server(

@@ -61,6 +61,7 @@ TRUST = (14, 99)
 VOTE = (4, 8, False, 1_700_000_000_000_000, 2)
 SNAPSHOT_PART = (4, 7, SNAPSHOT_META, 2**32, 65_536, BLOB)
 SNAPSHOT_PART_REPLY = (5, position(70_000, 300), 131_072)
+HEALTH_WITHOUT_CONSENT = (12, [], [], False, (1,), False, False, b"", [], 0)
 HEALTH_WITHOUT_SENTINEL = (
     12,
     [(300, 70_000, (1,)), (9, 300, (3,))],
@@ -173,6 +174,9 @@ VALUES = {
     "message/heartbeat/start": (7, 99, 0, 0, [], (300, 70_000, True)),
     "content/forward/generation": (*FORWARD, 300),
     "content/health/heard": (12, [], [], False, (1,), False, False, b"", [2, 300], 300),
+    "content/health/consent": (*HEALTH_WITHOUT_CONSENT, (2, 70_000)),
+    "content/health/held_by_setting": (*HEALTH_WITHOUT_CONSENT, (3,)),
+    "content/health/held_by_archiver": (*HEALTH_WITHOUT_CONSENT, (4,)),
     "payload/roles": (7, ROLES),
     "snapshot_meta/roles": (*SNAPSHOT_META_WITHOUT_LEVEL, 12, 0, [], ROLES),
     "message/heartbeat/released": (7, 99, 300, 0, [], (0, 0, False), 300, [2]),
@@ -217,7 +221,8 @@ OMITTED = [
     (TRUST, (0,)),
     (VALUES["content/introduction"], (0, [], 0, False)),
     (VALUES["content/recognition"], (0, 0, False)),
-    *((VALUES[f"content/health{kind}"], ([], 0)) for kind in ("", "/well", "/damaged_log")),
+    *((VALUES[f"content/health{kind}"], ([], 0, (1,))) for kind in ("", "/well", "/damaged_log")),
+    (VALUES["content/health/heard"], ((1,),)),
 ]
 
 

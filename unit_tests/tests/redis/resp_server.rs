@@ -152,6 +152,7 @@ impl Backend for Fake {
             }]
             .into(),
             usage: usage(),
+            upgrade: None,
             wrong_clocks: Vec::new(),
             level: *self.script.level.lock().unwrap(),
         }

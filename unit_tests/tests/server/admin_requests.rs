@@ -69,15 +69,15 @@ fn an_installed_machine_learns_of_it_before_the_next_entry() {
 }
 
 /// A cluster at the first level, whose leader has heard which levels the others know.
-fn at_first_level() -> Bench {
-    let mut bench = Bench::elected(3);
+fn below_the_newest_level() -> Bench {
+    let mut bench = Bench::at_level(3, Level::OLDEST_SERVED, &Default::default());
     bench.run_for(100);
     bench
 }
 
 #[test]
 fn requests_to_raise_the_level_share_one_entry() {
-    let mut bench = at_first_level();
+    let mut bench = below_the_newest_level();
     let before = bench.server(1).replica().log().last().index;
     let first = bench.server_mut(1).administer(Order::RaiseLevel);
     bench.turn(1);
@@ -95,8 +95,8 @@ fn requests_to_raise_the_level_share_one_entry() {
 #[test]
 fn an_installed_snapshot_tells_whether_the_level_was_raised() {
     let lost = Err(NotDone::NotLeader);
-    for (level, expected) in [(Level::FIRST, lost), (Level::NEWEST, Ok(Done::Raised))] {
-        let mut bench = at_first_level();
+    for (level, expected) in [(Level::OLDEST_SERVED, lost), (Level::NEWEST, Ok(Done::Raised))] {
+        let mut bench = below_the_newest_level();
         bench.isolate(1);
         let number = bench.server_mut(1).administer(Order::RaiseLevel);
         bench.turn(1);

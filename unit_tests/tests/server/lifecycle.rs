@@ -376,33 +376,28 @@ fn a_node_waits_for_busy_members() {
 
 #[test]
 fn a_replacement_waits_until_the_member_is_silent_and_exceeds_it_whatever_the_clock_says() {
-    for level in [Level::TENTH, Level::NEWEST] {
-        let mut scene = Scene::created();
-        let tomorrow = Some(Boot::at(WALL + 86_400_000_000));
-        scene
-            .at("b")
-            .peers
-            .insert(C, PeerReport { incarnation: tomorrow, ..PeerReport::default() });
-        scene.at("a").peers.entry(C).or_default().heard_ago = Some(Micros(0));
-        scene.at("a").level = level;
-        scene.finds_empty();
-        scene.pass(10);
-        assert!(creation(&scene).is_none());
-        scene.at("a").peers.clear();
-        scene.pass(1);
-        assert!(creation(&scene).unwrap().replaces >= tomorrow);
-    }
+    let mut scene = Scene::created();
+    let tomorrow = Some(Boot::at(WALL + 86_400_000_000));
+    scene.at("b").peers.insert(C, PeerReport { incarnation: tomorrow, ..PeerReport::default() });
+    scene.at("a").peers.entry(C).or_default().heard_ago = Some(Micros(0));
+    scene.finds_empty();
+    scene.pass(10);
+    assert!(creation(&scene).is_none());
+    scene.at("a").peers.clear();
+    scene.pass(1);
+    assert!(creation(&scene).unwrap().replaces >= tomorrow);
 }
 
 #[test]
-fn the_clock_bounds_incarnations_only_below_level_11() {
-    for (level, above) in [(Level::TENTH, Boot::at(WALL)), (Level::ELEVENTH, INCARNATION)] {
-        let mut scene = Scene::created();
-        scene.answers.remove("b");
-        scene.at("a").level = level;
-        scene.finds_intact();
-        assert_eq!(last!(scene, Action::Start(start) => start.above), Some(above));
-    }
+fn a_lost_directory_is_replaced_only_once_the_leader_can_fence_it() {
+    let mut scene = Scene::created();
+    scene.at("a").level = Level::TENTH;
+    scene.finds_empty();
+    scene.pass(30);
+    assert!(creation(&scene).is_none() && scene.has_logged("run `raft upgrade`"));
+    scene.at("a").level = Level::OLDEST_SERVED;
+    scene.pass(1);
+    assert!(creation(&scene).is_some());
 }
 
 #[test]
@@ -429,14 +424,11 @@ fn a_new_node_joins_only_if_the_data_fits() {
 }
 
 #[test]
-fn a_witness_joins_only_at_its_level_and_needs_no_memory_for_the_data() {
+fn a_witness_needs_no_memory_for_the_data() {
     let mut scene = Scene::of_kind(Origin::Bootstrap(None), NodeKind::Witness);
     remove(scene.at("a"), C);
-    (scene.at("a").needed_capacity, scene.at("a").level) = (101 << 20, Level::ELEVENTH);
+    scene.at("a").needed_capacity = 101 << 20;
     scene.finds_empty();
-    scene.pass(30);
-    assert!(creation(&scene).is_none() && scene.has_logged("then `raft upgrade`"));
-    scene.at("a").level = Level::TWELFTH;
     scene.pass(1);
     assert!(creation(&scene).unwrap().identity.joined);
 }

@@ -23,6 +23,7 @@ mod initial_members;
 mod integrity;
 mod kinds;
 mod leases;
+mod levels;
 mod lifecycle;
 mod local_reads;
 mod long_replies;

@@ -81,12 +81,9 @@ fn a_node_that_loses_the_lead_again_and_again_waits_longer_each_time() {
     }
 }
 
-/// Older programs would drop the frame with the offer, and all else in it.
 #[test]
-fn nothing_is_offered_below_level_10() {
+fn nothing_is_offered_in_the_plain_protocol() {
     let mut bench = Bench::elected(3);
     restart_with_priority(&mut bench, 3, 1);
     assert_eq!(leaders_under_load(&mut bench, 10, &[]), [1]);
-    bench.server_mut(1).administer(Order::RaiseLevel);
-    assert_eq!(leaders_under_load(&mut bench, 5, &[]), [1, 3]);
 }

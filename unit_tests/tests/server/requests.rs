@@ -529,11 +529,11 @@ fn batches_beyond_the_limit_are_refused() {
 
 #[test]
 fn a_read_that_fills_a_followers_limit_is_answered() {
-    let mut bench = Bench::with_settings(
+    let mut bench = Bench::at_level(
         3,
-        ServerSettings { waiting_bytes: 1_000, ..ServerSettings::default() },
+        messages::Level::NEWEST,
+        &ServerSettings { waiting_bytes: 1_000, ..ServerSettings::default() },
     );
-    bench.server_mut(1).administer(servers::group::admin::requests::Order::RaiseLevel);
     bench.run_for(500);
     let token = bench.submit(2, vec![query(&"a".repeat(1_000))]);
     bench.run_for(1);

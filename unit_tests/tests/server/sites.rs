@@ -1,11 +1,8 @@
 //! Standbys, as a server treats them.
 
-use messages::{
-    AppendEntriesReply, AppendOutcome, Content, Learner, Level, Membership, Message, NodeId,
-};
-use servers::group::admin::requests::{NotDone, Order};
+use messages::{AppendEntriesReply, AppendOutcome, Content, Learner, Membership, Message, NodeId};
+use servers::group::admin::requests::Order;
 use states::Micros;
-use unit_tests::driver::Setup;
 
 use crate::bench::Bench;
 
@@ -26,21 +23,6 @@ fn with_a_standby() -> Bench {
 fn restate(bench: &mut Bench) {
     let members = bench.server(1).status().membership;
     bench.server_mut(1).administer(Order::Change(members));
-}
-
-#[test]
-fn there_is_no_standby_below_level_12() {
-    let mut setup = Setup::new(4, Default::default());
-    setup.config.first_level = Level::ELEVENTH;
-    let mut bench = Bench::of((1..=4).map(|id| Setup { id, seed: id, ..setup.clone() }));
-    bench.run_for(2_000);
-    let leader = bench.leader_among(&[1, 2, 3, 4]).unwrap();
-    let mut wanted = Membership::clone(&bench.server(leader).status().membership);
-    wanted.learners.insert(Learner::new_standby_placeholder(NodeId(5)));
-    let number = bench.server_mut(leader).administer(Order::Change(wanted.into()));
-    bench.run_for(100);
-    let refusal = NotDone::Outdated(NodeId(leader), Level::ELEVENTH);
-    assert_eq!(bench.server_mut(leader).finished_admin_requests(), [(number, Err(refusal))]);
 }
 
 #[test]

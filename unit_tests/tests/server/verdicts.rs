@@ -81,13 +81,12 @@ fn a_cut_between_the_followers_makes_the_leader_essential() {
 }
 
 #[test]
-fn members_that_report_nothing_get_a_caveat_and_block_no_change() {
+fn members_that_report_nothing_are_not_counted() {
     let mut bench = Bench::newest(3);
     bench.lose(|content| matches!(content, Content::HealthReport(_)));
     (2..=3).for_each(|node| bench.restart(node));
     bench.run_for(REPORTED);
-    assert_eq!((verdict(&bench).survives, verdict(&bench).unverified), (1, ids([2, 3])));
-    assert!(change_voters(&mut bench, &[2, 3]).is_ok());
+    assert_eq!(verdict(&bench).survives, 0);
 }
 
 #[test]

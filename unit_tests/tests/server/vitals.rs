@@ -54,13 +54,12 @@ fn damage_log(bench: &mut Bench, node: u64) {
 
 #[test]
 fn a_damaged_member_is_not_healthy_even_where_nodes_compare_no_data() {
-    for mut bench in [Bench::elected(3), Bench::newest(3)] {
-        damage_log(&mut bench, 3);
-        assert_eq!(survived(&bench, 1), 0);
-        bench.restart(3);
-        bench.run_for(2_000);
-        assert_eq!(survived(&bench, 1), 1);
-    }
+    let mut bench = Bench::newest(3);
+    damage_log(&mut bench, 3);
+    assert_eq!(survived(&bench, 1), 0);
+    bench.restart(3);
+    bench.run_for(2_000);
+    assert_eq!(survived(&bench, 1), 1);
 }
 
 #[test]

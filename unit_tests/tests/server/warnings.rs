@@ -68,6 +68,7 @@ impl Scene {
             refused_frames: 0,
             usage: Usage::default(),
             level: Level::NEWEST,
+            upgrade: None,
             wrong_clocks: Vec::new(),
             troubles: Default::default(),
         };

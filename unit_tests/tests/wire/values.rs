@@ -7,7 +7,9 @@ use std::sync::Arc;
 
 use bytes::Bytes;
 use messages::frame::Header;
-use messages::health::{CheckDepth, ConsistencyCheck, DataCondition, HealthReport, StateDigest};
+use messages::health::{
+    CheckDepth, ConsistencyCheck, DataCondition, HealthReport, StateDigest, UpgradeConsent,
+};
 use messages::wire::{self, Decode, Encode};
 use messages::{
     AppendEntries, AppendEntriesReply, AppendOutcome, BatchOrigin, Boot, ClusterId, CommandNumber,
@@ -375,6 +377,9 @@ fn server_cases() -> Vec<Case> {
         case("content/health", health("a.example:26379")),
         case("content/health/well", checking(DataCondition::Healthy)),
         case("content/health/damaged_log", checking(DataCondition::DamagedLog)),
+        case("content/health/consent", consenting(UpgradeConsent::From(LogTime(70_000)))),
+        case("content/health/held_by_setting", consenting(UpgradeConsent::HeldBySetting)),
+        case("content/health/held_by_archiver", consenting(UpgradeConsent::HeldByArchiver)),
         case("content/health/heard", {
             let heard = vec![NodeId(2), NodeId(300)];
             Content::HealthReport(HealthReport {
@@ -538,8 +543,13 @@ fn health(sentinel: &str) -> Content {
         is_deep_check_running: false,
         recently_heard_voters: Vec::new(),
         application_version: 0,
+        upgrade_consent: UpgradeConsent::Unknown,
         sentinel_address: sentinel.to_owned(),
     })
+}
+
+fn consenting(upgrade_consent: UpgradeConsent) -> Content {
+    Content::HealthReport(HealthReport { upgrade_consent, ..HealthReport::default() })
 }
 
 fn checking(condition: DataCondition) -> Content {

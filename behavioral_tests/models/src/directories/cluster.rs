@@ -206,7 +206,7 @@ impl Cluster {
     }
 
     fn start(&mut self, scenario: &Scenario, place: usize) {
-        if self.lives[place] == Life::Unborn && scenario.level < Level::ELEVENTH {
+        if self.lives[place] == Life::Unborn && scenario.level == Level::FIRST {
             for old in 0..place {
                 if self.id(old) == self.id(place) {
                     self.lives[old] = Life::Stopped;

@@ -5,16 +5,16 @@ use std::sync::Arc;
 
 use messages::{Learner, Level, Membership};
 use servers::group::admin::requests::Order;
-use states::random::SplitMix64;
 
 use super::*;
 
 const LONG_APPEND: usize = 1 << 20;
 
 /// Runs a new cluster for two seconds. Returns it with the places of its leader and its followers.
-fn serving(level: Level, append_bytes: usize) -> (World<impl Workload>, [usize; 3]) {
+fn serving(append_bytes: usize) -> (World<impl Workload>, [usize; 3]) {
     let mut world = calm_world(move |conditions| {
-        (conditions.first_level, conditions.snapshot_bytes) = (level, u64::MAX);
+        conditions.begin_at(Level::NEWEST);
+        conditions.snapshot_bytes = u64::MAX;
         (conditions.window, conditions.append_bytes, conditions.apply_budget) =
             (1, append_bytes, 1);
         (conditions.scenario.asks_peers, conditions.scenario.replacement_interval) = (true, 0);
@@ -37,56 +37,10 @@ fn is_recovering(node: &Node<impl StateMachine>) -> bool {
     node.replica().is_some_and(|replica| replica.is_recovering())
 }
 
-/// Like [`serving`], but the first follower has lost its disk and has just started with an
-/// incarnation that the second one rejects. The links between the two are cut.
-fn with_rejected_follower() -> (World<impl Workload>, [usize; 3]) {
-    let (mut world, [leader, emptied, peer]) = serving(Level::FIRST, LONG_APPEND);
-    // The peer falls behind, and hears the other follower when it asks for a pre-vote.
-    world.asked = vec![leader];
-    world.network.cut(vec![(leader, peer)]);
-    pass(&mut world, SECOND);
-    // With its clock set back, the node is readmitted by a leader that has forgotten it.
-    world.nodes[emptied].set_wall(&mut SplitMix64::new(3));
-    world.empty_disk(emptied, world.now + 4 * SECOND).expect("no violation");
-    pass(&mut world, SECOND);
-    world.kill(leader).expect("no violation");
-    world.repair_links();
-    world.network.cut(vec![(emptied, peer), (peer, emptied)]);
-    reach(&mut world, |world| world.nodes[emptied].is_up());
-    assert!(world.nodes[peer].rejects(&world.nodes[emptied]));
-    (world, [leader, emptied, peer])
-}
-
-#[test]
-fn a_rejected_node_that_crashes_is_no_part_of_an_intact_majority() {
-    let (mut world, [leader, emptied, _]) = with_rejected_follower();
-    reach(&mut world, |world| world.nodes[emptied].is_intact());
-    world.repair_links();
-    world.kill(emptied).expect("no violation");
-    world.empty_disk(leader, world.now).expect("no violation");
-    reach(&mut world, |world| is_recovering(&world.nodes[emptied]));
-    pass(&mut world, SECOND);
-    assert_eq!(world.recovers(), Ok(false));
-}
-
-#[test]
-fn a_node_that_the_leader_rejects_after_the_faults_is_restarted() {
-    let (mut world, [leader, emptied, peer]) = with_rejected_follower();
-    isolate(&mut world, emptied);
-    world.asked.clear();
-    pass(&mut world, SECOND);
-    world.kill(leader).expect("no violation");
-    reach(&mut world, |world| world.nodes[peer].leads());
-    world.repair_links();
-    let begun = world.now;
-    assert_eq!(world.call_all_back(), Ok(()));
-    assert!(world.now > begun + 60 * SECOND, "it has come back by itself");
-}
-
 #[test]
 #[ignore = "slow"]
 fn a_node_counts_once_it_has_applied_the_writes_of_its_higher_incarnation() {
-    let (mut world, [leader, emptied, peer]) = serving(Level::NEWEST, 1);
+    let (mut world, [leader, emptied, peer]) = serving(1);
     world.asked = vec![leader];
     pass(&mut world, 20 * SECOND);
     world.asked.clear();
@@ -135,7 +89,7 @@ fn comes_back_by_itself(mut world: World<impl Workload>, copied: usize, informan
 
 #[test]
 fn an_older_copy_of_a_learner_calls_its_informant() {
-    let (mut world, [leader, copied, informant]) = serving(Level::NINTH, LONG_APPEND);
+    let (mut world, [leader, copied, informant]) = serving(LONG_APPEND);
     world.asked.clear();
     change_members(&mut world, &[leader, informant], &[copied]);
     world.nodes[copied].copy_disk();
@@ -146,7 +100,7 @@ fn an_older_copy_of_a_learner_calls_its_informant() {
 
 #[test]
 fn an_older_copy_is_called_by_an_informant_that_has_joined_since() {
-    let (mut world, [leader, copied, informant]) = serving(Level::NINTH, LONG_APPEND);
+    let (mut world, [leader, copied, informant]) = serving(LONG_APPEND);
     world.asked.clear();
     change_members(&mut world, &[leader, copied], &[]);
     world.nodes[copied].copy_disk();
@@ -157,7 +111,7 @@ fn an_older_copy_is_called_by_an_informant_that_has_joined_since() {
 
 #[test]
 fn an_older_copy_without_an_informant_is_emptied() {
-    let (mut world, [leader, copied, other]) = serving(Level::NINTH, LONG_APPEND);
+    let (mut world, [leader, copied, other]) = serving(LONG_APPEND);
     world.asked.clear();
     change_members(&mut world, &[leader, other], &[copied]);
     world.nodes[copied].copy_disk();

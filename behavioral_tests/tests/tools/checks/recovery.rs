@@ -30,7 +30,7 @@ fn await_answers_with_a_follower_that(catches_up: CatchesUp) -> (bool, u64) {
 
     world.asked = vec![leader];
     isolate(&mut world, (leader + 1) % 3);
-    let far = last(&world) + 400;
+    let far = last(&world) + 500;
     assert_eq!(world.happen_until(100 * SECOND, |world| last(world) > far), Ok(true));
     if catches_up != CatchesUp::Never {
         world.repair_links();

@@ -5,6 +5,7 @@ use std::fs;
 use std::io::{self, ErrorKind, Write};
 use std::path::Path;
 
+use messages::Level;
 use serde::de::DeserializeOwned;
 use serde::{Deserialize, Serialize};
 use servers::storage;
@@ -32,11 +33,19 @@ pub struct ArchiveStatus {
     pub problem: Option<String>,
     /// The last attempt to delete old files has failed.
     pub cannot_delete: bool,
+    /// The highest level whose entries the archiver can read. Version 0.5.0 does not report it.
+    #[serde(default)]
+    pub supported_level: u64,
 }
 
 impl ArchiveStatus {
     /// Maximum size in JSON, in bytes.
     pub const MAX_SIZE: usize = 16 << 10;
+
+    /// Returns whether the archiver could not follow a cluster that this program has upgraded.
+    pub fn is_outdated(&self) -> bool {
+        self.supported_level < Level::NEWEST.0
+    }
 
     /// Reads the report that a data directory keeps.
     pub fn stored_in(data: &Path) -> Option<ArchiveStatus> {
@@ -45,7 +54,11 @@ impl ArchiveStatus {
 
     /// Makes the node of a data directory expect an archiver for a place.
     pub fn expect_in(data: &Path, place: &str) -> io::Result<()> {
-        let report = ArchiveStatus { place: place.to_owned(), ..ArchiveStatus::default() };
+        let report = ArchiveStatus {
+            place: place.to_owned(),
+            supported_level: Level::NEWEST.0,
+            ..ArchiveStatus::default()
+        };
         save_json(data, FILE, Some(&report))
     }
 }

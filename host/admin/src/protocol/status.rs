@@ -16,6 +16,7 @@ use crate::protocol::health::Health;
 use crate::protocol::protection::Locks;
 use crate::protocol::report::{self, Kinds, Lifecycle};
 use crate::protocol::standby::Lags;
+use crate::protocol::upgrade::UpgradeStatus;
 
 /// Names and addresses that complete a node's status.
 #[derive(Clone, Debug, PartialEq, Eq)]
@@ -135,6 +136,10 @@ pub struct ClusterStatus {
     #[serde(default)]
     #[doc(alias = "warnings")]
     pub troubles: Vec<TroubleStatus>,
+    /// What remains to happen before the cluster raises its level by itself. Only a leader that
+    /// supports a higher level reports it.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub upgrade: Option<UpgradeStatus>,
     /// What other nodes need to know to bootstrap, heal and take over; see [`report::of`].
     #[serde(skip_serializing_if = "Option::is_none")]
     pub lifecycle: Option<Lifecycle>,
@@ -265,6 +270,7 @@ pub fn cluster_status(status: &Status, names: &Names) -> ClusterStatus {
     let leader = status.leader.and_then(|leader| names.find(status, leader));
     let members = names.present(status);
     ClusterStatus {
+        upgrade: status.upgrade.as_ref().map(|pending| UpgradeStatus::of(pending, status, names)),
         cluster: format!("{:016x}", names.cluster.0),
         node: own.map(|member| member.name).unwrap_or_default(),
         role: status.role.name().into(),

@@ -68,6 +68,18 @@ impl Archives {
         self.reports.values().max_by_key(|(heard, _)| *heard)
     }
 
+    fn has_outdated_archiver(&self) -> bool {
+        self.reports.values().any(|(_, report)| report.is_outdated())
+    }
+
+    /// Returns the report to keep over a restart: the latest, but rather that of an archiver of an
+    /// older version, which must go on holding the automatic upgrade back.
+    fn to_keep(&self) -> Option<ArchiveStatus> {
+        let kept =
+            self.reports.values().max_by_key(|(heard, report)| (report.is_outdated(), *heard));
+        kept.map(|(_, report)| report.clone())
+    }
+
     pub fn all(&self) -> Vec<ArchiveStatus> {
         self.reports.values().map(|(_, report)| report.clone()).collect()
     }
@@ -119,6 +131,7 @@ impl Admin {
             None => {
                 let mut archives = self.archives();
                 *archives = Archives { logged: archives.logged, ..Archives::default() };
+                self.mailbox.set_outdated_archiver(false);
             }
         }
         let admin = Arc::clone(self);
@@ -139,8 +152,13 @@ impl Admin {
             return Some(true);
         }
         let report = serde_json::from_slice::<ArchiveStatus>(json).ok();
+        let was_outdated = archives.has_outdated_archiver();
         archives.note(report.filter(|it| it.cluster == cluster)?, now);
-        let is_due = archives.saved.is_none_or(|saved| now - saved >= SAVE_INTERVAL);
+        let has_changed = archives.has_outdated_archiver() != was_outdated;
+        if has_changed {
+            self.mailbox.set_outdated_archiver(!was_outdated);
+        }
+        let is_due = has_changed || archives.saved.is_none_or(|saved| now - saved >= SAVE_INTERVAL);
         if is_due {
             archives.saved = Some(now);
         }
@@ -150,7 +168,7 @@ impl Admin {
     fn save_reports(&self) -> io::Result<()> {
         static SAVING: Mutex<()> = Mutex::new(());
         let _alone = SAVING.lock();
-        let last = self.archives().last().map(|(_, report)| report.clone());
+        let last = self.archives().to_keep();
         let drills = Some(self.archives().drills.clone()).filter(|it| *it != Drills::default());
         save_json(&self.settings.data, FILE, last.as_ref())?;
         save_json(&self.settings.data, drills::FILE, drills.as_ref())

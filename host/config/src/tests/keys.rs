@@ -44,6 +44,7 @@ fn other_value(key: &str) -> &'static str {
         | "raft.max_busy"
         | "storage.retention"
         | "storage.verify"
+        | "cluster.auto_upgrade"
         | "witness.abandon_after" => r#""3s""#,
         "node.memory"
         | "client.max_request"

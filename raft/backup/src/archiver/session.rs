@@ -406,6 +406,7 @@ impl Session {
             restorable_us: self.chores.restorable_from.map(|from| [from.0, reach]),
             problem: failures.into_iter().chain(states).flatten().next(),
             cannot_delete: !self.chores.can_delete,
+            supported_level: messages::Level::NEWEST.0,
         }
     }
 }

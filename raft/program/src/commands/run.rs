@@ -128,7 +128,6 @@ fn config(options: &options::Run, transport: Transport, identity: &Identity) -> 
         client_listen: address(options.port),
         log_level: LevelFilter::Warn, // the lines on stdout report the rest
         log_format: LogFormat::Text,
-        rises: true,
         retention_size: 0,
         ..Config::default()
     }

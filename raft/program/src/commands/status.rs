@@ -13,6 +13,7 @@ use admin::protocol::disk::DiskStatus;
 use admin::protocol::health::Health;
 use admin::protocol::protection::Locks;
 use admin::protocol::status::Embedded;
+use admin::protocol::upgrade::UpgradeStatus;
 use client::Client;
 use client::cluster::Cluster;
 use client::status::{self, ClusterStatus, MemberStatus};
@@ -355,18 +356,25 @@ fn level(status: &ClusterStatus) -> String {
     let Some(level) = status.level.filter(|level| *level < Level::NEWEST.0) else {
         return String::new();
     };
-    let knows_no_higher = |member: &&MemberStatus| member.level.is_some_and(|known| known <= level);
-    let older = status.members.iter().filter(knows_no_higher);
-    let older: Vec<&str> = older.map(|member| member.name.as_str()).collect();
-    match &older[..] {
-        [] => format!(
-            "\nlevel {level} of {}: this version's new features need `raft upgrade`",
-            Level::NEWEST
-        ),
-        older => format!(
-            "\nlevel {level} of {}: an older version runs on {}",
-            Level::NEWEST,
-            older.join(", ")
-        ),
-    }
+    let outlook = match &status.upgrade {
+        Some(UpgradeStatus::InSeconds(seconds)) => {
+            let minutes = seconds.div_ceil(60);
+            let (hours, minutes) = (minutes / 60, minutes % 60);
+            format!("rises by itself in {hours} h {minutes} min, or now with `raft upgrade`")
+        }
+        Some(UpgradeStatus::WaitsFor(members)) => {
+            let reasons = members.iter().map(|(name, reason)| format!("node {name} {reason}"));
+            format!("not rising by itself while {}", Vec::from_iter(reasons).join(", and "))
+        }
+        None => {
+            let is_older =
+                |member: &&MemberStatus| member.level.is_some_and(|known| known <= level);
+            let older = Vec::from_iter(status.members.iter().filter(is_older).map(|it| &*it.name));
+            if older.is_empty() {
+                return String::new();
+            }
+            format!("an older version runs on {}", older.join(", "))
+        }
+    };
+    format!("\nlevel {level} of {}: {}", Level::NEWEST, text::plain(&outlook))
 }

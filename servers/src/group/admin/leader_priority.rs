@@ -6,7 +6,7 @@
 
 use std::collections::BTreeMap;
 
-use messages::{Level, LogIndex, NodeId, Term};
+use messages::{LogIndex, NodeId, Term};
 use states::{Micros, Raft, Role, Time};
 
 use crate::os::log::info;
@@ -72,7 +72,7 @@ impl Preference {
         if std::mem::replace(&mut self.stood, stands) && !stands {
             self.begin_rest(now);
         }
-        let is_able = is_fit && !replica.is_recovering() && replica.log().level() >= Level::TENTH;
+        let is_able = is_fit && !replica.is_recovering() && !replica.config.is_plain_protocol();
         if stands || !is_able || now < self.next_offer || applied < self.commit_at_offer {
             return None;
         }

@@ -1,36 +1,10 @@
-//! How a cluster that was bootstrapped at the first level leaves it by itself, and why a level was
-//! not raised, as users of the library are told. Must never raise the level of a cluster that an
-//! older program has bootstrapped: its owner may want to go back to that program.
+//! Why the level was not raised, as users of the library are told.
 
 use std::fmt;
 
-use messages::{Level, LogIndex, NodeId, Payload};
-use states::{Input, Log, Raft, Role};
+use messages::{Level, NodeId};
 
 use crate::group::admin::requests::NotDone;
-use crate::group::requests::no_ops::NO_OP;
-
-/// Where the first leader records that the level is to rise, by a batch without commands. Older
-/// programs read such an entry, and never write one.
-const RECORD: LogIndex = LogIndex(2);
-
-/// Returns the proposal of the record that the level is to rise, if this node has just become the
-/// cluster's first leader.
-pub(crate) fn bootstrap_input(raft: &Raft) -> Option<Input> {
-    let (last, term) = (raft.replica.log().last(), raft.replica.term());
-    let bootstraps = last.index.next() == RECORD && last.term == term;
-    (bootstraps && raft.state().role() == Role::Leader).then(|| Input::Propose {
-        id: NO_OP,
-        leader_term: None,
-        items: Vec::new(),
-    })
-}
-
-/// Returns the index of the record that the level is to rise, if the log holds that record.
-pub(crate) fn record(log: &Log) -> Option<LogIndex> {
-    let payload = &log.entry_in_memory(RECORD)?.payload;
-    matches!(payload, Payload::Batch(items) if items.is_empty()).then_some(RECORD)
-}
 
 /// Reason why the level was not raised.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]

@@ -1,9 +1,10 @@
 //! Leadership transfers, membership changes and upgrades.
 //!
 //! [`requests`] passes these to the rules, and waits for their results. Most come from an operator.
-//! A server also asks by itself: [`levels`] raises the level of a new cluster, and `leader_priority` and
+//! A server also asks by itself: [`auto_upgrade`] decides when the level rises, and `leader_priority` and
 //! `slow_disk` let a better node lead.
 
+pub mod auto_upgrade;
 pub(super) mod leader_priority;
 pub mod levels;
 pub mod requests;
@@ -12,15 +13,18 @@ pub mod slow_disk;
 use messages::NodeId;
 use states::Time;
 
+use self::auto_upgrade::AutoUpgrade;
 use self::leader_priority::Preference;
 use self::requests::AdminRequests;
 use self::slow_disk::SlowDisk;
+use crate::group::settings::ServerSettings;
 
 /// What a server remembers about admin requests, and about its own reasons to make one.
 pub(super) struct AdminTables {
     pub requests: AdminRequests,
     pub preference: Preference,
     pub slow_disk: SlowDisk,
+    pub upgrade: AutoUpgrade,
     /// When a leader that its snapshots hold up next tries to transfer the leadership.
     pub resigns_at: Time,
     /// Since when backpressure has kept this node from applying entries, if it does.
@@ -40,11 +44,12 @@ pub(super) struct AdminTables {
 }
 
 impl AdminTables {
-    pub fn new(priority: u64, now: Time) -> AdminTables {
+    pub fn new(settings: &ServerSettings, now: Time) -> AdminTables {
         AdminTables {
             requests: AdminRequests::default(),
-            preference: Preference::new(priority),
+            preference: Preference::new(settings.priority),
             slow_disk: SlowDisk::default(),
+            upgrade: AutoUpgrade::new(settings),
             resigns_at: now,
             throttled_since: None,
             must_step_down: false,

@@ -104,8 +104,6 @@ pub(crate) struct AdminRequests {
 struct Open {
     number: u64,
     order: Order,
-    /// The level that [`Order::RaiseLevel`] is to reach.
-    level: Level,
     stage: AdminStage,
     /// When the admin request ends, whatever came of it.
     until: Time,
@@ -127,19 +125,14 @@ impl AdminRequests {
     /// Adds an admin request that ends at `until`. Returns its number. An admin request to raise
     /// the level joins one that is under way.
     pub fn add(&mut self, order: Order, until: Time) -> u64 {
-        self.add_for_level(order, Level::NEWEST, until)
-    }
-
-    /// Like [`add`](Self::add), with the level that [`Order::RaiseLevel`] is to reach.
-    pub fn add_for_level(&mut self, order: Order, level: Level, until: Time) -> u64 {
         if order == Order::RaiseLevel
-            && let Some(open) = self.open.iter().find(|it| it.order == order && it.level == level)
+            && let Some(open) = self.open.iter().find(|it| it.order == order)
         {
             return open.number;
         }
         let number = self.next;
         self.next += 1;
-        self.open.push_back(Open { number, order, level, stage: AdminStage::Wanted, until });
+        self.open.push_back(Open { number, order, stage: AdminStage::Wanted, until });
         number
     }
 
@@ -169,7 +162,7 @@ impl AdminRequests {
         Some(match &open.order {
             Order::HandOver(to) => Input::TransferLeadership(ADMIN_REQUEST, *to),
             Order::Change(wanted) => Input::ChangeMembership(ADMIN_REQUEST, Arc::clone(wanted)),
-            Order::RaiseLevel => Input::RaiseLevel(ADMIN_REQUEST, open.level),
+            Order::RaiseLevel => Input::RaiseLevel(ADMIN_REQUEST, Level::NEWEST),
         })
     }
 
@@ -216,7 +209,7 @@ impl AdminRequests {
 
 impl Open {
     fn is_met_by(&self, level: Level) -> bool {
-        self.order == Order::RaiseLevel && level >= self.level
+        self.order == Order::RaiseLevel && level >= Level::NEWEST
     }
 
     fn result(

@@ -10,7 +10,7 @@
 use std::collections::BTreeMap;
 
 use messages::{
-    Boot, Content, HandshakeReply, HandshakeRequest, Level, LogIndex, LogPosition, NodeId,
+    Boot, Content, HandshakeReply, HandshakeRequest, Level, LogIndex, LogPosition, LogTime, NodeId,
 };
 use states::{Config, Input, Micros, Raft, Replica, Time};
 
@@ -44,8 +44,7 @@ pub(crate) struct Handshake {
     record_at: Option<Time>,
     /// When silent members are called next; `None` before the first turn.
     next_call: Option<Time>,
-    /// Whether others must remember this incarnation before they are listened to. A node whose log
-    /// was at a lower level when it started may have heard them before.
+    /// Whether others must remember this incarnation before they are listened to.
     is_strict: bool,
     /// The incarnations of the nodes that remember this incarnation.
     known_to: BTreeMap<NodeId, Boot>,
@@ -59,13 +58,6 @@ pub(crate) struct Handshake {
     promises: Vec<(NodeId, Content)>,
 }
 
-/// Returns whether all members know the handshake. An empty log has no level yet, but its directory
-/// has a first level, or was created to join, which needs level 9 as well.
-pub(crate) fn are_understood(replica: &Replica) -> bool {
-    replica.log().level().max(replica.config.first_level) >= Level::NINTH
-        || replica.membership().voters.is_empty()
-}
-
 impl Handshake {
     pub fn new(
         incarnation: Boot,
@@ -73,7 +65,8 @@ impl Handshake {
         mut known_incarnations: KnownIncarnations,
         replica: &Replica,
     ) -> Handshake {
-        let is_strict = known_incarnations.introduction().is_some() && are_understood(replica);
+        let is_strict =
+            known_incarnations.introduction().is_some() && !replica.config.is_plain_protocol();
         let is_changed = replica.is_recovering() && known_incarnations.forget();
         Handshake {
             incarnation,
@@ -154,11 +147,16 @@ impl Handshake {
         self.has_news = true;
     }
 
-    /// Returns whether the directory remembers that the level is to rise. The directory does from
-    /// when the record of the rise is committed, before a snapshot can replace that record.
-    pub fn remembers_rising(&mut self, is_committed: bool) -> bool {
-        self.is_changed |= is_committed && self.known_incarnations.note_rising();
-        self.known_incarnations.rises()
+    /// Returns the highest level that this directory has ever applied.
+    pub fn highest_applied_level(&self) -> Level {
+        self.known_incarnations.level()
+    }
+
+    /// Returns the log time since which this directory has been run by a program that supports the
+    /// newest level. The first call makes the directory remember `now` as that time.
+    pub fn supports_newest_level_since(&mut self, now: LogTime) -> LogTime {
+        self.is_changed |= self.known_incarnations.note_support(Level::NEWEST, now);
+        self.known_incarnations.supported_since()
     }
 
     /// Returns whether something waits to be written or told.
@@ -218,7 +216,7 @@ impl Handshake {
 
     fn introduction(&self, replica: &Replica) -> Option<HandshakeRequest> {
         let starts = self.known_incarnations.introduction();
-        let starts = starts.filter(|_| self.is_strict || are_understood(replica))?;
+        let starts = starts.filter(|_| !replica.config.is_plain_protocol())?;
         let members = replica.membership();
         let stated = members.contact(replica.id);
         let mut sender_addresses = Vec::from_iter(stated.map(|own| own.peer.clone()));

@@ -1,7 +1,7 @@
 //! Counts the data nodes that have an entry on their disks. Only the leader knows that, so a follower
 //! asks the leader. Must never count a node that lacks the entry.
 
-use messages::{Level, LogIndex, NodeId};
+use messages::{LogIndex, NodeId};
 use states::{Micros, Raft, Role, Time};
 
 use crate::group::peers::Peers;
@@ -51,9 +51,9 @@ impl Holders {
     }
 
     /// Returns the leader if it is to be asked now.
-    pub fn ask(&mut self, raft: &Raft, applied: Level, now: Time) -> Option<NodeId> {
+    pub fn ask(&mut self, raft: &Raft, now: Time) -> Option<NodeId> {
         let leader = raft.state().leader(&raft.replica).filter(|node| *node != raft.replica.id)?;
-        (applied >= Level::TENTH && now >= self.next_question).then(|| {
+        (!raft.replica.config.is_plain_protocol() && now >= self.next_question).then(|| {
             self.next_question = now + PAUSE;
             leader
         })

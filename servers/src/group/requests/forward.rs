@@ -17,8 +17,8 @@ use std::collections::BTreeMap;
 
 use bytes::Bytes;
 use messages::{
-    Boot, Forward, ForwardOutcome, ForwardReply, ForwardReplyAck, ForwardReplyPart, Level,
-    LogIndex, LogTime, NodeId, NotAppended, Term, wire,
+    Boot, Forward, ForwardOutcome, ForwardReply, ForwardReplyAck, ForwardReplyPart, LogIndex,
+    LogTime, NodeId, NotAppended, Term, wire,
 };
 use states::{Micros, RequestId, Time};
 
@@ -107,7 +107,7 @@ impl Copies {
         requests: &mut Requests,
         id: RequestId,
         (to, term, incarnation): (NodeId, Term, Option<Boot>),
-        applied: Level,
+        is_plain_protocol: bool,
         directory_generation: LogIndex,
         now: Time,
     ) -> Option<Forward> {
@@ -119,8 +119,7 @@ impl Copies {
         if self.holds_back(&requests[id]) {
             return None;
         }
-        // What is applied is committed, so every leader from now on knows that level, too.
-        if applied < Level::NINTH {
+        if is_plain_protocol {
             requests.set_plain(id);
         }
         let number = self.add(Out::new(id, requests[id].bytes, None));

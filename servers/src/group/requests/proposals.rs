@@ -1,7 +1,7 @@
 //! What a waiting request asks of the rules, and what its client is told if nothing comes of it.
 //! Must never tell a client more than the stage of its request makes certain.
 
-use messages::{BatchOrigin, Boot, Item, Level, Operation};
+use messages::{BatchOrigin, Boot, Item, Operation};
 use states::{Input, Replica, RequestId, Time};
 
 use crate::group::api::{NodeRefusal, Outcome};
@@ -30,7 +30,7 @@ pub fn ask(requests: &mut Requests, id: RequestId, replica: &Replica, incarnatio
         ),
     };
     // With its origin in the log, the batch takes effect once, however many leaders get it.
-    let origin = origin.filter(|_| replica.log().level() >= Level::NINTH);
+    let origin = origin.filter(|_| !replica.config.is_plain_protocol());
     let commands = request.operations.iter().filter_map(as_item);
     let items = origin.map(Item::Origin).into_iter().chain(commands).collect();
     if origin.is_none() {

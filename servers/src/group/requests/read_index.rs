@@ -4,7 +4,7 @@
 
 use std::collections::BTreeMap;
 
-use messages::{Level, LogIndex};
+use messages::LogIndex;
 use states::extensions::read_pacing;
 use states::{Micros, Replica, RequestId, Time};
 
@@ -96,20 +96,18 @@ impl Questions {
 }
 
 /// Returns whether a request may run here once the leader has told the index.
-pub fn may_run_here(request: &Request, replica: &Replica, applied: Level) -> bool {
+pub fn may_run_here(request: &Request, replica: &Replica) -> bool {
     !request.writes
         && !request.is_for_leader
         && request.placement != Placement::Leader
         && matches!(request.requester, Requester::Client(_))
-        && may_ask(replica, applied)
+        && may_ask(replica)
 }
 
 /// Returns whether this node may send its leader a batch without operations.
-pub fn may_ask(replica: &Replica, applied: Level) -> bool {
+pub fn may_ask(replica: &Replica) -> bool {
     // The leader takes a question for an echo, and that of a recovering node must not count.
-    !replica.is_recovering()
-        // What is applied is committed, so every leader from now on knows such questions.
-        && applied >= Level::NINTH
+    !replica.is_recovering() && !replica.config.is_plain_protocol()
 }
 
 /// Returns the time until which a read waits here for its index.

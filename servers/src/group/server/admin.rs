@@ -3,11 +3,10 @@
 
 use std::sync::Arc;
 
-use messages::{Content, Level, LogIndex, NodeId};
+use messages::{Content, LogIndex, NodeId};
 use states::{Micros, Role};
 
 use super::Server;
-use crate::group::admin::levels;
 use crate::group::admin::requests::{Done, NotDone, Order};
 use crate::group::health::member_health::Integrity;
 use crate::machine::StateMachine;
@@ -45,8 +44,8 @@ impl<M: StateMachine> Server<M> {
         self.admin.must_step_down = is_held_up && self.has_only_cut_off_successors();
         self.update_standing_back();
         self.log_members();
+        self.raise_level_if_due();
         self.step_admin_requests();
-        self.raise_level_for_witness();
         let is_fit = !self.admin.is_retiring
             && !self.replica().is_witness()
             && self.integrity() == Integrity::Intact
@@ -117,36 +116,6 @@ impl<M: StateMachine> Server<M> {
         others.min_by_key(|voter| (*voter < own, *voter))
     }
 
-    /// Raises the level of a new cluster as soon as the rules allow it. Requests that have waited
-    /// for the first leader come after that.
-    pub(super) fn raise_first_level(&mut self) {
-        let replica = &self.raft.replica;
-        if !self.settings.rises || replica.log().level() > Level::FIRST {
-            return;
-        }
-        let record = levels::record(replica.log());
-        let is_committed = record.is_some_and(|index| index <= replica.commit_index());
-        let rises = self.health.handshake.remembers_rising(is_committed) || record.is_some();
-        if rises && self.state().role() == Role::Leader {
-            self.administer(Order::RaiseLevel);
-            self.step_admin_requests();
-        }
-    }
-
-    /// Lets a leader that hears a witness raise the log to the first level that knows witnesses. A
-    /// cluster that was restored from an older backup begins below it, and its other nodes would take
-    /// the witness for a data node. Other admin requests must have been stepped, since one of them may
-    /// raise the level further.
-    fn raise_level_for_witness(&mut self) {
-        if self.replica().log().level() < Level::TWELFTH
-            && self.state().witness_disk_budget(self.replica()).is_some()
-        {
-            let until = self.now + self.settings.client_timeout;
-            self.admin.requests.add_for_level(Order::RaiseLevel, Level::TWELFTH, until);
-            self.step_admin_requests();
-        }
-    }
-
     /// Lets a leader log the initial members once a directory has been replaced. Older versions could
     /// create that directory with too few members, and the entry overrules them.
     fn log_members(&mut self) {
@@ -171,11 +140,10 @@ impl<M: StateMachine> Server<M> {
     }
 
     /// Asks the leader to transfer leadership, be it this node or another. Nothing answers that.
-    /// Another node is only asked from [`Level::TENTH`] on.
     pub fn ask_for_transfer(&mut self) {
         let Some(leader) = self.leadership().leader else { return };
         if leader != self.replica().id {
-            if self.replica().log().level() >= Level::TENTH {
+            if !self.replica().config.is_plain_protocol() {
                 self.send(leader, Content::OfferToLeadWithPriority(ASKED_FOR));
             }
         } else if !self.admin.requests.has_transfer() {

@@ -37,7 +37,7 @@ impl<M: StateMachine> Server<M> {
                 self.settings.sentinel.as_deref().unwrap_or_default(),
             ));
         }
-        self.peers.report(node).filter(|_| self.sends_reports())
+        self.peers.report(node)
     }
 
     pub(super) fn on_report(&mut self, from: NodeId, mut report: HealthReport) {
@@ -131,27 +131,15 @@ impl<M: StateMachine> Server<M> {
         }
     }
 
-    fn has_more_to_tell(&self) -> bool {
-        self.settings.sentinel.is_some() || self.settings.version > 0
-    }
-
-    /// Returns whether nodes with this node's settings report once a second in every released version.
-    fn sends_reports(&self) -> bool {
-        self.health.comparison.is_some()
-            || (self.applier.level() >= Level::TENTH && self.has_more_to_tell())
-    }
-
-    /// Returns whether all members must report. Embedded nodes of version 0.2.0 never do.
+    /// Returns whether all members send a health report once a second.
     pub(super) fn exchanges_reports(&self) -> bool {
-        let is_quick = || self.machine().quick_digest().is_some();
-        self.sends_reports()
-            && ((self.applier.level() >= Level::ELEVENTH && self.has_more_to_tell())
-                || self.health.comparison.map_or_else(is_quick, |it| it.is_quick))
+        !self.replica().config.is_plain_protocol()
     }
 
     /// Does what is due after entries were applied.
     pub(super) fn look_after_health(&mut self) {
-        if self.settings.verify_every > Micros(0) && self.applier.level() >= Level::TENTH {
+        // A machine may have no digests while it replays the entries of an older level.
+        if self.settings.verify_every > Micros(0) && self.applier.level() >= Level::OLDEST_SERVED {
             let machine = self.applier.machine();
             let comparison = *self.health.comparison.get_or_insert_with(|| Comparison {
                 is_quick: machine.quick_digest().is_some(),
@@ -162,7 +150,7 @@ impl<M: StateMachine> Server<M> {
             self.advance_checked_snapshot(false);
         }
         // Even without digests, a report tells the leader which voters this node hears.
-        if self.applier.level() >= Level::TENTH || self.integrity() != Integrity::Intact {
+        if self.exchanges_reports() {
             self.report();
         }
         self.outbox.tasks.extend(self.health.scrub.task(self.now));
@@ -226,12 +214,10 @@ impl<M: StateMachine> Server<M> {
                 .collect(),
             sentinel_address: self.settings.sentinel.clone().unwrap_or_default(),
             application_version: self.settings.version,
+            upgrade_consent: self.admin.upgrade.consent(),
             ..report
         };
-        // An older program would drop the heartbeat in the same frame.
-        let understands =
-            |peer: &NodeId| !leads || self.state().max_supported_level(*peer) >= Some(Level::TENTH);
-        for peer in Vec::from_iter(members.followers(id).filter(understands)) {
+        for peer in Vec::from_iter(members.followers(id)) {
             self.send(peer, Content::HealthReport(report.clone()));
         }
     }

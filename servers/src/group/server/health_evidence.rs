@@ -1,7 +1,7 @@
 //! Gathers what a leader knows for the [verdict](crate::group::health::verdict) on its cluster, from
 //! heartbeat replies and from the health reports that members send once a second.
 
-use messages::{Level, NodeId, NodeKind};
+use messages::{NodeId, NodeKind};
 use states::{Role, Space};
 
 use super::Server;
@@ -56,11 +56,10 @@ impl<M: StateMachine> Server<M> {
         }
     }
 
-    /// Returns the voters that a running member hears, if its version reports them.
+    /// Returns the voters that a running member hears.
     fn voters_heard_by(&self, node: NodeId) -> Option<&[NodeId]> {
         let is_current = self.hears(node, REPORT_GAP);
-        let lists_voters = self.state().max_supported_level(node) >= Some(Level::ELEVENTH);
-        let report = self.peers.present_report(node).filter(|_| is_current && lists_voters);
+        let report = self.peers.present_report(node).filter(|_| is_current);
         report.map(|report| &report.recently_heard_voters[..])
     }
 
@@ -70,14 +69,11 @@ impl<M: StateMachine> Server<M> {
         if from == replica.id || to == replica.id {
             return !self.answers(if from == replica.id { to } else { from });
         }
-        // Followers send each other nothing but their reports, which some older nodes omit.
+        // Followers send each other nothing but their reports.
         let members = replica.membership();
         let is_listed = match members.is_voter(from) {
             true => !self.health.new_voters.contains(from, self.now),
-            false => {
-                members.learners.iter().any(|learner| learner.node == from && learner.joins)
-                    && self.state().max_supported_level(to) >= Some(Level::THIRTEENTH)
-            }
+            false => members.learners.iter().any(|learner| learner.node == from && learner.joins),
         };
         let should_be_heard =
             is_listed && (self.peers.present_report(from).is_some() || !self.answers(from));

@@ -2,11 +2,10 @@
 //! rolled back. Peers drop its frames, and the log ignores its writes, so it counts on from there.
 //! Must never displace an incarnation that peers still hear, unless that one does not count.
 
-use messages::{Boot, Content, HandshakeReply, Level, LogIndex, LogPosition, NodeId};
+use messages::{Boot, Content, HandshakeReply, LogIndex, LogPosition, NodeId};
 use states::{Input, Micros, Role};
 
 use super::Server;
-use crate::group::health::handshake;
 use crate::group::peers::Heard;
 use crate::machine::StateMachine;
 use crate::os::log::warn;
@@ -55,7 +54,7 @@ impl<M: StateMachine> Server<M> {
     /// at once.
     pub(super) fn on_outdated(&mut self, from: NodeId, receiver_incarnation: Boot) {
         let replica = &self.raft.replica;
-        if handshake::are_understood(replica)
+        if !replica.config.is_plain_protocol()
             && let Some(incarnation_unknown_to_receiver) =
                 self.peers.remind(from, self.now, replica.config.heartbeat)
         {
@@ -120,7 +119,7 @@ impl<M: StateMachine> Server<M> {
         }
     }
 
-    /// Exceeds the incarnation whose writes the applied log has recorded last. With fences, that is no
+    /// Exceeds the incarnation whose writes the applied log has recorded last. That is no
     /// reason to recover: a lost or recovering directory forwards writes too, and peers remember the
     /// incarnations that have counted.
     pub(super) fn exceed_logged_incarnation(&mut self) {
@@ -129,9 +128,8 @@ impl<M: StateMachine> Server<M> {
             .sessions()
             .newest_incarnation(replica.id)
             .filter(|incarnation| *incarnation > self.incarnation());
-        if let Some((logged, leader)) = logged.zip(self.state().leader(replica)) {
-            let witness = (replica.log().level() < Level::ELEVENTH).then_some(leader);
-            self.exceed(logged, replica.log().latest_fence_index(replica.id), witness);
+        if let Some(logged) = logged.filter(|_| self.state().leader(replica).is_some()) {
+            self.exceed(logged, replica.log().latest_fence_index(replica.id), None);
         }
     }
 
@@ -147,9 +145,7 @@ impl<M: StateMachine> Server<M> {
              incarnation number"
         );
         self.time_out_all_clients();
-        // The lowest bit marks a directory that was empty lately.
-        let own = self.incarnation().0;
-        let incarnation = known.next((mix(own) & !1 | own & 1) as u32);
+        let incarnation = known.next(mix(self.incarnation().0) as u32);
         self.settings.incarnation = incarnation;
         self.applier.set_node(self.raft.replica.id, incarnation);
         self.step(witness.map(|peer| Input::PeerReportedOurPastState {

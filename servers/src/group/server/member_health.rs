@@ -4,7 +4,7 @@ use std::collections::BTreeSet;
 use std::sync::Arc;
 
 use messages::health::DataCondition;
-use messages::{Learner, Level, Membership, NodeId};
+use messages::{Learner, Membership, NodeId};
 use states::{Micros, Role, Time, WallTime, quorum};
 
 use super::Server;
@@ -58,7 +58,7 @@ impl<M: StateMachine> Server<M> {
         let replica = self.replica();
         let is_long_ago = |at: Time| self.now >= at + replica.config.election + REPORT_GAP;
         self.health.led_since.is_some_and(is_long_ago)
-            && replica.log().level() >= Level::ELEVENTH
+            && !replica.config.is_plain_protocol()
             && self.peers.answered(node).is_some_and(is_long_ago)
     }
 
@@ -187,7 +187,7 @@ impl<M: StateMachine> Server<M> {
             if applied < self.requests.leader_commit {
                 return false;
             }
-        } else if self.state().role() != Role::Leader && self.applier.level() >= Level::NINTH {
+        } else if self.state().role() != Role::Leader && !replica.config.is_plain_protocol() {
             return self.requests.questions.last_index().is_some_and(|index| index <= applied);
         }
         applied >= replica.commit_index() && replica.log().term_at(applied) == Some(replica.term())

@@ -68,7 +68,10 @@ impl<M: StateMachine> Server<M> {
         let mut request = Request::new(Requester::Client(token), operations, arrived, expires);
         (request.placement, request.grouping) = (placement, grouping);
         let is_fresh = |age| self.requests.questions.is_fresh(age, self.now, self.applied());
-        let local = !request.writes && stale.is_some_and(is_fresh) && !self.is_unloaded();
+        let local = !request.writes
+            && stale.is_some_and(is_fresh)
+            && !self.is_unloaded()
+            && !self.is_below_min_level();
         match self.requests.pending.add(request) {
             Some(id) if local => self.read_at(id, self.applied(), AsOf::Heard, NEVER),
             Some(_) => {}
@@ -97,8 +100,7 @@ impl<M: StateMachine> Server<M> {
     /// Returns how many nodes are known to have persisted the committed entry at `index`. A
     /// follower also requests an update from the leader, so a later call may return a higher count.
     pub fn count_durable_replicas(&mut self, index: LogIndex) -> usize {
-        if let Some(leader) = self.requests.holders.ask(&self.raft, self.applier.level(), self.now)
-        {
+        if let Some(leader) = self.requests.holders.ask(&self.raft, self.now) {
             self.send(leader, Content::DurableIndexesRequest);
         }
         self.requests.holders.count(index, &self.raft, &self.peers, self.now)
@@ -172,7 +174,8 @@ impl<M: StateMachine> Server<M> {
 
     /// Dispatches the requests that are not in progress anywhere. The leader passes them to Raft. A
     /// follower forwards them to the leader, or requests a read index for reads that it can serve
-    /// itself. Requests keep waiting while there is no leader or leadership is being transferred.
+    /// itself. Requests keep waiting while there is no leader, while leadership is being
+    /// transferred, and on a follower until the log has reached the minimum level.
     fn dispatch_requests(&mut self) {
         self.requests.place_again = false;
         self.requests.questions.clear_deadline();
@@ -191,7 +194,7 @@ impl<M: StateMachine> Server<M> {
         }
         let Some((leader, term)) = led_by else { return }; // without a leader the requests wait
         let leads = leader == self.replica().id;
-        if !leads && !self.may_forward() {
+        if !leads && (!self.may_forward() || self.is_below_min_level()) {
             return;
         }
         let mut reads = Vec::new();
@@ -203,7 +206,7 @@ impl<M: StateMachine> Server<M> {
                 self.reply(id, refused(request, Outcome::Refused(NodeRefusal::Deposed)));
             } else if leads {
                 self.submit_to_raft(id);
-            } else if may_run_here(request, replica, self.applier.level()) && !self.is_unloaded() {
+            } else if may_run_here(request, replica) && !self.is_unloaded() {
                 reads.push(id);
             } else if request.placement == Placement::Here {
                 // The request must run on this node, so it waits until that is possible.
@@ -251,13 +254,14 @@ impl<M: StateMachine> Server<M> {
     /// Sends a request to the leader of `term`, unless the request is being held back or is backing
     /// off from that leader.
     fn forward_to_leader(&mut self, id: RequestId, leader: NodeId, term: Term) {
-        let (to, level) = ((leader, term, self.peers.incarnation(leader)), self.applier.level());
+        let to = (leader, term, self.peers.incarnation(leader));
+        let is_plain_protocol = self.replica().config.is_plain_protocol();
         let generation = self.replica().directory_generation();
         if let Some(copy) = self.requests.forwarded.hand_out(
             &mut self.requests.pending,
             id,
             to,
-            level,
+            is_plain_protocol,
             generation,
             self.now,
         ) {
@@ -432,7 +436,7 @@ impl<M: StateMachine> Server<M> {
     fn on_forward_overdue(&mut self, id: RequestId) {
         let replica = &self.raft.replica;
         let is_of_term = |copy: ForwardedCopy| copy.term == replica.term();
-        if may_ask(replica, self.applier.level())
+        if may_ask(replica)
             && matches!(self.requests.pending[id].stage, RequestStage::Forwarded(copy) if is_of_term(copy))
             && let Some((leader, poll)) = self.requests.forwarded.poll(
                 &mut self.requests.pending,

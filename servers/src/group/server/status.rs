@@ -152,6 +152,7 @@ impl<M: StateMachine> Server<M> {
             usage: self.usage(),
             wrong_clocks: replica.wrong_clocks().to_vec(),
             level: self.applier.level(),
+            upgrade: self.pending_upgrade(),
             troubles: Arc::default(),
         }
     }

@@ -1,7 +1,7 @@
 //! Versions of an embedding application. The log states the one whose commands may be proposed.
 //! Must never raise it before every data node has reported that version since its last start.
 
-use messages::{Item, Level, NodeId};
+use messages::{Item, NodeId};
 use states::{Input, Role};
 
 use super::Server;
@@ -53,7 +53,6 @@ impl<M: StateMachine> Server<M> {
         let applied = self.applier.sessions().version();
         if self.settings.version <= applied
             || self.state().role() != Role::Leader
-            || self.applier.level() < Level::ELEVENTH
             || self.now < self.admin.raises_version_at
         {
             return;

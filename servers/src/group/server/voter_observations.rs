@@ -2,8 +2,8 @@
 //! and which are running although they do not answer the leader. Also lets a leader give way if its
 //! followers [cannot forward requests](crate::group::requests::lost_forwards) to it.
 
+use messages::NodeId;
 use messages::health::DataCondition;
-use messages::{Level, NodeId};
 use states::{Micros, PeerObservations, Role, Time, quorum};
 
 use super::Server;
@@ -45,9 +45,7 @@ impl<M: StateMachine> Server<M> {
         let replica = self.replica();
         let reports_loss = |voter| {
             let report = self.peers.present_report(voter).filter(|_| self.answers(voter));
-            // Versions before 0.3.0 list nobody.
-            self.state().max_supported_level(voter) >= Some(Level::ELEVENTH)
-                && report.is_some_and(|it| !it.recently_heard_voters.contains(&replica.id))
+            report.is_some_and(|it| !it.recently_heard_voters.contains(&replica.id))
         };
         if self.requests.lost_forwards.believes_reports(self.now)
             && quorum::is_quorum(replica.membership(), reports_loss)

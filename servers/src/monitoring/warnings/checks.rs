@@ -59,7 +59,7 @@ pub(super) struct View<'a> {
 
 type Check = fn(&View<'_>) -> Vec<Finding>;
 
-const CHECKS: [Check; 25] = [
+const CHECKS: [Check; 26] = [
     outsider,
     moved,
     no_leader,
@@ -74,6 +74,7 @@ const CHECKS: [Check; 25] = [
     replication::entries_lost,
     replication::requests_lost,
     replication::upgrade_waits,
+    replication::level_too_low,
     recovering,
     lacking,
     refused,

@@ -1,6 +1,6 @@
 //! The checks for entries that do not reach a follower's disk, and requests that do not reach the leader.
 
-use messages::NodeId;
+use messages::{Level, NodeId};
 
 use super::checks::{AT_ONCE, LATER, SOON, View};
 use super::log_suppression::Finding;
@@ -97,4 +97,20 @@ pub(super) fn upgrade_waits(view: &View<'_>) -> Vec<Finding> {
         }
     };
     view.facts.awaited_for_version.iter().map(finding).collect()
+}
+
+/// Finds a leader of an older version that keeps the cluster at a level at which this node does not
+/// serve.
+pub(super) fn level_too_low(view: &View<'_>) -> Vec<Finding> {
+    let finding = || Finding {
+        what: "this node has been refusing clients".to_owned(),
+        why: format!(
+            "it needs level {}, and the cluster is at level {}. Run `raft upgrade`",
+            Level::OLDEST_SERVED,
+            view.status.level
+        ),
+        over: "the cluster's level is high enough for this node".to_owned(),
+        ..Finding::new("level-too-low", None, SOON)
+    };
+    Vec::from_iter(view.facts.is_level_too_low.then(finding))
 }

@@ -6,12 +6,12 @@
 //! leader does it use wall clocks to estimate how much time has passed, and then it counts only as
 //! much time as a majority of all voters confirms.
 //!
-//! Below feature level 9, log time instead jumps forward to the voters' wall time at the start of a
+//! In the plain protocol, log time instead jumps forward to the voters' wall time at the start of a
 //! term, and is then slewed towards the leader's wall clock by at most 1 %.
 
 use std::collections::BTreeMap;
 
-use messages::{Level, LogTime, NodeId};
+use messages::{LogTime, NodeId};
 
 use super::wall_clocks::is_provisional_offset;
 use crate::{Replica, Time, WallTime, quorum};
@@ -27,8 +27,8 @@ pub(in crate::leader) struct LogClock {
     /// Elapsed microseconds that are carried over to the next correction towards the wall clock.
     /// Always less than 100, since every 100 µs allow a correction of 1 µs.
     slew_remainder_micros: u64,
-    /// The log's feature level. Below level 9, the clock is slewed towards the wall clock.
-    feature_level: Level,
+    /// Whether the clock is slewed towards the wall clock, as the plain protocol requires.
+    is_slewed: bool,
 }
 
 impl LogClock {
@@ -37,7 +37,7 @@ impl LogClock {
     /// of all voters has reached is used, because wrong clocks may be a majority of the replies,
     /// but are assumed never to be a quorum.
     pub fn start(replica: &Replica, walls: &BTreeMap<NodeId, WallTime>) -> LogClock {
-        let (log, feature_level, now) = (&replica.log, replica.log.level(), replica.now);
+        let (log, is_slewed, now) = (&replica.log, replica.config.is_plain_protocol(), replica.now);
         let wall_of = |voter| walls.get(&voter).copied().unwrap_or_default();
         let by_wall = match log.wall_clock_offset() {
             ahead if is_provisional_offset(ahead) => LogTime(0),
@@ -46,7 +46,7 @@ impl LogClock {
                 LogTime(wall.0.saturating_add_signed(-ahead))
             }
         };
-        let time = match replica.estimate_log_time(now).filter(|_| feature_level >= Level::NINTH) {
+        let time = match replica.estimate_log_time(now).filter(|_| !is_slewed) {
             // The last entry is from a later leader than the time that this node heard, and that
             // leader may have started from a lower time than its predecessor's.
             Some(heard) if replica.last_leader_clock_sample.sample_term < log.last().term => {
@@ -59,14 +59,8 @@ impl LogClock {
             last_reading: log.last_entry_time().max(time),
             last_read_at: now,
             slew_remainder_micros: 0,
-            feature_level,
+            is_slewed,
         }
-    }
-
-    /// Records that the log has reached a new feature level, which decides whether the clock is
-    /// slewed.
-    pub fn set_feature_level(&mut self, level: Level) {
-        self.feature_level = level;
     }
 
     /// Returns the log time for an entry that is appended now.
@@ -74,7 +68,7 @@ impl LogClock {
         let elapsed = (now - self.last_read_at).0;
         let due = self.last_reading.0.saturating_add(elapsed);
         self.last_read_at = now;
-        self.last_reading = if self.feature_level < Level::NINTH {
+        self.last_reading = if self.is_slewed {
             self.slew_towards_wall_clock(due, elapsed, wall)
         } else {
             LogTime(due)

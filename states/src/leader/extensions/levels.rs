@@ -8,18 +8,24 @@ use messages::{Level, NodeId, Payload};
 
 use crate::leader::Leader;
 use crate::leader::progress::Progress;
-use crate::{Answer, Decision, Replica, RequestId};
+use crate::{Answer, Config, Decision, Replica, RequestId};
 
 /// Returns the payload of a new leader's first entry, which is normally a no-op. In an empty log,
-/// the entry instead sets the feature level with which the cluster was created, unless that is the
-/// default level 1.
-pub(in crate::leader) fn first_entry_payload(replica: &Replica) -> Payload {
-    let first_level = replica.config.first_level;
-    if replica.log.last().index.0 == 0 && first_level > Level::FIRST {
-        Payload::RaiseLevel(first_level)
-    } else {
-        Payload::NoOp
+/// the entry instead sets the level with which the cluster was created. In a log that an older
+/// release has left below the minimum level, it raises the level. Like any first entry, that needs
+/// only a majority, so old data also opens after the loss of a node. Every entry of this leader
+/// then follows the rules of at least that level.
+pub(in crate::leader) fn first_entry_payload(replica: &mut Replica) -> Payload {
+    let Config { first_level, min_level, .. } = replica.config;
+    let is_new_cluster = replica.log.last().index.0 == 0;
+    let level = if is_new_cluster { first_level.max(min_level) } else { min_level };
+    if replica.log.level() >= level {
+        return Payload::NoOp;
     }
+    if !is_new_cluster {
+        replica.record_decision(Decision::Raises(level));
+    }
+    Payload::RaiseLevel(level)
 }
 
 impl Leader {
@@ -56,6 +62,9 @@ impl Leader {
     /// standby does not count, since its site may be lost. If it returns with an older release, it
     /// receives no entries.
     fn level_raise_rejection(&self, replica: &Replica, level: Level) -> Option<Answer> {
+        if replica.config.is_plain_protocol() {
+            return Some(Answer::LevelTooLow(replica.id, Level::FIRST));
+        }
         self.progress.iter().find_map(|(peer, progress)| {
             match progress.supported_level_and_report_time() {
                 Some((known, heard)) if replica.now < heard + replica.config.election => {

@@ -1,6 +1,6 @@
 //! The stages through which a follower that lost data goes until it counts towards quorums again.
 
-use messages::{Level, LogIndex, Trust};
+use messages::{LogIndex, Trust};
 
 use crate::{Replica, Time};
 
@@ -25,8 +25,8 @@ pub(in crate::leader) struct Readmission {
 pub(in crate::leader) enum ReadmissionBarrier {
     /// No entry is required, because the cluster is new.
     NotRequired,
-    /// Whichever entry gets this index. From feature level 11 on, this is only a placeholder until
-    /// the leader appends a fence entry for the follower.
+    /// Whichever entry gets this index. Except in the plain protocol, which has no fences, this is
+    /// only a placeholder until the leader appends a fence entry for the follower.
     Entry(LogIndex),
     /// The fence entry at this index, which invalidates the follower's earlier data directories.
     Fence(LogIndex),
@@ -71,14 +71,14 @@ impl Readmission {
     pub fn needs_fence_entry(&self, replica: &Replica) -> bool {
         matches!(self.barrier, ReadmissionBarrier::Entry(_))
             && !self.is_complete()
-            && level_supports_fencing(replica)
+            && !replica.config.is_plain_protocol()
     }
 
     /// Returns whether the entry that the follower must store does not exist yet, so that the
-    /// leader has to append one, of any kind. Only applies below feature level 11.
+    /// leader has to append one, of any kind. Only applies in the plain protocol.
     pub fn needs_barrier_entry(&self, replica: &Replica) -> bool {
         self.barrier == ReadmissionBarrier::Entry(replica.log.last().index.next())
-            && !level_supports_fencing(replica)
+            && replica.config.is_plain_protocol()
     }
 
     /// Completes the readmission of a notified follower when it sends an append or snapshot reply
@@ -100,7 +100,7 @@ impl Readmission {
     ) -> Option<Trust> {
         let (index, generation) = match self.barrier {
             ReadmissionBarrier::NotRequired => (LogIndex(0), LogIndex(0)),
-            ReadmissionBarrier::Entry(_) if level_supports_fencing(replica) => return None,
+            ReadmissionBarrier::Entry(_) if !replica.config.is_plain_protocol() => return None,
             ReadmissionBarrier::Entry(index) => (index, LogIndex(0)),
             ReadmissionBarrier::Fence(index) => (index, index),
         };
@@ -116,10 +116,4 @@ impl Readmission {
             Trust { recovery_id: self.recovery_id, generation }
         })
     }
-}
-
-/// Returns whether the log's feature level (11 or higher) supports fence entries, which invalidate
-/// a member's replaced data directory.
-pub(in crate::leader) fn level_supports_fencing(replica: &Replica) -> bool {
-    replica.log.level() >= Level::ELEVENTH
 }

@@ -5,9 +5,9 @@
 //! entry that was appended after the leader learned of its recovery, and that a quorum without the
 //! follower has committed.
 
-use messages::{Level, LogIndex, LogPosition, Message, NodeId, Payload, RecoveringReply, Round};
+use messages::{LogIndex, LogPosition, Message, NodeId, Payload, RecoveringReply, Round};
 
-use super::readmission::{Readmission, ReadmissionBarrier, level_supports_fencing};
+use super::readmission::{Readmission, ReadmissionBarrier};
 use crate::leader::Leader;
 use crate::leader::progress::Progress;
 use crate::{Decision, Replica, quorum};
@@ -34,7 +34,9 @@ impl Leader {
         // Stay with the process that is already answering. Otherwise two processes with the same
         // node id would displace each other forever.
         let has_answered = progress.readmission.is_some() || progress.acked_round() > Round(0);
-        if level_supports_fencing(replica) && has_answered && self.is_recently_heard(replica, from)
+        if !replica.config.is_plain_protocol()
+            && has_answered
+            && self.is_recently_heard(replica, from)
         {
             return false;
         }
@@ -53,7 +55,7 @@ impl Leader {
         reply: &Message,
     ) -> bool {
         let Some(progress) = self.progress.get_mut(&from) else { return true };
-        if level_supports_fencing(replica) {
+        if !replica.config.is_plain_protocol() {
             progress.last_contact_while_counted_at = Some(replica.now);
         }
         if let Some(readmission) = &mut progress.readmission {
@@ -76,7 +78,7 @@ impl Leader {
         replica: &mut Replica,
         follower: NodeId,
     ) {
-        if self.max_supported_level(follower).is_some_and(|level| level >= Level::NINTH) {
+        if !replica.config.is_plain_protocol() {
             let index = self.match_index(follower).unwrap_or_default();
             let term = replica.log.term_at(index).unwrap_or_default();
             replica.send(follower, Message::Remind(LogPosition { term, index }));

@@ -8,7 +8,7 @@
 use std::collections::BTreeSet;
 use std::sync::Arc;
 
-use messages::{Learner, Level, MemberRoles, Membership, NodeId, Payload};
+use messages::{Learner, MemberRoles, Membership, NodeId, Payload};
 
 use crate::leader::Leader;
 use crate::{Answer, Replica};
@@ -27,9 +27,6 @@ impl Leader {
         let asked =
             wanted.learners.extract_if(.., |it| *it == Learner::new_standby_placeholder(it.node));
         let new = BTreeSet::from_iter(asked.map(|learner| learner.node));
-        if !new.is_empty() && replica.log.level() < Level::TWELFTH {
-            return Err(Answer::LevelTooLow(replica.id, replica.log.level()));
-        }
         // A witness has no state machine, so it cannot be a standby.
         if new.iter().any(|node| !self.kind_of(replica, *node).holds_data()) {
             return Err(Answer::InvalidMembership);

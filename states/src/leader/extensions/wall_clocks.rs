@@ -15,7 +15,7 @@
 use std::cmp::Reverse;
 use std::collections::BTreeMap;
 
-use messages::{Level, LogTime, NodeId, Payload, WrongClock};
+use messages::{LogTime, NodeId, Payload, WrongClock};
 
 use crate::leader::Leader;
 use crate::{Micros, Replica, Time, WallTime, quorum};
@@ -221,7 +221,7 @@ impl Leader {
         };
         let provisional = high.abs_diff(median) > limit;
         let payload = clock_entry_payload(now.0.saturating_add_signed(median), time, provisional);
-        if replica.log.level() >= Level::NINTH
+        if !replica.config.is_plain_protocol()
             && (median.abs_diff(recorded) > CLOCK_ENTRY_DRIFT_THRESHOLD_MICROS
                 || provisional != was_provisional)
             && now >= self.extensions.wall_clocks.next_clock_entry_allowed_at

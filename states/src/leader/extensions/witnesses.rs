@@ -14,7 +14,7 @@ use std::collections::{BTreeMap, BTreeSet};
 use std::sync::Arc;
 
 use messages::{
-    Level, LogIndex, LogPosition, MemberRoles, MembersByKind, NodeId, NodeKind, Payload, Round,
+    LogIndex, LogPosition, MemberRoles, MembersByKind, NodeId, NodeKind, Payload, Round,
     WitnessDiskBudget,
 };
 
@@ -84,7 +84,7 @@ impl Leader {
     /// and append replies do not reveal it.
     pub(in crate::leader) fn is_known_data_node(&self, replica: &Replica, node: NodeId) -> bool {
         let has_echoed = self.progress.get(&node).is_some_and(|it| it.acked_round() > Round(0));
-        let is_known = has_echoed || node == replica.id || replica.log.level() < Level::TWELFTH;
+        let is_known = has_echoed || node == replica.id || replica.config.is_plain_protocol();
         is_known && self.kind_of(replica, node).holds_data()
     }
 
@@ -101,14 +101,14 @@ impl Leader {
     }
 
     /// Returns whether a majority of `voters` has persisted the log up to `index`, not counting a
-    /// witness's copy. Always true below feature level 12, which introduced witnesses.
+    /// witness's copy. Always true in the plain protocol, which has no witnesses.
     pub(in crate::leader) fn data_node_majority_has_stored(
         &self,
         replica: &Replica,
         voters: &BTreeSet<NodeId>,
         index: LogIndex,
     ) -> bool {
-        replica.log.level() < Level::TWELFTH
+        replica.config.is_plain_protocol()
             || quorum::is_majority(voters, |voter| {
                 self.durable_index_on_data_node(replica, voter) >= index
             })
@@ -140,7 +140,7 @@ impl Leader {
             self.data_voters(replica).filter(lags).collect();
 
         let roles = self.desired_roles(replica);
-        if roles != **replica.log.roles() && replica.log.level() >= Level::TWELFTH {
+        if roles != **replica.log.roles() {
             let payload = Payload::Roles(Arc::new(roles));
             if self.proposal_rejection(replica, &payload).is_none() {
                 self.append(replica, payload);

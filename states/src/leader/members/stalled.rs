@@ -68,16 +68,14 @@ impl Leader {
     /// witness (a voter that keeps only recent entries), and the old voters have every entry that
     /// the witness may have dropped.
     ///
-    /// This version lets a witness drop entries only once the old voters have them. But below
-    /// feature level 13, a change inherited from an earlier leader needs an explicit check: that
-    /// leader may have run version 0.4.0, which stops counting the old voters as soon as it has
-    /// appended the final configuration.
+    /// A leader lets a witness drop entries only once the old voters have them. But a change that
+    /// was logged below level 13 needs an explicit check: its leader may have run version 0.4.0,
+    /// which stops counting the old voters as soon as it has appended the final configuration.
     fn may_revert_joint_config(&self, replica: &Replica) -> bool {
         let members = replica.membership();
-        let is_own_change = replica.log.membership_at(self.no_op_index).version < members.version;
+        let logged_at = replica.log.level_at(replica.log.membership_index());
         members.next_voters.iter().any(|voter| self.is_witness(replica, *voter))
-            && (replica.log.level() >= Level::THIRTEENTH
-                || is_own_change
+            && (logged_at >= Level::THIRTEENTH
                 || self.data_node_majority_has_stored(replica, &members.voters, self.no_op_index))
     }
 

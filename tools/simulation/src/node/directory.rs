@@ -1,7 +1,7 @@
 //! What happens to a simulated node's data directory as a whole: it is lost, copied, put back, or
 //! damaged before a start.
 
-use messages::{Boot, Content, Level, LogIndex, NodeId};
+use messages::{Boot, Content, LogIndex, NodeId};
 use rand::RngExt;
 use servers::machine::StateMachine;
 use servers::storage::{self, Superblock};
@@ -120,7 +120,7 @@ impl<M: StateMachine> Node<M> {
     pub fn copy_disk(&mut self) {
         let Some(replica) = self.replica().filter(|_| self.older.is_none()) else { return };
         let (log, members) = (replica.log(), replica.membership());
-        let asks = log.level() >= Level::NINTH && members.others(self.id).next().is_some();
+        let asks = !replica.config.is_plain_protocol() && members.others(self.id).next().is_some();
         if self.is_at_rest() && asks && self.is_intact() {
             let (disk, held) = (self.disk.fork(), self.promises.durable());
             self.older = Some(OlderDisk {

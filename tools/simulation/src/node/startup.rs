@@ -57,6 +57,7 @@ fn config(conditions: &Conditions) -> Config {
         uncommitted_bytes: conditions.waiting_bytes,
         kept_bytes: conditions.kept_bytes,
         pinned_bytes: conditions.pinned_bytes,
+        min_level: conditions.min_level,
         ..Config::default()
     }
 }
@@ -267,7 +268,7 @@ impl<M: StateMachine> Node<M> {
             reply_part: conditions.snapshot_part as usize,
             verify_every: Micros(conditions.verify_every),
             may_be_quarantined: conditions.scenario.asks_peers,
-            rises: conditions.scenario.has_hashed_ids,
+            auto_upgrade: conditions.auto_upgrade,
             priority: if conditions.scenario.has_priorities { self.id.0 % 3 } else { 0 },
             ..ServerSettings::default()
         };

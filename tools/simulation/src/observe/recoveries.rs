@@ -3,7 +3,7 @@
 
 use std::collections::{BTreeMap, BTreeSet};
 
-use messages::{Content, Level, LogIndex, LogPosition, Message, NodeId, Payload, Round, Term};
+use messages::{Content, LogIndex, LogPosition, Message, NodeId, Payload, Round, Term};
 use servers::group::server::Event;
 use states::{Decision, Log, Replica, Role};
 
@@ -216,7 +216,7 @@ impl Received {
             .extend(handshake.filter(|(to, _)| is_heard(*to)).map(|(to, _)| (to, clock)));
         // A readmitted node is a new incarnation, which repeats nothing of the one that recovered.
         let is_over = std::mem::take(&mut self.is_answered) || self.was_recovering;
-        if is_over || replica.log().level() < Level::NINTH {
+        if is_over || config.is_plain_protocol() {
             self.introduced.clear();
         }
         let mut due = self.introduced.extract_if(.., |_, at| *at + config.heartbeat.0 <= clock);

@@ -47,7 +47,7 @@ named! {
         Change = "membership change",
         /// A planned takeover is requested.
         Takeover = "takeover",
-        /// The leader is asked to raise the level.
+        /// The level is raised. Nodes of an older program first restart together with this one.
         Raise = "upgrade",
         /// The leader is asked to remove the node, which may be down meanwhile.
         Remove = "removal",

@@ -21,7 +21,7 @@ fn replace(cluster: &mut Cluster) -> Node {
 
 /// Returns a cluster that has readmitted n3 through a fence at index 3, and n3's old process.
 fn replaced() -> (Cluster, Node) {
-    let mut cluster = serving(3, Level::ELEVENTH);
+    let mut cluster = serving(3, Level::NEWEST);
     let old = replace(&mut cluster);
     beat(&mut cluster, 1, ROUNDS);
     assert_counts_as(&cluster, 3);
@@ -79,7 +79,7 @@ fn an_old_directory_returns_through_a_fence_of_its_own() {
 
 #[test]
 fn a_directory_that_answers_is_not_displaced() {
-    let mut cluster = serving(3, Level::ELEVENTH);
+    let mut cluster = serving(3, Level::NEWEST);
     let mut other = replace(&mut cluster);
     for _ in 0..=2 * ROUNDS {
         cluster.input(1, Input::PeerDisconnected(N3));
@@ -92,7 +92,7 @@ fn a_directory_that_answers_is_not_displaced() {
 
 #[test]
 fn nobody_is_fenced_without_whom_there_is_no_quorum() {
-    let mut cluster = serving(3, Level::ELEVENTH);
+    let mut cluster = serving(3, Level::NEWEST);
     cluster.cut(3);
     beat(&mut cluster, 1, ROUNDS);
     let old = replace(&mut cluster);
@@ -115,7 +115,7 @@ fn one_process_recovers_twice() {
 
 #[test]
 fn a_late_first_start_is_no_emptied_directory() {
-    let config = states::Config { first_level: Level::ELEVENTH, ..states::Config::default() };
+    let config = states::Config { first_level: Level::NEWEST, ..states::Config::default() };
     let mut cluster = Cluster::with(3, config);
     cluster.cut(3);
     cluster.elect(1);
@@ -124,19 +124,6 @@ fn a_late_first_start_is_no_emptied_directory() {
     beat(&mut cluster, 1, 1);
     assert_counts_as(&cluster, 2);
     assert_eq!(replica(&mut cluster, 1).log().data_directory_emptied_at(N3), None);
-}
-
-#[test]
-fn a_readmission_begins_again_when_the_level_rises() {
-    let mut cluster = serving(3, Level::TENTH);
-    replace(&mut cluster);
-    cluster.cut(2);
-    beat(&mut cluster, 1, 1);
-    assert_eq!(cluster.node(3).log().len(), 3, "it holds the uncommitted no-op");
-    cluster.raise(1, Level::ELEVENTH);
-    cluster.heal();
-    beat(&mut cluster, 1, ROUNDS);
-    assert_counts_as(&cluster, 5);
 }
 
 #[test]

@@ -38,7 +38,7 @@ fn an_empty_node_that_has_seen_a_commit_elects_no_empty_node() {
 
 /// n1 and n2 have committed 3@1, and all have crashed. n2 has cut that entry, and n1 is away.
 fn after_cut() -> Cluster {
-    let mut cluster = serving(3, Level::ELEVENTH);
+    let mut cluster = serving(3, Level::NEWEST);
     cluster.cut(3);
     cluster.propose(1, 1, None);
     cluster.settle();
@@ -74,7 +74,7 @@ fn a_node_with_a_cut_tail_elects_no_shorter_log_than_it_has_heard_of() {
 
 #[test]
 fn a_node_with_a_cut_tail_waits_for_five_election_timeouts_at_most() {
-    let mut cluster = serving(3, Level::ELEVENTH);
+    let mut cluster = serving(3, Level::NEWEST);
     cluster.crash(1);
     restart_cut(&mut cluster);
     cluster.advance(Micros(1_500_000));
@@ -83,7 +83,7 @@ fn a_node_with_a_cut_tail_waits_for_five_election_timeouts_at_most() {
 
 #[test]
 fn a_cut_tail_delays_no_failover_once_the_node_has_caught_up() {
-    let mut cluster = serving(3, Level::ELEVENTH);
+    let mut cluster = serving(3, Level::NEWEST);
     restart_cut(&mut cluster);
     cluster.input(1, Input::PeerDisconnected(NodeId(2)));
     beat(&mut cluster, 1, 1);
@@ -115,7 +115,7 @@ fn a_node_halts_if_its_leader_has_committed_another_history() {
     ];
     for input in contradictions {
         for is_compacted in [false, true] {
-            let mut cluster = serving(3, Level::ELEVENTH);
+            let mut cluster = serving(3, Level::NEWEST);
             if is_compacted {
                 cluster.take_snapshot(2, None);
                 cluster.restart(2);
@@ -142,7 +142,7 @@ fn at_the_first_level_a_snapshot_of_a_committed_index_is_skipped() {
 
 #[test]
 fn a_late_heartbeat_halts_nobody() {
-    let mut cluster = serving(3, Level::ELEVENTH);
+    let mut cluster = serving(3, Level::NEWEST);
     let (_, _, late) = cluster.timeout(1).immediate_messages.remove(0);
     cluster.propose(1, 1, None);
     beat(&mut cluster, 1, 2);

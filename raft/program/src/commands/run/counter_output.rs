@@ -106,6 +106,7 @@ mod tests {
             log_bytes: 0,
             space: Space::Enough,
             usage: Usage::default(),
+            upgrade: None,
             wrong_clocks: Vec::new(),
             snapshot: None,
             peers: Vec::new(),

@@ -129,6 +129,7 @@ pub fn for_warning(warning: &TroubleStatus, evidence: &Evidence) -> String {
         ),
         "wrong-address" => format!("Correct cluster.members on node {node}, and restart it."),
         "own-address" => format!("Correct cluster.members on node {reporter}, and restart it."),
+        "level-too-low" => "Run `raft upgrade`, or restart all nodes with this version".to_owned(),
         "upgrade-waits" => format!(
             "Start node {node} with the application's new version, or remove it if it is gone for good."
         ),

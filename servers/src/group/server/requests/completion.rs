@@ -33,6 +33,9 @@ impl<M: StateMachine> Server<M> {
         }
         if let Requester::Client(token) = request.requester {
             let outcome = match request.stage {
+                RequestStage::Unplaced { .. } if self.follows_below_min_level() => {
+                    refused(&request, Outcome::Refused(NodeRefusal::LevelTooLow))
+                }
                 RequestStage::ReadAt(..) | RequestStage::Unplaced { .. }
                     if request.placement == Placement::Here && self.requests.led_by.is_some() =>
                 {
