@@ -55,8 +55,8 @@ fn what_is_no_master_is_named() {
     let mut spooling = follow(&sentinel.address, &cluster);
     spooling.arg("--spool").arg(cluster.folder().join("none"));
     assert_eq!(fails(&mut spooling, "--spool"), Some(73));
-    let older = Fake::start(|_| Some("-ERR unknown command 'RAFT.LINK'\r\n"));
-    fails(raft().args(["follow", &sentinel.address, "--at", &older.address]), "raft upgrade");
+    let other = Fake::start(|_| Some("-ERR unknown command 'RAFT.LINK'\r\n"));
+    fails(raft().args(["follow", &sentinel.address, "--at", &other.address]), "a Raft node?");
 }
 
 #[test]

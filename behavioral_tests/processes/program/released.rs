@@ -120,6 +120,36 @@ fn directories_of_released_versions_answer_as_they_did() {
     }
 }
 
+/// Clusters of these versions had no memory limit, and get one with the raise at their first start.
+#[test]
+#[ignore = "slow"]
+fn the_first_memory_limit_neither_evicts_old_keys_nor_stops_writes() {
+    let had_no_limit = |it: &PathBuf| it.ends_with("63a381b") || it.ends_with("d0e0c67");
+    let settings = [("0", "allkeys-lru"), ("1", "allkeys-lru"), ("1", "noeviction")];
+    for version in versions().into_iter().filter(had_no_limit) {
+        for (limit, policy) in settings {
+            let (ports, directory) = (Ports::claim(10).unwrap(), tempfile::tempdir().unwrap());
+            let (file, address) = (restore(&version, directory.path(), &ports), ports.address(0));
+            for _start in 0..2 {
+                let mut command = raft();
+                command.env("RAFT_MAXMEMORY", limit).env("RAFT_MAXMEMORY_POLICY", policy);
+                let mut node = Process::start(command.args(["serve", "--config"]).arg(&file));
+                let mut client = client(address, &mut node);
+                await_some("a limit", || (info(address).number("maxmemory") > 0).then_some(()));
+                assert_eq!(ask(&mut client, &["SET", "new", "1"]), Reply::Status("OK".into()));
+                assert_eq!(ask(&mut client, &["DEL", "new"]), Reply::Integer(1));
+                check_answers(&version, address);
+                let memory = info(address);
+                assert_eq!(
+                    (memory.number("evicted_keys"), memory.text("maxmemory_policy")),
+                    (0, policy)
+                );
+                node.kill();
+            }
+        }
+    }
+}
+
 #[test]
 #[ignore = "slow"]
 fn large_requests_need_a_file_without_the_old_limit() {

@@ -374,7 +374,7 @@ impl Hub {
         self.is_looking = false;
         self.looks += 1;
         let reply = node_requests::reply(outcome, 0);
-        // Below level 10 the reply is an error, which shows all the same that this node follows.
+        // Even an error shows that this node follows.
         let seen =
             reply.map(|reply| blocking_queries::sights(reply).map_or(0, |(revision, _)| revision));
         if seen.is_some_and(|revision| revision <= self.events.revision()) {

@@ -22,7 +22,7 @@ impl Rehearsal {
     /// Returns one that follows the rules of this level.
     pub fn at(level: Level) -> Rehearsal {
         let mut store = Store::new();
-        store.raise_level(level.clamp(Level::TENTH, Level::NEWEST));
+        store.raise_level(level.min(Level::NEWEST));
         Rehearsal { store, index: 0 }
     }
 

@@ -99,7 +99,8 @@ pub fn follow(request: FollowRequest) -> anyhow::Result<()> {
     {
         logging::say(&format!("warning: {EXPOSED}"));
     }
-    let level = Level(info(at, "raft")?.and_then(|it| it.number("raft_level")).unwrap_or(0));
+    let level = info(at, "raft")?.and_then(|it| it.number("raft_level")).map(Level);
+    let level = level.unwrap_or_default().max(Level::OLDEST_SERVED);
     let (report, link) = (Report::start(server), link.with_timeout(Duration::MAX));
     let mut follower = Follower { request, directory, report, link, level, status, begins: None };
     let Err(error) = follower.run(start);
@@ -289,8 +290,7 @@ impl Follower<'_> {
         loop {
             let is_all = spool.take(&mut piece)?;
             stream.rename(spool.reach().id);
-            stream.keeps_deleted =
-                self.level >= Level::ELEVENTH && spool.is_before_7.load(Ordering::Relaxed);
+            stream.keeps_deleted = spool.is_before_7.load(Ordering::Relaxed);
             let dropped = stream.dropped;
             stream.read(&piece, &mut feeder)?;
             // Dropped commands fill no item, so their positions would pile up.

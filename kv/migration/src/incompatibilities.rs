@@ -9,18 +9,12 @@ use crate::inventory;
 use crate::source_server::{Info, Server};
 
 /// Each warning, with the server and the first version that it is about.
-const OF_VERSIONS: [(&str, (u32, u32), &str); 4] = [
+const OF_VERSIONS: [(&str, (u32, u32), &str); 3] = [
     (
         "Redis",
         (8, 2),
         "Trimming by MINID ~ with DELREF or ACKED may not be replicated, in which case raft switch \
          reports a difference. Trim without ~.",
-    ),
-    (
-        "Redis",
-        (8, 2),
-        "Below level 13, clients cannot use XNACK, INCREX and the stream option CLAIM after the \
-         switch. Below level 12, they also cannot use XDELEX, XACKDEL, KEEPREF, DELREF and ACKED.",
     ),
     (
         "Redis",

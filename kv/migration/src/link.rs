@@ -83,9 +83,7 @@ pub fn is_passing(reply: &Reply) -> bool {
 fn refusal(error: &str) -> Error {
     Error::Refused(match error.strip_prefix("ERR ") {
         Some(text) if text.starts_with("unknown command") => {
-            "the cluster does not support RAFT.LINK: install this version on all nodes, then run \
-             `raft upgrade`"
-                .to_owned()
+            "the server at --at does not support RAFT.LINK; is it a Raft node?".to_owned()
         }
         text => login::explained(text.unwrap_or(error)),
     })

@@ -99,15 +99,7 @@ impl Plan<'_> {
         let Some(level) = info.number("raft_level") else {
             bail!("{} is not a Raft node; --at must specify the cluster", self.node.address());
         };
-        if level < Level::TENTH.0 {
-            self.obstacles.push(format!("The cluster is at level {level}; run raft upgrade."));
-            return Ok(());
-        }
-        self.level = Level(level);
-        if self.level < Level::ELEVENTH {
-            let text = "some writes of the source would break the link; run raft upgrade first";
-            self.warnings.push(format!("The cluster is at level {level}, at which {text}."));
-        }
+        self.level = Level(level).max(Level::OLDEST_SERVED);
         let (status, keys) =
             (Link::new(ours.cluster()?).status()?, inventory::count_keys(&mut self.node)?);
         let FollowRequest { server, replace, .. } = self.request;

@@ -63,7 +63,7 @@ use latency::Unseen;
 use read_ahead::Ahead;
 use requests::Pipeline;
 use size_limit::SizeLimit;
-use submission::{NEEDS_LEVEL, Submission};
+use submission::Submission;
 
 /// Limit of the read-ahead buffer while the client is not reading its replies or is blocked, in
 /// bytes. While replies are being written, the size limit of a transaction applies if it is larger.
@@ -208,10 +208,7 @@ impl<B: Backend> Connection<B> {
                     self.submit_with_optional_merging(batch, shares || self.may_divide()).await?,
                 ),
                 Submission::NotNeeded => None,
-                Submission::Special(special) => match self.submit_special(special).await? {
-                    None => return self.refuse_with_error_and_close(NEEDS_LEVEL).await,
-                    outcome => outcome,
-                },
+                Submission::Special(special) => Some(self.submit_special(special).await?),
             };
             if shares && self.is_crowded_out(outcome.as_ref()) {
                 outcome = Box::pin(self.submit_again()).await?;

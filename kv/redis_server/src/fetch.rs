@@ -75,8 +75,6 @@ pub struct Fetched {
     /// The cluster's parameters, if a leader has confirmed them.
     pub gauge: Option<Gauge>,
     pub new_limit: Option<Outcome>,
-    /// Whether the cluster's level is too low for a new limit.
-    pub lacks_level: bool,
     pub backup: Option<Begun>,
     pub part: Option<Part>,
     /// The error says why the write could not be placed in the log.

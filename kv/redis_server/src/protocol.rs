@@ -2,13 +2,10 @@
 
 use std::fmt;
 
-use messages::Level;
 use store::reply;
 
-/// Returns the version of Redis whose commands a cluster has at a level. Clients choose theirs by it.
-pub fn redis_version(level: Level) -> &'static str {
-    if level >= Level::TENTH { "7.4.7" } else { "7.0.15" }
-}
+/// The version of Redis whose commands a cluster has. Clients choose theirs by it.
+pub const REDIS_VERSION: &str = "7.4.7";
 
 /// Version of RESP that a connection uses.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]

@@ -15,7 +15,7 @@ use crate::protocol::Protocol;
 use crate::server::RedisServer;
 
 const LEVEL_TOO_LOW: &str =
-    "ERR unknown command or database at this cluster's level; not applied: run `raft upgrade`";
+    "ERR unknown command at this cluster's level; not applied: run `raft upgrade`";
 
 /// Replies of a batch, one for each of its operations.
 pub struct Replies<'a> {

@@ -36,9 +36,6 @@ pub enum Slot {
     Said(&'static [u8]),
     /// The store, for `WATCH`. The batch's next reply contains the versions of the keys.
     Watch,
-    /// The store, for a `SELECT` while this node does not know that the cluster has databases. The
-    /// batch's next reply tells.
-    Select,
     /// The next transaction, for `EXEC`. It uses the batch's next reply if the store has a part in
     /// it.
     Exec,
@@ -56,7 +53,6 @@ impl Slot {
             Slot::Once(Once::Do { .. }) => "raft.do",
             Slot::Once(Once::Outcome { .. }) => "raft.outcome",
             Slot::Watch => "watch",
-            Slot::Select => "select",
             Slot::Exec => "exec",
             Slot::Invalid | Slot::Denied { .. } | Slot::Said(_) => return None,
         })

@@ -27,7 +27,7 @@ use tokio::time::Instant;
 use crate::backend::Backend;
 use crate::client_quota::ClientPermit;
 use crate::parser::{Parser, Progress};
-use crate::protocol::{Protocol, redis_version};
+use crate::protocol::{Protocol, REDIS_VERSION};
 use crate::server::topology::{Topology, redis_id};
 use crate::server::{ACCEPT_PAUSE, RedisServer};
 use addresses::Addresses;
@@ -177,7 +177,6 @@ impl<B: Backend> Sentinel<B> {
             topology,
             addresses: &self.addresses,
             epoch: status.term,
-            level: status.level,
             down_after,
             protocol,
         }
@@ -300,7 +299,7 @@ impl<B: Backend> Talk<B> {
                 arguments.next();
             }
         }
-        let version = redis_version(self.sentinel.backend.status().level);
+        let version = REDIS_VERSION;
         let (out, protocol) = (&mut self.out, self.protocol);
         protocol.put_map(6, out);
         for (name, value) in [("server", "redis"), ("version", version)] {

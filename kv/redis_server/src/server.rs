@@ -32,7 +32,7 @@ use admin::server::commands::{self, View};
 use admin::server::record::ClientLatency;
 use config::ClientMode;
 use hub::Hub;
-use messages::{Contact, NodeId};
+use messages::{Contact, Level, NodeId};
 use servers::group::api::{Batch, Outcome, PeerStatus, Status, Trouble};
 use servers::monitoring::failure_detector::Presence;
 use servers::net::socket::Socket;
@@ -219,6 +219,13 @@ impl RedisServer {
     #[must_use]
     pub fn on_host(self, host: VoterReport) -> RedisServer {
         self.memory.host.set(Some(host));
+        self
+    }
+
+    /// Tells the server the level at which its data directory was created.
+    #[must_use]
+    pub fn created_at(self, level: Level) -> RedisServer {
+        self.memory.predates_limits.set(level < Level::TENTH);
         self
     }
 

@@ -4,7 +4,7 @@ use std::net::TcpStream;
 
 use redis_server::replies::{body, parts};
 
-use crate::resp_server::{Client, Open, open_upgraded, pipeline};
+use crate::resp_server::{Client, Open, open, pipeline};
 use crate::waiting::{await_sleepers, next};
 
 fn text(reply: &[u8]) -> String {
@@ -31,7 +31,7 @@ fn run(client: &mut Client<TcpStream>, line: &str) {
 }
 
 fn with_feed(size: &str) -> (Open, Client<TcpStream>, String) {
-    let server = open_upgraded();
+    let server = open(|_| {});
     let mut client = server.connect();
     assert!(client.text("raft.changes $").contains("CONFIG SET changes-max-bytes"));
     assert_eq!(client.text(&format!("config set changes-max-bytes {size}")), "+OK\r\n");

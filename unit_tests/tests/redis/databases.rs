@@ -60,24 +60,10 @@ fn a_transaction_selects_only_if_it_is_executed() {
 }
 
 #[test]
-fn before_an_upgrade_nothing_new_takes_effect_and_the_error_says_what_to_do() {
-    let server = open_at(Level::FIRST, |_| {});
-    assert_eq!(replies(&server, "set a 1; select 1"), "+OK -ERR DB index is out of range");
-    for sent in ["select 1; flushdb", "unlink a", "scan 0", "multi; del a; hset h f v; exec"] {
-        let replied = replies(&server, sent);
-        assert!(replied.ends_with("not applied: run `raft upgrade`"), "{sent}: {replied}");
-        assert_eq!(replies(&server, "exists a"), ":1", "{sent}");
-    }
-}
-
-#[test]
-fn at_level_9_a_transaction_with_a_newer_request_has_no_effect() {
-    let server = open_at(Level::NINTH, |_| {});
-    for newer in ["zrank z a withscore", "zrevrank z a withscore", "hpersist h fields 1 f"] {
-        let replied = replies(&server, &format!("multi; set a 1; {newer}; exec; exists a"));
-        assert!(replied.ends_with("run `raft upgrade` :0"), "{newer}: {replied}");
-    }
-    assert!(replies(&server, "multi; set a 1; zrank z a; exec; exists a").ends_with("$-1 :1"));
+fn a_transaction_with_a_command_of_a_higher_level_has_no_effect() {
+    let server = open_at(Level::TWELFTH, |_| {});
+    let replied = replies(&server, "multi; set a 1; increx n; exec; exists a");
+    assert!(replied.ends_with("not applied: run `raft upgrade` :0"), "{replied}");
 }
 
 #[test]

@@ -1,6 +1,6 @@
 //! `MONITOR`.
 
-use crate::resp_server::{open, open_upgraded, pipeline, request};
+use crate::resp_server::{open, pipeline, request};
 use crate::waiting::next;
 
 #[test]
@@ -55,7 +55,7 @@ fn a_monitor_that_never_reads_is_closed() {
 
 #[test]
 fn it_shows_the_calls_of_scripts_and_the_end_of_an_aborted_transaction() {
-    let server = open_upgraded();
+    let server = open(|_| {});
     let [mut monitor, mut client] = [(); 2].map(|()| server.connect());
     monitor.call("monitor");
     client.send(&pipeline(

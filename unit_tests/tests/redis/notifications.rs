@@ -3,12 +3,11 @@
 use std::io::{Read, Write};
 use std::time::{Duration, Instant};
 
-use messages::Level;
 use store::rows;
 
 use crate::examples::DATA;
 use crate::redis::{ANSWERED_AS_IN_7_4, Redis};
-use crate::resp_server::{Client, Random, open_at, open_upgraded, pipeline, request};
+use crate::resp_server::{Client, Random, open, pipeline, request};
 use crate::waiting::next;
 
 /// A client that writes, and one that hears all channels.
@@ -66,7 +65,7 @@ const EDGES: &str = "lpop m; rpop l 9; ltrim l 1 0; lrem l 0 2; lrem l 0 77; lmo
 #[test]
 #[ignore = "needs redis-server; .ci/run installs it and runs this"]
 fn events_have_the_names_and_the_order_of_redis() {
-    let (mut redis, server, mut random) = (Redis::start(), open_upgraded(), Random(1));
+    let (mut redis, server, mut random) = (Redis::start(), open(|_| {}), Random(1));
     let mut theirs = Pair::new([redis.connect(), redis.connect()], "KEAn");
     let mut ours = Pair::new([server.connect(), server.connect()], "KEAn");
     let mut cases = Vec::from_iter(EDGES.lines().map(|line| pipeline(&line.replace(';', "\n"))));
@@ -145,13 +144,13 @@ pub fn tell_of_newer_commands(clients: [Client<impl Read + Write>; 2]) {
 
 #[test]
 fn fields_that_expire_and_the_other_newer_commands_are_told() {
-    let server = open_upgraded();
+    let server = open(|_| {});
     tell_of_newer_commands([server.connect(), server.connect()]);
 }
 
 #[test]
 fn only_the_chosen_classes_and_channels_are_told() {
-    let server = open_upgraded();
+    let server = open(|_| {});
     let mut pair = Pair::new([server.connect(), server.connect()], "Kl");
     assert_eq!(
         pair.hear_line("set a 1; rpush l 1; lpop l"),
@@ -169,7 +168,7 @@ fn only_the_chosen_classes_and_channels_are_told() {
 
 #[test]
 fn a_key_that_expires_or_is_evicted_is_told_once() {
-    let server = open_upgraded();
+    let server = open(|_| {});
     let mut pair = Pair::new([server.connect(), server.connect()], "Exe");
     let mut heard = pair.hear_line("set a 1 px 1");
     while heard.is_empty() {
@@ -184,7 +183,7 @@ fn a_key_that_expires_or_is_evicted_is_told_once() {
 
 #[test]
 fn a_script_that_is_rolled_back_has_told_nothing() {
-    let server = open_upgraded();
+    let server = open(|_| {});
     let mut pair = Pair::new([server.connect(), server.connect()], "EA");
     let script = "eval redis.call('set','lost',1)redis.call('publish','c',1)redis.call('del','a')string.rep('x',2^31-1) 0";
     assert_eq!(pair.hear_line(&format!("set a 1; {script}; set b 1")), "set a, set b");
@@ -192,7 +191,7 @@ fn a_script_that_is_rolled_back_has_told_nothing() {
 
 #[test]
 fn a_pattern_that_would_stall_the_node_loses_its_subscriber() {
-    let server = open_upgraded();
+    let server = open(|_| {});
     let (mut pair, mut greedy) =
         (Pair::new([server.connect(), server.connect()], "K$"), server.connect());
     greedy.call(&format!("psubscribe *{}b", "a".repeat(100_000)));
@@ -202,7 +201,7 @@ fn a_pattern_that_would_stall_the_node_loses_its_subscriber() {
 
 #[test]
 fn many_patterns_and_many_events_end_only_those_who_listen_for_keys() {
-    let server = open_upgraded();
+    let server = open(|_| {});
     let [mut writer, mut greedy, mut other] = [(); 3].map(|()| server.connect());
     assert_eq!(writer.text("config set notify-keyspace-events K$"), "+OK\r\n");
     greedy.call(&format!("psubscribe *{}b", "a".repeat(1000)));
@@ -212,12 +211,4 @@ fn many_patterns_and_many_events_end_only_those_who_listen_for_keys() {
     assert_eq!(greedy.rest_or_reset(), b"");
     writer.call("publish news 1");
     assert!(next(&mut other).contains("pmessage"));
-}
-
-#[test]
-fn below_level_10_they_can_only_be_left_off() {
-    let server = open_at(Level::NINTH, |_| {});
-    let mut client = server.connect();
-    assert_eq!(client.text("config set notify-keyspace-events "), "+OK\r\n");
-    assert!(client.text("config set notify-keyspace-events KEA").contains("raft upgrade"));
 }

@@ -361,11 +361,12 @@ fn each_command_is_answered_as_by_redis() {
     }
 }
 
-/// Like [`compare`], but after `HELLO 3`, whose reply contains the connection's number.
+/// Like [`compare`], but after `HELLO 3`, whose reply has the server's version and the connection's
+/// number.
 fn compare_resp3(redis: &mut Redis, ours: &Open, requests: &[Vec<u8>], pipelined: usize) {
     let (mut theirs, mut own) = (redis.connect(), ours.connect());
     let hello = |reply: Vec<u8>| {
-        let text = String::from_utf8(reply).expect("text");
+        let text = String::from_utf8(reply).expect("text").replace("$6\r\n7.0.15", "$5\r\n7.4.7");
         let (before, after) = text.split_once("$2\r\nid\r\n:").expect("an id").to_owned();
         let after = after.trim_start_matches(|letter: char| letter.is_ascii_digit());
         format!("{before}id{after}")

@@ -3,11 +3,11 @@
 use std::io::{Read, Write};
 use std::time::{Duration, Instant};
 
-use messages::{Level, LogPosition};
+use messages::LogPosition;
 use servers::group::api::{NoSnapshot, Outcome, Snapshot};
 use states::Time;
 
-use crate::resp_server::{Open, clock, open, open_at, pipeline, request};
+use crate::resp_server::{Open, clock, open, pipeline, request};
 
 /// The replies to a pipeline, with `|` for each end of a line.
 fn replies(
@@ -399,7 +399,7 @@ fn info_says_what_is_so() {
     let address = format!("raft_leader_address:127.0.0.1:{}", server.port);
     for line in [
         "# Server",
-        "redis_version:7.0.15",
+        "redis_version:7.4.7",
         "redis_mode:standalone",
         "arch_bits:64",
         "loading:0",
@@ -533,30 +533,10 @@ fn a_server_that_stops_answers_what_is_in_flight() {
 }
 
 #[test]
-fn long_requests_and_strings_need_their_level() {
-    for (level, mebibytes, expected) in [
-        (1, 4, "+OK"),
-        (1, 5, "-ERR string exceeds maximum allowed size"),
-        (1, 8, "-ERR a request of more than 7 MiB needs level 9"),
-        (9, 15, "+OK"),
-    ] {
-        let server = crate::resp_server::open_at(messages::Level(level), |settings| {
-            settings.max_request = 16 << 20
-        });
-        let (mut client, length) = (server.connect(), mebibytes << 20);
-        let value = "x".repeat(length);
-        client.send(
-            format!("*3\r\n$3\r\nset\r\n$1\r\na\r\n${length}\r\n{value}\r\nquit\r\n").as_bytes(),
-        );
-        let replies = String::from_utf8(client.rest()).unwrap();
-        assert!(replies.starts_with(expected), "level {level}, {mebibytes} MiB: {replies}");
-    }
-}
-
-#[test]
-fn below_level_10_the_policy_can_be_set_only_to_its_value() {
-    let server = open_at(Level::NINTH, |_| {});
-    let mut client = server.connect();
-    assert_eq!(client.call("config set maxmemory-policy NOEVICTION"), b"+OK\r\n");
-    assert!(client.call("config set maxmemory-policy allkeys-lru").starts_with(b"-ERR"));
+fn a_long_request_is_served_although_the_node_still_publishes_a_low_level() {
+    let server = open(|settings| settings.max_request = 16 << 20);
+    let (mut client, value) = (server.connect(), "x".repeat(15 << 20));
+    client.send(&crate::resp_server::request(&["set", "a", &value]));
+    client.send(b"quit\r\n");
+    assert_eq!(client.rest(), b"+OK\r\n+OK\r\n");
 }

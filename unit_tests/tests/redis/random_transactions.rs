@@ -40,9 +40,10 @@ impl Both {
     }
 }
 
-/// A reply as text, without the connection's number that each reply to `HELLO` contains.
+/// A reply as text, without what differs in each reply to `HELLO`: the server's version and the
+/// connection's number.
 fn shown(reply: Vec<u8>) -> String {
-    let text = reply.escape_ascii().to_string();
+    let text = reply.escape_ascii().to_string().replace(r"$6\r\n7.0.15", r"$5\r\n7.4.7");
     let mut parts = text.split("\\r\\nid\\r\\n:");
     let first = parts.next().expect("one at least").to_owned();
     parts.fold(first, |text, part| text + part.trim_start_matches(|end: char| end.is_ascii_digit()))

@@ -1,9 +1,7 @@
 //! The handshake of a Redis that wants to be a replica. `behavioral_tests/processes/moving` has the
 //! links of real ones.
 
-use messages::Level;
-
-use crate::resp_server::{open, open_at, pipeline};
+use crate::resp_server::{open, pipeline};
 
 #[test]
 fn the_copy_is_in_the_format_that_the_replica_or_the_operator_names() {
@@ -24,8 +22,8 @@ fn the_copy_is_in_the_format_that_the_replica_or_the_operator_names() {
 }
 
 #[test]
-fn a_wrong_handshake_and_a_low_level_are_refused() {
-    let server = open_at(Level::NINTH, |_| {});
+fn a_wrong_handshake_is_refused() {
+    let server = open(|_| {});
     let mut client = server.connect();
     for (request, error) in [
         ("replconf listening-port 70000", "not an integer"),
@@ -33,7 +31,6 @@ fn a_wrong_handshake_and_a_low_level_are_refused() {
         ("replconf rdb-filter-only functions", "Unrecognized REPLCONF option"),
         ("config set replica-target memcached-1", "expected redis-6.2 or later"),
         ("config set replica-drop-unsupported 1", "'yes' or 'no'"),
-        ("psync ? -1", "run `raft upgrade`"),
     ] {
         let reply = client.text(request);
         assert!(reply.starts_with("-ERR") && reply.contains(error), "{request}: {reply}");

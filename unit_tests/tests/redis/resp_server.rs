@@ -57,8 +57,6 @@ pub struct Script {
     pub hold: Semaphore,
     /// Batches without commands are refused.
     pub is_deaf: AtomicBool,
-    /// The level that the status shows.
-    pub level: Mutex<Level>,
 }
 
 /// A batch as the store received it.
@@ -154,7 +152,8 @@ impl Backend for Fake {
             usage: usage(),
             upgrade: None,
             wrong_clocks: Vec::new(),
-            level: *self.script.level.lock().unwrap(),
+            // As at a node that is starting. The server must not serve by the rules of this level.
+            level: Level::FIRST,
         }
     }
 
@@ -249,13 +248,6 @@ pub fn open(adjust: impl FnOnce(&mut Settings)) -> Open {
     open_at(Level::NEWEST, adjust)
 }
 
-/// Starts a server that knows that its store has the newest level.
-pub fn open_upgraded() -> Open {
-    let server = open(|_| {});
-    *server.script.level.lock().unwrap() = Level::NEWEST;
-    server
-}
-
 /// Like [`open`], with a store at this level.
 pub fn open_at(level: Level, adjust: impl FnOnce(&mut Settings)) -> Open {
     servers::os::raise_low_file_limit();
@@ -292,7 +284,6 @@ pub fn open_at(level: Level, adjust: impl FnOnce(&mut Settings)) -> Open {
         batches: Mutex::default(),
         hold: Semaphore::new(0),
         is_deaf: AtomicBool::new(false),
-        level: Mutex::new(Level::FIRST),
     });
     let (stop, stopped) = oneshot::channel();
     let (led, leaders) = unbounded_channel();

@@ -161,14 +161,3 @@ fn libraries_move_from_redis_and_back() {
         assert_eq!([theirs.call(call), ours.call(call)], [b":7\r\n"; 2]);
     }
 }
-
-#[test]
-fn a_cluster_that_is_not_upgraded_has_only_function_flush() {
-    let server = open_at(Level::FIRST, |_| {});
-    let mut client = server.connect();
-    assert_eq!(client.call("function flush"), b"+OK\r\n");
-    assert!(client.text("function list").contains("raft upgrade"));
-    for line in ["eval return 0", "eval_ro return 0", "script exists a", "fcall f 0"] {
-        assert!(client.call(line).starts_with(b"-ERR unknown command"), "{line}");
-    }
-}

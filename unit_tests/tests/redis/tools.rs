@@ -3,11 +3,10 @@
 use std::net::TcpStream;
 use std::time::Duration;
 
-use messages::Level;
 use states::Micros;
 
 use crate::redis::Redis;
-use crate::resp_server::{Client, Open, clock, open, open_at, pipeline};
+use crate::resp_server::{Client, Open, clock, open, pipeline};
 use crate::users::{talk, with_ann};
 
 /// Checks that the reply to a request has all these parts. A blank stands for a line end.
@@ -186,11 +185,10 @@ fn requests_without_replies_are_executed() {
 
 #[test]
 fn parameters_are_set_for_the_node_wholly_or_not_at_all() {
-    let server = open_at(Level::NINTH, |_| {});
+    let server = open(|_| {});
     talk(
         &mut server.connect(),
         "config set hash-max-ziplist-value 1kb => +OK
-         config set hash-max-ziplist-value 5 maxmemory 1 => -ERR CONFIG SET failed - the memory limit needs level 10: run `raft upgrade`
          config set hash-max-ziplist-value 5 requirepass x => -ERR Unknown option or number of arguments for CONFIG SET - 'requirepass'",
     );
     tells(&mut server.connect(), "config get hash-max-listpack-value", &["$4 1024 "]);
@@ -198,7 +196,7 @@ fn parameters_are_set_for_the_node_wholly_or_not_at_all() {
 
 #[test]
 fn parameters_take_the_units_of_configuration_files() {
-    let server = open_at(Level::NINTH, |_| {});
+    let server = open(|_| {});
     for (name, given, value) in [
         ("hash-max-listpack-value", "0.5MiB", "524288"),
         ("timeout", "1.5d", "129600"),

@@ -3,7 +3,7 @@
 use std::io::{Read, Write};
 
 use crate::redis::Redis;
-use crate::resp_server::{Client, open, open_upgraded, pipeline};
+use crate::resp_server::{Client, open, pipeline};
 use crate::waiting::next;
 
 /// Each line is a client, its requests, and all that each client gets until the next line, as Redis
@@ -83,7 +83,7 @@ fn talk(mut clients: [Client<impl Read + Write>; 3]) {
 
 #[test]
 fn each_mode_tells_of_the_keys_that_it_tracks() {
-    let server = open_upgraded();
+    let server = open(|_| {});
     talk([(); 3].map(|()| server.connect()));
 }
 
@@ -144,7 +144,7 @@ fn a_broadcast_names_only_keys_that_the_user_may_read_and_a_transaction_cannot_b
 
 #[test]
 fn the_keys_that_a_script_reads_are_tracked_whatever_it_declares() {
-    let server = open_upgraded();
+    let server = open(|_| {});
     let [mut cache, mut writer] = [(); 2].map(|()| server.connect());
     cache.call("hello 3");
     cache.call("client tracking on optin");

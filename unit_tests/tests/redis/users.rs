@@ -89,7 +89,7 @@ fn without_the_password_no_command_is_executed() {
         "auth default other => -WRONGPASS invalid username-password pair or user is disabled.
          hello 3 auth default Secret => -WRONGPASS invalid username-password pair or user is disabled.
          get a => -NOAUTH Authentication required.
-         hello 3 auth default secret => %7 $6 server $5 redis $7 version $6 7.0.15 $5 proto :3 $2 id :1 $4 mode $10 standalone $4 role $6 master $7 modules *0
+         hello 3 auth default secret => %7 $6 server $5 redis $7 version $5 7.4.7 $5 proto :3 $2 id :1 $4 mode $10 standalone $4 role $6 master $7 modules *0
          auth other => -WRONGPASS invalid username-password pair or user is disabled.
          set a 1 => +OK",
     );

@@ -90,17 +90,6 @@ fn bad_time_outs_and_other_types_get_the_words_of_redis() {
     ] {
         assert!(client.text(request).starts_with(error), "{request}");
     }
-    assert!(open_at(Level::NINTH, |_| {}).connect().text("blpop q 0").contains("raft upgrade"));
-}
-
-#[test]
-fn below_level_10_a_transaction_with_a_stream_has_no_effect() {
-    let server = open_at(Level::NINTH, |_| {});
-    let mut client = server.connect();
-    client.send(&pipeline("multi \n select 1 \n rpush l 1 \n xadd x * f v \n exec"));
-    assert!([(); 5].map(|()| next(&mut client))[4].contains("raft upgrade"));
-    client.call("select 1");
-    assert_eq!(client.text("llen l"), ":0\r\n");
 }
 
 #[test]
@@ -293,13 +282,6 @@ fn pipelined_subscriptions_share_an_entry_and_keep_their_replies() {
         assert!(next(&mut client).ends_with(end), "{end}");
     }
     assert_eq!(entries(&server), 1);
-
-    let old = open_at(Level::NINTH, |_| {});
-    let mut client = old.connect();
-    client.send(&pipeline("subscribe a \n subscribe b \n ping"));
-    for part in ["raft upgrade", "raft upgrade", "+PONG"] {
-        assert!(next(&mut client).contains(part), "{part}");
-    }
 }
 
 #[test]

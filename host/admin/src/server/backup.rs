@@ -81,10 +81,6 @@ impl Admin {
         if let Some(refusal) = self.refusal_of_witness() {
             return (None, Reply::Error(refusal));
         }
-        if self.lacks_read_index() {
-            let text = "ERR no backup: below level 9, ask the leader; or run `raft upgrade`";
-            return (None, Reply::Error(text.into()));
-        }
         if !self.catch_up().await {
             let text = "TRYAGAIN no backup: no leader for this node to catch up with; ask another";
             return (None, Reply::Error(text.into()));

@@ -80,7 +80,7 @@ impl Monitored for Admin {
 
     async fn read(&self) -> bool {
         let is_led = self.mailbox.published().leadership().borrow().leader.is_some();
-        is_led && (self.lacks_read_index() || self.catch_up().await)
+        is_led && self.catch_up().await
     }
 
     fn is_stopping(&self) -> bool {

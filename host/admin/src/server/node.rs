@@ -346,14 +346,6 @@ impl Admin {
         Present { status, limits, obstacle: None }
     }
 
-    /// Returns whether this node follows at a level that cannot tell it how far to catch up.
-    pub(crate) fn lacks_read_index(&self) -> bool {
-        let status = self.mailbox.published().status();
-        status.leader.is_some_and(|leader| leader != status.id)
-            && commands::has_data(&status)
-            && status.level < Level::NINTH
-    }
-
     /// Waits until this node has applied all that was acknowledged before the call. Returns false if
     /// that takes longer than a request may.
     pub async fn catch_up(&self) -> bool {

@@ -1,18 +1,17 @@
-//! Keeps the cluster's memory limit up, from level 10 on: tells the log this node's memory and what
-//! it has read, and changes the limit. Must never add to the log while nothing changes.
+//! Keeps the cluster's memory limit up: tells the log this node's memory and what it has read,
+//! and changes the limit. Must never add to the log while nothing changes.
 
 use std::rc::Rc;
 use std::time::Duration;
 
 use bytes::Bytes;
-use messages::{Level, Operation};
+use console::units::rounded_size;
+use messages::Operation;
 use servers::group::api::{ANY_STALENESS, Batch, Outcome, Status};
 use servers::os::lazy_timer;
 use states::{Micros, Role};
-use store::arguments;
-use store::capacity::Capacity;
+use store::capacity::{Capacity, Setting};
 use store::memory_commands::{self, Gauge};
-use store::scope::{self, Scope};
 
 use crate::backend::Backend;
 use crate::server::RedisServer;
@@ -57,31 +56,13 @@ pub async fn look(server: &RedisServer, backend: &impl Backend) {
 /// Reads the gauge linearizably. Returns `None` if no leader is known, or it does not answer.
 pub async fn current(server: &RedisServer, backend: &impl Backend) -> Option<Gauge> {
     backend.status().leader?;
-    let reply = ask(memory_commands::GAUGE, None, server, backend).await?;
-    // A leader whose program is below level 10 does not know the query, and has nothing set.
-    Some(Gauge::decode(&reply).unwrap_or_default())
+    Gauge::decode(&ask(memory_commands::GAUGE, None, server, backend).await?)
 }
 
-/// Changes the limit, or other parameters of the whole cluster, in one entry. Returns `None` if the
-/// cluster is below level 10. Asks the leader for that, since this node may only be behind.
-pub async fn set(
-    commands: Vec<Vec<u8>>,
-    server: &RedisServer,
-    backend: &impl Backend,
-) -> Option<Outcome> {
-    if backend.status().level < Level::TENTH {
-        let scope = Scope { level: Level::TENTH, ..Scope::default() };
-        let question = scope.around(&arguments::encode([&b"dbsize"[..]]));
-        match submit(Operation::Query(question.into()), None, server, backend).await {
-            Outcome::Done { replies, .. } if scope::is_unknown(&replies[0]) => return None,
-            Outcome::Done { .. } => {}
-            unanswered => return Some(unanswered),
-        }
-    }
+/// Changes the limit, or other parameters of the whole cluster, in one entry.
+pub async fn set(commands: Vec<Vec<u8>>, server: &RedisServer, backend: &impl Backend) -> Outcome {
     let operations = commands.into_iter().map(|each| Operation::Command(each.into())).collect();
-    Some(
-        backend.submit(Batch { arrived: (server.settings.clock)(), operations, stale: None }).await,
-    )
+    backend.submit(Batch { arrived: (server.settings.clock)(), operations, stale: None }).await
 }
 
 /// Does all that until the server stops. Must run where local tasks can be spawned.
@@ -93,7 +74,7 @@ pub async fn keep_memory_limit<B: Backend>(server: Rc<RedisServer>, backend: Rc<
         let (status, Gauge { capacity, .. }) = (backend.status(), server.memory.gauge());
         server.memory.note_shortfall(status.id, (server.settings.clock)());
         let follows_reads = capacity.policy().follows_reads();
-        if status.level >= Level::TENTH && status.leader.is_some() {
+        if status.leader.is_some() {
             let news = match own_news(server, backend, &status, is_replacement).await {
                 None => own_memory(server, backend, &status).await,
                 news => news,
@@ -112,7 +93,7 @@ pub async fn keep_memory_limit<B: Backend>(server: Rc<RedisServer>, backend: Rc<
                 submit(Operation::Command(command), None, server, backend).await;
             }
         }
-        let is_untold = status.level >= Level::TENTH && capacity.limit().is_none();
+        let is_untold = status.leader.is_some() && capacity.limit().is_none();
         let is_eager = follows_reads || is_untold || !capacity.pressed.is_empty();
         tokio::select! {
             biased;
@@ -140,6 +121,19 @@ async fn own_news(
     }
     // A node that catches up holds only a part of the data.
     let Gauge { capacity, used, .. } = current(server, backend).await.filter(is_due)?;
+    // A `maxmemory` had no effect before level 10. The leader leaves that level unasked, which must
+    // neither evict keys nor stop writes. What is set here takes precedence over a node's first report.
+    if server.memory.predates_limits.get()
+        && (capacity.limit(), capacity.setting.bytes) == (None, None)
+        && let Some(bytes) = own.and_then(|host| host.configured.bytes).filter(|it| *it <= used)
+    {
+        let [limit, used] = [bytes, used].map(rounded_size);
+        log::warn!(
+            "maxmemory ({limit}) is not applied, because the cluster already held {used} when its \
+             upgrade introduced the limit. To apply it anyway, use CONFIG SET maxmemory"
+        );
+        return Some(memory_commands::set(Setting { bytes: Some(0), policy: None }));
+    }
     // Another host's `maxmemory` is no edit. Once the log has forgotten the old host, this one counts
     // as a new node, also after a restart.
     let is_too_small = |host| is_replacement && capacity.lowered_limit(node, host, used).is_some();
@@ -155,7 +149,7 @@ async fn own_memory(
 ) -> Option<Vec<u8>> {
     let memory = Some(server.memory.host.get()?.memory);
     let is_due = |gauge: &Gauge| gauge.capacity.memory_of(status.id) != memory;
-    let may_tell = status.level >= Level::ELEVENTH && status.membership.is_member(status.id);
+    let may_tell = status.membership.is_member(status.id);
     (may_tell && is_due(&server.memory.gauge()) && is_due(&current(server, backend).await?))
         .then(|| memory_commands::tell_memory(status.id, memory))
 }
@@ -165,7 +159,7 @@ async fn own_memory(
 fn pressure(server: &RedisServer, status: &Status, capacity: &Capacity) -> Option<Vec<u8>> {
     let is_voter = |node| status.membership.is_voter(node);
     let is_short = server.is_short_of_memory() && is_voter(status.id);
-    if status.level >= Level::ELEVENTH && is_short != capacity.pressed.contains(&status.id) {
+    if is_short != capacity.pressed.contains(&status.id) {
         return Some(memory_commands::pressure(status.id, is_short));
     }
     let is_heard = |node| node == status.id || server.heard(&status.peers).any(|it| it.id == node);

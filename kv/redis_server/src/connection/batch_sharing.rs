@@ -32,7 +32,7 @@ impl Kind {
             Slot::Exec => transaction.filter(|each| each.asks()).map(|each| store(each.writes())),
             Slot::Once(Once::Close(_)) => Some(Kind::Close),
             Slot::Once(_) => Some(Kind::Once),
-            Slot::Watch | Slot::Select => Some(Kind::Read),
+            Slot::Watch => Some(Kind::Read),
             Slot::Own(_) | Slot::Invalid | Slot::Denied { .. } | Slot::Said(_) => None,
         }
     }

@@ -1,4 +1,4 @@
-//! Retries a write that fits only once more keys are evicted. From level 13 on, that happens only
+//! Retries a write that fits only once more keys are evicted. That happens only
 //! after a single request has added more than 17 MiB. The client is slowed down by ordinary
 //! backpressure meanwhile.
 

@@ -59,8 +59,7 @@ impl<B: Backend> Connection<B> {
         } else if let Kind::Fetch(Fetch::NewLimit) = command.kind
             && let Some(commands) = parameters::for_the_log(server, arguments)
         {
-            fetched.new_limit = memory_limit::set(commands, server, backend).await;
-            fetched.lacks_level = fetched.new_limit.is_none();
+            fetched.new_limit = Some(memory_limit::set(commands, server, backend).await);
             if let Some(Outcome::Done { position: None, .. }) = fetched.new_limit {
                 memory_limit::current(server, backend).await; // so that this node has applied it, too
             }

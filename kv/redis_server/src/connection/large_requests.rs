@@ -9,14 +9,13 @@ use std::rc::Rc;
 use std::time::Duration;
 
 use bytes::Bytes;
-use messages::{Level, Operation};
+use messages::Operation;
 use servers::group::api::{Batch, Outcome};
 use servers::group::apply::sessions::SessionAnswer;
 use store::memory_commands::{GAUGE, Gauge};
 use store::reply::{self, parse_decimal};
-use store::scope::{self, Scope};
 use store::staging::{self, ENVELOPE, IDLE_SECONDS, INTERRUPTED, NO_ROOM};
-use store::{MAX_UNSTAGED, OUT_OF_MEMORY, arguments};
+use store::{MAX_UNSTAGED, OUT_OF_MEMORY};
 use tokio::sync::oneshot;
 use tokio::time::{Instant, sleep};
 
@@ -174,18 +173,14 @@ impl<B: Backend> Transfer<B> {
 
     /// Checks a size against what the leader has committed of the members' memory.
     async fn check(&self, size: usize) -> Result<(), Refusal> {
-        let scope = Scope { level: Level::ELEVENTH, ..Scope::default() };
-        let level = scope.around(&arguments::encode([&b"dbsize"[..]]));
-        let questions = vec![Operation::Query(level.into()), Operation::Query(GAUGE.into())];
+        let questions = vec![Operation::Query(GAUGE.into())];
         let deadline = Instant::now() + INTRODUCTION;
         let limit = loop {
             let replies = replies_of(self.ask(questions.clone()).await)?;
-            if scope::is_unknown(&replies[0]) {
-                break SizeLimit::OF_LEVEL;
-            } else if self.changes_users {
+            if self.changes_users {
                 break SizeLimit::OF_COMMAND;
             }
-            let Gauge { capacity, .. } = Gauge::decode(&replies[1]).ok_or_else(interrupted)?;
+            let Gauge { capacity, .. } = Gauge::decode(&replies[0]).ok_or_else(interrupted)?;
             match SizeLimit::of_cluster(&self.server, &self.backend.status(), &capacity) {
                 _ if !capacity.pressed.is_empty() => return Err(error(OUT_OF_MEMORY)),
                 Ok(limit) => break limit,

@@ -48,7 +48,7 @@ impl<B: Backend> Connection<B> {
             Slot::Store(command) => command.is_write() || !pause.spares_reads,
             Slot::Once(_) => true,
             Slot::Own(command) => !(pause.spares_reads || command.ignores_pauses()),
-            Slot::Exec | Slot::Watch | Slot::Select => !pause.spares_reads,
+            Slot::Exec | Slot::Watch => !pause.spares_reads,
             Slot::Invalid | Slot::Denied { .. } | Slot::Said(_) => false,
         };
         self.requests.slots().any(is_paused) || self.requests.executed().any(Transaction::writes)
@@ -70,7 +70,7 @@ impl<B: Backend> Connection<B> {
         // A follower is not told where its client's write is, but it is among those answered so far.
         let index = match self.client_session.written {
             Some(index) => index,
-            None => match acknowledged(&*backend, &server, begin).await {
+            None => match acknowledged(&*backend, begin).await {
                 Ok(index) => *self.client_session.written.insert(index),
                 Err(outcome) => return Ok(Err(outcome)),
             },

@@ -8,7 +8,7 @@ use std::rc::Rc;
 use std::time::Duration;
 use std::{io, iter, thread};
 
-use messages::{Level, Operation};
+use messages::Operation;
 use servers::group::api::{Batch, Outcome};
 use servers::machine::headroom::Ceiling;
 use store::arguments::Arguments;
@@ -137,7 +137,6 @@ impl<B: Backend> Connection<B> {
         let operations = vec![Operation::Command(export::copy(terms.ticket).into())];
         match self.backend.submit(Batch { arrived: now, operations, stale: None }).await {
             Outcome::Done { replies, .. } if replies[0].starts_with(b"+") => {}
-            Outcome::Done { .. } => return Err("replicas need level 10: run `raft upgrade`".into()),
             Outcome::Full | Outcome::Busy if self.copy_without_entry(terms.ticket).await => {}
             _ => return Err("the cluster accepts no writes at the moment".into()),
         }
@@ -156,7 +155,6 @@ impl<B: Backend> Connection<B> {
     /// Has the copy made while the log cannot grow. Returns whether that was done.
     async fn copy_without_entry(&self, ticket: u64) -> bool {
         catch_up(&*self.backend, &self.permit.server).await.is_ok()
-            && self.backend.status().level >= Level::TENTH
             && self.backend.act_locally(export::copy(ticket)).await
     }
 }

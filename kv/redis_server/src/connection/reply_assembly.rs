@@ -2,9 +2,8 @@
 
 use servers::group::api::Outcome;
 use store::categories::PUBSUB;
-use store::{reply, scope};
+use store::reply;
 
-use super::transactions::NO_DATABASE;
 use super::{Connection, slow_commands};
 use crate::backend::Backend;
 use crate::commands::Kind;
@@ -92,17 +91,6 @@ impl<B: Backend> Connection<B> {
                         None => {}
                     }
                     watched = Some((request.to_vec(), versions));
-                }
-                Slot::Select => {
-                    match replies
-                        .next(Asked { name: "select", writes: false }, &mut self.reply_buffer)
-                    {
-                        Some(reply) if scope::is_unknown(reply) => {
-                            self.reply_buffer.extend(NO_DATABASE)
-                        }
-                        Some(_) => reply::ok(&mut self.reply_buffer),
-                        None => {}
-                    }
                 }
                 Slot::Exec => {
                     let transaction = executed.next().expect("one for each EXEC");

@@ -10,7 +10,7 @@ use bytes::Bytes;
 use messages::{Level, Operation};
 use servers::group::api::Batch;
 use states::{Micros, Time};
-use store::arguments::{self, Arguments};
+use store::arguments::Arguments;
 use store::blocking_queries::Wait;
 use store::categories::{DANGEROUS, SCRIPTING};
 use store::scope::Scope;
@@ -242,7 +242,7 @@ impl Pipeline {
             Slot::Watch => true, // `EXEC` must name the versions, so they must arrive first
             Slot::Denied { ends, .. } => ends,
             Slot::Store(_) | Slot::Once(_) => slot.changes_users(),
-            Slot::Select | Slot::Invalid | Slot::Said(_) => false,
+            Slot::Invalid | Slot::Said(_) => false,
         };
         let part = Part::of(slot, &self.bytes[begin..], scope);
         let part = part.map_or((0, false), |part| (part.size(), part.is_command));
@@ -382,7 +382,6 @@ impl Pipeline {
                 Slot::Store(_) | Slot::Watch => {
                     operations.push(Operation::Query(queries.split_to(size)));
                 }
-                Slot::Select => operations.push(scope_query()),
                 Slot::Exec => operations.extend(executed.next().and_then(Transaction::operation)),
                 Slot::Once(once) => {
                     operations.push(once.operation(|| commands.split_to(size)));
@@ -439,11 +438,6 @@ impl Pipeline {
         }
         self.held.shrink_to(KEPT / size_of::<Held>());
     }
-}
-
-/// Returns a query whose reply shows whether the log has reached [`Level::NINTH`].
-pub fn scope_query() -> Operation {
-    Operation::Query(Scope::default().around(&arguments::encode([&b"dbsize"[..]])).into())
 }
 
 impl Held {

@@ -1,7 +1,7 @@
 //! Learns what the scripts of a batch call, while the client tracks keys or another one monitors. The
 //! calls come with the replies, since a follower's requests may run at the leader.
 
-use messages::{Level, Operation};
+use messages::Operation;
 use servers::group::api::Outcome;
 use store::categories::SCRIPTING;
 use store::event_commands::{self, Trace};
@@ -36,7 +36,6 @@ impl<B: Backend> Connection<B> {
         (tracks_reads || monitors::exist(&self.permit.server))
             && self.scripts().next().is_some()
             && !self.requests.changes_users() // a node that starts looks for these in its log
-            && self.backend.status().level >= Level::ELEVENTH
     }
 
     fn scripts(&self) -> impl Iterator<Item = usize> {

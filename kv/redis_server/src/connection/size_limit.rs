@@ -23,7 +23,6 @@ enum Cause {
 }
 
 impl SizeLimit {
-    pub const OF_LEVEL: SizeLimit = SizeLimit::fixed(MAX_UNSTAGED, "until `raft upgrade`");
     pub const OF_COMMAND: SizeLimit = SizeLimit::fixed(MAX_UNSTAGED, "for this command");
 
     const fn fixed(bytes: usize, cause: &'static str) -> SizeLimit {

@@ -18,12 +18,7 @@ impl Part<'_> {
             Slot::Store(command) => (Arguments::again(request), command.is_write()),
             Slot::Watch => (Arguments::again(request), false),
             Slot::Once(once) => (once.command(request)?, true),
-            Slot::Own(_)
-            | Slot::Invalid
-            | Slot::Denied { .. }
-            | Slot::Said(_)
-            | Slot::Select
-            | Slot::Exec => {
+            Slot::Own(_) | Slot::Invalid | Slot::Denied { .. } | Slot::Said(_) | Slot::Exec => {
                 return None;
             }
         };

@@ -3,18 +3,12 @@
 
 use std::io;
 
-use messages::{Level, Operation};
 use servers::group::api::{Batch, Outcome};
-use store::scope;
 
-use super::requests::{is_spent, scope_query};
+use super::requests::is_spent;
 use super::{Connection, monitors};
 use crate::backend::Backend;
 
-/// Maximum size of a batch below [`Level::NINTH`], in bytes, so that its frames reach older
-/// programs.
-const FIRST_MAX_BATCH: usize = 7 << 20;
-pub const NEEDS_LEVEL: &[u8] = b"-ERR a request of more than 7 MiB needs level 9: raft upgrade\r\n";
 /// Maximum size of a client's last replies if its next request is to share a batch, in bytes.
 const SMALL_REPLY: usize = 4 << 10;
 
@@ -31,8 +25,6 @@ pub enum Submission {
 pub enum SpecialBatch {
     /// Its request blocks, or changes subscriptions.
     ForHub,
-    /// It may be too long for the log's level.
-    Oversized(Batch),
     /// The client tracks the keys that it reads, or the calls of its scripts are traced.
     Observed { batch: Batch, is_traced: bool },
     /// It only reads, and blocked clients may be about to change its keys.
@@ -60,9 +52,7 @@ impl<B: Backend> Connection<B> {
     /// replies would all be held at once.
     #[inline]
     pub(super) fn may_share(&self) -> bool {
-        self.last_reply_bytes <= SMALL_REPLY
-            && self.requests.is_one_plain_command()
-            && self.permit.server.guard.mirror.limits_batches()
+        self.last_reply_bytes <= SMALL_REPLY && self.requests.is_one_plain_command()
     }
 
     /// Returns whether the node may answer only the first requests, and leave the rest to the next
@@ -88,7 +78,7 @@ impl<B: Backend> Connection<B> {
             .add(self.request_timeouts_start_no_earlier_than - since);
         match self.plan_again(self.needs_traces()) {
             Submission::Ordinary(batch) => self.submit(batch).await.map(Some),
-            Submission::Special(special) => self.submit_special(special).await,
+            Submission::Special(special) => self.submit_special(special).await.map(Some),
             Submission::NotNeeded => Ok(None),
         }
     }
@@ -101,9 +91,7 @@ impl<B: Backend> Connection<B> {
             return Submission::Special(SpecialBatch::ForHub);
         }
         let Some(batch) = self.requests.batch(stale) else { return Submission::NotNeeded };
-        if !self.surely_fits(&batch) {
-            Submission::Special(SpecialBatch::Oversized(batch))
-        } else if is_traced || self.is_tracking() {
+        if is_traced || self.is_tracking() {
             Submission::Special(SpecialBatch::Observed { batch, is_traced })
         } else if self.reads_beside_waiters(&batch) {
             Submission::Special(SpecialBatch::BehindWaiters(batch))
@@ -112,36 +100,13 @@ impl<B: Backend> Connection<B> {
         }
     }
 
-    /// Returns `None` if the log's level is too low for the batch.
-    pub(super) async fn submit_special(
-        &mut self,
-        special: SpecialBatch,
-    ) -> io::Result<Option<Outcome>> {
+    pub(super) async fn submit_special(&mut self, special: SpecialBatch) -> io::Result<Outcome> {
         match special {
-            SpecialBatch::ForHub => Box::pin(self.ask_hub()).await.map(Some),
-            SpecialBatch::Oversized(batch) => Box::pin(self.submit_if_it_fits(batch)).await,
+            SpecialBatch::ForHub => Box::pin(self.ask_hub()).await,
             SpecialBatch::Observed { batch, is_traced } => {
-                Box::pin(self.submit_observed(batch, is_traced)).await.map(Some)
+                Box::pin(self.submit_observed(batch, is_traced)).await
             }
-            SpecialBatch::BehindWaiters(batch) => {
-                Box::pin(self.read_behind_waiters(batch)).await.map(Some)
-            }
-        }
-    }
-
-    fn surely_fits(&self, batch: &Batch) -> bool {
-        let size: usize = batch.operations.iter().map(Operation::size).sum();
-        size <= FIRST_MAX_BATCH || self.backend.status().level >= Level::NINTH
-    }
-
-    /// Has a long batch executed, which is a single request. Returns `None` if the log's level is
-    /// too low for it. Asks the leader, since this node may only be behind.
-    async fn submit_if_it_fits(&mut self, batch: Batch) -> io::Result<Option<Outcome>> {
-        let question = Batch { operations: vec![scope_query()], stale: None, ..batch };
-        match self.submit(question).await? {
-            Outcome::Done { replies, .. } if scope::is_unknown(&replies[0]) => Ok(None),
-            Outcome::Done { .. } => self.submit(batch).await.map(Some),
-            unanswered => Ok(Some(unanswered)),
+            SpecialBatch::BehindWaiters(batch) => Box::pin(self.read_behind_waiters(batch)).await,
         }
     }
 }

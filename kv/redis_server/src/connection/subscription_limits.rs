@@ -67,9 +67,7 @@ impl<B: Backend> Connection<B> {
             memory_of_names(inbox.subscriptions().iter().sum(), inbox.named())
                 + client.tracking.borrow().as_deref().map_or(0, Tracking::memory)
                 + names.sum::<usize>();
-        if let Some(listeners) =
-            server.listeners.as_ref().filter(|_| server.guard.mirror.has_level())
-        {
+        if let Some(listeners) = &server.listeners {
             let (user, users) = (client.login.stated(), server.guard.mirror.users());
             if !inbox.has_login(user, users.version()) {
                 listeners.tell(|hub| hub.log_in(inbox, user, &users));

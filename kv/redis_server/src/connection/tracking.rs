@@ -145,8 +145,8 @@ impl<B: Backend> Connection<B> {
         let tracking = tracking.as_deref()?;
         if tracking.interest.ignores_own
             && operations.iter().any(Operation::is_command)
-            && !self.requests.changes_users() // a node that starts looks for these in its log
-            && self.backend.status().level >= Level::TENTH
+            && !self.requests.changes_users()
+        // a node that starts looks for these in its log
         {
             let mark = listeners.hub.borrow().mark_of(client.id);
             for operation in operations.iter_mut() {

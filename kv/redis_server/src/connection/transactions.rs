@@ -42,7 +42,7 @@ pub struct Transactions {
     open: Option<Transaction>,
     /// Keys watched for the next `EXEC`.
     watched: Watched,
-    /// A level that the log has reached. It may be higher.
+    /// A level that the log has reached when it executes a request. It may be higher.
     level: Level,
     /// The scope of the next request outside a transaction.
     pub scope: Scope,
@@ -87,7 +87,8 @@ impl Transactions {
     pub fn new(limit: usize, level: Level) -> Transactions {
         Transactions {
             limit,
-            level,
+            // A node that is still below this level takes no request until it has reached it.
+            level: level.max(Level::OLDEST_SERVED),
             scope: Scope::default(),
             open: None,
             watched: Watched::default(),
@@ -156,8 +157,7 @@ impl Transactions {
     pub fn select(&mut self, request: &[u8], slot: Slot, database: Option<u8>) -> Slot {
         let Some(open) = &mut self.open else {
             (self.scope.database, self.elsewhere) = (database.unwrap_or(0), database.is_none());
-            let is_doubtful = self.scope.database > 0 && self.level < Level::NINTH;
-            return if is_doubtful { Slot::Select } else { slot };
+            return slot;
         };
         open.after.database = database.unwrap_or(0);
         open.ends_batch = true; // a watched key decides whether it counts
@@ -293,10 +293,7 @@ impl Transaction {
     /// Returns the requests that the store executes, each with the scope that it must state.
     fn commands(&self) -> impl Iterator<Item = (&'static Row, &[u8], Option<Scope>)> {
         self.queued().zip(&self.queued).filter_map(|((slot, request), (.., scope))| match slot {
-            Slot::Store(command) => {
-                let level = command.level_for(Arguments::again(request).len());
-                Some((command, request, slot.stated(*scope).map(|it| Scope { level, ..it })))
-            }
+            Slot::Store(command) => Some((command, request, slot.stated(*scope))),
             _ => None,
         })
     }
@@ -397,12 +394,7 @@ impl Transaction {
                     Ok(()) => execute::run(command, state, node, request, out),
                     Err(denial) => denial.put(out),
                 },
-                Slot::Invalid
-                | Slot::Denied { .. }
-                | Slot::Once(_)
-                | Slot::Watch
-                | Slot::Select
-                | Slot::Exec => {
+                Slot::Invalid | Slot::Denied { .. } | Slot::Once(_) | Slot::Watch | Slot::Exec => {
                     unreachable!("never queued")
                 }
             }

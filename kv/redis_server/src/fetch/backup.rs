@@ -106,7 +106,7 @@ pub async fn read_log<B: Backend>(
 pub async fn catch_up<B: Backend>(backend: &B, server: &RedisServer) -> Result<(), NoBackup> {
     let clock = server.settings.clock;
     let begin = clock();
-    let index = acknowledged(backend, server, begin).await.map_err(NoBackup::Unread)?;
+    let index = acknowledged(backend, begin).await.map_err(NoBackup::Unread)?;
     while backend.status().applied_index < index {
         if clock() - begin > TIMEOUT {
             return Err(NoBackup::Behind);
@@ -117,18 +117,11 @@ pub async fn catch_up<B: Backend>(backend: &B, server: &RedisServer) -> Result<(
 }
 
 /// Returns the index of the last command that the leader had applied at some moment after `now`.
-/// The leader tells it with the version of an absent key, which every version of this program can
-/// ask for.
-pub async fn acknowledged<B: Backend>(
-    backend: &B,
-    server: &RedisServer,
-    now: Time,
-) -> Result<LogIndex, Outcome> {
+/// The leader tells it with the version of an absent key.
+pub async fn acknowledged<B: Backend>(backend: &B, now: Time) -> Result<LogIndex, Outcome> {
     let absent = format!("\0no key of anybody {}", now.0);
-    let mut query = ask_versions(&[absent.as_bytes()]);
-    if server.guard.mirror.has_level() {
-        query = Scope { user: UserId::OPERATOR, ..Scope::default() }.around(&query);
-    }
+    let scope = Scope { user: UserId::OPERATOR, ..Scope::default() };
+    let query = scope.around(&ask_versions(&[absent.as_bytes()]));
     let query = Operation::Query(query.into());
     let outcome =
         backend.submit(Batch { arrived: now, operations: vec![query], stale: None }).await;

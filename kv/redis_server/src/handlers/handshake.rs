@@ -6,7 +6,7 @@ use store::users::DEFAULT_NAME;
 
 use super::role;
 use crate::connection_state::{Call, ConnectionState};
-use crate::protocol::{Protocol, redis_version};
+use crate::protocol::{Protocol, REDIS_VERSION};
 
 /// Maximum length of a connection's name, in bytes.
 const MAX_NAME: usize = 1024;
@@ -88,7 +88,7 @@ impl ConnectionState {
         reply::bulk(out, b"server");
         reply::bulk(out, b"redis");
         reply::bulk(out, b"version");
-        reply::bulk(out, redis_version(status.level).as_bytes());
+        reply::bulk(out, REDIS_VERSION.as_bytes());
         reply::bulk(out, b"proto");
         reply::integer(out, version);
         reply::bulk(out, b"id");

@@ -15,7 +15,7 @@ use store::memory_commands::Gauge;
 
 use super::role;
 use crate::connection_state::{Call, ConnectionState, NodeAccess};
-use crate::protocol::redis_version;
+use crate::protocol::REDIS_VERSION;
 use crate::server::acl_log::REASONS;
 use crate::server::client_list::Client;
 use crate::server::statistics::Calls;
@@ -63,10 +63,10 @@ fn report(node: &NodeAccess, asked: Arguments) -> String {
     text
 }
 
-fn server(node: &NodeAccess, status: &Status, text: &mut String) -> std::fmt::Result {
+fn server(node: &NodeAccess, _: &Status, text: &mut String) -> std::fmt::Result {
     let settings = &node.server.settings;
     let Micros(uptime) = (settings.clock)() - node.server.started;
-    write!(text, "redis_version:{}\r\n", redis_version(status.level))?;
+    write!(text, "redis_version:{REDIS_VERSION}\r\n")?;
     write!(text, "raft_version:{}\r\n", env!("CARGO_PKG_VERSION"))?;
     write!(text, "redis_mode:{}\r\n", role::mode(node.server))?;
     write!(text, "os:{}{} {ARCH}\r\n", OS[..1].to_uppercase(), &OS[1..])?;

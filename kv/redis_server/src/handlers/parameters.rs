@@ -141,7 +141,7 @@ pub(crate) fn config_set(_: &mut ConnectionState, call: Call) {
         Ok(changes) => changes,
         Err(text) => return reply::error(call.out, &text),
     };
-    let Fetched { gauge, new_limit, lacks_level, .. } = call.node.fetched;
+    let Fetched { gauge, new_limit, .. } = call.node.fetched;
     let (in_force, told) =
         gauge.as_ref().map(|it| (it.capacity.setting, it.telling)).unwrap_or_default();
     let changed = [
@@ -158,14 +158,11 @@ pub(crate) fn config_set(_: &mut ConnectionState, call: Call) {
             Some(_) => {}
             None => return,
         }
-    } else if gauge.is_none() && !lacks_level && (of_cluster, telling) != Default::default() {
+    } else if gauge.is_none() && (of_cluster, telling) != Default::default() {
         return reply::error(call.out, &server.not_caught_up());
     } else if let Some((what, _)) = changed.iter().find(|(_, differs)| *differs) {
-        let why = match lacks_level {
-            true => "needs level 10: run `raft upgrade`",
-            false => "cannot be changed inside MULTI",
-        };
-        return reply::error(call.out, &format!("ERR CONFIG SET failed - {what} {why}"));
+        let error = format!("ERR CONFIG SET failed - {what} cannot be changed inside MULTI");
+        return reply::error(call.out, &error);
     }
     drop(server.slowlog()); // earlier commands are judged by the old threshold
     of_node.into_iter().for_each(|(each, value)| server.adjustable.set(each, value));

@@ -4,11 +4,11 @@
 
 use std::time::Duration;
 
-use messages::{Level, Term};
+use messages::Term;
 use store::reply;
 
 use super::addresses::Addresses;
-use crate::protocol::{Protocol, redis_version};
+use crate::protocol::{Protocol, REDIS_VERSION};
 use crate::server::topology::{Endpoint, Topology, TopologyMember, redis_id};
 
 type Fields = Vec<(&'static str, String)>;
@@ -20,7 +20,6 @@ pub struct Description<'a> {
     pub topology: Topology,
     pub addresses: &'a Addresses,
     pub epoch: Term,
-    pub level: Level,
     /// Time after which a silent leader is replaced.
     pub down_after: Duration,
     pub protocol: Protocol,
@@ -154,7 +153,7 @@ impl Description<'_> {
         let (name, id) = (self.name, redis_id(self.topology.own));
         let slaves = self.replicas().count().min(self.topology.hosts.len().saturating_sub(1));
         let sentinels = self.sentinels().count() + 1;
-        let version = redis_version(self.level);
+        let version = REDIS_VERSION;
         let text = format!(
             "# Server\r\nredis_version:{version}\r\nredis_mode:sentinel\r\nrun_id:{id}\r\n\r\n\
              # Sentinel\r\nsentinel_masters:1\r\nsentinel_tilt:0\r\n\

@@ -5,7 +5,6 @@ use std::net::SocketAddr;
 use std::rc::Rc;
 use std::time::Duration;
 
-use messages::Level;
 use servers::group::status::Leadership;
 use store::arguments;
 use store::reply;
@@ -83,9 +82,6 @@ pub async fn carry_out(
         return reply::error(out, &server.not_caught_up());
     }
     let status = backend.status();
-    if status.leader != Some(status.id) && status.level < Level::TENTH {
-        return reply::error(out, "ERR ask the leader's sentinel, or run `raft upgrade`");
-    }
     let topology = server.topology(&status);
     if topology
         .others(status.leader)

@@ -111,9 +111,9 @@ impl Login {
         }
     }
 
-    /// Returns the user that requests state. Below the level of users, nobody has to.
+    /// Returns the user that requests state.
     pub fn stated(&self) -> UserId {
-        self.user().filter(|_| self.guard.mirror.has_level()).unwrap_or_default()
+        self.user().unwrap_or_default()
     }
 
     pub fn name(&self) -> Option<Vec<u8>> {

@@ -33,6 +33,8 @@ const PART_UNDER_PRESSURE: u64 = 8;
 pub struct Memory {
     /// `None` if nobody has told the server.
     pub host: Cell<Option<VoterReport>>,
+    /// The data may date from a level that had no memory limit.
+    pub predates_limits: Cell<bool>,
     pub pressure: Rc<Pressure>,
     /// Held by the one connection that may retry a write that waits for eviction. The others queue.
     pub eviction_turn: tokio::sync::Mutex<()>,
@@ -67,8 +69,7 @@ impl Memory {
         capacity.smallest().map_or(0, |(_, host)| (host.safe_limit() / 10 * 9).min(*used))
     }
 
-    /// Makes the reads of a batch count for nothing in eviction, except those of `TOUCH`. Only a
-    /// cluster of level 10 has a policy, so all its nodes know such queries.
+    /// Makes the reads of a batch count for nothing in eviction, except those of `TOUCH`.
     pub fn leave_untouched(&self, batch: &mut Batch) {
         if !self.seen.borrow().capacity.policy().follows_reads() {
             return;

@@ -210,11 +210,6 @@ impl Row {
         Row { earlier: Some(earlier), ..self }
     }
 
-    /// Returns the level from which on a request with so many words has the right number of them.
-    pub fn level_for(&self, words: usize) -> Level {
-        self.earlier.filter(|earlier| !takes(earlier.arity, words)).map_or(self.level, |_| TENTH)
-    }
-
     #[inline]
     pub(crate) fn at(&self, level: Level) -> &Row {
         if level < TENTH { self.earlier.unwrap_or(self) } else { self }

@@ -86,7 +86,6 @@ impl Store {
 
     pub(crate) fn set_level(&mut self, level: Level) {
         self.state.level = level;
-        self.local.mirror.on_level(level);
     }
 
     /// Shows this node's server the users as they will be after a change.

@@ -4,11 +4,9 @@
 use std::sync::atomic::{AtomicBool, Ordering};
 use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
 
-use messages::Level;
-
 use crate::protocol::arguments::{self, Arguments};
 use crate::protocol::reply;
-use crate::protocol::scope::{self, Scope};
+use crate::protocol::scope::Scope;
 use crate::protocol::user_id::UserId;
 use crate::users::registry::{DEFAULT_NAME, Users};
 use crate::users::user::User;
@@ -22,8 +20,6 @@ pub struct Mirror(Arc<MirrorState>);
 
 #[derive(Debug, Default)]
 struct MirrorState {
-    has_level: AtomicBool,
-    limits_batches: AtomicBool,
     /// Spares the lock where there are no users.
     has_users: AtomicBool,
     known: Mutex<Known>,
@@ -38,17 +34,6 @@ struct Known {
 }
 
 impl Mirror {
-    /// Returns whether the log is known to have a level at which requests can state a user.
-    pub fn has_level(&self) -> bool {
-        self.0.has_level.load(Ordering::Acquire)
-    }
-
-    /// Returns whether the log is known to have a level at which a batch's work and replies are
-    /// limited.
-    pub fn limits_batches(&self) -> bool {
-        self.0.limits_batches.load(Ordering::Acquire)
-    }
-
     /// Returns whether a user may have been made or changed.
     pub fn has_users(&self) -> bool {
         self.0.has_users.load(Ordering::Acquire)
@@ -75,9 +60,7 @@ impl Mirror {
 
     /// Takes the reply to a linearizable [`question`](Mirror::question). Returns whether it is one.
     pub fn learn(&self, answer: &[u8]) -> bool {
-        if answer == reply::NULL {
-            self.on_level(Level::NINTH);
-        } else if !scope::is_unknown(answer) {
+        if answer != reply::NULL {
             let Some(users) = Users::decode(answer) else { return false };
             self.publish(Arc::new(users));
         }
@@ -97,13 +80,7 @@ impl Mirror {
         self.presume(Arc::new(Users { version: u64::MAX, last: UserId::DEFAULT, all }));
     }
 
-    pub(crate) fn on_level(&self, level: Level) {
-        self.0.has_level.fetch_or(level >= Level::NINTH, Ordering::Release);
-        self.0.limits_batches.fetch_or(level >= Level::TENTH, Ordering::Release);
-    }
-
     pub(crate) fn publish(&self, users: Arc<Users>) {
-        self.on_level(Level::NINTH);
         self.0.has_users.store(true, Ordering::Release);
         let mut known = self.known();
         if users.version > known.committed.version {

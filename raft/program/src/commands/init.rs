@@ -77,13 +77,7 @@ fn existing(addresses: &str) -> Result<(Existing, locks::Locks), Failure> {
     let mut cluster = Cluster::new(Some(addresses))?;
     let status = status::ask(&mut cluster)?;
     backup::ownership::require_cluster(&cluster, "raft init --join")?;
-    let wrong = || {
-        let text = format!(
-            "{addresses} runs a version that does not support adding nodes; upgrade it to \
-                 this version first"
-        );
-        Failure::new(exit::FAILED, text)
-    };
+    let wrong = || Failure::new(exit::FAILED, format!("{addresses} has sent an incomplete status"));
     let transport = status.transport.as_ref().and_then(|name| name.parse().ok());
     let existing = Existing {
         cluster: ClusterId(id(&status.cluster).ok_or_else(wrong)?),

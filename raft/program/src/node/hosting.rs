@@ -14,6 +14,7 @@ use admin::protocol::status::Name;
 use admin::server::takeover::Requests;
 use config::{Config, OFF};
 use console::logging;
+use messages::Level;
 use redis_server::http::Http;
 use redis_server::sentinel::Sentinel;
 use redis_server::{Access, RedisServer};
@@ -29,7 +30,7 @@ use servers::node::mailbox::Mailbox;
 use servers::node::start::RunningNode;
 use servers::os::clock;
 use servers::storage::application::Application;
-use servers::storage::{self, Identity};
+use servers::storage::{self, DirectoryDisk, Identity, Superblock};
 use states::Role;
 use store::Store;
 use store::capacity::{Policy, Setting, VoterReport};
@@ -85,6 +86,10 @@ pub fn start_store<M: StateMachine + 'static>(
     let http = listen::for_http(&config.http_listen)?;
     let (host, timeout, mode) = (host(config), config.client_timeout, config.mode);
     let listed = config.members.len();
+    // If the directory cannot be read, the node fails to start below, and says why.
+    let disk = DirectoryDisk::open_read_only(&config.data).ok();
+    let superblock = disk.and_then(|disk| Superblock::read(&disk).ok());
+    let first_level = superblock.map_or(Level::NEWEST, |superblock| superblock.first_level);
     let is_wildcard =
         config.client_listen.parse().is_ok_and(|at: SocketAddr| at.ip().is_unspecified());
     let lacks_address = config.is_standalone && is_wildcard;
@@ -92,6 +97,7 @@ pub fn start_store<M: StateMachine + 'static>(
         node_settings::admin_settings(config, identity, security, &Application::Store, takeover);
     let serve = move |mailbox: Mailbox| {
         let server = RedisServer::new(server).on_host(host).with_events(events, timeout);
+        let server = server.created_at(first_level);
         let server = server.with_listed(listed).lacking_address(lacks_address).with_unique_ids();
         let server = server.appearing(mode, mailbox.published().presence());
         let admin = admin::Admin::new(admin, mailbox, standing);

@@ -2,7 +2,7 @@
 //! cluster survives.
 
 use console::exit::{self, Failure};
-use messages::{Level, NodeId};
+use messages::NodeId;
 
 use crate::protocol::health::{self, Health};
 use crate::protocol::report::Kinds;
@@ -27,11 +27,6 @@ impl Plan {
         arguments: &[&str],
         edit: impl FnOnce(&mut Vec<String>),
     ) -> Result<Plan, Failure> {
-        if status.level.is_none_or(|level| level < Level::NINTH.0) {
-            let text = "the cluster's level is too low: run this version on all nodes, then \
-                        `raft upgrade`";
-            return Err(Failure::new(exit::FAILED, text));
-        }
         let before = names(status, |member| member.voter);
         let silent = names(status, |member| member.voter && is_silent(member));
         let mut after = before.clone();

@@ -12,8 +12,7 @@ use crate::protocol::resp::Reply;
 /// The beginning of the reply's last line if nothing is amiss.
 pub const ALL_WELL: &str = "all members hold the same data";
 
-const UNSUPPORTED: &str =
-    "ERR nodes compare their data from level 10 on, unless storage.verify is 0; see `raft upgrade`";
+const UNSUPPORTED: &str = "ERR nodes do not compare their data while storage.verify is 0";
 
 impl View {
     /// Replies to `RAFT.VERIFY` with a line for each member, and one with the verdict.
