@@ -41,6 +41,18 @@ fn program_and_node_name_one_version_that_no_release_has() {
     assert_eq!(shown(&cluster.address(node), 1), (vec![version.to_owned()], json!([version])));
 }
 
+/// Returns the key `lifecycle` for the status of a fake node, which would otherwise count as outdated.
+pub fn lifecycle() -> Value {
+    json!({
+        "integrity": "intact", "recovering": false, "emptied_ago_ms": {}, "counted_boots": {},
+        "one_way": [], "needed_capacity": 0, "voters": [],
+        "takeover": {
+            "tentative": false, "stopped": false, "closed": false, "configured_standby": false,
+            "abandoned": [], "sites": [[], []],
+        },
+    })
+}
+
 fn bulk(text: &str) -> String {
     format!("${}\r\n{text}\r\n", text.len())
 }
@@ -50,7 +62,7 @@ fn member(node: &str, cluster: &str, info: String, members: &Arc<OnceLock<Value>
     let members = Arc::clone(members);
     let status = json!({
         "cluster": cluster, "node": node, "role": "follower", "term": 1, "refused_frames": 0,
-        "lifecycle": {"takeover": {}},
+        "lifecycle": lifecycle(),
     });
     Fake::start(move |words| {
         let mut status = status.clone();
@@ -118,7 +130,7 @@ fn an_upgrade_never_goes_to_another_cluster_at_the_address_that_the_leader_state
         let row = json!({"name": "1", "id": "0", "address": stated, "voter": true});
         let status = json!({
             "cluster": "ours", "node": "1", "role": "leader", "leader_address": stated, "term": 1,
-            "refused_frames": 0, "members": vec![row; count], "lifecycle": {"takeover": {}},
+            "refused_frames": 0, "members": vec![row; count], "lifecycle": lifecycle(),
         });
         let mapped = Fake::start(move |words| match &*words[0] {
             "RAFT.STATUS" => Some(bulk(&status.to_string()).into_bytes()),
