@@ -117,6 +117,10 @@ impl Site {
 
     /// Turns the secret on, in three rounds.
     fn close(&mut self) {
+        for node in 0..self.nodes.len() {
+            self.edit(node, "\nsecret = \"\"", "\n");
+            self.edit(node, "\nsecond_secret = \"\"", "\n");
+        }
         let rounds = [
             String::new(),
             format!("second_secret = {SECRET:?}\n"),
