@@ -7,7 +7,7 @@ use messages::{Level, LogIndex, LogPosition};
 use servers::background::pinned_snapshots::HeldSnapshot;
 use servers::group::admin::levels::NotRaised;
 use servers::group::admin::requests::{Done, NotDone, Order};
-use servers::group::api::{Batch, NoSnapshot, Outcome, Snapshot, Status};
+use servers::group::api::{Batch, Outcome, Snapshot, SnapshotError, Status};
 use servers::group::health::digests::{NotVerified, Verified};
 use servers::monitoring::observer::Stages;
 use servers::storage::retention::DiskUsage;
@@ -86,15 +86,15 @@ pub trait Backend: 'static {
 
     /// Takes a snapshot, for `RAFT.SNAPSHOT`. Returns when a snapshot is in place that covers at
     /// least everything that the node has applied now.
-    fn snapshot(&self) -> impl Future<Output = Result<Snapshot, NoSnapshot>>;
+    fn snapshot(&self) -> impl Future<Output = Result<Snapshot, SnapshotError>>;
 
     /// Like [`snapshot`](Backend::snapshot), for `RAFT.BACKUP`, which needs no file.
-    fn backup(&self) -> impl Future<Output = Result<HeldSnapshot, NoSnapshot>> {
+    fn backup(&self) -> impl Future<Output = Result<HeldSnapshot, SnapshotError>> {
         async { self.snapshot().await.map(HeldSnapshot::new) }
     }
 
     /// Like [`backup`](Backend::backup), but at a deep check.
-    fn checked_backup(&self) -> impl Future<Output = Result<HeldSnapshot, NoSnapshot>> {
+    fn checked_backup(&self) -> impl Future<Output = Result<HeldSnapshot, SnapshotError>> {
         self.backup()
     }
 

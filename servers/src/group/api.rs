@@ -113,57 +113,27 @@ pub struct Snapshot {
 }
 
 /// Reason why a requested snapshot was not taken.
-#[derive(Clone, Copy, Debug, PartialEq, Eq)]
-pub enum NoSnapshot {
-    /// The node has not applied any log entry yet.
-    NothingApplied,
-    /// The disk has no space for a snapshot. Also returned if the state machine fails while
-    /// producing the snapshot's data; the server log and the node's warnings then show that error.
-    NoSpace,
-    /// The node has stopped, or stopped before the snapshot was complete.
-    Stopped,
-}
-
-impl fmt::Display for NoSnapshot {
-    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
-        f.write_str(match self {
-            NoSnapshot::NothingApplied => "nothing has been applied yet",
-            NoSnapshot::NoSpace => "no space left on the disk",
-            NoSnapshot::Stopped => "the node is stopping",
-        })
-    }
-}
-
-impl std::error::Error for NoSnapshot {}
-
-/// Reason why a requested snapshot was not taken. Extends [`NoSnapshot`], which is part of the
-/// released API and cannot gain variants.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub enum SnapshotError {
-    /// The node could not take the snapshot, for a reason that [`NoSnapshot`] covers.
-    NotTaken(NoSnapshot),
+    /// The node has not applied any log entry yet.
+    NothingApplied,
+    /// The disk has no space for a snapshot.
+    NoSpace,
     /// The state machine failed with this error while producing the snapshot's data.
     StateMachineFailed(String),
-}
-
-impl SnapshotError {
-    /// Converts this error to the [`NoSnapshot`] of the released API. A failure of the state
-    /// machine becomes [`NoSnapshot::NoSpace`].
-    pub fn into_no_snapshot(self) -> NoSnapshot {
-        match self {
-            SnapshotError::NotTaken(why) => why,
-            SnapshotError::StateMachineFailed(_) => NoSnapshot::NoSpace,
-        }
-    }
+    /// The node has stopped, or stopped before the snapshot was complete.
+    Stopped,
 }
 
 impl fmt::Display for SnapshotError {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
         match self {
-            SnapshotError::NotTaken(why) => why.fmt(f),
+            SnapshotError::NothingApplied => f.write_str("nothing has been applied yet"),
+            SnapshotError::NoSpace => f.write_str("no space left on the disk"),
             SnapshotError::StateMachineFailed(why) => {
                 write!(f, "the state machine has failed: {why}")
             }
+            SnapshotError::Stopped => f.write_str("the node is stopping"),
         }
     }
 }

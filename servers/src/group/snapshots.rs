@@ -18,7 +18,7 @@ use std::sync::Arc;
 use messages::{LogIndex, LogPosition, NodeId, Operation, SnapshotMeta};
 use states::{Log, Micros, Replica, Time};
 
-use crate::group::api::{NoSnapshot, SnapshotError};
+use crate::group::api::SnapshotError;
 use crate::group::apply::applier::Applier;
 use crate::group::background::BackgroundTask;
 use crate::group::settings::ServerSettings;
@@ -431,7 +431,7 @@ impl LocalSnapshots {
             Taken::NoSpace { why } => {
                 warn!("no space left for a snapshot: {why}");
                 self.disk_full_error = Some(why);
-                SnapshotError::NotTaken(NoSnapshot::NoSpace)
+                SnapshotError::NoSpace
             }
             Taken::Failed { why } => {
                 warn!("discarded a snapshot, since the state machine has failed: {why}");

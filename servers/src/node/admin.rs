@@ -11,7 +11,7 @@ use crate::background::diskless_backup;
 use crate::background::pinned_snapshots::{HeldSnapshot, PartRequest};
 use crate::background::worker::Worker;
 use crate::group::admin::requests::{Done, NotDone, Order};
-use crate::group::api::{NoSnapshot, Snapshot, SnapshotError};
+use crate::group::api::{Snapshot, SnapshotError};
 use crate::group::health::backups::CheckResult;
 use crate::group::health::digests::{NotVerified, Verified};
 use crate::group::server::Server;
@@ -92,11 +92,11 @@ impl OpenAdminRequests {
             AdminRequest::Holders(index, to) => send(to, server.count_durable_replicas(index)),
             AdminRequest::Snapshot(to) => match server.want_snapshot() {
                 Some(index) => self.snapshots.push((index, to)),
-                None => send(to, Err(SnapshotError::NotTaken(NoSnapshot::NothingApplied))),
+                None => send(to, Err(SnapshotError::NothingApplied)),
             },
             AdminRequest::Export(to) => match server.want_export() {
                 Some(index) => self.exports.push((index, to)),
-                None => send(to, Err(SnapshotError::NotTaken(NoSnapshot::NothingApplied))),
+                None => send(to, Err(SnapshotError::NothingApplied)),
             },
             AdminRequest::CheckedExport(to) => {
                 server.want_checked_snapshot();
@@ -171,7 +171,7 @@ impl OpenAdminRequests {
             for to in self.checked_exports.drain(..) {
                 match index {
                     Some(index) => self.exports.push((index, to)),
-                    None => send(to, Err(SnapshotError::NotTaken(NoSnapshot::NothingApplied))),
+                    None => send(to, Err(SnapshotError::NothingApplied)),
                 }
             }
         }

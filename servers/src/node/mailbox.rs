@@ -12,7 +12,7 @@ use tokio::sync::{Notify, oneshot, watch};
 use crate::background::pinned_snapshots::{HeldSnapshot, PartRequest};
 use crate::group::admin::levels::NotRaised;
 use crate::group::admin::requests::{Done, NotDone, Order};
-use crate::group::api::{Batch, NoSnapshot, Outcome, Snapshot, SnapshotError, Status};
+use crate::group::api::{Batch, Outcome, Snapshot, SnapshotError, Status};
 use crate::group::health::backups::CheckResult;
 use crate::group::health::digests::{NotVerified, Verified};
 use crate::group::health::member_health::SelfCheck;
@@ -164,32 +164,25 @@ impl Mailbox {
     ///
     /// # Errors
     /// If nothing was applied yet, the disk is full, the state machine fails, or the node stops.
-    pub async fn try_snapshot(&self) -> Result<Snapshot, SnapshotError> {
-        let stopped = SnapshotError::NotTaken(NoSnapshot::Stopped);
-        self.ask(AdminRequest::Export).await.unwrap_or(Err(stopped))
+    pub async fn snapshot(&self) -> Result<Snapshot, SnapshotError> {
+        self.ask(AdminRequest::Export).await.unwrap_or(Err(SnapshotError::Stopped))
     }
 
-    /// Like [`try_snapshot`](Mailbox::try_snapshot), but only to shorten the log: a state machine
+    /// Like [`snapshot`](Mailbox::snapshot), but only to shorten the log: a state machine
     /// on disk is not exported, so the result cannot be read.
     pub async fn checkpoint(&self) -> Result<Snapshot, SnapshotError> {
-        let stopped = SnapshotError::NotTaken(NoSnapshot::Stopped);
-        self.ask(AdminRequest::Snapshot).await.unwrap_or(Err(stopped))
-    }
-
-    /// Like [`try_snapshot`](Mailbox::try_snapshot), with the error of the released API.
-    pub async fn snapshot(&self) -> Result<Snapshot, NoSnapshot> {
-        self.try_snapshot().await.map_err(SnapshotError::into_no_snapshot)
+        self.ask(AdminRequest::Snapshot).await.unwrap_or(Err(SnapshotError::Stopped))
     }
 
     /// Returns a snapshot for a backup of this cluster. If the disk is full, it is read from memory.
     pub async fn backup(&self, cluster: ClusterId) -> Result<HeldSnapshot, SnapshotError> {
-        self.hold_for_backup(self.try_snapshot().await, cluster).await
+        self.hold_for_backup(self.snapshot().await, cluster).await
     }
 
     /// Like [`backup`](Mailbox::backup), but at a deep check, whose digests the backup must have.
     pub async fn checked_backup(&self, cluster: ClusterId) -> Result<HeldSnapshot, SnapshotError> {
-        let stopped = SnapshotError::NotTaken(NoSnapshot::Stopped);
-        let taken = self.ask(AdminRequest::CheckedExport).await.unwrap_or(Err(stopped));
+        let taken =
+            self.ask(AdminRequest::CheckedExport).await.unwrap_or(Err(SnapshotError::Stopped));
         self.hold_for_backup(taken, cluster).await
     }
 
@@ -207,7 +200,7 @@ impl Mailbox {
         cluster: ClusterId,
     ) -> Result<HeldSnapshot, SnapshotError> {
         match taken {
-            Err(full @ SnapshotError::NotTaken(NoSnapshot::NoSpace)) => {
+            Err(full @ SnapshotError::NoSpace) => {
                 self.ask(|to| AdminRequest::Diskless(cluster, to)).await.ok_or(full)
             }
             taken => taken.map(HeldSnapshot::new),

@@ -4,7 +4,7 @@ use std::io::{Read, Write};
 use std::time::{Duration, Instant};
 
 use messages::LogPosition;
-use servers::group::api::{NoSnapshot, Outcome, Snapshot};
+use servers::group::api::{Outcome, Snapshot, SnapshotError};
 use states::Time;
 
 use crate::resp_server::{Open, clock, open, pipeline, request};
@@ -459,8 +459,12 @@ fn a_snapshot_that_is_wanted_is_told_or_why_there_is_none() {
     let transaction = format!("+OK\r\n+QUEUED\r\n+QUEUED\r\n*2\r\n+OK\r\n{told}");
     assert_eq!(String::from_utf8(replies).unwrap(), transaction);
     for (why, error) in [
-        (NoSnapshot::NothingApplied, "-TRYAGAIN no snapshot: nothing has been applied yet\r\n"),
-        (NoSnapshot::Stopped, "-CLUSTERDOWN no snapshot: the node is stopping\r\n"),
+        (SnapshotError::NothingApplied, "-TRYAGAIN no snapshot: nothing has been applied yet\r\n"),
+        (
+            SnapshotError::StateMachineFailed("broken".into()),
+            "-ERR no snapshot: the state machine has failed: broken\r\n",
+        ),
+        (SnapshotError::Stopped, "-CLUSTERDOWN no snapshot: the node is stopping\r\n"),
     ] {
         server.script.snapshots.lock().unwrap().push_back(Err(why));
         assert_eq!(client.text("raft.snapshot"), error);

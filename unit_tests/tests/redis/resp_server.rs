@@ -17,7 +17,7 @@ use messages::{
 use redis_server::{Access, Backend, Member, RedisServer, Settings, serve};
 use servers::background::pinned_snapshots::HeldSnapshot;
 use servers::group::api::{
-    Batch, Filled, NoSnapshot, Outcome, PeerStatus, Snapshot, Status, Trouble, Usage,
+    Batch, Filled, Outcome, PeerStatus, Snapshot, SnapshotError, Status, Trouble, Usage,
 };
 use servers::group::apply::sessions::Sessions;
 use servers::machine::{Applied, StateMachine};
@@ -50,7 +50,7 @@ pub struct Script {
     /// Outcomes of the next batches, which are then not executed.
     pub outcomes: Mutex<VecDeque<Outcome>>,
     /// Results of the next requests for a snapshot, instead of the default one.
-    pub snapshots: Mutex<VecDeque<Result<Snapshot, NoSnapshot>>>,
+    pub snapshots: Mutex<VecDeque<Result<Snapshot, SnapshotError>>>,
     /// All batches so far.
     pub batches: Mutex<Vec<Seen>>,
     /// A batch that names the key `hold` waits here for a permit.
@@ -162,7 +162,7 @@ impl Backend for Fake {
         all[all.len().saturating_sub(count)..].to_vec()
     }
 
-    async fn snapshot(&self) -> Result<Snapshot, NoSnapshot> {
+    async fn snapshot(&self) -> Result<Snapshot, SnapshotError> {
         self.script.snapshots.lock().unwrap().pop_front().unwrap_or(Ok(SNAPSHOT))
     }
 

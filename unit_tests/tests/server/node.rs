@@ -13,7 +13,7 @@ use messages::{
     RequestVote, Term, frame,
 };
 use servers::background::worker::Worker;
-use servers::group::api::{Batch, NoSnapshot, Outcome};
+use servers::group::api::{Batch, Outcome, SnapshotError};
 use servers::group::apply::sessions::Sessions;
 use servers::group::server::{Server, ServerSettings};
 use servers::lifecycle::creation::{NewNode, create, create_cluster};
@@ -415,7 +415,7 @@ fn a_snapshot_that_is_wanted_is_in_place_and_started_from() {
     assert!(snapshot.position.index >= applied, "{snapshot:?} covers {applied}");
     let mailbox = node.mailbox().clone();
     node.shutdown().unwrap();
-    assert_eq!(block_on(mailbox.snapshot()), Err(NoSnapshot::Stopped));
+    assert_eq!(block_on(mailbox.snapshot()), Err(SnapshotError::Stopped));
 
     let node = cluster.start(1);
     assert_eq!(node.status().snapshot, Some(snapshot));

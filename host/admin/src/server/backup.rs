@@ -113,7 +113,7 @@ impl Admin {
         let labelled = taken
             .map(|held| held.snapshot)
             .map(|it| Snapshot { bytes: it.bytes + self.label().len() as u64, ..it });
-        (backup, self.view().tried_snapshot(labelled))
+        (backup, self.view().snapshot(labelled))
     }
 
     /// Reads the next part of an embedded node's backup.

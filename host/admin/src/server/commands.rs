@@ -10,7 +10,7 @@ mod verify;
 use config::Unavailable;
 use messages::{Level, LogPosition, NodeId};
 use servers::group::admin::levels::NotRaised;
-use servers::group::api::{NoSnapshot, Snapshot, SnapshotError, Status};
+use servers::group::api::{Snapshot, SnapshotError, Status};
 
 pub use self::dispatch::{AdministeredNode, MembershipRestrictions, dispatch};
 pub use self::verify::ALL_WELL;
@@ -87,26 +87,18 @@ impl View {
 
     /// Replies to `RAFT.SNAPSHOT` with the last position that the snapshot covers, its size in
     /// bytes, and the node's name.
-    pub fn snapshot(&self, snapshot: Result<Snapshot, NoSnapshot>) -> Reply {
+    pub fn snapshot(&self, snapshot: Result<Snapshot, SnapshotError>) -> Reply {
         let (word, why) = match snapshot {
             Ok(Snapshot { position, bytes }) => {
                 let own = Reply::text(self.name(self.status.id));
                 return Reply::Array(vec![Reply::text(position), Reply::unsigned(bytes), own]);
             }
-            Err(why @ NoSnapshot::NothingApplied) => ("TRYAGAIN", why),
-            Err(why @ NoSnapshot::NoSpace) => ("OOM", why),
-            Err(why @ NoSnapshot::Stopped) => (self.unavailable.word(), why),
+            Err(why @ SnapshotError::NothingApplied) => ("TRYAGAIN", why),
+            Err(why @ SnapshotError::NoSpace) => ("OOM", why),
+            Err(why @ SnapshotError::StateMachineFailed(_)) => ("ERR", why),
+            Err(why @ SnapshotError::Stopped) => (self.unavailable.word(), why),
         };
         Reply::Error(format!("{word} no snapshot: {why}"))
-    }
-
-    /// Like [`snapshot`](View::snapshot), for a state machine that may fail.
-    pub(crate) fn tried_snapshot(&self, snapshot: Result<Snapshot, SnapshotError>) -> Reply {
-        match snapshot {
-            Ok(snapshot) => self.snapshot(Ok(snapshot)),
-            Err(SnapshotError::NotTaken(why)) => self.snapshot(Err(why)),
-            Err(why) => Reply::Error(format!("ERR no snapshot: {why}")),
-        }
     }
 
     /// Replies to `RAFT.UPGRADE` with the level that the log has reached.

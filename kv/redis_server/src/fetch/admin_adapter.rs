@@ -26,7 +26,7 @@ impl<B: Backend> AdministeredNode for StoreNode<'_, B> {
     }
 
     async fn snapshot(&self) -> Result<Snapshot, SnapshotError> {
-        self.backend.snapshot().await.map_err(SnapshotError::NotTaken)
+        self.backend.snapshot().await
     }
 
     async fn verify(&self) -> Result<Verified, NotVerified> {

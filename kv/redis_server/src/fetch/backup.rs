@@ -7,7 +7,7 @@ use admin::Reply;
 use admin::server::backup::{Backup, Part};
 use messages::{LogIndex, Operation};
 use servers::background::pinned_snapshots::HeldSnapshot;
-use servers::group::api::{Batch, NoSnapshot, NodeRefusal, Outcome};
+use servers::group::api::{Batch, NodeRefusal, Outcome, SnapshotError};
 use servers::machine::Applied;
 use states::{Micros, Time};
 use store::arguments::Arguments;
@@ -35,7 +35,7 @@ pub enum NoBackup {
     /// This node has not applied the log that far in time.
     Behind,
     /// There is no snapshot.
-    NoSnapshot(NoSnapshot),
+    NoSnapshot(SnapshotError),
     /// The request is refused with this error.
     Refused(String),
 }

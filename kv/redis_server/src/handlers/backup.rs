@@ -18,7 +18,7 @@ pub fn on_begin(state: &mut ConnectionState, call: Call) {
             state.backup = Some(Backup { held: held.clone(), next: 0 });
             view(&call).snapshot(Ok(held.snapshot)).encode(call.out);
         }
-        Err(NoBackup::NoSnapshot(why)) => view(&call).snapshot(Err(*why)).encode(call.out),
+        Err(NoBackup::NoSnapshot(why)) => view(&call).snapshot(Err(why.clone())).encode(call.out),
         Err(NoBackup::Refused(error)) => reply::error(call.out, error),
         Err(NoBackup::Behind) => {
             reply::error(

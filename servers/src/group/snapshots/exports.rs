@@ -8,7 +8,7 @@ use messages::{LogIndex, LogPosition, NodeId};
 use states::{Micros, Time};
 
 use super::{MAX_RETRY_DELAY, RETRY_DELAY};
-use crate::group::api::{NoSnapshot, SnapshotError};
+use crate::group::api::SnapshotError;
 use crate::group::background::BackgroundTask;
 use crate::os::log::{info, warn};
 use crate::storage::snapshot_files::{Taken, Whole};
@@ -117,7 +117,7 @@ impl Exports {
             }
             Taken::NoSpace { why } => {
                 warn!("no space left for an export of the database: {why}");
-                SnapshotError::NotTaken(NoSnapshot::NoSpace)
+                SnapshotError::NoSpace
             }
             Taken::Failed { why } => {
                 warn!("discarded an export, since the state machine has failed: {why}");

@@ -61,7 +61,7 @@ pub async fn dispatch<'a>(
         }
         "raft.snapshot" => {
             let snapshot = node.snapshot().await;
-            node.view().tried_snapshot(snapshot)
+            node.view().snapshot(snapshot)
         }
         "raft.verify" => {
             let verified = node.verify().await;

@@ -12,9 +12,7 @@ use redis_server::{Backend, RedisServer};
 use servers::background::pinned_snapshots::HeldSnapshot;
 use servers::group::admin::levels::NotRaised;
 use servers::group::admin::requests::{Done, NotDone, Order};
-use servers::group::api::{
-    Batch, Filled, NoSnapshot, Outcome, Snapshot, SnapshotError, Status, Trouble,
-};
+use servers::group::api::{Batch, Filled, Outcome, Snapshot, SnapshotError, Status, Trouble};
 use servers::group::health::digests::{NotVerified, Verified};
 use servers::group::requests::pending::Placement;
 use servers::monitoring::observer::Stages;
@@ -133,21 +131,17 @@ impl Backend for Clients {
         self.admin.mailbox.holders(index).await
     }
 
-    async fn snapshot(&self) -> Result<Snapshot, NoSnapshot> {
+    async fn snapshot(&self) -> Result<Snapshot, SnapshotError> {
         self.admin.mailbox.snapshot().await
     }
 
-    async fn backup(&self) -> Result<HeldSnapshot, NoSnapshot> {
-        self.admin
-            .mailbox
-            .backup(self.admin.settings.names.cluster)
-            .await
-            .map_err(SnapshotError::into_no_snapshot)
+    async fn backup(&self) -> Result<HeldSnapshot, SnapshotError> {
+        self.admin.mailbox.backup(self.admin.settings.names.cluster).await
     }
 
-    async fn checked_backup(&self) -> Result<HeldSnapshot, NoSnapshot> {
+    async fn checked_backup(&self) -> Result<HeldSnapshot, SnapshotError> {
         let cluster = self.admin.settings.names.cluster;
-        self.admin.mailbox.checked_backup(cluster).await.map_err(SnapshotError::into_no_snapshot)
+        self.admin.mailbox.checked_backup(cluster).await
     }
 
     fn refusal_of_stale_backup(&self) -> Option<String> {
