@@ -377,6 +377,7 @@ fn check_config_says_where_each_value_comes_from() {
         ("node.witness = false", "default".into()),
         ("node.standby = false", "default".into()),
         ("cluster.id = \"00000000000000c1\"", format!("{shown}:5")),
+        ("cluster.auto_upgrade = \"86400s\"", "default".into()),
         ("cluster.readmit = true", "default".into()),
         ("cluster.secret = \"\"", "default".into()),
         ("cluster.secret_file = \"\"", "default".into()),

@@ -169,16 +169,17 @@ fn a_takeover_that_version_0_4_has_begun_is_cancelled_or_finished_from_each_step
         let (site, mut nodes, old) = Site::two();
         nodes.drain(..2);
         site.await_no_leader();
+        let all = Vec::from_iter((0..5).map(|node| site.address(node)));
+        nodes.clear();
         for node in 2..if step == "one stopped" { 3 } else { 5 } {
-            site.ok(node, &format!("cli raft.takeover stop {old}"));
+            let marks = json!({ "stopped": old }).to_string();
+            fs::write(site.data(node).join("takeover"), marks).expect("a file");
         }
         let mark = |node, part: &str, hosts: &[String]| {
             let succession = json!({ "from": old, "to": "2a", "part": part, "hosts": hosts });
             let marks = json!({ "succession": succession }).to_string();
             fs::write(site.data(node).join("takeover"), marks).expect("a file");
         };
-        let all = Vec::from_iter((0..5).map(|node| site.address(node)));
-        nodes.clear();
         if !step.ends_with("stopped") {
             mark(2, "founder", &all);
         }

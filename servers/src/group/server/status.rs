@@ -4,7 +4,6 @@
 use std::sync::Arc;
 
 use messages::{LogIndex, LogTime, NodeId, Term};
-pub use states::quorum::more_failures;
 use states::{Replica, Role, State, Time};
 
 use super::Server;

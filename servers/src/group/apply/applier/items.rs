@@ -4,7 +4,7 @@ use bytes::Bytes;
 use messages::{BatchOrigin, Entry, Item, Payload, SessionId, split_origin};
 
 use crate::group::apply::disk_machine::OnDisk;
-use crate::group::apply::sessions::{SessionAnswer, Sessions};
+use crate::group::apply::sessions::Sessions;
 use crate::machine::typed::ALTERED;
 use crate::machine::{Applied, MAX_PREFETCH, StateMachine};
 
@@ -33,11 +33,10 @@ pub(super) fn apply_item<M: StateMachine>(
     reply: &mut Vec<u8>,
     changes: &mut Option<Vec<Change>>,
 ) {
-    let (first, mut is_altered) = (reply.len(), false);
     let mut apply = |command: &Bytes, reply: &mut Vec<u8>| {
         let begin = reply.len();
         machine.apply(at, command, reply);
-        is_altered = machine.is_typed() && reply[begin..].starts_with(ALTERED);
+        let is_altered = machine.is_typed() && reply[begin..].starts_with(ALTERED);
         if let Some(changes) = changes {
             // The command may be a slice of a long frame, which a subscriber must not keep alive.
             let [command, reply] = [command, &reply[begin..]].map(Bytes::copy_from_slice);
@@ -60,13 +59,6 @@ pub(super) fn apply_item<M: StateMachine>(
         Item::CloseSession(session) => sessions.close(*session, reply),
         Item::Origin(_) => {} // only the first item of a batch has a meaning
         Item::RaiseApplicationVersion(version) => sessions.raise_version(*version),
-    }
-    if is_altered {
-        reply.truncate(first);
-        match item {
-            Item::SessionCommand { .. } => SessionAnswer::Reply(ALTERED).write(reply),
-            _ => reply.extend_from_slice(ALTERED),
-        }
     }
 }
 
