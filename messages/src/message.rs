@@ -346,7 +346,7 @@ pub struct LentEntries {
     pub previous: LogPosition,
     /// Consecutive entries from the sender's log.
     pub entries: Vec<Entry>,
-    /// The sender's commit index; zero from versions before 0.4.0.
+    /// The sender's commit index.
     pub commit: LogIndex,
 }
 

@@ -90,9 +90,10 @@ fn the_pressure_of_a_dead_node_ends() {
 fn a_limit_that_changes_is_followed() {
     let mut cluster = Cluster::start_new(1, &[]);
     let pid = cluster.node(1).pid().unwrap();
-    let arguments = [format!("--pid={pid}"), format!("--data={}", 1024 * MIB)];
+    // Above the 1 GiB that the allocator has reserved, or the node could start no further thread.
+    let arguments = [format!("--pid={pid}"), format!("--data={}", 2048 * MIB)];
     assert!(std::process::Command::new("prlimit").args(arguments).status().unwrap().success());
-    await_limit(&cluster, 1, 208 * MIB);
+    await_limit(&cluster, 1, 992 * MIB);
 }
 
 #[test]

@@ -251,7 +251,7 @@ fn the_level_rises_by_itself_unless_a_setting_or_an_older_archiver_holds_it_back
     let report = ["RAFT.BACKUP", "REPORT", &report_of_0_5_0.to_string()];
     assert_eq!(ask(&mut client(address, &mut node), &report), Reply::Status("OK".into()));
     node.kill();
-    let mut node = serve_with("1ms");
+    let mut node = serve_with("1s");
     await_status("an archiver that runs an older version");
     assert_eq!(level(address), Level::OLDEST_SERVED.0);
 

@@ -92,7 +92,7 @@ pub static KEYS: &[Key] = &[
     },
     Key {
         name: "cluster.auto_upgrade",
-        short: "auto-upgrade",
+        short: "cluster-auto-upgrade",
         required: false,
         comment: "raise the cluster's level, which rules out a rollback, once every member has run \
                   a new version this long; \"never\": wait for `raft upgrade`",

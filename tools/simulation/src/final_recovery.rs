@@ -189,7 +189,7 @@ impl<W: Workload> World<W> {
         (self.flipping, self.foreign) = (false, 0);
         self.correct_lists()?;
         // An empty node waits until the cluster has left the older program.
-        if self.conditions.scenario.profile.is_some() && self.runs_older_program() {
+        if self.conditions.scenario.asks_peers && self.runs_older_program() {
             self.upgrade(self.now)?;
         }
         let is_planned =

@@ -143,6 +143,17 @@ fn below_its_level_a_command_is_as_unknown_as_to_older_programs() {
 }
 
 #[test]
+fn strings_of_level_1_have_at_most_4_mib() {
+    let longest = format!("append a {}", "x".repeat(4 << 20));
+    for (mut store, reply) in
+        [(Store::new(), "-ERR string exceeds"), (upgraded(Store::new()), ":4194305")]
+    {
+        assert_eq!(run(&mut store, &longest), ":4194304");
+        assert!(run(&mut store, "append a x").starts_with(reply));
+    }
+}
+
+#[test]
 fn a_request_that_states_a_higher_level_has_no_effect() {
     let mut store = with_keys(0);
     for (level, begin, keys) in [

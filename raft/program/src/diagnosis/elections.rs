@@ -7,7 +7,7 @@ use std::collections::BTreeSet;
 
 use client::Client;
 use client::cluster::Cluster;
-use client::history::{Account, What};
+use client::history::Account;
 use client::info::Info;
 use client::status::{self, ClusterStatus, TroubleStatus};
 use messages::NodeKind;
@@ -69,10 +69,6 @@ pub fn ask(at: Option<&str>) -> anyhow::Result<Answers> {
 fn history(client: &mut Client) -> Result<(Account, bool), NoAnswer> {
     let account: Account = survey::json(client, "RAFT.HISTORY")?;
     let info = Info::ask(client, "raft").ok().flatten();
-    let is_recovering = match info.and_then(|info| info.number("raft_recovering")) {
-        Some(flag) => flag == 1,
-        // Before 0.3.0, only the history tells.
-        None => account.events.last().is_some_and(|past| past.what == What::Forgetful),
-    };
+    let is_recovering = info.and_then(|info| info.number("raft_recovering")) == Some(1);
     Ok((account, is_recovering))
 }

@@ -228,7 +228,7 @@ impl<M: StateMachine> Server<M> {
         }
         if check.is_deep() {
             self.health.results.on_check(check.index, self.now);
-            // Version 0.2.0 never called `digest`, so a stub that panics must not end the node.
+            // A digest changes nothing, so a panic in it fails only the check.
             let steps = catch_unwind(AssertUnwindSafe(|| self.applier.deep_digest()));
             let steps = steps
                 .unwrap_or_else(|panic| Box::new(std::iter::once_with(|| resume_unwind(panic))));

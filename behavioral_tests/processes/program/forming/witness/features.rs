@@ -194,7 +194,7 @@ fn a_prepared_witness_waits_for_the_restored_cluster_whatever_its_settings_pin()
 
 #[test]
 #[ignore = "slow"]
-fn a_backup_from_before_witnesses_is_raised_to_their_level() {
+fn a_backup_from_before_witnesses_is_raised_to_a_level_that_has_them() {
     let archive = "../behavioral_tests/processes/program/frozen_archive";
     let files =
         Path::new(env!("CARGO_MANIFEST_DIR")).join(archive).read_dir().expect("the archive");
@@ -203,7 +203,7 @@ fn a_backup_from_before_witnesses_is_raised_to_their_level() {
     let site = Site::new();
     (0..2).for_each(|node| drop(site.awaits(node, &["restore", &backup], |_| true)));
     let _nodes = site.with_witness(&WITNESS);
-    site.await_status(0, "level 12 of");
+    site.await_status(0, "level 13 of");
     site.awaits(0, &["verify"], |lines| lines.contains("node c: a witness"));
 }
 
