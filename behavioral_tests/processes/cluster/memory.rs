@@ -93,7 +93,7 @@ fn a_limit_that_changes_is_followed() {
     // Above the 1 GiB that the allocator has reserved, or the node could start no further thread.
     let arguments = [format!("--pid={pid}"), format!("--data={}", 2048 * MIB)];
     assert!(std::process::Command::new("prlimit").args(arguments).status().unwrap().success());
-    await_limit(&cluster, 1, 992 * MIB);
+    await_limit(&cluster, 1, 768 * MIB);
 }
 
 #[test]

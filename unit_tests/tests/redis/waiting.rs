@@ -93,6 +93,16 @@ fn bad_time_outs_and_other_types_get_the_words_of_redis() {
 }
 
 #[test]
+fn a_transaction_with_a_command_of_a_higher_level_has_no_effect() {
+    let server = open_at(Level::TWELFTH, |_| {});
+    let mut client = server.connect();
+    client.send(&pipeline("multi \n select 1 \n rpush l 1 \n increx n \n exec"));
+    assert!([(); 5].map(|()| next(&mut client))[4].contains("raft upgrade"));
+    client.call("select 1");
+    assert_eq!(client.text("llen l"), ":0\r\n");
+}
+
+#[test]
 fn whatever_gives_a_key_elements_wakes_its_waiter() {
     for commands in [
         "rpush a 1 \n rename a q",

@@ -127,7 +127,7 @@ fn whole_view(
         status.leader_address = leader.leader_address.clone();
         status.term = leader.term;
         status.survives = health.as_ref().map(|health| health.survives);
-        status.level = leader.level;
+        (status.level, status.upgrade) = (leader.level, leader.upgrade.clone());
     }
     for member in &mut status.members {
         let said = |answer: &&ClusterStatus| -> Option<MemberStatus> {
